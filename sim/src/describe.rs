@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::metric::plain;
 use crate::partition::{self, SIDES_MAX, blocks_calls, hosts_of};
-use crate::plan::{Cuts, Down, Endpoint, FaultKind, Scenario};
+use crate::plan::{Cuts, Down, Endpoint, FaultKind, HostEffect, Scenario};
 
 /// The names of a scenario's hosts and services.
 #[derive(Clone, Debug)]
@@ -71,11 +71,14 @@ impl Names {
                 (format!("Outage of {services}"), detail.to_owned())
             }
             FaultKind::ServiceErrors { rate, mode, .. } => {
-                let effect = if *mode == Down::Hang { "hang" } else { "fail" };
-                (format!("Error injection in {services}"), format!("{} of the calls {effect}", percent(*rate)))
+                (format!("Error injection in {services}"), failing(*rate, *mode))
             }
-            FaultKind::RateLimit { to, .. } => {
-                (format!("Rate limit of {services}"), format!("calls above {} a second are throttled", plain(*to)))
+            FaultKind::RateLimit { to, .. } => (format!("Rate limit of {services}"), throttled(*to)),
+            FaultKind::PerHost { hosts, effect: HostEffect::Errors { rate, mode }, .. } => {
+                (on(&format!("Error injection in {services} for"), hosts), failing(*rate, *mode))
+            }
+            FaultKind::PerHost { hosts, effect: HostEffect::Quota { to, .. }, .. } => {
+                (on(&format!("Rate limit of {services} for"), hosts), format!("each host's {}", throttled(*to)))
             }
             FaultKind::ServiceSlow { by, .. } => {
                 (format!("Slowdown of {services}"), format!("calls take {} longer", time(*by)))
@@ -190,6 +193,14 @@ pub fn count(number: f64, noun: &str) -> String {
     let digits = format!("{number:.0}");
     let groups: Vec<_> = digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy).collect();
     format!("{} {noun}{}", groups.join(","), if digits == "1" { "" } else { "s" })
+}
+
+fn failing(rate: f64, mode: Down) -> String {
+    format!("{} of the calls {}", percent(rate), if mode == Down::Hang { "hang" } else { "fail" })
+}
+
+fn throttled(above: f64) -> String {
+    format!("calls above {} a second are throttled", plain(above))
 }
 
 fn of_datagrams(share: f64) -> String {

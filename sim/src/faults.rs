@@ -8,7 +8,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::fabric::{STEP, host_name};
-use crate::plan::{FabricKind, Fault, FaultKind, Run};
+use crate::plan::{FabricKind, Fault, FaultKind, HostEffect, Run};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Act {
@@ -146,6 +146,7 @@ impl Timeline {
             FaultKind::ServiceDown { .. }
             | FaultKind::ServiceErrors { .. }
             | FaultKind::RateLimit { .. }
+            | FaultKind::PerHost { .. }
             | FaultKind::ServiceSlow { .. }
             | FaultKind::Capacity { .. }
             | FaultKind::Partition { .. }
@@ -169,8 +170,11 @@ impl Timeline {
 pub fn in_words(fault: &Fault) -> String {
     let what = match &fault.what {
         FaultKind::ServiceDown { service, .. } => format!("service_down {service}"),
-        FaultKind::ServiceErrors { service, .. } => format!("service_errors {service}"),
-        FaultKind::RateLimit { service, .. } => format!("rate_limit {service}"),
+        FaultKind::ServiceErrors { service, .. }
+        | FaultKind::PerHost { service, effect: HostEffect::Errors { .. }, .. } => format!("service_errors {service}"),
+        FaultKind::RateLimit { service, .. } | FaultKind::PerHost { service, effect: HostEffect::Quota { .. }, .. } => {
+            format!("rate_limit {service}")
+        }
         FaultKind::ServiceSlow { service, .. } => format!("service_slow {service}"),
         FaultKind::Capacity { service, .. } => format!("capacity {service}"),
         FaultKind::Partition { .. } => "partition".to_owned(),

@@ -40,8 +40,9 @@ pub fn check(scenario: &Scenario, limit: f64) -> Result<(), TooLarge> {
 fn parts(scenario: &Scenario) -> [(f64, String); 4] {
     let (hosts, seconds) = (scenario.hosts() as f64, scenario.duration.as_secs_f64());
     let sum = |of: &dyn Fn(&Callers) -> f64| scenario.callers.iter().map(of).sum::<f64>();
-    let attempts = |line: &Callers| line.rate * callers(scenario, line) * f64::from(1 + line.retries);
-    let in_flight = sum(&|line| attempts(line) * longest_call(scenario, line).min(seconds));
+    let attempts = |line: &Callers| line.call_rate() * callers(scenario, line) * f64::from(1 + line.retries);
+    let held = |line: &Callers| longest_call(scenario, line) + line.pattern.hold().as_secs_f64();
+    let in_flight = sum(&|line| attempts(line) * held(line).min(seconds));
     let failures = sum(&|line| attempts(line) * failing_time(scenario, line).min(seconds));
     let breakers = sum(&|line| callers(scenario, line));
     let peers = if scenario.hosts() > POOL_MAX { hosts * GIVEN_PEER } else { hosts * PEER + breakers * PEER_SERVICE };
@@ -88,7 +89,7 @@ fn failing_time(scenario: &Scenario, line: &Callers) -> f64 {
 
 fn is_overloaded(scenario: &Scenario, line: &Callers) -> bool {
     let lines = scenario.callers.iter().filter(|other| other.service == line.service);
-    let demand: f64 = lines.map(|line| line.rate * callers(scenario, line)).sum();
+    let demand: f64 = lines.map(|line| line.call_rate() * callers(scenario, line)).sum();
     scenario
         .services
         .get(&line.service)

@@ -1,5 +1,6 @@
 //! A validated scenario as plain data: hosts, services, faults and expectations. `scenario::file` reads it from YAML.
 
+pub mod pattern;
 pub mod topology;
 
 use std::collections::BTreeMap;
@@ -9,6 +10,7 @@ use breaker_agent::config::Config;
 use breaker_agent::core::guards::Guards;
 use breaker_client::wire::Action;
 
+use pattern::Pattern;
 use topology::Topology;
 
 /// What happens to a cluster, fully described but for the seed.
@@ -109,13 +111,14 @@ pub struct Warmup {
     pub work: f64,
 }
 
-/// A stream of calls on each of some hosts; Poisson arrivals.
+/// A stream of requests on each of some hosts; Poisson arrivals.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Callers {
     /// The service they call.
     pub service: String,
-    /// Calls per second on each host.
+    /// Requests per second on each host.
     pub rate: f64,
+    pub pattern: Pattern,
     /// How long a call may take.
     pub timeout: Duration,
     /// Whether the agent is told the timeout with each call.
@@ -144,6 +147,8 @@ pub enum FaultKind {
     ServiceErrors { service: String, rate: f64, mode: Down },
     /// It throttles calls above `to` a second, and may say when to retry.
     RateLimit { service: String, to: f64, retry_after: Option<Duration> },
+    /// It fails or throttles the calls of these hosts only.
+    PerHost { service: String, hosts: Vec<usize>, effect: HostEffect },
     /// Its calls take longer by `by`.
     ServiceSlow { service: String, by: Duration },
     /// Its capacity falls to this share.
@@ -180,6 +185,15 @@ pub enum FaultKind {
     Leave { hosts: Vec<usize> },
     /// The wall clocks of these hosts are ahead by this much for the whole run, or behind if it is negative.
     ClockSkew { hosts: Vec<usize>, ahead_ms: i64 },
+}
+
+/// What a service does to the calls of some hosts.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum HostEffect {
+    /// This share fails, with an error or without any answer.
+    Errors { rate: f64, mode: Down },
+    /// Each host's calls above `to` a second are throttled.
+    Quota { to: f64, retry_after: Option<Duration> },
 }
 
 /// The traffic that a partition blocks.
@@ -300,6 +314,13 @@ impl Scenario {
     }
 }
 
+impl Callers {
+    /// Returns the calls per second on each host, without retries.
+    pub fn call_rate(&self) -> f64 {
+        self.rate * f64::from(self.pattern.fan_out)
+    }
+}
+
 impl Fault {
     /// Returns whether it is in force at a time.
     pub fn is_active(&self, at: Duration) -> bool {
@@ -319,6 +340,7 @@ impl FaultKind {
             Self::ServiceDown { service, .. }
             | Self::ServiceErrors { service, .. }
             | Self::RateLimit { service, .. }
+            | Self::PerHost { service, .. }
             | Self::ServiceSlow { service, .. }
             | Self::Capacity { service, .. }
             | Self::Liar { service, .. } => Some(service),

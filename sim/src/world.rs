@@ -36,6 +36,7 @@ mod odds;
 mod openings;
 mod oracle;
 pub(crate) mod overrides;
+mod per_host;
 mod pings;
 mod plots;
 mod rejections;

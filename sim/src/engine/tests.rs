@@ -24,6 +24,7 @@ fn plan(fabric: FabricKind, hosts: usize, faults: Vec<Fault>) -> Run {
         rate: 5.0,
         timeout: millis(500),
         declares_timeout: true,
+        pattern: Default::default(),
         retries: 0,
         hosts: Vec::new(),
     };

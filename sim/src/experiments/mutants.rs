@@ -47,7 +47,7 @@ enum MutantResult {
 type Bait = (&'static str, &'static [(&'static str, &'static str)]);
 
 /// The scenarios that expose each guard. The swarm comes last: it targets no guard, and finds unforeseen cases.
-const BAITS: [(&str, &[Bait]); 11] = [
+const BAITS: [(&str, &[Bait]); 13] = [
     ("quorum", &[("sick-host", &[]), ("liars", &[]), SWARM]),
     ("margin", &[("errors", A_QUARTER_FAILS), SWARM]),
     ("silence", &[("errors", FAULTY_QUARTER), SWARM]),
@@ -57,6 +57,8 @@ const BAITS: [(&str, &[Bait]); 11] = [
     ("reentry", &[("flapping", &[]), ("partition-during-recovery", &[]), SWARM]),
     ("alerts", &[("outage", &[]), SWARM]),
     ("probe_budget", &[("outage", A_MINUTE_LONG), SWARM]),
+    ("fresh_evidence", &[("fan-out", &[]), ("nested-guards", &[]), SWARM]),
+    ("own_probes", &[("busy-hosts-fail", &[]), SWARM]),
     ("early_signal", &[("recovery-hang", &[])]),
     ("outstanding", &[("recovery-hang", &[])]),
 ];
@@ -213,7 +215,7 @@ impl fmt::Display for MutantResults {
 }
 
 /// Invariants about what becomes of calls.
-const FELT: [&str; 3] = ["S2", "L1", "L2"];
+const FELT: [&str; 4] = ["S2", "L1", "L2", "L12"];
 
 /// Give up after this many runs that fail even with the guard on: something else needs fixing first.
 const UNCLEAR_MAX: usize = 10;

@@ -112,6 +112,7 @@ impl Network {
             FaultKind::ServiceDown { .. }
             | FaultKind::ServiceErrors { .. }
             | FaultKind::RateLimit { .. }
+            | FaultKind::PerHost { .. }
             | FaultKind::ServiceSlow { .. }
             | FaultKind::Capacity { .. }
             | FaultKind::SickHost { .. }

@@ -27,6 +27,7 @@ mod expect;
 mod faults;
 mod groups;
 mod hosts;
+mod pattern;
 mod scalar;
 mod services;
 mod set;

@@ -7,6 +7,7 @@
 //!
 //! **Invariant:** the same seed, number of hosts and fabric give the same text.
 
+mod callers;
 mod operations;
 
 use std::collections::BTreeSet;
@@ -15,6 +16,7 @@ use std::fmt::Write as _;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+use self::callers::Callers;
 use self::operations::Operations;
 use crate::plan::FabricKind;
 
@@ -42,9 +44,11 @@ pub struct Draw {
 pub fn text(draw: Draw) -> String {
     let operations = Operations::draw(draw.seed);
     let is_long = operations.as_ref().is_some_and(Operations::is_long);
+    let hosts = draw.hosts.unwrap_or(if is_long { HOSTS_LONG } else { HOSTS });
     let mut swarm = Swarm {
         rng: StdRng::seed_from_u64(draw.seed ^ STREAM),
-        hosts: draw.hosts.unwrap_or(if is_long { HOSTS_LONG } else { HOSTS }),
+        callers: Callers::new(draw.seed, hosts),
+        hosts,
         is_long,
         disturbed: BTreeSet::new(),
         can_pause: draw.fabric == FabricKind::Memory,
@@ -57,6 +61,7 @@ pub fn text(draw: Draw) -> String {
 
 struct Swarm {
     rng: StdRng,
+    callers: Callers,
     hosts: usize,
     can_pause: bool,
     /// A long run has few calls, to keep it cheap.
@@ -99,8 +104,10 @@ impl Swarm {
         let services: &[usize] = if self.is_long { &[1] } else { &[1, 1, 2, 4] };
         self.services = *self.one_of(services);
         self.line("services:");
-        for service in 0..self.services {
-            let capacity = *self.one_of(&[150, 200, 400]);
+        let patterns: Vec<_> = (0..self.services).map(|_| self.callers.pattern()).collect();
+        for (service, pattern) in patterns.iter().enumerate() {
+            // The calls of a fan-out arrive together.
+            let capacity = *self.one_of(&[150, 200, 400]) * pattern.fan_out;
             let latency = *self.one_of(&[5, 20, 60]);
             self.line(&format!("  s{service}: {{capacity: {capacity}%, latency: {latency}ms, queue: 1s}}"));
         }
@@ -111,11 +118,14 @@ impl Swarm {
         if let Some(operations) = operations {
             self.line(&operations.callers(self.hosts));
         }
-        let rates: &[&str] = if self.is_long { &["2/s", "5/s"] } else { &["1/s", "5/s", "10/s", "20/s"] };
-        for service in 0..self.services {
+        let rates: &[u32] = if self.is_long { &[2, 5] } else { &[1, 5, 10, 20] };
+        for (service, pattern) in patterns.iter().enumerate() {
             let rate = *self.one_of(rates);
             let retries = *self.one_of(&[0, 0, 1, 2]);
-            self.line(&format!("  - {{service: s{service}, rate: {rate}, timeout: 500ms, retries: {retries}}}"));
+            let keys = format!("service: s{service}, timeout: 500ms, retries: {retries}");
+            for line in self.callers.lines(&keys, rate, pattern) {
+                self.line(&line);
+            }
         }
     }
 
@@ -130,6 +140,10 @@ impl Swarm {
         for kind in if of_a_host { &OTHERS[CUTS..] } else { OTHERS } {
             let strikes = self.rng.random_bool(KIND_CHANCE);
             any |= strikes && self.write_fault(*kind, LENGTH_MIN_MS);
+        }
+        if !of_a_host && let Some(line) = self.callers.fault() {
+            self.line(&line);
+            any = true;
         }
         if !any {
             self.line("  - {at: 10s, for: 10s, service_down: s0}");

@@ -138,7 +138,7 @@ impl BreakerState {
                     (stay.phase, stay.since) = (Phase::HalfOpen, at);
                 }
             }
-            ClusterNotice::Probe { .. } => self.claimed += 1,
+            ClusterNotice::Probe { .. } | ClusterNotice::ExtraProbe { .. } => self.claimed += 1,
             ClusterNotice::Left { .. } => self.stay = None,
             ClusterNotice::Probed { .. } => {}
         }

@@ -1,4 +1,4 @@
-//! A host's applications. Demands arrive as a Poisson process; each acquires, calls, reports and perhaps retries.
+//! A host's applications. Requests arrive as a Poisson process, and `request` turns each into guarded calls.
 //!
 //! They ask the agent through the real client, call over the network, give up after the timeout, and report. A sick
 //! host's calls fail before they leave it, and its clients blame the service because they cannot tell the difference. A
@@ -6,29 +6,31 @@
 //!
 //! A host's calls are futures of one parent rather than tasks, so pausing or dropping the parent stops them all.
 
+mod guard;
+mod request;
+
 use std::collections::BTreeMap;
+use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use breaker_agent::datagram::Datagrams;
-use breaker_client::wire::{CallReport, Outcome};
-use breaker_client::{AcquireOptions, Client, Permit};
+use breaker_client::Client;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use tokio::sync::oneshot;
+use tokio::sync::{SetOnce, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::fabric::Ended;
-use crate::plan::{Callers, Mode};
+use crate::plan::pattern::Pattern;
+use crate::plan::{Callers, Down, HostEffect};
 
 use super::World;
-use super::calls::{Attempt, AttemptOutcome, Close};
-use super::ledger::Reported;
-use super::rivals::{Ending, Rival, Ticket};
+use super::rivals::Rival;
 use super::roster::PathId;
 use super::service::{ANSWER_BYTES, Answer, Verdict, question};
 
@@ -56,19 +58,32 @@ pub(super) struct CallsInFlight {
     pub(super) waiting: BTreeMap<u64, oneshot::Sender<Verdict>>,
 }
 
-/// The permission for one call, by who gave it.
-enum Pass<'c> {
-    Agent(Permit<'c>),
-    Rival(Ticket),
-    Oracle,
-}
-
 /// A stream of calls of one host.
 struct CallStream {
     service: PathId,
-    callers: Callers,
+    callers: Arc<Callers>,
     rng: StdRng,
     next: Instant,
+}
+
+/// One request of an application.
+struct Request {
+    service: PathId,
+    callers: Arc<Callers>,
+    wait: Wait,
+    /// Set when a call cancels its siblings.
+    cancelled: SetOnce<()>,
+}
+
+/// How the calls of a request wait for their responses.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Wait {
+    /// Until the timeout.
+    Patient,
+    /// For this long.
+    Impatient(Duration),
+    /// An error ends the stream, but nothing shows that it works.
+    QuietStream,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,12 +93,20 @@ enum CallResult {
     Failed,
     /// The scenario injected the failure.
     Made,
-    /// A rate limit refused it.
-    Throttled,
+    /// A rate limit refused it, perhaps with a `Retry-After`.
+    Throttled(Option<Duration>),
     /// It took too long.
     Late,
     /// It was not allowed.
     Refused,
+    /// Its caller left, before or after a response was due.
+    Left {
+        is_overdue: bool,
+    },
+    /// It is a stream without a message or an error, whether or not the service has accepted it.
+    Quiet {
+        is_accepted: bool,
+    },
 }
 
 impl Applications {
@@ -104,7 +127,7 @@ impl Applications {
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {
                     for line in &mut lines {
                         for seed in line.due(Instant::now()) {
-                            calls.push(self.demand(line.service, line.callers.clone(), StdRng::seed_from_u64(seed)));
+                            calls.push(self.request(line.service, Arc::clone(&line.callers), seed));
                         }
                     }
                 }
@@ -118,128 +141,69 @@ impl Applications {
         let line = |(service, callers): (PathId, Callers)| {
             let mut rng = StdRng::seed_from_u64(rng.random());
             let next = now + gap(&mut rng, callers.rate);
-            CallStream { service, callers, rng, next }
+            CallStream { service, callers: Arc::new(callers), rng, next }
         };
         lines.map(line).collect()
     }
 
-    /// Serves one demand, with retries.
-    async fn demand(&self, service: PathId, callers: Callers, mut rng: StdRng) -> io::Result<()> {
-        let demand = self.world.demand(self.host, service);
-        let (mut came, mut may_retry) = self.attempt(service, &callers, &mut rng).await?;
-        for _ in 0..callers.retries {
-            match came {
-                CallResult::Well | CallResult::Refused => break,
-                _ if !may_retry => break,
-                CallResult::Failed | CallResult::Made | CallResult::Throttled | CallResult::Late => {}
-            }
-            sleep(RETRY_JITTER_MAX.mul_f64(rng.random())).await;
-            (came, may_retry) = self.attempt(service, &callers, &mut rng).await?;
+    /// Makes one call, and waits as the request does.
+    async fn call(&self, request: &Request, rng: &mut StdRng) -> io::Result<CallResult> {
+        if self.world.fails_on_host(self.host, rng) {
+            return Ok(CallResult::Made);
         }
-        self.world.close(
-            demand,
-            match came {
-                CallResult::Well => Close::Served,
-                CallResult::Made => Close::Excused,
-                _ if self.world.is_outlier(self.host) => Close::Excused,
-                CallResult::Failed | CallResult::Throttled | CallResult::Late | CallResult::Refused => Close::Lost,
-            },
-        );
-        Ok(())
-    }
-
-    /// Makes one attempt. Returns its result and whether the agent allows a retry.
-    async fn attempt(&self, service: PathId, callers: &Callers, rng: &mut StdRng) -> io::Result<(CallResult, bool)> {
-        let asked = self.world.ask(self.host, service);
-        let Some(pass) = self.acquire(service, callers, rng).await else { return Ok((self.refused(&asked), true)) };
-        let permit = if let Pass::Agent(permit) = &pass { Some(permit) } else { None };
-        let may_retry = permit.is_none_or(Permit::may_retry);
-        let attempt = self.world.grant(&asked, permit.map(Permit::standing));
-        let came = if self.world.fails_on_host(self.host, rng) { CallResult::Made } else { self.call(callers).await? };
-        self.report(attempt, pass, came, rng);
-        Ok((came, may_retry))
-    }
-
-    /// Asks whoever decides in this mode. Returns `None` if the call is refused.
-    async fn acquire(&self, service: PathId, callers: &Callers, rng: &mut StdRng) -> Option<Pass<'_>> {
-        if let Some(client) = &self.client {
-            let timeout = callers.declares_timeout.then_some(callers.timeout);
-            let options = AcquireOptions { timeout, ..AcquireOptions::default() };
-            return client.acquire_with(&callers.service, options).await.ok().map(Pass::Agent);
-        }
-        match self.world.mode() {
-            Mode::Oracle => self.world.oracle_admits(self.host, service).then_some(Pass::Oracle),
-            mode => {
-                let (now, mut rivals) = (self.world.now(), self.rivals());
-                rivals
-                    .entry(service)
-                    .or_insert_with(|| Rival::of(mode))
-                    .acquire(now, callers.timeout, rng)
-                    .map(Pass::Rival)
-            }
-        }
-    }
-
-    fn refused(&self, asked: &super::calls::Asked) -> CallResult {
-        self.world.refused(asked);
-        CallResult::Refused
-    }
-
-    /// One call over the network.
-    async fn call(&self, callers: &Callers) -> io::Result<CallResult> {
-        let Some(address) = self.services.get(&callers.service) else { return Ok(CallResult::Failed) };
         let (waiter, answer) = oneshot::channel();
-        let id = self.lock().wait(waiter);
-        self.socket.send_to(&question(id), *address).await?;
-        let answered = timeout(callers.timeout, answer).await;
-        self.lock().waiting.remove(&id);
-        Ok(match answered {
-            Ok(Ok(Verdict::Good)) => CallResult::Well,
-            Ok(Ok(Verdict::Error)) => CallResult::Made,
-            Ok(Ok(Verdict::Throttled)) => CallResult::Throttled,
-            Ok(Ok(Verdict::Refused) | Err(_)) => CallResult::Failed,
-            Err(_) => CallResult::Late,
-        })
-    }
-
-    fn report(&self, attempt: Attempt, pass: Pass<'_>, came: CallResult, rng: &mut StdRng) {
-        let service = attempt.service();
-        let lies = came == CallResult::Well && self.world.lies(self.host, service);
-        let reported = if came == CallResult::Well && !lies { Reported::Good } else { Reported::Failed };
-        self.world.settle(
-            attempt,
-            reported,
-            match came {
-                CallResult::Well => AttemptOutcome::Good,
-                CallResult::Made => AttemptOutcome::Made,
-                CallResult::Late => AttemptOutcome::TimedOut,
-                CallResult::Failed | CallResult::Throttled | CallResult::Refused => AttemptOutcome::Failed,
-            },
-        );
-        let ending = match came {
-            _ if reported == Reported::Good => Ending::Success,
-            CallResult::Late => Ending::Timeout,
-            CallResult::Throttled => Ending::Throttled,
-            CallResult::Well | CallResult::Failed | CallResult::Made | CallResult::Refused => Ending::Failure,
+        let (id, began) = (self.lock().wait(waiter), Instant::now());
+        let limit = match request.wait {
+            Wait::Patient => request.callers.timeout,
+            Wait::Impatient(after) => after,
+            Wait::QuietStream => Pattern::STREAM_HOLD,
         };
-        match (pass, ending) {
-            (Pass::Oracle, _) => {}
-            (Pass::Rival(ticket), _) => {
-                let now = self.world.now();
-                self.rivals().entry(service).and_modify(|rival| rival.report(now, ticket, ending, rng));
-            }
-            (Pass::Agent(permit), Ending::Success) => permit.success(),
-            (Pass::Agent(permit), Ending::Timeout) => permit.timeout(),
-            (Pass::Agent(permit), Ending::Failure) => permit.failure(FAILURE),
-            (Pass::Agent(permit), Ending::Throttled) => {
-                let waits = self.world.retry_after(service).into_iter();
-                permit.report(waits.fold(CallReport::of(Outcome::Throttled), CallReport::retry_after));
+        let mut is_accepted = false;
+        let response = async {
+            let came = self.exchange(request, id, answer, rng).await;
+            is_accepted = matches!(came, Ok(CallResult::Well));
+            if is_accepted && request.wait == Wait::QuietStream { pending().await } else { came }
+        };
+        let ended = tokio::select! {
+            biased;
+            ended = timeout(limit, response) => Some(ended),
+            _ = request.cancelled.wait() => None,
+        };
+        self.lock().waiting.remove(&id);
+        match (ended, request.wait) {
+            (Some(Ok(came)), _) => came,
+            (Some(Err(_)), Wait::Patient) => Ok(CallResult::Late),
+            (Some(Err(_)), Wait::QuietStream) => Ok(CallResult::Quiet { is_accepted }),
+            (Some(Err(_)), Wait::Impatient(_)) | (None, _) => {
+                Ok(CallResult::Left { is_overdue: self.world.is_overdue(request.service, began.elapsed()) })
             }
         }
     }
 
-    fn rivals(&self) -> MutexGuard<'_, BTreeMap<PathId, Rival>> {
-        self.rivals.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Sends a call and waits for its response, which may never come.
+    async fn exchange(
+        &self,
+        request: &Request,
+        id: u64,
+        answer: oneshot::Receiver<Verdict>,
+        rng: &mut StdRng,
+    ) -> io::Result<CallResult> {
+        let Some(address) = self.services.get(&request.callers.service) else { return Ok(CallResult::Failed) };
+        if let Some((effect, round_trip)) = self.world.intercept(self.host, request.service, rng) {
+            sleep(round_trip).await;
+            return Ok(match effect {
+                HostEffect::Errors { mode: Down::Hang, .. } => pending().await,
+                HostEffect::Errors { mode: Down::Refuse, .. } => CallResult::Made,
+                HostEffect::Quota { retry_after, .. } => CallResult::Throttled(retry_after),
+            });
+        }
+        self.socket.send_to(&question(id), *address).await?;
+        Ok(match answer.await {
+            Ok(Verdict::Good) => CallResult::Well,
+            Ok(Verdict::Error) => CallResult::Made,
+            Ok(Verdict::Throttled) => CallResult::Throttled(self.world.retry_after(request.service)),
+            Ok(Verdict::Refused) | Err(_) => CallResult::Failed,
+        })
     }
 
     fn answered(&self, datagram: &[u8]) {
@@ -290,12 +254,6 @@ const GAP_MAX: Duration = Duration::from_secs(48 * 3_600);
 
 /// A timer this late means that the host was paused; otherwise it is late by a millisecond.
 const STOPPED_MIN: Duration = Duration::from_millis(100);
-
-/// Retries follow at once, but not all in one moment.
-const RETRY_JITTER_MAX: Duration = Duration::from_millis(20);
-
-/// The kind of failure that is reported.
-const FAILURE: &str = "simulated";
 
 #[cfg(test)]
 mod tests;

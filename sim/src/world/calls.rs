@@ -1,6 +1,6 @@
 //! Records demands and their attempts in the ledger: asked, granted or refused, in flight, settled.
 //!
-//! An attempt dropped without an outcome belonged to an application that died. It is removed from the calls in flight
+//! An attempt dropped without an outcome was cancelled, or its application died. It is removed from the calls in flight
 //! and counted nowhere else.
 
 use std::time::Duration;
@@ -81,10 +81,16 @@ impl World {
         Demand { host, service, came }
     }
 
-    /// Whether the scenario makes calls of a host fail now.
-    pub(crate) fn is_outlier(&self, host: usize) -> bool {
+    /// Records a request that waits for its responses.
+    pub(crate) fn patient_request(&self, host: usize, service: PathId) {
         let at = self.now();
-        self.lock().facts.truth.host_failure_rate(host, at) > 0.0
+        self.lock().facts.ledger.last_mut(host, service).patient_request = Some(at);
+    }
+
+    /// Whether the scenario makes this host's calls fail now, and not those of all hosts.
+    pub(crate) fn is_outlier(&self, host: usize, service: PathId) -> bool {
+        let at = self.now();
+        self.lock().odds(at, host, service).leaves < 1.0
     }
 
     pub(crate) fn close(&self, demand: Demand, how: Close) {
@@ -116,6 +122,7 @@ impl World {
         let (odds, capacity) = (state.odds(at, *host, *service), state.capacity(at, *service));
         let needless = state.spare.rejected(*service, capacity, odds);
         state.facts.ledger.bin(*service, asked.at).refused += 1;
+        state.facts.ledger.last_mut(*host, *service).rejected = Some(at);
         state.facts.ledger.needless += needless;
         state.watch.see_call(*host, CallEvent::Rejected { needless });
     }
@@ -128,21 +135,29 @@ impl World {
         state.facts.ledger.bin(service, at).granted += 1;
         state.facts.ledger.books(service).in_flight += 1;
         state.watch.see_call(host, CallEvent::Sent { service });
+        let is_probe =
+            standing == Some(&Standing::Allowed) && state.facts.agents.of(host, service).state == StateKind::HalfOpen;
+        state.facts.ledger.bin(service, at).probes += u32::from(is_probe);
+        drop(state);
+        self.permitted(asked, standing);
+        Attempt { world: self.clone(), host, service, from: at }
+    }
+
+    /// Records a permit. An outer guard has one without making a call.
+    pub(crate) fn permitted(&self, asked: &Asked, standing: Option<&Standing>) {
+        let (at, host) = (self.now(), asked.host);
+        let mut state = self.lock();
         match standing {
             Some(Standing::Allowed) => {
                 for (path, changes) in &asked.levels {
-                    let place = state.facts.agents.of(host, *path);
-                    if place.changes == *changes {
+                    if state.facts.agents.of(host, *path).changes == *changes {
                         state.happened(at, &WorldEvent::Granted { host, path: *path });
                     }
                 }
-                let is_probe = state.facts.agents.of(host, service).state == StateKind::HalfOpen;
-                state.facts.ledger.bin(service, at).probes += u32::from(is_probe);
             }
             Some(Standing::Unguarded(_)) => state.facts.ledger.unguarded += 1,
             Some(Standing::WouldRefuse | Standing::Untracked) | None => {}
         }
-        Attempt { world: self.clone(), host, service, from: at }
     }
 
     /// Whether a call of this host fails before it leaves.
@@ -172,13 +187,38 @@ impl World {
         lies
     }
 
-    /// Records a call's real outcome and what was reported to the agent.
-    pub(crate) fn settle(&self, attempt: Attempt, reported: Reported, fate: AttemptOutcome) {
+    /// Records what was reported for a permit.
+    pub(crate) fn reported(&self, host: usize, service: PathId, reported: Reported) {
+        let at = self.now();
+        let facts = &mut self.lock().facts;
+        facts.ledger.reported(at, host, service, reported);
+        let refutes = reported == Reported::KnownFailure
+            || reported == Reported::Failed && !facts.ledger.last(host, service).has_known_failures;
+        if !refutes && facts.roster.levels(service).iter().any(|it| facts.agents.refuses(host, *it)) {
+            facts.ledger.last_mut(host, service).unrefuted_probes += 1;
+        }
+    }
+
+    /// Records a `Retry-After`.
+    pub(crate) fn asked_to_wait(&self, host: usize, service: PathId, wait: Duration) {
+        let at = self.now();
+        let facts = &mut self.lock().facts;
+        let until = at + wait.min(facts.roster.policy(service).recovery_timeout).mul_f64(1.1);
+        let last = facts.ledger.last_mut(host, service);
+        last.waits_until = last.waits_until.max(Some(until));
+    }
+
+    /// Returns whether a caller that leaves after this time could have expected a response.
+    pub(crate) fn is_overdue(&self, service: PathId, waited: Duration) -> bool {
+        waited >= self.lock().facts.roster.response_time(service)
+    }
+
+    /// Records a call's real outcome.
+    pub(crate) fn settle(&self, attempt: Attempt, fate: AttemptOutcome) {
         let at = self.now();
         let (host, service, from) = (attempt.host, attempt.service, attempt.from);
         let mut state = self.lock();
         let ledger = &mut state.facts.ledger;
-        ledger.reported(at, host, service, reported);
         match fate {
             AttemptOutcome::Good => ledger.bin(service, at).good += 1,
             AttemptOutcome::Made | AttemptOutcome::Failed | AttemptOutcome::TimedOut => {
@@ -208,12 +248,6 @@ impl World {
         let state = &mut *self.lock();
         let (odds, capacity) = (state.odds(at, host, service), state.capacity(at, service));
         !odds.is_futile() && state.oracle.admits(service, capacity, odds.leaves)
-    }
-}
-
-impl Attempt {
-    pub(crate) fn service(&self) -> PathId {
-        self.service
     }
 }
 

@@ -29,6 +29,7 @@ mod permission;
 mod probes;
 mod protection;
 mod ramp;
+mod readmission;
 mod returning;
 mod trips;
 
@@ -86,6 +87,7 @@ impl Judge {
             Box::new(alone::OwnBreakerOnly),
             Box::<latest_override::LatestOverride>::default(),
             Box::new(membership::AllReachEachOther),
+            Box::<readmission::Readmitted>::default(),
         ];
         Self { judged: all.into_iter().map(|invariant| (invariant, None)).collect() }
     }

@@ -90,6 +90,15 @@ pub(crate) struct LastCalls {
     pub(crate) good: Option<Duration>,
     /// When a call was reported as failed.
     pub(crate) failed: Option<Duration>,
+    /// Whether it has reported a timeout or throttling. A later error of an unknown kind may pass for a rejection.
+    pub(crate) has_known_failures: bool,
+    /// How many of its probes succeeded, or may have had no verdict.
+    pub(crate) unrefuted_probes: u64,
+    pub(crate) rejected: Option<Duration>,
+    /// When a request began that waits for its responses.
+    pub(crate) patient_request: Option<Duration>,
+    /// When the longest `Retry-After` ends, with the agent's cap and jitter.
+    pub(crate) waits_until: Option<Duration>,
 }
 
 /// How an attempt was reported.
@@ -97,8 +106,14 @@ pub(crate) struct LastCalls {
 pub(crate) enum Reported {
     /// As good.
     Good,
-    /// As failed.
+    /// As an error of a kind that agents do not know.
     Failed,
+    /// As timed out or throttled.
+    KnownFailure,
+    /// Given up when a response was due. The agent decides whether that is a failure.
+    Abandoned,
+    /// Without a verdict.
+    Cancelled,
 }
 
 impl Ledger {
@@ -140,7 +155,7 @@ impl Ledger {
 
     /// A host asks for a service.
     pub(crate) fn asked(&mut self, at: Duration, host: usize, service: PathId) {
-        let last = self.last.entry((host, service)).or_default();
+        let last = self.last_mut(host, service);
         last.asked = Some(at);
         last.asks += 1;
     }
@@ -158,7 +173,13 @@ impl Ledger {
                 good.push_back(at);
             }
             Reported::Failed => last.failed = Some(at),
+            Reported::KnownFailure | Reported::Abandoned => (last.failed, last.has_known_failures) = (Some(at), true),
+            Reported::Cancelled => {}
         }
+    }
+
+    pub(crate) fn last_mut(&mut self, host: usize, service: PathId) -> &mut LastCalls {
+        self.last.entry((host, service)).or_default()
     }
 
     pub(crate) fn last(&self, host: usize, service: PathId) -> LastCalls {

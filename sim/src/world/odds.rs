@@ -7,11 +7,12 @@ use super::facts::Facts;
 use super::roster::PathId;
 use super::service::{Condition, share_faster_than};
 use super::truth::Window;
+use crate::plan::HostEffect;
 
 /// What would become of a host's call to a service.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Odds {
-    /// The chance that it leaves the host.
+    /// The chance that it leaves the host, and passes that host's own errors and quotas.
     pub(crate) leaves: f64,
     /// The chance that a call that has left succeeds.
     succeeds_then: f64,
@@ -27,7 +28,11 @@ impl Odds {
         let is_lost =
             condition.down.is_some() || facts.truth.blocks_calls(host, roster.name(service), Window::moment(at));
         let succeeds_then = if is_lost { 0.0 } else { (1.0 - condition.errors) * (1.0 - condition.hangs) * in_time };
-        Self { leaves: 1.0 - facts.truth.host_failure_rate(host, at), succeeds_then }
+        let passes = facts.truth.host_effects(host, roster.name(service), at).map(|(_, effect)| match effect {
+            HostEffect::Errors { rate, .. } => 1.0 - rate,
+            HostEffect::Quota { to, .. } => (to / roster.call_rate(host, service)).min(1.0),
+        });
+        Self { leaves: (1.0 - facts.truth.host_failure_rate(host, at)) * passes.product::<f64>(), succeeds_then }
     }
 
     pub(crate) fn succeeds(self) -> f64 {

@@ -78,6 +78,15 @@ impl Rival {
         is_allowed.then_some(Ticket { sent: now, timeout, is_probe })
     }
 
+    /// Takes back the ticket of a call that has no outcome.
+    pub(super) fn cancel(&mut self, ticket: Ticket) {
+        match self {
+            Self::Unguarded | Self::Throttle(_) => {}
+            Self::ShortBreaker(breaker) => breaker.is_probing &= !ticket.is_probe,
+            Self::Aimd(aimd) => aimd.in_flight -= 1.0,
+        }
+    }
+
     pub(super) fn report(&mut self, now: Duration, ticket: Ticket, ending: Ending, rng: &mut StdRng) {
         match self {
             Self::Unguarded => {}

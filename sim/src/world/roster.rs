@@ -11,6 +11,7 @@ use breaker_agent::core::cluster::Authority;
 use breaker_agent::core::name::ServiceName;
 use breaker_agent::core::policy::{Policy, RampPlan, Rate};
 
+use crate::plan::pattern::Pattern;
 use crate::plan::{Callers, Mode, Run, Service};
 
 /// The number of a path: a service, or an ancestor of one.
@@ -47,8 +48,10 @@ struct PathSpec {
     covers: Vec<PathId>,
     /// Itself and its ancestors.
     levels: Vec<PathId>,
-    /// Calls a second of each host.
+    /// Requests a second of each host.
     rates: BTreeMap<usize, f64>,
+    /// Its callers and those of the services below it.
+    lines: Vec<Callers>,
     /// The shortest timeout among its callers.
     timeout: Duration,
     retries: u32,
@@ -79,6 +82,7 @@ impl Roster {
                 .collect(),
             levels: levels_of(name).filter_map(find).collect(),
             rates: rates_of(name, scenario.hosts(), &scenario.callers),
+            lines: calling(name, &scenario.callers).cloned().collect(),
             timeout: calling(name, &scenario.callers).map(|callers| callers.timeout).min().unwrap_or(PATIENCE),
             retries: calling(name, &scenario.callers).map(|callers| callers.retries).max().unwrap_or_default(),
             policy: policy(name).unwrap_or_default(),
@@ -159,14 +163,48 @@ impl Roster {
         &self.at(path).levels
     }
 
-    /// The hosts that call a path, with calls a second.
+    /// The hosts that call a path, with requests a second.
     pub(crate) fn callers(&self, path: PathId) -> &BTreeMap<usize, f64> {
         &self.at(path).rates
     }
 
-    /// How often one host calls a path, in calls a second.
+    /// How often one host calls a path, in requests a second.
     pub(crate) fn rate(&self, host: usize, path: PathId) -> f64 {
         self.callers(path).get(&host).copied().unwrap_or_default()
+    }
+
+    /// The same in calls a second.
+    pub(crate) fn call_rate(&self, host: usize, path: PathId) -> f64 {
+        self.lines_to(host, path).map(Callers::call_rate).sum()
+    }
+
+    /// The same in requests a second that wait for a response or a timeout.
+    pub(crate) fn patient_rate(&self, host: usize, path: PathId) -> f64 {
+        self.lines_to(host, path).map(|line| line.rate * line.pattern.patient_share()).sum()
+    }
+
+    /// The calls a second of all hosts.
+    pub(crate) fn demand(&self, path: PathId) -> f64 {
+        self.callers(path).keys().map(|host| self.call_rate(*host, path)).sum()
+    }
+
+    /// The callers of a path on one host.
+    pub(crate) fn lines_to(&self, host: usize, path: PathId) -> impl Iterator<Item = &Callers> {
+        self.at(path).lines.iter().filter(move |line| line.hosts.is_empty() || line.hosts.contains(&host))
+    }
+
+    /// The patterns of a path's callers on all hosts.
+    pub(crate) fn patterns(&self, path: PathId) -> impl Iterator<Item = Pattern> {
+        self.at(path).lines.iter().map(|line| line.pattern)
+    }
+
+    /// The median time until a healthy service's response arrives.
+    pub(crate) fn response_time(&self, service: PathId) -> Duration {
+        self.service(service).map_or(Duration::ZERO, |service| service.latency) + self.round_trip
+    }
+
+    pub(crate) fn policy(&self, path: PathId) -> &Policy {
+        &self.at(path).policy
     }
 
     pub(crate) fn timeout(&self, path: PathId) -> Duration {

@@ -30,8 +30,7 @@ pub(crate) struct ServiceQueue {
     /// The calls being served, by when they end and a serial number.
     served: BTreeMap<(Duration, u64), Call>,
     started: u64,
-    /// The calls that its rate limit has saved up, and when that was.
-    quota: (f64, Duration),
+    quota: Quota,
     answers: BTreeMap<(Duration, u64), Answer>,
     answered: u64,
     rng: StdRng,
@@ -119,6 +118,22 @@ pub(crate) enum Note {
     Full,
 }
 
+/// The calls that a rate limit has saved up.
+#[derive(Default)]
+pub(super) struct Quota {
+    saved: f64,
+    at: Duration,
+}
+
+impl Quota {
+    /// Applies a limit of `rate` calls a second to a call.
+    pub(super) fn throttles(&mut self, at: Duration, rate: f64) -> bool {
+        let saved = (self.saved + at.saturating_sub(self.at).as_secs_f64() * rate).min((rate * QUOTA_BURST).max(1.0));
+        *self = Self { saved: if saved < 1.0 { saved } else { saved - 1.0 }, at };
+        saved < 1.0
+    }
+}
+
 impl Condition {
     pub(crate) const WELL: Self = Self {
         down: None,
@@ -140,7 +155,7 @@ impl ServiceQueue {
             waiting: VecDeque::new(),
             served: BTreeMap::new(),
             started: 0,
-            quota: (0.0, Duration::ZERO),
+            quota: Quota::default(),
             answers: BTreeMap::new(),
             answered: 0,
             rng: StdRng::seed_from_u64(seed),
@@ -199,7 +214,7 @@ impl ServiceQueue {
         self.bites.capacity += u64::from(self.is_stalled() || is_full && self.condition.capacity < 1.0);
         if let Some(mode) = self.condition.down {
             self.strike_down(call.at, mode, call);
-        } else if self.throttles(call.at) {
+        } else if self.condition.rate_limit.is_some_and(|rate| self.quota.throttles(call.at, rate)) {
             self.bites.throttled += 1;
             self.answer(call.at, call, Verdict::Throttled);
         } else if is_full {
@@ -242,15 +257,6 @@ impl ServiceQueue {
 
     fn is_busy(&self) -> bool {
         self.served.len() >= self.service.shape.workers.unwrap_or(1)
-    }
-
-    /// Applies the rate limit to a call.
-    fn throttles(&mut self, at: Duration) -> bool {
-        let Some(rate) = self.condition.rate_limit else { return false };
-        let (saved, since) = self.quota;
-        let saved = (saved + at.saturating_sub(since).as_secs_f64() * rate).min((rate * QUOTA_BURST).max(1.0));
-        self.quota = (if saved < 1.0 { saved } else { saved - 1.0 }, at);
-        saved < 1.0
     }
 
     fn serve_next(&mut self, at: Duration) -> Option<Note> {

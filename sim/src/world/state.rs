@@ -28,7 +28,7 @@ use super::overrides::OverrideRegister;
 use super::plots::HostStates;
 use super::rejections::SpareCapacity;
 use super::roster::{PathId, Roster};
-use super::service::{Answer, Call, Condition, Note, ServiceQueue};
+use super::service::{Answer, Call, Condition, Note, Quota, ServiceQueue};
 use super::timeline::Timeline;
 use super::truth::{Truth, Window};
 use super::{Clock, trace_events};
@@ -45,6 +45,8 @@ pub(super) struct State {
     pub(super) host_failures: BTreeMap<usize, u64>,
     /// Successes that were reported as failures.
     pub(super) lies: BTreeMap<(usize, PathId), u64>,
+    /// The quotas of single hosts, by fault and host.
+    pub(super) quotas: BTreeMap<(usize, usize), Quota>,
     /// Each fault's hit count when it began.
     pub(super) struck_before: BTreeMap<usize, u64>,
     pub(super) bit: Vec<u64>,
@@ -70,6 +72,7 @@ impl State {
             timeline: Timeline::new(&run.scenario.faults, Names::of(&run.scenario)),
             host_failures: BTreeMap::new(),
             lies: BTreeMap::new(),
+            quotas: BTreeMap::new(),
             struck_before: BTreeMap::new(),
             bit: vec![0; run.scenario.faults.len()],
             judge: Judge::new(),

@@ -40,6 +40,7 @@ pub(crate) fn run(hosts: usize, services: &[&str], faults: Vec<Fault>) -> Run {
         rate: 10.0,
         timeout: Duration::from_millis(500),
         declares_timeout: true,
+        pattern: Default::default(),
         retries: 0,
         hosts: Vec::new(),
     };
@@ -175,7 +176,8 @@ impl Stand {
             AttemptOutcome::Made => (Reported::Failed, Close::Excused),
             AttemptOutcome::Failed | AttemptOutcome::TimedOut => (Reported::Failed, Close::Lost),
         };
-        world.settle(attempt, reported, fate);
+        world.reported(host, path, reported);
+        world.settle(attempt, fate);
         world.close(demand, close);
         self
     }
@@ -186,7 +188,8 @@ impl Stand {
         let demand = world.demand(host, path);
         let attempt = world.grant(&world.ask(host, path), Some(&Standing::Allowed));
         move || {
-            world.settle(attempt, Reported::Failed, AttemptOutcome::Failed);
+            world.reported(host, path, Reported::Failed);
+            world.settle(attempt, AttemptOutcome::Failed);
             world.close(demand, Close::Lost);
         }
     }

@@ -41,6 +41,7 @@ fn describe(notice: &ClusterNotice) -> (&'static str, u64, String) {
         }
         ClusterNotice::HalfOpen { number } => ("half_open", *number, String::from("-")),
         ClusterNotice::Probe { number, probe } => ("probe", *number, probe.to_string()),
+        ClusterNotice::ExtraProbe { number } => ("extra_probe", *number, String::from("-")),
         ClusterNotice::Probed { number, probe, good } => {
             ("probed", *number, format!("{probe} {}", if *good { "good" } else { "failed" }))
         }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::partition::blocks_calls;
-use crate::plan::{Cuts, Endpoint, Fault, FaultKind};
+use crate::plan::{Cuts, Endpoint, Fault, FaultKind, HostEffect};
 
 use super::roster::{PathId, Roster};
 use super::{FaultEdge, HostChange};
@@ -72,6 +72,12 @@ impl Window {
     }
 }
 
+impl FaultSpan {
+    fn overlaps(&self, window: Window) -> bool {
+        self.begun.is_some_and(|begun| begun <= window.to) && self.ended.is_none_or(|ended| ended > window.from)
+    }
+}
+
 impl Truth {
     pub(crate) fn new(hosts: usize, faults: &[Fault]) -> Self {
         let span = |fault: &Fault| FaultSpan { fault: fault.clone(), begun: None, ended: None };
@@ -121,11 +127,20 @@ impl Truth {
 
     /// The faults that were in force at some time of the window. At the moment of its end a fault is not.
     pub(crate) fn in_force(&self, window: Window) -> impl Iterator<Item = &FaultKind> {
-        let span = self.faults.iter();
-        span.filter(move |span| {
-            span.begun.is_some_and(|begun| begun <= window.to) && span.ended.is_none_or(|ended| ended > window.from)
+        self.faults.iter().filter(move |span| span.overlaps(window)).map(|span| &span.fault.what)
+    }
+
+    /// Returns what a service does to the calls of one host, with the index of each fault.
+    pub(crate) fn host_effects(
+        &self,
+        host: usize,
+        name: &str,
+        at: Duration,
+    ) -> impl Iterator<Item = (usize, HostEffect)> {
+        self.faults.iter().enumerate().filter_map(move |(index, span)| {
+            let FaultKind::PerHost { service, hosts, effect } = &span.fault.what else { return None };
+            (span.overlaps(Window::moment(at)) && service == name && hosts.contains(&host)).then_some((index, *effect))
         })
-        .map(|span| &span.fault.what)
     }
 
     /// Faults with the time each began and ended.
@@ -175,13 +190,16 @@ impl Truth {
     }
 
     /// Whether a host's calls to a path were made to fail, or to look so, at some time of the window: it was sick, its
-    /// clients lied, or it was stopped while calls were on their way.
+    /// clients lied, the service singled it out, or it was stopped while calls were on their way.
     pub(crate) fn is_made_to_fail(&self, roster: &Roster, host: usize, path: PathId, window: Window) -> bool {
-        let lies = |service: &str| roster.find(service).is_some_and(|service| roster.covers(path).contains(&service));
+        let is_covered =
+            |service: &str| roster.find(service).is_some_and(|service| roster.covers(path).contains(&service));
         let stopped = self.host(host).last_pause.is_some_and(|pause| window.has(pause));
         let harmed = self.in_force(window).any(|what| match what {
             FaultKind::SickHost { hosts, .. } => hosts.contains(&host),
-            FaultKind::Liar { hosts, service } => hosts.contains(&host) && lies(service),
+            FaultKind::Liar { hosts, service } | FaultKind::PerHost { hosts, service, .. } => {
+                hosts.contains(&host) && is_covered(service)
+            }
             _ => false,
         });
         harmed || stopped || self.host(host).is == HostStatus::Paused
@@ -218,7 +236,9 @@ impl Truth {
             let Some(begun) = span.begun else { continue };
             let bad = match &span.fault.what {
                 FaultKind::SickHost { hosts, .. } => hosts.contains(&host) || hosts.len() > 1,
-                FaultKind::Liar { hosts, .. } => hosts.contains(&host) || hosts.len() > 1,
+                FaultKind::Liar { hosts, .. } | FaultKind::PerHost { hosts, .. } => {
+                    hosts.contains(&host) || hosts.len() > 1
+                }
                 // These are covered by the hosts' status.
                 FaultKind::Crash { .. } | FaultKind::Pause { .. } | FaultKind::RollingRestart { .. } => continue,
                 what => is_of_network(what) || harms(roster, path, what, JudgedBy::Itself),
@@ -291,6 +311,7 @@ fn is_of_network(what: &FaultKind) -> bool {
         FaultKind::ServiceDown { .. }
         | FaultKind::ServiceErrors { .. }
         | FaultKind::RateLimit { .. }
+        | FaultKind::PerHost { .. }
         | FaultKind::ServiceSlow { .. }
         | FaultKind::Capacity { .. }
         | FaultKind::SickHost { .. }

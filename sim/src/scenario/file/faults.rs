@@ -14,8 +14,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::hosts::Endpoints;
-use super::scalar::{duration, plain_duration, time, word};
-use super::services::required;
+use super::scalar::{duration, plain_duration, required, time, word};
 use crate::plan::{Fault, FaultKind};
 
 use self::kinds::{KINDS, Kind, Length};

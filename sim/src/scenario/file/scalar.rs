@@ -7,8 +7,22 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use breaker_agent::config::yaml::error::Findings;
-use breaker_agent::config::yaml::section::Found;
+use breaker_agent::config::yaml::section::{Found, Section};
 use breaker_agent::config::yaml::tree::{Scalar, ScalarKind, Value, quoted};
+
+/// Looks up a required key, and reports an error if it is missing.
+pub(super) fn required<'a>(
+    found: &Found<'a>,
+    section: &Section<'a>,
+    key: &str,
+    findings: &mut Findings,
+) -> Option<Found<'a>> {
+    let below = section.found(key);
+    if below.is_none() && matches!(found.node.value, Value::Map(_) | Value::Nothing) {
+        found.complain(findings, format!("expected the key {key}"));
+    }
+    below
+}
 
 /// Reads a scalar, and reports an error if it is invalid.
 pub(super) fn word<T>(

@@ -16,8 +16,10 @@ use breaker_agent::config::yaml::tree::{Scalar, Value, quoted};
 use breaker_agent::core::name::ServiceName;
 
 use super::hosts::{Endpoints, REST, host_number};
+use super::pattern;
 use super::scalar::{
-    count, count_of, decimal, duration, duration_of, percentage_of, rate, rate_of, share, switch, text, unknown, word,
+    count, count_of, decimal, duration, duration_of, percentage_of, rate, rate_of, required, share, switch, text,
+    unknown, word,
 };
 use crate::metric::plain;
 use crate::plan::{Callers, Service, Shape, Warmup};
@@ -206,18 +208,21 @@ pub(super) fn callers(found: &Found<'_>, places: &Endpoints, findings: &mut Find
 }
 
 fn callers_of(found: &Found<'_>, places: &Endpoints, findings: &mut Findings) -> Option<Vec<Callers>> {
-    let section = found.section(&["service", "rate", "timeout", "declares_timeout", "retries", "hosts"], findings);
+    let keys = ["service", "rate", "timeout", "declares_timeout", "retries", "hosts"];
+    let section = found.section(&[&keys[..], &pattern::KEYS].concat(), findings);
     let service = required(found, &section, "service", findings);
     let rate_found = required(found, &section, "rate", findings);
     let timeout = section.found("timeout").map_or(Some(TIMEOUT), |found| duration(&found, findings));
     let declares_timeout = section.found("declares_timeout").map_or(Some(true), |found| switch(&found, findings));
     let retries = section.found("retries").map_or(Some(0), |found| count(&found, findings, &RETRIES));
     let hosts = section.found("hosts").map_or(Some(Vec::new()), |found| places.set_of_hosts(&found, findings));
+    let pattern = pattern::read(&section, timeout, findings);
     let services = service_named(&service?, places, findings);
     let rate = rate(&rate_found?, findings);
     let line = Callers {
         service: String::new(),
         rate: rate?,
+        pattern: pattern?,
         timeout: timeout?,
         declares_timeout: declares_timeout?,
         retries: u32::try_from(retries?).ok()?,
@@ -236,20 +241,6 @@ pub(super) fn service_named(found: &Found<'_>, places: &Endpoints, findings: &mu
         return None;
     }
     Some(names)
-}
-
-/// Looks up a required key, and reports an error if it is missing.
-pub(super) fn required<'a>(
-    found: &Found<'a>,
-    section: &Section<'a>,
-    key: &str,
-    findings: &mut Findings,
-) -> Option<Found<'a>> {
-    let below = section.found(key);
-    if below.is_none() && matches!(found.node.value, Value::Map(_) | Value::Nothing) {
-        found.complain(findings, format!("expected the key {key}"));
-    }
-    below
 }
 
 /// The default: a nearby service.

@@ -2,6 +2,7 @@
 
 mod faulty;
 mod limits;
+mod patterns;
 mod pools;
 mod properties;
 mod sets;

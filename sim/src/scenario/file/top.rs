@@ -13,8 +13,8 @@ use breaker_agent::config::yaml::tree::{Node, Value, quoted};
 use breaker_agent::core::guards::Guards;
 
 use super::hosts::{Endpoints, REST, host_number};
-use super::scalar::{count, duration, plain_duration, share, switch, word};
-use super::services::{self, required};
+use super::scalar::{count, duration, plain_duration, required, share, switch, word};
+use super::services::{self};
 use super::{Changes, agent, expect, faults};
 use crate::plan::topology::Topology;
 use crate::plan::{Callers, FaultKind, Link, Scenario, Zone};
@@ -71,7 +71,8 @@ fn services_and_callers(top: &Section<'_>, scenario: &mut Scenario, findings: &m
         top.found("callers").map(|found| services::callers(&found, &places, findings)).unwrap_or_default();
     let (hosts, is_demand_known) = (scenario.hosts(), findings.count() == errors);
     for (name, found) in names {
-        let calls = |line: &Callers| line.rate * if line.hosts.is_empty() { hosts } else { line.hosts.len() } as f64;
+        let calls =
+            |line: &Callers| line.call_rate() * if line.hosts.is_empty() { hosts } else { line.hosts.len() } as f64;
         let demand = scenario.callers.iter().filter(|line| line.service == name).map(calls).sum();
         if let Some(service) = services::service(&found, is_demand_known.then_some(demand), findings) {
             scenario.services.insert(name, service);

@@ -83,8 +83,27 @@ fn the_swarm_is_another_with_each_seed_and_over_in_time() {
             texts.insert(format!("{:?}", run.scenario));
         }
     }
-    assert_eq!(kinds.len(), 20, "every kind of fault is drawn");
+    assert_eq!(kinds.len(), 21, "every kind of fault is drawn");
     assert!(texts.len() > 1_100, "{}", texts.len());
+}
+
+/// These are the seeds of `tests/simulations`.
+#[test]
+fn the_first_swarms_draw_every_pattern_and_every_difference_between_hosts() {
+    let draw = |seed| Draw { seed, hosts: None, fabric: FabricKind::Memory };
+    let texts: String = (1..=20).map(|seed| crate::scenario::swarm::text(draw(seed))).collect();
+    let features = [
+        ["fan_out", "cancel_siblings: on"],
+        ["retries", "nested"],
+        ["retries", "quiet_streams"],
+        ["retries", "impatient"],
+        ["retries", "hosts"],
+        ["service_errors", "hosts"],
+        ["retry_after", "hosts"],
+    ];
+    for keys in features {
+        assert!(texts.lines().any(|line| keys.iter().all(|key| line.contains(key))), "{keys:?}");
+    }
 }
 
 #[test]

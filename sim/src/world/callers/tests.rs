@@ -10,6 +10,7 @@ use tokio::sync::Notify;
 
 use super::super::{FaultEdge, World};
 use super::*;
+use crate::plan::pattern::Impatience;
 use crate::plan::{
     Cuts, Down, Endpoint, FabricKind, Fault, FaultKind, Link, Mode, Run, Scenario, Service, Shape, Zone,
 };
@@ -77,6 +78,7 @@ fn run(rate: f64, retries: u32, faults: Vec<FaultKind>) -> Run {
         rate,
         timeout: Duration::from_millis(200),
         declares_timeout: true,
+        pattern: Default::default(),
         retries,
         hosts: Vec::new(),
     };
@@ -231,7 +233,7 @@ async fn a_liar_is_served_and_reports_failures() {
 
 #[tokio::test(start_paused = true)]
 async fn what_a_stopped_host_would_have_called_is_not_made_up_for() {
-    let callers = run(10.0, 0, vec![]).scenario.callers.remove(0);
+    let callers = Arc::new(run(10.0, 0, vec![]).scenario.callers.remove(0));
     let mut line = CallStream { service: PathId(0), callers, rng: StdRng::seed_from_u64(1), next: Instant::now() };
     let woken = Instant::now() + Duration::from_secs(60);
     assert!(line.due(woken).is_empty());
@@ -239,4 +241,68 @@ async fn what_a_stopped_host_would_have_called_is_not_made_up_for() {
     // A timer that is late by the limit is only late.
     let just_late = line.next + STOPPED_MIN;
     assert!(!line.due(just_late).is_empty());
+}
+
+fn patterned(pattern: Pattern, faults: Vec<FaultKind>) -> Run {
+    let mut run = Run { mode: Mode::Unguarded, ..run(2.0, 0, faults) };
+    run.scenario.callers[0].pattern = pattern;
+    run
+}
+
+fn down(mode: Down) -> Vec<FaultKind> {
+    vec![FaultKind::ServiceDown { service: "payments".to_owned(), mode }]
+}
+
+fn per_host(host: usize, effect: HostEffect) -> Vec<FaultKind> {
+    vec![FaultKind::PerHost { service: "payments".to_owned(), hosts: vec![host], effect }]
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_error_of_a_fan_out_can_cancel_its_siblings() {
+    // Half of the calls succeed, but all four of a request only once in sixteen times.
+    for (cancels_siblings, served) in [(false, 0.44..0.56), (true, 0.02..0.12)] {
+        let pattern = Pattern { fan_out: 4, cancels_siblings, ..Pattern::default() };
+        let (sum, ..) =
+            lived(&patterned(pattern, per_host(0, HostEffect::Errors { rate: 0.5, mode: Down::Refuse }))).await;
+        assert!((680..920).contains(&sum.demand), "{sum:?}");
+        assert!(served.contains(&(f64::from(sum.served) / f64::from(sum.demand))), "{sum:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_nested_request_takes_two_permits_for_one_call() {
+    let pattern = Pattern { nested: Some(Duration::from_millis(5)), ..Pattern::default() };
+    let (sum, _, world) = lived(&patterned(pattern, vec![])).await;
+    assert!(sum.served > 150 && sum.offered == sum.granted, "{sum:?}");
+    assert_eq!(last_reports(&world).asks, 2 * u64::from(sum.offered));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_quiet_stream_reports_an_error_or_nothing() {
+    for (faults, is_served, fails) in
+        [(vec![], true, false), (down(Down::Hang), false, false), (down(Down::Refuse), false, true)]
+    {
+        let (sum, _, world) = lived(&patterned(Pattern { quiet_streams: 1.0, ..Pattern::default() }, faults)).await;
+        let last = last_reports(&world);
+        assert_eq!((sum.served > 0, last.failed.is_some(), last.good), (is_served, fails, None));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_impatient_callers_call_fails_only_if_its_response_was_due() {
+    for (ms, fails) in [(2, false), (50, true)] {
+        let impatient = Some(Impatience { share: 1.0, after: Duration::from_millis(ms) });
+        let (sum, ..) = lived(&patterned(Pattern { impatient, ..Pattern::default() }, down(Down::Hang))).await;
+        assert_eq!(sum.failed > 150, fails, "{sum:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_quota_throttles_only_its_own_host() {
+    let quota = HostEffect::Quota { to: 0.1, retry_after: Some(Duration::from_secs(5)) };
+    for (host, served) in [(0, 8..11), (1, 150..250)] {
+        let (sum, bit, world) = lived(&patterned(Pattern::default(), per_host(host, quota))).await;
+        assert!(served.contains(&sum.served) && bit[0] == u64::from(sum.failed), "{sum:?}");
+        assert_eq!(last_reports(&world).waits_until.is_some(), host == 0);
+    }
 }

@@ -71,7 +71,7 @@ impl HasCause {
     /// Returns the time by which the breaker had to close, if that has passed.
     fn overdue_since(&self, facts: &Facts, at: Duration, host: usize, path: PathId) -> Option<Duration> {
         let Facts { roster, truth, ledger, .. } = facts;
-        let calls_enough = |of: usize| truth.is_live(of) && roster.rate(of, path) >= RATE_MIN;
+        let calls_enough = |of: usize| truth.is_live(of) && roster.patient_rate(of, path) >= RATE_MIN;
         let shows_recovery = match roster.callers(path).contains_key(&host) {
             true => calls_enough(host),
             false => roster.follows_overrides && (0..roster.hosts()).any(calls_enough),

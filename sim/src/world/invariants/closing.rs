@@ -19,6 +19,7 @@ use crate::world::facts::{Facts, WorldEvent};
 use crate::world::roster::PathId;
 use crate::world::truth::{HostStatus, Window};
 
+use super::readmission::{hold, triplings};
 use super::{Invariant, breaker_label};
 
 /// L2, and L8 for hosts that were sick.
@@ -148,11 +149,17 @@ impl OpenDeadlines {
         }
         let in_opening = facts.agents.number(host, path).is_some();
         let callers = facts.roster.callers(path).iter().filter(|(of, _)| in_opening || **of == host);
-        let rate: f64 = callers.filter(|(of, _)| facts.truth.is_live(**of)).map(|(_, rate)| rate).sum();
-        let calls = Duration::try_from_secs_f64(PROBES * CALLS / rate).ok()?;
+        let rate: f64 = callers
+            .filter(|(of, _)| facts.truth.is_live(**of))
+            .map(|(of, _)| facts.roster.patient_rate(*of, path))
+            .sum();
+        let rounds = PROBES + f64::from(triplings(&facts.roster, host, path));
+        let calls =
+            Duration::try_from_secs_f64(rounds * CALLS / rate).ok()? + hold(&facts.roster, host, path).mul_f64(rounds);
+        let asked_to_wait = facts.ledger.last(host, path).waits_until.unwrap_or_default();
         let doublings = (facts.roster.hosts() as f64).log2().ceil();
         let probes = PROBE_WAIT + RANK.mul_f64(doublings) + SPACED + facts.roster.timeout(path);
-        Some(end.until.max(calm).max(life.since) + PROPAGATION + probes + calls)
+        Some(end.until.max(asked_to_wait).max(calm).max(life.since) + PROPAGATION + probes + calls)
     }
 }
 

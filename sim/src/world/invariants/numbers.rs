@@ -61,7 +61,7 @@ impl Invariant for Rising {
             }
             WorldEvent::Notice { host, path, notice: Notice::Cluster(ClusterNotice::Left { reason, .. }), .. } => {
                 self.known.entry((*host, *path)).or_default().may_return =
-                    !matches!(reason, Reason::ProbesSucceeded { .. });
+                    !matches!(reason, Reason::ProbesSucceeded { .. } | Reason::NoFailures);
                 None
             }
             WorldEvent::Notice { host, path, notice: Notice::Changed(change), .. }

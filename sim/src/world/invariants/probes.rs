@@ -4,20 +4,22 @@
 //! success. Any 60 s may exceed it by a quarter, for claims that cross in transit, unless the scenario sets its own
 //! bound. While hosts are HalfOpen and calls arrive, a probe must follow the pace within 100 ms per doubling of the
 //! ranks.
+//!
+//! Probes on a kept turn are outside the budget. Each probe that did not fail earns its host at most three of them.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use breaker_agent::core::breaker::notice::{ClusterNotice, Notice};
 use breaker_agent::core::digest::Phase;
 use breaker_agent::core::recovery::probes::{GAP_FIRST, GAP_MAX};
 
-use crate::plan::FaultKind;
 use crate::world::facts::{Facts, WorldEvent};
 use crate::world::roster::PathId;
 use crate::world::truth::Window;
 
-use super::Invariant;
+use super::trips::is_quorum;
+use super::{Invariant, breaker_label};
 
 /// The hosts that hear each other, as the ground truth names them.
 type Group = Vec<Option<usize>>;
@@ -29,6 +31,8 @@ pub(super) struct ProbeBudget {
     probes: BTreeMap<PathId, VecDeque<(Duration, Group)>>,
     /// Since when, and until when, a service is probed at the faster pace.
     fast: BTreeMap<PathId, Vec<(Duration, Option<Duration>)>>,
+    /// The probes that each host has sent on a kept turn.
+    extra: BTreeMap<(usize, PathId), u64>,
 }
 
 impl Invariant for ProbeBudget {
@@ -52,6 +56,7 @@ impl Invariant for ProbeBudget {
                     *until = Some(at);
                 }
             }
+            ClusterNotice::ExtraProbe { .. } => return self.extra_probe(facts, *host, *path),
             ClusterNotice::Probe { .. } => {
                 let isolated = facts.agents.host(*host).is_some_and(|agent| agent.isolated_since.is_some());
                 let alone = vec![Some(*host)];
@@ -66,6 +71,15 @@ impl Invariant for ProbeBudget {
 }
 
 impl ProbeBudget {
+    fn extra_probe(&mut self, facts: &Facts, host: usize, path: PathId) -> Option<String> {
+        let extra = self.extra.entry((host, path)).or_default();
+        *extra += 1;
+        let earned: u64 =
+            facts.roster.covers(path).iter().map(|it| 3 * facts.ledger.last(host, *it).unrefuted_probes).sum();
+        (*extra > earned)
+            .then(|| format!("{} sent {extra} extra probes and earned {earned}", breaker_label(facts, host, path)))
+    }
+
     fn probe(&mut self, facts: &Facts, at: Duration, path: PathId, group: &Group) -> Option<String> {
         let window = Window::before(at, MINUTE);
         let probes = self.probes.entry(path).or_default();
@@ -124,13 +138,12 @@ fn look(facts: &Facts, at: Duration, path: PathId, moved: &mut Duration) -> Opti
         facts.agents.host(*host).is_some_and(|it| it.isolated_since.is_none() && it.outlier_since.is_none())
     };
     let halfway = |host: &usize| facts.agents.of(*host, path).stay.is_some_and(|stay| stay.phase == Phase::HalfOpen);
-    let callers: Vec<usize> = facts.truth.live().filter(|host| fit(host) && halfway(host)).collect();
-    let asks_to_wait = facts.truth.faults().any(|(fault, begun, ended)| match fault.what {
-        FaultKind::RateLimit { retry_after: Some(wait), .. } => {
-            begun.is_some() && ended.is_none_or(|ended| at < ended + wait.mul_f64(1.1))
-        }
-        _ => false,
-    });
+    let waits =
+        |host: &usize| facts.roster.covers(path).iter().any(|it| facts.ledger.last(*host, *it).waits_until > Some(at));
+    let callers: Vec<usize> = facts.truth.live().filter(|host| fit(host) && halfway(host) && !waits(host)).collect();
+    let all = facts.roster.callers(path).keys().copied().filter(|host| facts.truth.is_live(*host)).collect();
+    let waiting = facts.roster.callers(path).keys().copied().filter(waits).collect::<BTreeSet<_>>();
+    let asks_to_wait = waiting.iter().any(|host| is_quorum(&facts.roster, *host, &waiting, &all));
     if callers.is_empty() || asks_to_wait || facts.truth.is_network_troubled(Window::before(at, SETTLING)) {
         *moved = at;
         return None;

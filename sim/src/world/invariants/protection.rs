@@ -4,7 +4,7 @@
 //! flight when the service died or when 99 % refused. Failed calls are retried at once, so the call rate is demand
 //! times attempts. Only an isolated outage is judged: no other fault during it or in the minute before, and all hosts
 //! running and known to each other. A scenario's own bound on failed calls replaces this one. In a fleet, each pool
-//! has a minimum of its own.
+//! has a minimum of its own. The calls of a fan-out fail together on one host, so they count as one.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -111,7 +111,9 @@ impl TotalOutage {
         let minimum = facts.roster.minimum(self.service) as f64;
         let pools: BTreeSet<_> =
             facts.roster.callers(self.service).keys().map(|host| facts.roster.pool(*host)).collect();
-        let most = (3.0 * minimum * pools.len() as f64).max(DETECTION * rate) + (self.in_flight + in_flight) as f64;
+        let fan_out = facts.roster.patterns(self.service).map(|pattern| pattern.fan_out).max().unwrap_or(1);
+        let most = (3.0 * minimum * pools.len() as f64).max(DETECTION * rate) * f64::from(fan_out)
+            + (self.in_flight + in_flight) as f64;
         (failed as f64 > most).then(|| {
             let (name, from) = (facts.roster.name(self.service), self.from.as_secs_f64());
             let end = if matches!(self.end, OutageProgress::Refused { .. }) {

@@ -13,7 +13,7 @@ use breaker_agent::core::breaker::notice::{ClusterNotice, Notice, WayIn};
 use breaker_agent::core::breaker::state::StateKind;
 
 use crate::world::facts::{Facts, WorldEvent};
-use crate::world::roster::PathId;
+use crate::world::roster::{PathId, Roster};
 use crate::world::truth::{JudgedBy, Viewpoint, Window};
 
 use super::{Invariant, breaker_label};
@@ -80,16 +80,20 @@ impl Invariant for OthersStayClosed {
         }
         let (_, bad) = truth.callers(roster, *path, window);
         let callers: BTreeSet<usize> = roster.callers(*path).keys().copied().filter(|at| truth.is_live(*at)).collect();
-        let zone = |of: &&usize| roster.zone(**of) == roster.zone(*host);
-        let is_quorum = |bad: usize, callers: usize| bad as f64 >= (QUORUM * callers as f64).max(FAILING_MIN as f64);
-        let in_zone = is_quorum(bad.iter().filter(zone).count(), callers.iter().filter(zone).count());
-        if in_zone || is_quorum(bad.len(), callers.len()) {
+        if is_quorum(roster, *host, &bad, &callers) {
             return None;
         }
         let (label, bad, callers) = (breaker_label(facts, *host, *path), bad.len(), callers.len());
         let reason = changed.reason.code();
         Some(format!("{label} left Closed ({reason}) while {bad} of {callers} callers were faulty, lying or stopped"))
     }
+}
+
+/// Returns whether some of the callers are enough for a trip, among all of them or in a host's zone.
+pub(super) fn is_quorum(roster: &Roster, host: usize, some: &BTreeSet<usize>, callers: &BTreeSet<usize>) -> bool {
+    let in_zone = |hosts: &BTreeSet<usize>| hosts.iter().filter(|of| roster.zone(**of) == roster.zone(host)).count();
+    let suffice = |some: usize, callers: usize| some as f64 >= (QUORUM * callers as f64).max(FAILING_MIN as f64);
+    suffice(in_zone(some), in_zone(callers)) || suffice(some.len(), callers.len())
 }
 
 /// What S1 says: this, and what `first_hand` holds.
@@ -103,7 +107,7 @@ const RECEIVED_LATE: f64 = 0.75;
 const ON_ITS_WAY: Duration = Duration::from_secs(3);
 
 /// Two hosts at least must find a service failing.
-const FAILING_MIN: usize = 2;
+pub(super) const FAILING_MIN: usize = 2;
 
 /// And this part of its callers.
 const QUORUM: f64 = 0.3;

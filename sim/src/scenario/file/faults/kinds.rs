@@ -6,11 +6,11 @@ use breaker_agent::config::yaml::error::Findings;
 use breaker_agent::config::yaml::section::{Found, Section};
 
 use super::super::groups;
-use super::super::services::{required, service_named};
+use super::super::services::service_named;
 use super::Reader;
 use super::operations::{clock_skew, join, leave, operator};
-use crate::plan::{Cuts, Down, FaultKind};
-use crate::scenario::file::scalar::{duration, rate, share, word};
+use crate::plan::{Cuts, Down, FaultKind, HostEffect};
+use crate::scenario::file::scalar::{duration, rate, required, share, word};
 
 /// A kind of fault.
 pub(super) struct Kind {
@@ -78,14 +78,22 @@ fn mode<'a>(reader: &mut Reader<'a, '_>, section: &Section<'a>) -> Option<Down> 
 
 fn service_errors<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, section: &Section<'a>) -> Option<Vec<FaultKind>> {
     let mode = mode(reader, section);
-    let ((services, rate), mode) = of_service(reader, value, "rate", share).zip(mode)?;
-    Some(services.into_iter().map(|service| FaultKind::ServiceErrors { service, rate, mode }).collect())
+    let (((services, rate), hosts), mode) = of_callers(reader, value, "rate", share).zip(mode)?;
+    let fault = |service| match hosts.clone() {
+        Some(hosts) => FaultKind::PerHost { service, hosts, effect: HostEffect::Errors { rate, mode } },
+        None => FaultKind::ServiceErrors { service, rate, mode },
+    };
+    Some(services.into_iter().map(fault).collect())
 }
 
 fn rate_limit<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, section: &Section<'a>) -> Option<Vec<FaultKind>> {
     let wait = section.found("retry_after").map_or(Some(None), |found| duration(&found, reader.findings).map(Some));
-    let ((services, to), retry_after) = of_service(reader, value, "to", rate).zip(wait)?;
-    Some(services.into_iter().map(|service| FaultKind::RateLimit { service, to, retry_after }).collect())
+    let (((services, to), hosts), retry_after) = of_callers(reader, value, "to", rate).zip(wait)?;
+    let fault = |service| match hosts.clone() {
+        Some(hosts) => FaultKind::PerHost { service, hosts, effect: HostEffect::Quota { to, retry_after } },
+        None => FaultKind::RateLimit { service, to, retry_after },
+    };
+    Some(services.into_iter().map(fault).collect())
 }
 
 fn service_slow<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<FaultKind>> {
@@ -98,16 +106,38 @@ fn capacity<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>)
     Some(services.into_iter().map(|service| FaultKind::Capacity { service, to }).collect())
 }
 
+/// The services of a fault, and its strength.
+type Target<T> = (Vec<String>, T);
+
+type Read<T> = fn(&Found<'_>, &mut Findings) -> Option<T>;
+
 /// `{service: NAME, KEY: VALUE}`.
-fn of_service<'a, T>(
+fn of_service<'a, T>(reader: &mut Reader<'a, '_>, value: &Found<'a>, key: &str, read: Read<T>) -> Option<Target<T>> {
+    let section = value.section(&["service", key], reader.findings);
+    target(reader, value, &section, key, read)
+}
+
+/// The same, with optional `hosts`.
+fn of_callers<'a, T>(
     reader: &mut Reader<'a, '_>,
     value: &Found<'a>,
     key: &str,
-    read: fn(&Found<'_>, &mut Findings) -> Option<T>,
-) -> Option<(Vec<String>, T)> {
-    let section = value.section(&["service", key], reader.findings);
-    let service = required(value, &section, "service", reader.findings);
-    let amount = required(value, &section, key, reader.findings);
+    read: Read<T>,
+) -> Option<(Target<T>, Option<Vec<usize>>)> {
+    let section = value.section(&["service", key, "hosts"], reader.findings);
+    let hosts = section.found("hosts").map(|found| reader.stage.endpoints.set_of_hosts(&found, reader.findings));
+    target(reader, value, &section, key, read).zip(hosts.map_or(Some(None), |hosts| hosts.map(Some)))
+}
+
+fn target<'a, T>(
+    reader: &mut Reader<'a, '_>,
+    value: &Found<'a>,
+    section: &Section<'a>,
+    key: &str,
+    read: Read<T>,
+) -> Option<Target<T>> {
+    let service = required(value, section, "service", reader.findings);
+    let amount = required(value, section, key, reader.findings);
     let services = service_named(&service?, reader.stage.endpoints, reader.findings);
     let amount = read(&amount?, reader.findings);
     Some((services?, amount?))

@@ -3,10 +3,10 @@
 use breaker_agent::config::yaml::section::{Found, Section, one_of};
 use breaker_client::wire::Action;
 
-use super::super::services::{required, service_named};
+use super::super::services::service_named;
 use super::Reader;
 use crate::plan::{Command, FaultKind};
-use crate::scenario::file::scalar::{duration, text, time};
+use crate::scenario::file::scalar::{duration, required, text, time};
 
 /// `{run: force-open, service: payments, host: h1}`. The command runs on each host named, or on h0.
 pub(super) fn operator<'a>(

@@ -1,0 +1,96 @@
+//! Acquires permits from whoever decides in the run's mode, and reports their outcomes.
+
+use std::collections::BTreeMap;
+use std::sync::{MutexGuard, PoisonError};
+
+use breaker_client::wire::{CallReport, Outcome};
+use breaker_client::{AcquireOptions, Permit};
+use rand::rngs::StdRng;
+
+use super::{Applications, CallResult, Request, Wait};
+use crate::plan::Mode;
+use crate::world::ledger::Reported;
+use crate::world::rivals::{Ending, Rival, Ticket};
+use crate::world::roster::PathId;
+
+/// The permission for one call, by who gave it.
+pub(super) enum Pass<'c> {
+    Agent(Permit<'c>),
+    Rival(Ticket),
+    Oracle,
+}
+
+impl Pass<'_> {
+    pub(super) fn permit(&self) -> Option<&Permit<'_>> {
+        if let Self::Agent(permit) = self { Some(permit) } else { None }
+    }
+}
+
+impl Applications {
+    /// Returns `None` if the call is rejected.
+    pub(super) async fn acquire(&self, request: &Request, rng: &mut StdRng) -> Option<Pass<'_>> {
+        let Request { service, callers, wait, .. } = request;
+        if let Some(client) = &self.client {
+            let timeout = (callers.declares_timeout && *wait != Wait::QuietStream).then_some(callers.timeout);
+            let options = AcquireOptions { timeout, ..AcquireOptions::default() };
+            return client.acquire_with(&callers.service, options).await.ok().map(Pass::Agent);
+        }
+        match self.world.mode() {
+            Mode::Oracle => self.world.oracle_admits(self.host, *service).then_some(Pass::Oracle),
+            mode => {
+                let (now, mut rivals) = (self.world.now(), self.rivals());
+                let rival = rivals.entry(*service).or_insert_with(|| Rival::of(mode));
+                rival.acquire(now, callers.timeout, rng).map(Pass::Rival)
+            }
+        }
+    }
+
+    pub(super) fn report(&self, service: PathId, pass: Pass<'_>, came: CallResult, rng: &mut StdRng) {
+        let lies = came == CallResult::Well && self.world.lies(self.host, service);
+        let came = if lies { CallResult::Failed } else { came };
+        let (reported, ending) = match came {
+            CallResult::Well => (Reported::Good, Some(Ending::Success)),
+            CallResult::Failed | CallResult::Made => (Reported::Failed, Some(Ending::Failure)),
+            CallResult::Throttled(_) => (Reported::KnownFailure, Some(Ending::Throttled)),
+            CallResult::Late => (Reported::KnownFailure, Some(Ending::Timeout)),
+            CallResult::Left { is_overdue: true } => (Reported::Abandoned, Some(Ending::Timeout)),
+            CallResult::Refused | CallResult::Left { .. } | CallResult::Quiet { .. } => (Reported::Cancelled, None),
+        };
+        self.world.reported(self.host, service, reported);
+        if let CallResult::Throttled(Some(wait)) = came {
+            self.world.asked_to_wait(self.host, service, wait);
+        }
+        match pass {
+            Pass::Oracle => {}
+            Pass::Rival(ticket) => {
+                let now = self.world.now();
+                self.rivals().entry(service).and_modify(|rival| match ending {
+                    Some(ending) => rival.report(now, ticket, ending, rng),
+                    None => rival.cancel(ticket),
+                });
+            }
+            Pass::Agent(permit) => report_to_agent(permit, came),
+        }
+    }
+
+    fn rivals(&self) -> MutexGuard<'_, BTreeMap<PathId, Rival>> {
+        self.rivals.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn report_to_agent(permit: Permit<'_>, came: CallResult) {
+    match came {
+        CallResult::Well => permit.success(),
+        CallResult::Failed | CallResult::Made => permit.failure(FAILURE),
+        CallResult::Throttled(wait) => {
+            permit.report(wait.into_iter().fold(CallReport::of(Outcome::Throttled), CallReport::retry_after));
+        }
+        CallResult::Late => permit.timeout(),
+        CallResult::Refused | CallResult::Quiet { .. } => permit.cancel(),
+        // The library decides whether it is cancelled or abandoned.
+        CallResult::Left { .. } => drop(permit),
+    }
+}
+
+/// The kind of failure that is reported.
+const FAILURE: &str = "simulated";
