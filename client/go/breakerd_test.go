@@ -37,8 +37,10 @@ func TestErrorsAreClassifiedByWhatTheyWrap(t *testing.T) {
 	for err, want := range map[error]breakerd.Outcome{
 		refused: connect,
 		noRoute: own,
-		&url.Error{Err: &net.DNSError{IsTimeout: true}}: own,
-		errors.Join(noRoute, context.Canceled, refused): connect,
+		errors.Join(context.Canceled, &breakerd.RejectedError{}): {Result: breakerd.Cancelled},
+		errors.Join(refused, &breakerd.RejectedError{}):          connect,
+		&url.Error{Err: &net.DNSError{IsTimeout: true}}:          own,
+		errors.Join(noRoute, context.Canceled, refused):          connect,
 		context.Canceled:         {Result: breakerd.Abandoned},
 		context.DeadlineExceeded: {Result: breakerd.Timeout},
 		statusError(404):         {Result: breakerd.Ignored},
@@ -142,5 +144,33 @@ func TestTheCallersOwnErrorsAreNoFailures(t *testing.T) {
 	}
 	if got := results(fake, "pay"); got != "abandoned " {
 		t.Errorf("the outcomes are %q", got)
+	}
+}
+
+func TestRejectionThatCancelsItsSiblingsIsNoCall(t *testing.T) {
+	fake := breakerd.NewFake()
+	pay := fake.Service("pay")
+	_, _ = breakerd.Do(context.Background(), pay, func(ctx context.Context) (int, error) {
+		_, _ = breakerd.Do(ctx, pay, func(context.Context) (int, error) { return 0, context.Canceled })
+		return 0, &breakerd.RejectedError{}
+	})
+	if got := results(fake, "pay"); got != "" {
+		t.Error(got)
+	}
+}
+
+func TestUnreadBodyIsSuccessWhenItsContextEnds(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(writer http.ResponseWriter, _ *http.Request) { _, _ = writer.Write([]byte("ok")) }))
+	defer server.Close()
+	fake := breakerd.NewFake()
+	ctx, cancel := context.WithCancel(context.Background())
+	request, _ := http.NewRequestWithContext(ctx, http.MethodGet, server.URL, nil)
+	_, err := (&breakerd.Transport{Client: fake.Client}).RoundTrip(request)
+	cancel()
+	for deadline := time.Now().Add(20 * time.Second); results(fake, request.Host) == "" && time.Now().Before(deadline); {
+		time.Sleep(time.Millisecond)
+	}
+	if got := results(fake, request.Host); err != nil || got != "success " {
+		t.Error(got, err)
 	}
 }

@@ -50,7 +50,7 @@ func outcomeOf(ctx context.Context, response *http.Response, err error) Outcome 
 		return OutcomeOfStatus(response.StatusCode, response.Header)
 	}
 	// net/http returns the cause of a cancellation, such as the error of another goroutine in an errgroup.
-	if err != nil && ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) {
+	if err != nil && ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) && !isRejection(err) {
 		return OutcomeOfError(ctx.Err())
 	}
 	return OutcomeOfError(err)

@@ -99,12 +99,12 @@ func OutcomeOfError(err error) Outcome {
 	if err == nil {
 		return Outcome{Result: Success}
 	}
+	// The wrapper of a rejection may have given it a status.
+	if isRejection(err) {
+		return Outcome{Result: Cancelled}
+	}
 	outcome := Outcome{Result: Failure}
-	for depth, cause := 0, err; cause != nil && depth < 32; depth, cause = depth+1, errors.Unwrap(cause) {
-		// The wrapper of a rejection may have given it a status.
-		if _, ok := errors.Unwrap(cause).(*RejectedError); ok {
-			return Outcome{Result: Cancelled}
-		}
+	for depth, cause := 0, err; cause != nil && depth < causesMax; depth, cause = depth+1, errors.Unwrap(cause) {
 		if known, ok := outcomeOfCause(cause); ok {
 			return known
 		}
@@ -115,12 +115,23 @@ func OutcomeOfError(err error) Outcome {
 	return outcome
 }
 
+// causesMax bounds a search, in case an error wraps itself.
+const causesMax = 32
+
+// isRejection does not search joined errors, where a failure outweighs a rejection.
+func isRejection(err error) bool {
+	for depth := 0; err != nil && depth < causesMax; depth, err = depth+1, errors.Unwrap(err) {
+		if _, ok := err.(*RejectedError); ok {
+			return true
+		}
+	}
+	return false
+}
+
 func outcomeOfCause(cause error) (Outcome, bool) {
 	switch cause := cause.(type) {
 	case *classifiedError:
 		return cause.outcome, true
-	case *RejectedError:
-		return Outcome{Result: Cancelled}, true
 	case *net.DNSError:
 		if !errors.Is(cause, context.Canceled) {
 			return Outcome{Result: Failure, Kind: "connect", OwnFault: true}, true
@@ -155,6 +166,10 @@ func worst(group []error) Outcome {
 		if excess := slices.Index(severity, outcome.Result) - slices.Index(severity, found.Result); excess > 0 || excess == 0 && found.OwnFault {
 			found = outcome
 		}
+	}
+	// The rejection has cancelled the other calls.
+	if found.Result == Abandoned && slices.ContainsFunc(group, isRejection) {
+		return Outcome{Result: Cancelled}
 	}
 	return found
 }

@@ -25,6 +25,7 @@ type Permit struct {
 
 	mutex sync.Mutex
 	held
+	provisional                       *provisional
 	isLent, hasInnerFailure, hasEnded bool
 }
 
@@ -78,7 +79,7 @@ func (s *Service) Acquire(ctx context.Context) (*Permit, error) {
 		}
 		return p, nil
 	} else if g != nil {
-		if p.pending == nil && g.terms.isPermit {
+		if p.pending == nil && g.terms.isPermit && !g.isUsed.Load() {
 			p.sampled = g.terms.share
 		}
 		g.settle(p.pending)
@@ -122,13 +123,19 @@ func (p *Permit) borrow() {
 
 // Report ends the call. Only the first report counts.
 func (p *Permit) Report(outcome Outcome) {
-	call := endedNow(outcome, p.began)
+	p.end(endedNow(outcome, p.began))
+}
+
+func (p *Permit) end(call ended) {
 	p.mutex.Lock()
+	p.noteHang(call.Result)
 	own, hasEnded, hasInnerFailure := p.held, p.hasEnded, p.hasInnerFailure
 	if !call.isFailure() || hasInnerFailure {
 		switch {
 		case p.isLent:
 			own.grant = nil // The inner call outlives this one, as a response body does, and reports when it ends.
+		case own.pending != nil && own.pending.Result == Abandoned && call.Result == Cancelled:
+			// A rejection has cut the inner call short.
 		case own.pending != nil:
 			call = *own.pending
 		case hasInnerFailure:
@@ -185,7 +192,7 @@ func (g *grant) covers(service string, earlier *ended) bool {
 	if earlier != nil && (!g.terms.isPermit || g.terms.mayRetry || earlier.Result == Abandoned) {
 		return false
 	}
-	return g.service == service && (g.terms.isPermit || g.ledger.isCurrent(g.terms))
+	return g.service == service && !g.isUsed.Load() && (g.terms.isPermit || g.ledger.isCurrent(g.terms))
 }
 
 // settle reports a call, or returns the grant unused.

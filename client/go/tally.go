@@ -20,6 +20,8 @@ type tally struct {
 	decision atomic.Pointer[decision]
 	timeout  atomic.Int64 // The last known timeout, which still applies without an agent.
 	allowed  atomic.Int64
+	// Whether a caller has waited in vain for a stream or a body. Silence is then no sign of a healthy stream.
+	streamsHang atomic.Bool
 
 	mutex                         sync.Mutex
 	isListed                      bool // Whether it is in the next batch.
@@ -69,6 +71,9 @@ func (t *tally) isCurrent(terms *terms) bool {
 }
 
 func (t *tally) report(terms *terms, call ended) {
+	if call.Result == Failure || terms.isPermit && call.Result == Success {
+		t.streamsHang.Store(false)
+	}
 	t.mutex.Lock()
 	if terms.isPermit {
 		t.hasEndedPermit = true

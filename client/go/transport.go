@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -49,6 +50,9 @@ func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 		stopTimer = time.AfterFunc(permit.Timeout(), func() { cancel(context.DeadlineExceeded) }).Stop
 	}
 	rest := &body{ctx: ctx, permit: permit, cancel: func() { stopTimer(); cancel(nil) }}
+	if isStreamType(request.Header.Get("Accept")) {
+		permit.ExpectStream()
+	}
 	response, err := t.base().RoundTrip(request.WithContext(ctx))
 	if err != nil {
 		defer rest.cancel()
@@ -58,8 +62,13 @@ func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 	if isStream {
 		stopTimer()
 	}
-	if isStream || outcome.Result != Success || response.ContentLength == 0 || request.Method == http.MethodHead {
+	switch {
+	case isStream && outcome.Result == Success:
+		permit.Established()
+	case outcome.Result != Success || response.ContentLength == 0 || request.Method == http.MethodHead:
 		permit.Report(outcome)
+	default:
+		permit.Responded()
 	}
 	// The body of an upgrade is also a writer, and no longer depends on the context.
 	if response.StatusCode == http.StatusSwitchingProtocols || response.Body == nil {
@@ -68,7 +77,7 @@ func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 	} else {
 		rest.ReadCloser, response.Body = response.Body, rest
 		// A body that is never closed must not hold its permit for good.
-		context.AfterFunc(ctx, func() { _ = rest.fail(ctx.Err(), "") })
+		context.AfterFunc(ctx, rest.expire)
 	}
 	return response, nil
 }
@@ -86,12 +95,12 @@ func (t *Transport) base() http.RoundTripper {
 }
 
 func isStream(response *http.Response) bool {
-	switch mediaType, _, _ := mime.ParseMediaType(response.Header.Get("Content-Type")); mediaType {
-	case "text/event-stream", "application/x-ndjson", "multipart/x-mixed-replace":
-		return true
-	default:
-		return response.StatusCode == http.StatusSwitchingProtocols
-	}
+	return response.StatusCode == http.StatusSwitchingProtocols || isStreamType(response.Header.Get("Content-Type"))
+}
+
+func isStreamType(header string) bool {
+	mediaType, _, _ := mime.ParseMediaType(header)
+	return mediaType == "text/event-stream" || mediaType == "application/x-ndjson" || mediaType == "multipart/x-mixed-replace"
 }
 
 // invalidRequest matches the errors with which net/http refuses to send a request. They have no types.
@@ -100,12 +109,15 @@ var invalidRequest = regexp.MustCompile(`^(net/http: invalid (header|trailer|met
 // body ends a call with its response.
 type body struct {
 	io.ReadCloser
-	ctx    context.Context
-	permit *Permit
-	cancel func()
+	ctx       context.Context
+	permit    *Permit
+	cancel    func()
+	isReading atomic.Bool
 }
 
 func (b *body) Read(buffer []byte) (int, error) {
+	b.isReading.Store(true)
+	defer b.isReading.Store(false)
 	n, err := b.ReadCloser.Read(buffer)
 	if err == io.EOF {
 		b.permit.Report(Outcome{Result: Success})
@@ -121,6 +133,15 @@ func (b *body) Close() error {
 	return b.ReadCloser.Close()
 }
 
+// expire ends the call with its context. A caller that was not waiting for the body has been served.
+func (b *body) expire() {
+	if b.isReading.Load() {
+		_ = b.fail(b.ctx.Err(), "")
+	} else {
+		b.permit.Established()
+	}
+}
+
 // fail reports an error of the transport, and returns the error for the caller.
 func (b *body) fail(err error, kind string) error {
 	// http.Client.Timeout may cancel a request just before its context's deadline is noticed.
@@ -131,6 +152,8 @@ func (b *body) fail(err error, kind string) error {
 		outcome, err = Outcome{Result: Timeout}, context.DeadlineExceeded
 	case hasDeadline && !time.Now().Before(deadline):
 		outcome = Outcome{Result: Timeout}
+	case isRejection(context.Cause(b.ctx)):
+		outcome = Outcome{Result: Cancelled}
 	case b.ctx.Err() != nil:
 		outcome = Outcome{Result: Abandoned}
 	case invalidRequest.MatchString(err.Error()):

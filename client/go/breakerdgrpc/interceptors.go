@@ -43,7 +43,8 @@ func (i Interceptors) Unary(
 }
 
 // Stream is a [grpc.StreamClientInterceptor]. A stream may never end, so it is a success if it is still open a second
-// after it began to respond. The policy's timeout does not apply, because a healthy stream may be silent.
+// after it began to respond. The policy's timeout does not apply, because a healthy stream may be silent. A
+// probe that gets no response within a second is returned, so that another call can take it.
 func (i Interceptors) Stream(
 	ctx context.Context, description *grpc.StreamDesc, connection *grpc.ClientConn, method string, open grpc.Streamer,
 	options ...grpc.CallOption,
@@ -60,6 +61,7 @@ func (i Interceptors) Stream(
 		call.end(err)
 		return nil, err
 	}
+	permit.ExpectStream()
 	go call.establish(stream)
 	return stream, nil
 }
@@ -86,6 +88,7 @@ func (c *streamCall) establish(stream grpc.ClientStream) {
 	}
 	c.mutex.Lock()
 	c.hasResponded = true
+	c.permit.Responded()
 	c.mutex.Unlock()
 	time.AfterFunc(establishedAfter, func() { c.end(nil) })
 }
@@ -94,10 +97,11 @@ func (c *streamCall) end(err error) {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
 	// A caller that stops reading a response has been served.
-	if errors.Is(err, io.EOF) || c.hasResponded && status.Code(err) == codes.Canceled {
-		err = nil
+	if err == nil || errors.Is(err, io.EOF) || c.hasResponded && status.Code(err) == codes.Canceled {
+		c.permit.Established()
+	} else {
+		c.permit.Report(breakerd.OutcomeOfError(err))
 	}
-	c.permit.Report(breakerd.OutcomeOfError(err))
 }
 
 // withStatus gives a status to the errors that do not come from gRPC.

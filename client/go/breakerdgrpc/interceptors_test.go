@@ -33,6 +33,9 @@ func (server) Check(_ context.Context, request *health.HealthCheckRequest) (*hea
 }
 
 func (s server) Watch(request *health.HealthCheckRequest, stream health.Health_WatchServer) error {
+	if request.Service == "quiet" {
+		<-stream.Context().Done()
+	}
 	response, err := s.Check(stream.Context(), request)
 	if sendErr := stream.Send(response); sendErr != nil || err != nil {
 		return errors.Join(sendErr, err)
@@ -42,21 +45,26 @@ func (s server) Watch(request *health.HealthCheckRequest, stream health.Health_W
 }
 
 func start(t *testing.T) (*breakerd.Fake, health.HealthClient) {
+	fake := breakerd.NewFake()
+	return fake, dial(t, fake.Client)
+}
+
+func dial(t *testing.T, client *breakerd.Client) health.HealthClient {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	grpcServer, fake := grpc.NewServer(), breakerd.NewFake()
+	grpcServer := grpc.NewServer()
 	health.RegisterHealthServer(grpcServer, server{})
 	go func() { _ = grpcServer.Serve(listener) }()
 	t.Cleanup(grpcServer.Stop)
-	options := append(breakerdgrpc.Interceptors{Client: fake.Client}.DialOptions(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	options := append(breakerdgrpc.Interceptors{Client: client}.DialOptions(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	connection, err := grpc.NewClient(listener.Addr().String(), options...)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = connection.Close() })
-	return fake, health.NewHealthClient(connection)
+	return health.NewHealthClient(connection)
 }
 
 func TestStatusesCountAsTheTableSays(t *testing.T) {

@@ -6,9 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
-	"net/http"
 	"os"
 	"strconv"
 	"strings"
@@ -50,7 +48,18 @@ func (a *application) run(words []string) (answer any) {
 		a.held.Wait()
 		a.released = make(chan struct{})
 	case "get":
-		answer = describe(a.get(words[1]))
+		answer = describe(a.get(context.Background(), words[1]))
+	case "fan-out":
+		if words[2] == "guarded" {
+			return a.guard(words[1], a.fanOut)
+		}
+		answer = describe(a.fanOut(context.Background(), words[1]))
+	case "detached":
+		answer = a.guard(words[1], a.detached)
+	case "hold":
+		go a.hold(words[1], words[2])
+	case "impatient":
+		go a.impatient(words[1], time.Duration(number)*time.Millisecond)
 	case "flush":
 		answer = a.client.Flush()
 	case "fake":
@@ -118,18 +127,6 @@ func (a *application) burst(name string, calls int) (started int) {
 		started += <-decisions
 	}
 	return started
-}
-
-func (a *application) get(url string) (string, error) {
-	response, err := (&http.Client{Transport: &breakerd.Transport{Client: a.client}}).Get(url)
-	if err != nil {
-		return "", err
-	}
-	if !strings.HasSuffix(url, "/stream") {
-		defer func() { _ = response.Body.Close() }()
-		_, err = io.ReadAll(response.Body)
-	}
-	return strconv.Itoa(response.StatusCode), err
 }
 
 func describe(result string, err error) string {

@@ -1,0 +1,96 @@
+package breakerd
+
+import "time"
+
+// streamWait is how long an open stream or body may hold the permit of a recovering service.
+const streamWait = time.Second
+
+// provisional is the outcome so far of a call that may stay open.
+type provisional struct {
+	ended
+	since time.Duration
+}
+
+// ExpectStream marks the call as a stream, which may be healthy and send nothing. If the service is recovering and has
+// not responded after a second, the permit is returned, so that another call can probe.
+func (p *Permit) ExpectStream() {
+	p.watch(Cancelled)
+}
+
+// Responded records that a successful response has begun. If the service is recovering and the call is still open after
+// a second, it counts as a success.
+func (p *Permit) Responded() {
+	p.watch(Success)
+}
+
+// Established ends the call of a stream as a success. Its latency is the time until [Permit.Responded], or else until now.
+// It is never a timeout.
+func (p *Permit) Established() {
+	call := p.soFar(Success)
+	p.mutex.Lock()
+	if p.provisional != nil && p.provisional.Result == Success {
+		call = p.provisional.ended
+	}
+	g, hasEnded := p.grant, p.hasEnded
+	p.mutex.Unlock()
+	// An enclosing guard may run for as long as the stream.
+	if !hasEnded && g.isRecovering() {
+		g.settle(&call)
+	}
+	p.end(call)
+}
+
+func (p *Permit) watch(result Result) {
+	call := &provisional{p.soFar(result), now()}
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	p.provisional = call
+	if g := p.grant; g.isRecovering() {
+		time.AfterFunc(streamWait, func() {
+			p.mutex.Lock()
+			isUnchanged := !p.hasEnded && p.provisional == call
+			p.mutex.Unlock()
+			if isUnchanged && !g.tally().streamsHang.Load() {
+				g.settle(&call.ended)
+			}
+		})
+	}
+}
+
+// soFar limits the latency, because the agent counts a success after the policy's timeout as a timeout.
+func (p *Permit) soFar(result Result) ended {
+	call := endedNow(Outcome{Result: result}, p.began)
+	if p.terms.timeout > 0 {
+		call.took = min(call.took, p.terms.timeout)
+	}
+	return call
+}
+
+// noteHang remembers if the provisional outcome would have hidden a hanging service. The caller holds the mutex.
+func (p *Permit) noteHang(result Result) {
+	if p.provisional == nil || p.hasEnded || result != Timeout && result != Abandoned {
+		return
+	}
+	if t := p.grant.tally(); t != nil && now()-p.provisional.since >= streamWait {
+		t.streamsHang.Store(true)
+	}
+}
+
+// tally returns nil without a grant, and for that of a fake.
+func (g *grant) tally() *tally {
+	if g == nil {
+		return nil
+	}
+	t, _ := g.ledger.(*tally)
+	return t
+}
+
+// isRecovering returns whether the grant is a probe or a call in a ramp.
+func (g *grant) isRecovering() bool {
+	t := g.tally()
+	if t == nil || !g.terms.isPermit {
+		return false
+	}
+	d := t.decision.Load()
+	return !g.terms.mayRetry || d != nil && (d.rejection.State == "half_open" || d.rejection.State == "ramping")
+}
