@@ -2,7 +2,16 @@
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 
-import { ABANDONED, CANCELLED, isFailure, isStream, type Outcome, outcomeOfStatus } from "./outcome";
+import {
+  ABANDONED,
+  acceptsStream,
+  CANCELLED,
+  isFailure,
+  isStream,
+  type Outcome,
+  outcomeOfStatus,
+  SUCCESS,
+} from "./outcome";
 import type { Permit } from "./permit";
 import { RejectedError } from "./rejected";
 import type { Service } from "./service";
@@ -35,6 +44,7 @@ export function guardRoute<Request extends IncomingMessage, Response extends Ser
       permit.report(CANCELLED);
       return;
     }
+    if (acceptsStream(request.headers.accept)) permit.watch(CANCELLED);
     observe(response, permit);
     permit.run(next, undefined);
   };
@@ -55,7 +65,9 @@ function observe(response: ServerResponse, permit: Permit): void {
     writeHead(...values);
     const headers = Object.entries({ ...response.getHeaders(), ...(values.at(-1) as object) });
     const type: unknown = headers.findLast(([name]) => name.toLowerCase() === "content-type")?.[1];
-    if (response.statusCode >= 400 || isStream(response.statusCode, String(type))) report();
+    if (response.statusCode >= 400) report();
+    else if (isStream(response.statusCode, String(type))) permit.established();
+    else permit.watch(SUCCESS);
     return response;
   };
   response.once("close", () => {

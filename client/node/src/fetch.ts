@@ -2,7 +2,7 @@
 
 import type { Client } from "./client";
 import { Limit, waitForPermit } from "./limit";
-import { isStream, type Outcome, outcomeOfError, outcomeOfStatus, SUCCESS } from "./outcome";
+import { acceptsStream, CANCELLED, isStream, type Outcome, outcomeOfError, outcomeOfStatus, SUCCESS } from "./outcome";
 
 /** How much of a body is read before the application asks for it, so that a call ends although it never does. */
 const READ_AHEAD_BYTES = 65_536;
@@ -35,24 +35,32 @@ export function guardFetch(client: Client, options: FetchOptions = {}): typeof f
       permit.report(outcome);
     };
     try {
+      if (acceptsStream(acceptOf(init?.headers ?? request?.headers))) permit.watch(CANCELLED);
       const response = await permit.run((signal) => send(input, { ...init, signal }), limit.signal);
       const { status, headers, body } = response;
       const outcome = outcomeOfStatus(status, headers);
-      if (
-        outcome === SUCCESS &&
-        body instanceof ReadableStream &&
-        !isStream(status, headers.get("content-type") ?? "")
-      ) {
+      if (outcome === SUCCESS && isStream(status, headers.get("content-type") ?? "")) {
+        permit.established();
+      } else if (outcome === SUCCESS && body instanceof ReadableStream) {
+        permit.watch(SUCCESS);
         return withBody(response, observed(body, end));
       }
       end(outcome);
       return response;
     } catch (error) {
       // Without a cause, the arguments were invalid and no request was sent.
-      end(error instanceof TypeError && !error.cause ? { result: "cancelled" } : failure(error, "connect"));
+      end(error instanceof TypeError && !error.cause ? CANCELLED : failure(error, "connect"));
       throw error;
     }
   };
+}
+
+/** Unlike `new Headers`, it neither validates the headers nor uses up an iterator. */
+function acceptOf(headers: RequestInit["headers"]): string | null | undefined {
+  if (headers instanceof Headers) return headers.get("accept");
+  const pairs: unknown[][] = Array.isArray(headers) ? headers : Object.entries(headers ?? {});
+  const value = pairs.find(([name]) => String(name).toLowerCase() === "accept")?.[1];
+  return typeof value === "string" ? value : undefined;
 }
 
 function failure(error: unknown, kind: string): Outcome {

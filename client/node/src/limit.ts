@@ -3,7 +3,7 @@
 import { setMaxListeners } from "node:events";
 import { clearTimeout, setTimeout } from "node:timers";
 
-import { ABANDONED, CANCELLED, outcomeOfError, TIMEOUT } from "./outcome";
+import { ABANDONED, CANCELLED, outcomeOfError } from "./outcome";
 import type { Permit } from "./permit";
 
 /** Waits for a permit. An aborted signal ends the wait, and the call does not count. */
@@ -71,6 +71,8 @@ export class Limit {
 
   private readonly report = (): void => {
     this.release();
-    this.permit.report(outcomeOfError(this.signal.reason).result === "timeout" ? TIMEOUT : ABANDONED);
+    const { result } = outcomeOfError(this.signal.reason);
+    // The reason may be the rejection of a concurrent call.
+    this.permit.report(result === "timeout" || result === "cancelled" ? { result } : ABANDONED);
   };
 }

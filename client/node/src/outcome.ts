@@ -27,7 +27,7 @@ const CAUSES_MAX = 10;
 export const SUCCESS: Outcome = { result: "success" };
 export const CANCELLED: Outcome = { result: "cancelled" };
 export const ABANDONED: Outcome = { result: "abandoned" };
-export const TIMEOUT: Outcome = { result: "timeout" };
+const TIMEOUT: Outcome = { result: "timeout" };
 
 /** Whether an outcome counts against the service. */
 export function isFailure({ result }: Outcome): boolean {
@@ -70,7 +70,10 @@ function outcomeOfCause(cause: object, depth: number): Outcome | undefined {
   const [name, code, members] = [text(cause, "name"), text(cause, "code"), property(cause, "errors")];
   if (name === "AggregateError" && Array.isArray(members) && members.length > 0) {
     const rank = (of: Outcome): number => SEVERITY.indexOf(of.result) - (of.ownFault ? 0.5 : 0);
-    return members.map((member) => outcomeOfError(member, depth + 1)).reduce((a, b) => (rank(b) > rank(a) ? b : a));
+    const outcomes = members.map((member) => outcomeOfError(member, depth + 1));
+    const worst = outcomes.reduce((a, b) => (rank(b) > rank(a) ? b : a));
+    // A rejection has aborted the other calls.
+    return worst === ABANDONED && outcomes.includes(CANCELLED) ? CANCELLED : worst;
   }
   const number = property(cause, "code");
   if (typeof number === "number" && "metadata" in cause) return outcomeOfGrpc(number, text(cause, "details"));
@@ -96,6 +99,11 @@ function outcomeOfGrpc(code: number, details: string): Outcome {
 /** Whether a response may never end, so that it is a success once it is established. */
 export function isStream(status: number, contentType: string): boolean {
   return status === 101 || STREAMS.test(contentType);
+}
+
+/** Whether the `Accept` header of a request asks for a stream. */
+export function acceptsStream(accept: string | null | undefined): boolean {
+  return STREAMS.test(accept ?? "");
 }
 
 /** Reads `Retry-After` as seconds or as a date. A date counts from the response's own, because clocks differ. */

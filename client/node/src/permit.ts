@@ -2,9 +2,13 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import { performance } from "node:perf_hooks";
+import { clearTimeout, setTimeout } from "node:timers";
 
-import { CANCELLED, isFailure, type Outcome } from "./outcome";
+import { CANCELLED, isFailure, type Outcome, SUCCESS } from "./outcome";
 import type { Terms } from "./protocol";
+
+/** How long an open stream or body may hold the permit of a recovering service. */
+const STREAM_WAIT_MS = 1000;
 
 /** The source of decisions: the link to the real agent, or a fake. */
 export interface Agent {
@@ -21,11 +25,15 @@ export interface Ledger {
   readonly name: string;
   report(terms: Terms, outcome: Outcome, tookMs: number): void;
   isCurrent(terms: Terms): boolean;
+  /** Whether these are the terms of a probe or of a call in a ramp. */
+  isRecovering(terms: Terms): boolean;
+  /** Whether a caller has waited in vain for a stream or a body. Silence is then no sign of a healthy stream. */
+  streamsHang: boolean;
 }
 
 /** The right to report one call. */
 export class Grant {
-  private isUsed = false;
+  isUsed = false;
 
   constructor(
     readonly ledger: Ledger,
@@ -41,7 +49,7 @@ export class Grant {
   covers(service: string, earlier: Ended | undefined): boolean {
     const { terms, ledger } = this;
     if (earlier && (!terms.isPermit || terms.mayRetry || earlier.outcome.result === "abandoned")) return false;
-    return ledger.name === service && (terms.isPermit || ledger.isCurrent(terms));
+    return ledger.name === service && !this.isUsed && (terms.isPermit || ledger.isCurrent(terms));
   }
 
   /** Reports a call, or returns the grant unused. */
@@ -84,6 +92,7 @@ export class Permit {
   private grant: Grant | undefined;
   private pending: Ended | undefined;
   private sampled = 0;
+  private watched: { readonly since: number; readonly timer: NodeJS.Timeout | undefined } | undefined;
 
   constructor(
     private readonly agent: Agent,
@@ -99,7 +108,7 @@ export class Permit {
       this.begin(grant, grant.began && performance.now());
       return undefined;
     }
-    if (grant?.terms.isPermit && !pending) this.sampled = grant.terms.share;
+    if (grant?.terms.isPermit && !grant.isUsed && !pending) this.sampled = grant.terms.share;
     grant?.settle(pending);
     try {
       const granted = this.agent.acquire(this.service, this.sampled);
@@ -116,12 +125,38 @@ export class Permit {
     return running.run(this, call, argument);
   }
 
+  /**
+   * Sets the outcome so far of a call that may stay open. If the service is recovering, that outcome is reported after a
+   * second, so that the call does not hold a probe.
+   */
+  watch(outcome: Outcome): void {
+    const { grant } = this;
+    if (this.hasEnded || !grant) return;
+    const call = this.endedNow(outcome);
+    const release = (): void => {
+      if (!grant.ledger.streamsHang) grant.settle(call);
+    };
+    clearTimeout(this.watched?.timer);
+    const timer = grant.ledger.isRecovering(grant.terms) ? setTimeout(release, STREAM_WAIT_MS).unref() : undefined;
+    this.watched = { since: performance.now(), timer };
+  }
+
+  /** Ends the call of a stream. A probe does not wait for an enclosing guard, which may run for as long as the stream. */
+  established(): void {
+    const { grant } = this;
+    if (!this.hasEnded && grant?.ledger.isRecovering(grant.terms)) grant.settle(this.endedNow(SUCCESS));
+    this.report(SUCCESS);
+  }
+
   /** Ends the call. Only the first report counts. */
   report(outcome: Outcome): void {
     if (this.hasEnded) return;
     const { outer, grant: held } = this;
     let grant = held;
-    let call: Ended = { outcome, tookMs: this.began && performance.now() - this.began };
+    let call = this.endedNow(outcome);
+    this.endWatch(outcome);
+    // A rejection has cut the inner call short.
+    if (outcome.result === "cancelled" && this.pending?.outcome.result === "abandoned") this.pending = undefined;
     if (!isFailure(outcome) || this.hasInnerFailure) {
       // An inner call that outlives this one, as a response body does, reports when it ends.
       if (this.isLent) grant = undefined;
@@ -131,6 +166,19 @@ export class Permit {
     this.enclosing = this.outer = undefined;
     this.hasEnded = true;
     if (!outer?.takeBack(this, grant, call)) grant?.settle(call);
+  }
+
+  private endedNow(outcome: Outcome): Ended {
+    return { outcome, tookMs: this.began && performance.now() - this.began };
+  }
+
+  /** Remembers if the outcome so far would have hidden a hanging service. */
+  private endWatch({ result }: Outcome): void {
+    if (!this.watched) return;
+    clearTimeout(this.watched.timer);
+    const hasWaited = performance.now() - this.watched.since >= STREAM_WAIT_MS;
+    if (this.grant && hasWaited && (result === "timeout" || result === "abandoned"))
+      this.grant.ledger.streamsHang = true;
   }
 
   /** Finds the nearest related permit, and takes what it holds unless a concurrent call has done so. */

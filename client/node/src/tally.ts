@@ -21,6 +21,7 @@ export class Tally implements Ledger {
   decision: Decision | undefined;
   /** The last known timeout, which still applies without an agent. */
   timeoutMs = 0;
+  streamsHang = false;
   private counts = { allowed: 0, rejected: 0, fallbacks: 0, answered: 0 };
   private inFlight = 0;
   private isListed = false;
@@ -64,11 +65,16 @@ export class Tally implements Ledger {
     return !this.decision || this.decision.terms.ticket === terms.ticket;
   }
 
+  isRecovering({ isPermit, mayRetry }: Terms): boolean {
+    return isPermit && (!mayRetry || ["half_open", "ramping"].includes(this.decision?.rejection().state ?? ""));
+  }
+
   report(terms: Terms, outcome: Outcome, tookMs: number): void {
     this.changing();
     if (terms.isPermit) this.hasEndedPermit = true;
     else this.inFlight--;
     const { result } = outcome;
+    if (result === "failure" || (terms.isPermit && result === "success")) this.streamsHang = false;
     if (result === "success" && tookMs) this.lastSuccess = { tookMs, ended: performance.now() };
     if (result === "success" && !terms.isPermit) {
       if (terms.ticket !== this.ticket || (tookMs && this.durations.length === TIMED_MAX)) this.endRun();

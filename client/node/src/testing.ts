@@ -78,6 +78,8 @@ class FakeBreaker implements Ledger {
   failures = 0;
   rejections = 0;
   readonly outcomes: Outcome[] = [];
+  streamsHang = false;
+  readonly isRecovering = (): boolean => false;
   readonly isCurrent = (): boolean => true;
 
   constructor(readonly name: string) {}

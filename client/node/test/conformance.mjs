@@ -1,5 +1,6 @@
 // The Node client in the conformance suite. tests/tests/external/conformance/application.rs describes the commands.
 
+import { AsyncResource } from "node:async_hooks";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 
@@ -33,6 +34,26 @@ function describe(error) {
   return error ? `rejected ${error.retryAfterMs ?? 0} ${error.message}` : "failed";
 }
 
+async function get(url, signal) {
+  const response = await guardFetch(client)(url, { signal });
+  if (url.endsWith("/stream")) streams.push(response);
+  else await response.text();
+  return response.status;
+}
+
+function guard(url, work) {
+  return client.service(new URL(url).host).guard(work).catch(describe);
+}
+
+async function fanOut(url) {
+  const controller = new AbortController();
+  try {
+    return Math.max(...(await Promise.all(Array.from({ length: 5 }, () => get(url, controller.signal)))));
+  } finally {
+    controller.abort();
+  }
+}
+
 const commands = {
   async call(names, action, times) {
     let answer;
@@ -57,15 +78,23 @@ const commands = {
     await Promise.all(held);
     held = [];
   },
-  async get(url) {
-    try {
-      const response = await guardFetch(client)(url);
-      if (url.endsWith("/stream")) streams.push(response);
-      else await response.text();
-      return response.status;
-    } catch (error) {
-      return describe(error);
-    }
+  get: (url) => get(url).catch(describe),
+  "fan-out": (url, outer) => (outer === "guarded" ? guard(url, () => fanOut(url)) : fanOut(url).catch(describe)),
+  detached: (url) =>
+    guard(
+      url,
+      AsyncResource.bind(() => get(url)),
+    ),
+  hold(url, accept) {
+    guard(url, async () => {
+      streams.push(await guardFetch(client)(url, { headers: { accept } }));
+      await new Promise(() => {});
+    });
+  },
+  impatient(url, ms) {
+    const controller = new AbortController();
+    sleep(Number(ms)).then(() => controller.abort());
+    get(url, controller.signal).catch(describe);
   },
   flush: () => client.flush(),
   fake: () => void (client = new FakeClient()),

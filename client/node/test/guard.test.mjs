@@ -84,3 +84,19 @@ test("unsent outcomes are bounded", async () => {
 test("require and import give the same classes", () => {
   assert.equal(createRequire(import.meta.url)("breakerd").Client, Client);
 });
+
+test("a rejection that aborts its siblings is no call", async () => {
+  const fake = new FakeClient();
+  const pay = fake.service("pay");
+  fake.openBreaker("other");
+  const rejection = await fake.service("other").guard(assert.fail, { fallback: (cause) => cause });
+  const abort = (reason) => {
+    const controller = new AbortController();
+    const call = pay.guard(() => new Promise(() => {}), { signal: controller.signal });
+    controller.abort(reason);
+    return call;
+  };
+  await assert.rejects(abort(rejection));
+  await assert.rejects(pay.guard(() => Promise.any([abort(), Promise.reject(rejection)])));
+  assert.deepEqual(results(fake), []);
+});
