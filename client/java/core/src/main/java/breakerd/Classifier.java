@@ -89,18 +89,24 @@ final class Classifier {
     String name = cause.getClass().getSimpleName();
     if (name.contains("Timeout")) {
       return Optional.of(Outcome.TIMEOUT);
+    } else if (isInterruption(cause)) {
+      return Optional.of(Outcome.ABANDONED);
     } else if (isUnresolved || cause instanceof SocketException) {
       boolean isOwn = isUnresolved || OWN_FAULTS.matcher(String.valueOf(cause.getMessage())).find();
       return Optional.of(new Outcome(Result.FAILURE, "connect", isOwn, Duration.ZERO, List.of()));
-    } else if (cause instanceof InterruptedException
-        || cause instanceof CancellationException
-        || cause instanceof ClosedByInterruptException) {
-      return Optional.of(Outcome.ABANDONED);
     } else if (cause.getClass().getName().startsWith("io.grpc.Status")
         && get(get(get(cause, "getStatus"), "getCode"), "value") instanceof Integer code) {
       return Optional.of(ofGrpc(code));
     }
     return ofStatusIn(cause, 300);
+  }
+
+  /** The socket of an interrupted virtual thread says so only in its message. */
+  private static boolean isInterruption(Throwable cause) {
+    return cause instanceof InterruptedException
+        || cause instanceof CancellationException
+        || cause instanceof ClosedByInterruptException
+        || cause instanceof SocketException && "Closed by interrupt".equals(cause.getMessage());
   }
 
   private static Outcome ofGrpc(int code) {

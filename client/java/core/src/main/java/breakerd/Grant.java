@@ -15,7 +15,7 @@ final class Grant {
   /** How long a drill delays the call. */
   final long waitNanos;
 
-  private final Ledger ledger;
+  final Ledger ledger;
   private volatile int uses;
 
   /** Receives the outcomes of one service. */
@@ -25,6 +25,17 @@ final class Grant {
     void report(Terms terms, Outcome outcome, long tookNanos);
 
     boolean isCurrent(Terms terms);
+
+    default boolean isRecovering() {
+      return false;
+    }
+
+    /** Returns whether a caller has waited in vain for a stream or a body. Silence is then no sign of a healthy stream. */
+    default boolean streamsHang() {
+      return false;
+    }
+
+    default void noteHangingStream() {}
   }
 
   /** A finished call. */
@@ -47,7 +58,16 @@ final class Grant {
     if (earlier != null && (!terms.isPermit() || terms.mayRetry() || earlier.outcome().result() == Outcome.Result.ABANDONED)) {
       return false;
     }
-    return ledger.name().equals(service) && (terms.isPermit() || ledger.isCurrent(terms));
+    return ledger.name().equals(service) && !isUsed() && (terms.isPermit() || ledger.isCurrent(terms));
+  }
+
+  boolean isUsed() {
+    return uses != 0;
+  }
+
+  /** Returns whether it is for a probe or for a call in a ramp. */
+  boolean isRecovering() {
+    return terms.isPermit() && (!terms.mayRetry() || ledger.isRecovering());
   }
 
   void settle(Ended call) {

@@ -5,6 +5,8 @@ import breakerd.Protocol.Terms;
 import java.time.Duration;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
 
 /**
  * Allows one call. Report its outcome, on every path.
@@ -14,6 +16,9 @@ import java.util.Optional;
  * find that the call has failed.
  */
 public final class Permit {
+  /** How long an open stream or body may hold the permit of a recovering service. */
+  private static final long STREAM_WAIT_NANOS = TimeUnit.SECONDS.toNanos(1);
+
   /** How long a drill delays the call. */
   long waitNanos;
 
@@ -35,6 +40,11 @@ public final class Permit {
   private Grant grant;
   private Ended pending;
   private long sampled;
+
+  private Provisional provisional;
+
+  /** The outcome so far of a call that may stay open. */
+  private record Provisional(Ended call, long since) {}
 
   Permit(Service service) {
     this.service = service;
@@ -64,9 +74,35 @@ public final class Permit {
     return terms.mayRetry();
   }
 
+  /**
+   * Marks the call as a stream, which may be healthy and send nothing. If the service is recovering and has not responded
+   * after a second, the permit is returned, so that another call can probe.
+   */
+  public void expectStream() {
+    watch(Outcome.CANCELLED);
+  }
+
+  /**
+   * Records that a successful response has begun. If the service is recovering and the call is still open after a second,
+   * it counts as a success.
+   */
+  public void responded() {
+    watch(Outcome.SUCCESS);
+  }
+
+  /** Ends the call of a stream as a success. A probe does not wait for an enclosing guard, which may run as long. */
+  public void established() {
+    synchronized (this) {
+      if (holdsRecovery()) {
+        grant.settle(endedNow(Outcome.SUCCESS));
+      }
+    }
+    report(Outcome.SUCCESS);
+  }
+
   /** Ends the call. Only the first report counts. */
   public void report(Outcome outcome) {
-    Ended call = new Ended(outcome, began == 0 ? 0 : Math.max(System.nanoTime() - began, 1));
+    Ended call = endedNow(outcome);
     Grant held;
     synchronized (this) {
       if (hasEnded) {
@@ -74,6 +110,11 @@ public final class Permit {
       }
       hasEnded = true;
       held = grant;
+      noteHang(outcome.result());
+      if (pending != null && pending.outcome().result() == Outcome.Result.ABANDONED && outcome.equals(Outcome.CANCELLED)) {
+        // A rejection has cut the inner call short.
+        pending = null;
+      }
       if (isLent && (!outcome.isFailure() || hasInnerFailure)) {
         // The inner call outlives this one, as a response body does, and reports when it ends.
         held = null;
@@ -87,6 +128,36 @@ public final class Permit {
     // Otherwise each call that schedules the next one would keep all earlier ones in memory.
     enclosing = null;
     outer = null;
+  }
+
+  private Ended endedNow(Outcome outcome) {
+    return new Ended(outcome, began == 0 ? 0 : Math.max(System.nanoTime() - began, 1));
+  }
+
+  private boolean holdsRecovery() {
+    return !hasEnded && grant != null && grant.isRecovering();
+  }
+
+  private synchronized void watch(Outcome outcome) {
+    Provisional watched = new Provisional(endedNow(outcome), System.nanoTime());
+    provisional = watched;
+    if (holdsRecovery()) {
+      CompletableFuture.delayedExecutor(STREAM_WAIT_NANOS, TimeUnit.NANOSECONDS, Runnable::run).execute(() -> release(watched));
+    }
+  }
+
+  private synchronized void release(Provisional watched) {
+    if (provisional == watched && holdsRecovery() && !grant.ledger.streamsHang()) {
+      grant.settle(watched.call());
+    }
+  }
+
+  /** Remembers if the provisional outcome would have hidden a hanging service. */
+  private void noteHang(Outcome.Result result) {
+    if (provisional != null && grant != null && (result == Outcome.Result.TIMEOUT || result == Outcome.Result.ABANDONED)
+        && System.nanoTime() - provisional.since() >= STREAM_WAIT_NANOS) {
+      grant.ledger.noteHangingStream();
+    }
   }
 
   /** Finds the nearest related permit, and takes what it holds unless a concurrent call has done so. */
@@ -110,8 +181,9 @@ public final class Permit {
 
   private void replaceGrant() {
     if (grant != null) {
+      long share = grant.terms.isPermit() && !grant.isUsed() && pending == null ? grant.terms.share() : 0;
       grant.settle(Objects.requireNonNullElse(pending, Ended.UNUSED));
-      hold(null, null, grant.terms.isPermit() && pending == null ? grant.terms.share() : 0);
+      hold(null, null, share);
     }
     try {
       hold(service.agent.acquire(service, sampled), null, 0);

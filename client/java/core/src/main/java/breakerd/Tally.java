@@ -41,6 +41,8 @@ final class Tally implements Grant.Ledger {
   private int timed;
   private final StringBuilder durations = new StringBuilder();
 
+  private volatile boolean streamsHang;
+
   Tally(String name, Outbox outbox) {
     this.name = name;
     this.outbox = outbox;
@@ -86,6 +88,23 @@ final class Tally implements Grant.Ledger {
   }
 
   @Override
+  public boolean isRecovering() {
+    Decision current = decision;
+    String state = current == null ? "" : current.rejection().state();
+    return state.equals("half_open") || state.equals("ramping");
+  }
+
+  @Override
+  public boolean streamsHang() {
+    return streamsHang;
+  }
+
+  @Override
+  public void noteHangingStream() {
+    streamsHang = true;
+  }
+
+  @Override
   public synchronized void report(Terms terms, Outcome outcome, long tookNanos) {
     if (!isListed) {
       list();
@@ -93,6 +112,9 @@ final class Tally implements Grant.Ledger {
     hasEndedPermit |= terms.isPermit();
     inFlight -= terms.isPermit() ? 0 : 1;
     Result result = outcome.result();
+    if (result == Result.FAILURE || terms.isPermit() && result == Result.SUCCESS) {
+      streamsHang = false;
+    }
     if (result == Result.SUCCESS && tookNanos != 0) {
       lastTook = tookNanos;
       lastEnded = System.nanoTime();

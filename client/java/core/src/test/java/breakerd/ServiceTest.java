@@ -10,6 +10,7 @@ import io.grpc.Status;
 import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.net.ConnectException;
+import java.net.SocketException;
 import java.net.UnknownHostException;
 import java.net.http.HttpConnectTimeoutException;
 import java.nio.file.Path;
@@ -80,11 +81,22 @@ class ServiceTest {
   }
 
   @Test
+  void rejectionThatCancelsItsSiblingsIsNoCall() {
+    fake.openBreaker("other");
+    assertThrows(CompletionException.class, () -> pay.execute(() -> {
+      pay.acquire().report(Outcome.ABANDONED);
+      return CompletableFuture.supplyAsync(fake.service("other")::acquire).join();
+    }));
+    assertEquals(List.of(), results());
+  }
+
+  @Test
   void exceptionsAreClassifiedByTheirCauses() {
     Outcome lookup = Outcome.ofException(new UncheckedIOException(new UnknownHostException()));
     assertTrue(lookup.ownFault() && lookup.classes().containsAll(List.of("UnknownHostException", "IOException")));
     Throwable late = new HttpConnectTimeoutException("late").initCause(new ConnectException());
     assertEquals(Result.TIMEOUT, Outcome.ofException(late).result());
+    assertEquals(Outcome.ABANDONED, Outcome.ofException(new UncheckedIOException(new SocketException("Closed by interrupt"))));
     Map.of(1, Result.ABANDONED, 4, Result.TIMEOUT, 5, Result.IGNORED, 8, Result.THROTTLED, 14, Result.FAILURE).forEach(
         (code, result) -> assertEquals(result, Outcome.ofException(Status.fromCodeValue(code).asException()).result()));
   }

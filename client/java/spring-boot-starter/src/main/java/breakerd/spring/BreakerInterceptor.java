@@ -42,20 +42,30 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
       throws IOException {
     Permit permit = client.service(name.apply(request)).acquire();
     try {
+      if (isStreamType(request.getHeaders().getFirst("Accept"))) {
+        permit.expectStream();
+      }
       ClientHttpResponse response = permit.run(() -> execution.execute(request, body));
       int status = response.getStatusCode().value();
       HttpHeaders headers = response.getHeaders();
       Outcome outcome = Outcome.ofStatus(status, headers::getFirst);
-      boolean isStream = status == 101 || STREAMS.matcher(String.valueOf(headers.getFirst("Content-Type"))).matches();
-      if (outcome.equals(Outcome.SUCCESS) && !isStream && headers.getContentLength() != 0) {
+      if (outcome.equals(Outcome.SUCCESS) && (status == 101 || isStreamType(headers.getFirst("Content-Type")))) {
+        permit.established();
+      } else if (outcome.equals(Outcome.SUCCESS) && headers.getContentLength() != 0) {
+        permit.responded();
         return new ObservedResponse(response, permit);
+      } else {
+        permit.report(outcome);
       }
-      permit.report(outcome);
       return response;
     } catch (IOException | RuntimeException | Error error) {
       permit.report(ObservedResponse.failure(error, "connect"));
       throw error;
     }
+  }
+
+  private static boolean isStreamType(String mediaType) {
+    return mediaType != null && STREAMS.matcher(mediaType).matches();
   }
 
   /** Uses the authority, because a URI has no host if the name contains an underscore. */

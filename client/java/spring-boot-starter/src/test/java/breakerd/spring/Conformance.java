@@ -17,7 +17,6 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.stream.Collectors;
-import org.springframework.web.client.RestClient;
 
 /** The Java client in the conformance suite. tests/tests/external/conformance/application.rs describes the commands. */
 public final class Conformance {
@@ -25,6 +24,7 @@ public final class Conformance {
   private final List<Thread> held = new ArrayList<>();
   private BreakerClient client = BreakerClient.create();
   private CompletableFuture<Object> released = new CompletableFuture<>();
+  private Shapes shapes;
 
   private Conformance() {}
 
@@ -53,7 +53,11 @@ public final class Conformance {
         }
         released = new CompletableFuture<>();
       }
-      case "get" -> answer = describe(() -> get(words[1]));
+      case "get" -> answer = describe(() -> shapes().get(words[1]));
+      case "fan-out" -> answer = describe(() -> shapes().fanOut(words[1], words[2].equals("guarded")));
+      case "detached" -> answer = describe(() -> shapes().detached(words[1]));
+      case "hold" -> shapes().hold(words[1], words[2]);
+      case "impatient" -> shapes().impatient(words[1], Integer.parseInt(words[2]));
       case "flush" -> answer = client.flush();
       case "fake" -> client = fake;
       case "open" -> fake.openBreaker(words[1]);
@@ -105,15 +109,12 @@ public final class Conformance {
     return started;
   }
 
-  private Object get(String url) {
-    boolean isStream = url.endsWith("/stream");
-    RestClient http = RestClient.builder().requestInterceptor(new BreakerInterceptor(client)).build();
-    return http.get().uri(url).exchange((request, response) -> {
-      if (!isStream) {
-        response.getBody().readAllBytes();
-      }
-      return response.getStatusCode().value();
-    }, !isStream);
+  /** Most cases need no HTTP client, which is slow to load. */
+  private Shapes shapes() {
+    if (shapes == null) {
+      shapes = new Shapes(client);
+    }
+    return shapes;
   }
 
   private static Object describe(Callable<Object> call) {

@@ -1,0 +1,88 @@
+package breakerd.spring;
+
+import breakerd.BreakerClient;
+import breakerd.EnclosingGuards;
+import breakerd.Service;
+import java.net.URI;
+import java.util.List;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionService;
+import java.util.concurrent.ExecutorCompletionService;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
+import java.util.stream.Stream;
+import org.springframework.http.client.SimpleClientHttpRequestFactory;
+import org.springframework.web.client.RestClient;
+
+/** The HTTP callers of the conformance suite. */
+final class Shapes {
+  private final BreakerClient client;
+  private final RestClient http;
+  private final ExecutorService threads = Executors.newCachedThreadPool(task -> {
+    Thread thread = new Thread(task);
+    thread.setDaemon(true);
+    return thread;
+  });
+
+  Shapes(BreakerClient client) {
+    this.client = client;
+    http = RestClient.builder().requestInterceptor(new BreakerInterceptor(client)).build();
+  }
+
+  Object get(String url) {
+    return get(http, url);
+  }
+
+  private static Object get(RestClient sender, String url) {
+    boolean isStream = url.endsWith("/stream");
+    return sender.get().uri(url).exchange((request, response) -> {
+      if (!isStream) {
+        response.getBody().readAllBytes();
+      }
+      return response.getStatusCode().value();
+    }, !isStream);
+  }
+
+  Object fanOut(String url, boolean isGuarded) throws Exception {
+    if (isGuarded) {
+      return service(url).call(() -> fanOut(url, false));
+    }
+    CompletionService<Object> group = new ExecutorCompletionService<>(EnclosingGuards.current().around(threads));
+    List<Future<Object>> requests = Stream.generate(() -> group.submit(() -> get(url))).limit(5).toList();
+    try {
+      for (int ended = 0; ended < requests.size(); ended++) {
+        group.take().get();
+      }
+      return requests.get(0).get();
+    } finally {
+      requests.forEach(request -> request.cancel(true));
+    }
+  }
+
+  Object detached(String url) {
+    return service(url).callAsync(() -> CompletableFuture.supplyAsync(() -> get(url), threads)).join();
+  }
+
+  void hold(String url, String accept) {
+    threads.submit(() -> service(url).call(() ->
+        http.get().uri(url).header("Accept", accept).exchange((request, response) -> new CompletableFuture<>().join())));
+  }
+
+  void impatient(String url, int millis) {
+    if (url.endsWith("/stalled")) {
+      // Java 17 cannot interrupt the read of a body.
+      SimpleClientHttpRequestFactory factory = new SimpleClientHttpRequestFactory();
+      factory.setReadTimeout(millis);
+      threads.submit(() -> get(http.mutate().requestFactory(factory).build(), url));
+    } else {
+      threads.submit(() -> threads.invokeAll(List.<Callable<Object>>of(() -> get(url)), millis, TimeUnit.MILLISECONDS));
+    }
+  }
+
+  private Service service(String url) {
+    return client.service(URI.create(url).getAuthority());
+  }
+}
