@@ -5,6 +5,9 @@ and gRPC calls are returned unchanged, with a completion callback. Generators an
 the same kind. Other awaitables and context managers get a proxy with their type and attributes.
 
 A context manager is tracked only if it has no public attributes: a connection or a file is already a complete answer.
+So is a connection that an await has returned, even if it can be awaited again.
+
+During recovery, an answer that is unused or stays open is reported after a second (see `Permit._watch`).
 """
 
 from __future__ import annotations
@@ -18,9 +21,10 @@ from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any
 
 from .causes import attribute, wrapped
-from .outcomes import ABANDONED, GOOD, Outcome, grpc_code, is_stream, of_answer, of_body_error, of_error, of_grpc
+from .outcomes import ABANDONED, GOOD, NOT_MADE, Outcome, grpc_code, is_stream, of_answer, of_body_error, of_error, of_grpc
 from .permit import Permit, Reading, microseconds_since
 from .streams import watch_grpc_stream
+from .timer import timer
 
 Follow = Callable[[Any, Permit], Any]
 
@@ -38,6 +42,7 @@ def followed(answer: Any, permit: Permit) -> Any:
 
 async def awaited(answer: Awaitable[Any], permit: Permit) -> Any:
     """Awaits the answer within the policy's time-out."""
+    permit._unwatch()
     permit._enclose()
     try:
         limit = permit.call_timeout
@@ -52,7 +57,15 @@ async def awaited(answer: Awaitable[Any], permit: Permit) -> Any:
         raise
     finally:
         permit._leave()
+    if found is answer or (hasattr(type(found), "__await__") and _is_connection(type(found))):
+        return _complete(found, permit)
     return followed(found, permit)
+
+
+def _is_connection(kind: type) -> bool:
+    """Whether an awaitable type is a resource, rather than a coroutine or a future."""
+    is_pending = hasattr(kind, "throw") or hasattr(kind, "add_done_callback")
+    return not is_pending and (hasattr(kind, "close") or hasattr(kind, "aclose"))
 
 
 def _way(kind: type) -> Follow:
@@ -93,11 +106,16 @@ def _aiohttp_response(answer: Any, permit: Permit) -> Any:
         reading.fail(error) if error else reading.end()
 
     weakref.finalize(answer, end)
+    # A body that has broken off is no success, although the application may still hold the response.
+    if permit._probe is not None:
+        timer.schedule(lambda: end() if content.exception() else None)
+        permit._watch(GOOD, permit._took_us())
     content.on_eof(reading.end)
     return answer
 
 
 def _coroutine(answer: Any, permit: Permit) -> Any:
+    permit._watch(NOT_MADE)
     coroutine: Any = awaited(answer, permit)
     # Python's "never awaited" warning must name the application's coroutine.
     coroutine.__name__, coroutine.__qualname__ = answer.__name__, answer.__qualname__
@@ -127,10 +145,12 @@ def _iterator(answer: Iterator[Any], permit: Permit) -> Generator[Any, None, Non
 
 
 def _generator(answer: Generator[Any, Any, Any], permit: Permit) -> Generator[Any, Any, Any]:
+    permit._watch(NOT_MADE)
     return _read(answer, permit, Reading(permit, GOOD))
 
 
 def _async_generator(answer: AsyncGenerator[Any, Any], permit: Permit) -> AsyncGenerator[Any, Any]:
+    permit._watch(NOT_MADE)
     return _read_async(answer, permit, Reading(permit, GOOD))
 
 
@@ -209,6 +229,7 @@ class _StandIn:
         self._permit = permit
         self._entered: object = None
         permit._rest()
+        permit._watch(NOT_MADE)
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._answer, name)
@@ -219,6 +240,7 @@ class _StandIn:
     @contextmanager
     def _entering(self) -> Iterator[None]:
         """Guards entering a context manager. The permit then encloses the `with` body."""
+        self._permit._unwatch()
         self._permit._wait()
         self._permit._enclose()
         try:
@@ -227,8 +249,12 @@ class _StandIn:
             self._permit._leave()
             self._permit._fail(error)
             raise
-        status = attribute(self._entered, "status_code")
-        if isinstance(status, int) and is_stream(status, attribute(self._entered, "headers")):
+        status, outcome = attribute(self._entered, "status_code"), of_answer(self._entered)
+        if not (isinstance(status, int) and is_stream(status, attribute(self._entered, "headers"))):
+            self._permit._watch(outcome, self._permit._took_us())
+        elif outcome == GOOD:
+            self._permit._established(self._permit._took_us())
+        else:
             self._permit._returned(self._entered)
 
     @contextmanager

@@ -18,6 +18,7 @@ from dataclasses import dataclass, replace
 from time import monotonic, monotonic_ns, sleep
 
 from .backlog import Backlog
+from .outcomes import SUCCESS
 from .page import SHARE, TRACKING, Slot, Tally, purpose_of
 from .permit import Call, Permit
 from .rejected import EVIDENCE, STATES, Rejected
@@ -147,7 +148,11 @@ class Client:
         service.call_timeout = timeout_us and timeout_us / 1e6
         # A grant without a permit id needs no report.
         tell = (lambda _: None) if permit is None else functools.partial(_report, session, service, permit)
-        return Permit(tell, began, retry == 0, service.call_timeout, target=service, is_tracked=permit is not None)
+        is_tracked = permit is not None
+        is_recovering = is_tracked and (retry != 0 or service.is_recovering())
+        return Permit(
+            tell, began, retry == 0, service.call_timeout, target=service, is_tracked=is_tracked, is_recovering=is_recovering
+        )
 
     def resume(self, service: Service) -> Tally | None:
         """Returns an idle service to its slot on the page, if it has one."""
@@ -246,6 +251,8 @@ class Client:
 def _report(session: Session, service: Service, permit: int, call: Call) -> None:
     session.report(permit, call)
     service.permit_ended()
+    if call[0] == SUCCESS:
+        service.streams_hang = False
 
 
 def _has_waited(seconds: float) -> bool:

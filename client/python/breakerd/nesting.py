@@ -138,9 +138,20 @@ class SharedPermit:
                 # An inner guard that outlives the outer one, as with a streamed response, reports when it ends.
                 if self._is_lent:
                     return
+                if call[0] == CANCELLED and self._pending and self._pending[0] == ABANDONED:
+                    # A rejection has cut the inner call short.
+                    self._pending = None
                 outcome = self._pending or (None if self._has_inner_failure else call)
             permit, self._permit, self._pending = self._permit, None, None
         _settle(permit, outcome)
+
+    def release(self, call: Call) -> None:
+        """Reports a probe while the outer guard stays open. An inner guard knows better how its call goes."""
+        with _lock[0]:
+            if self._is_lent or self._permit is None:
+                return
+            permit, (outcome, took_us, kind, origin, _) = self._permit, self._pending or call
+        permit._release((outcome, kind, origin), took_us)
 
     def _acquire(self, service: Nestable, parent: Nestable | None) -> Permit:
         try:

@@ -33,7 +33,11 @@ def of_error(error: BaseException, depth: int = 0) -> Outcome:
         if isinstance(cause, Rejected):
             return NOT_MADE
         if (group := members(cause)) and depth < GROUPS_MAX:
-            worst = min((of_error(member, depth + 1) for member in group), key=lambda each: SEVERITY.index(each[0]))
+            outcomes = [of_error(member, depth + 1) for member in group]
+            worst = min(outcomes, key=lambda each: SEVERITY.index(each[0]))
+            if worst[0] == ABANDONED and NOT_MADE in outcomes:
+                # A rejection has cancelled the other calls.
+                return NOT_MADE
             # A plain failure is named after the wrapper.
             if cause is error or worst[0] != FAILURE or any(map(_of_carried_status, group)):
                 return worst
@@ -98,8 +102,12 @@ def of_status(status: int) -> Outcome:
 def is_stream(status: int, headers: object) -> bool:
     """Whether a response is an upgrade, or has a media type that is used for open-ended streams."""
     get = attribute(headers, "get")
-    media_type = get("content-type") if callable(get) else None
-    return status == 101 or (isinstance(media_type, str) and media_type.partition(";")[0].strip().lower() in STREAM_TYPES)
+    return status == 101 or (callable(get) and is_stream_type(get("content-type")))
+
+
+def is_stream_type(media_type: object) -> bool:
+    """Whether the value of `Content-Type` or `Accept` names an open-ended stream."""
+    return isinstance(media_type, str) and media_type.partition(";")[0].strip().lower() in STREAM_TYPES
 
 
 def of_grpc(code: int, text: str = "") -> Outcome:

@@ -162,6 +162,7 @@ class PagePermit(Permit):
     _turn: Turn
     _began: int
     _is_tracked = False
+    _probe = None
 
     @property
     def guarded(self) -> bool:

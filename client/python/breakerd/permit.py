@@ -14,6 +14,7 @@ from typing import Protocol, TypeVar
 
 from .causes import attribute, leaves
 from .outcomes import (
+    ABANDONED,
     CANCELLED,
     FAILURE,
     FAILURES,
@@ -33,6 +34,7 @@ from .outcomes import (
 )
 from .rejected import Rejected
 from .retry_after import wait_in_error, wait_in_headers, wait_of
+from .timer import STREAM_WAIT, timer
 from .wire import CALL_US_MAX, KIND_MAX
 
 T = TypeVar("T")
@@ -47,6 +49,8 @@ class Target(Protocol):
     path: str
     # Whether a guard inside this one was refused for its probe, as happens when it runs in another thread.
     offers_probes: bool
+    # Whether a caller has waited in vain for a stream or a body. Silence is then no sign of a healthy stream.
+    streams_hang: bool
 
     def note_inner_guard(self) -> None: ...
 
@@ -71,10 +75,12 @@ class Permit:
         "_is_tracked",
         "_may_retry",
         "_moment",
+        "_probe",
         "_scope",
         "_target",
         "_tell",
         "_was_guard",
+        "_watched_since",
     )
 
     def __init__(
@@ -87,8 +93,11 @@ class Permit:
         target: Target | None = None,
         guarded: bool = True,
         is_tracked: bool = False,
+        is_recovering: bool = False,
     ) -> None:
         self._tell = tell and Word(tell)
+        # The report of a probe or of a call in a ramp. The guards that share it can each send it early.
+        self._probe = self._tell if is_recovering else None
         self._guarded = guarded and tell is not None
         self._began = began  # None if the call is not timed.
         self._may_retry = may_retry
@@ -172,6 +181,43 @@ class Permit:
         else:
             self._end(*outcome, None, wait_in_headers(outcome[1], attribute(answer, "headers")))
 
+    def _watch(self, outcome: Outcome, took_us: int | None = None) -> None:
+        """Sets the outcome so far of a call that may stay open. During recovery, it is reported after a second."""
+        since = monotonic_ns()
+        self._watched_since: int | None = since
+        if self._probe is not None and self._moment is not None:
+            # A dropped permit must be released at once.
+            timer.schedule(functools.partial(_release_if_unchanged, weakref.ref(self), since, outcome, took_us))
+
+    def _unwatch(self) -> None:
+        """Withdraws the outcome so far, because the call is about to get its own."""
+        self._watched_since = None
+
+    def _established(self, took_us: int | None) -> None:
+        """Ends the call of a stream. A probe does not wait for an enclosing guard, which may run as long as the stream."""
+        self._release(GOOD, took_us)
+        self._end(*GOOD, took_us)
+
+    def _release(self, outcome: Outcome, took_us: int | None) -> None:
+        """Reports a probe or a call in a ramp now, so that the end of the call no longer counts."""
+        if self._probe is None or self._moment is None:
+            return
+        call = (outcome[0], took_us, outcome[1], outcome[2], ())
+        if self._scope is not None and self._scope.shared is not None:
+            self._scope.shared.release(call)
+        else:
+            self._probe.say(call)
+
+    def _note_hang(self, outcome: int) -> None:
+        """Remembers if the outcome so far would have hidden a hanging service, until a call fails in another way."""
+        service, since = self._service(), getattr(self, "_watched_since", None)
+        if service is None:
+            return
+        if outcome == FAILURE and not (self._scope and self._scope.shared):
+            service.streams_hang = False
+        elif outcome in (TIMEOUT, ABANDONED) and since is not None and monotonic_ns() - since >= STREAM_WAIT * 1e9:
+            service.streams_hang = True
+
     def _enclose(self) -> None:
         """Makes this the permit that encloses the running code, until `_leave`."""
         if self._scope is not None:
@@ -225,6 +271,8 @@ class Permit:
         if self._moment is None:
             return
         self._moment = None
+        if outcome != SUCCESS:
+            self._note_hang(outcome)
         call = (outcome, self._took_us() if took_us is None else took_us, fitting(kind), origin, classes)
         scope = self._scope
         is_repeated = outcome in FAILURES and self._repeats_inner_failure()
@@ -265,12 +313,12 @@ class Permit:
 
     def _on_same_terms(self, tell: Callable[[Call], None] | None, began: int | None) -> Permit:
         permit = Permit(tell, began, self.may_retry, self.call_timeout, target=self._service())
-        permit._guarded = self.guarded
+        permit._guarded, permit._probe = self.guarded, self._probe
         return permit
 
     def _is_outdated(self) -> bool:
-        """Returns whether the page granted this permit, under a decision that has changed since."""
-        return False
+        """Returns whether it was reported early, or the page granted it under a decision that has changed since."""
+        return self._probe is not None and self._probe.is_sent
 
     def _took_us(self) -> int | None:
         """Returns the call's duration so far, or None if it is not timed."""
@@ -287,6 +335,7 @@ class Shared(Protocol):
     """The part of `SharedPermit` that the outer guard's permit needs."""
 
     def end(self, call: Call) -> None: ...
+    def release(self, call: Call) -> None: ...
 
 
 class Scope:
@@ -324,6 +373,11 @@ class Word:
     def __init__(self, tell: Callable[[Call], None]) -> None:
         self._tell: Callable[[Call], None] | None = tell
 
+    @property
+    def is_sent(self) -> bool:
+        """Whether the call has been reported."""
+        return self._tell is None
+
     def say(self, call: Call) -> None:
         """Sends the report, unless one was already sent."""
         tell, self._tell = self._tell, None
@@ -350,10 +404,14 @@ class Reading:
     def of_status(cls, permit: Permit, status: int, headers: object) -> Reading:
         """Tracks the body of an HTTP response. An error status or a stream is reported at once."""
         outcome = of_status(status)
-        if outcome != GOOD or is_stream(status, headers):
-            permit.answered(status, headers)
         reading = cls(permit, outcome)
         reading._took_us = permit._took_us()
+        if outcome != GOOD:
+            permit.answered(status, headers)
+        elif is_stream(status, headers):
+            permit._established(reading._took_us)
+        else:
+            permit._watch(GOOD, reading._took_us)
         return reading
 
     def all_of(self, pieces: Iterable[T]) -> Iterator[T]:
@@ -388,6 +446,7 @@ class Reading:
         if self._took_us is None:
             self._took_us = microseconds_since(self._asked)
             self._permit._rest()
+            self._permit._watch(self._outcome, self._took_us)
 
     def __del__(self) -> None:
         # An answer that arrived counts even if it was not read to the end.
@@ -401,6 +460,14 @@ class Reading:
     def fail(self, error: BaseException, outcome: Outcome | None = None) -> None:
         """Ends the call with the error that interrupted reading."""
         self._permit._fail(error, outcome, microseconds_since(self._asked))
+
+
+def _release_if_unchanged(reference: weakref.ref[Permit], since: int, outcome: Outcome, took_us: int | None) -> None:
+    permit = reference()
+    if permit is not None and permit._watched_since == since:
+        service = permit._service()
+        if service is None or not service.streams_hang:
+            permit._release(outcome, took_us)
 
 
 @functools.lru_cache(maxsize=1024)

@@ -71,6 +71,7 @@ class Service:
         # Whether a probe of this process has ended since the agent was last asked. The page may not show that yet.
         self._has_ended_probe = False
         self.offers_probes = False
+        self.streams_hang = False
         # Whether guards run inside its permits from `acquire`, which the fast path does not record.
         self._has_inner_guards = False
 
@@ -227,6 +228,11 @@ class Service:
         tally = self.placed
         if tally is not None and purpose_of(tally.words, tally.words[tally.index]) == PROBE:
             self._has_ended_probe = True
+
+    def is_recovering(self) -> bool:
+        """Returns whether the page shows probes or a ramp."""
+        word = self._word()
+        return word is not None and STATES[word >> STATE_AT & 7] in ("half_open", "ramping")
 
     def refusal_without_permit(self, words: memoryview, word: int) -> Rejected:
         """Builds the exception for a call that needs a permit and cannot get one."""

@@ -1,4 +1,4 @@
-"""Notices when a gRPC stream is established, because it may never end."""
+"""Notices when a stream is expected or established, because it may never end."""
 
 from __future__ import annotations
 
@@ -7,17 +7,25 @@ import threading
 from contextlib import suppress
 from typing import Any
 
-from .outcomes import GOOD
+from .outcomes import NOT_MADE, is_stream_type
 from .permit import Permit
 
 ESTABLISHED_AFTER = 1.0  # Seconds. The status of a unary call follows its headers at once.
 
 
+def watch_request(accept: object, permit: Permit) -> None:
+    """Keeps a request whose `Accept` header asks for a stream from holding a probe while there is no response."""
+    if is_stream_type(accept):
+        permit._watch(NOT_MADE)
+
+
 def watch_grpc_stream(call: Any, permit: Permit) -> None:
     """Reports a success if a `grpc` or `grpc.aio` call is still open a second after its response headers."""
     if hasattr(call, "__aiter__"):
+        permit._watch(NOT_MADE)
         _watch_in_task(call, permit)
     elif hasattr(call, "__next__"):
+        permit._watch(NOT_MADE)
         _watch_in_thread(call, permit)
 
 
@@ -28,9 +36,10 @@ def _watch_in_task(call: Any, permit: Permit) -> None:
         with suppress(Exception):
             await call.initial_metadata()
             took_us = permit._took_us()
+            permit._unwatch()
             await asyncio.sleep(ESTABLISHED_AFTER)
             if not call.done():
-                permit._end(*GOOD, took_us)
+                permit._established(took_us)
 
     task = asyncio.ensure_future(watch())
     call.add_done_callback(lambda _: task.cancel())
@@ -45,8 +54,9 @@ def _watch_in_thread(call: Any, permit: Permit) -> None:
         with suppress(Exception):
             call.initial_metadata()
             took_us = permit._took_us()
+            permit._unwatch()
             if not ended.wait(ESTABLISHED_AFTER):
-                permit._end(*GOOD, took_us)
+                permit._established(took_us)
 
     # At the limit of threads, the call is reported when it ends.
     with suppress(RuntimeError):

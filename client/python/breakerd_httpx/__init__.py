@@ -23,6 +23,7 @@ import httpx
 import breakerd
 from breakerd.hosts import host_name
 from breakerd.permit import Reading
+from breakerd.streams import watch_request
 
 __all__ = ["AsyncBreakerTransport", "BreakerTransport", "guard", "host_of"]
 
@@ -69,6 +70,7 @@ class BreakerTransport(httpx.BaseTransport):
     def handle_request(self, request: httpx.Request) -> httpx.Response:
         """Sends the request, if it is allowed."""
         permit = self._client.service(self._key(request)).acquire_for_guard()
+        watch_request(request.headers.get("accept"), permit)
         try:
             response = _chosen(self._transport, self._mounts, request).handle_request(request)
         except BaseException as error:
@@ -104,6 +106,7 @@ class AsyncBreakerTransport(httpx.AsyncBaseTransport):
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         """Sends the request, if it is allowed."""
         permit = self._client.service(self._key(request)).acquire_for_guard()
+        watch_request(request.headers.get("accept"), permit)
         try:
             response = await _chosen(self._transport, self._mounts, request).handle_async_request(request)
         except BaseException as error:

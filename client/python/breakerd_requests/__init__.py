@@ -24,6 +24,7 @@ from requests.adapters import HTTPAdapter
 import breakerd
 from breakerd.hosts import host_name
 from breakerd.permit import Reading
+from breakerd.streams import watch_request
 
 __all__ = ["BreakerAdapter", "host_of"]
 
@@ -45,6 +46,7 @@ class BreakerAdapter(HTTPAdapter):
     def send(self, request: PreparedRequest, stream: bool = False, timeout: Any = None, *rest: Any, **options: Any) -> Response:
         """Sends the request, if it is allowed."""
         permit = self._client.service(self._key(request)).acquire_for_guard()
+        watch_request(request.headers.get("accept"), permit)
         try:
             response = super().send(request, stream, timeout or permit.call_timeout, *rest, **options)
         except BaseException as error:

@@ -1,5 +1,6 @@
 """The Python client in the conformance suite. `tests/tests/external/conformance/application.rs` describes the commands."""
 
+import functools
 import logging
 import queue
 import sys
@@ -88,6 +89,25 @@ class Application:
             return str(self.streams[-1].status_code)
 
         return describe(send)
+
+    @functools.cached_property
+    def shapes(self):
+        # Most cases do not need httpx, which is slow to import.
+        from .shapes import Shapes
+
+        return Shapes(self.client)
+
+    def fan_out(self, url: str, outer: str) -> str:
+        return describe(self.shapes.start(self.shapes.fan_out(url, outer == "guarded")).result)
+
+    def detached(self, url: str) -> str:
+        return describe(self.shapes.start(self.shapes.detached(url)).result)
+
+    def hold(self, url: str, accept: str) -> None:
+        self.streams.append(self.shapes.start(self.shapes.hold(url, accept)))
+
+    def impatient(self, url: str, milliseconds: str) -> None:
+        self.shapes.start(self.shapes.impatient(url, int(milliseconds) / 1000))
 
     def flush(self):
         return str(self.client.flush()).lower()

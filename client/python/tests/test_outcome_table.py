@@ -51,7 +51,7 @@ class OutcomeTable(Stage):
         for case in TABLE["streams"]:
             permit = mock.Mock()
             Reading.of_status(permit, case["status"], {"content-type": case["content_type"]})
-            self.assertEqual(permit.answered.called, case["established_by_headers"], case)
+            self.assertEqual(permit._established.called, case["established_by_headers"], case)
 
     def test_an_open_grpc_stream_is_a_success(self):
         agent = self.agent()

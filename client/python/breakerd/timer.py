@@ -1,0 +1,51 @@
+"""Runs functions a second later. They share one thread, which exists only while some are waiting."""
+
+from __future__ import annotations
+
+import os
+import threading
+from collections import deque
+from collections.abc import Callable
+from time import monotonic, sleep
+
+STREAM_WAIT = 1.0  # Seconds for which an open stream or a returned object may hold the permit of a recovering service.
+
+
+class Timer:
+    """A queue of functions. All have the same delay, so they are due in order."""
+
+    def __init__(self) -> None:
+        self.reset()
+
+    def reset(self) -> None:
+        """Forgets the functions and the thread, which a forked process does not inherit."""
+        self._waiting: deque[tuple[float, Callable[[], None]]] = deque()
+        self._running = threading.Lock()
+
+    def schedule(self, function: Callable[[], None]) -> None:
+        """Runs the function after `STREAM_WAIT`."""
+        self._waiting.append((monotonic() + STREAM_WAIT, function))
+        self._start()
+
+    def _start(self) -> None:
+        if self._waiting and self._running.acquire(blocking=False):
+            try:
+                threading.Thread(target=self._run, name="breakerd-timer", daemon=True).start()
+            except RuntimeError:
+                # At the limit of threads, calls are reported when they end.
+                self._waiting.clear()
+                self._running.release()
+
+    def _run(self) -> None:
+        try:
+            while self._waiting:
+                due, function = self._waiting.popleft()
+                sleep(max(due - monotonic(), 0))
+                function()
+        finally:
+            self._running.release()
+            self._start()
+
+
+timer = Timer()
+os.register_at_fork(after_in_child=timer.reset)
