@@ -9,3 +9,5 @@ pub(crate) mod fault;
 pub mod layer;
 #[cfg(feature = "reqwest")]
 pub mod middleware;
+#[cfg(any(feature = "reqwest", feature = "tower"))]
+mod watch;

@@ -5,20 +5,22 @@
 //! was waiting for more: then the call was abandoned.
 //!
 //! A stream may never end, so it is a success once it is established: an upgrade or an event stream with its headers,
-//! and a gRPC call that is still open a second after its first message.
+//! and a gRPC call that is still open a second after its first message. During recovery, so is any body that is
+//! still open a second after its headers (see `watch`).
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use http::header::CONTENT_TYPE;
-use http::{HeaderMap, Response, StatusCode};
+use http::header::{ACCEPT, CONTENT_TYPE};
+use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
 use pin_project_lite::pin_project;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::classify::{grpc_answer, grpc_status, is_grpc};
+use super::watch::{Watch, note_hang, watch};
 use crate::call::permit::HeldPermit;
 use crate::wire::{CallReport, Outcome};
 
@@ -33,6 +35,8 @@ pin_project! {
     }
 }
 
+pub(crate) type NextFrame<B> = Option<Result<Frame<<B as Body>::Data>, <B as Body>::Error>>;
+
 /// A call that has succeeded so far.
 #[derive(Debug)]
 struct StreamingCall {
@@ -45,6 +49,9 @@ struct StreamingCall {
     waiting: Option<Instant>,
     /// Expires when a gRPC call counts as an established stream.
     established: Option<Pin<Box<Sleep>>>,
+    /// The time to the headers of a gRPC call, which is its latency if it turns out to be a stream.
+    headers_us: Option<u64>,
+    _watch: Option<Watch>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,17 +62,30 @@ enum BodyKind {
     Grpc,
 }
 
-/// Wraps a response so that its call is reported when the body ends. `said` is the outcome according to the headers.
+/// Wraps a response so that its call is reported when the body ends. `report` is the outcome according to the headers.
 pub(crate) fn guard<B>(answer: Response<B>, report: CallReport, held: HeldPermit) -> Response<GuardedBody<B>> {
     let headers = answer.headers();
     // A failure is final, and so is a gRPC status in the headers.
-    let is_over = report.outcome != Outcome::Success || grpc_status(headers).is_some() || is_stream(&answer);
+    let is_over = report.outcome != Outcome::Success || grpc_status(headers).is_some();
     let content = if is_grpc(headers) { BodyKind::Grpc } else { BodyKind::Plain };
     let call = if is_over {
         held.report(report);
         None
+    } else if answer.status() == StatusCode::SWITCHING_PROTOCOLS || is_stream_type(headers.get(CONTENT_TYPE)) {
+        held.established(report);
+        None
     } else {
-        Some(StreamingCall { held: Some(held), content, has_begun: false, waiting: None, established: None })
+        let headers_us = if content == BodyKind::Grpc { held.so_far(Outcome::Success).duration_us } else { None };
+        let (held, timer) = watch(held, Outcome::Success);
+        Some(StreamingCall {
+            held: Some(held),
+            content,
+            has_begun: false,
+            waiting: None,
+            established: None,
+            headers_us,
+            _watch: timer,
+        })
     };
     answer.map(|body| GuardedBody { body, call })
 }
@@ -100,11 +120,13 @@ impl<B: Clone> Clone for GuardedBody<B> {
     }
 }
 
-impl<B: Body> Body for GuardedBody<B> {
-    type Data = B::Data;
-    type Error = B::Error;
-
-    fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
+impl<B: Body> GuardedBody<B> {
+    /// Polls the body, for a caller that can tell which of its errors are timeouts.
+    pub(crate) fn poll_classified(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        is_timeout: fn(&B::Error) -> bool,
+    ) -> Poll<NextFrame<B>> {
         let mut this = self.project();
         let frame = this.body.as_mut().poll_frame(context);
         let Some(call) = this.call.as_mut() else { return frame };
@@ -115,6 +137,7 @@ impl<B: Body> Body for GuardedBody<B> {
                 return frame;
             }
             Poll::Ready(None) => Some(call.at_end(None)),
+            Poll::Ready(Some(Err(error))) if is_timeout(error) => Some(CallReport::of(Outcome::Timeout)),
             Poll::Ready(Some(Err(_))) => Some(CallReport::failure(BROKEN_OFF)),
             Poll::Ready(Some(Ok(frame))) if frame.is_trailers() => Some(call.at_end(frame.trailers_ref())),
             // A reader that sees the end of the stream may not poll again.
@@ -123,11 +146,20 @@ impl<B: Body> Body for GuardedBody<B> {
             }
             Poll::Ready(Some(Ok(_))) => None,
         };
-        (call.has_begun, call.waiting) = (true, None);
         if let Some(report) = report {
             call.end(report);
         }
+        (call.has_begun, call.waiting) = (true, None);
         frame
+    }
+}
+
+impl<B: Body> Body for GuardedBody<B> {
+    type Data = B::Data;
+    type Error = B::Error;
+
+    fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<NextFrame<B>> {
+        self.poll_classified(context, |_| false)
     }
 
     fn is_end_stream(&self) -> bool {
@@ -139,11 +171,15 @@ impl<B: Body> Body for GuardedBody<B> {
     }
 }
 
-/// Whether a response is an upgrade, or has a media type that is used for open-ended streams.
-fn is_stream<B>(answer: &Response<B>) -> bool {
-    let media_type = answer.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok()?.split(';').next());
-    answer.status() == StatusCode::SWITCHING_PROTOCOLS
-        || media_type.is_some_and(|name| STREAM_TYPES.iter().any(|stream| name.trim().eq_ignore_ascii_case(stream)))
+/// Whether a request asks for a stream.
+pub(crate) fn accepts_stream(headers: &HeaderMap) -> bool {
+    is_stream_type(headers.get(ACCEPT))
+}
+
+/// Whether a media type is used for open-ended streams.
+fn is_stream_type(header: Option<&HeaderValue>) -> bool {
+    let media_type = header.and_then(|value| value.to_str().ok()?.split(';').next());
+    media_type.is_some_and(|name| STREAM_TYPES.iter().any(|stream| name.trim().eq_ignore_ascii_case(stream)))
 }
 
 impl StreamingCall {
@@ -158,16 +194,26 @@ impl StreamingCall {
 
     fn end(&mut self, report: CallReport) {
         if let Some(held) = self.held.take() {
+            if let Some(waited) = self.hung_for() {
+                note_hang(held.entry(), report.outcome, waited);
+            }
             held.report(report);
         }
+    }
+
+    /// Returns the outcome of a call whose body is not read to its end.
+    fn served(&self) -> CallReport {
+        CallReport { duration_us: self.headers_us, ..CallReport::success() }
     }
 
     /// Reports a gRPC call as a success if it stays open after its first message.
     fn poll_established(&mut self, context: &mut Context<'_>) {
         if self.held.is_some() && self.content == BodyKind::Grpc && self.has_begun && Handle::try_current().is_ok() {
             let timer = self.established.get_or_insert_with(|| Box::pin(sleep(ESTABLISHED_AFTER)));
-            if timer.as_mut().poll(context).is_ready() {
-                self.end(CallReport::success());
+            if timer.as_mut().poll(context).is_ready()
+                && let Some(held) = self.held.take()
+            {
+                held.established(self.served());
             }
         }
     }
@@ -184,10 +230,9 @@ impl StreamingCall {
 
 impl Drop for StreamingCall {
     fn drop(&mut self) {
-        let hung_for = self.hung_for();
-        if let Some(held) = self.held.take() {
-            held.stop(hung_for);
-        }
+        let Some(held) = &self.held else { return };
+        let given_up = self.hung_for().filter(|time| held.entry().was_abandoned(*time));
+        self.end(given_up.map_or_else(|| self.served(), |time| CallReport::of(Outcome::Abandoned).took(time)));
     }
 }
 

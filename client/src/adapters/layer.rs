@@ -46,6 +46,7 @@ use tower_service::Service;
 use super::body;
 pub use super::body::GuardedBody;
 use super::classify::{Judged, KeyOf, http_answer, service_of};
+use super::watch::ExpectedStream;
 use crate::call::nesting::{self, Scope};
 use crate::call::permit::{HeldPermit, Permit};
 use crate::client::Client;
@@ -60,9 +61,15 @@ pub type ClassifyBy<T, E> = fn(&Result<T, E>) -> CallReport;
 pub struct BreakerLayer<R, T, E, O = AnyAnswer> {
     client: Client,
     key: KeyOf<R>,
+    is_stream: fn(&R) -> bool,
     classify: ClassifyBy<T, E>,
     over: PhantomData<fn() -> O>,
 }
+
+/// A request extension that marks a gRPC call as a stream, which the layer cannot see by itself. If such a call is a
+/// probe and gets no response within a second, its permit is returned, so that another call can probe.
+#[derive(Clone, Copy, Debug)]
+pub struct ExpectStream;
 
 /// Defines when an answered call ends.
 pub trait Over<T> {
@@ -119,7 +126,7 @@ impl<R, T, E> BreakerLayer<R, T, E> {
         key: impl for<'r> Fn(&'r R) -> Cow<'r, str> + Send + Sync + 'static,
         classify: ClassifyBy<T, E>,
     ) -> Self {
-        Self { client, key: Arc::new(key), classify, over: PhantomData }
+        Self { client, key: Arc::new(key), is_stream: |_| false, classify, over: PhantomData }
     }
 }
 
@@ -137,7 +144,10 @@ impl<B, A, E> BreakerLayer<Request<B>, Response<A>, E, WholeAnswer> {
             Ok(answer) => http_answer(answer.status(), answer.headers()),
             Err(error) => error.judge(),
         };
-        Self { client, key: Arc::new(key), classify, over: PhantomData }
+        let is_stream = |request: &Request<B>| {
+            body::accepts_stream(request.headers()) || request.extensions().get::<ExpectStream>().is_some()
+        };
+        Self { client, key: Arc::new(key), is_stream, classify, over: PhantomData }
     }
 
     /// Creates an HTTP layer with one breaker per host and port. gRPC clients that name no host, such as tonic's, get
@@ -152,8 +162,8 @@ impl<B, A, E> BreakerLayer<Request<B>, Response<A>, E, WholeAnswer> {
 
 impl<R, T, E, O> Clone for BreakerLayer<R, T, E, O> {
     fn clone(&self) -> Self {
-        let Self { client, key, classify, over } = self;
-        Self { client: client.clone(), key: Arc::clone(key), classify: *classify, over: *over }
+        let Self { client, key, is_stream, classify, over } = self;
+        Self { client: client.clone(), key: Arc::clone(key), is_stream: *is_stream, classify: *classify, over: *over }
     }
 }
 
@@ -183,12 +193,13 @@ impl<S: Service<R, Response = T, Error = E> + Clone, R, T, E, O: Over<T>> Servic
 
     #[inline]
     fn call(&mut self, request: R) -> Self::Future {
-        let BreakerLayer { client, key, classify, over } = &self.layer;
+        let BreakerLayer { client, key, is_stream, classify, over } = &self.layer;
+        let is_stream = is_stream(&request);
         let state = match client.hold(&key(&request)) {
-            Ok(Ok(held)) => calling(held, &mut self.inner, request),
+            Ok(Ok(held)) => calling(held, &mut self.inner, request, is_stream),
             Ok(Err(rejected)) => State::Refused { rejected: Some(rejected) },
             // The request must use the instance that was polled ready.
-            Err(asking) => State::Asking { asking, waiting: Some((renew(&mut self.inner), request)) },
+            Err(asking) => State::Asking { asking, is_stream, waiting: Some((renew(&mut self.inner), request)) },
         };
         if let State::Refused { .. } | State::Late = state {
             // A ready service may reserve capacity, which it releases only when called or dropped.
@@ -205,14 +216,15 @@ fn renew<S: Clone>(inner: &mut S) -> S {
 }
 
 /// Starts a permitted call, unless its deadline has passed.
-fn calling<S: Service<R>, R>(held: HeldPermit, inner: &mut S, request: R) -> State<S, R, S::Future> {
+fn calling<S: Service<R>, R>(held: HeldPermit, inner: &mut S, request: R, is_stream: bool) -> State<S, R, S::Future> {
     let limit = deadline::limit(held.call_timeout());
     if limit.is_some_and(|limit| limit.is_zero()) {
         return State::Late;
     }
+    let (held, stream) = ExpectedStream::begin(held, is_stream);
     let mut scope = Scope::new(held);
     let future = scope.enclose(|| inner.call(request));
-    State::Calling { future, scope: Some(scope), limit: limit.map(|limit| (limit, Box::pin(sleep(limit)))) }
+    State::Calling { future, stream, scope: Some(scope), limit: limit.map(|limit| (limit, Box::pin(sleep(limit)))) }
 }
 
 pin_project! {
@@ -229,8 +241,14 @@ pin_project! {
 pin_project! {
     #[project = Now]
     enum State<S, R, F> {
-        Asking { asking: BoxFuture<'static, Result<Permit<'static>, Rejected>>, waiting: Option<(S, R)> },
-        Calling { #[pin] future: F, scope: Option<Scope>, limit: Option<(std::time::Duration, Pin<Box<Sleep>>)> },
+        Asking { asking: BoxFuture<'static, Result<Permit<'static>, Rejected>>, waiting: Option<(S, R)>, is_stream: bool },
+        Calling {
+            #[pin]
+            future: F,
+            scope: Option<Scope>,
+            limit: Option<(std::time::Duration, Pin<Box<Sleep>>)>,
+            stream: Option<Box<ExpectedStream>>,
+        },
         Refused { rejected: Option<Rejected> },
         Late,
     }
@@ -244,7 +262,7 @@ impl<S: Service<R, Response = T, Error = E>, R, T, E, O: Over<T>> Future for Gua
         let mut this = self.project();
         loop {
             let next = match this.state.as_mut().project() {
-                Now::Calling { future, scope, limit } => {
+                Now::Calling { future, scope, limit, stream } => {
                     let running = scope.as_mut().expect("a future is not polled after it has ended");
                     if nesting::is_inside() {
                         running.join_enclosing();
@@ -263,6 +281,9 @@ impl<S: Service<R, Response = T, Error = E>, R, T, E, O: Over<T>> Future for Gua
                     };
                     let held = scope.take().expect("invariant: it was just polled").into_permit();
                     let report = (this.classify)(&ended);
+                    if let Some(stream) = stream.take() {
+                        stream.end(report.outcome);
+                    }
                     return Poll::Ready(match ended {
                         Ok(answer) => Ok(O::hand_on(answer, EndingCall { held, report })),
                         Err(error) => {
@@ -276,11 +297,11 @@ impl<S: Service<R, Response = T, Error = E>, R, T, E, O: Over<T>> Future for Gua
                     return Poll::Ready(Err(CallError::Rejected(rejected)));
                 }
                 Now::Late => return Poll::Ready(Err(CallError::Timeout(std::time::Duration::ZERO))),
-                Now::Asking { asking, waiting } => match ready!(asking.as_mut().poll(context)) {
+                Now::Asking { asking, waiting, is_stream } => match ready!(asking.as_mut().poll(context)) {
                     Err(rejected) => State::Refused { rejected: Some(rejected) },
                     Ok(permit) => {
                         let (mut inner, request) = waiting.take().expect("invariant: asked once");
-                        calling(HeldPermit::from(permit), &mut inner, request)
+                        calling(HeldPermit::from(permit), &mut inner, request, *is_stream)
                     }
                 },
             };

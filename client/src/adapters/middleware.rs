@@ -14,15 +14,19 @@
 //! ```
 
 use std::borrow::Cow;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use http::Extensions;
 use reqwest::{Body, Request, Response, ResponseBuilderExt};
 use reqwest_middleware::{Error, Middleware, Next, Result};
 
+use super::body::{self, GuardedBody, NextFrame};
 use super::classify::{KeyOf, host_of, http_answer};
-use super::{body, fault};
+use super::fault;
+use super::watch::ExpectedStream;
 use crate::call::permit::HeldPermit;
 use crate::call::service::run_within;
 use crate::client::Client;
@@ -64,10 +68,14 @@ impl Middleware for BreakerMiddleware {
             Err(asking) => asking.await.map(HeldPermit::from),
         };
         let held = held.map_err(|rejected| ours(CallError::Rejected(rejected)))?;
+        let (held, stream) = ExpectedStream::begin(held, body::accepts_stream(request.headers()));
         let own = held.call_timeout();
         let ran = run_within(held, own, async { next.run(request, extensions).await }).await;
         let (held, ended) = ran.map_err(|limit| ours(CallError::Timeout(limit)))?;
         let report = classify(&ended);
+        if let Some(stream) = stream {
+            stream.end(report.outcome);
+        }
         match ended {
             Ok(answer) if report.outcome == Outcome::Success => Ok(guard(answer, report, held)),
             ended => {
@@ -86,7 +94,27 @@ fn guard(answer: Response, report: CallReport, held: HeldPermit) -> Response {
     if let Ok(address) = address {
         answer.extensions_mut().extend(address.extensions);
     }
-    answer.map(Body::wrap).into()
+    answer.map(|body| Body::wrap(ResponseBody(body))).into()
+}
+
+/// Counts reqwest's own timeout as a timeout, not as a truncated body.
+struct ResponseBody(GuardedBody<Body>);
+
+impl http_body::Body for ResponseBody {
+    type Data = <Body as http_body::Body>::Data;
+    type Error = reqwest::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<NextFrame<Body>> {
+        Pin::new(&mut self.0).poll_classified(context, reqwest::Error::is_timeout)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.is_end_stream()
+    }
+
+    fn size_hint(&self) -> http_body::SizeHint {
+        self.0.size_hint()
+    }
 }
 
 /// The inner error type of this middleware's [`CallError`], which is only ever a rejection or a timeout.

@@ -75,6 +75,12 @@ enum Recipient {
 /// Takes the outcome of a call in place of the agent.
 pub(crate) trait Delegate: std::fmt::Debug + Send + Sync {
     fn report(self: Box<Self>, call: CallReport);
+
+    /// Like `report`, but the outcome does not wait for an enclosing guard, which may run for as long as a stream.
+    #[cfg(any(feature = "reqwest", feature = "tower"))]
+    fn release(self: Box<Self>, call: CallReport) {
+        self.report(call);
+    }
 }
 
 /// The terms of a call that the page did not decide.
@@ -204,7 +210,8 @@ impl<'s> Permit<'s> {
     /// Like [`Self::delegated`], for a delegate that owns this permit.
     pub(crate) fn wrapped(self, client: &Client, wrap: impl FnOnce(Self) -> Box<dyn Delegate>) -> Permit<'static> {
         let (terms, entry) = (self.terms(), Arc::clone(self.entry()));
-        let asked = AgentGrant { recipient: Recipient::Guard(wrap(self)), ..terms };
+        let granted_at = self.parts().1.err().map_or(terms.granted_at, |asked| asked.granted_at);
+        let asked = AgentGrant { recipient: Recipient::Guard(wrap(self)), granted_at, ..terms };
         Permit::boxed(client, &entry, GrantSource::Asked(asked))
     }
 
@@ -381,6 +388,20 @@ impl<'s> Permit<'s> {
         }
     }
 
+    /// Reports an outcome without waiting for the enclosing guards.
+    #[cfg(any(feature = "reqwest", feature = "tower"))]
+    pub(crate) fn release(mut self, call: CallReport) {
+        if let PermitKind::Boxed(boxed) = &mut self.0
+            && let Some(BoxedPermit { grant: GrantSource::Asked(asked), .. }) = boxed.get_mut()
+        {
+            match std::mem::replace(&mut asked.recipient, Recipient::Nobody) {
+                Recipient::Guard(delegate) => delegate.release(timed(call.clone(), asked.granted_at)),
+                other => asked.recipient = other,
+            }
+        }
+        self.deliver(call);
+    }
+
     /// Reports and waits for the agent's receipt under the client's deadline. Returns `None` if nothing was sent.
     ///
     /// # Errors
@@ -463,13 +484,6 @@ impl HeldPermit {
         }
     }
 
-    /// Ends a call whose response body was dropped. `hung_for` is how long the reader had been waiting for more.
-    #[cfg(any(feature = "reqwest", feature = "tower"))]
-    pub(crate) fn stop(self, hung_for: Option<Duration>) {
-        let given_up = hung_for.filter(|time| self.entry().was_abandoned(*time));
-        self.report(given_up.map_or_else(CallReport::success, |time| CallReport::of(Outcome::Abandoned).took(time)));
-    }
-
     pub(crate) fn slow_after(&self) -> Option<Duration> {
         match self {
             Self::Passed(passage) => passage.entry().slow_after(),
@@ -487,6 +501,35 @@ impl HeldPermit {
     }
 }
 
+#[cfg(any(feature = "reqwest", feature = "tower"))]
+impl HeldPermit {
+    /// Returns whether the agent granted this permit as a probe or in a ramp.
+    #[inline]
+    pub(crate) fn is_recovering(&self) -> bool {
+        let Self::Boxed(permit) = self else { return false };
+        let state = permit.entry().word().and_then(wire::Word::decision).map(|decision| decision.state);
+        permit.lease().is_some()
+            && (!permit.may_retry() || matches!(state, Some(wire::State::HalfOpen | wire::State::Ramping)))
+    }
+
+    /// Returns a report with the call's duration so far, if it is timed.
+    pub(crate) fn so_far(&self, outcome: Outcome) -> CallReport {
+        let took = match self {
+            Self::Passed(passage) => passage.pass().took(),
+            Self::Boxed(permit) => permit.parts().1.map_or_else(|asked| Some(asked.granted_at.elapsed()), Pass::took),
+        };
+        CallReport { duration_us: took.map(wire::micros), ..CallReport::of(outcome) }
+    }
+
+    /// Ends the call of a stream that stays open.
+    pub(crate) fn established(self, call: CallReport) {
+        match (self.is_recovering(), self) {
+            (true, Self::Boxed(permit)) => permit.release(call),
+            (_, held) => held.report(call),
+        }
+    }
+}
+
 impl From<Permit<'static>> for HeldPermit {
     fn from(permit: Permit<'static>) -> Self {
         Self::Boxed(permit)
@@ -496,6 +539,9 @@ impl From<Permit<'static>> for HeldPermit {
 /// Builds the request that ends a call with the agent's permit.
 fn ending(entry: &ServiceEntry, permit: u64, granted_at: Instant, call: CallReport) -> Request {
     entry.permit_ended();
+    if matches!(call.outcome, Outcome::Success | Outcome::Failure) {
+        entry.set_streams_hang(false);
+    }
     let took = granted_at.elapsed();
     match call.outcome {
         Outcome::Cancelled => return Request::Cancel { permit },

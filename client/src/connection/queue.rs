@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::counters::LiveCounters;
 use crate::error::AskError;
 use crate::fast_path::entry::ServiceEntry;
-use crate::wire::{Delayed, Permit, Request, Response, Word};
+use crate::wire::{Delayed, Permit, Pick, Request, Response, Word};
 
 /// The callers' end of the queue.
 #[derive(Clone, Debug)]
@@ -157,10 +157,16 @@ impl QueuedRequest {
             && matches!(self.reply, ReplyTo::Caller(_))
     }
 
-    /// Returns whether the request can be skipped because its caller gave up. Reports are never skipped.
+    /// Returns whether the request can be skipped because its caller gave up. Reports are never skipped. Nor is a
+    /// call that the page has selected: the agent must learn that its probe was cancelled, or it admits no more.
     pub(crate) fn is_abandoned(&self) -> bool {
-        let tells =
-            matches!(self.request, Request::Report { .. } | Request::ReportBatch { .. } | Request::Cancel { .. });
+        let tells = matches!(
+            self.request,
+            Request::Report { .. }
+                | Request::ReportBatch { .. }
+                | Request::Cancel { .. }
+                | Request::Acquire { pick: Pick::Client, .. }
+        );
         !tells && matches!(&self.reply, ReplyTo::Caller(caller) if caller.is_closed())
     }
 

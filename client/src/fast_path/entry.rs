@@ -47,6 +47,8 @@ pub(crate) struct ServiceEntry {
     is_asking_for_probe: AtomicBool,
     /// Whether a probe of this process has ended since the agent was last asked. The page may not show that yet.
     has_ended_probe: AtomicBool,
+    /// Whether a caller has waited in vain for a stream or a body. Silence is then no sign of a healthy stream.
+    streams_hang: AtomicBool,
     /// The slow-call threshold. 0 while calls are not timed; [`NEVER_SLOW`] while they are timed only as samples.
     slow_nanos: AtomicU64,
     /// Calls left to sample until the counts are next read.
@@ -107,6 +109,7 @@ impl ServiceEntry {
             last_ticket: AtomicU64::new(NO_TICKET),
             is_watched: AtomicBool::new(false),
             is_asking_for_probe: AtomicBool::new(false),
+            streams_hang: AtomicBool::new(false),
             has_ended_probe: AtomicBool::new(false),
             slow_nanos: AtomicU64::new(0),
             samples_left: AtomicU32::new(0),
@@ -251,6 +254,15 @@ impl ServiceEntry {
         if self.purpose().is_some_and(|(_, purpose)| purpose == Purpose::Probe) {
             self.has_ended_probe.store(true, Ordering::Relaxed);
         }
+    }
+
+    #[cfg(any(feature = "reqwest", feature = "tower"))]
+    pub(crate) fn streams_hang(&self) -> bool {
+        self.streams_hang.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_streams_hang(&self, do_hang: bool) {
+        self.streams_hang.store(do_hang, Ordering::Relaxed);
     }
 
     /// Records that the agent is being asked. Its answer reflects all earlier reports.

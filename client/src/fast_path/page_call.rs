@@ -76,6 +76,9 @@ impl Pass {
             return entry.succeeded(self, call.duration_us.map(|us| us.saturating_mul(1_000)));
         }
         entry.ended();
+        if call.outcome == Outcome::Failure {
+            entry.set_streams_hang(false);
+        }
         if let Some(call) = self.reportable(entry, call) {
             entry.enqueue(call);
         }

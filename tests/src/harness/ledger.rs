@@ -31,6 +31,15 @@ impl Ledger {
     /// # Panics
     /// If there is no place for its socket.
     pub fn open() -> Self {
+        Self::granting(Retry::Yes)
+    }
+
+    /// Like [`Self::open`], but grants each call as it would a probe.
+    pub fn recovering() -> Self {
+        Self::granting(Retry::No)
+    }
+
+    fn granting(retry: Retry) -> Self {
         let folder = Folder::new();
         let listener = UnixListener::bind(folder.join(SOCKET)).expect("the folder is new");
         let (teller, reports) = channel();
@@ -38,7 +47,7 @@ impl Ledger {
             for stream in listener.incoming().flatten() {
                 let teller = teller.clone();
                 // A client may disconnect at any time.
-                std::thread::spawn(move || serve(stream, &teller).ok());
+                std::thread::spawn(move || serve(stream, retry, &teller).ok());
             }
         });
         Self { folder, reports }
@@ -61,7 +70,7 @@ impl Ledger {
     }
 }
 
-fn serve(mut stream: UnixStream, teller: &Sender<(String, CallReport)>) -> std::io::Result<()> {
+fn serve(mut stream: UnixStream, retry: Retry, teller: &Sender<(String, CallReport)>) -> std::io::Result<()> {
     stream.read_exact(&mut [0; HELLO_LEN])?;
     stream.write_all(&Greeting::Welcome { version: VERSIONS.max }.to_hello())?;
     let mut permits = BTreeMap::new();
@@ -83,7 +92,7 @@ fn serve(mut stream: UnixStream, teller: &Sender<(String, CallReport)>) -> std::
             Request::Cancel { permit } => end(permit, CallReport::of(Outcome::Cancelled)),
             Request::Acquire { service, .. } => {
                 permits.insert(u64::from(id), service);
-                Response::Granted(Permit { id: Some(id.into()), ..ANY })
+                Response::Granted(Permit { id: Some(id.into()), retry, ..ANY })
             }
             _ => Response::Failed(Failure { code: FailureCode::Busy, text: "this is no agent".to_owned() }),
         };

@@ -12,7 +12,7 @@ use breaker_agent::proxies::envoy_line;
 use breaker_agent::proxies::log_batch::LogEntry;
 use breaker_agent::proxies::nginx_line;
 use breaker_client::classify::{grpc_answer, http_answer};
-use breaker_client::layer::BreakerLayer;
+use breaker_client::layer::{BreakerLayer, ExpectStream};
 use breaker_client::wire::{CallReport, Outcome};
 use breaker_tests::harness::Ledger;
 use http_body::{Body, Frame};
@@ -125,5 +125,24 @@ async fn a_stream_is_a_success_while_it_is_open() {
     });
     let (service, report) = ledger.next_call();
     assert_eq!((service.as_str(), report.outcome), ("grpc", Outcome::Success), "the ordinary body is still being read");
+    assert!(report.duration_us.is_some_and(|us| us < 1_000_000), "its latency ends with the headers: {report:?}");
     reader.abort();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_quiet_grpc_stream_holds_no_probe() {
+    let ledger = Ledger::recovering();
+    let silent = service_fn(|_: Request<()>| std::future::pending::<Result<Response<Endless>, Infallible>>());
+    let mut silent = BreakerLayer::by_host(ledger.client()).layer(silent);
+    let unary = tokio::spawn(silent.call(Request::get("http://unary/").body(()).expect("a request")));
+    tokio::spawn(silent.call(Request::get("http://silent/").extension(ExpectStream).body(()).expect("a request")));
+    let assert_next = |expected| {
+        let (service, report) = ledger.next_call();
+        assert_eq!((service.as_str(), report.outcome), expected);
+    };
+    assert_next(("silent", Outcome::Cancelled));
+    let _unread = call(&ledger, "unread", 200, "application/grpc").await;
+    assert_next(("unread", Outcome::Success));
+    unary.abort();
+    assert_next(("unary", Outcome::Abandoned));
 }

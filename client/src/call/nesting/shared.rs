@@ -178,6 +178,22 @@ impl Delegate for Loan {
             Role::Reported => {}
         }
     }
+
+    #[cfg(any(feature = "reqwest", feature = "tower"))]
+    fn release(mut self: Box<Self>, call: CallReport) {
+        let (permit, earlier) = match std::mem::replace(&mut self.role, Role::Reported) {
+            Role::Borrower => {
+                let mut sharing = self.shared.sharing();
+                sharing.is_lent = false;
+                (sharing.permit.take(), sharing.pending.take())
+            }
+            Role::Separate(permit) => (permit, None),
+            Role::Reported => return,
+        };
+        if let Some(permit) = permit {
+            permit.release(earlier.unwrap_or(call));
+        }
+    }
 }
 
 impl Drop for Loan {
@@ -199,6 +215,8 @@ impl Delegate for Lender {
             _ if is_failure(&call) && !sharing.has_inner_failure => Some(call),
             // An inner guard that outlives the outer one, as with a streamed response, reports when it ends.
             pending if sharing.is_lent => return sharing.pending = pending,
+            // A rejection has cut the inner call short.
+            Some(inner) if inner.outcome == Outcome::Abandoned && call.outcome == Outcome::Cancelled => None,
             pending => pending.or((!sharing.has_inner_failure).then_some(call)),
         };
         let permit = sharing.permit.take();
