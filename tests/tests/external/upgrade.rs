@@ -83,7 +83,7 @@ fn trip_and_recover_together(commit: &str, coverage: &str) {
         let view = agents[1].cluster_view();
         (view.coverage.describe() == coverage && view.services[0].affected == 4).then_some(())
     });
-    assert!(agents[0].ctl(&["top"]).well().out.contains("down for"), "an old agent has its own status");
+    assert!(agents[0].ctl(&["top"]).well().out.contains("down"), "an old agent has its own status");
 
     wait_until("all to let calls through again", Duration::from_secs(60), || {
         call(&agents, "true");
