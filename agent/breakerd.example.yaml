@@ -197,7 +197,7 @@ defaults:
     # The share of rejections that is enforced. The other calls are allowed and
     # counted as "would have rejected". 0% is shadow mode: it tests a policy
     # without affecting calls, and applies to a path regardless of its
-    # ancestors' policies.
+    # ancestors' policies. It also suspends timeout and max_concurrent.
     enforce: 100%
 
     # Whether all pools of a fleet call the same service, such as a payment
@@ -246,7 +246,7 @@ defaults:
     # one is enough. A rate trips at or above its value, given at least one such
     # call.
     failure_criteria:
-      # The share of calls that failed.
+      # The share of calls that failed, on this host or pooled in the cluster.
       #   error_rate: 50%  # default
       # The share of calls, including failed ones, that took longer than
       # slow_call_duration.
@@ -259,6 +259,7 @@ defaults:
       # The limit on the mean call duration, such as 800ms.
       average_response_time: off
       # How long a condition must hold before it trips; off means immediately.
+      # It also applies to the cluster's pooled error rate.
       sustained: off
       # Conditions for individual failure kinds, at most 16: a share of the
       # calls, or a count in the window.

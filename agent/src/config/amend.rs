@@ -71,7 +71,7 @@ fn side_effect(old: &Config, new: &Config, service: &ServiceName) -> Option<Stri
         let is_lost = change.ends_with("-> not set") && !change.starts_with(&format!("{own}: {{}}"));
         change.starts_with(&own) && !is_lost
     };
-    let mut changes = new.show().changes_since(&old.show());
+    let mut changes = new.show_values().changes_since(&old.show_values());
     changes.retain(|change| !is_intended(change));
     let unchecked = old.health_checks().keys().find(|name| !new.health_checks().contains_key(*name));
     changes.extend(unchecked.map(|name| format!("the health check of {name}")));

@@ -15,12 +15,16 @@ use serde_json::json;
 use crate::core::name::ServiceName;
 
 use super::host::source::{Source, Sourced};
+use super::policy::effective::unwritten;
+use super::policy::interactions::Interactions;
 use super::policy::layer::{Layer, Origin, Row};
 use super::policy::services::{NamedLayer, TUNED_LAYER};
 use super::secrets::redacted;
 use super::yaml::setting::{ScalarSetting, Setting, Shown};
+use super::yaml::unit::Between;
 use super::{Config, FleetSettings};
 
+mod notes;
 mod text;
 
 /// Effective values with their sources.
@@ -37,6 +41,11 @@ struct ListingLine {
     source: String,
     /// The service, pattern or `defaults` that set it; `None` outside policies and for built-in values.
     layer: Option<String>,
+    origin: Option<Origin>,
+    /// The setting that an unwritten value follows from.
+    implied_by: Option<String>,
+    /// The side effects of a written key.
+    notes: Vec<String>,
     /// Whether the line is commented out.
     is_comment: bool,
 }
@@ -60,6 +69,10 @@ impl Listing {
 }
 
 impl ListingLine {
+    fn new(path: Vec<String>, shown: Shown, source: String) -> Self {
+        Self { path, shown, source, layer: None, origin: None, implied_by: None, notes: Vec::new(), is_comment: false }
+    }
+
     fn redacted(&self) -> Option<serde_json::Value> {
         redacted(&self.path, &self.shown.json())
     }
@@ -73,9 +86,17 @@ impl Config {
             notes.push("rejected: the service is not listed, and unknown_services is refuse".to_owned());
         }
         let mut page = Listing { notes, lines: Vec::new() };
-        let complete = self.services.in_effect(service).completed_by(self.services.effective(service).layer());
+        let policy = self.services.interactions(service);
+        let complete = policy.layer.clone().completed_by(Layer {
+            authority: unwritten(self.cluster.authority.value),
+            opening_wait: unwritten(Between(self.cluster.recovery_timeout.value)),
+            ..self.services.effective(service).layer()
+        });
         self.push_layer(&mut page, &["circuit_breaker"], &complete);
         page.only_list(&[LEASE]);
+        page.mark_implied(&policy);
+        page.mark_agent_wide();
+        page.attach(policy.notes(self.peer_authority()));
         page
     }
 
@@ -91,15 +112,24 @@ impl Config {
 
     /// Everything: the host's settings, the policy of services that are not listed, and what each layer writes.
     pub fn show(&self) -> Listing {
+        let mut page = self.show_values();
+        page.attach(self.all_notes());
+        page
+    }
+
+    /// As [`Config::show`], without the notes, which take a merge of every policy.
+    pub(super) fn show_values(&self) -> Listing {
         let mut page = Listing {
             notes: vec!["all settings; --service NAME shows the effective settings of one service".to_owned()],
             lines: Vec::new(),
         };
         self.push_host(&mut page);
         let [defaults, listed @ ..] = self.services.layers() else { return page };
-        let complete = defaults.written.clone().completed_by(self.services.defaults().layer());
+        let effective = self.services.defaults();
+        let complete = defaults.written.clone().completed_by(effective.layer());
         self.push_layer(&mut page, &["circuit_breaker"], &complete);
         page.only_list(FOLLOWING);
+        page.mark_implied(&Interactions { layer: defaults.written.clone(), policy: &effective.policy, order: vec![0] });
         for NamedLayer { name, written } in listed {
             let path = ["services", name, "circuit_breaker"];
             let before = page.lines.len();
@@ -170,21 +200,19 @@ impl Config {
     fn push_layer(&self, page: &mut Listing, above: &[&str], layer: &Layer) {
         for Row { path, shown, origin } in layer.rows() {
             let path: Vec<String> = above.iter().map(|&step| step.to_owned()).chain(path).collect();
-            let (source, layer) = (self.source(origin), self.layer_name(origin));
+            let line = |path, shown| ListingLine {
+                layer: self.layer_name(origin),
+                origin,
+                ..ListingLine::new(path, shown, self.source(origin))
+            };
             // The settings of a fallback and of a health check are lines of their own.
             if let Shown::Json(serde_json::Value::Object(settings)) = shown {
                 for (key, value) in settings {
                     let path = path.iter().cloned().chain([key]).collect();
-                    page.lines.push(ListingLine {
-                        path,
-                        shown: Shown::Json(value),
-                        source: source.clone(),
-                        layer: layer.clone(),
-                        is_comment: false,
-                    });
+                    page.lines.push(line(path, Shown::Json(value)));
                 }
             } else {
-                page.lines.push(ListingLine { path, shown, source, layer, is_comment: false });
+                page.lines.push(line(path, shown));
             }
         }
     }
@@ -209,6 +237,7 @@ impl Config {
 
 impl Listing {
     /// As JSON: `{"circuit_breaker": {"recovery_timeout": {"value": "30s", "source": "default", "layer": null}}}`.
+    /// The source of an implied value is `default` too, because readers use it to tell which keys are written.
     pub fn json(&self) -> serde_json::Value {
         let mut page = json!({});
         for line in &self.lines {
@@ -217,6 +246,12 @@ impl Listing {
                 at = &mut at[step.as_str()];
             }
             *at = json!({"value": line.shown.json(), "source": line.source, "layer": line.layer});
+            if let Some(cause) = &line.implied_by {
+                at["implied_by"] = json!(cause);
+            }
+            if !line.notes.is_empty() {
+                at["notes"] = json!(line.notes);
+            }
         }
         page
     }
@@ -250,7 +285,7 @@ impl Listing {
 
     fn push(&mut self, path: &[&str], shown: Shown, source: String) {
         let path = path.iter().map(|&step| step.to_owned()).collect();
-        self.lines.push(ListingLine { path, shown, source, layer: None, is_comment: false });
+        self.lines.push(ListingLine::new(path, shown, source));
     }
 
     fn push_setting<T>(&mut self, path: &[&str], file: &str, setting: &Sourced<T>, shown: impl Fn(&T) -> Shown) {

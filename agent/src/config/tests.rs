@@ -6,6 +6,7 @@
 
 mod examples;
 mod faults;
+mod interactions;
 mod limits;
 mod merging;
 mod shown;

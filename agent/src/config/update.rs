@@ -14,7 +14,7 @@ pub struct Update {
 
 impl Update {
     pub fn new(config: Config, current: &Config) -> Box<Self> {
-        let mut changes = config.show().changes_since(&current.show());
+        let mut changes = config.show_values().changes_since(&current.show_values());
         changes.retain(|change| !needs_restart(change));
         if config.http.token != current.http.token && config.http.token_file.value == current.http.token_file.value {
             changes.insert(0, "http.token_file: the token has changed".to_owned());

@@ -69,12 +69,14 @@ fn a_good_file_is_ok_and_shown_with_the_source_of_every_value() {
     );
     let check = breakerd(&["config", "check", text(&file)]);
     assert!(check.clone().well().out.ends_with("good.yaml: ok\n"), "{check:?}");
+    assert!(check.err.contains("good.yaml:4:48: note: shop/*: recovery_timeout turns off early probes"), "{check:?}");
     let shown =
         breakerd(&["config", "show", "--config", text(&file), "--node-id", "web-2", "--format", "json"]).well().json();
     assert_eq!(shown["node"]["id"]["value"], "web-2", "{shown}");
     let of_service = ["config", "show", "--config", text(&file), "--service", "shop/eu", "--format", "json"];
-    let of_service = breakerd(&of_service).well().json().to_string();
-    assert!(of_service.contains(r#""layer":"shop/*","source":"good.yaml:4","value":"7s""#), "{of_service}");
+    let of_service = breakerd(&of_service).well().json();
+    let wait = &of_service["circuit_breaker"]["recovery_timeout"];
+    assert_eq!([&wait["layer"], &wait["source"], &wait["value"]], ["shop/*", "good.yaml:4", "7s"]);
     let as_text = breakerd(&["config", "show", "--config", text(&file)]).well().out;
     assert!(as_text.contains("good.yaml:2") && as_text.contains("default"), "{as_text}");
 }

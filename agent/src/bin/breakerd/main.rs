@@ -141,7 +141,10 @@ fn read_config_file(file: &Path) -> Result<Vec<u8>, BoxError> {
 }
 
 fn check(file: &Path) -> Result<(), BoxError> {
-    Config::load_bytes(&read_config_file(file)?, &file.display().to_string())?;
+    for note in load_without_overrides(Some(file))?.notes() {
+        // A note that cannot be written does not make the file invalid.
+        writeln!(std::io::stderr(), "{}", visible(&note)).ok();
+    }
     print(&format!("{}: ok\n", visible(&file.display().to_string())))
 }
 

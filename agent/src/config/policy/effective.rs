@@ -41,7 +41,7 @@ impl Effective {
         }
     }
 
-    /// Converts back to a complete layer without origins.
+    /// Converts back to a layer without origins. It is complete except for `cluster`, whose defaults are the agent's.
     pub(crate) fn layer(&self) -> Layer {
         let policy = &*self.policy;
         let (permits, successes) = match policy.half_open.verdict {
@@ -212,7 +212,7 @@ fn conditions_layer(conditions: &Conditions, layer: &mut Layer) {
     layer.kinds = BTreeMap::from_iter(kinds);
 }
 
-fn unwritten<T>(value: T) -> Option<Written<T>> {
+pub(crate) fn unwritten<T>(value: T) -> Option<Written<T>> {
     Some(Written { value, origin: None })
 }
 

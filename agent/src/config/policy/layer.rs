@@ -44,6 +44,20 @@ pub(crate) struct Origin {
     pub(crate) position: Position,
 }
 
+/// The path of a key below `circuit_breaker`.
+pub(crate) type KeyPath = &'static [&'static str];
+
+/// A key and the place where it is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct WrittenKey {
+    pub(crate) origin: Origin,
+    pub(crate) path: KeyPath,
+}
+
+pub(crate) fn written_key<T>(value: &Option<Written<T>>, path: KeyPath) -> Option<WrittenKey> {
+    Some(WrittenKey { origin: value.as_ref()?.origin?, path })
+}
+
 /// Conditions of one kind of failure.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct KindLayer {
@@ -198,19 +212,42 @@ impl Layer {
         Self { recovery: layer.recovery.or(recovery), degraded_mode: layer.degraded_mode.or(degraded_mode), ..layer }
     }
 
-    /// Whether this layer says when the breaker probes. Early probes would overrule that.
     pub(crate) fn sets_the_wait(&self) -> bool {
-        let backoff = self.multiplier.is_some() || self.backoff_max.is_some() || self.jitter.is_some();
-        let tuning = self.tune.as_ref().and_then(|written| written.value);
-        self.recovery_timeout.is_some() || backoff || tuning.is_some_and(|tuning| tuning.bounds_the_wait())
+        self.wait_keys().next().is_some()
     }
 
-    /// Whether this layer says which failures trip the breaker or which probes close it. Degraded mode would overrule
-    /// that.
     pub(crate) fn sets_a_threshold(&self) -> bool {
-        let is_tuned = self.tune.as_ref().is_some_and(|written| written.value.is_some());
-        let trips = self.failure_threshold.is_some() || self.error_rate.is_some() || self.is_adaptive() || is_tuned;
-        trips || self.success_threshold.is_some() || self.permits.is_some()
+        self.threshold_keys().next().is_some()
+    }
+
+    /// The written keys that say when the breaker probes. Early probes would overrule them.
+    pub(crate) fn wait_keys(&self) -> impl Iterator<Item = WrittenKey> {
+        let keys = [
+            written_key(&self.recovery_timeout, &["recovery_timeout"]),
+            written_key(&self.multiplier, &["backoff", "multiplier"]),
+            written_key(&self.backoff_max, &["backoff", "max"]),
+            written_key(&self.jitter, &["backoff", "jitter"]),
+            written_key(&self.tune, &["tune"]).filter(|_| self.tuning().is_some_and(|tuning| tuning.bounds_the_wait())),
+        ];
+        keys.into_iter().flatten()
+    }
+
+    /// The written keys that say which failures trip the breaker or which probes close it. Degraded mode would overrule
+    /// them.
+    pub(crate) fn threshold_keys(&self) -> impl Iterator<Item = WrittenKey> {
+        let keys = [
+            written_key(&self.failure_threshold, &["failure_threshold"]),
+            written_key(&self.error_rate, &["failure_criteria", "error_rate"]),
+            written_key(&self.success_threshold, &["success_threshold"]),
+            written_key(&self.permits, &["half_open", "permits"]),
+            written_key(&self.detection, &["detection"]).filter(|_| self.is_adaptive()),
+            written_key(&self.tune, &["tune"]).filter(|_| self.tuning().is_some()),
+        ];
+        keys.into_iter().flatten()
+    }
+
+    fn tuning(&self) -> Option<Tuning> {
+        self.tune.as_ref()?.value
     }
 
     pub(crate) fn is_adaptive(&self) -> bool {

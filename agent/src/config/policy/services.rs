@@ -16,6 +16,7 @@ use crate::core::policy::Policy;
 use super::contradiction::Check;
 use super::effective::Effective;
 use super::health_check::HealthCheck;
+use super::interactions::Interactions;
 use super::layer::{IN_A_POLICY, Layer, Origin, Written};
 use super::normalization::find;
 use crate::config::yaml::error::{Findings, Position};
@@ -170,9 +171,23 @@ impl Services {
             || levels(name).skip(1).any(|path| find(&self.below, path).is_some())
     }
 
-    /// The merged layer of a service, including automatic tuning.
-    pub(crate) fn in_effect(&self, service: &ServiceName) -> Layer {
-        find(&self.tuned, service.as_str()).map_or_else(|| self.merged(service), |tuned| tuned.layer.clone())
+    /// The merged policy of a service, including automatic tuning.
+    pub(crate) fn interactions(&self, service: &ServiceName) -> Interactions<'_> {
+        let name = service.as_str();
+        Interactions {
+            layer: find(&self.tuned, name).map_or_else(|| self.merged(service), |tuned| tuned.layer.clone()),
+            policy: &self.effective(service).policy,
+            order: self.layers_of(Some(name), levels(name).skip(1)),
+        }
+    }
+
+    /// Every merged policy that the file can give a service.
+    pub(crate) fn all_interactions(&self) -> impl Iterator<Item = Interactions<'_>> {
+        let top = (self.layers_of(None, std::iter::empty()), &self.top);
+        let exact = self.exact.iter().map(|(name, of)| (self.layers_of(Some(name), levels(name).skip(1)), of));
+        let below = self.below.iter().map(|(base, of)| (self.layers_of(None, levels(base)), of));
+        let all = exact.chain(below).chain([top]);
+        all.map(|(order, of)| Interactions { layer: self.merge(order.clone()), policy: &of.policy, order })
     }
 
     /// The merged layer of a service, as the file has it.

@@ -34,9 +34,11 @@ impl fmt::Display for Listing {
 
 impl ListingLine {
     fn write(&self, f: &mut fmt::Formatter<'_>, indent: &str, key: &str) -> fmt::Result {
-        let source = match &self.layer {
-            Some(layer) => visible(&format!("{}, {layer}", self.source)).into_owned(),
-            None => visible(&self.source).into_owned(),
+        self.notes.iter().try_for_each(|note| write_note(f, indent, note))?;
+        let source = match (&self.layer, &self.implied_by) {
+            (Some(layer), _) => visible(&format!("{}, {layer}", self.source)).into_owned(),
+            (None, Some(cause)) => format!("implied by {cause}"),
+            (None, None) => visible(&self.source).into_owned(),
         };
         let key = text(key);
         let left = match &self.shown {
@@ -64,6 +66,19 @@ impl ListingLine {
         writeln!(f, "{indent}{key}:")?;
         items.iter().try_for_each(|item| writeln!(f, "{indent}{INDENT}- {item}"))
     }
+}
+
+/// Writes a note as a comment, wrapped between words.
+fn write_note(f: &mut fmt::Formatter<'_>, indent: &str, note: &str) -> fmt::Result {
+    let mut line = format!("{indent}# note:");
+    for word in note.split(' ') {
+        if width(&line) + 1 + width(word) > COLUMNS {
+            writeln!(f, "{line}")?;
+            line = format!("{indent}#  ");
+        }
+        line.extend([" ", word]);
+    }
+    writeln!(f, "{line}")
 }
 
 fn flow(shown: &Shown) -> String {

@@ -34,7 +34,7 @@ fn a_service_s_page_names_the_layer_of_each_value() {
 circuit_breaker:
   failure_threshold: 5                          # breakerd.yaml:2, defaults
   recovery_mode: adaptive                       # default
-  degraded_mode: false                          # default
+  degraded_mode: false                          # implied by half_open.permits
   recovery_timeout: 30s                         # default
   exceptions: [timeout, "http 503", "off"]      # breakerd.yaml:3, defaults
   ignore: []                                    # default
@@ -50,10 +50,13 @@ circuit_breaker:
     strategy: cached_response                   # breakerd.yaml:13, payments/a
   health_check: off                             # default
   sliding_window:
-    type: count                                 # default
+    type: count                                 # implied by sliding_window.size
     size: 10                                    # breakerd.yaml:12, payments/a
-    minimum_throughput: 10                      # default
+    minimum_throughput: 10                      # implied by sliding_window.size
   half_open:
+    # note: half_open.permits turns off degraded mode; set degraded_mode to on
+    #   beside it to keep it
+    # note: half_open.permits replaces success_threshold
     permits: 4                                  # breakerd.yaml:9, payments/*
 "#;
     assert_eq!(&page[..expected.len()], expected, "{page}");
@@ -105,6 +108,9 @@ gossip:
   "payments/*":
     circuit_breaker:
       half_open:
+        # note: half_open.permits replaces success_threshold
+        # note: half_open.permits turns off degraded mode; set degraded_mode to
+        #   on beside it to keep it
         permits: 4                              # breakerd.yaml:9, payments/*
   payments/a:
     circuit_breaker:
@@ -255,7 +261,8 @@ services:
     let file = load(yaml);
     let tuned = file.tuned(&name("pay"), "{failure_threshold: 5}").unwrap();
     let threshold = &tuned.show_service(&name("pay")).json()["circuit_breaker"]["failure_threshold"];
-    assert_eq!(*threshold, serde_json::json!({"value": 5, "source": "tune", "layer": null}));
+    let note = "failure_threshold turns off degraded mode; set degraded_mode to on beside it to keep it";
+    assert_eq!(*threshold, json!({"value": 5, "source": "tune", "layer": null, "notes": [note]}));
     for (config, service) in [(&file, "pay"), (&file, "plain"), (&tuned, "pay"), (&Config::default(), "pay")] {
         let rebuilt = Config::of_shown_policy(&config.show_service(&name(service)).redacted().json()).unwrap();
         assert_eq!(policy(&rebuilt, service), policy(config, service));

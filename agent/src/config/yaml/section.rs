@@ -170,6 +170,12 @@ fn instead(key: &Key, node: &Node, known: &[&str], elsewhere: Elsewhere<'_>) -> 
     if let Some(word) = near(&key.text, known) {
         return format!("did you mean {word}?");
     }
+    if let Some((section, inner)) = key.text.split_once('.')
+        && known.contains(&section)
+        && elsewhere.paths.iter().any(|path| **path == [section, inner] && elsewhere.above.is_empty())
+    {
+        return format!("write it as {section}: {{{inner}: ...}}");
+    }
     let odd = found_in(&key.text).map(|odd| format!(" (it has {odd})")).unwrap_or_default();
     let other = foreign(key, node, elsewhere).or_else(|| belongs(&key.text, elsewhere));
     other.unwrap_or_else(|| format!("expected {}{odd}", one_of(known)))
