@@ -7,11 +7,13 @@ use std::io;
 use std::pin::Pin;
 use std::time::Duration;
 
-use breaker_client::middleware::{BreakerMiddleware, Never};
+use breaker_client::middleware::BreakerMiddleware;
 use breaker_client::testing::FakeAgent;
-use breaker_client::{CallError, CallReport, Client, Rejected};
+use breaker_client::{CallError, CallReport, Client, Rejected, Service};
+use reqwest_middleware::{ClientBuilder, ClientWithMiddleware, RequestBuilder};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 type Call<'c> = Pin<Box<dyn Future<Output = Result<(), Wrapped>> + Send + 'c>>;
 
@@ -36,6 +38,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     tracing_subscriber::fmt().with_writer(io::stderr).init();
     let (fake, mut client) = (FakeAgent::new(), Client::connect_default());
     let (release, mut held) = (watch::Sender::new(()), JoinSet::new());
+    let http = ClientBuilder::new(reqwest::Client::new()).with(BreakerMiddleware::by_host(client.clone())).build();
     while let Some(line) = tokio::task::spawn_blocking(|| io::stdin().lines().next()).await? {
         let line = line?;
         let mut answer = "ok".to_owned();
@@ -53,7 +56,19 @@ async fn main() -> Result<(), Box<dyn Error>> {
                 release.send_replace(());
                 std::mem::take(&mut held).join_all().await;
             }
-            ["get", url] => answer = get(&client, url).await,
+            ["get", url] => answer = status(get(http.clone(), url.to_owned()).await),
+            ["fan-out", url, "guarded"] => answer = status(guard(host(&client, url), fan_out(&http, url)).await),
+            ["fan-out", url, _] => answer = status(fan_out(&http, url).await),
+            ["detached", url] => {
+                let work = async { tokio::spawn(get(http.clone(), url.to_owned())).await.map_err(wrap)? };
+                answer = status(guard(host(&client, url), work).await);
+            }
+            ["hold", url, accept] => {
+                tokio::spawn(guard(host(&client, url), hold(http.get(url).header("accept", accept))));
+            }
+            ["impatient", url, ms] => {
+                tokio::spawn(timeout(Duration::from_millis(ms.parse()?), get(http.clone(), url.to_owned())));
+            }
             ["flush"] => answer = client.flush().await.is_ok().to_string(),
             ["fake"] => client = fake.client(),
             ["open", name] => fake.open_breaker(name),
@@ -90,16 +105,22 @@ fn call<'c>(client: &'c Client, names: &'c [&'c str], action: &'c str, is_outerm
         }
         Ok(())
     };
-    let classify = |result: &Result<(), Wrapped>| {
-        result.as_ref().map_or_else(|error| CallReport::of_error(error, "connect"), |()| CallReport::success())
+    Box::pin(guard(client.service(names[0]), work))
+}
+
+async fn guard<T>(service: Service, work: impl Future<Output = Result<T, Wrapped>>) -> Result<T, Wrapped> {
+    let classify = |result: &Result<T, Wrapped>| {
+        result.as_ref().map_or_else(|error| CallReport::of_error(error, "connect"), |_| CallReport::success())
     };
-    Box::pin(async move {
-        client.service(names[0]).call(work, classify).await.map_err(|error| match error {
-            // A `CallError` cannot name an error of any type as its source.
-            CallError::Failed(error) => Wrapped(Box::new(error)),
-            error => Wrapped(Box::new(error)),
-        })
+    service.call(work, classify).await.map_err(|error| match error {
+        // A `CallError` cannot name an error of any type as its source.
+        CallError::Failed(error) => wrap(error),
+        error => wrap(error),
     })
+}
+
+fn wrap(error: impl Error + Send + Sync + 'static) -> Wrapped {
+    Wrapped(Box::new(error))
 }
 
 async fn burst(
@@ -129,23 +150,33 @@ async fn burst(
     started
 }
 
-async fn get(client: &Client, url: &str) -> String {
-    let http = reqwest_middleware::ClientBuilder::new(reqwest::Client::new());
-    match http.with(BreakerMiddleware::by_host(client.clone())).build().get(url).send().await {
-        Ok(response) if url.ends_with("/stream") => {
-            let status = response.status().as_u16();
-            std::mem::forget(response);
-            status.to_string()
-        }
-        Ok(response) => {
-            let status = response.status().as_u16();
-            response.bytes().await.map_or("failed".to_owned(), |_| status.to_string())
-        }
-        Err(reqwest_middleware::Error::Middleware(error)) => {
-            error.downcast_ref::<CallError<Never>>().map_or("failed".to_owned(), |error| describe(error))
-        }
-        Err(reqwest_middleware::Error::Reqwest(_)) => "failed".to_owned(),
+fn host(client: &Client, url: &str) -> Service {
+    client.service(url.split('/').nth(2).unwrap_or_default())
+}
+
+async fn get(http: ClientWithMiddleware, url: String) -> Result<u16, Wrapped> {
+    let response = http.get(&url).send().await.map_err(wrap)?;
+    let status = response.status().as_u16();
+    if url.ends_with("/stream") {
+        std::mem::forget(response);
+    } else {
+        response.bytes().await.map_err(wrap)?;
     }
+    Ok(status)
+}
+
+async fn fan_out(http: &ClientWithMiddleware, url: &str) -> Result<u16, Wrapped> {
+    let request = || Box::pin(get(http.clone(), url.to_owned()));
+    Ok(tokio::try_join!(request(), request(), request(), request(), request())?.0)
+}
+
+async fn hold(request: RequestBuilder) -> Result<(), Wrapped> {
+    let _response = request.send().await.map_err(wrap)?;
+    std::future::pending().await
+}
+
+fn status(result: Result<u16, Wrapped>) -> String {
+    result.map_or_else(|error| describe(&error), |status| status.to_string())
 }
 
 fn describe(error: &(dyn Error + 'static)) -> String {

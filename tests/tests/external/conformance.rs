@@ -9,6 +9,7 @@ mod application;
 mod calls;
 mod http;
 mod nesting;
+mod recovery;
 
 macro_rules! suite {
     ($($module:ident: $language:ident),*) => {$(
@@ -38,7 +39,9 @@ macro_rules! suite {
                 nesting::nested_guards_count_once,
                 nesting::nested_guards_share_a_slot,
                 nesting::nested_guards_share_a_probe,
-                nesting::wrapped_errors_keep_their_meaning
+                nesting::wrapped_errors_keep_their_meaning,
+                recovery::only_healthy_services_recover_on_one_agent,
+                recovery::only_healthy_services_recover_on_three_agents
             );
         }
     )*};

@@ -6,6 +6,10 @@
 //! | `burst NAME CALLS` | starts concurrent calls, which stay in flight | how many were allowed |
 //! | `release` | lets them succeed | `ok` |
 //! | `get URL` | sends a request through the HTTP adapter, and reads the body unless the path is `/stream` | the status, or as for `call` |
+//! | `fan-out URL OUTER` | sends five requests at once, whose first error cancels the others; inside a guard of the host if `OUTER` is `guarded` | as for `get` |
+//! | `detached URL` | inside a guard of the host, sends a request without that guard's context | as for `get` |
+//! | `hold URL ACCEPT` | starts a guard of the host, which sends a request and keeps the response unread for good | `ok` |
+//! | `impatient URL MILLISECONDS` | starts a request, and gives it up after that time | `ok` |
 //! | `flush` | waits for the agent | `true` or `false` |
 //! | `fake` | switches to the test double, which `open NAME`, `close NAME` and `open-after NAME FAILURES` control | `ok` |
 //! | `inspect NAME` | reads the double | the comma-separated outcomes, and the number of rejections |
@@ -70,7 +74,15 @@ impl Application {
     }
 
     pub(crate) fn ask(&mut self, command: &str) -> String {
+        self.send(command);
+        self.receive(command)
+    }
+
+    pub(crate) fn send(&self, command: &str) {
         writeln!(self.child.stdin.as_ref().unwrap(), "{command}").unwrap();
+    }
+
+    pub(crate) fn receive(&mut self, command: &str) -> String {
         let mut answer = String::new();
         self.answers.read_line(&mut answer).unwrap();
         assert!(answer.ends_with('\n'), "no answer to `{command}`:\n{}", self.log());
