@@ -376,15 +376,17 @@ impl Driver {
                 drop(answer.send(self.history_of(now, what, service.as_ref())));
             }
             Mail::Gathered { number, pages } => self.gathered(number, pages),
-            Mail::Gone { connection } => {
+            Mail::Gone { connection, by_shutdown } => {
                 let asker = Asker { connection: Some(connection), uid: self.uid(connection), service: None };
                 self.subscriptions.disconnect(connection);
                 self.in_flight.end(connection);
                 if let Some(gone) = self.connections.get_mut(&connection) {
                     gone.watch = None;
                 }
-                self.abandon_waiting(now, connection, asker);
-                self.abandon_permitted(now, connection, asker);
+                if !by_shutdown {
+                    self.abandon_waiting(now, connection, asker);
+                    self.abandon_permitted(now, connection, asker);
+                }
                 self.connections.remove(&connection);
             }
             Mail::Measure { after, answer } => drop(answer.send(self.queries().measures(now, after.as_ref()))),

@@ -59,8 +59,9 @@ pub enum Mail {
     Asked { connection: ConnectionId, frames: Vec<RequestFrame> },
     /// Requests of a connection that speaks the line protocol.
     Lines { connection: ConnectionId, exchange: LineExchange },
-    /// A connection ended, and its unfinished calls count as abandoned. This is the connection's last mail.
-    Gone { connection: ConnectionId },
+    /// A connection ended. This is its last mail. Its unfinished calls count as abandoned, unless the agent's shutdown
+    /// ended it: they then continue.
+    Gone { connection: ConnectionId, by_shutdown: bool },
     /// A one-off request without a connection.
     Question {
         /// The requesting user, if known.

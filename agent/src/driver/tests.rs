@@ -160,7 +160,7 @@ impl Stand {
     }
 
     fn disconnect(&mut self, client: &Client) {
-        self.driver.apply(self.now, Mail::Gone { connection: client.id });
+        self.driver.apply(self.now, Mail::Gone { connection: client.id, by_shutdown: false });
     }
 
     fn receive(&mut self, news: crate::mail::GossipNews) {

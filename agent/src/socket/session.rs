@@ -68,7 +68,7 @@ pub async fn serve<S: Stream>(mut stream: S, caller: ClientIdentity, links: Link
 
     let ClientIdentity { connection, uid } = caller;
     let (answers, outbox) = mpsc::channel(OUTBOX_MAX);
-    let mailbox = links.mailbox.clone();
+    let (mailbox, shutdown) = (links.mailbox.clone(), links.shutdown.clone());
     // The line protocol can express whatever the latest version can.
     let connected = Mail::Connected { connection, uid, version: version.min(VERSIONS.max), outbox: answers };
     if mailbox.send(connected).await.is_err() {
@@ -83,7 +83,7 @@ pub async fn serve<S: Stream>(mut stream: S, caller: ClientIdentity, links: Link
     };
     let ended = AssertUnwindSafe(cut.run_until_cancelled(conversation)).catch_unwind().await;
     // This fails only if the driver has stopped.
-    mailbox.send(Mail::Gone { connection }).await.ok();
+    mailbox.send(Mail::Gone { connection, by_shutdown: shutdown.is_cancelled() }).await.ok();
     if let Err(panic) = ended {
         std::panic::resume_unwind(panic);
     }

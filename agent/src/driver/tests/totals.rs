@@ -115,6 +115,19 @@ fn an_override_that_rejects_calls_is_an_incident_but_no_trip() {
 }
 
 #[test]
+fn calls_in_flight_count_as_failed_if_the_client_leaves_but_not_if_the_agent_stops() {
+    for (by_shutdown, failed) in [(false, 1), (true, 0)] {
+        let mut stand = Stand::new();
+        let mut client = stand.connect(Some(USER));
+        stand.granted(&mut client, S);
+        stand.pass(Duration::from_secs(1));
+        stand.driver.apply(stand.now, Mail::Gone { connection: client.id, by_shutdown });
+        let service = stand.driver.engine.services().view(S).unwrap();
+        assert_eq!(service.breaker.tally(stand.now).counts().failed, failed);
+    }
+}
+
+#[test]
 fn rejections_by_the_concurrency_limit_are_in_the_metrics() {
     let mut stand = Stand::with("circuit_breaker: {max_concurrent: 1}");
     let mut client = stand.connect(Some(USER));

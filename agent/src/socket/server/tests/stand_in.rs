@@ -59,7 +59,7 @@ async fn drive(mut mails: mpsc::Receiver<Mail>, diary: watch::Sender<Vec<Seen>>)
                 answer(&mut outboxes, connection, frames);
                 seen
             }
-            Mail::Gone { connection } => {
+            Mail::Gone { connection, .. } => {
                 outboxes.remove(&connection);
                 Seen::Gone(connection.0)
             }

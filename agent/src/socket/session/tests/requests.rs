@@ -150,7 +150,7 @@ async fn a_full_mailbox_is_answered_busy_and_nothing_more_is_read_until_it_has_r
     let (mut client, connected) = tokio::join!(Client::welcome(stream), mails.recv());
     let Some(Mail::Connected { outbox, .. }) = connected else { panic!() };
 
-    mailbox.try_send(Mail::Gone { connection: ConnectionId(99) }).unwrap();
+    mailbox.try_send(Mail::Gone { connection: ConnectionId(99), by_shutdown: false }).unwrap();
     client.write(&[bytes(5, acquire()), bytes(6, acquire())].concat()).await;
     for id in [5, 6] {
         let ResponseFrame { id: answered, response: Response::Failed(failure) } = client.answer().await else {
@@ -173,7 +173,9 @@ async fn a_full_mailbox_is_answered_busy_and_nothing_more_is_read_until_it_has_r
     outbox.try_send(vec![ResponseFrame { id: frames[0].id, response: granted() }]).unwrap();
     assert_eq!(client.ids(1).await, [7]);
     drop(client);
-    let Some(Mail::Gone { connection: ConnectionId(1) }) = soon(mails.recv()).await else { panic!() };
+    let Some(Mail::Gone { connection: ConnectionId(1), by_shutdown: false }) = soon(mails.recv()).await else {
+        panic!()
+    };
     soon(served.session).await.unwrap();
     assert!(matches!(mails.try_recv(), Err(TryRecvError::Empty)));
 }
@@ -184,7 +186,7 @@ async fn a_client_that_closed_its_half_is_asked_for_once_the_mailbox_has_room() 
     let (stream, served) = serve_with_links(ROOM, links(mailbox.clone()));
     let (mut client, connected) = tokio::join!(Client::welcome(stream), mails.recv());
     let Some(Mail::Connected { outbox, .. }) = connected else { panic!() };
-    mailbox.try_send(Mail::Gone { connection: ConnectionId(99) }).unwrap();
+    mailbox.try_send(Mail::Gone { connection: ConnectionId(99), by_shutdown: false }).unwrap();
     client.write(&[bytes(5, Request::Members), bytes(6, Request::Members)].concat()).await;
     client.stream.shutdown().await.unwrap();
     assert_eq!(client.ids(1).await, [5]);
