@@ -38,6 +38,13 @@ impl Breaker {
         }
     }
 
+    /// Lets the ramp, if there is one, start without regard to peers.
+    pub fn ramp_apart(&mut self) {
+        if let State::Ramping(ramp) = &mut self.state {
+            ramp.presume_unaffected();
+        }
+    }
+
     /// Adjusts the ramp by local and peer delays. Call it at each [`Breaker::deadline`].
     pub fn steer(&mut self, now: MonoTime, last_contact: &[PeerRamp], rng: &mut dyn Rng) -> Option<Notice> {
         let State::Ramping(ramp) = &mut self.state else { return None };

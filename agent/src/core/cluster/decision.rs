@@ -146,18 +146,19 @@ impl<'a> EligibleCallers<'a> {
         self.decide_by_pooled_calls(slot).or_else(|| self.trip_on_first_failures(service))
     }
 
-    /// Whether this host has had only successes since a recent opening, while most failing peers never recovered. Their
-    /// failures are then their own. If it followed them, its probes would end each of their openings again.
+    /// Whether the failures after a recent opening are the peers' own: this host has none, and either it has succeeded
+    /// while most of them never recovered, or it has already followed them twice without one.
     fn has_recovered_alone(&self, service: &Service) -> bool {
         let has_succeeded = service.evidence.left_after_success || self.own.spans[SPANS - 1].calls > 0;
         let is_recent = self.cutoff.closed_ago < span(SPANS - 1);
-        if !(self.criteria.guards.own_probes && is_recent && has_succeeded) || self.fails_here() {
+        if !(self.criteria.guards.own_probes && is_recent) || self.fails_here() {
             return false;
         }
         let since_close = self.callers.iter().map(|caller| caller.spans(self.cutoff).0[SPANS - 1]);
         let failing: Vec<Span> = since_close.filter(|calls| calls.failed > 0).collect();
         let has_not_recovered = |of: &&Span| self.criteria.threshold.is_reached_by(of.failed.into(), of.calls.into());
-        failing.iter().filter(has_not_recovered).count() * 2 > failing.len()
+        service.evidence.has_followed_needlessly()
+            || has_succeeded && failing.iter().filter(has_not_recovered).count() * 2 > failing.len()
     }
 
     fn decide_by_pooled_calls(&self, slot: SlotId) -> Option<ClusterDecision> {

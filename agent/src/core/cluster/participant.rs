@@ -16,6 +16,7 @@ use super::{Cluster, ClusterDecision};
 use crate::core::breaker::notice::{ClusterNotice, Notice, WayIn};
 use crate::core::breaker::{Disposition, Grant, RampInputs};
 use crate::core::calls::counts::{Classified, Sample};
+use crate::core::calls::spans::SPANS;
 use crate::core::digest::{PeerReport, Urgency};
 use crate::core::policy::{AfterMaxWait, HalfOpen};
 use crate::core::reason::Reason;
@@ -70,6 +71,9 @@ impl Participant<'_> {
         }
         let numbers = cluster.peers.numbers_mut(&name);
         numbers.receive(number);
+        if numbers.cutoff(now).closed_ago > RELATED_WITHIN {
+            self.service.evidence.openings_without_failure = 0;
+        }
         let before = self.service.opening().map(Opening::number);
         before.into_iter().for_each(|left| numbers.leave(left));
         self.service.users.closed(now);
@@ -92,19 +96,27 @@ impl Participant<'_> {
         let are_probes_mixed = opening.probes.history().is_mixed();
         opening.close(self.now);
         let has_succeeded = opening.own.successes > 0;
-        self.service.evidence.forget();
-        self.service.evidence.left_after_success = has_succeeded;
+        let (is_wanted, evidence) = (self.service.is_wanted(self.now), &mut self.service.evidence);
+        let calls = evidence.spans.counted(self.now)[SPANS - 1] + evidence.unjudged(self.now);
+        evidence.openings_without_failure =
+            if calls.failed > 0 { 0 } else { evidence.openings_without_failure.saturating_add(is_wanted.into()) };
+        evidence.forget();
+        evidence.left_after_success = has_succeeded;
         self.cluster.peers.numbers_mut(&self.service.name).close(self.now, number);
         let left = ClusterNotice::Left { number, reason: reason.clone() };
         self.changes.push(SideEffect::Step(left));
         let back = RampInputs { are_probes_mixed, ..self.cluster.ramp_inputs(self.now, self.service, fastest) };
         let notice = self.service.breaker.recover(self.now, reason, back, self.rng);
+        if self.service.evidence.has_followed_needlessly() {
+            self.service.breaker.ramp_apart();
+        }
         self.changes.push(SideEffect::Shared(notice));
     }
 
     /// Leaves the opening on this host's evidence alone. It continues for the peers, so they are not told that it closed.
     fn leave_alone(&mut self, reason: Reason) {
         self.leave(reason);
+        self.service.breaker.ramp_apart();
         self.service.evidence.opening = None;
     }
 
@@ -311,6 +323,9 @@ impl Participant<'_> {
         self.changes.push(SideEffect::Own(notice));
     }
 }
+
+/// An opening that begins this soon after the last one probably has the same cause.
+const RELATED_WITHIN: Duration = Duration::from_secs(120);
 
 /// The shortest time between ramp reports: every third check, so five or six a second.
 const REPORT_EVERY: Duration = Duration::from_millis(150);

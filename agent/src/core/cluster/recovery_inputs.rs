@@ -3,7 +3,7 @@
 //! Probes are a budget of the whole cluster. The next one goes to a real call on the host that is first in the order of
 //! probers, among those in the same opening whose callers want it; should that one not take it, twice as many hosts may every
 //! tenth of a second. That favours busy hosts, so one that has had no probe for long takes one out of turn. An outlier
-//! probes nothing.
+//! gets only those.
 
 use std::time::Duration;
 
@@ -35,13 +35,13 @@ impl Cluster {
         if !self.settings.guards.probe_budget {
             return Ok(());
         }
+        let own_turn = self.own_turn(now, service, opening);
         if self.is_outlier() {
-            return Err(None);
+            return if own_turn.is_some_and(|at| now >= at) { Ok(()) } else { Err(own_turn) };
         }
         // If Open has expired with no acquire since, HalfOpen would begin with this call.
         let is_open = service.breaker.state().refuses_until().is_some();
         let due = if is_open { now } else { opening.probes.due(service.breaker.since()) };
-        let own_turn = self.own_turn(now, service, opening);
         let earliest = |at: MonoTime| own_turn.map_or(at, |own| own.min(at));
         if now < earliest(due) {
             return Err(Some(earliest(due)));

@@ -11,23 +11,28 @@ use crate::core::time::MonoTime;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OpaqueFailures {
-    /// When a call last failed with a known cause.
-    known_cause_at: Option<MonoTime>,
+    /// The latest failures before a trip, a bit for each, the latest lowest.
+    known: u16,
+    opaque: u16,
+    failed_at: MonoTime,
     trusted_until: MonoTime,
 }
 
 impl OpaqueFailures {
-    #[inline]
+    /// Records a failed call of a closed breaker, whose cause cannot be a rejection.
     pub fn record(&mut self, now: MonoTime, call: &Call) {
-        if call.outcome != Outcome::Success && call.cause().is_some_and(Cause::is_known) {
-            self.known_cause_at = Some(now);
+        if now.since(self.failed_at) > SAME_OUTAGE {
+            (self.known, self.opaque) = (0, 0);
         }
+        self.known = self.known << 1 | u16::from(!is_opaque(call));
+        self.opaque = self.opaque << 1 | u16::from(is_opaque(call));
+        self.failed_at = now;
     }
 
-    /// Whether a call may have failed by a rejection, in an outage that tripped the breaker at `tripped`.
-    pub fn is_doubtful(&self, now: MonoTime, call: &Call, tripped: MonoTime) -> bool {
-        let is_opaque = call.outcome == Outcome::Failure && !call.cause().is_some_and(Cause::is_known);
-        is_opaque && now >= self.trusted_until && self.known_cause_at.is_some_and(|at| at + BEFORE_TRIP >= tripped)
+    /// Whether a call may have failed by a rejection. Each failure of an inner guard causes one of every guard around
+    /// it, so a good part of the failures must have had a known cause.
+    pub fn is_doubtful(&self, now: MonoTime, call: &Call) -> bool {
+        is_opaque(call) && now >= self.trusted_until && self.known.count_ones() * 3 > self.opaque.count_ones()
     }
 
     /// Records an opaque failure that no rejection can explain.
@@ -36,8 +41,12 @@ impl OpaqueFailures {
     }
 }
 
-/// Failures this long before a trip belong to its outage: the default window.
-const BEFORE_TRIP: Duration = Duration::from_secs(10);
+fn is_opaque(call: &Call) -> bool {
+    call.outcome == Outcome::Failure && !call.cause().is_some_and(Cause::is_known)
+}
+
+/// Failures this close together belong to one outage: the default window.
+const SAME_OUTAGE: Duration = Duration::from_secs(10);
 
 /// Each confirmation costs a few failed calls, so it is rarely repeated.
 const TRUSTED_FOR: Duration = Duration::from_secs(60);

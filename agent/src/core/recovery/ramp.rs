@@ -26,6 +26,7 @@ mod delays;
 mod late_returns;
 mod level;
 mod outstanding;
+mod own_delays;
 mod refusals;
 mod signals;
 
@@ -39,6 +40,7 @@ use baseline::RampBaseline;
 use delays::{BUCKET, BUCKETS, DELAY_NONE, DELAY_TARGET};
 use level::Level;
 use outstanding::{Outstanding, tolerable_latency};
+use own_delays::OwnDelays;
 use refusals::Refusals;
 use signals::SHARE_COLD;
 
@@ -71,6 +73,7 @@ pub struct Ramp {
     /// When the limit last rejected a call, or a share below 100 % last ended.
     limited_at: Option<MonoTime>,
     baseline: RampBaseline,
+    own_delays: OwnDelays,
     /// The delays and failures of recently completed calls.
     recent: Trailing<Delays, BUCKETS>,
     /// Local successes since the last local failure.
@@ -108,6 +111,7 @@ impl Ramp {
             out: Outstanding::default(),
             refusals: Refusals::default(),
             limited_at: None,
+            own_delays: OwnDelays::default(),
             baseline: RampBaseline::of(&start),
             recent: Trailing::default(),
             successes: 0,
@@ -186,6 +190,7 @@ impl Ramp {
         // A cancelled or ignored call counts only if it was already too late.
         if met == CallEnd::Success || has_failed || delay >= delays::TOLERABLE {
             *newest = *newest + Delays::delayed_by(delay);
+            self.own_delays.record(met == CallEnd::Success && delay < DELAY_NONE);
         }
         newest.failed = newest.failed.saturating_add(u32::from(has_failed));
         self.successes = if has_failed { 0 } else { self.successes.saturating_add(u32::from(met == CallEnd::Success)) };
@@ -247,6 +252,9 @@ impl Ramp {
         let own = self.seen(now);
         let fresh = last_contact.iter().filter(|peer| peer.age < SPAN);
         let all = fresh.fold(own, |all, peer| all + peer.seen.at_most(OF_ONE_PEER));
+        self.own_delays.is_pool_delayed =
+            all.delay() >= DELAY_TARGET || self.is_failing && !self.own_delays.was_affected;
+        let (all, last_contact) = if self.is_apart() { (own, &[][..]) } else { (all, last_contact) };
         let is_unlimited = self.level == self.start.highest();
         let is_delayed = if is_unlimited { all.is_a_queue() } else { all.ends_a_climb() };
         // Half of the calls may be slow outer guards, so the fastest third must be delayed too.
@@ -302,6 +310,9 @@ impl Ramp {
             };
             self.next_level(all.delay(), all.calls()).min(most)
         };
+        // A host needs calls of its own to find out whether it is affected.
+        let is_untested = self.start.steps.is_none() && !self.own_delays.was_affected && self.out.is_empty();
+        let level = if is_untested { level.max(self.level.min(Level::of(SHARE_COLD))) } else { level };
         (self.decided, self.is_answered) = (now, false);
         if self.start.steps.is_none() && level < self.level.min(Level::of(SHARE_LEAST)) {
             return Some(RampStep::Failed);
@@ -327,8 +338,18 @@ impl Ramp {
             self.baseline.learn_failures(all);
         }
         let is_learned = fails && is_light && !self.baseline.is_exceeded();
-        self.is_failing = fails && !is_learned && self.successes < UNAFFECTED;
+        self.is_failing = fails && !is_learned && self.successes < UNAFFECTED && !self.is_apart();
         is_learned
+    }
+
+    /// Ignores the reports of peers until a local call is late or fails.
+    pub fn presume_unaffected(&mut self) {
+        self.own_delays.presume_unaffected();
+    }
+
+    /// Whether the reports of peers are ignored.
+    fn is_apart(&self) -> bool {
+        self.start.guards.own_probes && self.own_delays.contradict_peers()
     }
 
     /// Whether the ramp is in its first stages, before any overload.

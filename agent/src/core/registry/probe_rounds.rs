@@ -39,7 +39,7 @@ impl Registry {
             match if is_excused { Classified::Nowhere } else { Sample::judge(service.breaker.policy(), call) } {
                 Classified::Answered => service.round.succeeded(probe),
                 Classified::Counts(sample) if is_good_probe(service.breaker.policy(), sample) => {
-                    service.round.succeeded(probe)
+                    service.round.succeeded(probe);
                 }
                 Classified::Nowhere if guards.fresh_evidence && permit.is_probe => {
                     service.round.inconclusive(now, probe, took, patience);
@@ -64,7 +64,7 @@ impl Registry {
     fn may_be_rejection(&mut self, now: MonoTime, probe: u64, permit: &Permit, call: &Call) -> bool {
         let path = self.services.path(permit.service);
         let levels = || path.slots().iter().map(|slot| self.services.at(*slot));
-        let limits = levels().filter(|level| level.opaque.is_doubtful(now, call, level.breaker.away_since()));
+        let limits = levels().filter(|level| level.opaque.is_doubtful(now, call));
         let was_limited = limits
             .filter_map(|level| match level.breaker.ramp() {
                 Some(ramp) => ramp.has_limited_since(permit.since).then_some(true),

@@ -187,7 +187,10 @@ impl Registry {
         for slot in path.slots() {
             let service = self.services.at_mut(*slot);
             service.answer_times.note_order(context.now, call.outcome, calls);
-            service.opaque.record(context.now, call);
+            let has_failed = matches!(call.outcome, Outcome::Failure | Outcome::Timeout | Outcome::Throttled);
+            if has_failed && service.state() == StateKind::Closed {
+                service.opaque.record(context.now, call);
+            }
             service.breaker.note_retry_after(context.now, call, context.rng);
             if call.retry_after.is_some() && service.opening().is_some() {
                 self.propagate(context, *slot, None);

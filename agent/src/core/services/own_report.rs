@@ -25,6 +25,8 @@ pub struct OwnEvidence {
     pub opening: Option<Box<Opening>>,
     /// Whether this host's last probe in the opening that it has left succeeded.
     pub left_after_success: bool,
+    /// The consecutive openings in which this host had demand, but no failure of its own.
+    pub openings_without_failure: u32,
     /// Since when the pooled calls have met the trip condition, for policies with `sustained`.
     pub tripping_since: Option<MonoTime>,
     /// When the last failure alert was sent.
@@ -68,6 +70,12 @@ impl OwnEvidence {
             StateKind::HalfOpen => {}
             StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly => self.standing = false,
         }
+    }
+
+    /// Whether this host has repeatedly rejected calls for failures that it did not have. Once is normal, because an
+    /// opening protects most hosts before they fail.
+    pub fn has_followed_needlessly(&self) -> bool {
+        self.openings_without_failure >= 2
     }
 
     /// Clears the report.

@@ -26,6 +26,8 @@ pub(crate) enum Shape {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Backend {
     Healthy,
+    /// Calls succeed after this many milliseconds.
+    Slow(u64),
     Dead,
     /// Calls time out after this many milliseconds.
     Hanging(u64),
@@ -154,6 +156,7 @@ impl Backend {
     fn answer(self) -> (u64, Call) {
         match self {
             Self::Healthy => (LATENCY_MS, Call::of(Outcome::Success)),
+            Self::Slow(ms) => (ms, Call::of(Outcome::Success)),
             Self::Dead => (STEP_MS, failure("http_503")),
             Self::Hanging(ms) => (ms, Call::of(Outcome::Timeout)),
             Self::Throttling => {

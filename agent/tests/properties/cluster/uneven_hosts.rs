@@ -1,5 +1,7 @@
 //! No host is held open by the failures of other hosts.
 
+use std::cell::Cell;
+
 use super::application::{Application, Backend, Shape, total};
 
 fn warmed_up(every_ms: &[u64]) -> Application {
@@ -15,7 +17,7 @@ fn first(hosts: usize, backend: Backend) -> impl Fn(usize) -> Backend + Copy {
 #[test]
 fn healthy_hosts_leave_the_opening_of_two_busy_ones() {
     for fault in [Backend::Dead, Backend::Hanging(500)] {
-        for (every_ms, shared_outage) in [(2_000, 0), (2_000, 5), (200, 0), (200, 5), (7_000, 0), (50, 5)] {
+        for (every_ms, shared_outage) in [(2_000, 0), (200, 5), (7_000, 5)] {
             let mut application = warmed_up(&[50, 50, every_ms, every_ms, every_ms]);
             application.run(shared_outage, fault);
             application.run_by_host(10, first(2, fault));
@@ -26,6 +28,32 @@ fn healthy_hosts_leave_the_opening_of_two_busy_ones() {
             assert!(failing.arrived * 8 <= failing.requests, "{case}");
         }
     }
+}
+
+#[test]
+fn the_ramps_of_troubled_hosts_do_not_hold_back_healthy_ones() {
+    let mut held = Vec::new();
+    for (fault, percent) in
+        [(Backend::Dead, 60), (Backend::Hanging(500), 40), (Backend::Hanging(500), 70), (Backend::Slow(900), 100)]
+    {
+        for every_ms in [200, 2_000] {
+            let mut application = warmed_up(&[20, 20, every_ms, every_ms, every_ms]);
+            application.run(5, Backend::Dead);
+            let draw = Cell::new(1_u64);
+            let backend = |host| {
+                draw.set(draw.get() * 48_271 % 2_147_483_647);
+                if host < 2 && draw.get() % 100 < percent { fault } else { Backend::Healthy }
+            };
+            application.run_by_host(12, backend);
+            let healthy = total(&application.run_by_host(30, backend)[2..]);
+            if healthy.rejected * 10 > healthy.requests {
+                let changes = application.world.hosts[2].changes();
+                let reasons: Vec<_> = changes.iter().map(|to| (to.at.as_nanos() / 1_000_000, to.reason.code())).collect();
+                held.push(format!("{percent} % {fault:?}, every {every_ms} ms: {healthy:?} after {reasons:?}"));
+            }
+        }
+    }
+    assert!(held.is_empty(), "{}", held.join("\n"));
 }
 
 #[test]

@@ -57,7 +57,11 @@ fn calls_that_take_most_of_their_callers_patience_on_good_days_are_not_late() {
 #[test]
 fn what_is_delayed_at_any_share_has_failed_and_is_probed_again() {
     let mut ramp = ramp(10);
-    let moves = look(&mut ramp, 0..60_000, &[heard(1_500, 0)]);
+    let untested = look(&mut ramp.clone(), 0..60_000, &[heard(1_500, 0)]);
+    assert!(untested.iter().all(|(_, then)| *then != RampStep::Failed), "peers alone: {untested:?}");
+    ramp.granted(at(0), 1, LIMITS);
+    ramp.ended(at(300), 1, CallEnd::Success);
+    let moves = look(&mut ramp, 300..60_000, &[heard(1_500, 0)]);
     assert!(moves.iter().any(|(_, then)| *then == RampStep::Failed), "{moves:?}");
     assert!(ramp.share() >= SHARE_LEAST, "{}", ramp.share());
 }
