@@ -42,6 +42,8 @@ Function = Callable[..., Any]
 class AgentClient(Protocol):
     """The part of `Client` that a `Service` needs."""
 
+    _hanging_streams: set[str]
+
     def ask(self, service: Service, pick: int) -> Permit: ...
     def resume(self, service: Service) -> Tally | None: ...
     def ask_why(self, service: Service, tally: Tally, take: Callable[[Answer], None]) -> None: ...
@@ -71,9 +73,23 @@ class Service:
         # Whether a probe of this process has ended since the agent was last asked. The page may not show that yet.
         self._has_ended_probe = False
         self.offers_probes = False
-        self.streams_hang = False
         # Whether guards run inside its permits from `acquire`, which the fast path does not record.
         self._has_inner_guards = False
+
+    @property
+    def streams_hang(self) -> bool:
+        """Whether a caller has waited in vain for a stream. The client stores that, because an idle service is dropped."""
+        return self.path in self._client._hanging_streams
+
+    @streams_hang.setter
+    def streams_hang(self, do_hang: bool) -> None:
+        paths = self._client._hanging_streams
+        if not do_hang:
+            paths.discard(self.path)
+            return
+        if len(paths) >= HANGING_MAX:
+            paths.pop()
+        paths.add(self.path)
 
     def acquire(self) -> Permit:
         """Returns a permit for one call, or raises `Rejected`. If the agent does not answer, the call is allowed."""
@@ -345,6 +361,7 @@ def _is_async(function: Function) -> bool:
 
 
 NAME = re.compile(r"[^/*\s\0-\x1f\x7f-\x9f]+(/[^/*\s\0-\x1f\x7f-\x9f]+){0,3}")
+HANGING_MAX = 16_384  # Services whose hanging streams are remembered: as many as a page has.
 # Never matches, which forces the slow path.
 NO_TURN = Turn.nowhere()
 # Types of answers that are complete on return and have no status.

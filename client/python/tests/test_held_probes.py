@@ -105,6 +105,8 @@ class HeldProbes(unittest.TestCase):
             next(stream)
             pass_the_wait()
             self.assertRaises(error, next, stream)
+            # An adapter does not keep its services.
+            self.service = breakerd.Service(self.service._client, "payments")
         self.assertEqual(self.outcomes(), [TIMEOUT, FAILURE, SUCCESS])
 
     def test_a_rejection_that_cancels_its_siblings_is_no_call(self) -> None:
