@@ -42,7 +42,9 @@ fn parts(scenario: &Scenario) -> [(f64, String); 4] {
     let sum = |of: &dyn Fn(&Callers) -> f64| scenario.callers.iter().map(of).sum::<f64>();
     let attempts = |line: &Callers| line.call_rate() * callers(scenario, line) * f64::from(1 + line.retries);
     let held = |line: &Callers| longest_call(scenario, line) + line.pattern.hold().as_secs_f64();
-    let in_flight = sum(&|line| attempts(line) * held(line).min(seconds));
+    // A fan-out takes as much as one more call.
+    let overhead = |line: &Callers| if line.pattern.fan_out > 1 { line.rate * callers(scenario, line) } else { 0.0 };
+    let in_flight = sum(&|line| (attempts(line) + overhead(line)) * held(line).min(seconds));
     let failures = sum(&|line| attempts(line) * failing_time(scenario, line).min(seconds));
     let breakers = sum(&|line| callers(scenario, line));
     let peers = if scenario.hosts() > POOL_MAX { hosts * GIVEN_PEER } else { hosts * PEER + breakers * PEER_SERVICE };
@@ -143,7 +145,7 @@ const PEER_SERVICE: f64 = 500.0;
 const GIVEN_PEER: f64 = 1.5e3;
 
 /// Bytes of a call in flight, and of the record of a failed one.
-const CALL: f64 = 2.2e3;
+const CALL: f64 = 2.5e3;
 const FAILURE: f64 = 80.0;
 
 /// Bytes of a bin of a service and of a partition's side, and of a host's gossip records in a second.

@@ -195,10 +195,14 @@ impl Episode {
 
     fn violation(&self, facts: &Facts, at: Duration) -> Option<String> {
         let Stage::Ramping { since } = self.stage else { return None };
-        let (host, path, due) = (self.host, self.path, since + RAMP);
+        let (host, path) = (self.host, self.path);
         let breaker = facts.agents.at(host, path)?;
+        let was_ramping = breaker.state == StateKind::Ramping && breaker.since < self.since;
+        let ramp = if was_ramping { RAMP_AFTER_CUTS } else { RAMP };
+        let due = since + ramp;
         facts.ledger.last(host, path).rejected.filter(|rejected| *rejected > due.max(at - BIN))?;
-        let is_late = breaker.refuses() || breaker.state == StateKind::Ramping && can_climb(facts, at, path);
+        let is_late = breaker.refuses()
+            || breaker.state == StateKind::Ramping && can_climb(facts, Window::before(at, ramp), path);
         is_late.then(|| {
             let (label, state) = (breaker_label(facts, host, path), breaker.state.as_str());
             let (since, due) = (self.since.as_secs_f64(), due.as_secs_f64());
@@ -208,9 +212,9 @@ impl Episode {
 }
 
 /// Whether nothing has held a ramp back lately: the service had twice the capacity needed, and no queue.
-fn can_climb(facts: &Facts, at: Duration, path: PathId) -> bool {
+fn can_climb(facts: &Facts, window: Window, path: PathId) -> bool {
     let (policy, demand) = (facts.roster.policy(path), facts.roster.demand(path));
-    let mut bins = facts.ledger.bins(path).iter().take(bin_of(at)).skip(bin_of(at.saturating_sub(RAMP)));
+    let mut bins = facts.ledger.bins(path).iter().take(bin_of(window.to)).skip(bin_of(window.from));
     policy.ramp == RampPlan::Adaptive
         && policy.max_concurrent.is_none()
         && bins.all(|bin| bin.capacity >= 2.0 * demand && bin.delay < QUEUED)
@@ -240,6 +244,9 @@ const TURN_MAX: Duration = Duration::from_secs(60);
 
 /// With few calls, a ramp takes thirteen steps of a quarter until its limit is lifted, each of up to 0.4 s.
 const RAMP: Duration = Duration::from_millis(5_200);
+
+/// A ramp that failures have cut needs five calm stages to climb again, and up to eleven more steps from 2 %.
+const RAMP_AFTER_CUTS: Duration = Duration::from_millis(11_600);
 
 /// A wait in the queue that can end a ramp's climb.
 const QUEUED: Duration = Duration::from_millis(10);
