@@ -5,6 +5,10 @@ import "time"
 // streamWait is how long an open stream or body may hold the permit of a recovering service.
 const streamWait = time.Second
 
+// hangMemory is how long a hanging stream is remembered.
+// It is shorter than a probe's lease, so that quiet streams cannot hold the probes twice.
+const hangMemory = 25 * time.Second
+
 // provisional is the outcome so far of a call that may stay open.
 type provisional struct {
 	ended
@@ -50,7 +54,7 @@ func (p *Permit) watch(result Result) {
 			p.mutex.Lock()
 			isUnchanged := !p.hasEnded && p.provisional == call
 			p.mutex.Unlock()
-			if isUnchanged && !g.tally().streamsHang.Load() {
+			if isUnchanged && int64(now()) >= g.tally().streamsHangUntil.Load() {
 				g.settle(&call.ended)
 			}
 		})
@@ -72,7 +76,7 @@ func (p *Permit) noteHang(result Result) {
 		return
 	}
 	if t := p.grant.tally(); t != nil && now()-p.provisional.since >= streamWait {
-		t.streamsHang.Store(true)
+		t.streamsHangUntil.Store(int64(now() + hangMemory))
 	}
 }
 

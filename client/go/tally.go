@@ -20,8 +20,8 @@ type tally struct {
 	decision atomic.Pointer[decision]
 	timeout  atomic.Int64 // The last known timeout, which still applies without an agent.
 	allowed  atomic.Int64
-	// Whether a caller has waited in vain for a stream or a body. Silence is then no sign of a healthy stream.
-	streamsHang atomic.Bool
+	// Until when silence is no sign of a healthy stream, because a caller has waited in vain for a stream or a body.
+	streamsHangUntil atomic.Int64
 
 	mutex                         sync.Mutex
 	isListed                      bool // Whether it is in the next batch.
@@ -72,7 +72,7 @@ func (t *tally) isCurrent(terms *terms) bool {
 
 func (t *tally) report(terms *terms, call ended) {
 	if call.Result == Failure || terms.isPermit && call.Result == Success {
-		t.streamsHang.Store(false)
+		t.streamsHangUntil.Store(0)
 	}
 	t.mutex.Lock()
 	if terms.isPermit {

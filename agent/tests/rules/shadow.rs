@@ -20,8 +20,9 @@ fn assert_unchanged(stand: &mut Stand, service: &str) {
         let Answer::Granted(granted) = stand.ask(service) else { panic!("{service} was rejected") };
         assert_eq!((granted.may_retry, granted.timeout), (true, None));
     }
-    let located = stand.context(|registry, context| registry.locate(context, service)).unwrap().unwrap();
-    let outlook = stand.registry.services().outlook(stand.now, located.slot).unwrap();
+    let located = stand.context(|registry, context| registry.locate(context, service));
+    let located = located.expect("a valid name").expect("a free slot");
+    let outlook = stand.registry.services().outlook(stand.now, located.slot).expect("a tracked service");
     assert_eq!(
         (outlook.share, outlook.purpose, outlook.may_retry, located.timeout),
         (Rate::ALL, PermitPurpose::Tracking, true, None)

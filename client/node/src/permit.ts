@@ -27,9 +27,12 @@ export interface Ledger {
   isCurrent(terms: Terms): boolean;
   /** Whether these are the terms of a probe or of a call in a ramp. */
   isRecovering(terms: Terms): boolean;
-  /** Whether a caller has waited in vain for a stream or a body. Silence is then no sign of a healthy stream. */
-  streamsHang: boolean;
+  /** Until when silence is no sign of a healthy stream, because a caller has waited in vain for a stream or a body. */
+  streamsHangUntil: number;
 }
+
+/** Shorter than a probe's lease, so that quiet streams cannot hold the probes twice. */
+const HANG_MEMORY_MS = 25_000;
 
 /** The right to report one call. */
 export class Grant {
@@ -134,7 +137,7 @@ export class Permit {
     if (this.hasEnded || !grant) return;
     const call = this.endedNow(outcome);
     const release = (): void => {
-      if (!grant.ledger.streamsHang) grant.settle(call);
+      if (performance.now() >= grant.ledger.streamsHangUntil) grant.settle(call);
     };
     clearTimeout(this.watched?.timer);
     const timer = grant.ledger.isRecovering(grant.terms) ? setTimeout(release, STREAM_WAIT_MS).unref() : undefined;
@@ -178,7 +181,7 @@ export class Permit {
     clearTimeout(this.watched.timer);
     const hasWaited = performance.now() - this.watched.since >= STREAM_WAIT_MS;
     if (this.grant && hasWaited && (result === "timeout" || result === "abandoned"))
-      this.grant.ledger.streamsHang = true;
+      this.grant.ledger.streamsHangUntil = performance.now() + HANG_MEMORY_MS;
   }
 
   /** Finds the nearest related permit, and takes what it holds unless a concurrent call has done so. */

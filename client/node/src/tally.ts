@@ -21,7 +21,7 @@ export class Tally implements Ledger {
   decision: Decision | undefined;
   /** The last known timeout, which still applies without an agent. */
   timeoutMs = 0;
-  streamsHang = false;
+  streamsHangUntil = 0;
   private counts = { allowed: 0, rejected: 0, fallbacks: 0, answered: 0 };
   private inFlight = 0;
   private isListed = false;
@@ -74,7 +74,7 @@ export class Tally implements Ledger {
     if (terms.isPermit) this.hasEndedPermit = true;
     else this.inFlight--;
     const { result } = outcome;
-    if (result === "failure" || (terms.isPermit && result === "success")) this.streamsHang = false;
+    if (result === "failure" || (terms.isPermit && result === "success")) this.streamsHangUntil = 0;
     if (result === "success" && tookMs) this.lastSuccess = { tookMs, ended: performance.now() };
     if (result === "success" && !terms.isPermit) {
       if (terms.ticket !== this.ticket || (tookMs && this.durations.length === TIMED_MAX)) this.endRun();

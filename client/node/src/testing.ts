@@ -78,7 +78,7 @@ class FakeBreaker implements Ledger {
   failures = 0;
   rejections = 0;
   readonly outcomes: Outcome[] = [];
-  streamsHang = false;
+  streamsHangUntil = 0;
   readonly isRecovering = (): boolean => false;
   readonly isCurrent = (): boolean => true;
 

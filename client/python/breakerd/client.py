@@ -62,7 +62,7 @@ class Client:
         self._deadline = deadline
         self._service_name = service_name or os.environ.get("OTEL_SERVICE_NAME")
         self._services: weakref.WeakValueDictionary[str, Service] = weakref.WeakValueDictionary()
-        self._hanging_streams: set[str] = set()
+        self._hanging_streams: dict[str, int] = {}
         self._begin()
         _clients.add(self)
 

@@ -15,8 +15,7 @@ from typing import Protocol, cast
 
 from .holding import holder_of
 from .outcomes import ABANDONED, CANCELLED, FAILURES
-from .permit import UNUSED, Call, Permit, Scope, covers, enclosing, is_related, offered
-from .rejected import Rejected
+from .permit import UNUSED, Call, Permit, Scope, covers, enclosing, is_related
 
 
 class Nestable(Protocol):
@@ -33,10 +32,6 @@ class Nestable(Protocol):
 def acquire(service: Nestable, is_guard: bool) -> Permit:
     """Returns a permit for a call that other guards may enclose. Without `is_guard`, it is for the application."""
     outer = _related(enclosing(), service.path)
-    if outer is None and offered:
-        offer = offered.get(service.path.partition("/")[0])
-        probe = None if offer is None else offer()
-        outer = _related(probe, service.path) if probe is not None and probe._moment else None
     holder = holder_of(service.path) if outer is None else None
     return _acquire_inside(outer, service, None) if holder is None else _acquire_beside(holder, service, is_guard)
 
@@ -53,11 +48,7 @@ def _acquire_beside(holder: Permit, service: Nestable, is_guard: bool) -> Permit
     if is_guard and not (holder._is_tracked and holder.may_retry):
         outer.note_inner_guard()
         return _acquire_inside(holder, service, None)
-    try:
-        permit = service._acquire_alone()
-    except Rejected as rejected:
-        scope.has_blocked_a_call |= rejected.state in ("half_open", "ramping")
-        raise
+    permit = service._acquire_alone()
     permit._scope = Scope(is_guard)
     permit._scope.holder = scope if covers(outer.path, service.path) else None
     return permit
@@ -199,7 +190,6 @@ def _settle(permit: Permit | None, call: Call | None) -> None:
 
 def _reset_in_child() -> None:
     _lock[0] = threading.RLock()
-    offered.clear()
 
 
 # Reentrant, because a dropped permit's finalizer can run while it is held.

@@ -32,7 +32,6 @@ from .outcomes import (
     of_error,
     of_status,
 )
-from .rejected import Rejected
 from .retry_after import wait_in_error, wait_in_headers, wait_of
 from .timer import STREAM_WAIT, timer
 from .wire import CALL_US_MAX, KIND_MAX
@@ -47,8 +46,6 @@ class Target(Protocol):
     """The part of `Service` that its permits need."""
 
     path: str
-    # Whether a guard inside this one was refused for its probe, as happens when it runs in another thread.
-    offers_probes: bool
     # Whether a caller has waited in vain for a stream or a body. Silence is then no sign of a healthy stream.
     streams_hang: bool
 
@@ -230,11 +227,6 @@ class Permit:
                 self._scope.outer = outer if is_inside else None
             set_enclosing(self)
 
-    def _offer(self) -> None:
-        """Lets a guard in any thread borrow this permit, if the service is recovering and has such inner guards."""
-        if self._is_tracked and not self._may_retry and self._target is not None and self._target.offers_probes:
-            offered[self._target.path.partition("/")[0]] = weakref.ref(self)
-
     def _leave(self) -> None:
         self._was_guard = True
         if enclosing() is self:
@@ -254,8 +246,6 @@ class Permit:
                         service.note_inner_guard()
                     elif self._scope is None or self._scope.inner_outcome is None:
                         _warn_of_lost_context(service.path.partition("/")[0])
-                if isinstance(cause, Rejected) and self._is_tracked and cause.state == "half_open":
-                    service.offers_probes |= is_related(cause.service, service.path)
             if outcome[0] in FAILURES:
                 vars(error)[REPORTED_BY] = (service.path, self._began, get_ident())
         self._end(*outcome, took_us, classes_of(error) + wait_in_error(outcome[1], error) if outcome[0] in FAILURES else ())
@@ -341,7 +331,7 @@ class Shared(Protocol):
 class Scope:
     """A permit's links to the guards around and inside its call."""
 
-    __slots__ = ("has_blocked_a_call", "holder", "inner_outcome", "is_guard", "outer", "shared")
+    __slots__ = ("holder", "inner_outcome", "is_guard", "outer", "shared")
 
     def __init__(self, is_guard: bool = False) -> None:
         self.is_guard = is_guard  # False for a permit that is held without `with`.
@@ -349,7 +339,6 @@ class Scope:
         self.shared: Shared | None = None  # Set once an inner guard has appeared.
         self.holder: Scope | None = None  # That of a held permit whose call this one reports.
         self.inner_outcome: int | None = None  # What a guard inside this held permit has reported.
-        self.has_blocked_a_call = False  # Whether an `acquire` inside this held permit was refused.
 
     def ended(self, outcome: int, service: Target | None) -> None:
         """Passes on what the end of the call shows."""
@@ -357,8 +346,6 @@ class Scope:
             self.holder.inner_outcome = outcome
         if service is not None and self.inner_outcome is not None:
             service.note_inner_guard()
-        if service is not None and self.has_blocked_a_call and outcome == CANCELLED:
-            service.offers_probes = True
 
     def is_reported(self, outcome: int) -> bool:
         """Returns whether an inner guard has reported this outcome. A failure that only the holder sees is new."""
@@ -523,5 +510,3 @@ HOLDING = Permit()
 held: ContextVar[tuple[weakref.ref[Permit], ...]] = ContextVar("breakerd_held", default=())
 # The service and the start of the last guard that failed.
 _failed_guard = ContextVar("breakerd_failed", default=("", 0))
-# By top-level service: a probe that a guard in any thread may borrow. It is released if its holder drops it.
-offered: dict[str, weakref.ref[Permit]] = {}

@@ -29,7 +29,7 @@ from .page import (
     purpose_of,
     seconds_until,
 )
-from .permit import Permit, enclosing, offered, set_enclosing
+from .permit import Permit, enclosing, set_enclosing
 from .rejected import EVIDENCE, STATES, WHOSE, Rejected
 from .wire import NAME_MAX, PICK_AGENT, PICK_CLIENT, Answer
 
@@ -42,7 +42,7 @@ Function = Callable[..., Any]
 class AgentClient(Protocol):
     """The part of `Client` that a `Service` needs."""
 
-    _hanging_streams: set[str]
+    _hanging_streams: dict[str, int]
 
     def ask(self, service: Service, pick: int) -> Permit: ...
     def resume(self, service: Service) -> Tally | None: ...
@@ -72,24 +72,23 @@ class Service:
         self._probe_turn = threading.Lock()
         # Whether a probe of this process has ended since the agent was last asked. The page may not show that yet.
         self._has_ended_probe = False
-        self.offers_probes = False
         # Whether guards run inside its permits from `acquire`, which the fast path does not record.
         self._has_inner_guards = False
 
     @property
     def streams_hang(self) -> bool:
         """Whether a caller has waited in vain for a stream. The client stores that, because an idle service is dropped."""
-        return self.path in self._client._hanging_streams
+        return monotonic_ns() < self._client._hanging_streams.get(self.path, 0)
 
     @streams_hang.setter
     def streams_hang(self, do_hang: bool) -> None:
         paths = self._client._hanging_streams
         if not do_hang:
-            paths.discard(self.path)
+            paths.pop(self.path, None)
             return
         if len(paths) >= HANGING_MAX:
-            paths.pop()
-        paths.add(self.path)
+            paths.popitem()
+        paths[self.path] = monotonic_ns() + HANG_MEMORY_NS
 
     def acquire(self) -> Permit:
         """Returns a permit for one call, or raises `Rejected`. If the agent does not answer, the call is allowed."""
@@ -274,10 +273,7 @@ class Service:
     def _acquire(self, is_guard: bool) -> Permit:
         """Gets a permit when the cached decision does not apply, or inside another guard."""
         holding.has_released()
-        permit = nesting.acquire(self, is_guard) if enclosing()._moment is not None or offered else self._acquire_alone()
-        if self.offers_probes:
-            permit._offer()
-        return permit
+        return nesting.acquire(self, is_guard) if enclosing()._moment is not None else self._acquire_alone()
 
     def _acquire_alone(self) -> Permit:
         """Gets a permit from the page or the agent."""
@@ -361,6 +357,7 @@ def _is_async(function: Function) -> bool:
 
 
 NAME = re.compile(r"[^/*\s\0-\x1f\x7f-\x9f]+(/[^/*\s\0-\x1f\x7f-\x9f]+){0,3}")
+HANG_MEMORY_NS = 25 * 10**9  # Shorter than a probe's lease, so that quiet streams cannot hold the probes twice.
 HANGING_MAX = 16_384  # Services whose hanging streams are remembered: as many as a page has.
 # Never matches, which forces the slow path.
 NO_TURN = Turn.nowhere()

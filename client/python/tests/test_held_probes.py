@@ -109,6 +109,14 @@ class HeldProbes(unittest.TestCase):
             self.service = breakerd.Service(self.service._client, "payments")
         self.assertEqual(self.outcomes(), [TIMEOUT, FAILURE, SUCCESS])
 
+    def test_a_hang_is_forgotten_after_a_while(self) -> None:
+        with mock.patch("breakerd.service.HANG_MEMORY_NS", 10**8):
+            self.service.streams_hang = True
+        stream = self.service.call(events)
+        next(stream)
+        pass_the_wait()
+        self.assertEqual(self.outcomes(), [SUCCESS])
+
     def test_a_rejection_that_cancels_its_siblings_is_no_call(self) -> None:
         rejected = breakerd.Rejected("payments", "half_open", "", "own", None)
         with self.assertRaises(breakerd.Rejected), self.service.acquire():

@@ -47,8 +47,8 @@ pub(crate) struct ServiceEntry {
     is_asking_for_probe: AtomicBool,
     /// Whether a probe of this process has ended since the agent was last asked. The page may not show that yet.
     has_ended_probe: AtomicBool,
-    /// Whether a caller has waited in vain for a stream or a body. Silence is then no sign of a healthy stream.
-    streams_hang: AtomicBool,
+    /// Until when silence is no sign of a healthy stream, because a caller has waited in vain for a stream or a body.
+    streams_hang_until: Mutex<Option<Instant>>,
     /// The slow-call threshold. 0 while calls are not timed; [`NEVER_SLOW`] while they are timed only as samples.
     slow_nanos: AtomicU64,
     /// Calls left to sample until the counts are next read.
@@ -109,7 +109,7 @@ impl ServiceEntry {
             last_ticket: AtomicU64::new(NO_TICKET),
             is_watched: AtomicBool::new(false),
             is_asking_for_probe: AtomicBool::new(false),
-            streams_hang: AtomicBool::new(false),
+            streams_hang_until: Mutex::default(),
             has_ended_probe: AtomicBool::new(false),
             slow_nanos: AtomicU64::new(0),
             samples_left: AtomicU32::new(0),
@@ -258,11 +258,17 @@ impl ServiceEntry {
 
     #[cfg(any(feature = "reqwest", feature = "tower"))]
     pub(crate) fn streams_hang(&self) -> bool {
-        self.streams_hang.load(Ordering::Relaxed)
+        self.streams_hang_until
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .is_some_and(|until| Instant::now() < until)
     }
 
     pub(crate) fn set_streams_hang(&self, do_hang: bool) {
-        self.streams_hang.store(do_hang, Ordering::Relaxed);
+        /// Shorter than a probe's lease, so that quiet streams cannot hold the probes twice.
+        const MEMORY: Duration = Duration::from_secs(25);
+        *self.streams_hang_until.lock().unwrap_or_else(PoisonError::into_inner) =
+            do_hang.then(|| Instant::now() + MEMORY);
     }
 
     /// Records that the agent is being asked. Its answer reflects all earlier reports.

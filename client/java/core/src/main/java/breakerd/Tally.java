@@ -7,6 +7,9 @@ import java.util.concurrent.atomic.AtomicLong;
 
 /** The decision for one service, and what has happened since the last batch. */
 final class Tally implements Grant.Ledger {
+  /** Shorter than a probe's lease, so that quiet streams cannot hold the probes twice. */
+  private static final long HANG_MEMORY_NANOS = 25_000_000_000L;
+
   /** Calls of a batch that are timed, and durations in one line. */
   private static final int TIMED_MAX = 32;
 
@@ -41,7 +44,7 @@ final class Tally implements Grant.Ledger {
   private int timed;
   private final StringBuilder durations = new StringBuilder();
 
-  private volatile boolean streamsHang;
+  private volatile long streamsHangUntil = System.nanoTime();
 
   Tally(String name, Outbox outbox) {
     this.name = name;
@@ -96,12 +99,12 @@ final class Tally implements Grant.Ledger {
 
   @Override
   public boolean streamsHang() {
-    return streamsHang;
+    return streamsHangUntil - System.nanoTime() > 0;
   }
 
   @Override
   public void noteHangingStream() {
-    streamsHang = true;
+    streamsHangUntil = System.nanoTime() + HANG_MEMORY_NANOS;
   }
 
   @Override
@@ -113,7 +116,7 @@ final class Tally implements Grant.Ledger {
     inFlight -= terms.isPermit() ? 0 : 1;
     Result result = outcome.result();
     if (result == Result.FAILURE || terms.isPermit() && result == Result.SUCCESS) {
-      streamsHang = false;
+      streamsHangUntil = System.nanoTime();
     }
     if (result == Result.SUCCESS && tookNanos != 0) {
       lastTook = tookNanos;
