@@ -23,7 +23,7 @@ from typing import Any
 from .causes import attribute, wrapped
 from .outcomes import ABANDONED, GOOD, NOT_MADE, Outcome, grpc_code, is_stream, of_answer, of_body_error, of_error, of_grpc
 from .permit import Permit, Reading, microseconds_since
-from .streams import watch_grpc_stream
+from .streams import GeneratorReading, watch_grpc_stream
 from .timer import timer
 
 Follow = Callable[[Any, Permit], Any]
@@ -141,17 +141,15 @@ def _future(future: Any, permit: Permit) -> Any:
 
 
 def _iterator(answer: Iterator[Any], permit: Permit) -> Generator[Any, None, None]:
-    return _generator((item for item in answer), permit)
+    return _read((item for item in answer), permit, GeneratorReading(permit, type(answer)))
 
 
-def _generator(answer: Generator[Any, Any, Any], permit: Permit) -> Generator[Any, Any, Any]:
-    permit._watch(NOT_MADE)
-    return _read(answer, permit, Reading(permit, GOOD))
+def _generator(answer: GeneratorType[Any, Any, Any], permit: Permit) -> Generator[Any, Any, Any]:
+    return _read(answer, permit, GeneratorReading(permit, answer.gi_code))
 
 
-def _async_generator(answer: AsyncGenerator[Any, Any], permit: Permit) -> AsyncGenerator[Any, Any]:
-    permit._watch(NOT_MADE)
-    return _read_async(answer, permit, Reading(permit, GOOD))
+def _async_generator(answer: AsyncGeneratorType[Any, Any], permit: Permit) -> AsyncGenerator[Any, Any]:
+    return _read_async(answer, permit, GeneratorReading(permit, answer.ag_code))
 
 
 def _read(answer: Generator[Any, Any, Any], permit: Permit, reading: Reading) -> Generator[Any, Any, Any]:

@@ -4,13 +4,41 @@ from __future__ import annotations
 
 import sys
 import threading
+import weakref
 from contextlib import suppress
 from typing import Any
 
-from .outcomes import NOT_MADE, is_stream_type
-from .permit import Permit
+from .outcomes import GOOD, NOT_MADE, is_stream_type
+from .permit import Permit, Reading
 
 ESTABLISHED_AFTER = 1.0  # Seconds. The status of a unary call follows its headers at once.
+PROMPT_US = 5_000_000  # A generator whose first item has always come sooner is a call, not a subscription.
+
+# By a generator's code or an iterator's type: whether it has always been prompt.
+_is_prompt: weakref.WeakKeyDictionary[object, bool] = weakref.WeakKeyDictionary()
+
+
+class GeneratorReading(Reading):
+    """A generator may be a quiet subscription. But the silence of one that has always answered promptly is a hang."""
+
+    __slots__ = ("_source",)
+
+    def __init__(self, permit: Permit, source: object) -> None:
+        super().__init__(permit, GOOD)
+        self._source = source
+        permit._watch(NOT_MADE)
+
+    def ask(self) -> None:
+        """A prompt generator keeps its permit while the reader waits for the first item."""
+        if self._took_us is None and _is_prompt.get(self._source):
+            self._permit._unwatch()
+        super().ask()
+
+    def hear(self) -> None:
+        """Learns how long the first item takes."""
+        if self._took_us is None:
+            super().hear()
+            _is_prompt[self._source] = _is_prompt.get(self._source, True) and (self._took_us or 0) < PROMPT_US
 
 
 def watch_request(accept: object, permit: Permit) -> None:

@@ -109,6 +109,17 @@ class HeldProbes(unittest.TestCase):
             self.service = breakerd.Service(self.service._client, "payments")
         self.assertEqual(self.outcomes(), [TIMEOUT, FAILURE, SUCCESS])
 
+    def test_a_generator_that_used_to_be_prompt_keeps_its_probe(self) -> None:
+        def pages(hangs: bool) -> Iterator[int]:
+            if hangs:
+                pass_the_wait()
+                raise TimeoutError
+            yield 1
+
+        list(self.service.call(pages, False))
+        self.assertRaises(TimeoutError, list, self.service.call(pages, True))
+        self.assertEqual(self.outcomes(), [SUCCESS, TIMEOUT])
+
     def test_a_hang_is_forgotten_after_a_while(self) -> None:
         with mock.patch("breakerd.service.HANG_MEMORY_NS", 10**8):
             self.service.streams_hang = True
