@@ -156,7 +156,7 @@ fn why(summary: &Summary<'_>, events: &[RecordedEvent]) -> Option<String> {
         Health::Degraded if service.is_degraded() => {
             Some(format!("{recent}. Rejecting calls did not help, so only retries are stopped."))
         }
-        Health::Degraded => Some(format!("{recent}, which is below the trip threshold.")),
+        Health::Degraded => Some(format!("{recent}, which has not tripped the breaker.")),
         Health::Healthy | Health::Overridden => {
             let closed = |reason| format!(". The breaker closed {} ago: {}", brief(service.since_ms), plain(reason));
             Some(format!("{recent}{}.", service.reason.as_ref().map(closed).unwrap_or_default()))

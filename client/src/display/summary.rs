@@ -96,7 +96,7 @@ impl<'a> Summary<'a> {
             Health::Degraded if self.status.is_degraded() => {
                 return Some("calls are allowed, retries are not".to_owned());
             }
-            Health::Degraded => return Some("below the trip threshold".to_owned()),
+            Health::Degraded => return Some("not tripped".to_owned()),
             Health::Down | Health::Recovering | Health::Overridden | Health::Healthy => {}
         }
         let failed = if self.reason_code() == Some("probe_failed") { "last probe failed, " } else { "" };
@@ -106,7 +106,11 @@ impl<'a> Summary<'a> {
                 "next probe when a health check passes".to_owned()
             }
             Recovery::Waiting { ms } => format!("{failed}next probe in {}", brief(ms)),
-            Recovery::Probing { .. } if self.still_failing().is_some() => "probes are failing".to_owned(),
+            Recovery::Probing { .. } if self.still_failing().is_some() => match self.still_failing() {
+                // Later probes may have ended without a verdict.
+                Some(ms @ 10_000..) => format!("last failure here {} ago, probing", brief(ms)),
+                _ => "probes are failing".to_owned(),
+            },
             Recovery::Probing { good, needed } => format!("{good} of {needed} probes succeeded"),
             Recovery::Ramping { share_ppm: 1_000_000, next_ms } => {
                 format!("all calls allowed, closes in {}", brief(next_ms))

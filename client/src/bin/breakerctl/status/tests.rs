@@ -392,7 +392,7 @@ fn degraded_service_is_degraded_in_table_and_headline() {
     let mut seen = page(vec![ServiceStatus { window: failing(100_000), ..well("search") }]);
     let first_failure = Some(FirstFailure { node: "web-2".into(), kind: None, ago_ms: 9_000 });
     seen.status.details.services.push(ServiceDetails { first_failure, ..known("search") });
-    assert!(detail(&seen).contains("\nsearch: degraded for 9s; below the trip threshold\n"));
+    assert!(detail(&seen).contains("\nsearch: degraded for 9s; not tripped\n"));
     seen.status.page.services[0].window = failing(99_999);
     assert!(detail(&seen).contains("\nsearch: closed for 3h 12m\n"));
 }
