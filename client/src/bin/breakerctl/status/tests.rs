@@ -212,8 +212,7 @@ fn the_cluster_s_place_comes_before_the_reason() {
     let text = render(&page(quiet.into()), WithPeers::Yes, PLAIN);
     let expected = "\
 SERVICE   STATE      FAILED  SLOW  CALLS  RETRY  WHY
-payments  degraded      60%  0.5%     20      -  degraded; below the trip
-                                                 threshold
+payments  degraded      60%  0.5%     20      -  degraded; not tripped
 payments  open          60%  0.5%     20   1.2s  down for 800ms; next probe in
                                                  1.2s; reported by peers; the
                                                  cluster finds it failing
