@@ -66,12 +66,12 @@ const BAITS: [(&str, &[Bait]); 13] = [
 const SWARM: Bait = ("swarm", &[]);
 
 /// Far below the 50 % threshold, but every minute or two, ten of the twenty calls that a judgement needs fail by
-/// chance. The hosts' own breakers, which could also trip by chance, are set to wait longer.
+/// chance. The hosts' own breakers, which could also trip by chance, get a window that is too short for a rate.
 const A_QUARTER_FAILS: &[(&str, &str)] = &[
     ("hosts", "10"),
     ("callers.0.rate", "4/s"),
     ("faults.0.service_errors.rate", "25%"),
-    ("agent.defaults.circuit_breaker.failure_criteria.sustained", "30s"),
+    ("agent.defaults.circuit_breaker.sliding_window.size", "1ms"),
 ];
 
 /// Failing hosts one short of the quorum. Chance adds one, and the others are well and silent.
