@@ -1,10 +1,10 @@
 //! A real browser without a window, driven by chromedriver over the W3C's WebDriver protocol.
 
+use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 
 use serde_json::{Value, json};
 
-use super::cluster::free_address;
 use super::ctl::Ended;
 use super::folder::Folder;
 use super::wait::wait_for;
@@ -23,10 +23,10 @@ impl Browser {
     /// # Panics
     /// If there is no chromedriver or no Chromium, by their names.
     pub fn open(url: &str) -> Self {
-        // It listens on 127.0.0.1 alone, whose free ports are not reserved for it: another one is tried then.
-        let port = free_address().port();
+        // It listens on 127.0.0.1, where the other tests' connections occupy many ports.
+        let port = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port is free").port();
         let mut command = Command::new("chromedriver");
-        command.arg(format!("--port={port}")).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        command.arg(format!("--port={port}")).stdin(Stdio::null());
         let driver = command.spawn().expect("chromedriver is missing: `apt-get install chromium-driver`");
         let driver_url = format!("http://127.0.0.1:{port}");
         wait_for("chromedriver", || post(&driver_url, "GET", &Value::Null));

@@ -97,8 +97,10 @@ pub fn policy(keys: &str) -> String {
 /// # Panics
 /// If there is none.
 pub fn free_address() -> SocketAddr {
-    let socket = UdpSocket::bind((Ipv4Addr::new(127, 0, 0, 3), 0)).expect("loopback has a free port");
-    socket.local_addr().expect("it is bound")
+    let free_for_udp = || UdpSocket::bind((Ipv4Addr::new(127, 0, 0, 3), 0)).and_then(|socket| socket.local_addr()).ok();
+    std::iter::from_fn(free_for_udp)
+        .find(|address| std::net::TcpListener::bind(address).is_ok())
+        .expect("loopback has a free port")
 }
 
 /// How often the agents of the tests gossip: often enough for tests that wait for ten intervals, seldom enough for two
