@@ -5,7 +5,8 @@
 //!
 //! 1. `time`, `name`, `fnv`, `guards`, `judgement` and `outcome` are plain values.
 //! 2. `policy` configures a service, `calls` and `latency` count and time its calls, and `reason` explains its state.
-//! 3. `recovery` has the shared probes and the ramp. `breaker` is the state machine of one service.
+//! 3. `recovery` has the shared probes and the ramp. `backlog` judges calls in flight. `breaker` is the state machine of
+//!    one service.
 //! 4. `digest` is what hosts send each other, and `members` describes the peers. `services` stores all tracked services,
 //!    with their permits and openings.
 //! 5. `cluster` pools the reports of peers, and decides when a service enters or leaves an opening.
@@ -16,6 +17,7 @@
 //! **Invariant:** nothing here imports anything but the standard library, `rand_core` and `thiserror`: no async, no clock,
 //! no entropy, no logging, no I/O, no hash map that anything iterates. A test in `tests/` reads the files to make sure.
 
+pub mod backlog;
 pub mod breaker;
 pub mod calls;
 pub mod checks;

@@ -379,7 +379,10 @@ impl Driver {
             Mail::Gone { connection, by_shutdown } => {
                 let asker = Asker { connection: Some(connection), uid: self.uid(connection), service: None };
                 self.subscriptions.disconnect(connection);
-                self.in_flight.end(connection);
+                let (registry, mut context) = self.engine.context_for(now, asker.caller());
+                for (service, calls) in self.in_flight.end(connection) {
+                    registry.drop_in_flight(&mut context, service.as_str(), calls);
+                }
                 if let Some(gone) = self.connections.get_mut(&connection) {
                     gone.watch = None;
                 }

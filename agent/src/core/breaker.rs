@@ -57,6 +57,8 @@ pub struct Breaker {
     /// Why it is in this state; `None` until the first transition.
     reason: Option<Reason>,
     window: Window,
+    /// Calls in flight that are already slow. They count as if they were in the window.
+    pub slow_in_flight: u64,
     streak: Streak,
     pub sustained: SustainedTimers,
     /// The baseline failure rate, if the policy uses adaptive detection.
@@ -175,6 +177,7 @@ impl Breaker {
             since: now,
             reason: None,
             window: Window::new(policy.window, policy.conditions.kinds.len()),
+            slow_in_flight: 0,
             streak: Streak::default(),
             sustained: SustainedTimers::default(),
             baseline: policy.detection.map(|_| Box::default()),
@@ -359,7 +362,8 @@ impl Breaker {
             // deadline would have fired first.
             self.window.roll(now);
             let row = self.row(begun());
-            let reason = self.sustained.look(now, &self.policy, self.window.rolled(), row);
+            let tally = self.window.rolled().with_slow(self.slow_in_flight, &self.policy);
+            let reason = self.sustained.look(now, &self.policy, &tally, row);
             if let (State::MetricsOnly { is_notified, .. }, None) = (&mut self.state, reason) {
                 *is_notified = false;
             }
@@ -386,7 +390,8 @@ impl Breaker {
 
     /// Evaluates the conditions, and trips if one holds.
     fn look(&mut self, now: MonoTime, unusual: Option<Reason>, rng: &mut dyn Rng) -> Option<Notice> {
-        let mut reason = self.sustained.look(now, &self.policy, self.window.rolled(), self.streak.failures);
+        let tally = self.window.rolled().with_slow(self.slow_in_flight, &self.policy);
+        let mut reason = self.sustained.look(now, &self.policy, &tally, self.streak.failures);
         // Parents use only the fixed conditions, because only those can identify a child to blame.
         if !self.is_parent && self.baseline.as_ref().is_some_and(|baseline| baseline.is_known()) {
             reason = unusual.or(reason.filter(|reason| !reason.is_of_failures()));
@@ -405,7 +410,8 @@ impl Breaker {
 
     /// Returns a condition that holds and that degraded mode does not relax.
     fn other_condition(&self) -> Option<Reason> {
-        let reasons = conditions::reasons(&self.policy, Subset::All, self.window.rolled(), 0);
+        let tally = self.window.rolled().with_slow(self.slow_in_flight, &self.policy);
+        let reasons = conditions::reasons(&self.policy, Subset::All, &tally, 0);
         reasons.flatten().find(|reason| !reason.is_of_failures()).filter(|_| self.policy.conditions.sustained.is_none())
     }
 

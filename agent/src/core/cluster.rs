@@ -12,6 +12,7 @@ mod decision;
 pub mod other_pools;
 mod outgoing;
 pub mod outlier;
+mod overload;
 pub mod overrides;
 mod participant;
 pub mod peers;

@@ -63,7 +63,7 @@ pub struct RampStatus {
     pub baseline: Duration,
 }
 
-/// Further facts about a host and a service. Only `standing` counts as a vote.
+/// Further facts about a host and a service. Only `standing` counts as a vote for a trip.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Flags {
     /// Its own breaker is Open, by the service's failures.
@@ -78,6 +78,10 @@ pub struct Flags {
     pub wanted: bool,
     /// The host refuses calls, and the service has asked it to wait.
     pub waiting: bool,
+    /// The host limits its calls, because its own are overdue.
+    pub overdue: bool,
+    /// The host has entered a ramp without a trip, and the overload lasts.
+    pub overloaded: bool,
 }
 
 /// A host's stay in an opening.

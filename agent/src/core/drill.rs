@@ -275,7 +275,8 @@ impl Drill {
     }
 
     pub fn alerts(&mut self) -> Vec<Alert> {
-        let Effects { alerts, host, decided, .. } = self.registry.effects();
+        let Effects { alerts, host, decided, limits, .. } = self.registry.effects();
+        limits.clear();
         host.clear();
         decided.clear();
         let aliased = |alert: Alert| Some(Alert { digest: aliased(&self.plan, alert.digest)?, ..alert });

@@ -40,6 +40,8 @@ pub struct Policy {
     pub timeout: Option<Duration>,
     /// How many calls may be in flight at a time on this host; `None` for any number.
     pub max_concurrent: Option<u64>,
+    /// Whether overdue calls and overload limit calls without a trip.
+    pub adaptive_concurrency: bool,
     /// The share of refusals that is enforced.
     pub enforce: Rate,
     /// Whether all pools of a fleet call the same service, so that its trip in one is evidence in the others.
@@ -359,6 +361,7 @@ impl Default for Policy {
             ramp: RampPlan::Adaptive,
             timeout: None,
             max_concurrent: None,
+            adaptive_concurrency: true,
             enforce: Rate::ALL,
             is_global: false,
             authority: None,

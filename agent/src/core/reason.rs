@@ -45,6 +45,12 @@ pub enum Reason {
     PermitsOut,
     #[error("{} in flight (max_concurrent)", many(.most, "call"))]
     Saturated { most: u64 },
+    #[error("{} overdue (no answer after {})", many(.calls, "call"), rounded(.after))]
+    CallsOverdue { calls: u64, after: Duration },
+    #[error("calls are overdue on {hosts} of {callers} hosts")]
+    OverdueOnPeers { hosts: u32, callers: u32 },
+    #[error("{0}")]
+    Overloaded(Overload),
     #[error("a probe's outcome was not reported before its lease expired")]
     ProbeLeaseOver,
     #[error("no result in half-open within max_wait")]
@@ -95,6 +101,17 @@ pub enum Reason {
     NotOurProbe { number: u64 },
 }
 
+/// The evidence for a ramp without a trip.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Overload {
+    #[error("overloaded: latency rose from {} to {}", rounded(.usual), rounded(.latency))]
+    Queue { latency: Duration, usual: Duration },
+    #[error("overloaded: {} % of calls were throttled", .share.ppm() / 10_000)]
+    Throttled { share: Rate },
+    #[error("overloaded on {hosts} of {callers} hosts")]
+    Peers { hosts: u32, callers: u32 },
+}
+
 /// The user who performed an action, and the reason given.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operator {
@@ -133,6 +150,8 @@ impl Reason {
             Self::ProbesOut { .. } => "probes_out",
             Self::PermitsOut => "permits_out",
             Self::Saturated { .. } => "max_concurrent",
+            Self::CallsOverdue { .. } | Self::OverdueOnPeers { .. } => "calls_overdue",
+            Self::Overloaded(_) => "overloaded",
             Self::ProbeLeaseOver => "probe_lease_over",
             Self::MaxWaitOver => "max_wait_over",
             Self::Operator(_) => "operator",
@@ -181,6 +200,10 @@ fn many<N: Copy + Into<u64>>(count: &N, what: &str) -> String {
 fn rate(part: &u64, total: &u64, threshold: &Rate) -> Rate {
     let exact = Rate::of(*part, *total).unwrap_or(Rate::ALL);
     Rate::from_ppm(exact.ppm() / 1_000 * 1_000).filter(|rounded| rounded >= threshold).unwrap_or(exact)
+}
+
+fn rounded(time: &Duration) -> String {
+    format!("{time:.*?}", usize::from(time.as_secs() > 0))
 }
 
 fn of_kind(kind: &Option<Kind>) -> String {

@@ -11,10 +11,12 @@ mod admin;
 mod changes;
 mod from_peers;
 mod health_checks;
+mod in_flight;
 mod probe_rounds;
 mod report;
 mod unused;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::breaker::Admission;
@@ -23,6 +25,7 @@ use super::cluster::peers::Peers;
 use super::cluster::{Cluster, ClusterSettings, ClusterView};
 use super::digest::{Alert, FailureDigest};
 use super::name::ServiceName;
+use super::reason::Reason;
 use super::services::SlotId;
 use super::services::permits::{Holder, PermitId, Permits};
 use super::services::users::Caller;
@@ -40,6 +43,8 @@ pub struct Registry {
     unenforced: u64,
     unisolated: u64,
     effects: Effects,
+    /// When the backlogs of services are to be reviewed.
+    reviews: BTreeSet<(MonoTime, SlotId)>,
     /// Where the scans for unused and for abandoned services continue.
     review_cursor: usize,
     eviction_cursor: usize,
@@ -68,6 +73,8 @@ pub struct Effects {
     pub host: Vec<HostNotice>,
     /// Slots of services whose outlook may have changed, or that were evicted.
     pub decided: Vec<SlotId>,
+    /// Limits on overdue calls that have begun, with their reason, or ended.
+    pub limits: Vec<(ServiceName, Option<Reason>)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -128,6 +135,7 @@ impl Registry {
             unenforced: 0,
             unisolated: 0,
             effects: Effects::default(),
+            reviews: BTreeSet::new(),
             review_cursor: 0,
             eviction_cursor: 0,
         }
@@ -188,7 +196,8 @@ impl Registry {
     /// Returns the time of the next timer.
     pub fn deadline(&self) -> Option<MonoTime> {
         let of_service = self.services.deadline().map(|(at, _)| at);
-        [of_service, self.cluster.deadline(), self.permits.deadline()].into_iter().flatten().min()
+        let review = self.reviews.first().map(|(at, _)| *at);
+        [of_service, review, self.cluster.deadline(), self.permits.deadline()].into_iter().flatten().min()
     }
 
     /// Fires all due timers in order, each at its own time.
@@ -206,6 +215,7 @@ impl Registry {
             // Leases first: a probe whose caller has vanished is a failed probe, not one that HalfOpen waited for in vain.
             match self.permits.overdue_probe(at) {
                 Some(permit) => self.end_lease(&mut then, permit),
+                None if self.services.deadline().is_none_or(|(due, _)| due > at) && self.run_due_review(&mut then) => {}
                 None => self.expire(&mut then),
             }
         }
@@ -229,7 +239,10 @@ impl Registry {
         if let Some(slot) = created {
             // Existing peer reports may open it at once.
             let path = self.services.path(slot);
-            path.slots().iter().for_each(|slot| self.consider(context, *slot));
+            for slot in path.slots() {
+                self.consider(context, *slot);
+                self.review_limits(context, *slot);
+            }
         }
         Ok(created)
     }

@@ -5,6 +5,7 @@
 //! flood of names could reset it. The eviction queue is lazy: only idle services enter it, and a use does not move them. At its head, a
 //! service that was used since is requeued, and one that is no longer idle is dropped until it is idle again.
 
+mod backlogs;
 mod blame;
 mod disuse;
 pub mod index;

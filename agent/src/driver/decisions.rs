@@ -76,7 +76,10 @@ impl Driver {
                 self.record_refused(now, service, *rejected);
             }
             if let Some(view) = self.engine.services().view(service) {
-                self.in_flight.update(connection, &view.name, *in_flight);
+                let change = self.in_flight.report(connection, &view.name, *granted, *in_flight);
+                let caller = self.uid(connection).map_or(Caller::Unnumbered, Caller::User);
+                let (registry, mut context) = self.engine.context_for(now, caller);
+                registry.track_in_flight(&mut context, service, change);
             }
             self.engine.counters.calls_granted.add(u64::from(*granted));
             self.engine.counters.calls_rejected.add(u64::from(*rejected));

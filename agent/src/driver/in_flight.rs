@@ -7,6 +7,7 @@ pub(super) mod waiting;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
+use crate::core::backlog::InFlightChange;
 use crate::core::name::ServiceName;
 use crate::mail::ConnectionId;
 
@@ -20,8 +21,22 @@ pub(super) struct InFlight {
 }
 
 impl InFlight {
-    /// Sets a connection's count for a service. A new entry is ignored when the table is full.
-    pub(super) fn update(&mut self, connection: ConnectionId, service: &ServiceName, calls: u32) {
+    /// Records a report of `granted` new calls and of all `calls` in flight. Returns what has changed.
+    pub(super) fn report(
+        &mut self,
+        connection: ConnectionId,
+        service: &ServiceName,
+        granted: u32,
+        calls: u32,
+    ) -> InFlightChange {
+        let (before, after) = self.update(connection, service, calls);
+        // After a reconnect, calls are in flight whose start was never reported.
+        let began = granted.min(u32::MAX - before).max(after.saturating_sub(before));
+        InFlightChange { began, ended: before + began - after }
+    }
+
+    /// Sets a connection's count for a service, unless the table is full. Returns the counts before and after.
+    fn update(&mut self, connection: ConnectionId, service: &ServiceName, calls: u32) -> (u32, u32) {
         let services = self.reported.entry(connection).or_default();
         let before = match services.entry(service.clone()) {
             Entry::Occupied(reported) if calls == 0 => {
@@ -34,17 +49,20 @@ impl InFlight {
                 vacant.insert(calls);
                 0
             }
-            Entry::Vacant(_) => return,
+            Entry::Vacant(_) => return (0, 0),
         };
         self.change(service, before, calls);
+        (before, calls)
     }
 
-    /// Drops the counts of a closed connection.
-    pub(super) fn end(&mut self, connection: ConnectionId) {
-        for (service, calls) in self.reported.remove(&connection).unwrap_or_default() {
+    /// Removes and returns the counts of a closed connection.
+    pub(super) fn end(&mut self, connection: ConnectionId) -> BTreeMap<ServiceName, u32> {
+        let counts = self.reported.remove(&connection).unwrap_or_default();
+        for (service, calls) in &counts {
             self.len -= 1;
-            self.change(&service, calls, 0);
+            self.change(service, *calls, 0);
         }
+        counts
     }
 
     pub(super) fn is_full(&self) -> bool {

@@ -174,8 +174,8 @@ impl Driver {
         let (waiting, idle) = self.subscriptions.review(turn.now, turn.connection);
         for of in waiting {
             let (calls, for_ms) = (of.calls.min(CALLS_IN_FLIGHT_MAX), encoding::millis(of.duration));
-            let services = vec![Waiting { service: of.service.to_string(), calls, for_ms }];
-            self.request(turn, Request::TellWaiting { services });
+            let services = [Waiting { service: of.service.to_string(), calls, for_ms }];
+            self.waiting.update(turn.now, turn.connection, &services).ok();
         }
         idle.into_iter().map(|service| self.forget(turn, service)).chain([LineReply::Heartbeat]).collect()
     }

@@ -55,9 +55,7 @@ impl Driver {
             Request::Details { service, after, limit } => {
                 self.queries().details(now, service.as_deref(), after.as_deref(), limit)
             }
-            Request::TellWaiting { services } => {
-                asker.connection().and_then(|connection| self.waiting.update(now, connection, &services))
-            }
+            Request::TellWaiting { services } => self.take_waiting(now, asker, &services),
             Request::Reload => {
                 if let Some(connection) = asker.connection {
                     self.reload(asker, ReplyTo::Frame { connection, id });
@@ -238,7 +236,7 @@ impl Driver {
         let connection = asker.connection.and_then(|connection| self.connections.get(&connection));
         let reads_page = connection.is_some_and(|connection| connection.reads_page);
         for (entry, call) in entries.iter().zip(read?) {
-            if (reads_page || entry.call.is_late()) && self.report_if_late(now, entry, &call) {
+            if (reads_page || entry.call.is_late()) && self.report_if_late(now, asker, entry, &call) {
                 self.count(&mut receipt, ReportFate::Dropped, entry.repeat.into());
                 continue;
             }
@@ -250,14 +248,14 @@ impl Driver {
 
     /// Records identical calls of a client that reads the page, if they were in flight when the state changed. Returns
     /// whether they were.
-    fn report_if_late(&mut self, now: MonoTime, entry: &BatchEntry, call: &Call) -> bool {
+    fn report_if_late(&mut self, now: MonoTime, asker: Asker<'_>, entry: &BatchEntry, call: &Call) -> bool {
         let (service, calls, is_marked) = (entry.service.as_str(), entry.repeat, entry.call.is_late());
         if !is_marked && !self.engine.services().is_interrupted(now, service) {
             return false;
         }
         let call = self.engine.services().interpret(now, service, call, Duration::ZERO);
         let before = HealthBefore::of(self.engine.services(), now, service, &call);
-        let (registry, mut context) = self.engine.context(now);
+        let (registry, mut context) = self.engine.context_for(now, asker.caller());
         let unenforced = registry.unenforced();
         registry.report_late(&mut context, service, &call, calls);
         self.record_if_unenforced(now, unenforced, service, &call, calls);

@@ -95,6 +95,7 @@ pub(crate) fn any_policy() -> impl Strategy<Value = Policy> {
             conditions,
             recovery: Recovery::Fixed,
             degraded_mode: false,
+            adaptive_concurrency: false,
             recovery_timeout: Duration::from_secs(1),
             backoff,
             half_open,

@@ -109,6 +109,7 @@ fn policy(layer: &Layer) -> Policy {
         exceptions: or(&layer.exceptions, default.exceptions),
         ignore: or(&layer.ignore, default.ignore),
         recovery,
+        adaptive_concurrency: true,
         degraded_mode: or(&layer.degraded_mode, recovery == Recovery::Adaptive && !layer.sets_a_threshold()),
         recovery_timeout,
         backoff: BackoffPlan {

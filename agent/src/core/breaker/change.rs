@@ -101,7 +101,7 @@ impl Breaker {
     }
 
     /// Rolls the window and evaluates the conditions again.
-    pub(super) fn look_again(&mut self, now: MonoTime, rng: &mut dyn Rng) -> Option<Notice> {
+    pub fn look_again(&mut self, now: MonoTime, rng: &mut dyn Rng) -> Option<Notice> {
         self.window.roll(now);
         if self.degraded_until().is_some_and(|until| until <= now) {
             self.failure_rate = None;
@@ -355,6 +355,7 @@ impl Breaker {
 
     pub(super) fn empty(&mut self) {
         self.window = Window::new(self.policy.window, self.policy.conditions.kinds.len());
+        self.slow_in_flight = 0;
         self.streak.end();
         self.streak.window_serial += 1;
         self.sustained.clear();

@@ -36,12 +36,12 @@ impl Subset {
 /// holds, and `None` for the others.
 pub fn reasons(policy: &Policy, of: Subset, tally: &Tally, row: u64) -> impl Iterator<Item = Option<Reason>> {
     let (conditions, counts) = (&policy.conditions, tally.counts());
-    let is_defined = of == Subset::Probes || of.is_enough(counts.total, policy.minimum_throughput);
-    let rate = move |of: RateOf, part: u64, threshold: Option<Rate>| {
-        let is_reached = |threshold: &Rate| is_defined && part > 0 && threshold.is_reached_by(part, counts.total);
-        let threshold = threshold.filter(is_reached)?;
-        Some(Reason::Rate { of, part, total: counts.total, threshold })
+    let is_defined = move |total: u64| of == Subset::Probes || of.is_enough(total, policy.minimum_throughput);
+    let share = move |of: RateOf, (part, total): (u64, u64), threshold: Option<Rate>| {
+        let is_reached = |threshold: &Rate| is_defined(total) && part > 0 && threshold.is_reached_by(part, total);
+        Some(Reason::Rate { of, part, total, threshold: threshold.filter(is_reached)? })
     };
+    let rate = move |of: RateOf, part: u64, threshold: Option<Rate>| share(of, (part, counts.total), threshold);
     let count = move |kind, failures: u64, threshold: Option<u64>| {
         let threshold = threshold.filter(|threshold| failures > 0 && of.is_enough(failures, *threshold))?;
         Some(Reason::Count { kind, failures, threshold })
@@ -55,11 +55,11 @@ pub fn reasons(policy: &Policy, of: Subset, tally: &Tally, row: u64) -> impl Ite
             .filter(row_is_enough)
             .map(|threshold| Reason::ConsecutiveFailures { failures: row, threshold }),
         rate(RateOf::Failures, counts.failed, conditions.error_rate.or(default)),
-        rate(RateOf::SlowCalls, counts.slow, conditions.slow_call_rate),
+        share(RateOf::SlowCalls, tally.slow_share(), conditions.slow_call_rate),
         rate(RateOf::Timeouts, counts.timeouts, conditions.timeout_rate),
         count(None, counts.failed, conditions.failure_count),
         average
-            .filter(|(average, threshold)| is_defined && average >= threshold)
+            .filter(|(average, threshold)| is_defined(counts.total) && average >= threshold)
             .map(|(average, threshold)| Reason::AverageResponseTime { average, threshold }),
     ];
     let of_kinds = conditions.kinds.iter().enumerate().flat_map(move |(index, condition)| {
@@ -77,7 +77,7 @@ pub fn reasons(policy: &Policy, of: Subset, tally: &Tally, row: u64) -> impl Ite
 pub fn first(policy: &Policy, tally: &Tally, row: u64) -> Option<Reason> {
     let counts = tally.counts();
     // Nearly all calls return here: every condition except the average needs a failed or slow call.
-    if counts.failed + counts.slow + row == 0 && policy.conditions.average_response_time.is_none() {
+    if counts.failed + tally.slow_share().0 + row == 0 && policy.conditions.average_response_time.is_none() {
         return None;
     }
     first_of(policy, Subset::All, tally, row)

@@ -1,4 +1,4 @@
-//! The breaker's Ramping state, after either its own Open or the cluster's.
+//! The breaker's Ramping state, after its own Open, the cluster's, or an overload in Closed.
 //!
 //! Calls are counted as in Closed, and any condition trips. The ramp (`core/recovery/ramp`) decides which calls are
 //! admitted.
@@ -12,8 +12,8 @@ use super::state::State;
 use super::{Breaker, Grant, RampInputs, Settled};
 use crate::core::calls::counts::Classified;
 use crate::core::policy::{RampPlan, Rate, Recovery};
-use crate::core::reason::Reason;
-use crate::core::recovery::ramp::{CallEnd, DWELL, PeerRamp, Ramp, RampStart, RampStep};
+use crate::core::reason::{Overload, Reason};
+use crate::core::recovery::ramp::{CallEnd, DWELL, OverloadEntry, PeerRamp, Ramp, RampStart, RampStep};
 use crate::core::time::MonoTime;
 
 impl Breaker {
@@ -69,6 +69,23 @@ impl Breaker {
     ) -> Option<Notice> {
         let start = self.start(now, back, Some(share), rng)?;
         let notice = self.enter_ramp(now, start, Reason::RampAdopted { number });
+        self.measure_failures(now, false);
+        notice
+    }
+
+    /// Starts an adaptive ramp from Closed. The policy's `ramp` applies only to recoveries.
+    pub fn ramp_for_overload(
+        &mut self,
+        now: MonoTime,
+        entry: OverloadEntry,
+        back: RampInputs,
+        rng: &mut dyn Rng,
+    ) -> Option<Notice> {
+        let start = self.start_at(entry.share, back.demand + u64::from(self.before.rate), back, rng);
+        let failing = if matches!(entry.cause, Overload::Throttled { .. }) { Rate::default() } else { start.failing };
+        let ramp = Ramp::begin_overloaded(now, RampStart { before: entry.baseline, failing, ..start }, entry);
+        self.empty();
+        let notice = self.enter(now, State::Ramping(Box::new(ramp)), Reason::Overloaded(entry.cause));
         self.measure_failures(now, false);
         notice
     }
@@ -145,13 +162,17 @@ impl Breaker {
         if share == Rate::ALL && !needs_limit {
             return None;
         }
+        Some(RampStart { steps, ..self.start_at(share, demand, back, rng) })
+    }
+
+    fn start_at(&self, share: Rate, demand: u64, back: RampInputs, rng: &mut dyn Rng) -> RampStart {
         let [credit, jitter] = [rng.next_u32(), rng.next_u32()];
         let dwell = DWELL * (900 + jitter % 201) / 1_000;
         // Most calls are slower than the fastest probe, but a larger margin on a slow probe would hide a queue.
         let baseline = back.baseline * 13 / 10;
-        Some(RampStart {
+        RampStart {
             share,
-            steps,
+            steps: None,
             baseline,
             before: self.before.latency,
             is_shared: back.is_shared,
@@ -160,6 +181,6 @@ impl Breaker {
             dwell,
             credit,
             guards: back.guards,
-        })
+        }
     }
 }

@@ -3,11 +3,12 @@
 //! A count window keeps the last N samples, so a sample has what a condition can ask about and no more: twenty bytes. Sums are 64 bits wide and every counter of a sample is subtracted when it leaves (resilience4j once forgot one
 //! when a bucket was reused, and reported negative counts).
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use super::spans::Span;
 use crate::core::outcome::{Call, Cause, Kind, Origin, Outcome};
-use crate::core::policy::{Policy, SEGMENTS_BELOW_MAX};
+use crate::core::policy::{Policy, SEGMENTS_BELOW_MAX, WindowShape};
 use crate::core::time::MonoTime;
 
 /// One counted call, or several identical ones.
@@ -59,6 +60,8 @@ pub struct Counts {
 pub struct Tally {
     counts: Counts,
     kinds: Box<[u64]>,
+    /// The slow calls and all calls, if some of them are still in flight.
+    slow_share: Option<(u64, u64)>,
 }
 
 /// A run of consecutive failures.
@@ -206,11 +209,31 @@ impl Counts {
 
 impl Tally {
     pub fn new(kinds: usize) -> Self {
-        Self { counts: Counts::default(), kinds: vec![0; kinds].into() }
+        Self { counts: Counts::default(), kinds: vec![0; kinds].into(), slow_share: None }
     }
 
     pub fn counts(&self) -> &Counts {
         &self.counts
+    }
+
+    /// Adds slow calls that are still in flight, to the slow share alone. In a count window they displace other calls.
+    #[inline]
+    pub fn with_slow(&self, in_flight: u64, policy: &Policy) -> Cow<'_, Self> {
+        if in_flight == 0 {
+            return Cow::Borrowed(self);
+        }
+        let Counts { slow, total, .. } = self.counts;
+        let kept = match policy.window {
+            WindowShape::Count { size } => total.min((size as u64).saturating_sub(in_flight)),
+            WindowShape::Time { .. } => total,
+        };
+        let slow = slow.saturating_sub(total - kept);
+        Cow::Owned(Self { slow_share: Some((slow + in_flight, kept + in_flight)), ..self.clone() })
+    }
+
+    /// Returns the slow calls and all calls.
+    pub fn slow_share(&self) -> (u64, u64) {
+        self.slow_share.unwrap_or((self.counts.slow, self.counts.total))
     }
 
     pub fn of_kind(&self, index: usize) -> u64 {

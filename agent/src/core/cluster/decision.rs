@@ -415,4 +415,4 @@ const JUST_BEFORE: Duration = Duration::from_millis(4_096);
 const OWN_FAILURES_MIN: u32 = 2;
 
 /// A host that has called a service for less than this adopts its peers' ramp.
-const NEWCOMER: Duration = Duration::from_secs(10);
+pub(super) const NEWCOMER: Duration = Duration::from_secs(10);

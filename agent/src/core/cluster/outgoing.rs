@@ -89,7 +89,8 @@ impl Cluster {
         let stay = service.reported_opening().map(|opening| opening.published(now, &service.breaker));
         // Peers learn of failed health checks from the pings, and no local call backs this state.
         let by_checks = state == StateKind::Open && matches!(service.breaker.reason(), Some(Reason::ChecksFail { .. }));
-        let is_quiet = state == StateKind::Closed || by_checks;
+        let overdue = service.may_limit() && service.is_wanted(now) && service.backlogs.are_overdue(now);
+        let is_quiet = (state == StateKind::Closed || by_checks) && !overdue;
         if is_quiet && failed == 0 && spans[SPANS - 1].failed == 0 && stay.is_none() {
             return None;
         }
@@ -104,6 +105,8 @@ impl Cluster {
                 advisory: self.settings.authority_over(service.breaker.policy()) == Authority::Advisory,
                 wanted: service.is_wanted(now),
                 waiting: service.breaker.waits_until(now).is_some(),
+                overdue,
+                overloaded: service.breaker.ramp().is_some_and(|ramp| ramp.is_overloaded(now)),
             },
             spans,
             stay,

@@ -10,12 +10,11 @@ use std::time::Duration;
 use super::Cluster;
 use super::outlier::{SEEN_IN, too_many};
 use super::peers::{CallingPeer, Cutoff};
-use super::quorum::{QUORUM_MIN, quorum};
+use super::quorum::QUORUM_MIN;
 use crate::core::breaker::RampInputs;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{SPANS, aged};
 use crate::core::digest::{FailureDigest, Flags};
-use crate::core::judgement::Scope;
 use crate::core::name::ServiceName;
 use crate::core::policy::Recovery;
 use crate::core::recovery::ramp::{Delays, PeerRamp, SPAN};
@@ -76,18 +75,7 @@ impl Cluster {
         if policy.recovery == Recovery::Fixed || unprobed_for >= policy.recovery_timeout * 11 / 10 {
             return false;
         }
-        // Each pair counts the waiting peers and all callers, this host included.
-        let (mut zone, mut all) = ((0, 1), (0, 1));
-        for caller in self.fit_callers(now, &service.name) {
-            let waits =
-                caller.latest.is_some_and(|(latest, age)| latest.digest.flags.waiting && age < policy.recovery_timeout);
-            all = (all.0 + usize::from(waits), all.1 + 1);
-            if caller.status.zone == self.settings.zone {
-                zone = (zone.0 + usize::from(waits), zone.1 + 1);
-            }
-        }
-        let (waiting, callers) = if Scope::of(zone.1, all.1) == Scope::Zone { zone } else { all };
-        waiting >= quorum(callers)
+        self.votes(now, service, |digest, age| digest.flags.waiting && age < policy.recovery_timeout).are_quorum()
     }
 
     /// Whether a peer may take the next probe. It must have demand, and be in this opening or failing and about to

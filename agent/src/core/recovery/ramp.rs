@@ -46,11 +46,15 @@ use signals::SHARE_COLD;
 
 pub use delays::{DELAY_CLASSES, Delays, SPAN};
 pub use outstanding::CallLimits;
-pub use signals::{CallEnd, PeerRamp, RampStart, RampStep, StepCause};
+pub use signals::{CallEnd, OverloadEntry, PeerRamp, RampStart, RampStep, StepCause};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ramp {
     start: RampStart,
+    /// Set if no trip came before.
+    overload: Option<OverloadEntry>,
+    /// Calls that begin earlier wait behind a queue from before the ramp, so their delay says nothing about the level.
+    drained_at: MonoTime,
     level: Level,
     /// The level to fall back to: that of the previous stage if it was lower, because the service tolerated it.
     before: Level,
@@ -118,8 +122,21 @@ impl Ramp {
             is_failing: false,
             is_throttled: false,
             is_answered: false,
+            overload: None,
+            drained_at: now,
             start,
         }
+    }
+
+    /// Begins near the capacity of an overloaded service, so it steers without a climb.
+    pub fn begin_overloaded(now: MonoTime, start: RampStart, entry: OverloadEntry) -> Self {
+        let drained_at = now + entry.drain;
+        Self { overload: Some(entry), drained_at, decided: drained_at, is_climbing: false, ..Self::begin(now, start) }
+    }
+
+    /// Whether it began without a trip, and still holds calls back.
+    pub fn is_overloaded(&self, now: MonoTime) -> bool {
+        self.overload.is_some() && (now < self.drained_at || self.allowed_share() < Rate::ALL)
     }
 
     /// Adds the share to the credit for one acquire. A call that the client has already picked earns full credit.
@@ -171,7 +188,9 @@ impl Ramp {
     /// Records a granted call. `number` must be unique in this ramp.
     pub fn granted(&mut self, now: MonoTime, number: u64, limits: CallLimits) {
         self.credit = self.credit.saturating_sub(Rate::ALL.ppm());
-        self.out.begin(now, number, self.baseline.time(), limits);
+        let assumed = self.overload.map(|entry| entry.timeout.max(self.baseline.time() * 2));
+        let timeout = limits.timeout.into_iter().chain(assumed.filter(|timeout| *timeout < Duration::MAX)).min();
+        self.out.begin(now, number, self.baseline.time(), CallLimits { timeout, ..limits });
     }
 
     /// Records the end of a call. Returns whether it belonged to this ramp.
@@ -179,6 +198,12 @@ impl Ramp {
         let Some(call) = self.out.end(number, met) else { return false };
         self.out.late_returns.record_end();
         let (delay, took) = (call.delay(now, self.baseline.time()), now.since(call.at));
+        if call.at < self.drained_at {
+            if met != CallEnd::Success || delay >= DELAY_TARGET {
+                return true;
+            }
+            (self.drained_at, self.decided) = (call.at, self.decided.min(now));
+        }
         let has_failed = matches!(met, CallEnd::Failure | CallEnd::Throttled);
         if has_failed {
             self.is_throttled = met == CallEnd::Throttled;
@@ -217,7 +242,11 @@ impl Ramp {
     /// Returns the recent local delays and failures, including calls in flight.
     pub fn seen(&self, now: MonoTime) -> Delays {
         let ended = self.recent.left(now.count_of(BUCKET)).iter().fold(Delays::default(), |sum, seen| sum + *seen);
-        if self.start.guards.early_signal { ended + self.out.so_far(now, self.baseline.time()) } else { ended }
+        if self.start.guards.early_signal {
+            ended + self.out.so_far(now, self.baseline.time(), self.drained_at)
+        } else {
+            ended
+        }
     }
 
     /// The estimated latency without a queue.

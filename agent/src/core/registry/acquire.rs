@@ -37,6 +37,9 @@ impl Registry {
         let answer = match self.admission_along(context, path, ask.is_picked, has_room) {
             Err(rejected) => {
                 self.services.at_mut(slot).totals.rejected += 1;
+                self.update_backlogs(context.now, path, context.caller, |backlog, _, _| {
+                    backlog.record_rejection(context.now)
+                });
                 Answer::Rejected(rejected)
             }
             Ok(how) if has_room => Answer::Granted(self.grant_along(context, path, how, ask)),
@@ -93,6 +96,13 @@ impl Registry {
                 how[level] = Admission::WouldRefuse;
             }
         }
+        // No published share stands for this limit, so `enforce` applies to picked calls too.
+        if let Some((rejected, by)) = self.backlog_rejection(context.now, path, context.caller)
+            && !how.contains(&Admission::WouldRefuse)
+            && self.services.at_mut(by).breaker.enforce()
+        {
+            return Err(rejected);
+        }
         path.saturation(&self.services).map_or(Ok(how), Err)
     }
 
@@ -111,6 +121,14 @@ impl Registry {
             let Err(refusal) = self.admission(*slot, now, caller, has_room) else { continue };
             if path.enforced_by(&self.services, level).is_some_and(|by| self.services.at(by).breaker.would_enforce()) {
                 return Ok(Err(Rejected { service: self.services.name_at(*slot).clone(), refusal }));
+            }
+            how = Admission::WouldRefuse;
+        }
+        if let Some((rejected, by)) = self.backlog_rejection(now, path, caller)
+            && how == Admission::Allowed
+        {
+            if self.services.at(by).breaker.would_enforce() {
+                return Ok(Err(rejected));
             }
             how = Admission::WouldRefuse;
         }
@@ -230,14 +248,19 @@ impl Registry {
             path.compare_with_siblings(&mut self.services, context.now);
         }
         let slot = path.slots()[0];
+        let refused = how.contains(&Admission::WouldRefuse)
+            || self.backlog_rejection(context.now, path, context.caller).is_some();
+        self.update_backlogs(context.now, path, context.caller, |backlog, child, _| {
+            backlog.begin(context.now, 1, child)
+        });
         let service = self.services.at_mut(slot);
-        let refused = how.contains(&Admission::WouldRefuse);
         service.totals.granted += 1;
         service.totals.would_refuse += u64::from(refused);
         path.call_began(&mut self.services);
         let until = context.now + lease;
         let permit = self.permits.issue(Permit {
             holder: ask.holder,
+            caller: context.caller,
             since: context.now,
             until,
             service: slot,

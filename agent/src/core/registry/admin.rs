@@ -29,6 +29,7 @@ impl Registry {
         let fate = self.transition(context, name, |breaker, context| breaker.operate(context.now, action))?;
         if let (Some(reason), Some(slot)) = (closes, self.services.find(name)) {
             self.take_part(context, slot, |part| part.leave_by_hand(reason));
+            self.write_off_backlogs(context, slot);
         }
         // A deploy also covers all descendants.
         if let (Some(local_override), Some(slot)) = (deploy, self.services.find(name)) {

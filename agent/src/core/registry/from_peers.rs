@@ -3,6 +3,7 @@
 use ::core::net::SocketAddr;
 
 use super::Registry;
+use super::in_flight::REVIEW_AFTER;
 use crate::core::calls::spans::SPANS;
 use crate::core::cluster::peers::Channel;
 use crate::core::digest::{FailureDigest, HostStatus, HostView, PeerReport};
@@ -23,6 +24,9 @@ impl Registry {
         if let Some(slot) = self.services.find(peer_report.digest.service.as_str()).filter(|_| news) {
             self.take_part(context, slot, |part| part.learn(peer_report));
             let FailureDigest { spans, flags, stay, ramp, .. } = &peer_report.digest;
+            if flags.overdue || flags.overloaded && self.services.at(slot).breaker.ramp().is_none() {
+                self.schedule_review(slot, context.now + REVIEW_AFTER);
+            }
             if ramp.is_some() && !flags.standing {
                 // Ramp reports are frequent and not urgent.
                 self.cluster.judge_soon(context.now, slot);

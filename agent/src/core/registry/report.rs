@@ -52,6 +52,7 @@ impl Registry {
         let is_returned = call.outcome == Outcome::Cancelled;
         let call = path.interpret(&self.services, context.now, call, context.now.since(permit.since));
         self.note_end(context, path, &call, 1);
+        self.end_permitted(context.now, &permit, Some(&call));
         let is_closed = path.slots().iter().all(|slot| self.services.at(*slot).state() == StateKind::Closed);
         let is_excused = !is_closed && self.end_probe(context.now, id, &permit, &call);
         if is_excused || is_returned && !is_closed {
@@ -83,6 +84,7 @@ impl Registry {
         let call = path.interpret(&self.services, context.now, call, Duration::ZERO);
         self.register_user(context, path);
         self.note_end(context, path, &call, calls);
+        self.end_unpermitted(context, path, &call, calls);
         self.note_unenforced(context.now, path, &call, calls);
         let service = self.services.at_mut(slot);
         service.totals.unasked += u64::from(calls);
@@ -118,6 +120,7 @@ impl Registry {
         let Some(slot) = self.services.find(name) else { return };
         let path = self.services.path(slot);
         self.note_unenforced(now, path, call, calls);
+        self.end_unpermitted(context, path, call, calls);
         for (level, slot) in path.slots().iter().enumerate() {
             let service = self.services.at_mut(*slot);
             if level == 0 {
@@ -156,6 +159,7 @@ impl Registry {
             }
             Holder::User(uid) => {
                 self.permits.take(id);
+                self.end_permitted(context.now, &permit, None);
                 context.caller = Caller::User(uid);
                 self.settle_permit(context, &permit, CallResult::Vanished);
             }
@@ -171,6 +175,7 @@ impl Registry {
                     self.services.at_mut(*slot).breaker.release_overdue(*grant);
                 }
                 path.call_ended(&mut self.services);
+                self.end_permitted(now, &permit, None);
                 self.services.touch(permit.service);
             }
         }

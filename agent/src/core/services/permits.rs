@@ -14,6 +14,7 @@
 use std::collections::BTreeSet;
 
 use super::SlotId;
+use super::users::Caller;
 use crate::core::breaker::Grant;
 use crate::core::name::SEGMENTS_MAX;
 use crate::core::time::MonoTime;
@@ -34,6 +35,7 @@ pub enum Holder {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Permit {
     pub holder: Holder,
+    pub caller: Caller,
     pub since: MonoTime,
     /// When its lease runs out (inclusive).
     pub until: MonoTime,

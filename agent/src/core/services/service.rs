@@ -7,6 +7,7 @@ use rand_core::Rng;
 
 use super::Context;
 use super::SlotId;
+use super::backlogs::Backlogs;
 use super::opening::Opening;
 use super::own_report::OwnEvidence;
 use super::users::{Caller, Users};
@@ -43,6 +44,7 @@ pub struct Service {
     pub children: u32,
     pub users: Users,
     pub answer_times: AnswerTimes,
+    pub backlogs: Backlogs,
     /// Empty unless it is half-open.
     pub round: ProbeRound,
     pub opaque: OpaqueFailures,
@@ -135,6 +137,7 @@ impl Service {
             children: 0,
             users: Users::default(),
             answer_times: AnswerTimes::default(),
+            backlogs: Backlogs::default(),
             round: ProbeRound::default(),
             opaque: OpaqueFailures::default(),
             latency: Latency::default(),
@@ -220,7 +223,7 @@ impl Service {
             State::Ramping(ramp) => ramp.allowed_share() == Rate::ALL,
             State::Open { .. } | State::HalfOpen { .. } | State::Together { .. } | State::ForcedOpen(_) => false,
         };
-        allows_all && self.breaker.degradation(now).is_none()
+        allows_all && self.breaker.degradation(now).is_none() && self.backlog_reason().is_none()
     }
 
     /// Whether any client on this host has acquired or reported a call.
@@ -249,7 +252,8 @@ impl Service {
         // Only the agent knows how many calls the host has in flight.
         let is_lifted = self.never_refuses() || enforce == Rate::percent(0);
         let cap = if is_lifted { PermitPurpose::Tracking } else { PermitPurpose::Limit };
-        let permit = permit.max(self.breaker.policy().max_concurrent.map(|_| cap));
+        let is_capped = self.breaker.policy().max_concurrent.is_some() || self.backlog_reason().is_some();
+        let permit = permit.max(is_capped.then_some(cap));
         let until = until.filter(|until| *until > now);
         Level {
             state,

@@ -232,4 +232,4 @@ const ROW_SURE: u64 = 2;
 const HALF_OF_MIN: u64 = 2;
 
 /// Most users tracked per service; each takes as much memory as a service. A host has few that run applications.
-const USERS_MAX: usize = 8;
+pub(super) const USERS_MAX: usize = 8;

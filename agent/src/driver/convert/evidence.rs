@@ -116,7 +116,7 @@ pub(crate) fn authority(authority: Authority) -> WireAuthority {
 
 fn peer(peer_report: &PeerReport, zone: Option<&str>) -> PeerDigest {
     let (digest, age) = (&peer_report.digest, peer_report.age);
-    let Flags { standing, outlier, isolated, advisory, wanted, waiting: _ } = digest.flags;
+    let Flags { standing, outlier, isolated, advisory, wanted, .. } = digest.flags;
     PeerDigest {
         node: peer_report.host.to_string(),
         zone: zone.map(str::to_owned),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use breaker_client::wire::{BATCH_MAX, CALLS_IN_FLIGHT_MAX, Failure, FailureCode, REPEAT_MAX, Response, Waiting};
 
+use crate::core::backlog::InFlightChange;
 use crate::core::name::ServiceName;
 use crate::core::outcome::{Call, Outcome};
 use crate::core::time::{Moment, MonoTime};
@@ -27,6 +28,21 @@ struct WaitingSince {
 }
 
 impl Driver {
+    /// Records a client's report of its long-running calls, which also shows that it is not paused.
+    pub(in crate::driver) fn take_waiting(
+        &mut self,
+        now: MonoTime,
+        asker: Asker<'_>,
+        services: &[Waiting],
+    ) -> Result<Response, Failure> {
+        let response = self.waiting.update(now, asker.connection()?, services)?;
+        let (registry, mut context) = self.engine.context_for(now, asker.caller());
+        for waiting in services {
+            registry.track_in_flight(&mut context, &waiting.service, InFlightChange::default());
+        }
+        Ok(response)
+    }
+
     /// Reports a closed connection's waiting calls as abandoned, up to the limit of one batch.
     pub(in crate::driver) fn abandon_waiting(&mut self, now: MonoTime, connection: ConnectionId, asker: Asker<'_>) {
         let mut left = REPEAT_MAX;

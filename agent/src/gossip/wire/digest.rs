@@ -220,14 +220,14 @@ pub(crate) fn is_valid_name(text: &str) -> bool {
 }
 
 fn bits(flags: Flags) -> u8 {
-    let Flags { standing, outlier, isolated, advisory, wanted, waiting } = flags;
+    let Flags { standing, outlier, isolated, advisory, wanted, waiting, overdue, overloaded } = flags;
     (0..)
-        .zip([standing, outlier, isolated, advisory, wanted, waiting])
+        .zip([standing, outlier, isolated, advisory, wanted, waiting, overdue, overloaded])
         .map(|(bit, is_set)| u8::from(is_set) << bit)
         .sum()
 }
 
-/// Ignores bits that a later version may add.
+/// Earlier releases ignore the bits that they do not know.
 fn flags_of(bits: u8) -> Flags {
     let is_set = |bit: u8| bits & 1 << bit != 0;
     Flags {
@@ -237,6 +237,8 @@ fn flags_of(bits: u8) -> Flags {
         advisory: is_set(3),
         wanted: is_set(4),
         waiting: is_set(5),
+        overdue: is_set(6),
+        overloaded: is_set(7),
     }
 }
 

@@ -85,10 +85,10 @@ impl Outstanding {
         }
     }
 
-    /// Returns the delays so far of the calls in flight. Calls that are not yet delayed are left out.
-    pub(super) fn so_far(&self, now: MonoTime, baseline: Duration) -> Delays {
+    /// Returns the delays so far of the calls in flight that began `since` then, if they are delayed.
+    pub(super) fn so_far(&self, now: MonoTime, baseline: Duration, since: MonoTime) -> Delays {
         let grace = self.late_returns.grace(now);
-        let counts = |call: &&PendingCall| (call.at + grace..call.hangs_at + grace).contains(&now);
+        let counts = |call: &&PendingCall| call.at >= since && (call.at + grace..call.hangs_at + grace).contains(&now);
         let delays = self.calls.values().filter(counts).map(|call| call.delay(now, baseline));
         let delays = delays.filter(|delay| *delay >= DELAY_NONE);
         // A long call is in flight during several spans, but completes in one. So only a part of them is counted.

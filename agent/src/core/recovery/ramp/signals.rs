@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::{Delays, Level, STEP_MAX};
 use crate::core::guards::Guards;
 use crate::core::policy::Rate;
+use crate::core::reason::Overload;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RampStart {
@@ -27,6 +28,20 @@ pub struct RampStart {
     /// The initial credit, in millionths of a call. It is random, so that hosts do not send their first calls together.
     pub credit: u32,
     pub guards: Guards,
+}
+
+/// Where a ramp starts that follows no trip.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OverloadEntry {
+    pub cause: Overload,
+    /// An estimate of the capacity, as a share of the demand.
+    pub share: Rate,
+    /// The estimated latency without a queue.
+    pub baseline: Duration,
+    /// The longest timeout to assume, so that the ramp does not aim for a latency at which calls are overdue.
+    pub timeout: Duration,
+    /// How long the existing queue takes to drain.
+    pub drain: Duration,
 }
 
 impl RampStart {
@@ -73,7 +88,7 @@ impl RampStart {
     /// do, so it takes a lower share to doubt that.
     pub(super) fn lightest(&self, is_throttled: bool) -> Rate {
         let first_step = self.steps.as_deref().and_then(<[Rate]>::first).copied().unwrap_or_default();
-        first_step.max(self.harmless).max(if is_throttled { SHARE_LIGHT_THROTTLED } else { SHARE_LIGHT })
+        first_step.max(if is_throttled { SHARE_LIGHT_THROTTLED } else { SHARE_LIGHT.max(self.harmless) })
     }
 }
 

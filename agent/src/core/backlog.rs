@@ -1,0 +1,244 @@
+//! One caller's calls in flight to a service, as evidence before any of them fails.
+//!
+//! Overdue calls limit new ones (`limit`), in any state of the breaker, to protect the caller's threads. A growing
+//! `queue` or `throttling` shows an overload, which the breaker hands to its ramp.
+
+mod activity;
+mod ages;
+mod baseline;
+mod limit;
+mod queue;
+mod throttling;
+
+use std::time::Duration;
+
+use super::outcome::Outcome;
+use super::reason::{Overload, Reason};
+use super::recovery::ramp::OverloadEntry;
+use super::time::MonoTime;
+use activity::Activity;
+use ages::{Ages, count, since};
+use baseline::Baseline;
+use limit::{Limit, Pile};
+use queue::Delay;
+use throttling::Throttling;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Backlog {
+    ages: Ages,
+    activity: Activity,
+    baseline: Baseline,
+    /// Calls that have ended according to a client's counts. They stay in `ages` until their durations follow.
+    undated: u64,
+    answered_at: Option<MonoTime>,
+    /// The calls that were answered or cancelled in time since one last became overdue.
+    answered_run: u64,
+    cancelled_run: u64,
+    /// For the calls through a parent: the first children that were called since the latest answer, or 0. A stall needs
+    /// all three, because each child has a limit of its own.
+    children: Option<[u32; 3]>,
+    pile: Option<Pile>,
+    /// Since when there has been a stall or a full pile.
+    holds_since: Option<MonoTime>,
+    limit: Option<Box<Limit>>,
+    delay: Option<Box<Delay>>,
+    throttling: Option<Box<Throttling>>,
+}
+
+/// What a backlog needs to know of its service.
+#[derive(Clone, Copy, Debug)]
+pub struct Circumstances {
+    /// Whether the policy and the overrides allow a limit.
+    pub may_limit: bool,
+    pub sustained: Duration,
+    pub is_tripped: bool,
+    pub is_ramping: bool,
+    pub peers: Option<OverduePeers>,
+}
+
+/// A quorum of peers with overdue calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OverduePeers {
+    pub hosts: u32,
+    pub callers: u32,
+    pub since: MonoTime,
+    /// Whether they may limit a host that has no overdue call.
+    pub is_binding: bool,
+}
+
+/// The calls without a permit that a source has begun and ended since its last report.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct InFlightChange {
+    pub began: u32,
+    pub ended: u32,
+}
+
+impl Circumstances {
+    /// Whether there is other evidence against the service, so that calls are judged even without a baseline.
+    fn is_suspect(&self) -> bool {
+        self.is_tripped || self.peers.is_some()
+    }
+}
+
+impl Backlog {
+    pub fn new(now: MonoTime, is_for_children: bool) -> Self {
+        Self { baseline: Baseline::new(now), children: is_for_children.then_some([0; 3]), ..Self::default() }
+    }
+
+    pub fn is_for_children(&self) -> bool {
+        self.children.is_some()
+    }
+
+    /// Records calls that begin. `child` is the serial number of the child that they go through, if any.
+    #[inline]
+    pub fn begin(&mut self, now: MonoTime, calls: u32, child: u32) {
+        self.activity.record(now, calls);
+        self.ages.begin(now, calls.into());
+        self.reduce_pile(0, calls.into());
+        let mut known = self.children.iter_mut().flatten();
+        if let Some(known) = known.find(|known| calls > 0 && [0, child].contains(known)) {
+            *known = child;
+        }
+    }
+
+    pub fn record_rejection(&mut self, now: MonoTime) {
+        self.activity.record(now, 1);
+    }
+
+    /// Records a client's counts.
+    pub fn track(&mut self, now: MonoTime, change: InFlightChange, child: u32) {
+        if change != InFlightChange::default() {
+            self.end_undated();
+        }
+        self.begin(now, change.began, child);
+        self.undated += u64::from(change.ended);
+    }
+
+    /// Ends calls that began at about this time.
+    #[inline]
+    pub fn end(&mut self, began: MonoTime, calls: u64) {
+        let overdue = self.ages.end(began, calls);
+        self.reduce_pile(overdue, 0);
+    }
+
+    /// Supplies the start of calls that a client's counts have ended.
+    pub fn date_ended(&mut self, began: MonoTime, calls: u32) {
+        let calls = self.undated.min(calls.into());
+        self.undated -= calls;
+        self.end(began, calls);
+    }
+
+    fn end_undated(&mut self) {
+        let overdue = self.ages.end_untimed(std::mem::take(&mut self.undated));
+        self.reduce_pile(overdue, 0);
+    }
+
+    /// Records how calls ended.
+    #[inline]
+    pub fn record_outcome(
+        &mut self,
+        now: MonoTime,
+        outcome: Outcome,
+        took: Option<Duration>,
+        calls: u32,
+        around: &Circumstances,
+    ) {
+        let is_late = took > Some(self.baseline.overdue_after());
+        let on_time = if is_late { 0 } else { u64::from(calls) };
+        match outcome {
+            Outcome::Cancelled | Outcome::Abandoned => self.cancelled_run += on_time,
+            Outcome::Timeout | Outcome::Failure if is_late || outcome == Outcome::Timeout => {
+                self.baseline.record_late_failures(u64::from(calls) - on_time);
+                if let Some(delay) = &mut self.delay {
+                    delay.timeout = delay.timeout.max(took);
+                }
+            }
+            _ => {
+                (self.answered_at, self.children) = (Some(now), self.children.map(|_| [0; 3]));
+                self.answered_run += on_time;
+                Throttling::record(&mut self.throttling, now, calls, outcome == Outcome::Throttled);
+                if let Some(throttling) = &mut self.throttling {
+                    throttling.is_tested |= around.is_ramping;
+                }
+                if let (Outcome::Success | Outcome::Ignored, Some(took)) = (outcome, took) {
+                    self.record_latency(now, took, calls, around);
+                }
+            }
+        }
+    }
+
+    #[inline]
+    fn record_latency(&mut self, now: MonoTime, took: Duration, calls: u32, around: &Circumstances) {
+        if around.is_ramping {
+            self.delay = None;
+            if self.baseline.latency.is_some() {
+                return;
+            }
+        }
+        if let Some(usual) = self.baseline.latency {
+            Delay::record(&mut self.delay, now, took, usual);
+        }
+        let is_queued = self.delay.as_ref().is_some_and(|delay| delay.queue_since.is_some());
+        let is_bad_start =
+            around.peers.is_some() && !self.baseline.is_settled() && took > self.baseline.overdue_after();
+        if !is_queued && !is_bad_start {
+            self.baseline.record_answers(now, took, calls, self.limit.is_some());
+        }
+    }
+
+    /// Whether [`Backlog::review`] or [`Backlog::overload`] may find something new.
+    #[inline]
+    pub fn needs_review(&self, now: MonoTime) -> bool {
+        let is_overdue =
+            self.ages.on_time().first().is_some_and(|oldest| now.since(oldest.began) > self.baseline.overdue_after());
+        is_overdue
+            || self.pile.is_some()
+            || self.limit.is_some()
+            || self.holds_since.is_some()
+            || self.undated > 0 && !self.ages.overdue().is_empty()
+            || self.overload(now, Duration::ZERO).is_some()
+    }
+
+    /// Returns where a ramp starts, if a queue or a quota has lasted for `sustained`.
+    #[inline]
+    pub fn overload(&self, now: MonoTime, sustained: Duration) -> Option<OverloadEntry> {
+        let has_lasted = |since: MonoTime| now.since(since) >= sustained;
+        if self.delay.as_ref().and_then(|delay| delay.queue_since).is_some_and(has_lasted) {
+            return self.delayed(now);
+        }
+        let (since, share) = self.throttling.as_ref().filter(|throttling| !throttling.is_tested)?.quota?;
+        has_lasted(since).then(|| OverloadEntry {
+            cause: Overload::Throttled { share },
+            share: share.rest(),
+            baseline: self.baseline.latency.map(|usual| usual.median).unwrap_or_default(),
+            timeout: Duration::MAX,
+            drain: Duration::ZERO,
+        })
+    }
+
+    /// Returns where a ramp starts, if most answers are delayed.
+    pub fn delayed(&self, now: MonoTime) -> Option<OverloadEntry> {
+        Some(self.delay.as_ref().filter(|delay| delay.is_current(now))?.entry(self.baseline.latency?))
+    }
+
+    /// Whether the caller has just been answered, and has no sign of trouble.
+    pub fn is_served(&self, now: MonoTime) -> bool {
+        let is_answered = self.answered_at.is_some_and(|at| now.since(at) < self.baseline.overdue_after() * 2);
+        is_answered && self.pile.is_none() && self.delay.is_none() && self.throttling.is_none()
+    }
+
+    /// Why calls are limited, and since when.
+    pub fn limit(&self) -> Option<(&Reason, MonoTime)> {
+        self.limit.as_ref().map(|limit| (&limit.reason, limit.since))
+    }
+
+    pub fn overdue(&self) -> u64 {
+        count(self.ages.overdue())
+    }
+
+    /// Returns the number of calls in flight that began at or after `then`, and the start of the first.
+    pub fn begun_since(&self, then: MonoTime) -> (u64, Option<MonoTime>) {
+        let cohorts = since(self.ages.all(), then);
+        (count(cohorts), cohorts.first().map(|oldest| oldest.began))
+    }
+}

@@ -1,0 +1,212 @@
+//! Decides when overdue calls limit new ones, and which trial calls pass meanwhile.
+//!
+//! A *stall* is a few overdue calls with no answer since they began. A *pile* is many more overdue calls than the
+//! baseline explains, although the service answers others.
+
+use std::time::Duration;
+
+use rand_core::Rng;
+
+use super::ages::{Cohort, count, since};
+use super::{Backlog, Circumstances};
+use crate::core::policy::Rate;
+use crate::core::reason::Reason;
+use crate::core::time::MonoTime;
+
+/// The overdue calls that the baseline does not explain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Pile {
+    /// In millionths of a call.
+    excess: u64,
+    first: Cohort,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Limit {
+    pub(super) reason: Reason,
+    pub(super) since: MonoTime,
+    /// When its cause ended. It then rejects nothing, but is kept for a moment so that it does not flap.
+    lifted: Option<MonoTime>,
+    /// The factor on this host's waits between trials, in percent, so that hosts take turns.
+    jitter: u32,
+    /// The oldest call that counts.
+    from: MonoTime,
+    early_trial: EarlyTrial,
+}
+
+/// A trial ahead of its time, because a peer has recovered. Two never follow each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum EarlyTrial {
+    Available,
+    Due,
+    Used,
+}
+
+impl Backlog {
+    /// Checks whether a call may start. A rejection has the time of the next trial, if known.
+    pub fn admits(&self, now: MonoTime) -> Result<(), (Reason, Option<MonoTime>)> {
+        let Some(limit) = self.limit.as_deref().filter(|limit| limit.lifted.is_none()) else { return Ok(()) };
+        let overdue = since(self.ages.overdue(), limit.from);
+        let mut room = 1 + self.answered_run / 2 + self.cancelled_run * 2;
+        if matches!(limit.reason, Reason::OverdueOnPeers { .. }) && overdue.is_empty() {
+            room += 1;
+        }
+        let next = self.next_trial(limit, overdue).filter(|at| now < *at && limit.early_trial != EarlyTrial::Due);
+        if next.is_none() && count(self.ages.on_time()) < room { Ok(()) } else { Err((limit.reason.clone(), next)) }
+    }
+
+    /// Each trial may hold a thread for good, so the waits grow with the age of the oldest overdue call. They grow
+    /// faster for a quiet caller, which tends to have fewer threads.
+    fn next_trial(&self, limit: &Limit, overdue: &[Cohort]) -> Option<MonoTime> {
+        let (oldest, newest) = (overdue.first()?.began, overdue.last()?.began);
+        let percent = (DOUBLING_RATE * 100 / self.activity.rate().max(1)).clamp(25, 200) as u32;
+        Some(newest + (newest.since(oldest) * percent * limit.jitter / 10_000).min(TRIAL_WAIT_MAX))
+    }
+
+    /// Allows a trial at once.
+    pub fn advance_trial(&mut self) {
+        if let Some(limit) = self.limit.as_mut().filter(|limit| limit.early_trial == EarlyTrial::Available) {
+            limit.early_trial = EarlyTrial::Due;
+        }
+    }
+
+    /// Stops counting the calls that are overdue now.
+    pub fn write_off(&mut self, now: MonoTime) {
+        (self.pile, self.limit, self.holds_since, self.answered_at) = (None, None, None, Some(now));
+    }
+
+    /// Marks overdue calls, and starts or ends the limit. Returns when to do so again if nothing is reported.
+    pub fn review(&mut self, now: MonoTime, around: &Circumstances, rng: &mut dyn Rng) -> Option<MonoTime> {
+        self.end_undated();
+        if self.baseline.latency.is_some() || around.is_suspect() {
+            self.mark_overdue(now, around);
+        }
+        let own = self.piled_since().or_else(|| self.stalled_since(around));
+        self.holds_since = own.map(|_| self.holds_since.unwrap_or(now));
+        let due = self.holds_since.map(|since| since + around.sustained);
+        let cause = match own.filter(|_| due <= Some(now)) {
+            Some(from) => {
+                self.baseline.settle();
+                let calls = count(since(self.ages.overdue(), from));
+                Some((Reason::CallsOverdue { calls, after: self.baseline.overdue_after() }, from))
+            }
+            None => self.cause_on_peers(around),
+        };
+        self.apply(now, cause, rng);
+        self.limit.take_if(|_| !around.may_limit);
+        let ends = self.limit.as_ref().and_then(|limit| limit.lifted).map(|lifted| lifted + LINGER);
+        [Some(self.activity.caught_up), due, ends].into_iter().flatten().filter(|at| *at > now).min()
+    }
+
+    fn apply(&mut self, now: MonoTime, cause: Option<(Reason, MonoTime)>, rng: &mut dyn Rng) {
+        match (cause, &mut self.limit) {
+            (Some((reason, from)), Some(limit)) => (limit.reason, limit.from, limit.lifted) = (reason, from, None),
+            (Some((reason, from)), None) => {
+                let (jitter, early_trial) = (75 + rng.next_u32() % 51, EarlyTrial::Available);
+                self.limit = Some(Box::new(Limit { reason, since: now, lifted: None, jitter, from, early_trial }));
+                (self.answered_run, self.cancelled_run) = (0, 0);
+            }
+            (None, limit) => {
+                let is_drained = self.pile.is_none();
+                limit.take_if(|limit| is_drained || now >= *limit.lifted.get_or_insert(now) + LINGER);
+            }
+        }
+    }
+
+    fn mark_overdue(&mut self, now: MonoTime, around: &Circumstances) {
+        let after = self.baseline.overdue_after();
+        let marked = self.ages.mark_overdue(self.activity.confirmed(now).before(after));
+        if let Some(first) = marked.first() {
+            let pile = self.pile.get_or_insert(Pile { excess: 0, first: *first });
+            pile.excess = pile.excess.saturating_add(count(marked).saturating_mul(CALL));
+            self.baseline.record_overdue(count(marked));
+            (self.answered_run, self.cancelled_run) = (0, 0);
+            if let Some(Limit { early_trial, .. }) = self.limit.as_deref_mut() {
+                *early_trial = if *early_trial == EarlyTrial::Due { EarlyTrial::Used } else { EarlyTrial::Available };
+            }
+        }
+        let unanswered = count(self.unanswered());
+        let is_usual = !around.is_suspect() && self.baseline.measure_long_share(now, self.ages.begun, unanswered);
+        // Calls that stay stuck stop counting after a run of answers that their share cannot explain.
+        let needed = (7 * CALL / u64::from(self.piling_share().ppm().max(1))).clamp(RUN_MIN, RUN_MAX);
+        let is_prompt = self.ages.on_time().first().is_none_or(|oldest| now.since(oldest.began) < after / 2);
+        if is_usual || is_prompt && self.answered_run >= needed {
+            self.pile = None;
+        }
+    }
+
+    /// Takes overdue calls that have ended off the pile, and twice the usual long share of those that have begun.
+    #[inline]
+    pub(super) fn reduce_pile(&mut self, ended: u64, begun: u64) {
+        let explained =
+            ended.saturating_mul(CALL).saturating_add(begun * 2 * u64::from(self.baseline.long_share.ppm()));
+        self.pile.take_if(|pile| {
+            pile.excess = pile.excess.saturating_sub(explained);
+            pile.excess == 0
+        });
+    }
+
+    /// The share of calls that have stayed on the pile since it began.
+    fn piling_share(&self) -> Rate {
+        let Some((pile, newest)) = self.pile.zip(self.ages.overdue().last()) else { return Rate::default() };
+        Rate::of(pile.excess / CALL, newest.position.saturating_sub(pile.first.position) + 1).unwrap_or(Rate::ALL)
+    }
+
+    fn piled_since(&self) -> Option<MonoTime> {
+        let (pile, after) = (self.pile.filter(|_| self.children.is_none())?, self.baseline.overdue_after());
+        let calls_in = |time: Duration| self.activity.rate().saturating_mul(time.as_millis() as u64) / 1_000;
+        let budget = calls_in(PILE_TIME.max(after * 2 / 3)).clamp(PILE_MIN, PILE_MAX.max(calls_in(after / 4)));
+        let budget = budget + self.baseline.unlikely_run();
+        let calls = pile.excess / CALL;
+        let expected = calls + count(self.ages.on_time()) * u64::from(self.piling_share().ppm()) / CALL;
+        // A single burst does not grow.
+        let has_grown = self.ages.overdue().last()?.began.since(pile.first.began) >= after;
+        (has_grown && calls * 2 >= budget && expected >= budget).then_some(pile.first.began)
+    }
+
+    fn stalled_since(&self, around: &Circumstances) -> Option<MonoTime> {
+        let unanswered = self.unanswered();
+        let needed = self.baseline.unlikely_run().max(STALL_MIN) - u64::from(around.peers.is_some());
+        let is_wide = self.children.is_none_or(|children| !children.contains(&0));
+        unanswered.first().filter(|_| is_wide && count(unanswered) >= needed).map(|oldest| oldest.began)
+    }
+
+    /// Peers decide for a caller only until it gets an answer of its own.
+    fn cause_on_peers(&self, around: &Circumstances) -> Option<(Reason, MonoTime)> {
+        let peers = around.peers.filter(|peers| peers.is_binding)?;
+        let is_refuted = self.answered_at.is_some_and(|at| at + ANSWER_REFUTES_FOR > peers.since);
+        let reason = Reason::OverdueOnPeers { hosts: peers.hosts, callers: peers.callers };
+        (!is_refuted).then_some((reason, self.answered_at.unwrap_or_default()))
+    }
+
+    /// The overdue calls that began after the latest answer.
+    fn unanswered(&self) -> &[Cohort] {
+        since(self.ages.overdue(), self.answered_at.unwrap_or_default())
+    }
+}
+
+/// One call, in millionths.
+const CALL: u64 = 1_000_000;
+
+/// Fewer calls may hang for reasons of their own.
+const STALL_MIN: u64 = 3;
+
+/// A pile may hold the calls of this time. The caller's pool is unknown, but it must already absorb a pause of 0.5 s.
+const PILE_TIME: Duration = Duration::from_millis(800);
+const PILE_MIN: u64 = 5;
+
+/// Half of Tomcat's default pool. It is exceeded only where the usual calls in flight need a larger pool.
+const PILE_MAX: u64 = 100;
+
+/// The bounds on the run of answers that writes off a pile.
+const RUN_MIN: u64 = 20;
+const RUN_MAX: u64 = 300;
+
+/// At this many calls a second, each wait between trials is twice the last.
+const DOUBLING_RATE: u64 = 24;
+const TRIAL_WAIT_MAX: Duration = Duration::from_secs(300);
+
+/// Peers report a stall after 0.5 s at the earliest, so an answer this shortly before is newer than its start.
+const ANSWER_REFUTES_FOR: Duration = Duration::from_millis(300);
+
+const LINGER: Duration = Duration::from_secs(2);

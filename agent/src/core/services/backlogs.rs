@@ -1,0 +1,131 @@
+//! The backlogs of a service. Each user has its own, so that one user's stuck calls do not limit another.
+
+use std::time::Duration;
+
+use super::Service;
+use super::users::{Caller, USERS_MAX};
+use crate::core::backlog::{Backlog, Circumstances, OverduePeers};
+use crate::core::breaker::state::StateKind;
+use crate::core::policy::WindowShape;
+use crate::core::reason::Reason;
+use crate::core::recovery::ramp::OverloadEntry;
+use crate::core::time::MonoTime;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Backlogs {
+    /// A user's direct calls and its calls through children are kept apart.
+    each: Vec<(Caller, Backlog)>,
+    pub peers: Option<OverduePeers>,
+    /// The number of peers with overdue calls at the last review, even below a quorum.
+    pub overdue_peers: u32,
+    pub review_at: Option<MonoTime>,
+}
+
+impl Backlogs {
+    #[inline]
+    pub fn get(&self, caller: Caller, is_for_children: bool) -> Option<&Backlog> {
+        self.find(caller, is_for_children).map(|index| &self.each[index].1)
+    }
+
+    #[inline]
+    pub fn get_or_create(&mut self, now: MonoTime, caller: Caller, is_for_children: bool) -> &mut Backlog {
+        let index = self.find(caller, is_for_children).unwrap_or_else(|| {
+            self.each.reserve_exact(1);
+            self.each.push((caller, Backlog::new(now, is_for_children)));
+            self.each.len() - 1
+        });
+        &mut self.each[index].1
+    }
+
+    pub fn all_mut(&mut self) -> impl Iterator<Item = &mut Backlog> {
+        self.each.iter_mut().map(|(_, backlog)| backlog)
+    }
+
+    /// The number of overdue direct calls.
+    pub fn overdue(&self) -> u64 {
+        self.direct().map(Backlog::overdue).sum()
+    }
+
+    pub fn limited_since(&self) -> Option<MonoTime> {
+        self.all().filter_map(Backlog::limit).map(|(_, since)| since).min()
+    }
+
+    /// Whether this host's own calls are overdue, and no user's calls contradict that.
+    pub fn are_overdue(&self, now: MonoTime) -> bool {
+        let is_overdue = |backlog: &Backlog| matches!(backlog.limit(), Some((Reason::CallsOverdue { .. }, _)));
+        self.all().any(is_overdue) && !self.all().any(|backlog| !is_overdue(backlog) && backlog.is_served(now))
+    }
+
+    /// Returns the first overload that `find` sees in direct calls, unless a user's calls contradict it.
+    pub fn overload(&self, now: MonoTime, find: impl Fn(&Backlog) -> Option<OverloadEntry>) -> Option<OverloadEntry> {
+        self.direct().find_map(find).filter(|_| !self.all().any(|backlog| backlog.is_served(now)))
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Backlog> {
+        self.each.iter().map(|(_, backlog)| backlog)
+    }
+
+    fn direct(&self) -> impl Iterator<Item = &Backlog> {
+        self.all().filter(|backlog| !backlog.is_for_children())
+    }
+
+    /// Users beyond the limit share the last one's backlog.
+    #[inline]
+    fn find(&self, caller: Caller, is_for_children: bool) -> Option<usize> {
+        let alike = (0..self.each.len()).filter(|index| self.each[*index].1.is_for_children() == is_for_children);
+        alike
+            .zip(1..)
+            .find(|(index, users)| self.each[*index].0 == caller || *users == USERS_MAX)
+            .map(|(index, _)| index)
+    }
+}
+
+impl Service {
+    /// Why overdue calls limit new ones, if they do.
+    #[inline]
+    pub fn backlog_reason(&self) -> Option<Reason> {
+        self.backlogs.all().find_map(Backlog::limit).filter(|_| self.may_limit()).map(|(reason, _)| reason.clone())
+    }
+
+    /// Whether the policy and the overrides allow adaptive limits.
+    #[inline]
+    pub fn may_limit(&self) -> bool {
+        self.breaker.policy().adaptive_concurrency && self.breaker.state().local_override().is_none()
+    }
+
+    #[inline]
+    pub fn circumstances(&self) -> Circumstances {
+        Circumstances {
+            may_limit: self.may_limit(),
+            sustained: self.breaker.policy().conditions.sustained.unwrap_or_default(),
+            is_tripped: matches!(self.state(), StateKind::Open | StateKind::HalfOpen),
+            is_ramping: self.state() == StateKind::Ramping,
+            peers: self.backlogs.peers,
+        }
+    }
+
+    /// Tells the breaker how many direct calls in flight have become slow within its window. Returns when that may next
+    /// change its verdict.
+    pub fn count_slow_in_flight(&mut self, now: MonoTime) -> Option<MonoTime> {
+        let policy = self.breaker.policy();
+        let slow = policy.conditions.slow_call_duration + Duration::from_nanos(1);
+        let window = match policy.window {
+            WindowShape::Time { bucket, buckets } => bucket * buckets as u32,
+            WindowShape::Count { .. } => COUNT_WINDOW_TIME,
+        };
+        let fast_from = now.before(policy.conditions.slow_call_duration);
+        let from = fast_from.before(window).max(self.breaker.since());
+        let begun_since = |then| self.backlogs.direct().map(move |backlog| backlog.begun_since(then));
+        let calls_since = |then| begun_since(then).map(|(calls, _)| calls).sum::<u64>();
+        let calls = calls_since(from).saturating_sub(calls_since(fast_from));
+        let next = begun_since(fast_from).filter_map(|(_, first)| first).min().map(|first| first + slow);
+        self.breaker.slow_in_flight = calls;
+        next.into_iter().chain((calls > 0).then(|| now + WINDOW_CHECK)).min()
+    }
+}
+
+/// How long a slow call in flight stays in a count window, so that calls that never end do not add up.
+const COUNT_WINDOW_TIME: Duration = Duration::from_secs(60);
+
+/// The slow share also rises as fast calls leave the window.
+const WINDOW_CHECK: Duration = Duration::from_millis(250);
