@@ -31,6 +31,7 @@ pub struct Backlog {
     /// Calls that have ended according to a client's counts. They stay in `ages` until their durations follow.
     undated: u64,
     answered_at: Option<MonoTime>,
+    answered_in_time_at: MonoTime,
     /// The calls that were answered or cancelled in time since one last became overdue.
     answered_run: u64,
     cancelled_run: u64,
@@ -156,6 +157,9 @@ impl Backlog {
             _ => {
                 (self.answered_at, self.children) = (Some(now), self.children.map(|_| [0; 3]));
                 self.answered_run += on_time;
+                if !is_late {
+                    self.answered_in_time_at = now;
+                }
                 Throttling::record(&mut self.throttling, now, calls, outcome == Outcome::Throttled);
                 if let Some(throttling) = &mut self.throttling {
                     throttling.is_tested |= around.is_ramping;
@@ -206,14 +210,15 @@ impl Backlog {
         if self.delay.as_ref().and_then(|delay| delay.queue_since).is_some_and(has_lasted) {
             return self.delayed(now);
         }
-        let (since, share) = self.throttling.as_ref().filter(|throttling| !throttling.is_tested)?.quota?;
-        has_lasted(since).then(|| OverloadEntry {
-            cause: Overload::Throttled { share },
-            share: share.rest(),
-            baseline: self.baseline.latency.map(|usual| usual.median).unwrap_or_default(),
-            timeout: Duration::MAX,
-            drain: Duration::ZERO,
-        })
+        self.throttling.as_ref()?.quota_since.filter(|since| has_lasted(*since)).and_then(|_| self.throttled())
+    }
+
+    /// Returns where a ramp starts, if a part of the latest calls was throttled.
+    pub fn throttled(&self) -> Option<OverloadEntry> {
+        let share = self.throttling.as_ref().filter(|throttling| !throttling.is_tested)?.share?;
+        let (cause, usual) =
+            (Overload::Throttled { share }, self.baseline.latency.map(|usual| usual.median).unwrap_or_default());
+        Some(OverloadEntry { cause, share: share.rest(), baseline: usual, usual, timeout: None, drain: Duration::ZERO })
     }
 
     /// Returns where a ramp starts, if most answers are delayed.

@@ -81,6 +81,8 @@ pub struct Breaker {
     /// Inputs for the next ramp, collected while probing.
     pub back: RampInputs,
     pub before: BeforeTrip,
+    /// The highest first share of the next ramp, if the last one exceeded a quota.
+    quota_share: Option<Rate>,
     /// The rate of acquires while calls may be refused.
     pub demand: Demand,
     /// The serial number of the last call granted in a ramp.
@@ -192,6 +194,7 @@ impl Breaker {
             away_since: None,
             back: RampInputs::default(),
             before: BeforeTrip::default(),
+            quota_share: None,
             demand: Demand::default(),
             ramped: 0,
             enforce_debt: 0,

@@ -125,6 +125,10 @@ impl Baseline {
         };
         self.latency = Some(UsualLatency::new(approach(usual.median, median), approach(usual.p90, p90)));
         let Sample { answered_late, overdue, .. } = std::mem::take(&mut self.sample);
+        // If most calls are late, they are no long polls: the latency has changed.
+        if answered_late * 2 > answers {
+            return;
+        }
         let weight = Rate::of(elapsed.into(), LONG_SHARE_MEMORY_MS).unwrap_or_default();
         for (bound, long) in self.long_bounds.iter_mut().zip([answered_late, overdue.max(answered_late)]) {
             let found = Rate::of(long, answers - answered_late + long).unwrap_or_default();

@@ -29,6 +29,8 @@ pub(super) struct Limit {
     lifted: Option<MonoTime>,
     /// The factor on this host's waits between trials, in percent, so that hosts take turns.
     jitter: u32,
+    /// The size of the quorum of peers with overdue calls, or 0.
+    peers: u32,
     /// The oldest call that counts.
     from: MonoTime,
     early_trial: EarlyTrial,
@@ -59,8 +61,13 @@ impl Backlog {
     /// faster for a quiet caller, which tends to have fewer threads.
     fn next_trial(&self, limit: &Limit, overdue: &[Cohort]) -> Option<MonoTime> {
         let (oldest, newest) = (overdue.first()?.began, overdue.last()?.began);
-        let percent = (DOUBLING_RATE * 100 / self.activity.rate().max(1)).clamp(25, 200) as u32;
-        Some(newest + (newest.since(oldest) * percent * limit.jitter / 10_000).min(TRIAL_WAIT_MAX))
+        let (rate, age) = (self.activity.rate().max(1), newest.since(oldest));
+        let wait = age * (DOUBLING_RATE * 100 / rate).clamp(25, 100) as u32 / 100;
+        // Only the first trial comes quickly, in case the calls were stuck by chance.
+        let least = if age < QUICK_TRIAL_UNTIL { 0 } else { CALLS_PER_TRIAL * 1_000 / rate.max(8) };
+        // Quiet hosts share the trials, because the first to succeed advances those of its peers.
+        let hosts = if rate < DOUBLING_RATE && least > 0 { 1 + limit.peers.min(6) / 2 } else { 1 };
+        Some(newest + (wait.max(Duration::from_millis(least)) * hosts * limit.jitter / 100).min(TRIAL_WAIT_MAX))
     }
 
     /// Allows a trial at once.
@@ -94,6 +101,9 @@ impl Backlog {
         };
         self.apply(now, cause, rng);
         self.limit.take_if(|_| !around.may_limit);
+        if let Some(limit) = &mut self.limit {
+            limit.peers = around.peers.map_or(0, |peers| peers.hosts);
+        }
         let ends = self.limit.as_ref().and_then(|limit| limit.lifted).map(|lifted| lifted + LINGER);
         [Some(self.activity.caught_up), due, ends].into_iter().flatten().filter(|at| *at > now).min()
     }
@@ -102,8 +112,9 @@ impl Backlog {
         match (cause, &mut self.limit) {
             (Some((reason, from)), Some(limit)) => (limit.reason, limit.from, limit.lifted) = (reason, from, None),
             (Some((reason, from)), None) => {
-                let (jitter, early_trial) = (75 + rng.next_u32() % 51, EarlyTrial::Available);
-                self.limit = Some(Box::new(Limit { reason, since: now, lifted: None, jitter, from, early_trial }));
+                let (jitter, early_trial) = (60 + rng.next_u32() % 81, EarlyTrial::Available);
+                self.limit =
+                    Some(Box::new(Limit { reason, since: now, lifted: None, jitter, peers: 0, from, early_trial }));
                 (self.answered_run, self.cancelled_run) = (0, 0);
             }
             (None, limit) => {
@@ -119,6 +130,10 @@ impl Backlog {
         if let Some(first) = marked.first() {
             let pile = self.pile.get_or_insert(Pile { excess: 0, first: *first });
             pile.excess = pile.excess.saturating_add(count(marked).saturating_mul(CALL));
+            // A single burst may queue at a healthy service.
+            if marked.last().is_some_and(|last| last.began.since(pile.first.began) < BURST_TIME) {
+                pile.excess = pile.excess.min(STALL_MIN.max(self.activity.rate() / 10) * CALL);
+            }
             self.baseline.record_overdue(count(marked));
             (self.answered_run, self.cancelled_run) = (0, 0);
             if let Some(Limit { early_trial, .. }) = self.limit.as_deref_mut() {
@@ -128,7 +143,9 @@ impl Backlog {
         let unanswered = count(self.unanswered());
         let is_usual = !around.is_suspect() && self.baseline.measure_long_share(now, self.ages.begun, unanswered);
         // Calls that stay stuck stop counting after a run of answers that their share cannot explain.
-        let needed = (7 * CALL / u64::from(self.piling_share().ppm().max(1))).clamp(RUN_MIN, RUN_MAX);
+        let needed = (10 * CALL / u64::from(self.piling_share().ppm().max(1))).clamp(RUN_MIN, RUN_MAX);
+        // A call that hangs is noticed only later, so the answers meanwhile prove nothing.
+        let needed = needed + self.activity.rate() * after.as_millis() as u64 / 2_000;
         let is_prompt = self.ages.on_time().first().is_none_or(|oldest| now.since(oldest.began) < after / 2);
         if is_usual || is_prompt && self.answered_run >= needed {
             self.pile = None;
@@ -149,6 +166,9 @@ impl Backlog {
     /// The share of calls that have stayed on the pile since it began.
     fn piling_share(&self) -> Rate {
         let Some((pile, newest)) = self.pile.zip(self.ages.overdue().last()) else { return Rate::default() };
+        if self.answered_in_time_at <= pile.first.began + self.baseline.overdue_after() / 2 {
+            return Rate::ALL;
+        }
         Rate::of(pile.excess / CALL, newest.position.saturating_sub(pile.first.position) + 1).unwrap_or(Rate::ALL)
     }
 
@@ -159,7 +179,6 @@ impl Backlog {
         let budget = budget + self.baseline.unlikely_run();
         let calls = pile.excess / CALL;
         let expected = calls + count(self.ages.on_time()) * u64::from(self.piling_share().ppm()) / CALL;
-        // A single burst does not grow.
         let has_grown = self.ages.overdue().last()?.began.since(pile.first.began) >= after;
         (has_grown && calls * 2 >= budget && expected >= budget).then_some(pile.first.began)
     }
@@ -194,6 +213,7 @@ const STALL_MIN: u64 = 3;
 /// A pile may hold the calls of this time. The caller's pool is unknown, but it must already absorb a pause of 0.5 s.
 const PILE_TIME: Duration = Duration::from_millis(800);
 const PILE_MIN: u64 = 5;
+const BURST_TIME: Duration = Duration::from_millis(100);
 
 /// Half of Tomcat's default pool. It is exceeded only where the usual calls in flight need a larger pool.
 const PILE_MAX: u64 = 100;
@@ -202,8 +222,10 @@ const PILE_MAX: u64 = 100;
 const RUN_MIN: u64 = 20;
 const RUN_MAX: u64 = 300;
 
-/// At this many calls a second, each wait between trials is twice the last.
+/// Up to this many calls a second, each wait between trials is twice the last.
 const DOUBLING_RATE: u64 = 24;
+const CALLS_PER_TRIAL: u64 = 64;
+const QUICK_TRIAL_UNTIL: Duration = Duration::from_millis(1_200);
 const TRIAL_WAIT_MAX: Duration = Duration::from_secs(300);
 
 /// Peers report a stall after 0.5 s at the earliest, so an answer this shortly before is newer than its start.

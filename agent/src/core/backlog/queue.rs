@@ -18,6 +18,7 @@ pub(super) struct Delay {
     latest: Answer,
     /// The longest latency of the calls that began first.
     reference: Duration,
+    reference_calls: u32,
     /// The shortest latency of a delayed call.
     fastest: Duration,
     /// Delayed answers less prompt ones. The period ends at zero.
@@ -41,12 +42,13 @@ impl Delay {
     #[inline]
     pub(super) fn record(period: &mut Option<Box<Self>>, now: MonoTime, took: Duration, usual: UsualLatency) {
         let answer = Answer { began: now.before(took), ended: now };
-        period.take_if(|delay| answer.began.since(delay.latest.ended) > IDLE_MAX);
+        period.take_if(|delay| now.since(delay.latest.ended) > IDLE_MAX);
         if took > (usual.p90 * 2).min(usual.median * 6).max(DELAY_MIN) {
             period.get_or_insert_with(|| Box::new(Self::new(answer, took))).record_delayed(answer, took, usual);
         } else if let Some(delay) = period {
             // Cache hits bypass a queue, so a few prompt answers do not refute it.
             delay.score -= 1;
+            delay.run.take_if(|_| took > usual.p90);
             period.take_if(|delay| delay.score == 0);
         }
     }
@@ -66,8 +68,9 @@ impl Delay {
             cause: Overload::Queue { latency, usual: usual.median },
             share: share.max(SHARE_MIN),
             baseline: self.fastest.min(usual.overdue_after / 2),
-            timeout: self.timeout.unwrap_or(Duration::MAX).min(usual.overdue_after * 2),
-            drain: (latency * 3 / 2).min(DRAIN_MAX),
+            usual: usual.median,
+            timeout: Some(self.timeout.unwrap_or(Duration::MAX).min(usual.overdue_after * 2)),
+            drain: (latency * 6).min(DRAIN_MAX),
         }
     }
 
@@ -76,6 +79,7 @@ impl Delay {
             first,
             latest: first,
             reference: took,
+            reference_calls: 0,
             fastest: took,
             score: 0,
             run: None,
@@ -86,11 +90,13 @@ impl Delay {
 
     fn record_delayed(&mut self, answer: Answer, took: Duration, usual: UsualLatency) {
         (self.latest, self.fastest, self.score) = (answer, self.fastest.min(took), (self.score + 1).min(RUN));
-        if answer.began <= self.first.began + SPREAD {
-            self.reference = self.reference.max(took);
+        if answer.began <= self.first.began + SPREAD || self.reference_calls < RUN / 2 {
+            (self.reference, self.reference_calls) = (self.reference.max(took), self.reference_calls.saturating_add(1));
         }
         let long = usual.overdue_after * 2;
         let tolerated = (usual.p90 * 9).clamp(QUEUE_MIN, long).min(self.timeout.map_or(long, |timeout| timeout / 2));
+        // Once calls take seconds, clear growth is enough.
+        let tolerated = tolerated.min((self.reference * 2).max(Duration::from_secs(1)));
         if took <= tolerated.max(self.reference * 13 / 10) {
             (self.run, self.queue_since) = (None, self.queue_since.filter(|_| took > tolerated));
             return;
@@ -120,5 +126,5 @@ const DELAY_MIN: Duration = Duration::from_millis(20);
 const QUEUE_MIN: Duration = Duration::from_millis(250);
 
 const IDLE_MAX: Duration = Duration::from_secs(5);
-const DRAIN_MAX: Duration = Duration::from_secs(5);
+const DRAIN_MAX: Duration = Duration::from_secs(10);
 const SHARE_MIN: Rate = Rate::percent(10);

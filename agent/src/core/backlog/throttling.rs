@@ -14,8 +14,9 @@ pub(super) struct Throttling {
     /// The consecutive samples that look like a quota, and those without a throttled call.
     partial: u32,
     clean: u32,
-    /// Since when it has been a quota, and the throttled share.
-    pub(super) quota: Option<(MonoTime, Rate)>,
+    /// The throttled share of the last sample, unless it is negligible or total.
+    pub(super) share: Option<Rate>,
+    pub(super) quota_since: Option<MonoTime>,
     /// Whether a ramp has run in this period. If that has ended, throttling does not depend on load.
     pub(super) is_tested: bool,
 }
@@ -40,7 +41,8 @@ impl Throttling {
         let share = Rate::of(self.throttled, self.calls).unwrap_or_default();
         self.partial = if (SHARE_MIN..Rate::ALL).contains(&share) { self.partial.saturating_add(1) } else { 0 };
         self.clean = if self.throttled == 0 { self.clean + 1 } else { 0 };
-        self.quota = (self.partial >= SAMPLES).then(|| (self.quota.map_or(now, |(since, _)| since), share));
+        self.share = Some(share).filter(|share| (NEGLIGIBLE..Rate::ALL).contains(share));
+        self.quota_since = (self.partial >= SAMPLES).then(|| self.quota_since.unwrap_or(now));
         (self.sample_began, self.calls, self.throttled) = (now, 0, 0);
     }
 }
@@ -48,6 +50,7 @@ impl Throttling {
 const SAMPLE_TIME: Duration = Duration::from_secs(1);
 const SAMPLE_CALLS: u64 = 20;
 const SAMPLES: u32 = 3;
+const NEGLIGIBLE: Rate = Rate::percent(10);
 
 /// A ramp tolerates 15 % of failures, so it would gain little below this.
 const SHARE_MIN: Rate = Rate::percent(25);

@@ -332,7 +332,9 @@ impl Breaker {
             self.away_since.get_or_insert(now);
         }
         if !matches!(to, StateKind::Open | StateKind::HalfOpen) {
-            self.probed = ProbeHistory::default();
+            (self.probed, self.quota_share) = (ProbeHistory::default(), None);
+        } else if let Some(ramp) = self.ramp() {
+            self.quota_share = ramp.share_after_trip();
         }
         // A recovery begins to measure after this transition, and the measurement outlasts its ramp.
         if reason != Reason::RampOver {

@@ -12,7 +12,7 @@ use super::state::State;
 use super::{Breaker, Grant, RampInputs, Settled};
 use crate::core::calls::counts::Classified;
 use crate::core::policy::{RampPlan, Rate, Recovery};
-use crate::core::reason::{Overload, Reason};
+use crate::core::reason::Reason;
 use crate::core::recovery::ramp::{CallEnd, DWELL, OverloadEntry, PeerRamp, Ramp, RampStart, RampStep};
 use crate::core::time::MonoTime;
 
@@ -82,8 +82,7 @@ impl Breaker {
         rng: &mut dyn Rng,
     ) -> Option<Notice> {
         let start = self.start_at(entry.share, back.demand + u64::from(self.before.rate), back, rng);
-        let failing = if matches!(entry.cause, Overload::Throttled { .. }) { Rate::default() } else { start.failing };
-        let ramp = Ramp::begin_overloaded(now, RampStart { before: entry.baseline, failing, ..start }, entry);
+        let ramp = Ramp::begin_overloaded(now, RampStart { before: entry.baseline, ..start }, entry);
         self.empty();
         let notice = self.enter(now, State::Ramping(Box::new(ramp)), Reason::Overloaded(entry.cause));
         self.measure_failures(now, false);
@@ -154,6 +153,7 @@ impl Breaker {
         };
         let away = self.away_since.map_or(Duration::ZERO, |since| now.since(since));
         let share = share.unwrap_or_else(|| RampStart::first_share(away, back.demand, steps.as_deref()));
+        let share = self.quota_share.map_or(share, |most| most.min(share));
         // Demand is averaged over a second at least, which understates it after a shorter outage.
         let stretch = 1_000 / u64::try_from(away.as_millis()).unwrap_or(u64::MAX).clamp(100, 1_000);
         let demand = back.demand.saturating_mul(stretch).max(self.before.rate.into());

@@ -106,7 +106,7 @@ impl Cluster {
                 wanted: service.is_wanted(now),
                 waiting: service.breaker.waits_until(now).is_some(),
                 overdue,
-                overloaded: service.breaker.ramp().is_some_and(|ramp| ramp.is_overloaded(now)),
+                overloaded: service.breaker.ramp().is_some_and(|ramp| ramp.is_overloaded()),
             },
             spans,
             stay,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::decision::NEWCOMER;
 use super::quorum::quorum;
 use super::{Authority, Cluster};
-use crate::core::backlog::OverduePeers;
+use crate::core::backlog::{Backlog, OverduePeers};
 use crate::core::digest::FailureDigest;
 use crate::core::judgement::Scope;
 use crate::core::reason::{Overload, Reason};
@@ -64,8 +64,13 @@ impl Cluster {
         let has_just_left = matches!(service.breaker.reason(), Some(Reason::RampOver | Reason::Operator(_)))
             && now.since(service.breaker.since()) < REJOIN_AFTER;
         let votes = self.votes(now, service, |digest, _| digest.flags.overloaded);
-        if authority == Authority::Advisory || has_just_left || !votes.are_quorum() {
+        if authority == Authority::Advisory || has_just_left || votes.hosts == 0 {
             return None;
+        }
+        // The first host to slow down relieves the others, and would bear a shared quota alone.
+        let throttled = service.backlogs.overload(now, Backlog::throttled);
+        if throttled.is_some() || !votes.are_quorum() {
+            return throttled;
         }
         let mut ramps = self.peer_ramps(now, &service.name);
         ramps.sort_by_key(|ramp| ramp.share);
@@ -75,8 +80,14 @@ impl Cluster {
             return Some(OverloadEntry { cause, share, ..own });
         }
         let is_new = service.is_wanted(now) && service.evidence.spans.calling_for(now) < NEWCOMER;
-        let entry =
-            OverloadEntry { cause, share, baseline: median.baseline, timeout: Duration::MAX, drain: Duration::ZERO };
+        let entry = OverloadEntry {
+            cause,
+            share,
+            baseline: median.baseline,
+            usual: median.baseline,
+            timeout: None,
+            drain: Duration::ZERO,
+        };
         (is_new && authority == Authority::Authoritative).then_some(entry)
     }
 }

@@ -23,10 +23,13 @@
 
 mod baseline;
 mod delays;
+mod drain;
 mod late_returns;
 mod level;
 mod outstanding;
+mod overload;
 mod own_delays;
+mod quota;
 mod refusals;
 mod signals;
 
@@ -38,9 +41,11 @@ use crate::core::reason::Reason;
 use crate::core::time::MonoTime;
 use baseline::RampBaseline;
 use delays::{BUCKET, BUCKETS, DELAY_NONE, DELAY_TARGET};
+use drain::Drain;
 use level::Level;
 use outstanding::{Outstanding, tolerable_latency};
 use own_delays::OwnDelays;
+use quota::QuotaTest;
 use refusals::Refusals;
 use signals::SHARE_COLD;
 
@@ -53,7 +58,8 @@ pub struct Ramp {
     start: RampStart,
     /// Set if no trip came before.
     overload: Option<OverloadEntry>,
-    /// Calls that begin earlier wait behind a queue from before the ramp, so their delay says nothing about the level.
+    drain: Option<Drain>,
+    /// The delay of calls that began earlier does not count.
     drained_at: MonoTime,
     level: Level,
     /// The level to fall back to: that of the previous stage if it was lower, because the service tolerated it.
@@ -86,6 +92,7 @@ pub struct Ramp {
     is_failing: bool,
     /// Whether the latest local failure was a throttled call.
     is_throttled: bool,
+    quota: QuotaTest,
     /// Whether a call has ended with an ignored answer or without a verdict since the last decision.
     is_answered: bool,
 }
@@ -121,22 +128,14 @@ impl Ramp {
             successes: 0,
             is_failing: false,
             is_throttled: false,
+
             is_answered: false,
             overload: None,
+            drain: None,
+            quota: QuotaTest::default(),
             drained_at: now,
             start,
         }
-    }
-
-    /// Begins near the capacity of an overloaded service, so it steers without a climb.
-    pub fn begin_overloaded(now: MonoTime, start: RampStart, entry: OverloadEntry) -> Self {
-        let drained_at = now + entry.drain;
-        Self { overload: Some(entry), drained_at, decided: drained_at, is_climbing: false, ..Self::begin(now, start) }
-    }
-
-    /// Whether it began without a trip, and still holds calls back.
-    pub fn is_overloaded(&self, now: MonoTime) -> bool {
-        self.overload.is_some() && (now < self.drained_at || self.allowed_share() < Rate::ALL)
     }
 
     /// Adds the share to the credit for one acquire. A call that the client has already picked earns full credit.
@@ -176,6 +175,7 @@ impl Ramp {
         let (baseline, tolerable) = (self.baseline.time(), self.out.tolerable);
         let target = baseline + tolerable.saturating_sub(baseline) * DELAY_TARGET / delays::TOLERABLE;
         let time = if self.start.steps.is_some() { tolerable } else { (target / 2).max(baseline * 2) };
+        let time = self.drain.and(self.overload).map_or(time, |entry| entry.usual);
         let calls = u128::from(demand) * u128::from(self.level.ppm()) * time.as_micros() / 1_000 / 1_000_000;
         // Hosts round differently, so that their limits do not all step at the same level.
         let rounding = u128::from(self.start.credit % Rate::ALL.ppm());
@@ -188,21 +188,17 @@ impl Ramp {
     /// Records a granted call. `number` must be unique in this ramp.
     pub fn granted(&mut self, now: MonoTime, number: u64, limits: CallLimits) {
         self.credit = self.credit.saturating_sub(Rate::ALL.ppm());
-        let assumed = self.overload.map(|entry| entry.timeout.max(self.baseline.time() * 2));
-        let timeout = limits.timeout.into_iter().chain(assumed.filter(|timeout| *timeout < Duration::MAX)).min();
+        let timeout = limits.timeout.into_iter().chain(self.assumed_timeout()).min();
         self.out.begin(now, number, self.baseline.time(), CallLimits { timeout, ..limits });
     }
 
-    /// Records the end of a call. Returns whether it belonged to this ramp.
+    /// Records the end of a call. Returns whether its outcome belongs to this ramp.
     pub fn ended(&mut self, now: MonoTime, number: u64, met: CallEnd) -> bool {
         let Some(call) = self.out.end(number, met) else { return false };
         self.out.late_returns.record_end();
         let (delay, took) = (call.delay(now, self.baseline.time()), now.since(call.at));
-        if call.at < self.drained_at {
-            if met != CallEnd::Success || delay >= DELAY_TARGET {
-                return true;
-            }
-            (self.drained_at, self.decided) = (call.at, self.decided.min(now));
+        if self.drain.is_some() || call.at < self.drained_at {
+            return self.end_queued(now, took, met);
         }
         let has_failed = matches!(met, CallEnd::Failure | CallEnd::Throttled);
         if has_failed {
@@ -242,7 +238,7 @@ impl Ramp {
     /// Returns the recent local delays and failures, including calls in flight.
     pub fn seen(&self, now: MonoTime) -> Delays {
         let ended = self.recent.left(now.count_of(BUCKET)).iter().fold(Delays::default(), |sum, seen| sum + *seen);
-        if self.start.guards.early_signal {
+        if self.start.guards.early_signal && self.drain.is_none() {
             ended + self.out.so_far(now, self.baseline.time(), self.drained_at)
         } else {
             ended
@@ -277,6 +273,9 @@ impl Ramp {
     pub fn look(&mut self, now: MonoTime, last_contact: &[PeerRamp]) -> Option<RampStep> {
         self.looked = now;
         self.out.look(now);
+        if self.is_draining(now) {
+            return None;
+        }
         last_contact.iter().for_each(|peer| self.baseline.lower_to(peer.baseline));
         let own = self.seen(now);
         let fresh = last_contact.iter().filter(|peer| peer.age < SPAN);
@@ -299,7 +298,7 @@ impl Ramp {
         if is_full && self.refusals.share(now) == Rate::default() {
             return Some(RampStep::Done);
         }
-        self.decide(now, own, all, self.pooled_share(own, last_contact))
+        self.decide(now, own, all, last_contact)
     }
 
     /// Returns the share of their demand that this host and its peers have sent together.
@@ -314,13 +313,15 @@ impl Ramp {
     }
 
     /// Adjusts the level once per dwell. Without any outcome yet, it waits for the calls in flight.
-    fn decide(&mut self, now: MonoTime, own: Delays, all: Delays, pooled: Rate) -> Option<RampStep> {
+    fn decide(&mut self, now: MonoTime, own: Delays, all: Delays, last_contact: &[PeerRamp]) -> Option<RampStep> {
         let has_stayed = now.since(self.stage.since) >= STAY_MAX;
-        let is_reported = all.calls() > 0 || self.is_answered || self.out.is_empty();
-        if now < self.decided + self.start.dwell || !is_reported && !has_stayed {
+        // Under a small quota, most stages would have no call.
+        let is_idle = self.out.is_empty() && !(self.is_failing && self.may_be_quota());
+        let is_reported = all.calls() > 0 || self.is_answered || is_idle;
+        if now < self.decided + self.dwell() || !is_reported && !has_stayed {
             return None;
         }
-        let is_learned = self.judge_failures(all, pooled);
+        let is_learned = self.judge_failures(own, all, last_contact);
         let fails = self.is_failing;
         self.calm = if fails || all.delay() >= DELAY_NONE { 0 } else { self.calm.saturating_add(1) };
         // The climb resumes when failures turn out not to depend on load, or when capacity is clearly back.
@@ -334,7 +335,10 @@ impl Ramp {
         } else {
             let most = match fails {
                 false => Level::UNLIMITED,
-                true if own.failed == 0 => self.level,
+                // Under a small quota, a host has few calls in a stage.
+                true if own.failed == 0 && (!self.may_be_quota() || all.failed == 0 || self.successes > 2) => {
+                    self.level
+                }
                 true => self.start.lower(self.level, Level::of(self.share()).changed_by(FAILING)),
             };
             self.next_level(all.delay(), all.calls()).min(most)
@@ -343,7 +347,9 @@ impl Ramp {
         let is_untested = self.start.steps.is_none() && !self.own_delays.was_affected && self.out.is_empty();
         let level = if is_untested { level.max(self.level.min(Level::of(SHARE_COLD))) } else { level };
         (self.decided, self.is_answered) = (now, false);
-        if self.start.steps.is_none() && level < self.level.min(Level::of(SHARE_LEAST)) {
+        let floor = (fails && self.may_be_quota()).then(|| self.quota_floor());
+        let level = floor.map_or(level, |floor| level.max(floor.min(self.level)));
+        if self.start.steps.is_none() && floor.is_none() && level < self.level.min(Level::of(SHARE_LEAST)) {
             return Some(RampStep::Failed);
         }
         let why = match level < self.level {
@@ -354,19 +360,23 @@ impl Ramp {
         if level == self.level { None } else { self.go_to(now, level, why) }
     }
 
-    /// Updates `is_failing` for a stage at this `pooled` share. Returns whether failures have just become the baseline.
-    fn judge_failures(&mut self, all: Delays, pooled: Rate) -> bool {
+    /// Updates `is_failing` for a stage. Returns whether failures have just become the baseline.
+    fn judge_failures(&mut self, own: Delays, all: Delays, last_contact: &[PeerRamp]) -> bool {
+        let pooled = self.pooled_share(own, last_contact);
         self.baseline.see(all);
         // Once begun, the cuts continue until the failures are nearly gone. Otherwise a failure rate close to the margin
         // would keep the share hovering, and never be learned.
         let fails = if self.is_failing { !self.baseline.is_restored() } else { self.baseline.is_exceeded() };
         // Peers that keep a high share must not push this one down to nothing, so twice its own share also counts.
         let share = pooled.min(Level::of(self.share()).changed_by(1_000_000).share());
-        let is_light = share <= self.start.lightest(self.is_throttled);
+        // A service that throttles says that its failures depend on load, so it takes a test to doubt that.
+        let may_be_quota = self.may_be_quota();
+        let is_light = !may_be_quota && share <= self.start.lightest();
         if is_light {
             self.baseline.learn_failures(all);
         }
-        let is_learned = fails && is_light && !self.baseline.is_exceeded();
+        let is_unrelated = may_be_quota && self.test_quota(all, last_contact);
+        let is_learned = fails && (is_light || is_unrelated) && !self.baseline.is_exceeded();
         self.is_failing = fails && !is_learned && self.successes < UNAFFECTED && !self.is_apart();
         is_learned
     }

@@ -22,6 +22,8 @@ pub(super) struct RampBaseline {
     least: Duration,
     /// The latency of the fastest local call.
     fastest: Duration,
+    /// That of the latest one.
+    pub(super) newest: Duration,
     /// The number of successful local calls.
     calls: u32,
     /// The pooled calls and failures at a low share, in thousandths. Older ones fade.
@@ -59,12 +61,9 @@ impl RampBaseline {
             time: if is_loaded { before } else { probes.max(before) },
             least: if before.is_zero() { probes / 2 } else { before },
             fastest: if is_loaded { before } else { Duration::MAX },
+            newest: Duration::ZERO,
             calls: 0,
-            light: if failing == Rate::default() {
-                (0, 0)
-            } else {
-                (LIGHT_MEMORY, LIGHT_MEMORY * u64::from(failing.ppm()) / 1_000_000)
-            },
+            light: remembered(failing),
             latest: (0, 0),
             test: None,
         }
@@ -107,9 +106,14 @@ impl RampBaseline {
         self.light = (faded(self.light.0, all.calls()), faded(self.light.1, all.failed));
     }
 
+    /// Takes a failure rate that does not depend on load as the baseline.
+    pub(super) fn accept_failures(&mut self, rate: Rate) {
+        self.light = remembered(rate);
+    }
+
     /// Records the latency of a successful local call. `is_quiet` means that the ramp is in its first stages.
     pub(super) fn took(&mut self, time: Duration, is_quiet: bool) {
-        self.fastest = self.fastest.min(time);
+        (self.fastest, self.newest) = (self.fastest.min(time), time);
         self.calls = self.calls.saturating_add(1);
         if is_quiet {
             self.lower_to(time * FASTEST_OF_MANY / 10);
@@ -143,6 +147,11 @@ impl RampBaseline {
         (self.time, self.least) = (latency, latency);
         true
     }
+}
+
+/// Returns calls and failures that stand for a known failure rate.
+fn remembered(rate: Rate) -> (u64, u64) {
+    if rate == Rate::default() { (0, 0) } else { (LIGHT_MEMORY, LIGHT_MEMORY * u64::from(rate.ppm()) / 1_000_000) }
 }
 
 impl Mean {

@@ -39,8 +39,10 @@ pub struct OverloadEntry {
     /// The estimated latency without a queue.
     pub baseline: Duration,
     /// The longest timeout to assume, so that the ramp does not aim for a latency at which calls are overdue.
-    pub timeout: Duration,
-    /// How long the existing queue takes to drain.
+    pub timeout: Option<Duration>,
+    /// The latency before the overload.
+    pub usual: Duration,
+    /// The longest wait for the existing queue to drain; zero if there is none.
     pub drain: Duration,
 }
 
@@ -84,11 +86,10 @@ impl RampStart {
         if self.steps.is_some() { Level::of(Rate::ALL) } else { Level::UNLIMITED }
     }
 
-    /// Returns the share up to which failures are taken not to depend on load. A service that throttles says that they
-    /// do, so it takes a lower share to doubt that.
-    pub(super) fn lightest(&self, is_throttled: bool) -> Rate {
+    /// Returns the share up to which failures are taken not to depend on load.
+    pub(super) fn lightest(&self) -> Rate {
         let first_step = self.steps.as_deref().and_then(<[Rate]>::first).copied().unwrap_or_default();
-        first_step.max(if is_throttled { SHARE_LIGHT_THROTTLED } else { SHARE_LIGHT.max(self.harmless) })
+        first_step.max(self.harmless).max(SHARE_LIGHT)
     }
 }
 
@@ -155,7 +156,6 @@ pub(super) const SHARE_COLD: Rate = Rate::percent(23);
 
 /// Just above the first share of a cold service.
 const SHARE_LIGHT: Rate = Rate::percent(25);
-const SHARE_LIGHT_THROTTLED: Rate = Rate::percent(5);
 
 /// Calls per 1,000 s that are safe for a service that has just answered probes at a higher rate.
 const HARMLESS: u64 = 5_000;
