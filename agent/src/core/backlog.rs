@@ -190,6 +190,11 @@ impl Backlog {
         }
     }
 
+    /// Adds an average to the baseline. It lags too much to show a queue.
+    pub fn learn_latency(&mut self, now: MonoTime, average: Duration, calls: u32) {
+        self.baseline.record_answers(now, average, calls, false);
+    }
+
     /// Whether [`Backlog::review`] or [`Backlog::overload`] may find something new.
     #[inline]
     pub fn needs_review(&self, now: MonoTime) -> bool {

@@ -44,6 +44,8 @@ pub struct Call {
     /// How long the service has asked its callers to wait.
     pub retry_after: Option<Duration>,
     pub sequence: Sequence,
+    /// Whether a proxy chose the instance. It limits only whole services, so the call belongs to its service's backlog.
+    pub is_balanced: bool,
 }
 
 /// Whether it is known that no success came between a failure and the one reported before it. Counters have no order,
@@ -66,6 +68,7 @@ impl Call {
             origin: Origin::Service,
             retry_after: None,
             sequence: Sequence::Known,
+            is_balanced: false,
         }
     }
 

@@ -63,6 +63,16 @@ impl Pair {
         Ok(())
     }
 
+    /// The model counts only completed calls. `rules/overdue.rs` covers slow calls in flight.
+    fn cancel_calls_that_could_become_slow(&mut self) -> Result<(), TestCaseError> {
+        let service = self.real.registry.services().view(S);
+        if service.is_none_or(|service| service.breaker.policy().conditions.slow_call_rate.is_none()) {
+            return Ok(());
+        }
+        let cancelled = crate::conditions::Done { outcome: Outcome::Cancelled, ms: None, special: false };
+        (0..self.model.permits.len()).try_for_each(|at| self.report(at, cancelled))
+    }
+
     fn step(&mut self, step: &Step) -> Result<(), TestCaseError> {
         let now = self.real.now;
         match step {
@@ -87,6 +97,7 @@ impl Pair {
                 self.real.lose(Holder::Connection(*holder));
             }
             Step::Wait(ms) => {
+                self.cancel_calls_that_could_become_slow()?;
                 self.real.wait_ms(*ms).advance();
                 self.model.advance(self.real.now);
             }

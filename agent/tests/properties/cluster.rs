@@ -3,12 +3,14 @@
 mod alone;
 mod application;
 mod caller_shapes;
+mod cascades;
 mod knowledge;
 mod numbers;
 mod operators;
 mod outages;
 mod outgoing;
 mod paths;
+mod pools;
 mod probing;
 mod ramps;
 mod strategies;

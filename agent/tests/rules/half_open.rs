@@ -131,7 +131,7 @@ fn who_calls_once_a_minute_gets_his_calls_through_again() {
 
 #[test]
 fn after_the_maximum_wait_it_repeats_the_last_open_time_without_growth() {
-    let mut policy = probed(Verdict::Successes(3));
+    let mut policy = Policy { adaptive_concurrency: false, ..probed(Verdict::Successes(3)) };
     policy.backoff = BackoffPlan { multiplier_milli: 2_000, max: Duration::from_secs(60), jitter: Jitter::Equal };
     policy.half_open.max_wait = Duration::from_secs(5);
     let mut stand = Stand::new(policy);

@@ -12,6 +12,7 @@ mod early_probes;
 mod half_open;
 mod inconclusive_probes;
 mod operators;
+mod overdue;
 mod overload;
 mod permits;
 mod reopening;

@@ -35,7 +35,7 @@ pub(crate) struct Stand {
     pub(crate) now: MonoTime,
     /// Who calls and reports.
     pub(crate) caller: Caller,
-    rng: Dice,
+    pub(crate) rng: Dice,
     policies: Policies,
 }
 

@@ -48,13 +48,15 @@ impl Backlog {
     /// Checks whether a call may start. A rejection has the time of the next trial, if known.
     pub fn admits(&self, now: MonoTime) -> Result<(), (Reason, Option<MonoTime>)> {
         let Some(limit) = self.limit.as_deref().filter(|limit| limit.lifted.is_none()) else { return Ok(()) };
-        let overdue = since(self.ages.overdue(), limit.from);
+        // The last trial may not be marked yet, if the caller has been silent since.
+        let on_time = since(self.ages.on_time(), now.before(self.baseline.overdue_after()));
+        let overdue = since(&self.ages.all()[..self.ages.all().len() - on_time.len()], limit.from);
         let mut room = 1 + self.answered_run / 2 + self.cancelled_run * 2;
         if matches!(limit.reason, Reason::OverdueOnPeers { .. }) && overdue.is_empty() {
             room += 1;
         }
         let next = self.next_trial(limit, overdue).filter(|at| now < *at && limit.early_trial != EarlyTrial::Due);
-        if next.is_none() && count(self.ages.on_time()) < room { Ok(()) } else { Err((limit.reason.clone(), next)) }
+        if next.is_none() && count(on_time) < room { Ok(()) } else { Err((limit.reason.clone(), next)) }
     }
 
     /// Each trial may hold a thread for good, so the waits grow with the age of the oldest overdue call. They grow

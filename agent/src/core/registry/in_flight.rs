@@ -35,6 +35,13 @@ impl Registry {
         });
     }
 
+    /// Records the average latency of answers whose outcomes have no durations.
+    pub fn learn_latency(&mut self, context: &Context<'_>, name: &str, average: Duration, calls: u32) {
+        let Some(slot) = self.services.find(name) else { return };
+        let backlog = self.services.at_mut(slot).backlogs.get_or_create(context.now, context.caller, false);
+        backlog.learn_latency(context.now, average, calls);
+    }
+
     /// Ends the call of a permit, with its outcome if there is one.
     #[inline]
     pub(super) fn end_permitted(&mut self, now: MonoTime, permit: &Permit, call: Option<&Call>) {
@@ -51,6 +58,7 @@ impl Registry {
     /// Records the outcome of calls without a permit.
     #[inline]
     pub(super) fn end_unpermitted(&mut self, context: &Context<'_>, path: Path, call: &Call, calls: u32) {
+        let path = path.slots().get(1).filter(|_| call.is_balanced).map_or(path, |slot| self.services.path(*slot));
         let (now, outcome) = (context.now, self.services.at(path.slots()[0]).breaker.policy().classify(call));
         self.update_backlogs(now, path, context.caller, |backlog, _, around| {
             if let Some(took) = call.duration {

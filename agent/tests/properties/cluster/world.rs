@@ -14,7 +14,7 @@ use breaker_agent::core::breaker::state::StateKind;
 use breaker_agent::core::cluster::peers::{Channel, PeerTimeouts};
 use breaker_agent::core::cluster::{Authority, ClusterSettings};
 use breaker_agent::core::guards::Guards;
-use breaker_agent::core::name::HostId;
+use breaker_agent::core::name::{HostId, ServiceName};
 use breaker_agent::core::outcome::Outcome;
 use breaker_agent::core::policy::{Policy, RampPlan};
 use breaker_agent::core::registry::Settings;
@@ -37,6 +37,7 @@ pub(crate) struct World {
     sent: u64,
     heard: BTreeMap<(usize, usize), MonoTime>,
     told: BTreeMap<usize, usize>,
+    published: BTreeMap<usize, Vec<ServiceName>>,
     /// When each probe was granted, by service.
     pub(crate) probes: Vec<(MonoTime, String)>,
     /// Every number that was entered, with the host.
@@ -52,6 +53,7 @@ pub(crate) fn without_ramp() -> Policy {
 enum News {
     PeerReport(PeerReport),
     Word(HostStatus),
+    Withdrawn(ServiceName),
 }
 
 pub(crate) fn id(host: usize) -> HostId {
@@ -99,6 +101,7 @@ impl World {
             sent: 0,
             heard: BTreeMap::new(),
             told: BTreeMap::new(),
+            published: BTreeMap::new(),
             probes: Vec::new(),
             entered: Vec::new(),
         }
@@ -209,6 +212,11 @@ impl World {
         let digests = registry.digests(now, 512);
         let word = registry.cluster().status();
         self.send_to_all(host, &News::Word(word));
+        let services: Vec<_> = digests.iter().map(|digest| digest.service.clone()).collect();
+        let before = self.published.insert(host, services.clone()).unwrap_or_default();
+        for healthy in before.into_iter().filter(|service| !services.contains(service)) {
+            self.send_to_all(host, &News::Withdrawn(healthy));
+        }
         for digest in digests {
             let peer_report = PeerReport { host: id(host), incarnation: 1, age: Duration::ZERO, digest };
             self.send_to_all(host, &News::PeerReport(peer_report));
@@ -247,6 +255,9 @@ impl World {
             News::PeerReport(mut peer_report) => {
                 peer_report.age += Duration::from_millis(2);
                 self.hosts[to].context(|registry, context| registry.receive(context, &peer_report, Channel::State));
+            }
+            News::Withdrawn(service) => {
+                self.hosts[to].context(|registry, context| registry.withdrawn(context, &id(from), &service));
             }
             News::Word(word) => {
                 self.hosts[to].context(|registry, context| registry.receive_status(context, &id(from), 1, word));

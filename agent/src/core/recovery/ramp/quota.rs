@@ -41,9 +41,9 @@ impl Ramp {
         unrelated.is_some()
     }
 
-    /// The share that allows a call every two seconds, or a tenth of the calls if that is less.
+    /// The share that allows one call a second, or a fifth of the calls if that is less.
     fn least_quota(&self) -> Rate {
-        self.start.harmless.times(Rate::percent(10))
+        self.start.harmless.times(Rate::percent(20))
     }
 }
 

@@ -42,7 +42,7 @@ fn any_step() -> impl Strategy<Value = Step> {
 
 fn permit(holder: Holder, until: MonoTime, is_probe: bool) -> Permit {
     Permit {
-        caller: Caller::Nobody,
+        caller: crate::core::services::users::Caller::Nobody,
         holder,
         since: MonoTime::START,
         until,
