@@ -82,8 +82,12 @@ impl Circumstances {
 }
 
 impl Backlog {
-    pub fn new(now: MonoTime, is_for_children: bool) -> Self {
-        Self { baseline: Baseline::new(now), children: is_for_children.then_some([0; 3]), ..Self::default() }
+    pub fn new(now: MonoTime, is_for_children: bool, saved_latency: Option<Duration>) -> Self {
+        Self {
+            baseline: Baseline::new(now, saved_latency),
+            children: is_for_children.then_some([0; 3]),
+            ..Self::default()
+        }
     }
 
     pub fn is_for_children(&self) -> bool {

@@ -75,6 +75,17 @@ fn calls_without_permits_count_until_their_source_is_gone() {
 }
 
 #[test]
+fn an_agent_that_restarts_during_a_hang_uses_the_saved_latency() {
+    let mut before = Stand::new(Policy::default());
+    before.call_of(S, &Call { duration: Some(Duration::from_millis(20)), ..Call::of(Outcome::Success) });
+    let services = before.registry.services();
+    let saved = services.snapshot(before.now, &services.view(S).unwrap().name).unwrap();
+    let mut after = Stand::new(Policy::default());
+    after.wait_ms(100).context(|registry, context| registry.restore(context, saved, Duration::ZERO));
+    assert_eq!(hang(&mut after, S, 20).len(), 14);
+}
+
+#[test]
 fn shadow_mode_only_counts_the_rejections() {
     let mut stand = warmed_up(Policy { enforce: Rate::percent(0), ..Policy::default() });
     assert_eq!(hang(&mut stand, S, 20).len(), 20);

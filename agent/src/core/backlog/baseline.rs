@@ -45,8 +45,9 @@ impl UsualLatency {
 }
 
 impl Baseline {
-    pub(super) fn new(now: MonoTime) -> Self {
-        Self { first_call: now, ..Self::default() }
+    /// A saved mean latency applies until the first calls are measured.
+    pub(super) fn new(now: MonoTime, saved: Option<Duration>) -> Self {
+        Self { first_call: now, latency: saved.map(|mean| UsualLatency::new(mean, mean * 2)), ..Self::default() }
     }
 
     pub(super) fn overdue_after(&self) -> Duration {
@@ -94,7 +95,7 @@ impl Baseline {
 
     /// Ends the initial measurement, if it has a result.
     pub(super) fn settle(&mut self) {
-        if !self.is_settled && self.latency.is_some() {
+        if !self.is_settled && self.sample.latencies.total() >= ANSWERS_MIN {
             (self.is_settled, self.sample) = (true, Sample::default());
         }
     }

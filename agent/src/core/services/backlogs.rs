@@ -18,6 +18,8 @@ pub struct Backlogs {
     pub peers: Option<OverduePeers>,
     /// The number of peers with overdue calls at the last review, even below a quorum.
     pub overdue_peers: u32,
+    /// The mean latency before a restart of the agent.
+    pub saved_latency: Option<Duration>,
     pub review_at: Option<MonoTime>,
 }
 
@@ -31,7 +33,7 @@ impl Backlogs {
     pub fn get_or_create(&mut self, now: MonoTime, caller: Caller, is_for_children: bool) -> &mut Backlog {
         let index = self.find(caller, is_for_children).unwrap_or_else(|| {
             self.each.reserve_exact(1);
-            self.each.push((caller, Backlog::new(now, is_for_children)));
+            self.each.push((caller, Backlog::new(now, is_for_children, self.saved_latency)));
             self.each.len() - 1
         });
         &mut self.each[index].1
