@@ -194,6 +194,10 @@ defaults:
     # call asks the agent.
     max_concurrent: off
 
+    # Limits calls while earlier ones are overdue, and reduces the traffic to an
+    # overloaded service, both without a trip. It needs no timeout or pool size.
+    adaptive_concurrency: on
+
     # The share of rejections that is enforced. The other calls are allowed and
     # counted as "would have rejected". 0% is shadow mode: it tests a policy
     # without affecting calls, and applies to a path regardless of its
@@ -249,7 +253,7 @@ defaults:
       # The share of calls that failed, on this host or pooled in the cluster.
       #   error_rate: 50%  # default
       # The share of calls, including failed ones, that took longer than
-      # slow_call_duration.
+      # slow_call_duration. A call in flight counts once it is that old.
       slow_call_rate: off
       slow_call_duration: 5s
       # The share of calls that timed out.

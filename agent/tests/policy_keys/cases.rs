@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use crate::run::{NEVER, Run};
 use crate::scenarios::{
     DEAD, DEAD_IN_ALL_POOLS, DOWN_FOR_1S, DOWN_THEN_CANCELLED, DOWN_THEN_HANGS, FAILS_30_PERCENT, FAILS_60_PERCENT,
-    FAILS_80_PERCENT, RETRY_AFTER_3S, Scenario, TAKES_500MS, TIMES_OUT_30_PERCENT,
+    FAILS_80_PERCENT, HANGS, RETRY_AFTER_3S, Scenario, TAKES_500MS, TIMES_OUT_30_PERCENT,
 };
 
 pub(crate) struct Case {
@@ -314,6 +314,38 @@ pub(crate) const CASES: &[Case] = &[
         three_hosts: [10..=70, exactly(1_000)],
     },
     Case {
+        setting: "adaptive_concurrency: off",
+        beside: "",
+        scenario: HANGS,
+        measure: Run::first_rejection,
+        one_host: [500..=700, NOT_AT_ALL],
+        three_hosts: [500..=700, NOT_AT_ALL],
+    },
+    Case {
+        setting: "adaptive_concurrency: off",
+        beside: "failure_threshold: 5, recovery_mode: fixed, ramp: off, max_concurrent: 5000",
+        scenario: HANGS,
+        measure: Run::first_rejection,
+        one_host: [500..=700, NOT_AT_ALL],
+        three_hosts: [500..=700, NOT_AT_ALL],
+    },
+    Case {
+        setting: "failure_criteria.sustained: 3s",
+        beside: "",
+        scenario: HANGS,
+        measure: Run::first_rejection,
+        one_host: [500..=700, 3_500..=3_700],
+        three_hosts: [500..=700, 3_500..=3_700],
+    },
+    Case {
+        setting: "enforce: 0%",
+        beside: "",
+        scenario: HANGS,
+        measure: Run::first_rejection,
+        one_host: [500..=700, NOT_AT_ALL],
+        three_hosts: [500..=700, NOT_AT_ALL],
+    },
+    Case {
         setting: "enforce: 50%",
         beside: "",
         scenario: DEAD,
@@ -428,9 +460,10 @@ pub(crate) const CASES: &[Case] = &[
         three_hosts: [3..=6, 20..=23],
     },
     // An opening does not wait for probes that hang.
+    // Overdue probes would delay the next ones, whatever their lease.
     Case {
         setting: "half_open.permit_lease: 2s",
-        beside: "",
+        beside: "adaptive_concurrency: off",
         scenario: DOWN_THEN_HANGS,
         measure: Run::allowed_calls,
         one_host: [13..=20, 25..=35],
@@ -438,7 +471,8 @@ pub(crate) const CASES: &[Case] = &[
     },
     Case {
         setting: "half_open.permit_lease: 2s",
-        beside: FIXED_1S_ADVISORY,
+        beside: "recovery_timeout: 1s, backoff: {multiplier: 1, jitter: none}, cluster: {authority: advisory}, \
+                 adaptive_concurrency: off",
         scenario: DOWN_THEN_HANGS,
         measure: Run::allowed_calls,
         one_host: [exactly(13), exactly(25)],
@@ -454,7 +488,7 @@ pub(crate) const CASES: &[Case] = &[
     },
     Case {
         setting: "half_open.after_max_wait: closed",
-        beside: "recovery_timeout: 1s, half_open: {max_wait: 2s}",
+        beside: "recovery_timeout: 1s, half_open: {max_wait: 2s}, adaptive_concurrency: off",
         scenario: DOWN_THEN_HANGS,
         measure: Run::allowed_calls,
         one_host: [10..=70, 500..=900],

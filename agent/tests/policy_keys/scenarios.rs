@@ -21,6 +21,7 @@ pub(crate) const FAILS_80_PERCENT: Scenario = lasting(10, |_, calls| fails_if(ca
 pub(crate) const TIMES_OUT_30_PERCENT: Scenario =
     lasting(10, |_, calls| if calls % 10 < 3 { taking(10, Outcome::Timeout) } else { success() });
 pub(crate) const TAKES_500MS: Scenario = lasting(10, |_, _| taking(500, Outcome::Success));
+pub(crate) const HANGS: Scenario = lasting(10, |_, _| taking(60_000, Outcome::Timeout));
 pub(crate) const RETRY_AFTER_3S: Scenario =
     lasting(10, |_, _| Call { retry_after: Some(Duration::from_secs(3)), ..failure() });
 pub(crate) const DOWN_THEN_HANGS: Scenario =

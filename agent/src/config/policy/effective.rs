@@ -66,6 +66,7 @@ impl Effective {
         layer.jitter = unwritten(policy.backoff.jitter);
         layer.timeout = unwritten(policy.timeout);
         layer.max_concurrent = unwritten(policy.max_concurrent.map(Count));
+        layer.adaptive_concurrency = unwritten(policy.adaptive_concurrency);
         layer.enforce = unwritten(policy.enforce);
         layer.global = unwritten(policy.is_global);
         layer.detection = unwritten(policy.detection);
@@ -109,7 +110,7 @@ fn policy(layer: &Layer) -> Policy {
         exceptions: or(&layer.exceptions, default.exceptions),
         ignore: or(&layer.ignore, default.ignore),
         recovery,
-        adaptive_concurrency: true,
+        adaptive_concurrency: or(&layer.adaptive_concurrency, default.adaptive_concurrency),
         degraded_mode: or(&layer.degraded_mode, recovery == Recovery::Adaptive && !layer.sets_a_threshold()),
         recovery_timeout,
         backoff: BackoffPlan {

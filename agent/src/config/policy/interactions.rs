@@ -59,7 +59,7 @@ impl Interactions<'_> {
         candidates.filter_map(|(key, text)| Some(Note { key: key?, text })).collect()
     }
 
-    fn local_notes(&self) -> [(Option<WrittenKey>, &'static str); 6] {
+    fn local_notes(&self) -> [(Option<WrittenKey>, &'static str); 7] {
         let (layer, policy) = (&self.layer, self.policy);
         let shadow = written_key(&layer.enforce, &["enforce"]).filter(|_| policy.enforce == Rate::percent(0));
         [
@@ -77,6 +77,11 @@ impl Interactions<'_> {
             (
                 shadow.filter(|_| policy.timeout.is_some()),
                 "is 0%, so timeout ends no calls; longer calls still count as timeouts",
+            ),
+            (
+                written_key(&layer.slow_call_duration, &["failure_criteria", "slow_call_duration"])
+                    .filter(|_| layer.slow_call_rate.is_none()),
+                "only counts slow calls; set slow_call_rate to trip on them",
             ),
         ]
     }

@@ -125,6 +125,7 @@ layer! {
     ignore: Vec<Kind> = ["ignore"];
     timeout: Option<Duration> = ["timeout"];
     max_concurrent: Option<Calls> = ["max_concurrent"];
+    adaptive_concurrency: bool = ["adaptive_concurrency"];
     enforce: Rate = ["enforce"];
     global: bool = ["global"];
     detection: Option<Sensitivity> = ["detection"];

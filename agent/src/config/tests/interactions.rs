@@ -36,6 +36,9 @@ const NOTES: &[(&str, &[&str])] = &[
     ),
     ("{enforce: 1%, timeout: 1s, max_concurrent: 5}", &[]),
     ("{failure_criteria: {error_rate: off}, degraded_mode: on}", &["failure_criteria.error_rate is off"]),
+    ("{failure_criteria: {slow_call_duration: 1s}}", &["failure_criteria.slow_call_duration only counts"]),
+    ("{failure_criteria: {slow_call_duration: 1s, slow_call_rate: 50%}}", &[]),
+    ("{ramp: off}", &[]),
     ("{sliding_window: {size: 65s}}", &[]),
     ("{sliding_window: {size: 66s}}", &["sliding_window.size is too long to pool"]),
     ("{sliding_window: {size: 5}}", &[]),
@@ -47,6 +50,7 @@ const NOTES: &[(&str, &[&str])] = &[
 fn check_and_show_explain_the_side_effects_of_each_key() {
     for (keys, expected) in NOTES {
         let config = load(&format!("circuit_breaker: {keys}"));
+        assert!(policy(&config, "any").adaptive_concurrency, "{keys}");
         let notes = config.notes();
         assert_eq!(notes.len(), expected.len(), "{keys}: {notes:#?}");
         for (note, beginning) in notes.iter().zip(*expected) {

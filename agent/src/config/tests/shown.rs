@@ -40,6 +40,7 @@ circuit_breaker:
   ignore: []                                    # default
   timeout: off                                  # default
   max_concurrent: off                           # default
+  adaptive_concurrency: true                    # default
   enforce: 100%                                 # default
   global: false                                 # default
   detection: fixed                              # default
