@@ -178,6 +178,7 @@ func (q *question) giveUp() {
 // receive handles a line from the agent.
 func (l *link) receive(line fields) {
 	var q *question
+	var toConfirm []*tally
 	l.mutex.Lock()
 	l.linesReceived.Add(1)
 	l.problem = ""
@@ -186,6 +187,10 @@ func (l *link) receive(line fields) {
 		if t != nil {
 			t.decision.Store(line.decision())
 			t.timeout.Store(int64(line.terms().timeout))
+		}
+	case "heartbeat":
+		for _, each := range l.tallies {
+			toConfirm = append(toConfirm, each)
 		}
 	case "forget":
 		if t != nil {
@@ -197,6 +202,9 @@ func (l *link) receive(line fields) {
 		}
 	}
 	l.mutex.Unlock()
+	for _, t := range toConfirm {
+		t.confirmInFlight()
+	}
 	if q != nil && !q.isClosed.Swap(true) {
 		q.answer <- line
 	} else if q != nil && line.text(0) == "granted" {

@@ -42,8 +42,15 @@ type grant struct {
 	terms   *terms
 	ledger  ledger
 	began   time.Duration // Zero if the call is not timed.
-	isUsed  atomic.Bool
+	state   atomic.Int32
 }
+
+// The states of a grant.
+const (
+	grantWaiting int32 = iota
+	grantResting       // Its call is open, but is not reported as in flight.
+	grantUsed
+)
 
 // ledger receives the outcomes of one service.
 type ledger interface {
@@ -79,7 +86,7 @@ func (s *Service) Acquire(ctx context.Context) (*Permit, error) {
 		}
 		return p, nil
 	} else if g != nil {
-		if p.pending == nil && g.terms.isPermit && !g.isUsed.Load() {
+		if p.pending == nil && g.terms.isPermit && g.state.Load() != grantUsed {
 			p.sampled = g.terms.share
 		}
 		g.settle(p.pending)
@@ -168,6 +175,7 @@ func (p *Permit) takeBack(wasLent bool, inner held, call ended, hasInnerFailure 
 	case inner.grant != p.grant:
 		p.held = held{grant: inner.grant, sampled: inner.sampled}
 	}
+	p.grant.setResting(p.pending != nil)
 	return true
 }
 
@@ -192,13 +200,20 @@ func (g *grant) covers(service string, earlier *ended) bool {
 	if earlier != nil && (!g.terms.isPermit || g.terms.mayRetry || earlier.Result == Abandoned) {
 		return false
 	}
-	return g.service == service && !g.isUsed.Load() && (g.terms.isPermit || g.ledger.isCurrent(g.terms))
+	return g.service == service && g.state.Load() != grantUsed && (g.terms.isPermit || g.ledger.isCurrent(g.terms))
 }
 
 // settle reports a call, or returns the grant unused.
 func (g *grant) settle(call *ended) {
+	if g == nil {
+		return
+	}
+	before := g.state.Swap(grantUsed)
+	if before == grantResting {
+		g.tally().addInFlight(1)
+	}
 	switch {
-	case g == nil || g.isUsed.Swap(true):
+	case before == grantUsed:
 	case call == nil:
 		g.ledger.report(g.terms, ended{Outcome: Outcome{Result: Cancelled}})
 	default:

@@ -16,13 +16,13 @@ type provisional struct {
 }
 
 // ExpectStream marks the call as a stream, which may be healthy and send nothing. If the service is recovering and has
-// not responded after a second, the permit is returned, so that another call can probe.
+// not responded after a second, the permit is returned, so that another call can probe. It does not count as in flight.
 func (p *Permit) ExpectStream() {
 	p.watch(Cancelled)
 }
 
 // Responded records that a successful response has begun. If the service is recovering and the call is still open after
-// a second, it counts as a success.
+// a second, it counts as a success. It no longer counts as in flight.
 func (p *Permit) Responded() {
 	p.watch(Success)
 }
@@ -49,6 +49,9 @@ func (p *Permit) watch(result Result) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 	p.provisional = call
+	if !p.hasEnded {
+		p.grant.setResting(true)
+	}
 	if g := p.grant; g.isRecovering() {
 		time.AfterFunc(streamWait, func() {
 			p.mutex.Lock()
@@ -58,6 +61,15 @@ func (p *Permit) watch(result Result) {
 				g.settle(&call.ended)
 			}
 		})
+	}
+}
+
+// reading counts the call as in flight again, because the caller waits for the body.
+func (p *Permit) reading() {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	if !p.hasEnded {
+		p.grant.setResting(false)
 	}
 }
 
@@ -77,6 +89,17 @@ func (p *Permit) noteHang(result Result) {
 	}
 	if t := p.grant.tally(); t != nil && now()-p.provisional.since >= streamWait {
 		t.streamsHangUntil.Store(int64(now() + hangMemory))
+	}
+}
+
+// setResting sets whether the call is open without waiting for the service. The agent would take it for a hang.
+func (g *grant) setResting(isResting bool) {
+	switch t := g.tally(); {
+	case t == nil || g.terms.isPermit:
+	case isResting && g.state.CompareAndSwap(grantWaiting, grantResting):
+		t.addInFlight(-1)
+	case !isResting && g.state.CompareAndSwap(grantResting, grantWaiting):
+		t.addInFlight(1)
 	}
 }
 

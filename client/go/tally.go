@@ -148,6 +148,19 @@ func (t *tally) update(change func()) {
 	t.list()
 }
 
+func (t *tally) addInFlight(calls int64) {
+	t.update(func() { t.inFlight += calls })
+}
+
+// confirmInFlight repeats the count of calls in flight. They age only while the agent knows that this process runs.
+func (t *tally) confirmInFlight() {
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
+	if t.inFlight > 0 {
+		t.list()
+	}
+}
+
 func (t *tally) list() {
 	if !t.isListed {
 		t.isListed = true
@@ -162,7 +175,7 @@ func (t *tally) drain(batch []byte) ([]byte, int64) {
 	t.endRun()
 	allowed, calls := t.allowed.Swap(0), t.callCount
 	t.inFlight += allowed
-	batch = fmt.Appendf(batch, "used\t%s\t%d\t%d\t%d\t%d\t%d\n", t.name, allowed, t.rejected, t.inFlight, t.fallbacks, t.answered)
+	batch = fmt.Appendf(batch, "used\t%s\t%d\t%d\t%d\t%d\t%d\n", t.name, allowed, t.rejected, max(t.inFlight, 0), t.fallbacks, t.answered)
 	batch = append(batch, t.lines...)
 	t.link.unsentLines.Add(-t.lineCount)
 	t.isListed, t.lines, t.lineCount, t.callCount, t.rejected, t.fallbacks, t.answered = false, nil, 0, 0, 0, 0, 0

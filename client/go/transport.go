@@ -116,6 +116,7 @@ type body struct {
 }
 
 func (b *body) Read(buffer []byte) (int, error) {
+	b.permit.reading()
 	b.isReading.Store(true)
 	defer b.isReading.Store(false)
 	n, err := b.ReadCloser.Read(buffer)

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use self::cold_box::ColdBox;
-use crate::wire::{DRILL, Evidence, Failure, Rejection, State, Word, page_nanos};
+use crate::wire::{DRILL, Evidence, Failure, Rejection, Retry, State, Word, page_nanos};
 
 /// Why a request to the agent failed. After [`AskError::Late`] and [`AskError::NoAgent`] the agent may have processed
 /// it; after the others nothing has changed.
@@ -155,15 +155,15 @@ impl Rejected {
     }
 
     /// Returns whether a concurrency limit of this process or host refused the call. That says nothing about the
-    /// service.
+    /// service. It is false for a rejection with the code `calls_overdue`.
     #[must_use]
     pub fn is_saturated(&self) -> bool {
         match self.by.get() {
             Some(RejectedBy::Saturated(_)) => true,
             Some(RejectedBy::Agent(rejection)) => rejection.reason.code == "max_concurrent",
             Some(RejectedBy::NoAgent(_)) => false,
-            // The page refuses a closed service only for its concurrency limit.
-            None => self.state() == State::Closed,
+            // The page refuses a closed service only for a limit. That on overdue calls also forbids retries.
+            None => self.word.decision().is_some_and(|of| of.state == State::Closed && of.retry == Retry::Yes),
         }
     }
 
@@ -225,9 +225,8 @@ impl std::fmt::Display for Rejected {
             Some(RejectedBy::Saturated(most)) => {
                 return write!(f, "the call is rejected: the limit on calls in flight ({most}) is reached");
             }
-            None if self.is_saturated() => {
-                return f
-                    .write_str("the call is rejected: the agent did not confirm a slot under max_concurrent in time");
+            None if self.state() == State::Closed => {
+                return f.write_str("the call is rejected: the agent did not confirm a slot for the call in time");
             }
             None => {
                 if let Some(why) = reasons::of(self.word) {

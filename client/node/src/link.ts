@@ -168,6 +168,8 @@ export class Link implements Agent, Listener, Outbox {
       tally.timeoutMs = tally.decision.terms.timeoutMs;
     } else if (verb === "forget" && tally) {
       tally.decision = undefined;
+    } else if (verb === "heartbeat") {
+      for (const each of this.tallies.values()) each.confirmInFlight();
     } else if (["granted", "rejected", "error", "synced"].includes(verb)) {
       const question = this.questions[this.answered++];
       if (question?.resolve) question.resolve(line);

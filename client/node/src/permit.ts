@@ -24,6 +24,7 @@ export interface Agent {
 export interface Ledger {
   readonly name: string;
   report(terms: Terms, outcome: Outcome, tookMs: number): void;
+  addInFlight?(calls: number): void;
   isCurrent(terms: Terms): boolean;
   /** Whether these are the terms of a probe or of a call in a ramp. */
   isRecovering(terms: Terms): boolean;
@@ -37,6 +38,7 @@ const HANG_MEMORY_MS = 25_000;
 /** The right to report one call. */
 export class Grant {
   isUsed = false;
+  private isResting = false;
 
   constructor(
     readonly ledger: Ledger,
@@ -55,8 +57,16 @@ export class Grant {
     return ledger.name === service && !this.isUsed && (terms.isPermit || ledger.isCurrent(terms));
   }
 
+  /** Sets whether the call is open without waiting for the service. The agent would take it for a hang. */
+  setResting(isResting: boolean): void {
+    if (isResting === this.isResting || this.isUsed || this.terms.isPermit) return;
+    this.isResting = isResting;
+    this.ledger.addInFlight?.(isResting ? -1 : 1);
+  }
+
   /** Reports a call, or returns the grant unused. */
   settle(call: Ended | undefined): void {
+    this.setResting(false);
     if (!this.isUsed) this.ledger.report(this.terms, call?.outcome ?? CANCELLED, call?.tookMs ?? 0);
     this.isUsed = true;
   }
@@ -136,6 +146,8 @@ export class Permit {
     const { grant } = this;
     if (this.hasEnded || !grant) return;
     const call = this.endedNow(outcome);
+    // A body is read ahead, so it always waits for the service.
+    grant.setResting(outcome === CANCELLED);
     const release = (): void => {
       if (performance.now() >= grant.ledger.streamsHangUntil) grant.settle(call);
     };
@@ -207,6 +219,7 @@ export class Permit {
     if (hasFailed) this.hold(undefined, undefined, 0);
     else if (call.outcome.result !== "cancelled") this.hold(grant, call, 0);
     else if (grant !== this.grant) this.hold(grant, undefined, inner.sampled);
+    this.grant?.setResting(this.pending !== undefined);
     return !hasFailed;
   }
 

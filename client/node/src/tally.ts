@@ -61,6 +61,16 @@ export class Tally implements Ledger {
     return this.counts;
   }
 
+  addInFlight(calls: number): void {
+    this.changing();
+    this.inFlight += calls;
+  }
+
+  /** Repeats the count of calls in flight. They age only while the agent knows that this process runs. */
+  confirmInFlight(): void {
+    if (this.inFlight > 0) this.changing();
+  }
+
   isCurrent(terms: Terms): boolean {
     return !this.decision || this.decision.terms.ticket === terms.ticket;
   }

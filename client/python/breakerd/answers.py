@@ -115,8 +115,12 @@ def _aiohttp_response(answer: Any, permit: Permit) -> Any:
 
 
 def _coroutine(answer: Any, permit: Permit) -> Any:
+    async def run() -> Any:
+        permit._set_resting(False)
+        return await awaited(answer, permit)
+
     permit._watch(NOT_MADE)
-    coroutine: Any = awaited(answer, permit)
+    coroutine: Any = run()
     # Python's "never awaited" warning must name the application's coroutine.
     coroutine.__name__, coroutine.__qualname__ = answer.__name__, answer.__qualname__
     return coroutine
@@ -226,7 +230,6 @@ class _StandIn:
         self._answer = answer
         self._permit = permit
         self._entered: object = None
-        permit._rest()
         permit._watch(NOT_MADE)
 
     def __getattr__(self, name: str) -> Any:

@@ -105,6 +105,7 @@ class SharedPermit:
             if not is_separate:
                 self._is_lent = True
                 if permit is not None and _covers(permit, pending, target):
+                    permit._set_resting(False)
                     return permit._on_same_terms(self._take_back, monotonic_ns())
                 self._permit = self._pending = None
                 self._is_handing_over |= pending is None and permit is not None and permit._is_tracked
@@ -144,6 +145,12 @@ class SharedPermit:
             permit, (outcome, took_us, kind, origin, _) = self._permit, self._pending or call
         permit._release((outcome, kind, origin), took_us)
 
+    def set_resting(self, is_resting: bool) -> None:
+        """Passes on whether the outer guard waits for the service, unless an inner guard makes or has made the call."""
+        with _lock[0]:
+            if self._permit is not None and not self._is_lent:
+                self._permit._set_resting(is_resting or self._pending is not None)
+
     def _acquire(self, service: Nestable, parent: Nestable | None) -> Permit:
         try:
             return _acquire_inside(_related(self._outer, self._service.path), service, parent)
@@ -158,6 +165,7 @@ class SharedPermit:
             if call[0] != CANCELLED:
                 self._pending = call
             if call[0] not in FAILURES and not self._has_ended:
+                self.set_resting(False)
                 return
             permit, pending, self._permit, self._pending = self._permit, self._pending, None, None
         _settle(permit, pending)

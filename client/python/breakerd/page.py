@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterator
 from time import monotonic, monotonic_ns
 from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeVar, cast
 
-from .outcomes import ABANDONED, CANCELLED, IGNORED, SERVICE, SUCCESS, TIMEOUT
+from .outcomes import ABANDONED, CANCELLED, FAILURE, IGNORED, SERVICE, SUCCESS, TIMEOUT
 from .permit import IN_FLIGHT, Call, Permit, Target, enclosing, set_enclosing
 from .wire import CALL_US_MAX, LATE, Answer
 
@@ -119,8 +119,12 @@ class Turn:
         return permit
 
     def under_way(self) -> int:
-        """Returns the number of calls in flight."""
-        return calls_of([self.moment, self.resting, *self.past])
+        """Returns the number of calls that wait for the service."""
+        return calls_of([self.moment, *self.past])
+
+    def is_used(self) -> bool:
+        """Returns whether any call is unfinished or unreported."""
+        return bool(calls_of([self.moment, self.resting, *self.past]) or self.begun or self.ended)
 
     def pass_time(self) -> None:
         """Starts a new moment periodically, to track how long calls have been in flight."""
@@ -144,9 +148,11 @@ class Turn:
         elif tally.slow_us is not None or outcome == ABANDONED:
             self.ended.append(call)
         else:
-            # Equal outcomes are reported as one entry, so only a timeout keeps its latency, to two digits.
-            timeout_us = round(took_us, 2 - len(str(took_us))) if took_us and outcome == TIMEOUT else None
-            self.ended.append((outcome, timeout_us and min(timeout_us, CALL_US_MAX), kind, origin, classes))
+            # Equal outcomes are reported as one entry, so only timeouts and failures that may have been overdue keep their
+            # latency, to two digits.
+            is_timed = outcome == TIMEOUT or (outcome == FAILURE and (took_us or 0) >= OVERDUE_MIN_US)
+            kept_us = round(took_us, 2 - len(str(took_us))) if took_us and is_timed else None
+            self.ended.append((outcome, kept_us and min(kept_us, CALL_US_MAX), kind, origin, classes))
         if outcome not in (SUCCESS, IGNORED, CANCELLED):
             tally.session.tell_at_once(tally.path)
         elif tally.has_left:
@@ -162,6 +168,7 @@ class PagePermit(Permit):
     _turn: Turn
     _began: int
     _is_tracked = False
+    _lender = None
     _probe = None
 
     @property
@@ -209,13 +216,20 @@ class PagePermit(Permit):
         turn = self._turn
         return bool((turn.words[turn.index] ^ turn.word) >> GENERATION_AT)
 
-    def _rest(self) -> None:
-        if isinstance(self._moment, Moment):
-            self._moment = self._turn.resting
+    def _set_resting(self, is_resting: bool) -> None:
+        turn = self._turn
+        if self._moment is IN_FLIGHT:
+            Permit._set_resting(self, is_resting)
+        elif is_resting and self._moment is not None:
+            self._moment = turn.resting
+        elif self._moment is turn.resting:
+            self._moment = turn.moment
+            if turn.tally.has_left:
+                turn.tally.session.wake()
 
     def _wait(self) -> None:
+        self._set_resting(False)
         if isinstance(self._moment, Moment):
-            self._moment = self._turn.moment
             self._began = monotonic_ns()
 
 
@@ -276,7 +290,7 @@ class Tally:
             elif decided >> TENANT_AT == self.tenant:
                 late += over
             turn.pass_time()
-            if (self.has_left or decided != turn.word) and not (turn.under_way() or turn.begun or turn.ended):
+            if (self.has_left or decided != turn.word) and not turn.is_used():
                 self._turns.remove(turn)
         rejected = len(taken(self.refused))
         if granted or rejected:
@@ -293,6 +307,10 @@ class Tally:
     def under_way(self) -> int:
         """Returns the number of calls in flight."""
         return sum(turn.under_way() for turn in tuple(self._turns))
+
+    def is_done(self) -> bool:
+        """Returns whether it has left the page, and has nothing more to report."""
+        return self.has_left and not self._turns
 
     def waiting(self, moment: int) -> tuple[int, int]:
         """Returns how many calls have waited since before `moment`, and the latest time one of them can have begun."""
@@ -409,6 +427,7 @@ _kept = [Moment()]
 KEPT = _references([*_kept])
 
 MOMENT = 250_000_000  # Nanoseconds. A quarter of the time after which a waiting call is reported.
+OVERDUE_MIN_US = 500_000  # The agent takes no shorter call for overdue.
 CLOCKS_APART = 2_000_000_000  # Nanoseconds.
 # Latencies reported for a run of successes. Each costs microseconds, so there are many only if the policy judges them.
 SAMPLES_MAX, JUDGED_SAMPLES_MAX = 8, 32

@@ -21,6 +21,7 @@ from .outcomes import (
     GOOD,
     HOST,
     IGNORED,
+    NOT_MADE,
     SERVICE,
     SUCCESS,
     THROTTLED,
@@ -70,6 +71,7 @@ class Permit:
         "_call_timeout",
         "_guarded",
         "_is_tracked",
+        "_lender",
         "_may_retry",
         "_moment",
         "_probe",
@@ -103,6 +105,7 @@ class Permit:
         self._is_tracked = is_tracked  # Whether the agent holds a record of this permit.
         self._moment: object = IN_FLIGHT  # None once the call has ended.
         self._scope: Scope | None = None
+        self._lender: Permit | None = None  # The permit on which an inner guard runs.
 
     @property
     def guarded(self) -> bool:
@@ -182,6 +185,8 @@ class Permit:
         """Sets the outcome so far of a call that may stay open. During recovery, it is reported after a second."""
         since = monotonic_ns()
         self._watched_since: int | None = since
+        if outcome is NOT_MADE:
+            self._set_resting(True)
         if self._probe is not None and self._moment is not None:
             # A dropped permit must be released at once.
             timer.schedule(functools.partial(_release_if_unchanged, weakref.ref(self), since, outcome, took_us))
@@ -299,11 +304,12 @@ class Permit:
         """Moves the right to report into a new permit, which this one can lend."""
         grant = self._on_same_terms(None, self._began)
         grant._tell, grant._is_tracked, self._tell = self._tell, self._is_tracked, None
+        grant._lender = self._lender
         return grant
 
     def _on_same_terms(self, tell: Callable[[Call], None] | None, began: int | None) -> Permit:
         permit = Permit(tell, began, self.may_retry, self.call_timeout, target=self._service())
-        permit._guarded, permit._probe = self.guarded, self._probe
+        permit._guarded, permit._probe, permit._lender = self.guarded, self._probe, self
         return permit
 
     def _is_outdated(self) -> bool:
@@ -314,11 +320,18 @@ class Permit:
         """Returns the call's duration so far, or None if it is not timed."""
         return None if self._began is None else microseconds_since(self._began)
 
-    def _rest(self) -> None:
-        """Marks the caller as not waiting for the service: it has not started yet, or is processing the answer."""
+    def _set_resting(self, is_resting: bool) -> None:
+        """Sets whether the call is open without waiting for the service. The agent would take it for a hang."""
+        if self._moment is None:
+            return
+        if self._scope is not None and self._scope.shared is not None:
+            self._scope.shared.set_resting(is_resting)
+        elif self._lender is not None:
+            self._lender._set_resting(is_resting)
 
     def _wait(self) -> None:
-        """Marks the caller as waiting again."""
+        """Marks the caller as waiting for a call that starts only now."""
+        self._set_resting(False)
 
 
 class Shared(Protocol):
@@ -326,6 +339,7 @@ class Shared(Protocol):
 
     def end(self, call: Call) -> None: ...
     def release(self, call: Call) -> None: ...
+    def set_resting(self, is_resting: bool) -> None: ...
 
 
 class Scope:
@@ -385,7 +399,7 @@ class Reading:
         self._outcome = outcome  # The outcome unless reading fails.
         self._took_us: int | None = None
         self._asked = monotonic_ns()
-        permit._rest()
+        permit._set_resting(True)
 
     @classmethod
     def of_status(cls, permit: Permit, status: int, headers: object) -> Reading:
@@ -412,6 +426,7 @@ class Reading:
     @contextmanager
     def piece(self) -> Iterator[None]:
         """Guards a read. An exception fails the call, but a reader that stops early does not."""
+        self._permit._set_resting(False)
         self.ask()
         try:
             yield
@@ -432,7 +447,7 @@ class Reading:
         """Notes that a piece has arrived."""
         if self._took_us is None:
             self._took_us = microseconds_since(self._asked)
-            self._permit._rest()
+            self._permit._set_resting(True)
             self._permit._watch(self._outcome, self._took_us)
 
     def __del__(self) -> None:

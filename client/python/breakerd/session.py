@@ -430,7 +430,12 @@ class Session:
                     self._send_backlog()
                 self._watch_beat()
                 pause = TELLING_MIN if has_news or pause is None else min(2 * pause, TELLING_MAX)
-                if not self._owed and all(tally.has_left for tally in self._all_tallies()):
+                # A permit that is dropped wakes nobody, so calls in flight are polled.
+                if (
+                    not self._owed
+                    and not any(self._under_way.values())
+                    and all(tally.has_left for tally in self._all_tallies())
+                ):
                     pause = None
         with self._lock:
             for then in self._owed.values():
@@ -465,7 +470,7 @@ class Session:
                 self._waiting[path] = calls
                 for_ms = (monotonic_ns() - max(until for _, until in waits)) // 1_000_000
                 waiting.append((pack("tnn", path, calls, for_ms if calls else 0), 0))
-            if all(tally.has_left for tally in tallies) and not under_way:
+            if all(tally.is_done() for tally in tallies) and not under_way:
                 for of_paths in (self._tallies, self._under_way, self._waiting):
                     of_paths.pop(path, None)
         reports = taken(self._reports)

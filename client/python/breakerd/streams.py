@@ -30,9 +30,11 @@ class GeneratorReading(Reading):
 
     def ask(self) -> None:
         """A prompt generator keeps its permit while the reader waits for the first item."""
+        super().ask()
         if self._took_us is None and _is_prompt.get(self._source):
             self._permit._unwatch()
-        super().ask()
+        elif self._took_us is None:
+            self._permit._set_resting(True)
 
     def hear(self) -> None:
         """Learns how long the first item takes."""

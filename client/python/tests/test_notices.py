@@ -98,9 +98,9 @@ class Quiet(Stage):
             client = self.client(agent)
             service = client.service("payments")
             first = self.by_page(service)
-            hanging = service.acquire()
+            unread = service.call(lambda: (item for item in "ab"))
             wait_for("the thread to sleep", lambda: service.placed is None and waits[-1] is None)
-            hanging.success()
+            self.assertEqual(list(unread), ["a", "b"])
             agent.counted("payments", first + 1)
             wait_for("the thread to sleep again", lambda: waits[-1] is None)
 

@@ -45,6 +45,8 @@ struct StreamingCall {
     content: BodyKind,
     /// Whether any of the body has arrived.
     has_begun: bool,
+    /// Whether it is left out of the calls in flight: until a read waits, or for good if it may be a gRPC stream.
+    is_resting: bool,
     /// Since when the reader has been waiting for more.
     waiting: Option<Instant>,
     /// Expires when a gRPC call counts as an established stream.
@@ -76,11 +78,13 @@ pub(crate) fn guard<B>(answer: Response<B>, report: CallReport, held: HeldPermit
         None
     } else {
         let headers_us = if content == BodyKind::Grpc { held.so_far(Outcome::Success).duration_us } else { None };
-        let (held, timer) = watch(held, Outcome::Success);
+        let (mut held, timer) = watch(held, Outcome::Success);
+        held.set_resting(true);
         Some(StreamingCall {
             held: Some(held),
             content,
             has_begun: false,
+            is_resting: true,
             waiting: None,
             established: None,
             headers_us,
@@ -132,6 +136,9 @@ impl<B: Body> GuardedBody<B> {
         let Some(call) = this.call.as_mut() else { return frame };
         let report = match &frame {
             Poll::Pending => {
+                if call.content == BodyKind::Plain {
+                    call.end_rest();
+                }
                 call.waiting.get_or_insert_with(Instant::now);
                 call.poll_established(context);
                 return frame;
@@ -192,7 +199,17 @@ impl StreamingCall {
         }
     }
 
+    #[inline]
+    fn end_rest(&mut self) {
+        if let Some(held) = &mut self.held
+            && std::mem::take(&mut self.is_resting)
+        {
+            held.set_resting(false);
+        }
+    }
+
     fn end(&mut self, report: CallReport) {
+        self.end_rest();
         if let Some(held) = self.held.take() {
             if let Some(waited) = self.hung_for() {
                 note_hang(held.entry(), report.outcome, waited);
@@ -210,10 +227,11 @@ impl StreamingCall {
     fn poll_established(&mut self, context: &mut Context<'_>) {
         if self.held.is_some() && self.content == BodyKind::Grpc && self.has_begun && Handle::try_current().is_ok() {
             let timer = self.established.get_or_insert_with(|| Box::pin(sleep(ESTABLISHED_AFTER)));
-            if timer.as_mut().poll(context).is_ready()
-                && let Some(held) = self.held.take()
-            {
-                held.established(self.served());
+            if timer.as_mut().poll(context).is_ready() {
+                self.end_rest();
+                if let Some(held) = self.held.take() {
+                    held.established(self.served());
+                }
             }
         }
     }

@@ -60,13 +60,16 @@ pub(crate) fn note_hang(entry: &ServiceEntry, outcome: Outcome, waited: Duration
 }
 
 impl ExpectedStream {
-    /// Watches a request if it is for a stream.
+    /// Watches a request if it is for a stream, which does not count as in flight.
     #[inline]
     pub(crate) fn begin(held: HeldPermit, is_stream: bool) -> (HeldPermit, Option<Box<Self>>) {
         if !is_stream {
             return (held, None);
         }
-        let (held, timer) = watch(held, Outcome::Cancelled);
+        let Some(client) = held.entry().client() else { return (held, None) };
+        let mut permit = held.into_permit(&client);
+        permit.set_resting(true);
+        let (held, timer) = watch(permit.into(), Outcome::Cancelled);
         let entry = Arc::clone(held.entry());
         (held, Some(Box::new(Self { entry, since: Instant::now(), outcome: Outcome::Abandoned, _watch: timer })))
     }

@@ -45,6 +45,8 @@ struct BoxedPermit {
     client: Client,
     entry: Arc<ServiceEntry>,
     grant: GrantSource,
+    /// Whether the entry counts this call as resting.
+    is_resting: bool,
 }
 
 #[derive(Debug)]
@@ -75,6 +77,9 @@ enum Recipient {
 /// Takes the outcome of a call in place of the agent.
 pub(crate) trait Delegate: std::fmt::Debug + Send + Sync {
     fn report(self: Box<Self>, call: CallReport);
+
+    /// See [`Permit::set_resting`].
+    fn set_resting(&mut self, _is_resting: bool) {}
 
     /// Like `report`, but the outcome does not wait for an enclosing guard, which may run for as long as a stream.
     #[cfg(any(feature = "reqwest", feature = "tower"))]
@@ -244,6 +249,18 @@ impl<'s> Permit<'s> {
         pass.is_ok_and(|pass| !entry.still_counts(pass))
     }
 
+    /// Sets whether the call of an owned permit is open without waiting for the service. The agent would take it for a
+    /// hang.
+    pub(crate) fn set_resting(&mut self, is_resting: bool) {
+        let PermitKind::Boxed(boxed) = &mut self.0 else { return };
+        let Some(boxed) = boxed.get_mut() else { return };
+        match &mut boxed.grant {
+            GrantSource::Passed(_) => boxed.set_resting(is_resting),
+            GrantSource::Asked(AgentGrant { recipient: Recipient::Guard(guard), .. }) => guard.set_resting(is_resting),
+            GrantSource::Asked(_) | GrantSource::Ended => {}
+        }
+    }
+
     /// Converts to a permit without a borrow.
     #[inline]
     pub(crate) fn into_held(self) -> HeldPermit {
@@ -257,7 +274,12 @@ impl<'s> Permit<'s> {
     }
 
     fn boxed(client: &Client, entry: &Arc<ServiceEntry>, grant: GrantSource) -> Self {
-        Self(PermitKind::Boxed(ColdBox::new(BoxedPermit { client: client.clone(), entry: Arc::clone(entry), grant })))
+        Self(PermitKind::Boxed(ColdBox::new(BoxedPermit {
+            client: client.clone(),
+            entry: Arc::clone(entry),
+            grant,
+            is_resting: false,
+        })))
     }
 
     /// Converts to a permit that holds its own client handle, and so can move into another task or a struct.
@@ -512,6 +534,15 @@ impl HeldPermit {
             && (!permit.may_retry() || matches!(state, Some(wire::State::HalfOpen | wire::State::Ramping)))
     }
 
+    /// Like [`Permit::set_resting`], but the caller must undo each rest exactly once before the call ends.
+    #[inline]
+    pub(crate) fn set_resting(&mut self, is_resting: bool) {
+        match self {
+            Self::Passed(passage) => passage.entry().count_resting(is_resting),
+            Self::Boxed(permit) => permit.set_resting(is_resting),
+        }
+    }
+
     /// Returns a report with the call's duration so far, if it is timed.
     pub(crate) fn so_far(&self, outcome: Outcome) -> CallReport {
         let took = match self {
@@ -565,8 +596,15 @@ impl AgentGrant {
 }
 
 impl BoxedPermit {
+    fn set_resting(&mut self, is_resting: bool) {
+        if std::mem::replace(&mut self.is_resting, is_resting) != is_resting {
+            self.entry.count_resting(is_resting);
+        }
+    }
+
     /// Ends the call. `reported` is `None` if the permit was dropped.
     fn end(&mut self, reported: Option<CallReport>) {
+        self.set_resting(false);
         match std::mem::replace(&mut self.grant, GrantSource::Ended) {
             GrantSource::Passed(pass) => match reported {
                 Some(call) => pass.report(&self.entry, call),

@@ -365,6 +365,18 @@ impl ServiceEntry {
         here.add(&here.stripe.ended_otherwise, 1);
     }
 
+    /// Counts a page-admitted call that stops or resumes waiting for the service. It must resume before it ends.
+    #[inline]
+    pub(crate) fn count_resting(&self, is_resting: bool) {
+        let here = self.stripes.here();
+        here.add(&here.stripe.resting, if is_resting { 1 } else { 1_u64.wrapping_neg() });
+    }
+
+    /// Returns the number of open calls that do not wait for the service.
+    pub(crate) fn resting(&self) -> u64 {
+        self.stripes.resting()
+    }
+
     /// Returns whether the breaker is still in the state that admitted the call.
     #[inline(always)]
     pub(crate) fn still_counts(&self, pass: Pass) -> bool {

@@ -117,7 +117,13 @@ impl ReportBatcher {
     /// Checks the agent's heartbeat and returns the reports that are due.
     pub(crate) fn look(&mut self, now: Instant, beat: u64) -> Vec<Request> {
         match self.beat {
-            Some((before, since)) if before == beat && now - since >= BEAT_MAX => self.leave_page(),
+            Some((before, since)) if before == beat && now - since >= BEAT_MAX => {
+                let withdrawals = self.withdraw_in_flight();
+                self.leave_page();
+                if !withdrawals.is_empty() {
+                    return withdrawals;
+                }
+            }
             Some((before, _)) if before == beat => {}
             _ => self.beat = Some((beat, now)),
         }
@@ -138,11 +144,12 @@ impl ReportBatcher {
                 watched.called = now;
                 watched.entry.refill_samples();
             }
+            let not_waiting = sums.ended() + watched.entry.resting();
             // A call that ran while the counts were read may be counted as ended but not as granted.
-            let mut under_way = count(sums.granted.saturating_sub(sums.ended())).min(CALLS_IN_FLIGHT_MAX);
-            let out = watched.lasting.look(now, sums.granted, sums.ended());
+            let mut under_way = count(sums.granted.saturating_sub(not_waiting)).min(CALLS_IN_FLIGHT_MAX);
+            let out = watched.lasting.look(now, sums.granted, not_waiting);
             // The slot may have been reassigned; the next call then requests a new one.
-            let stays = (now - watched.called < IDLE_MAX || under_way > 0) && watched.entry.has_slot();
+            let stays = (now - watched.called < IDLE_MAX || sums.granted > sums.ended()) && watched.entry.has_slot();
             if !stays {
                 watched.entry.stop_watching();
                 under_way = 0;
@@ -184,6 +191,15 @@ impl ReportBatcher {
         let outcomes_queued: u64 = self.outcomes_queued.iter().map(|entry| u64::from(entry.repeat)).sum();
         self.leave_page();
         counted + outcomes_queued
+    }
+
+    /// Reports no calls in flight. The connection may outlast the agent's pause, and stale counts would look like a hang.
+    fn withdraw_in_flight(&mut self) -> Vec<Request> {
+        let none =
+            |of: &WatchedService| Used { service: of.entry.path().to_owned(), granted: 0, rejected: 0, under_way: 0 };
+        let used: Vec<Used> = self.watched.iter().filter(|of| of.reported_in_flight > 0).map(none).collect();
+        self.out += used.len().div_ceil(USED_MAX);
+        used.chunks(USED_MAX).map(|services| Request::TellUsed { services: services.to_vec() }).collect()
     }
 
     fn leave_page(&mut self) {

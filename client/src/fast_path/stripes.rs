@@ -8,9 +8,9 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// One thread's counters for one service, in one cache line.
+/// One thread's counters for one service. A plain call writes only the first cache line.
 #[derive(Debug, Default)]
-#[repr(align(64))]
+#[repr(C, align(64))]
 pub(crate) struct Stripe {
     /// Calls that the page admitted.
     pub(crate) granted: AtomicU64,
@@ -26,6 +26,8 @@ pub(crate) struct Stripe {
     /// Successes that were slow.
     pub(crate) slow: AtomicU64,
     pub(crate) slow_nanos: AtomicU64,
+    /// Open calls that do not wait for the service. Another thread may subtract them, so only the sum has a meaning.
+    pub(crate) resting: AtomicU64,
 }
 
 /// The sums of all stripes.
@@ -66,8 +68,17 @@ impl Stripes {
     }
 
     pub(crate) fn sums(&self) -> Sums {
-        let stripes = self.own.iter().filter_map(OnceLock::get).map(|stripe| &**stripe);
-        stripes.chain([&self.shared]).fold(Sums::default(), |sums, stripe| sums.plus(stripe))
+        self.all().fold(Sums::default(), Sums::plus)
+    }
+
+    /// A call that moves between threads during the read can make the sum negative, which counts as zero.
+    pub(crate) fn resting(&self) -> u64 {
+        let sum = self.all().map(|stripe| stripe.resting.load(Ordering::Relaxed)).fold(0, u64::wrapping_add);
+        sum.cast_signed().max(0).cast_unsigned()
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Stripe> {
+        self.own.iter().filter_map(OnceLock::get).map(|stripe| &**stripe).chain([&self.shared])
     }
 }
 

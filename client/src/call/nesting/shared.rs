@@ -132,6 +132,8 @@ impl SharedPermit {
             let (permit, pending) = (sharing.permit.take(), sharing.pending.take());
             drop(sharing);
             settle(permit, pending);
+        } else {
+            sharing.set_resting(false);
         }
     }
 
@@ -141,6 +143,15 @@ impl SharedPermit {
 
     fn sharing(&self) -> MutexGuard<'_, Sharing> {
         self.sharing.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Sharing {
+    /// A call whose inner guard has ended no longer waits for the service.
+    fn set_resting(&mut self, is_resting: bool) {
+        if let Some(permit) = &mut self.permit {
+            permit.set_resting(is_resting || self.pending.is_some());
+        }
     }
 }
 
@@ -168,6 +179,14 @@ impl Loan {
 }
 
 impl Delegate for Loan {
+    fn set_resting(&mut self, is_resting: bool) {
+        match &mut self.role {
+            Role::Borrower => self.shared.sharing().set_resting(is_resting),
+            Role::Separate(Some(permit)) => permit.set_resting(is_resting),
+            Role::Separate(None) | Role::Reported => {}
+        }
+    }
+
     fn report(mut self: Box<Self>, call: CallReport) {
         if is_failure(&call) {
             self.shared.note_inner_failure();
@@ -208,6 +227,13 @@ impl Drop for Loan {
 }
 
 impl Delegate for Lender {
+    fn set_resting(&mut self, is_resting: bool) {
+        let mut sharing = self.0.sharing();
+        if !sharing.is_lent {
+            sharing.set_resting(is_resting);
+        }
+    }
+
     fn report(self: Box<Self>, call: CallReport) {
         let mut sharing = self.0.sharing();
         sharing.has_ended = true;

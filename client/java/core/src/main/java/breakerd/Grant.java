@@ -5,7 +5,10 @@ import java.util.concurrent.atomic.AtomicIntegerFieldUpdater;
 
 /** The right to report one call. */
 final class Grant {
-  private static final AtomicIntegerFieldUpdater<Grant> USES = AtomicIntegerFieldUpdater.newUpdater(Grant.class, "uses");
+  private static final AtomicIntegerFieldUpdater<Grant> STATE = AtomicIntegerFieldUpdater.newUpdater(Grant.class, "state");
+  private static final int WAITING = 0;
+  private static final int RESTING = 1;
+  private static final int USED = 2;
 
   final Terms terms;
 
@@ -16,7 +19,7 @@ final class Grant {
   final long waitNanos;
 
   final Ledger ledger;
-  private volatile int uses;
+  private volatile int state;
 
   /** Receives the outcomes of one service. */
   interface Ledger {
@@ -25,6 +28,8 @@ final class Grant {
     void report(Terms terms, Outcome outcome, long tookNanos);
 
     boolean isCurrent(Terms terms);
+
+    default void addInFlight(int calls) {}
 
     default boolean isRecovering() {
       return false;
@@ -62,7 +67,7 @@ final class Grant {
   }
 
   boolean isUsed() {
-    return uses != 0;
+    return state == USED;
   }
 
   /** Returns whether it is for a probe or for a call in a ramp. */
@@ -70,8 +75,19 @@ final class Grant {
     return terms.isPermit() && (!terms.mayRetry() || ledger.isRecovering());
   }
 
+  /** Sets whether the call is open without waiting for the service. The agent would take it for a hang. */
+  void setResting(boolean isResting) {
+    if (!terms.isPermit() && STATE.compareAndSet(this, isResting ? WAITING : RESTING, isResting ? RESTING : WAITING)) {
+      ledger.addInFlight(isResting ? -1 : 1);
+    }
+  }
+
   void settle(Ended call) {
-    if (USES.compareAndSet(this, 0, 1)) {
+    int before = STATE.getAndSet(this, USED);
+    if (before == RESTING) {
+      ledger.addInFlight(1);
+    }
+    if (before != USED) {
       ledger.report(terms, call.outcome(), call.tookNanos());
     }
   }

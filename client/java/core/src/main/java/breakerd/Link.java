@@ -168,6 +168,7 @@ final class Link implements Agent, Connection.Listener {
           question.tally().report(line.terms(), Outcome.CANCELLED, 0);
         }
       }
+      case "heartbeat" -> tallies.values().forEach(Tally::confirmInFlight);
       default -> {}
     }
     if (hasWarned.get() && hasWarned.getAndSet(false)) {

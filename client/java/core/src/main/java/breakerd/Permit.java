@@ -76,7 +76,7 @@ public final class Permit {
 
   /**
    * Marks the call as a stream, which may be healthy and send nothing. If the service is recovering and has not responded
-   * after a second, the permit is returned, so that another call can probe.
+   * after a second, the permit is returned, so that another call can probe. It does not count as in flight.
    */
   public void expectStream() {
     watch(Outcome.CANCELLED);
@@ -84,10 +84,15 @@ public final class Permit {
 
   /**
    * Records that a successful response has begun. If the service is recovering and the call is still open after a second,
-   * it counts as a success.
+   * it counts as a success. It does not count as in flight until {@link #reading}.
    */
   public void responded() {
     watch(Outcome.SUCCESS);
+  }
+
+  /** Records that the caller begins to read the response, and so waits for the service again. */
+  public synchronized void reading() {
+    setResting(false);
   }
 
   /** Ends the call of a stream as a success. A probe does not wait for an enclosing guard, which may run as long. */
@@ -134,6 +139,12 @@ public final class Permit {
     return new Ended(outcome, began == 0 ? 0 : Math.max(System.nanoTime() - began, 1));
   }
 
+  private void setResting(boolean isResting) {
+    if (!hasEnded && grant != null) {
+      grant.setResting(isResting);
+    }
+  }
+
   private boolean holdsRecovery() {
     return !hasEnded && grant != null && grant.isRecovering();
   }
@@ -141,6 +152,7 @@ public final class Permit {
   private synchronized void watch(Outcome outcome) {
     Provisional watched = new Provisional(endedNow(outcome), System.nanoTime());
     provisional = watched;
+    setResting(true);
     if (holdsRecovery()) {
       CompletableFuture.delayedExecutor(STREAM_WAIT_NANOS, TimeUnit.NANOSECONDS, Runnable::run).execute(() -> release(watched));
     }
@@ -216,6 +228,7 @@ public final class Permit {
     } else if (returned != grant) {
       hold(returned, null, inner.sampled);
     }
+    setResting(pending != null);
     return !hasFailed;
   }
 

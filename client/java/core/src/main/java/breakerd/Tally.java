@@ -85,6 +85,19 @@ final class Tally implements Grant.Ledger {
   }
 
   @Override
+  public synchronized void addInFlight(int calls) {
+    inFlight += calls;
+    list();
+  }
+
+  /** Repeats the count of calls in flight. They age only while the agent knows that this process runs. */
+  synchronized void confirmInFlight() {
+    if (inFlight > 0) {
+      list();
+    }
+  }
+
+  @Override
   public boolean isCurrent(Terms terms) {
     Decision current = decision;
     return current == null || current.terms().ticket().equals(terms.ticket());
@@ -140,7 +153,7 @@ final class Tally implements Grant.Ledger {
     endRun();
     long calls = allowed.getAndSet(0);
     inFlight += calls;
-    final String line = Protocol.line("used", name, calls, rejected, inFlight, fallbacks, answered);
+    final String line = Protocol.line("used", name, calls, rejected, Math.max(inFlight, 0), fallbacks, answered);
     rejected = 0;
     fallbacks = 0;
     answered = 0;

@@ -37,6 +37,7 @@ record ObservedResponse(ClientHttpResponse response, Permit permit) implements C
 
   @Override
   public InputStream getBody() throws IOException {
+    permit.reading();
     return new FilterInputStream(observe(response::getBody)) {
       @Override
       public int read() throws IOException {
