@@ -2,7 +2,8 @@
 //!
 //! A proxy obeys the same decisions as a client. Envoy asks before each call (`admission`), HAProxy polls for a share
 //! (`guidance`), and nginx reads shares from files (`gates`) and reports when a call starts (`watched`). All report
-//! calls that they have already made (`reports`), which an application may report too (`dedup`).
+//! calls that they have already made (`reports`), which an application may report too (`dedup`). HAProxy and Envoy also
+//! show the calls that still wait (`stalls`).
 //!
 //! A proxy acts as the user that runs it, so one user's logs cannot get another user's calls refused.
 
@@ -12,11 +13,13 @@ mod dedup;
 mod gates;
 mod guidance;
 mod reports;
+mod stalls;
 mod streams;
 mod values;
 mod watched;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::breaker::Admission;
 use super::name::ServiceName;
@@ -29,12 +32,15 @@ use super::time::MonoTime;
 use compliance::Compliance;
 use dedup::ServiceBalance;
 use gates::GateState;
+use stalls::Stalls;
 use streams::Streams;
 use watched::WatchedCalls;
 
 pub use compliance::ProxyState;
 pub use dedup::reported_calls;
-pub use values::{Gates, Guidance, ObservedCalls, ProxyId, ProxyKind, ProxyRefusal, ProxyVerdict, Target, WatchedCall};
+pub use values::{
+    Gates, Guidance, ObservedCalls, ProxyId, ProxyKind, ProxyRefusal, ProxyVerdict, Target, WaitingCalls, WatchedCall,
+};
 
 /// What is known of the proxies and their calls.
 #[derive(Clone, Debug, Default)]
@@ -44,6 +50,7 @@ pub struct Proxies {
     /// By top-level service.
     balances: BTreeMap<ServiceName, ServiceBalance>,
     streams: Streams,
+    stalls: Stalls,
     /// When HAProxy last asked for each top-level service or one of its instances.
     checked: BTreeMap<ServiceName, MonoTime>,
     gates: GateState,
@@ -74,6 +81,12 @@ pub trait Breakers {
 
     /// Records identical calls that had no permit.
     fn report_unasked(&mut self, now: MonoTime, proxy: ProxyId, service: &str, call: &Call, calls: u32);
+
+    /// Records that the number of waiting calls without a permit has changed, or still holds. The oldest end first.
+    fn track_waiting(&mut self, now: MonoTime, proxy: ProxyId, service: &str, before: u32, after: u32);
+
+    /// Records the average latency of calls that are reported without durations.
+    fn learn_latency(&mut self, now: MonoTime, proxy: ProxyId, service: &str, average: Duration, calls: u32);
 
     /// Records demand for a service, and the calls that the proxy has refused. Returns `false` if the service is not
     /// admitted.
@@ -109,9 +122,14 @@ impl Proxies {
         self.compliance(proxy).obeyed();
     }
 
+    /// Makes the next request for the gates scan all services.
+    pub fn expire_gates(&mut self) {
+        self.gates.scanned = None;
+    }
+
     /// When [`ProxyHandler::settle`] must be called next.
     pub fn deadline(&self) -> Option<MonoTime> {
-        self.watched.deadline().into_iter().chain(self.streams.deadline()).min()
+        self.watched.deadline().into_iter().chain(self.streams.deadline()).chain(self.stalls.sweep_at).min()
     }
 
     fn compliance(&mut self, proxy: ProxyId) -> &mut Compliance {
@@ -123,6 +141,7 @@ impl ProxyHandler<'_> {
     /// Counts the watched and deferred calls whose deadline has passed.
     pub fn settle(&mut self, now: MonoTime) {
         self.settle_watched(now);
+        self.sweep_stalls(now);
         while let Some((proxy, calls)) = self.proxies.streams.take_due(now) {
             self.take_batch(now, proxy, &top(calls.target.service.clone()), vec![calls]);
         }
@@ -144,6 +163,12 @@ impl dyn Breakers + '_ {
 /// outcomes never is, because it relies on other users to find an outage.
 fn is_unaffected(now: MonoTime, caller: Caller, view: &Service) -> bool {
     view.exempts(caller) && view.users.good_calls(now, caller) > 0
+}
+
+/// Whether overdue calls limit this user's calls, or would limit its first ones because peers report them.
+fn has_overdue_limit(caller: Caller, view: &Service) -> bool {
+    let is_bound = || view.backlogs.peers.is_some_and(|peers| peers.is_binding);
+    view.may_limit() && view.backlogs.get(caller, false).map_or_else(is_bound, |backlog| backlog.limit().is_some())
 }
 
 /// The top-level service of a path.

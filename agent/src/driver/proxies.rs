@@ -7,6 +7,7 @@ use breaker_client::wire::{self, Hold, Pick, Receipt, Response};
 
 use super::convert::answers;
 use super::{Asker, Driver};
+use crate::core::backlog::InFlightChange;
 use crate::core::name::ServiceName;
 use crate::core::outcome::Call;
 use crate::core::policy::PolicyResolver;
@@ -41,6 +42,11 @@ impl Driver {
                 Some(call) => handler.take_once(now, proxy, permit, call),
                 None => {}
             },
+            ProxyMail::Waiting(services) => {
+                for (service, calls) in services {
+                    handler.take_waiting(now, proxy, &service, calls);
+                }
+            }
             ProxyMail::Started(call) => handler.start_watched(now, proxy, call),
             ProxyMail::Ended(call, attempts) => handler.end_watched(now, proxy, call, all(attempts)),
             ProxyMail::Applied => handler.proxies.obeyed(proxy),
@@ -108,6 +114,20 @@ impl Breakers for Driver {
 
     fn report_unasked(&mut self, now: MonoTime, proxy: ProxyId, service: &str, call: &Call, calls: u32) {
         self.report_entry(now, as_user(proxy), service, call, calls, &mut Receipt::default()).ok();
+    }
+
+    fn track_waiting(&mut self, now: MonoTime, proxy: ProxyId, service: &str, before: u32, after: u32) {
+        let (registry, mut context) = self.engine.context_for(now, proxy.caller());
+        if after < before {
+            registry.drop_in_flight(&mut context, service, before - after);
+        } else if after > 0 {
+            registry.track_in_flight(&mut context, service, InFlightChange { began: after - before, ended: 0 });
+        }
+    }
+
+    fn learn_latency(&mut self, now: MonoTime, proxy: ProxyId, service: &str, average: Duration, calls: u32) {
+        let (registry, context) = self.engine.context_for(now, proxy.caller());
+        registry.learn_latency(&context, service, average, calls);
     }
 
     fn record_demand(&mut self, now: MonoTime, proxy: ProxyId, service: &str, refused: u32) -> bool {

@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 
 use crate::core::name::ServiceName;
 use crate::core::outcome::Sequence;
-use crate::core::proxy::{Gates, Guidance, ProxyVerdict, Target, WatchedCall};
+use crate::core::proxy::{Gates, Guidance, ProxyVerdict, Target, WaitingCalls, WatchedCall};
 
 /// A question or a report of a proxy.
 #[derive(Debug)]
@@ -24,6 +24,8 @@ pub enum ProxyMail {
     Gated(BTreeMap<ServiceName, u32>),
     /// How many errors each of HAProxy's backends has answered by itself. While it is restricted, these are refusals.
     Refused(BTreeMap<ServiceName, u32>),
+    /// The changes in the calls that wait for a response.
+    Waiting(BTreeMap<ServiceName, WaitingCalls>),
     /// A call with a permit has ended.
     Permitted(PermittedCall),
     /// nginx is forwarding a stream, or a call to a restricted service.

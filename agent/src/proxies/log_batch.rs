@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::attempt::Attempt;
 use crate::core::name::ServiceName;
-use crate::core::proxy::{ProxyId, ProxyKind, WatchedCall};
+use crate::core::proxy::{ProxyId, ProxyKind, WaitingCalls, WatchedCall};
 use crate::counters::Counters;
 use crate::mail::{Mail, PermittedCall, ProxiedCalls, ProxyMail};
 
@@ -45,6 +45,8 @@ pub enum LogEntry {
     Permitted(PermittedCall),
     /// nginx has read a gate, and refused a call to this service if there is one.
     Gated(Option<ServiceName>),
+    /// An attempt without a permit has waited a second or more for its response.
+    Waiting(ServiceName, WaitingCalls),
     Started(WatchedCall),
     Ended(WatchedCall, Vec<ProxiedCalls>),
 }
@@ -89,6 +91,7 @@ impl ProxyLog {
                     self.counters.proxy_logs_dropped.add((!is_added).into());
                 }
                 LogEntry::Gated(service) => self.batch(uid).await.add_gated(service),
+                LogEntry::Waiting(service, calls) => self.batch(uid).await.add_waiting(service, calls),
                 LogEntry::Permitted(call) => self.send(uid, ProxyMail::Permitted(call)).await,
                 LogEntry::Started(call) => self.send(uid, ProxyMail::Started(call)).await,
                 LogEntry::Ended(call, attempts) => self.send(uid, ProxyMail::Ended(call, attempts)).await,
@@ -122,12 +125,15 @@ impl ProxyLog {
 
     /// Sends all batches. A user is forgotten after an empty one.
     pub async fn flush(&mut self) {
-        for (uid, Gathered { calls, gated, .. }) in std::mem::take(&mut self.batches) {
+        for (uid, Gathered { calls, gated, waiting, .. }) in std::mem::take(&mut self.batches) {
             if !calls.is_empty() {
                 self.batches.insert(uid, Gathered::default());
             }
             if let Some(refused) = gated {
                 self.send(uid, ProxyMail::Gated(refused)).await;
+            }
+            if !waiting.is_empty() {
+                self.send(uid, ProxyMail::Waiting(waiting)).await;
             }
             self.send(uid, ProxyMail::Calls(calls)).await;
         }
@@ -144,6 +150,7 @@ struct Gathered {
     since_failure: usize,
     /// Refused calls by service; `None` unless the proxy reads the gates.
     gated: Option<BTreeMap<ServiceName, u32>>,
+    waiting: BTreeMap<ServiceName, WaitingCalls>,
 }
 
 impl Gathered {
@@ -165,6 +172,12 @@ impl Gathered {
             self.since_failure = self.calls.len();
         }
         true
+    }
+
+    fn add_waiting(&mut self, service: ServiceName, calls: WaitingCalls) {
+        if self.waiting.len() < DIFFERENT_MAX || self.waiting.contains_key(&service) {
+            self.waiting.entry(service).or_default().merge(calls);
+        }
     }
 
     fn add_gated(&mut self, refused: Option<ServiceName>) {

@@ -3,6 +3,7 @@
 mod asking;
 mod envoy;
 mod ground;
+mod hangs;
 mod haproxy;
 mod mesh;
 mod nginx;

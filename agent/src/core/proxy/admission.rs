@@ -1,10 +1,10 @@
 //! Decides on one call of a proxy that asks before it forwards.
 //!
-//! For a healthy service the decision is a lookup. During probing and the ramp each call needs a permit, or every host
-//! would send all its traffic. A proxy that logs no outcomes is refused during probing, because an unreported probe
-//! counts as failed.
+//! For a healthy service the decision is a lookup. During probing, a ramp or a limit each call needs a permit, or every
+//! host would send all its traffic. A proxy that logs no outcomes is refused during probing, because an unreported
+//! probe counts as failed.
 
-use super::values::{Guidance, ProxyId, ProxyVerdict};
+use super::values::{Guidance, ProxyId, ProxyVerdict, WaitingCalls};
 use super::{ProxyHandler, ShareApplied};
 use crate::core::breaker::state::StateKind;
 use crate::core::name::ServiceName;
@@ -15,9 +15,15 @@ use crate::core::time::MonoTime;
 impl ProxyHandler<'_> {
     pub fn admit(&mut self, now: MonoTime, proxy: ProxyId, service: &ServiceName, is_logged: bool) -> ProxyVerdict {
         let allowed = ProxyVerdict::Allowed { permit: None };
-        let Some(Guidance { state, refusal, enforced, .. }) = self.guide(now, proxy, service) else { return allowed };
+        // Envoy logs a waiting call only at first, so its questions keep a stall current.
+        self.take_waiting(now, proxy, service, WaitingCalls::default());
+        let Some(Guidance { state, refusal, enforced, is_limited, .. }) = self.guide(now, proxy, service) else {
+            return allowed;
+        };
         match state {
-            StateKind::Closed | StateKind::Disabled | StateKind::MetricsOnly if refusal.is_none() => return allowed,
+            StateKind::Closed | StateKind::Disabled | StateKind::MetricsOnly if refusal.is_none() && !is_limited => {
+                return allowed;
+            }
             // The call would be a probe, unless the policy does not enforce its refusal.
             StateKind::Open | StateKind::HalfOpen if !is_logged && refusal.is_none() => {
                 return if enforced == Rate::ALL { ProxyVerdict::Refused { retry_after: None } } else { allowed };

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::values::{Gates, ProxyId, ProxyKind};
-use super::{Breakers, ProxyHandler, is_unaffected};
+use super::{Breakers, ProxyHandler, has_overdue_limit, is_unaffected};
 use crate::core::breaker::Admission;
 use crate::core::breaker::state::StateKind;
 use crate::core::name::ServiceName;
@@ -23,7 +23,7 @@ pub(super) struct GateState {
     /// The services that were restricted at the last scan.
     restricted: BTreeSet<ServiceName>,
     /// The number of events at that scan, and its time.
-    scanned: Option<(u64, MonoTime)>,
+    pub(super) scanned: Option<(u64, MonoTime)>,
     /// When each user's nginx last logged a call.
     users: BTreeMap<ProxyId, MonoTime>,
 }
@@ -68,7 +68,12 @@ impl ProxyHandler<'_> {
     /// Records the errors that HAProxy has answered by itself as refusals, for the services that are restricted.
     pub fn take_backend_errors(&mut self, now: MonoTime, proxy: ProxyId, errors: &BTreeMap<ServiceName, u32>) {
         for (service, calls) in errors {
-            if self.breakers.services().view(service.as_str()).is_some_and(is_tripped) {
+            if self
+                .breakers
+                .services()
+                .view(service.as_str())
+                .is_some_and(|view| is_tripped(view) || has_overdue_limit(proxy.caller(), view))
+            {
                 self.breakers.record_demand(now, proxy, service.as_str(), *calls);
             }
         }
@@ -79,8 +84,9 @@ impl ProxyHandler<'_> {
 /// its first call makes this host track it.
 fn restricted(breakers: &dyn Breakers) -> BTreeSet<ServiceName> {
     let (services, peers) = (breakers.services(), breakers.registry().peers());
-    let tripped = services.views_after(None).filter(|view| is_tripped(view));
-    let tracked = tripped.flat_map(|view| services.views_from(view.name.as_str())).map(|view| &view.name);
+    let is_limited = |view: &Service| view.backlog_reason().is_some() || view.backlogs.peers.is_some();
+    let refusing = services.views_after(None).filter(|view| is_tripped(view) || is_limited(view));
+    let tracked = refusing.flat_map(|view| services.views_from(view.name.as_str())).map(|view| &view.name);
     let untracked = peers.services_after(None).filter(|name| services.view(name.as_str()).is_none());
     let is_instance =
         |name: &ServiceName| name.as_str().rsplit_once('/').is_some_and(|(_, last)| last.parse::<SocketAddr>().is_ok());
@@ -94,11 +100,21 @@ fn is_tripped(view: &Service) -> bool {
 fn allowed_share(breakers: &dyn Breakers, now: MonoTime, caller: Caller, service: &ServiceName) -> Rate {
     let Some(outlook) = breakers.services().outlook_of(now, service.as_str()) else { return Rate::ALL };
     let deciding = breakers.services().view(outlook.by.as_str());
-    let Some(deciding) = deciding.filter(|view| is_tripped(view)) else { return Rate::ALL };
+    let Some(deciding) = deciding.filter(|view| is_tripped(view) || has_overdue_limit(caller, view)) else {
+        return Rate::ALL;
+    };
     let Some(verdict) = breakers.query(now, caller, service.as_str()) else { return Rate::ALL };
     let share = match (deciding.breaker.ramp(), verdict) {
+        (_, Ok(Admission::Allowed)) if !is_tripped(deciding) => Rate::ALL,
         (_, Ok(_)) if is_unaffected(now, caller, deciding) => Rate::ALL,
-        (Some(_), Err(rejected)) if matches!(rejected.refusal.reason, Reason::RampBusy { .. }) => Rate::percent(0),
+        (Some(_), Err(rejected))
+            if matches!(
+                rejected.refusal.reason,
+                Reason::RampBusy { .. } | Reason::CallsOverdue { .. } | Reason::OverdueOnPeers { .. }
+            ) =>
+        {
+            Rate::percent(0)
+        }
         (Some(ramp), _) => ramp.share(),
         (None, Ok(Admission::Allowed)) => {
             Rate::of(PROBE_CANDIDATES * 1_000, u64::from(deciding.breaker.wanted(now)).max(PROBE_CANDIDATES * 1_000))

@@ -1,10 +1,11 @@
 //! Tells a proxy that polls what to do with the next calls to a service or instance.
 
 use super::values::{Guidance, ProxyId, ProxyKind, ProxyRefusal};
-use super::{ProxyHandler, is_unaffected, top};
+use super::{ProxyHandler, has_overdue_limit, is_unaffected, top};
 use crate::core::breaker::state::StateKind;
 use crate::core::name::{ServiceName, levels};
 use crate::core::policy::Rate;
+use crate::core::reason::Reason;
 use crate::core::services::SERVICES_MAX;
 use crate::core::time::MonoTime;
 
@@ -39,13 +40,28 @@ impl ProxyHandler<'_> {
         let services = self.breakers.services();
         let outlook = services.outlook_of(now, service)?;
         let refused = self.breakers.query(now, caller, service)?.err();
+        let view = services.view(service)?;
+        let is_overdue = has_overdue_limit(caller, view);
+        let is_limited = is_overdue && outlook.state == StateKind::Closed
+            || matches!(view.breaker.reason(), Some(Reason::Overloaded(_)));
+        let mut share = outlook.share;
+        if is_overdue && proxy.kind == ProxyKind::HaProxy {
+            let is_due = view.backlogs.get(caller, false).is_none_or(|backlog| backlog.admits(now).is_ok());
+            let trial = self.proxies.stalls.trial_share(now, proxy, name, is_due).unwrap_or(Rate::ALL);
+            share = share.min(trial.rest().times(outlook.enforced).rest());
+        }
         let refusal = refused.map(|refused| ProxyRefusal {
             reason: refused.refusal.reason.to_string(),
             retry_after: refused.refusal.retry_after,
         });
-        let own_state = services.view(service)?.state();
-        let guidance =
-            Guidance { state: outlook.state, own_state, share: outlook.share, enforced: outlook.enforced, refusal };
+        let guidance = Guidance {
+            state: outlook.state,
+            own_state: view.state(),
+            share,
+            enforced: outlook.enforced,
+            is_limited,
+            refusal,
+        };
         let views = levels(service).filter_map(|name| services.view(name));
         let mut tripped = views.filter(|view| view.state() != StateKind::Closed).peekable();
         if guidance.refusal.is_none()

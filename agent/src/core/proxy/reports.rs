@@ -60,6 +60,7 @@ impl ProxyHandler<'_> {
                         call.sequence = Sequence::Unknown;
                     }
                 }
+                call.is_balanced = *name != calls.target.service;
                 let mut left = calls.calls.min(IDENTICAL_MAX);
                 while left > 0 && !lacked_permit && handler.take_with_permit(now, proxy, name.as_str(), &call) {
                     left -= 1;
@@ -82,6 +83,7 @@ impl ProxyHandler<'_> {
             return false;
         }
         self.proxies.streams.note(self.breakers.services(), now, calls);
+        self.end_stall_if_answered(now, proxy, calls);
         self.as_proxy(&top(service.clone()), |handler| handler.breakers.report(now, proxy, permit, &calls.call));
         true
     }
@@ -142,7 +144,7 @@ impl ProxyHandler<'_> {
 
     /// HAProxy's statistics cover all its backends. If it asks the agent, only those count that it asks for, or that
     /// the configuration lists.
-    fn is_guarded(&self, now: MonoTime, proxy: ProxyId, top: &ServiceName) -> bool {
+    pub(super) fn is_guarded(&self, now: MonoTime, proxy: ProxyId, top: &ServiceName) -> bool {
         proxy.kind != ProxyKind::HaProxy
             || !self.proxies.has_agent_check
             || self.is_checked(now, top)
@@ -157,6 +159,7 @@ impl ProxyHandler<'_> {
     pub(super) fn observe_calls(&mut self, now: MonoTime, proxy: ProxyId, calls: &ObservedCalls) {
         let service = &calls.target.service;
         self.proxies.streams.note(self.breakers.services(), now, calls);
+        self.end_stall_if_answered(now, proxy, calls);
         // A stream may have begun at any time, and a cancelled call was not forwarded.
         if calls.is_stream || calls.call.outcome == Outcome::Cancelled {
             return;

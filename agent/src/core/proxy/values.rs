@@ -51,6 +51,8 @@ pub struct Guidance {
     pub share: Rate,
     /// The part of the refusals that is enforced: the other calls go, whatever the state.
     pub enforced: Rate,
+    /// Whether overdue calls or an overload limit this proxy's calls without a trip.
+    pub is_limited: bool,
     /// Why the next call would be refused, if it would be.
     pub refusal: Option<ProxyRefusal>,
 }
@@ -92,6 +94,26 @@ pub struct ObservedCalls {
     pub calls: u32,
     /// Whether they asked for a stream, or lasted well beyond their response header.
     pub is_stream: bool,
+}
+
+/// How a service's calls that wait for a response header have changed since a proxy's last report.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WaitingCalls {
+    pub began: u32,
+    pub ended: u32,
+    /// The responses whose outcomes are reported without durations, and the service's average latency.
+    pub answered: u32,
+    pub latency: Duration,
+}
+
+impl WaitingCalls {
+    /// Adds other calls to the same service. The slowest instance gives the latency.
+    pub fn merge(&mut self, other: Self) {
+        self.began = self.began.saturating_add(other.began);
+        self.ended = self.ended.saturating_add(other.ended);
+        self.answered = self.answered.saturating_add(other.answered);
+        self.latency = self.latency.max(other.latency);
+    }
 }
 
 /// A call whose start nginx reports as well as its end.

@@ -70,12 +70,15 @@ impl ProxyHandler<'_> {
         if self.proxies.watched.calls.contains_key(&key) {
             return;
         }
-        let state = self.guide(now, proxy, &service).map_or(StateKind::Closed, |guidance| guidance.state);
+        let (state, is_limited) = self
+            .guide(now, proxy, &service)
+            .map_or((StateKind::Closed, false), |guidance| (guidance.state, guidance.is_limited));
         let has_streams = self.proxies.streams.are_frequent(&service);
         let needs_permit = match state {
             StateKind::Open | StateKind::HalfOpen => true,
             StateKind::Ramping => !has_streams,
-            StateKind::Closed | StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly => false,
+            StateKind::Closed => is_limited && !is_stream && !has_streams,
+            StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly => false,
         };
         let permit = needs_permit.then(|| self.permit_for_started(now, proxy, &service)).flatten();
         let view = self.breakers.services().view(service.as_str());
@@ -88,6 +91,8 @@ impl ProxyHandler<'_> {
             _ if is_stream && state == StateKind::Closed => (handshake, true),
             _ if is_stream => (handshake.min(lease / 2), true),
             Some(_) if has_streams => (handshake.max(UNMARKED_HANDSHAKE).min(lease / 2), true),
+            // The limit must see a call that hangs.
+            Some(_) if state == StateKind::Closed => (lease - lease / 16, false),
             // Silence is no failure: the line may be lost, and nginx logs a call that hangs when its timeout expires.
             Some(_) => (patience.max(SILENCE).min(lease - lease / 16), false),
             None => return,

@@ -7,7 +7,7 @@ use super::*;
 use crate::core::breaker::state::StateKind;
 use crate::core::outcome::Sequence;
 use crate::core::policy::Rate;
-use crate::core::proxy::{Guidance, ProxyId, ProxyKind, Target, WatchedCall};
+use crate::core::proxy::{Guidance, ProxyId, ProxyKind, Target, WaitingCalls, WatchedCall};
 use crate::mail::{PermittedCall, ProxiedCalls, ProxyMail};
 
 const HAPROXY: ProxyId = ProxyId { kind: ProxyKind::HaProxy, uid: Some(AGENT) };
@@ -77,6 +77,23 @@ impl Stand {
     fn come_home(&mut self, service: &str, permit: u64, outcome: Outcome) {
         let call = PermittedCall { permit, call: call_to(service, outcome), is_repeat: true };
         self.mail_from(NGINX, ProxyMail::Permitted(call));
+    }
+
+    /// Passes a reading of HAProxy's statistics. Returns the share that is allowed a second later.
+    fn share_after_reading(&mut self, began: u32, answered: u32) -> Rate {
+        if answered > 0 {
+            self.pass_proxy("payments/web1", &[(Outcome::Success, answered)]);
+        }
+        let calls = WaitingCalls { began, ended: 0, answered, latency: Duration::from_millis(20) };
+        self.mail_from(HAPROXY, ProxyMail::Waiting([(ServiceName::parse(S).unwrap(), calls)].into()));
+        self.pass(SECOND);
+        self.guide(S).unwrap().share
+    }
+
+    /// Returns the least share during these readings, after healthy ones.
+    fn least_share(&mut self, readings: &[(u32, u32)]) -> Rate {
+        let readings = [(0, 50); 15].iter().chain(readings);
+        readings.map(|(began, answered)| self.share_after_reading(*began, *answered)).min().unwrap()
     }
 
     fn total(&mut self, client: &mut Client) -> (u64, u64) {
@@ -453,4 +470,52 @@ fn a_slow_service_recovers_although_its_first_probes_lose_their_permits() {
         stand.pass(Duration::from_secs(1));
     }
     assert_eq!(stand.gate(), None);
+}
+
+const STALL: &[(u32, u32)] = &[(50, 0), (50, 0), (50, 0), (50, 0), (1, 0), (1, 0)];
+
+#[test]
+fn long_polls_and_bursts_are_no_stall() {
+    for readings in [&[(50, 1); 20][..], &[(500, 0), (0, 0), (0, 0), (0, 0)], &[(1, 0); 9]] {
+        assert_eq!(Stand::new().least_share(readings), Rate::ALL, "{readings:?}");
+    }
+}
+
+#[test]
+fn a_stall_follows_the_policy() {
+    for (keys, percent) in [("", 0), ("enforce: 30%", 70), ("enforce: 0%", 100), ("adaptive_concurrency: off", 100)] {
+        let mut stand = Stand::with(&format!("circuit_breaker: {{{keys}}}"));
+        assert_eq!(stand.least_share(STALL), Rate::percent(percent), "{keys}");
+    }
+}
+
+#[test]
+fn traffic_returns_after_an_answer_or_without_trials_or_without_reports() {
+    let endings: [fn(&mut Stand); 3] = [
+        |stand| _ = stand.share_after_reading(0, 1),
+        |stand| (0..45).for_each(|_| _ = stand.share_after_reading(0, 0)),
+        |stand| stand.pass(12 * SECOND),
+    ];
+    for end in endings {
+        let mut stand = Stand::new();
+        assert_eq!(stand.least_share(STALL), Rate::percent(0));
+        end(&mut stand);
+        assert_eq!(stand.guide(S).unwrap().share, Rate::ALL);
+    }
+}
+
+#[test]
+fn a_queue_behind_a_proxy_ramps_the_service_and_not_its_instance() {
+    let mut stand = Stand::new();
+    for ms in std::iter::repeat_n(20, 600).chain((20..2_000).step_by(10)) {
+        let call = CallReport::success().took(Duration::from_millis(ms));
+        stand.mail_from(
+            NGINX,
+            ProxyMail::Calls(vec![ProxiedCalls { call, ..call_to("payments/web1", Outcome::Success) }]),
+        );
+        stand.pass(Duration::from_millis(20));
+    }
+    let guidance = stand.guide("payments/web1").unwrap();
+    assert_eq!((guidance.state, guidance.own_state), (StateKind::Ramping, StateKind::Closed));
+    assert!(stand.gate().is_some_and(|share| share < Rate::ALL));
 }

@@ -5,8 +5,8 @@
 //! agent to read it, a log file would grow and a pipe would block Envoy; this log is just dropped.
 //!
 //! The router's upstream log has a line for each attempt, and another every second while it lasts, which shows that a
-//! stream is established. It does not say why Envoy gave up on an attempt. The access log does, and it reports calls
-//! with a permit at once, in one line for all attempts.
+//! stream is established, or that a call still waits. It does not say why Envoy gave up on an attempt. The access log
+//! does, and it reports calls with a permit at once, in one line for all attempts.
 
 use std::str::FromStr;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use tokio::task::yield_now;
 
 use super::otlp;
 use crate::core::name::ServiceName;
-use crate::core::proxy::{ProxyKind, Target};
+use crate::core::proxy::{ProxyKind, Target, WaitingCalls};
 use crate::counters::Counters;
 use crate::mail::{Mail, PermittedCall, ProxiedCalls};
 use crate::proxies::attempt::Attempt;
@@ -83,12 +83,19 @@ pub fn read(line: &str) -> Option<Vec<LogEntry>> {
         "DownstreamEnd" => has_permit || record.header_ms == "-" && is_unlogged_upstream(details),
         _ => false,
     };
-    if !counts {
-        return Some(Vec::new());
-    }
     let is_periodic = kind == "UpstreamPeriodic";
-    let wants_stream = ["websocket", "text/event-stream"].iter().any(|name| wanted.contains(name));
-    record.entries(is_periodic || was_reported || wants_stream, !is_periodic && was_reported)
+    let has_waited = is_periodic || kind == "UpstreamEnd" && total_ms >= PERIOD_MS;
+    let mut entries = Vec::new();
+    if has_waited && !has_permit && record.header_ms == "-" {
+        let is_first = is_periodic && total_ms < PERIOD_MS * 3 / 2;
+        let calls = WaitingCalls { began: is_first.into(), ended: (!is_periodic).into(), ..WaitingCalls::default() };
+        entries.push(LogEntry::Waiting(ServiceName::fitted(cluster)?, calls));
+    }
+    if counts {
+        let wants_stream = ["websocket", "text/event-stream"].iter().any(|name| wanted.contains(name));
+        entries.extend(record.entries(is_periodic || was_reported || wants_stream, !is_periodic && was_reported)?);
+    }
+    Some(entries)
 }
 
 /// Whether these response code details mean that an attempt was cut short, which the upstream log does not explain.

@@ -16,6 +16,8 @@
 
 use std::time::Duration;
 
+use crate::core::proxy::WaitingCalls;
+
 /// The counters of a server since HAProxy began, by the names of their columns.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct ServerCounters {
@@ -99,6 +101,18 @@ impl ServerCounters {
         Passed { good: good + upgraded, ignored, unconnected, unanswered, server_errors, hung }
     }
 
+    /// Returns the change in the calls without a response, after [`Self::until`]. A TCP session has no response to wait
+    /// for, and an idle server has nothing to report.
+    pub(super) fn waiting_until(self, now: Self) -> Option<WaitingCalls> {
+        let [waited, waiting] = [self, now].map(|counters| counters.scur.saturating_sub(counters.open.counted));
+        let known = if now.is_anew_after(self) { 0 } else { self.answers?.total() };
+        let [began, ended, answered] =
+            [more(waited, waiting), more(waiting, waited), more(known, now.answers?.total())]
+                .map(|calls| u32::try_from(calls).unwrap_or(u32::MAX));
+        let latency = Duration::from_millis(now.rtime).min(LATENCY_MAX);
+        (waited > 0 || waiting > 0 || answered > 0).then_some(WaitingCalls { began, ended, answered, latency })
+    }
+
     /// `uncounted` is the number of sessions in this interval that had not been counted before.
     fn of_tcp(self, now: &mut Self, uncounted: u64, unconnected: u64) -> Passed {
         let is_quiet = unconnected == 0 && now.wretr == self.wretr && now.scur > self.open.counted;
@@ -119,6 +133,14 @@ impl ServerCounters {
     /// Calls sent to this server, not counting retries.
     fn calls(self) -> u64 {
         self.stot.saturating_sub(self.wretr)
+    }
+}
+
+impl ResponseCounts {
+    fn total(self) -> u64 {
+        [self.hrsp_1xx, self.hrsp_2xx, self.hrsp_3xx, self.hrsp_4xx, self.hrsp_5xx]
+            .into_iter()
+            .fold(0, u64::saturating_add)
     }
 }
 
@@ -149,6 +171,9 @@ fn more(before: u64, now: u64) -> u64 {
 /// An abandoned call is a timeout if it lasted this many average response times, as for a client.
 const PATIENCE: u64 = 3;
 const PATIENCE_MIN_MS: u64 = 100;
+
+/// Bounds the latency that is taken from the statistics.
+const LATENCY_MAX: Duration = Duration::from_secs(3_600);
 
 /// Readings without a connection error after which open TCP sessions are established: above usual connect timeouts.
 const ESTABLISHED_AFTER: u8 = 6;

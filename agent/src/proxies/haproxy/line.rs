@@ -39,7 +39,17 @@ mod tests {
 
     fn refused(state: StateKind, reason: &str, retry_after: Option<Duration>) -> String {
         let refusal = Some(ProxyRefusal { reason: reason.to_owned(), retry_after });
-        line(0, Some(&Guidance { state, own_state: state, share: Rate::percent(0), enforced: Rate::ALL, refusal }))
+        line(
+            0,
+            Some(&Guidance {
+                state,
+                own_state: state,
+                share: Rate::percent(0),
+                enforced: Rate::ALL,
+                is_limited: false,
+                refusal,
+            }),
+        )
     }
 
     #[test]
@@ -54,7 +64,14 @@ mod tests {
     #[test]
     fn what_may_go_is_up_with_its_weight() {
         let state = StateKind::Ramping;
-        let guidance = Guidance { state, own_state: state, share: Rate::ALL, enforced: Rate::ALL, refusal: None };
+        let guidance = Guidance {
+            state,
+            own_state: state,
+            share: Rate::ALL,
+            enforced: Rate::ALL,
+            is_limited: false,
+            refusal: None,
+        };
         assert_eq!(line(100, None), "up 100%\n");
         assert_eq!(line(1, Some(&guidance)), "up 1%\n");
     }

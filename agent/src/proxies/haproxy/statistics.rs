@@ -20,7 +20,7 @@ use super::counters::{OpenSessions, Passed, ResponseCounts, ServerCounters};
 use super::interleave;
 use crate::config::ProxyDoor;
 use crate::core::name::ServiceName;
-use crate::core::proxy::{ProxyId, Target};
+use crate::core::proxy::{ProxyId, Target, WaitingCalls};
 use crate::core::services::SERVICES_MAX;
 use crate::mail::{ProxiedCalls, ProxyMail};
 use crate::proxies::driver_handle::DriverHandle;
@@ -34,12 +34,14 @@ pub(crate) async fn learn(door: ProxyDoor, proxy: ProxyId, driver: DriverHandle)
     loop {
         ticks.tick().await;
         let read = timeout(ANSWER_TIME_MAX, read(&door)).await.unwrap_or(Err(StatsError::Silent));
+        let mut waiting = None;
         let calls = match read {
             Ok(mut now) => {
                 if std::mem::take(&mut is_lost) {
                     tracing::info!("HAProxy's statistics are readable again");
                 }
                 let calls = before.as_ref().map(|before| before.until(&mut now)).unwrap_or_default();
+                waiting = before.as_ref().map(|before| before.waiting_until(&now));
                 if now.has_applied_replies {
                     driver.send(proxy, ProxyMail::Applied).await;
                 }
@@ -58,6 +60,9 @@ pub(crate) async fn learn(door: ProxyDoor, proxy: ProxyId, driver: DriverHandle)
             }
         };
         driver.send(proxy, ProxyMail::Calls(calls)).await;
+        if let Some(waiting) = waiting.filter(|waiting| !waiting.is_empty()) {
+            driver.send(proxy, ProxyMail::Waiting(waiting)).await;
+        }
     }
 }
 
@@ -128,6 +133,22 @@ impl StatsSnapshot {
             services.entry(target.service.clone()).or_default().push((target, passed));
         }
         services.values().flat_map(|servers| interleave::reports(servers)).collect()
+    }
+
+    /// The changes in each service's waiting calls, after [`Self::until`].
+    fn waiting_until(&self, now: &Self) -> BTreeMap<ServiceName, WaitingCalls> {
+        let mut services: BTreeMap<_, WaitingCalls> = BTreeMap::new();
+        if now.at - self.at > PAUSE_MAX {
+            return services;
+        }
+        for (server, counters) in now.servers.iter().filter(|(server, _)| !server.ends_with(BACKEND)) {
+            if let Some(calls) = self.servers.get(server).and_then(|before| before.waiting_until(*counters))
+                && let Some(target) = target(server)
+            {
+                services.entry(target.service).or_default().merge(calls);
+            }
+        }
+        services
     }
 }
 

@@ -87,6 +87,8 @@ fn by_itself(now: Instant, guidance: &Guidance, last: Option<WeightStep>) -> (u3
     let spared = ALL - enforced;
     let is_coming = match (guidance.state, &guidance.refusal) {
         (StateKind::Open | StateKind::HalfOpen | StateKind::ForcedOpen, Some(_)) => return (share.min(spared), None),
+        // There was no trip, so the weight does not start small.
+        (StateKind::Closed | StateKind::Ramping, _) if guidance.is_limited => false,
         // What a ramp refuses are the calls beyond its share.
         (StateKind::HalfOpen | StateKind::Ramping, _) => true,
         // Its wait is over, so the next calls are probes.
@@ -101,7 +103,7 @@ fn by_itself(now: Instant, guidance: &Guidance, last: Option<WeightStep>) -> (u3
         None => WeightStep { weight: FIRST.min(share), since: now },
         Some(step) => {
             let grown = if now - step.since >= STEP { step.weight * 2 } else { step.weight };
-            let weight = grown.min(share);
+            let weight = grown.max(1).min(share);
             WeightStep { weight, since: if weight == step.weight { step.since } else { now } }
         }
     };

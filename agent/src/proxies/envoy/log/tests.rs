@@ -23,6 +23,7 @@ fn describe(entry: LogEntry) -> String {
         LogEntry::Permitted(PermittedCall { permit, call, is_repeat }) => {
             format!("{permit} {:?}{}", call.call.outcome, if is_repeat { " again" } else { "" })
         }
+        LogEntry::Waiting(_, calls) => format!("+{} -{}", calls.began, calls.ended),
         other => panic!("{other:?}"),
     }
 }
@@ -38,7 +39,8 @@ fn a_timeout_counts_once_whichever_limit_expired() {
         "UpstreamEnd - 0 -- - - - 1489 -",
         "DownstreamEnd - 0 -- DC downstream_remote_disconnect - 1494 -",
     ];
-    assert_eq!(counted(&left), ["Abandoned"]);
+    assert_eq!(counted(&left), ["+1 -0", "+0 -1", "Abandoned"]);
+    assert_eq!(counted(&["UpstreamPeriodic - 0 -- - - - 1999 -", "UpstreamPeriodic 47 0 -- - - - 1000 -"]), ["+0 -0"]);
 }
 
 #[test]

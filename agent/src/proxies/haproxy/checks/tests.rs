@@ -31,6 +31,7 @@ async fn port() -> std::net::SocketAddr {
                 own_state,
                 share,
                 enforced: Rate::ALL,
+                is_limited: false,
                 refusal,
             });
             answer.send(guidance).unwrap();

@@ -121,3 +121,17 @@ fn a_part_has_the_same_rate_and_forgets_nobody() {
     assert_eq!(passed.one_of(10), part);
     assert_eq!(passed.one_of(1), passed);
 }
+
+#[test]
+fn only_http_sessions_without_a_response_are_waiting() {
+    let began = |answers: Option<ResponseCounts>| {
+        let before =
+            ServerCounters { answers: answers.map(|_| ResponseCounts::default()), ..ServerCounters::default() };
+        let mut now = ServerCounters { scur: 20, stot: 20, answers, ..before };
+        before.until(&mut now, Duration::from_secs(1));
+        before.waiting_until(now).map(|calls| calls.began)
+    };
+    let none = ResponseCounts::default();
+    let (websockets, downloads) = (ResponseCounts { hrsp_1xx: 20, ..none }, ResponseCounts { hrsp_2xx: 20, ..none });
+    assert_eq!([Some(none), Some(websockets), Some(downloads), None].map(began), [Some(20), Some(0), Some(0), None]);
+}

@@ -21,7 +21,14 @@ impl Asking {
 }
 
 fn goes(state: StateKind, percent: u32) -> Guidance {
-    Guidance { state, own_state: state, share: Rate::percent(percent), enforced: Rate::ALL, refusal: None }
+    Guidance {
+        state,
+        own_state: state,
+        share: Rate::percent(percent),
+        enforced: Rate::ALL,
+        is_limited: false,
+        refusal: None,
+    }
 }
 
 fn refused(state: StateKind, percent: u32) -> Guidance {
@@ -114,4 +121,13 @@ fn what_is_remembered_has_an_end() {
     assert_eq!(weights.sent.len(), SERVICES_MAX);
     weights.next(now + FORGOTTEN_AFTER, "payments", None);
     assert_eq!(weights.sent.len(), 1, "what nobody asks for any more makes room");
+}
+
+#[test]
+fn a_limit_without_a_trip_is_followed_without_steps() {
+    let mut haproxy = Asking::new();
+    for (state, share) in [(StateKind::Ramping, 80), (StateKind::Closed, 0), (StateKind::Closed, 2)] {
+        assert_eq!(haproxy.sent(&Guidance { is_limited: true, ..goes(state, share) }), share);
+        assert_eq!(haproxy.sent(&goes(StateKind::Closed, 100)), 100);
+    }
 }
