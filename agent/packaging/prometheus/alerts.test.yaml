@@ -93,6 +93,23 @@ tests:
               summary: "cart is slow or failing more than its baseline; first cause: pay"
               description: "`breakerctl status pay` shows its latency and failures."
               runbook: "file:///usr/share/doc/breakerd/runbooks.md#serviceunusual"
+  - name: a lasting limit raises one alert, unless the service is silenced or open
+    interval: 1m
+    input_series:
+      - {series: 'breakerd_limited{service="pay", reason="calls_overdue", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_limited{service="pay", reason="overloaded", instance="b"}', values: '1x10'}
+      - {series: 'breakerd_warning{service="pay", first_cause="pay", instance="b"}', values: '1x10'}
+      - {series: 'breakerd_limited{service="brief", reason="calls_overdue", instance="a"}', values: '_x4 1 stale'}
+      - {series: 'breakerd_limited{service="trial", reason="overloaded", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_shadow_mode{service="trial", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_limited{service="dead", reason="calls_overdue", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_state{service="dead", state="open", instance="b"}', values: '1x10'}
+    promql_expr_test:
+      - expr: max without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="ServiceLimited", service="pay"}', value: 1}
+          - {labels: '{alertname="ServiceRefused", service="dead"}', value: 1}
   - name: a service flaps only if it recovers in between and is still called
     interval: 1m
     input_series:

@@ -46,6 +46,22 @@ groups:
           summary: "Calls to {{ $labels.service }} are rejected on {{ $value }} host{{ if ne $value 1.0 }}s{{ end }}"
           description: "The service is failing. `breakerctl explain {{ $labels.service }}` shows since when and why."
           runbook: "file:///usr/share/doc/breakerd/runbooks.md#servicerefused"
+      # A limit can lift for a moment, so this bridges gaps of a minute.
+      - alert: ServiceLimited
+        expr: |
+          count by (service) (label_replace(
+            max without (reason) (max_over_time(breakerd_limited[1m]))
+              unless breakerd:service_silenced
+              unless on (job, instance) breakerd_sick == 1,
+            "service", "$1", "exported_service", "(.+)"
+          ))
+          unless on (service) last_over_time(ALERTS{alertname="ServiceRefused", alertstate="firing"}[2m])
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Calls to {{ $labels.service }} are limited on {{ $value }} host{{ if ne $value 1.0 }}s{{ end }}"
+          description: "The service hangs or is overloaded. `breakerctl explain {{ $labels.service }}` shows which."
+          runbook: "file:///usr/share/doc/breakerd/runbooks.md#servicelimited"
       # It waits longer than ServiceRefused, which replaces it, and longer than a warning outlasts the last call.
       - alert: ServiceUnusual
         expr: |
@@ -55,7 +71,7 @@ groups:
               unless on (job, instance) breakerd_sick == 1,
             "service", "$1", "exported_service", "(.+)"
           ))
-          unless on (service) last_over_time(ALERTS{alertname="ServiceRefused", alertstate="firing"}[2m])
+          unless on (service) last_over_time(ALERTS{alertname=~"ServiceRefused|ServiceLimited", alertstate="firing"}[2m])
         for: 2m
         labels: {severity: info}
         annotations:

@@ -10,6 +10,7 @@ use super::engine::{Engine, PUBLISH_PAUSE};
 use super::{Connection, Driver};
 use crate::core::breaker::notice::{ClusterNotice, HostNotice, Notice, WayIn};
 use crate::core::name::ServiceName;
+use crate::core::reason::Reason;
 use crate::core::recovery::ramp::StepCause;
 use crate::core::time::MonoTime;
 use crate::mail::{IN_FLIGHT_MAX, RaisedAlert};
@@ -25,6 +26,12 @@ impl Driver {
         for notice in std::mem::take(&mut self.engine.registry.effects().host) {
             self.engine.observe(now, Observed::Host(&notice));
             self.engine.log_host_notice(notice);
+        }
+        for (service, reason) in std::mem::take(&mut self.engine.registry.effects().limits) {
+            self.engine.log_limit(&service, reason.as_ref());
+            // A limit is no event, but proxies must follow it at once.
+            self.proxies.expire_gates();
+            self.engine.outlets.happened.send_replace(self.events.total);
         }
         if self.engine.registry.effects().notices.is_empty() {
             return;
@@ -82,6 +89,16 @@ impl Engine {
                 tracing::warn!("host unhealthy: calls fail here but succeed elsewhere; the cluster ignores this host");
             }
             HostNotice::Outlier(false) => tracing::warn!("host healthy again"),
+        }
+    }
+
+    fn log_limit(&mut self, service: &ServiceName, reason: Option<&Reason>) {
+        self.publish_soon();
+        let enforce = self.config.policy_of(service).enforce;
+        if let Some(reason) = reason {
+            tracing::info!(%service, %reason, %enforce, "concurrency limit started");
+        } else {
+            tracing::info!(%service, "concurrency limit ended");
         }
     }
 

@@ -22,6 +22,7 @@ mod ledger;
 mod limits;
 mod lines;
 mod operators;
+mod overload;
 mod overrides;
 mod proxies;
 mod reload;

@@ -105,7 +105,7 @@ pub struct Buckets {
 pub struct Trouble {
     pub condition: Condition,
     pub since: Timestamp,
-    /// What began the ongoing incident.
+    /// Why calls are limited without a trip, or else what began the ongoing incident.
     pub origin: Option<Origin>,
     /// The most frequent kinds of failure, with their numbers of calls.
     pub failures: Vec<(String, u64)>,
@@ -119,6 +119,18 @@ pub struct Trouble {
     pub unenforced: u64,
 }
 
+impl Trouble {
+    /// Why calls are limited without a trip, if they are.
+    pub fn limit(&self) -> Option<&Origin> {
+        self.origin.as_ref().filter(|origin| origin.is_limit())
+    }
+
+    /// What began the incident, unless a limit has replaced it.
+    pub fn trigger(&self) -> Option<&Origin> {
+        self.origin.as_ref().filter(|origin| !origin.is_limit())
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Condition {
     /// Open or HalfOpen.
@@ -128,11 +140,11 @@ pub enum Condition {
     Ramping,
     /// At least a tenth of the window has failed. With few calls that may be chance, which the merge decides.
     Failing,
-    /// In degraded mode.
+    /// In degraded mode, or limited because the service throttles calls.
     Tolerated,
-    /// It has a latency warning, or is several times slower than before.
+    /// It has a latency warning, is several times slower than before, or is overloaded.
     Slow,
-    /// This many calls are waiting, and none has completed for a while.
+    /// This many calls are overdue, or are waiting although none has completed for a while.
     Hanging(u64),
     /// `max_concurrent` rejects calls.
     Saturated,

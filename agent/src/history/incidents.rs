@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use breaker_client::wire::{Incident, IncidentReport, IncidentsPage};
 use serde::{Deserialize, Serialize};
 
+use crate::core::reason::Reason;
+
 /// An incident with what the binary protocol has no fields for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotedIncident {
@@ -30,6 +32,19 @@ pub struct Origin {
 }
 
 impl Origin {
+    pub fn of(reason: &Reason) -> Self {
+        Self { code: reason.code().to_owned(), text: reason.to_string(), kind: None }
+    }
+
+    /// Whether calls are limited without a trip.
+    pub fn is_limit(&self) -> bool {
+        self.code == "calls_overdue" || self.is_overload()
+    }
+
+    pub fn is_overload(&self) -> bool {
+        self.code == "overloaded"
+    }
+
     pub fn is_override_or_expiry(&self) -> bool {
         matches!(self.code.as_str(), "operator" | "operator_hold_over")
     }

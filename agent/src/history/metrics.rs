@@ -24,6 +24,9 @@ pub struct Measures {
     /// The share of calls admitted while ramping.
     pub share_ppm: Option<u32>,
     pub is_degraded: bool,
+    /// The reason code of a limit without a trip.
+    pub limit: Option<&'static str>,
+    pub overdue: u64,
     /// Whether it is Open or HalfOpen, but has no calls, no proxy that asks and no failing health check.
     pub is_unused: bool,
     /// Whether its policy enforces no rejections.

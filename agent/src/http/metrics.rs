@@ -184,6 +184,7 @@ impl Scrape {
         let help = "Share of slow calls in the breaker's window; absent below the minimum throughput.";
         self.encode_gauges(to, "slow_call_rate", help, |service| service.slow_ppm.map(ratio))?;
         self.encode_latency(to)?;
+        self.encode_limits(to)?;
         self.encode_gauges(to, "calls_in_flight", "Calls in flight.", |service| Some(service.in_flight as f64))?;
         let help = "1 if the service's policy disables alerts; absent otherwise.";
         self.encode_gauges(to, "alerts_muted", help, |service| (!service.monitoring.alerts_enabled).then_some(1.0))?;
@@ -219,6 +220,17 @@ impl Scrape {
         self.encode_sums(to, "recovery_seconds", help, |service| service.outage_stats.recovering.as_secs_f64())?;
         let help = "Estimated number of rejected calls that would have failed.";
         self.encode_sums(to, "failed_calls_prevented", help, |service| service.outage_stats.prevented_ppm as f64 / 1e6)
+    }
+
+    fn encode_limits(&self, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let help = "Calls in flight for longer than the service's baseline latency explains.";
+        self.encode_gauges(to, "calls_overdue", help, |service| Some(service.overdue as f64))?;
+        let help = "1 while calls are limited without a trip, by reason; absent otherwise.";
+        let mut limited = to.encode_descriptor("limited", help, None, MetricType::Gauge)?;
+        for (name, reason) in self.named().filter_map(|(name, service)| Some((name, service.limit?))) {
+            limited.encode_family(&[("service", name), ("reason", reason)])?.encode_gauge(&1.0)?;
+        }
+        Ok(())
     }
 
     fn encode_latency(&self, to: &mut DescriptorEncoder<'_>) -> fmt::Result {

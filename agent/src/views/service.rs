@@ -27,7 +27,7 @@ pub(super) fn view(material: &Material<'_>, name: &str) -> ServiceView {
     let details: Details<'_> = details.collect();
     let mut hosts: Vec<HostLane> = own.sightings.iter().map(|sighting| lane(sighting, &own, &details)).collect();
     hosts.sort_by_key(|lane| !lane.is_affected);
-    let origin = own.judgement.affected.iter().find_map(|of| of.trouble.origin.as_ref());
+    let origin = own.judgement.affected.iter().find_map(|of| of.trouble.trigger());
     ServiceView {
         coverage: material.coverage(),
         summary: own.summary(timeline, BUCKETS),

@@ -250,3 +250,18 @@ fn the_largest_numbers_of_a_peer_do_not_overflow() {
     let report = with(report, |trouble| trouble.since = Timestamp { unix_ms: u64::MAX, ago_ms: u64::MAX });
     assert_eq!(merged(vec![report.clone(), report]).since.as_deref(), Some("9999-12-31T23:59:59Z"));
 }
+
+#[test]
+fn a_limit_without_a_trip_is_a_degradation() {
+    for (state, condition, code, cause) in [
+        (State::Closed, Condition::Hanging(9), "calls_overdue", "hanging calls"),
+        (State::Ramping, Condition::Slow, "overloaded", "overload"),
+    ] {
+        let origin = Some(Origin { code: code.to_owned(), text: String::new(), kind: None });
+        let report = with(troubled("pay", state, condition, 2_000), |trouble| trouble.origin = origin);
+        let summary = merged(vec![report.clone(), healthy("pay")]);
+        assert_eq!((summary.verdict, summary.cause.as_deref()), (Verdict::Degraded, Some(cause)));
+        assert!(summary.progress.unwrap().starts_with("calls are limited"));
+        assert!(merged(vec![ServiceReport { enforced_ppm: 0, ..report }]).progress.unwrap().starts_with("shadow mode"));
+    }
+}

@@ -14,12 +14,13 @@ use crate::history::incidents::Origin;
 
 pub(super) fn cause(affected: &[Affected<'_>]) -> Option<String> {
     let first = affected.first()?;
-    let origin = affected.iter().find_map(|of| of.trouble.origin.as_ref());
+    let origin = affected.iter().find_map(|of| of.trouble.trigger());
     let kinds = affected.iter().flat_map(|of| &of.trouble.failures).map(|(kind, calls)| (kind.as_str(), *calls));
     let cause = match &first.trouble.condition {
         Condition::Overridden(operator) => return Some(of_override(first.sighting.report.state, operator.as_ref())),
         Condition::Drill(faults) => return Some(format!("drill: {faults}")),
         Condition::AncestorOpen(ancestor) => return Some(format!("parent {ancestor} is open")),
+        _ if first.trouble.limit().is_some_and(Origin::is_overload) => "overload".to_owned(),
         Condition::Saturated => "max_concurrent reached".to_owned(),
         Condition::Slow => "high latency".to_owned(),
         Condition::Hanging(_) => "hanging calls".to_owned(),
@@ -115,8 +116,12 @@ pub(super) fn progress(judgement: &Judgement<'_>, sightings: &[Sighting<'_>]) ->
 fn enforcement(affected: &[Affected<'_>]) -> Option<String> {
     let shares = || affected.iter().map(|of| of.sighting.report.enforced_ppm);
     let calls = sum(affected.iter().map(|of| of.trouble.unenforced));
+    let is_tripped = affected.iter().any(|of| of.trouble.condition == Condition::Open || of.is_ramping());
+    let is_limited = !is_tripped && affected.iter().any(|of| of.trouble.limit().is_some());
     match (shares().min()?, shares().max()?) {
-        _ if !affected.iter().any(|of| of.trouble.condition == Condition::Open || of.is_ramping()) => None,
+        (_, 0) if is_limited => Some("shadow mode: calls would be limited".to_owned()),
+        _ if is_limited => Some("calls are limited".to_owned()),
+        _ if !is_tripped => None,
         (_, 0) => Some(format!("shadow mode: would have rejected {}", plural(calls, "call"))),
         (1_000_000.., _) => None,
         _ => Some(format!("partly enforced: would have rejected {}", plural(calls, "more call"))),
@@ -197,7 +202,9 @@ fn of_degraded(affected: &[Affected<'_>], sightings: &[Sighting<'_>]) -> Option<
         let ppm = (u128::from(part(calls)) * 1_000_000).checked_div(all(calls).into())?;
         Some(format!("{} of calls {verb}{}", percent(u32::try_from(ppm).ok()), trend(sightings, part)))
     };
-    match affected.first()?.trouble.condition {
+    let first = affected.first()?.trouble;
+    match first.condition {
+        _ if first.limit().is_some_and(Origin::is_overload) => of_calls(|calls| calls.rejected, "rejected"),
         Condition::Saturated => of_calls(|calls| calls.rejected, "rejected"),
         Condition::Slow => {
             let (recent, earlier) = (traffic::mean_us(sightings, &RECENT)?, traffic::mean_us(sightings, &EARLIER));
@@ -207,7 +214,8 @@ fn of_degraded(affected: &[Affected<'_>], sightings: &[Sighting<'_>]) -> Option<
         Condition::Hanging(_) => {
             let calls =
                 |of: &Affected<'_>| if let Condition::Hanging(calls) = of.trouble.condition { calls } else { 0 };
-            Some(format!("{} still waiting", plural(sum(affected.iter().map(calls)), "call")))
+            let calls = sum(affected.iter().map(calls));
+            (calls > 0).then(|| format!("{} still waiting", plural(calls, "call")))
         }
         _ if all(traffic::counts(sightings, &RECENT)) < RATE_CALLS_MIN => {
             let windows = || sightings.iter().map(|of| of.report.window);

@@ -73,6 +73,9 @@ fn calls(summary: &Summary<'_>) -> String {
             format!("Calls to {name} are allowed, except those that a drill rejects.")
         }
         _ if summary.is_shadow() => format!("Calls to {name} are allowed."),
+        _ if summary.is_overdue() => {
+            format!("Calls to {name} are limited until the overdue calls end or it answers again.")
+        }
         (State::Closed, _) if summary.health() == Health::DownElsewhere => {
             "This host has not called it recently, and may reject the next call.".to_owned()
         }
@@ -153,6 +156,9 @@ fn why(summary: &Summary<'_>, events: &[RecordedEvent]) -> Option<String> {
     };
     match summary.health() {
         Health::DownElsewhere => None,
+        Health::Degraded if summary.limit().is_some() => {
+            service.reason.as_ref().map(|reason| format!("Reason: {}.", plain(reason)))
+        }
         Health::Degraded if service.is_degraded() => {
             Some(format!("{recent}. Rejecting calls did not help, so only retries are stopped."))
         }
@@ -212,7 +218,7 @@ fn last_step(service: &ServiceStatus, events: &[RecordedEvent]) -> Option<String
         matches!(
             event,
             Event::Opening { step: OpeningStep::Entered { .. }, .. }
-                | Event::Transition { from: State::Closed, to: State::Open, .. }
+                | Event::Transition { from: State::Closed, to: State::Open | State::Ramping, .. }
         )
     };
     events.iter().rev().take_while(|recorded| !is_trip(&recorded.event)).find_map(|recorded| {

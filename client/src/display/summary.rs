@@ -32,7 +32,7 @@ pub enum Health {
     Down,
     /// This host has no recent calls, and the breakers of other hosts are open.
     DownElsewhere,
-    /// Many calls fail, and all are allowed.
+    /// Many calls fail, and all are allowed; or calls are limited without a trip.
     Degraded,
     /// Traffic is ramping up.
     Recovering,
@@ -55,7 +55,7 @@ impl<'a> Summary<'a> {
         match self.status.state {
             State::Open | State::HalfOpen => Health::Down,
             State::ForcedOpen | State::Disabled | State::MetricsOnly => Health::Overridden,
-            State::Closed | State::Ramping if self.status.is_degraded() => Health::Degraded,
+            State::Closed | State::Ramping if self.status.is_degraded() || self.limit().is_some() => Health::Degraded,
             State::Ramping => Health::Recovering,
             State::Closed if self.status.window.total == 0 && self.open_peers().next().is_some() => {
                 Health::DownElsewhere
@@ -92,6 +92,10 @@ impl<'a> Summary<'a> {
             return Some(operator.ends_in_ms.map_or("no expiry".to_owned(), |ms| format!("expires in {}", brief(ms))));
         }
         match self.health() {
+            Health::Degraded if self.is_overdue() => {
+                return Some(format!("new calls {} limited", if self.is_shadow() { "would be" } else { "are" }));
+            }
+            Health::Degraded if self.limit().is_some() => {}
             Health::DownElsewhere => return Some("no recent calls from this host".to_owned()),
             Health::Degraded if self.status.is_degraded() => {
                 return Some("calls are allowed, retries are not".to_owned());
@@ -148,6 +152,19 @@ impl<'a> Summary<'a> {
         self.status.reason.as_ref().map(|reason| reason.code.as_str())
     }
 
+    /// Why calls are limited without a trip, if they are.
+    pub(super) fn limit(&self) -> Option<&'static str> {
+        match self.reason_code()? {
+            "calls_overdue" => Some("overdue calls"),
+            "overloaded" => Some("overload"),
+            _ => None,
+        }
+    }
+
+    pub(super) fn is_overdue(&self) -> bool {
+        self.reason_code() == Some("calls_overdue")
+    }
+
     /// The cluster-wide opening that this host is in.
     pub(super) fn opening(&self) -> Option<&'a OpeningStatus> {
         self.status.cluster.as_ref()?.opening.as_ref().filter(|opening| opening.phase != Phase::Closed)
@@ -166,6 +183,10 @@ impl<'a> Summary<'a> {
 
     /// A breaker may have been closed for much longer than its calls have been failing.
     fn degraded_ms(&self) -> Option<u64> {
+        if self.limit().is_some() {
+            // An overload begins with a transition, but overdue calls do not.
+            return (!self.is_overdue()).then_some(self.status.since_ms);
+        }
         self.incident_ms.or_else(|| Some(self.details?.first_failure.as_ref()?.ago_ms))
     }
 
@@ -176,10 +197,10 @@ impl<'a> Summary<'a> {
         (is_probing && last_ms < self.status.since_ms.min(RECENT_MS)).then_some(last_ms)
     }
 
-    /// The kind of this host's last failure, if it belongs to the current outage.
+    /// The cause of a limit, or the kind of this host's last failure if it belongs to the current outage.
     fn cause(&self) -> Option<String> {
         let is_current = |last: &&KindCount| last.last_ms <= self.lasted_ms().saturating_add(RECENT_MS);
-        self.last_failure().filter(is_current).map(|last| kind(&last.kind))
+        self.limit().map(str::to_owned).or_else(|| self.last_failure().filter(is_current).map(|last| kind(&last.kind)))
     }
 
     fn last_failure(&self) -> Option<&'a KindCount> {

@@ -54,7 +54,7 @@ pub enum PoolCondition {
     Overridden,
 }
 
-/// Returns all services whose breaker is not closed on some host, the most urgent first, without their start times.
+/// Returns all services that are limited or not closed on some host, the most urgent first, without their start times.
 pub fn summarize(
     now: MonoTime,
     peers: &Peers,
@@ -81,6 +81,7 @@ fn service<'a>(
     is_overridden: bool,
 ) -> Option<PoolService> {
     let (mut callers, mut open, mut ramping, mut demand, mut has_opening) = (0, 0, 0, 0, false);
+    let mut limited = 0;
     for digest in digests {
         callers += 1;
         let Some(digest) = digest else { continue };
@@ -89,6 +90,7 @@ fn service<'a>(
         match digest.state {
             StateKind::Open => open += 1,
             StateKind::HalfOpen if has_failed => open += 1,
+            _ if digest.flags.overdue || digest.flags.overloaded => limited += 1,
             StateKind::HalfOpen | StateKind::Ramping => ramping += 1,
             _ => {}
         }
@@ -97,10 +99,10 @@ fn service<'a>(
     }
     let (condition, affected) = match (open, ramping) {
         _ if is_overridden => (PoolCondition::Overridden, callers),
-        (0, 0) => return None,
+        (0, 0) if limited == 0 => return None,
         _ if open * 2 > callers => (PoolCondition::Down, open),
-        _ if ramping > open => (PoolCondition::Recovering, open + ramping),
-        _ => (PoolCondition::Degraded, open),
+        _ if ramping > open + limited => (PoolCondition::Recovering, open + ramping),
+        _ => (PoolCondition::Degraded, open + limited),
     };
     let is_tripped = condition == PoolCondition::Down || condition == PoolCondition::Degraded && has_opening;
     Some(PoolService {

@@ -95,6 +95,12 @@ pub fn standing(how: Admission) -> Standing {
     }
 }
 
+/// Why calls are limited without a trip: they are overdue, or the service is overloaded.
+pub(crate) fn limit(view: &Service) -> Option<Reason> {
+    let overload = || view.breaker.reason().filter(|reason| matches!(reason, Reason::Overloaded(_))).cloned();
+    view.backlog_reason().or_else(overload).filter(|_| matches!(view.state(), StateKind::Closed | StateKind::Ramping))
+}
+
 /// The local status of a service, without the cluster's view.
 pub fn service(now: MonoTime, view: &Service) -> ServiceStatus {
     let breaker = &view.breaker;
@@ -105,7 +111,7 @@ pub fn service(now: MonoTime, view: &Service) -> ServiceStatus {
         state: state(view.state()),
         since_ms: millis(now.since(view.breaker.since())),
         retry_after_ms: breaker.state().refuses_until().max(asked).map(|until| millis_up(until.since(now))),
-        reason: view.breaker.degradation(now).as_ref().or(breaker.reason()).map(|why| {
+        reason: limit(view).or_else(|| breaker.degradation(now)).as_ref().or(breaker.reason()).map(|why| {
             let mut reason = reason(why);
             if asked.is_some() {
                 reason.text = format!("{}; {}", reason.text, Reason::RetryAfter);

@@ -50,6 +50,8 @@ impl Queries<'_> {
             next: next.map(|next| next.since(now)),
             share_ppm: ramp.map(|ramp| ramp.allowed_share().ppm()),
             is_degraded: view.breaker.degradation(now).is_some(),
+            limit: answers::limit(view).map(|reason| reason.code()),
+            overdue: view.backlogs.overdue(),
             is_unused: view.is_unused(now),
             is_shadow: view.breaker.policy().enforce.ppm() == 0,
             failed_ppm: window.failure_rate_ppm,

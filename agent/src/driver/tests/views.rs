@@ -14,7 +14,7 @@ impl Stand {
         answered.try_recv().unwrap()
     }
 
-    fn reported(&mut self) -> ServiceReport {
+    pub(super) fn reported(&mut self) -> ServiceReport {
         self.report_page(Scope::Service(S.into()), Cursor::default()).services.remove(0)
     }
 

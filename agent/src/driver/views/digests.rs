@@ -17,6 +17,7 @@ use crate::core::time::{Moment, MonoTime};
 use crate::driver::Driver;
 use crate::driver::convert::encoding::{millis, state};
 use crate::history::host_report::{Condition, ServiceReport, Trouble, is_failing};
+use crate::history::incidents::Origin;
 
 impl Driver {
     pub(super) fn digest_reports(
@@ -41,16 +42,19 @@ fn report(clock: ReportClock, made: Moment, digest: &FailureDigest) -> ServiceRe
     let in_state = age.saturating_add(digest.age);
     let condition = match digest.state {
         StateKind::Open | StateKind::HalfOpen => Some((Condition::Open, in_state)),
+        StateKind::Closed | StateKind::Ramping if digest.flags.overdue => Some((Condition::Hanging(0), age)),
+        StateKind::Ramping if digest.flags.overloaded => Some((Condition::Slow, in_state)),
         StateKind::Ramping => Some((Condition::Ramping, in_state)),
         StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly => {
             Some((Condition::Overridden(None), in_state))
         }
         StateKind::Closed => is_failing(window).then_some((Condition::Failing, age)),
     };
+    let overload = || Origin { code: "overloaded".to_owned(), text: "overloaded".to_owned(), kind: None };
     let trouble = |(condition, lasted)| Trouble {
         condition,
         since: clock.ago(millis(lasted)),
-        origin: None,
+        origin: digest.flags.overloaded.then(overload),
         failures: Vec::new(),
         dependency: None,
         recovery: digest.ramp.as_ref().map(|ramp| Recovery::Ramping { share_ppm: ramp.share.ppm(), next_ms: 0 }),

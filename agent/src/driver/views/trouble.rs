@@ -7,7 +7,7 @@ use breaker_client::summary::drill_faults;
 use super::ReportClock;
 use crate::core::breaker::state::StateKind;
 use crate::core::outage::{Incident, OutageFailures};
-use crate::core::reason::Reason;
+use crate::core::reason::{Overload, Reason};
 use crate::core::services::{Service, SlotId};
 use crate::core::time::{Moment, MonoTime};
 use crate::driver::Driver;
@@ -32,12 +32,11 @@ impl Driver {
         let last_attempt = view.last_asked.max(view.check_failed).max(last_failure).unwrap_or_default();
         // A service that nobody called during its override has no incident.
         let expiry = view.breaker.reason().filter(|reason| matches!(reason, Reason::OverrideExpired));
-        let expiry =
-            expiry.map(|reason| Origin { code: reason.code().to_owned(), text: reason.to_string(), kind: None });
+        let trigger = incident.and_then(|incident| incident.trigger.clone()).map(outages::origin);
         Some(Trouble {
             condition,
             since,
-            origin: incident.and_then(|incident| incident.trigger.clone()).map(outages::origin).or(expiry),
+            origin: answers::limit(view).as_ref().map(Origin::of).or(trigger).or(expiry.map(Origin::of)),
             failures: kinds.map(|(kind, calls)| ((*kind).to_owned(), *calls)).collect(),
             dependency: incident.and_then(|incident| incident.first_cause.clone()).or(dependency),
             recovery: answers::recovery(now, view),
@@ -73,6 +72,15 @@ impl Driver {
         failures: Option<&OutageFailures<'_>>,
     ) -> Option<(Condition, Timestamp)> {
         let (now, view) = (clock.now, self.engine.services().at(slot));
+        if let Some(reason) = answers::limit(view) {
+            let condition = match reason {
+                Reason::Overloaded(Overload::Throttled { .. }) => Condition::Tolerated,
+                Reason::Overloaded(_) => Condition::Slow,
+                _ => Condition::Hanging(view.backlogs.overdue()),
+            };
+            let since = clock.stamp_of(view.backlogs.limited_since().unwrap_or(view.breaker.since()));
+            return self.open_ancestor(clock, slot).or_else(|| self.drill(clock, view)).or(Some((condition, since)));
+        }
         // A rarely called service is still failing as long as its last call has failed.
         let recent_ms = if view.breaker.streak().failures > 0 { BUCKETS as u64 * BUCKET_MS } else { RECENT_MS };
         let failures = failures.filter(|failures| millis(now.since(failures.last)) < recent_ms);
