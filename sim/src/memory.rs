@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::cluster::POOL_MAX;
 use crate::describe::count;
 use crate::partition::{self, MEASURED_MAX, SIDES_MAX};
+use crate::plan::application::Application;
 use crate::plan::{Callers, Down, Fault, FaultKind, Scenario};
 use crate::series::BIN;
 
@@ -44,7 +45,8 @@ fn parts(scenario: &Scenario) -> [(f64, String); 4] {
     let held = |line: &Callers| longest_call(scenario, line) + line.pattern.hold().as_secs_f64();
     // A fan-out takes as much as one more call.
     let overhead = |line: &Callers| if line.pattern.fan_out > 1 { line.rate * callers(scenario, line) } else { 0.0 };
-    let in_flight = sum(&|line| (attempts(line) + overhead(line)) * held(line).min(seconds));
+    let in_flight = sum(&|line| (attempts(line) + overhead(line)) * held(line).min(seconds))
+        + scenario.applications.iter().map(|it| held_requests(scenario, it)).sum::<f64>();
     let failures = sum(&|line| attempts(line) * failing_time(scenario, line).min(seconds));
     let breakers = sum(&|line| callers(scenario, line));
     let peers = if scenario.hosts() > POOL_MAX { hosts * GIVEN_PEER } else { hosts * PEER + breakers * PEER_SERVICE };
@@ -62,6 +64,13 @@ fn parts(scenario: &Scenario) -> [(f64, String); 4] {
     ]
 }
 
+/// Returns how many requests an application's workers and queues can hold.
+fn held_requests(scenario: &Scenario, application: &Application) -> f64 {
+    let hosts = application.hosts.len() as f64;
+    let rate = scenario.demand(&application.name) + hosts * application.users.map_or(0.0, |users| users.rate);
+    (hosts * (application.workers + application.queue) as f64).min(rate * scenario.duration.as_secs_f64())
+}
+
 fn callers(scenario: &Scenario, line: &Callers) -> f64 {
     (if line.hosts.is_empty() { scenario.hosts() } else { line.hosts.len() }) as f64
 }
@@ -69,12 +78,13 @@ fn callers(scenario: &Scenario, line: &Callers) -> f64 {
 /// Returns for how many seconds a call can be in flight.
 fn longest_call(scenario: &Scenario, line: &Callers) -> f64 {
     let Some(service) = scenario.services.get(&line.service) else { return 0.0 };
-    let can_hang = faults(scenario, line).any(|fault| {
-        !matches!(
-            fault.what,
-            FaultKind::ServiceDown { mode: Down::Refuse, .. } | FaultKind::ServiceErrors { mode: Down::Refuse, .. }
-        )
-    });
+    let can_hang = scenario.applications.iter().any(|it| it.name == line.service)
+        || faults(scenario, line).any(|fault| {
+            !matches!(
+                fault.what,
+                FaultKind::ServiceDown { mode: Down::Refuse, .. } | FaultKind::ServiceErrors { mode: Down::Refuse, .. }
+            )
+        });
     let capacity = service.warmup.map_or(service.capacity, |warmup| warmup.from.min(service.capacity));
     let can_queue = is_overloaded(scenario, line) || faults(scenario, line).next().is_some();
     let queueing = if can_queue { service.queue as f64 / capacity } else { 0.0 };
@@ -90,8 +100,7 @@ fn failing_time(scenario: &Scenario, line: &Callers) -> f64 {
 }
 
 fn is_overloaded(scenario: &Scenario, line: &Callers) -> bool {
-    let lines = scenario.callers.iter().filter(|other| other.service == line.service);
-    let demand: f64 = lines.map(|line| line.call_rate() * callers(scenario, line)).sum();
+    let demand = scenario.demand(&line.service);
     scenario
         .services
         .get(&line.service)

@@ -63,6 +63,7 @@ pub const METRICS: &[Metric] = &[
     number("needless_rejections"),
     number("unserved_calls"),
     Metric { name: "served_share", unit: Unit::Share, better: Better::Higher },
+    Metric { name: "unrelated_served", unit: Unit::Share, better: Better::Higher },
     number("cost"),
     number("spared_calls"),
     number("pings_per_interval"),

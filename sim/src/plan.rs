@@ -1,5 +1,6 @@
 //! A validated scenario as plain data: hosts, services, faults and expectations. `scenario::file` reads it from YAML.
 
+pub mod application;
 pub mod pattern;
 pub mod topology;
 
@@ -10,6 +11,7 @@ use breaker_agent::config::Config;
 use breaker_agent::core::guards::Guards;
 use breaker_client::wire::Action;
 
+use application::Application;
 use pattern::Pattern;
 use topology::Topology;
 
@@ -28,8 +30,10 @@ pub struct Scenario {
     pub agent: Config,
     /// The services, by name.
     pub services: BTreeMap<String, Service>,
-    /// The streams of calls to them.
+    /// The streams of calls to them, including those of applications.
     pub callers: Vec<Callers>,
+    /// The applications with worker pools, each before those that it calls.
+    pub applications: Vec<Application>,
     /// The faults, in order of time.
     pub faults: Vec<Fault>,
     /// Upper bounds of metrics by name (`brownout_goodput`: a lower one). Times in seconds.
@@ -127,6 +131,8 @@ pub struct Callers {
     pub retries: u32,
     /// On which hosts; all where empty.
     pub hosts: Vec<usize>,
+    /// Whether an application's workers make these calls. The rate then holds only while nothing fails.
+    pub uses_workers: bool,
 }
 
 /// Something that goes wrong, from a time on.
@@ -286,6 +292,16 @@ impl Scenario {
     /// is then polled and checked, and the run never ends early.
     pub fn is_operated(&self) -> bool {
         self.saved_state || self.faults.iter().any(|fault| fault.what.is_operational())
+    }
+
+    /// Returns the calls per second that a service gets while nothing fails.
+    pub fn demand(&self, service: &str) -> f64 {
+        let hosts = |line: &Callers| if line.hosts.is_empty() { self.hosts() } else { line.hosts.len() };
+        self.callers
+            .iter()
+            .filter(|line| line.service == service)
+            .map(|line| line.call_rate() * hosts(line) as f64)
+            .sum()
     }
 
     /// When a host starts for the first time, if it joins late.

@@ -26,6 +26,7 @@ use crate::plan::Run;
 use crate::trace::Recorder;
 
 pub(crate) mod agents;
+mod balancer;
 mod callers;
 pub(crate) mod calls;
 pub(crate) mod facts;
@@ -40,6 +41,7 @@ mod per_host;
 mod pings;
 mod plots;
 mod rejections;
+mod requests;
 pub(crate) mod rivals;
 mod roster;
 mod service;
@@ -253,15 +255,18 @@ impl World {
             let now = self.now();
             let (answers, next) = self.lock().answers(now, service);
             for answer in answers {
-                socket.send_to(&answer.bytes(), answer.to).await?;
+                let (datagram, to) = self.dispatch(now, service, answer);
+                socket.send_to(&datagram, to).await?;
             }
             tokio::select! {
                 biased;
                 received = socket.recv_from(&mut buffer) => {
                     let (length, from) = received?;
-                    if let Some(id) = service::asked(buffer.get(..length).unwrap_or_default()) {
-                        let at = self.now();
+                    let (at, datagram) = (self.now(), buffer.get(..length).unwrap_or_default());
+                    if let Some(id) = service::asked(datagram) {
                         self.lock().arrived(service, service::Call { id, from, at });
+                    } else if let Some(answer) = self.relay(at, service, datagram) {
+                        socket.send_to(&answer.bytes(), answer.to).await?;
                     }
                 }
                 () = sleep(next.unwrap_or_default().saturating_sub(now)), if next.is_some() => {}
@@ -270,8 +275,8 @@ impl World {
     }
 }
 
-/// Bytes of the longest datagram a service reads: one more than a call, so that a longer one is told from it.
-const CALL_BYTES_MAX: usize = 9;
+/// Bytes of the longest datagram a service reads: one more than an answer, so that a longer one is told from it.
+const CALL_BYTES_MAX: usize = service::ANSWER_BYTES + 1;
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -14,6 +14,7 @@ fn run(hosts: usize, agent: &str) -> Run {
         guards: Guards::ON,
         gone_guards: Vec::new(),
         saved_state: false,
+        applications: Vec::new(),
         name: "made-up".to_owned(),
         duration: Duration::from_secs(1),
         zones: vec![zone("east", 1), zone("west", hosts - 1)],

@@ -94,6 +94,7 @@ fn run(hosts: usize, fabric: FabricKind, faults: Vec<Fault>) -> Run {
         guards: Guards::ON,
         gone_guards: Vec::new(),
         saved_state: false,
+        applications: Vec::new(),
         name: "made-up".to_owned(),
         duration: secs(1),
         zones: vec![Zone { name: None, hosts }],

@@ -24,6 +24,7 @@ fn host(chance: u64) -> Host {
         guards: Guards::ON,
         gone_guards: Vec::new(),
         saved_state: false,
+        applications: Vec::new(),
         name: "made-up".to_owned(),
         duration: Duration::from_secs(1),
         zones: Vec::new(),

@@ -22,6 +22,7 @@
 //! faults, `services` for sizes relative to demand, and `hosts` and `groups` for ways to name hosts.
 
 mod agent;
+mod applications;
 mod error;
 mod expect;
 mod faults;

@@ -1,4 +1,5 @@
-//! A host's applications. Requests arrive as a Poisson process, and `request` turns each into guarded calls.
+//! A host's applications. Requests arrive as a Poisson process, and `request` turns each into guarded calls. Those of
+//! an application with workers pass through its `pool`.
 //!
 //! They ask the agent through the real client, call over the network, give up after the timeout, and report. A sick
 //! host's calls fail before they leave it, and its clients blame the service because they cannot tell the difference. A
@@ -7,6 +8,7 @@
 //! A host's calls are futures of one parent rather than tasks, so pausing or dropping the parent stops them all.
 
 mod guard;
+mod pool;
 mod request;
 
 use std::collections::BTreeMap;
@@ -30,9 +32,11 @@ use crate::plan::pattern::Pattern;
 use crate::plan::{Callers, Down, HostEffect};
 
 use super::World;
+use super::requests::Route;
 use super::rivals::Rival;
 use super::roster::PathId;
-use super::service::{ANSWER_BYTES, Answer, Verdict, question};
+use super::service::{ANSWER_BYTES, Answer, Verdict, asked, question};
+use pool::{Job, WorkerPool};
 
 /// The applications of one host.
 pub(super) struct Applications {
@@ -58,18 +62,25 @@ pub(super) struct CallsInFlight {
     pub(super) waiting: BTreeMap<u64, oneshot::Sender<Verdict>>,
 }
 
-/// A stream of calls of one host.
-struct CallStream {
-    service: PathId,
-    callers: Arc<Callers>,
+/// A Poisson stream of requests on one host.
+struct Arrivals {
+    rate: f64,
     rng: StdRng,
     next: Instant,
 }
 
+/// What handles the requests of a stream.
+#[derive(Clone, Copy)]
+enum Target<'a> {
+    Callers(PathId, &'a Callers),
+    Pool(&'a WorkerPool),
+}
+
 /// One request of an application.
-struct Request {
+struct Request<'a> {
     service: PathId,
-    callers: Arc<Callers>,
+    callers: &'a Callers,
+    route: Route,
     wait: Wait,
     /// Set when a call cancels its siblings.
     cancelled: SetOnce<()>,
@@ -112,22 +123,33 @@ enum CallResult {
 impl Applications {
     /// Runs them for as long as the host lives.
     pub(super) async fn run(self, seed: u64) -> Ended {
-        let mut lines = self.lines(&mut StdRng::seed_from_u64(seed));
-        let mut calls = FuturesUnordered::new();
+        let (lines, pools) = (self.world.lines(self.host), self.pools()?);
+        let mut streams = streams(&lines, &pools, &mut StdRng::seed_from_u64(seed));
+        let (mut calls, mut jobs) = (FuturesUnordered::new(), FuturesUnordered::new());
         let mut buffer = [0; ANSWER_BYTES + 1];
         loop {
-            let due = lines.iter().map(|line| line.next).min();
+            let due = streams.iter().map(|(_, arrivals)| arrivals.next).min();
             tokio::select! {
                 biased;
                 received = self.socket.recv_from(&mut buffer) => {
-                    let (length, _) = received?;
-                    self.answered(buffer.get(..length).unwrap_or_default());
+                    let (length, from) = received?;
+                    let datagram = buffer.get(..length).unwrap_or_default();
+                    let pool = pools.iter().find(|pool| self.services.get(&pool.application.name) == Some(&from));
+                    match pool.zip(asked(datagram)) {
+                        Some((pool, id)) => jobs.push(self.serve(pool, Job::Call { id, balancer: from })),
+                        None => self.answered(datagram),
+                    }
                 }
-                Some(ended) = calls.next(), if !calls.is_empty() => { let ended: io::Result<()> = ended; ended?; }
+                Some(ended) = calls.next(), if !calls.is_empty() => { let ended: io::Result<_> = ended; ended?; }
+                Some(ended) = jobs.next(), if !jobs.is_empty() => { let ended: io::Result<()> = ended; ended?; }
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {
-                    for line in &mut lines {
-                        for seed in line.due(Instant::now()) {
-                            calls.push(self.request(line.service, Arc::clone(&line.callers), seed));
+                    for (target, arrivals) in &mut streams {
+                        let seeds = arrivals.due(Instant::now()).into_iter();
+                        match *target {
+                            Target::Callers(service, callers) => {
+                                calls.extend(seeds.map(|seed| self.request(service, callers, Route::of(seed), seed)));
+                            }
+                            Target::Pool(pool) => jobs.extend(seeds.map(|seed| self.serve(pool, Job::User { seed }))),
                         }
                     }
                 }
@@ -135,24 +157,13 @@ impl Applications {
         }
     }
 
-    fn lines(&self, rng: &mut StdRng) -> Vec<CallStream> {
-        let now = Instant::now();
-        let lines = self.world.lines(self.host).into_iter().filter(|(_, callers)| callers.rate > 0.0);
-        let line = |(service, callers): (PathId, Callers)| {
-            let mut rng = StdRng::seed_from_u64(rng.random());
-            let next = now + gap(&mut rng, callers.rate);
-            CallStream { service, callers: Arc::new(callers), rng, next }
-        };
-        lines.map(line).collect()
-    }
-
     /// Makes one call, and waits as the request does.
-    async fn call(&self, request: &Request, rng: &mut StdRng) -> io::Result<CallResult> {
+    async fn call(&self, request: &Request<'_>, rng: &mut StdRng) -> io::Result<CallResult> {
         if self.world.fails_on_host(self.host, rng) {
             return Ok(CallResult::Made);
         }
         let (waiter, answer) = oneshot::channel();
-        let (id, began) = (self.lock().wait(waiter), Instant::now());
+        let (id, began) = (self.lock().wait(request.route, waiter), Instant::now());
         let limit = match request.wait {
             Wait::Patient => request.callers.timeout,
             Wait::Impatient(after) => after,
@@ -183,7 +194,7 @@ impl Applications {
     /// Sends a call and waits for its response, which may never come.
     async fn exchange(
         &self,
-        request: &Request,
+        request: &Request<'_>,
         id: u64,
         answer: oneshot::Receiver<Verdict>,
         rng: &mut StdRng,
@@ -220,24 +231,40 @@ impl Applications {
 }
 
 impl CallsInFlight {
-    fn wait(&mut self, waiter: oneshot::Sender<Verdict>) -> u64 {
-        let id = self.next;
-        self.next = id.wrapping_add(1);
+    fn wait(&mut self, route: Route, waiter: oneshot::Sender<Verdict>) -> u64 {
+        let id = route.call_number(self.next);
+        self.next = self.next.wrapping_add(1);
         self.waiting.insert(id, waiter);
         id
     }
 }
 
-impl CallStream {
+fn streams<'a>(
+    lines: &'a [(PathId, Callers)],
+    pools: &'a [WorkerPool],
+    rng: &mut StdRng,
+) -> Vec<(Target<'a>, Arrivals)> {
+    let lines = lines.iter().filter(|(_, callers)| callers.rate > 0.0 && !callers.uses_workers);
+    let lines = lines.map(|(service, callers)| (Target::Callers(*service, callers), callers.rate));
+    let users = pools.iter().filter_map(|pool| Some((Target::Pool(pool), pool.application.users?.rate)));
+    let stream = |(target, rate)| {
+        let mut rng = StdRng::seed_from_u64(rng.random());
+        let next = Instant::now() + gap(&mut rng, rate);
+        (target, Arrivals { rate, rng, next })
+    };
+    lines.chain(users).map(stream).collect()
+}
+
+impl Arrivals {
     /// Returns a seed for each call that is due. Calls missed during a pause are skipped.
     fn due(&mut self, now: Instant) -> Vec<u64> {
         let mut due = Vec::new();
         if now.saturating_duration_since(self.next) > STOPPED_MIN {
-            self.next = now + gap(&mut self.rng, self.callers.rate);
+            self.next = now + gap(&mut self.rng, self.rate);
         }
         while self.next <= now {
             due.push(self.rng.random());
-            self.next += gap(&mut self.rng, self.callers.rate);
+            self.next += gap(&mut self.rng, self.rate);
         }
         due
     }

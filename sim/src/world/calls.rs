@@ -127,6 +127,14 @@ impl World {
         state.watch.see_call(*host, CallEvent::Rejected { needless });
     }
 
+    /// Records a rejection with the code `calls_overdue`.
+    pub(crate) fn limited(&self, host: usize, path: PathId, reason: &str) {
+        let at = self.now();
+        let mut state = self.lock();
+        state.facts.ledger.last_mut(host, path).limited = Some(at);
+        state.happened(at, &WorldEvent::Limited { host, path, reason });
+    }
+
     /// The call goes ahead; `standing` is none where no agent was asked.
     pub(crate) fn grant(&self, asked: &Asked, standing: Option<&Standing>) -> Attempt {
         let at = self.now();

@@ -95,6 +95,18 @@ pub(crate) struct Facts {
     pub(crate) overrides: OverrideRegister,
 }
 
+impl Facts {
+    /// Returns whether a host's breaker rejects a service's calls, at any level of its path.
+    pub(crate) fn has_tripped(&self, host: usize, service: PathId) -> bool {
+        self.roster.levels(service).iter().any(|level| self.agents.refuses(host, *level))
+    }
+
+    /// Returns whether a host has tripped, or has limited a service's calls since an outage began.
+    pub(crate) fn is_protected(&self, host: usize, service: PathId, since: Duration) -> bool {
+        self.has_tripped(host, service) || self.ledger.last(host, service).limited >= Some(since)
+    }
+}
+
 /// An event. The facts already reflect it.
 pub(crate) enum WorldEvent<'a> {
     /// A breaker emitted a notice.
@@ -111,6 +123,8 @@ pub(crate) enum WorldEvent<'a> {
     Report { host: usize, peer_report: &'a PeerReport },
     /// A breaker admitted a call, and its state has not changed since the acquire.
     Granted { host: usize, path: PathId },
+    /// An agent rejected a call because earlier ones are overdue.
+    Limited { host: usize, path: PathId, reason: &'a str },
     /// An agent pings a service.
     Pinged { host: usize, path: PathId },
     /// A host starts, dies, stops or goes on.

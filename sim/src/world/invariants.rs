@@ -21,6 +21,7 @@ mod cause;
 mod closing;
 mod first_hand;
 mod latest_override;
+mod limits;
 mod membership;
 mod network;
 mod numbers;
@@ -75,6 +76,7 @@ impl Judge {
             Box::<numbers::NoEcho>::default(),
             Box::new(network::Budgets),
             Box::<cause::HasCause>::default(),
+            Box::new(limits::LimitsHaveCause),
             Box::<protection::Protected>::default(),
             Box::new(closing::Closing::of_the_well()),
             Box::<probes::InTime>::default(),

@@ -23,6 +23,23 @@ pub(crate) struct Ledger {
     pub(crate) unguarded: u64,
     /// Rejected calls that would have succeeded.
     pub(crate) needless: f64,
+    /// Users' requests, by the bin in which they arrived.
+    pub(crate) requests: BTreeMap<usize, Requests>,
+    /// Those that arrived during a fault, and needed no call that it affects.
+    pub(crate) unrelated: Requests,
+}
+
+/// A count of users' requests.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Requests {
+    pub(crate) all: u64,
+    pub(crate) served: u64,
+}
+
+impl Requests {
+    pub(crate) fn served_share(self) -> Option<f64> {
+        (self.all > 0).then(|| self.served as f64 / self.all as f64)
+    }
 }
 
 /// The call records of one service.
@@ -95,6 +112,8 @@ pub(crate) struct LastCalls {
     /// How many of its probes succeeded, or may have had no verdict.
     pub(crate) unrefuted_probes: u64,
     pub(crate) rejected: Option<Duration>,
+    /// When a call was rejected because earlier ones were overdue.
+    pub(crate) limited: Option<Duration>,
     /// When a request began that waits for its responses.
     pub(crate) patient_request: Option<Duration>,
     /// When the longest `Retry-After` ends, with the agent's cap and jitter.
@@ -125,6 +144,10 @@ impl Ledger {
             bins.resize(index + 1, Bin::default());
         }
         bins.get_mut(index).expect("invariant: the bins reach as far as this one")
+    }
+
+    pub(crate) fn requests_at(&mut self, at: Duration) -> &mut Requests {
+        self.requests.entry(bin_of(at)).or_default()
     }
 
     pub(crate) fn books(&mut self, service: PathId) -> &mut ServiceLedger {

@@ -133,6 +133,7 @@ impl MetricsCollector {
             ("unserved_calls", Some(facts.ledger.total(|bin| bin.demand.saturating_sub(bin.served)))),
             ("timed_out_calls", Some(facts.ledger.total(|bin| bin.timed_out))),
             ("served_share", losses.map(Losses::served_share)),
+            ("unrelated_served", facts.ledger.unrelated.served_share()),
             ("cost", losses.map(Losses::cost)),
             ("succeeded_calls", Some(facts.ledger.total(|bin| bin.good))),
             ("rejected_calls", Some(facts.ledger.total(|bin| bin.refused))),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::facts::Facts;
 use super::roster::PathId;
-use super::service::{Condition, share_faster_than};
+use super::service::{Condition, ServiceQueue, share_faster_than};
 use super::truth::Window;
 use crate::plan::HostEffect;
 
@@ -50,8 +50,28 @@ impl Odds {
 pub(super) struct OddsCache(BTreeMap<(usize, PathId), Odds>);
 
 impl OddsCache {
-    pub(super) fn get(&mut self, facts: &Facts, at: Duration, call: (usize, PathId), condition: Condition) -> Odds {
-        *self.0.entry(call).or_insert_with(|| Odds::of(facts, at, call.0, call.1, condition))
+    pub(super) fn get(
+        &mut self,
+        facts: &Facts,
+        at: Duration,
+        call: (usize, PathId),
+        queues: &BTreeMap<PathId, ServiceQueue>,
+    ) -> Odds {
+        if let Some(odds) = self.0.get(&call) {
+            return *odds;
+        }
+        let (host, service) = call;
+        let condition = queues.get(&service).map_or(Condition::WELL, ServiceQueue::condition);
+        let mut odds = Odds::of(facts, at, host, service, condition);
+        for step in facts.roster.application(service).iter().flat_map(|it| &it.calls) {
+            let Some(called) = facts.roster.find(&step.callers.service) else { continue };
+            let hosts = &step.callers.hosts;
+            let fail: f64 =
+                hosts.iter().map(|host| 1.0 - self.get(facts, at, (*host, called), queues).succeeds()).sum();
+            odds.succeeds_then *= 1.0 - step.share * fail / hosts.len() as f64;
+        }
+        self.0.insert(call, odds);
+        odds
     }
 }
 

@@ -11,6 +11,7 @@ use breaker_agent::core::cluster::Authority;
 use breaker_agent::core::name::ServiceName;
 use breaker_agent::core::policy::{Policy, RampPlan, Rate};
 
+use crate::plan::application::Application;
 use crate::plan::pattern::Pattern;
 use crate::plan::{Callers, Mode, Run, Service};
 
@@ -34,6 +35,7 @@ pub(crate) struct Roster {
     pub(crate) saved_state: bool,
     /// Whether agents gossip and follow the cluster's orders.
     pub(crate) follows_overrides: bool,
+    pub(crate) applications: Vec<Application>,
     zones: Vec<Option<String>>,
     pools: Vec<Option<usize>>,
     paths: Vec<PathSpec>,
@@ -58,6 +60,10 @@ struct PathSpec {
     policy: Arc<Policy>,
     /// How often it is pinged, if it is.
     checked_every: Option<Duration>,
+    /// The services that its application calls, directly or not.
+    dependencies: BTreeSet<PathId>,
+    /// The time that its application adds to a request that makes all calls.
+    handling: Duration,
 }
 
 impl Roster {
@@ -87,6 +93,8 @@ impl Roster {
             retries: calling(name, &scenario.callers).map(|callers| callers.retries).max().unwrap_or_default(),
             policy: policy(name).unwrap_or_default(),
             checked_every: checks.iter().find(|(service, _)| service.as_str() == name).map(|(_, check)| check.interval),
+            dependencies: BTreeSet::new(),
+            handling: Duration::ZERO,
         });
         let lines = scenario.callers.iter().filter_map(|line| Some((find(&line.service)?, line.clone())));
         Self {
@@ -104,7 +112,46 @@ impl Roster {
             zones: (0..scenario.hosts()).map(|host| scenario.zone_of(host).map(str::to_owned)).collect(),
             paths: paths.collect(),
             lines: lines.collect(),
+            applications: scenario.applications.clone(),
         }
+        .with_dependencies()
+    }
+
+    fn with_dependencies(mut self) -> Self {
+        for application in self.applications.iter().rev() {
+            let Some(path) = self.find(&application.name).filter(|it| self.service(*it).is_some()) else { continue };
+            let called = application.calls.iter().filter_map(|step| self.find(&step.callers.service));
+            let dependencies = called.clone().flat_map(|it| self.dependencies(it).chain([it])).collect();
+            let calls: Duration = called.map(|it| self.response_time(it)).sum();
+            self.paths[path.0].handling = (self.round_trip + application.latency + calls).min(self.duration);
+            self.paths[path.0].dependencies = dependencies;
+        }
+        self
+    }
+
+    /// Returns the application that handles a service's calls.
+    pub(crate) fn application(&self, service: PathId) -> Option<&Application> {
+        self.applications.iter().find(|it| it.name == self.name(service))
+    }
+
+    fn dependencies(&self, service: PathId) -> impl Iterator<Item = PathId> {
+        self.at(service).dependencies.iter().copied()
+    }
+
+    /// Returns the services at a path and below, and all that they call.
+    pub(crate) fn relies_on(&self, path: PathId) -> impl Iterator<Item = PathId> {
+        self.covers(path).iter().flat_map(|it| self.dependencies(*it).chain([*it]))
+    }
+
+    /// Returns the longest time for which a call to a path can hold a permit.
+    pub(crate) fn longest_call(&self, path: PathId) -> Duration {
+        let of = |line: &Callers| line.timeout * (1 + line.retries) + line.pattern.hold();
+        self.at(path).lines.iter().map(of).max().unwrap_or_default()
+    }
+
+    /// Returns whether only applications call a service.
+    pub(crate) fn is_internal(&self, service: PathId) -> bool {
+        self.at(service).lines.iter().all(|line| line.uses_workers)
     }
 
     pub(crate) fn find(&self, name: &str) -> Option<PathId> {
@@ -178,9 +225,12 @@ impl Roster {
         self.lines_to(host, path).map(Callers::call_rate).sum()
     }
 
-    /// The same in requests a second that wait for a response or a timeout.
+    /// The same in requests a second that wait for a response or a timeout. An application may get none, so it is left out.
     pub(crate) fn patient_rate(&self, host: usize, path: PathId) -> f64 {
-        self.lines_to(host, path).map(|line| line.rate * line.pattern.patient_share()).sum()
+        self.lines_to(host, path)
+            .filter(|line| !line.uses_workers)
+            .map(|line| line.rate * line.pattern.patient_share())
+            .sum()
     }
 
     /// The calls a second of all hosts.
@@ -200,7 +250,9 @@ impl Roster {
 
     /// The median time until a healthy service's response arrives.
     pub(crate) fn response_time(&self, service: PathId) -> Duration {
-        self.service(service).map_or(Duration::ZERO, |service| service.latency) + self.round_trip
+        self.service(service).map_or(Duration::ZERO, |service| service.latency)
+            + self.round_trip
+            + self.at(service).handling
     }
 
     pub(crate) fn policy(&self, path: PathId) -> &Policy {

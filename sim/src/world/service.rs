@@ -98,7 +98,7 @@ pub(crate) enum Verdict {
     Good,
     /// It failed, as the scenario wants it.
     Error,
-    /// It was refused: the service is down, or its queue is full.
+    /// It was refused: the service is down, its queue is full, or a call of its own has failed.
     Refused,
     /// It was above the rate limit.
     Throttled,

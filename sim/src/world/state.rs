@@ -18,6 +18,7 @@ use crate::trace::Recorder;
 use crate::world::invariants::Judge;
 
 use super::agents::AgentStates;
+use super::balancer::Balancer;
 use super::facts::{Facts, WorldEvent};
 use super::ledger::Ledger;
 use super::metrics::MetricsCollector;
@@ -37,6 +38,8 @@ use super::{Clock, trace_events};
 pub(super) struct State {
     pub(super) facts: Facts,
     pub(super) queues: BTreeMap<PathId, ServiceQueue>,
+    /// The balancers of the services that applications handle.
+    pub(super) balancers: BTreeMap<PathId, Balancer>,
     pub(super) oracle: Oracle,
     odds: OddsCache,
     pub(super) spare: SpareCapacity,
@@ -66,6 +69,10 @@ impl State {
         let hosts = roster.hosts();
         Self {
             queues: roster.services().map(|(path, service)| (path, ServiceQueue::new(service, rng.random()))).collect(),
+            balancers: roster
+                .services()
+                .filter_map(|(path, _)| roster.application(path).map(|_| (path, Balancer::default())))
+                .collect(),
             oracle: Oracle::default(),
             odds: OddsCache::default(),
             spare: SpareCapacity::default(),
@@ -103,8 +110,7 @@ impl State {
 
     /// Returns what would become of a host's call to a service.
     pub(super) fn odds(&mut self, at: Duration, host: usize, service: PathId) -> Odds {
-        let condition = self.queues.get(&service).map_or(Condition::WELL, ServiceQueue::condition);
-        self.odds.get(&self.facts, at, (host, service), condition)
+        self.odds.get(&self.facts, at, (host, service), &self.queues)
     }
 
     pub(super) fn capacity(&self, at: Duration, service: PathId) -> CurrentCapacity {
@@ -139,7 +145,7 @@ impl State {
     }
 
     /// Records a queue's events in the ledger.
-    fn enter(&mut self, at: Duration, service: PathId, notes: &[Note]) {
+    pub(super) fn enter(&mut self, at: Duration, service: PathId, notes: &[Note]) {
         let long = self.facts.roster.timeout(service).mul_f64(STRAINED);
         for note in notes {
             if let Note::Waited { came, wait } = note {
@@ -228,6 +234,12 @@ impl State {
         for (path, queue) in &self.queues {
             let bin = self.facts.ledger.bin(*path, begins);
             (bin.capacity, bin.brownout) = (queue.capacity(), 1.0 - queue.condition().capacity);
+        }
+        for (path, balancer) in &mut self.balancers {
+            let roster = &self.facts.roster;
+            if balancer.sweep(at, roster.timeout(*path).mul_f64(STRAINED), roster.longest_call(*path)) {
+                self.facts.truth.strain(at, *path);
+            }
         }
         self.swept += 1;
         self.happened(at, &WorldEvent::Sweep);

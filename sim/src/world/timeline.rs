@@ -6,15 +6,18 @@ use std::time::Duration;
 
 use breaker_agent::core::breaker::notice::Notice;
 use breaker_agent::core::breaker::state::StateKind;
+use breaker_agent::core::reason::Reason;
 
 use crate::describe::{Description, Names, list, percent, time};
 use crate::outcome::Moment;
+use crate::plan::application::Application;
 use crate::plan::{Fault, FaultKind, Mode};
 use crate::series::Band;
 
 use super::facts::{Facts, WorldEvent};
 use super::metrics::{DownService, FULL_SHARE, Milestones};
 use super::openings::opened_by;
+use super::roster::PathId;
 
 /// Collects the moments of a run.
 pub(super) struct Timeline {
@@ -27,6 +30,10 @@ pub(super) struct Timeline {
     /// The hosts that have rejected calls since all breakers were last closed.
     opened: BTreeSet<usize>,
     ever_tripped: BTreeSet<usize>,
+    /// The paths that were limited without a trip.
+    limited: BTreeSet<PathId>,
+    /// The applications that ran out of workers, in that order.
+    exhausted: Vec<String>,
 }
 
 struct FaultGroup {
@@ -52,8 +59,8 @@ impl Timeline {
             }
             groups.push(FaultGroup { faults: first..first + alike.len(), description });
         }
-        let (opened, ever_tripped) = Default::default();
-        Self { names, groups, moments: Vec::new(), faults_at_trip: None, opened, ever_tripped }
+        let (opened, ever_tripped, limited, exhausted) = Default::default();
+        Self { names, groups, moments: Vec::new(), faults_at_trip: None, opened, ever_tripped, limited, exhausted }
     }
 
     pub(super) fn names(&self) -> &Names {
@@ -74,7 +81,11 @@ impl Timeline {
                     self.ever_tripped.insert(*host);
                 }
                 self.opened.extend(facts.agents.refuses(*host, *path).then_some(*host));
+                if matches!(changed.reason, Reason::Overloaded(_)) {
+                    self.limit(facts, at, (*host, *path), &changed.reason.to_string());
+                }
             }
+            WorldEvent::Limited { host, path, reason } => self.limit(facts, at, (*host, *path), reason),
             WorldEvent::Sweep if !self.opened.is_empty() && are_all_closed(facts) => {
                 let live = std::mem::take(&mut self.opened).into_iter().filter(|host| facts.truth.is_live(*host));
                 let hosts: Vec<_> = live.collect();
@@ -84,6 +95,21 @@ impl Timeline {
                 self.note(at, format!("Breakers are closed again on {}", self.names.hosts(&hosts)));
             }
             _ => {}
+        }
+    }
+
+    fn limit(&mut self, facts: &Facts, at: Duration, (host, path): (usize, PathId), reason: &str) {
+        if self.limited.len() < LIMITS_MAX && self.limited.insert(path) {
+            let (host, service) = (self.names.hosts(&[host]), facts.roster.name(path));
+            self.note(at, format!("First limit: {host} limits calls to {service}: {reason}"));
+        }
+    }
+
+    pub(super) fn pool_exhausted(&mut self, at: Duration, host: usize, application: &Application) {
+        let name = &application.name;
+        if !self.exhausted.contains(name) {
+            self.exhausted.push(name.clone());
+            self.note(at, format!("Pool exhausted: {name} has no free worker on {}", self.names.hosts(&[host])));
         }
     }
 
@@ -139,6 +165,7 @@ impl Timeline {
             (Mode::Oracle, ..) => "the oracle decided on every call".to_owned(),
             (Mode::Unguarded, ..) => "no breaker guarded the calls".to_owned(),
             (mode, ..) if !mode.has_agents() => format!("each host decided by the rule {}", mode.as_str()),
+            (_, Some(outage), None) if !self.limited.is_empty() => format!("callers were protected {outage}"),
             _ if tripped.is_empty() && facts.ledger.total(|bin| bin.refused) > 0.0 => {
                 "no breaker tripped by itself, but commands or limits rejected calls".to_owned()
             }
@@ -147,6 +174,10 @@ impl Timeline {
             (_, Some(outage), None) => format!("callers were protected {outage}"),
             (_, None, Some(cut)) => format!("the callers that were cut off were protected {cut}"),
             (_, None, None) => format!("breakers tripped on {}", self.names.hosts(&tripped)),
+        };
+        let reaction = match self.exhausted.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
+            [] => reaction,
+            names => format!("{reaction}; {} ran out of workers", list(names)),
         };
         let last = if self.groups.len() > 1 { "the last fault of a service" } else { "the fault" };
         let oracle = milestones.oracle_recovered.filter(|took| !took.is_zero() && facts.roster.mode != Mode::Oracle);
@@ -211,6 +242,9 @@ fn are_all_closed(facts: &Facts) -> bool {
     let mut breakers = facts.truth.live().flat_map(|host| facts.agents.paths(host));
     breakers.all(|(_, breaker)| !breaker.refuses() && breaker.state != StateKind::Ramping)
 }
+
+/// The most services whose first limit is told.
+const LIMITS_MAX: usize = 3;
 
 /// The most moments told.
 const MOMENTS_MAX: usize = 30;

@@ -286,7 +286,7 @@ impl JudgedBy {
     }
 }
 
-/// Whether a fault is one of the service's own.
+/// Whether a fault is one of the service's own, or of a service that it calls.
 fn harms(roster: &Roster, path: PathId, what: &FaultKind, by: JudgedBy) -> bool {
     let service = match what {
         FaultKind::ServiceDown { service, .. }
@@ -296,7 +296,7 @@ fn harms(roster: &Roster, path: PathId, what: &FaultKind, by: JudgedBy) -> bool 
         FaultKind::ServiceErrors { service, rate, .. } if *rate > by.errors_well_max() => service,
         _ => return false,
     };
-    roster.covers(path).iter().any(|covered| roster.name(*covered) == service.as_str())
+    roster.relies_on(path).any(|it| roster.name(it) == service.as_str())
 }
 
 fn is_of_network(what: &FaultKind) -> bool {

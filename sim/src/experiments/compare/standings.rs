@@ -34,6 +34,8 @@ struct Score {
     served: f64,
     failed: f64,
     cost: f64,
+    /// The metric `unrelated_served`, in scenarios with users.
+    unrelated: Option<f64>,
 }
 
 /// The mean score of each contender, breakerd first.
@@ -54,7 +56,11 @@ impl Standings {
         if let ([Some(served), Some(failed), Some(cost)], Some(case)) =
             (metrics, self.0.iter_mut().find(|case| case.name == name))
         {
-            case.scores.entry(request.seed).or_default().insert(request.mode, Score { served, failed, cost });
+            let unrelated = outcome.metrics.get("unrelated_served").copied().flatten();
+            case.scores
+                .entry(request.seed)
+                .or_default()
+                .insert(request.mode, Score { served, failed, cost, unrelated });
         }
     }
 
@@ -97,8 +103,12 @@ impl Case {
     fn row(&self) -> Option<Row> {
         let rows: Vec<_> = self.complete().collect();
         let seeds = rows.len() as f64;
-        let mean =
-            |sum: Score| Score { served: sum.served / seeds, failed: sum.failed / seeds, cost: sum.cost / seeds };
+        let mean = |sum: Score| Score {
+            served: sum.served / seeds,
+            failed: sum.failed / seeds,
+            cost: sum.cost / seeds,
+            unrelated: sum.unrelated.map(|sum| sum / seeds),
+        };
         (!rows.is_empty()).then(|| total(rows.iter()).map(mean))
     }
 }
@@ -117,6 +127,10 @@ impl fmt::Display for Standings {
                 .map(|score| format!("{:>7}{:>4.0}%", tenths(score.cost), score.served.clamp(0.0, 1.0) * 100.0))
                 .concat();
             writeln!(f, "{:17}{cells}{}", cut(name, 17), if is_behind(&row) { " <" } else { "" })?;
+            let unrelated = row.iter().map(|score| Some(format!("{:>11.1}%", score.unrelated? * 100.0)));
+            if let Some(cells) = unrelated.collect::<Option<String>>() {
+                writeln!(f, "{:17}{cells}", "unrelated served")?;
+            }
         }
         let total = total(self.rows().map(|(_, row)| row).collect::<Vec<_>>().iter());
         writeln!(f, "{:17}{}", "failed calls", total.map(|score| format!("{:>12}", short(score.failed))).concat())?;
@@ -137,7 +151,12 @@ fn total<'r>(rows: impl Iterator<Item = &'r Row>) -> Row {
     rows.fold(Row::default(), |sum, row| {
         std::array::from_fn(|at| {
             let (sum, one) = (sum[at], row[at]);
-            Score { served: sum.served + one.served, failed: sum.failed + one.failed, cost: sum.cost + one.cost }
+            Score {
+                served: sum.served + one.served,
+                failed: sum.failed + one.failed,
+                cost: sum.cost + one.cost,
+                unrelated: sum.unrelated.into_iter().chain(one.unrelated).reduce(|sum, one| sum + one),
+            }
         })
     })
 }

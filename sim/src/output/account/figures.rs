@@ -29,6 +29,9 @@ pub const GROUPS: &[(&str, &[Figure])] = &[
     (
         "Protection",
         &[
+            always("unrelated_served", "requests served that need nothing faulty", |share| {
+                format!("{:.1} %", share * 100.0)
+            }),
             always("first_trip_ms", "time to the first trip", millis),
             always("all_protected_ms", "time until all were protected", millis),
             always("doomed_calls", "failed until protected or the fault ended", calls),

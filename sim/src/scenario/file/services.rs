@@ -212,23 +212,28 @@ fn callers_of(found: &Found<'_>, places: &Endpoints, findings: &mut Findings) ->
     let section = found.section(&[&keys[..], &pattern::KEYS].concat(), findings);
     let service = required(found, &section, "service", findings);
     let rate_found = required(found, &section, "rate", findings);
+    let call = call(&section, findings);
+    let hosts = section.found("hosts").map_or(Some(Vec::new()), |found| places.set_of_hosts(&found, findings));
+    let services = service_named(&service?, places, findings);
+    let line = Callers { rate: rate(&rate_found?, findings)?, hosts: hosts?, ..call? };
+    Some(services?.into_iter().map(|service| Callers { service, ..line.clone() }).collect())
+}
+
+/// Reads how a call is made. The result has no service, rate or hosts yet.
+pub(super) fn call(section: &Section<'_>, findings: &mut Findings) -> Option<Callers> {
     let timeout = section.found("timeout").map_or(Some(TIMEOUT), |found| duration(&found, findings));
     let declares_timeout = section.found("declares_timeout").map_or(Some(true), |found| switch(&found, findings));
     let retries = section.found("retries").map_or(Some(0), |found| count(&found, findings, &RETRIES));
-    let hosts = section.found("hosts").map_or(Some(Vec::new()), |found| places.set_of_hosts(&found, findings));
-    let pattern = pattern::read(&section, timeout, findings);
-    let services = service_named(&service?, places, findings);
-    let rate = rate(&rate_found?, findings);
-    let line = Callers {
+    Some(Callers {
         service: String::new(),
-        rate: rate?,
-        pattern: pattern?,
+        rate: 0.0,
+        pattern: pattern::read(section, timeout, findings)?,
         timeout: timeout?,
         declares_timeout: declares_timeout?,
         retries: u32::try_from(retries?).ok()?,
-        hosts: hosts?,
-    };
-    Some(services?.into_iter().map(|service| Callers { service, ..line.clone() }).collect())
+        hosts: Vec::new(),
+        uses_workers: false,
+    })
 }
 
 /// The services a word names: one, or a range.
@@ -250,7 +255,7 @@ const LATENCY: Duration = Duration::from_millis(20);
 const QUEUE: usize = 1_000;
 
 /// The sizes of a worker pool.
-const WORKERS: RangeInclusive<usize> = 1..=100_000;
+pub(super) const WORKERS: RangeInclusive<usize> = 1..=100_000;
 
 /// The default call timeout.
 const TIMEOUT: Duration = Duration::from_millis(500);

@@ -1,5 +1,6 @@
 //! Reading scenarios. The texts of faults are compared whole: they are what users of scenarios read most.
 
+mod applications;
 mod faulty;
 mod limits;
 mod patterns;

@@ -15,9 +15,9 @@ use breaker_agent::core::guards::Guards;
 use super::hosts::{Endpoints, REST, host_number};
 use super::scalar::{count, duration, plain_duration, required, share, switch, word};
 use super::services::{self};
-use super::{Changes, agent, expect, faults};
+use super::{Changes, agent, applications, expect, faults};
 use crate::plan::topology::Topology;
-use crate::plan::{Callers, FaultKind, Link, Scenario, Zone};
+use crate::plan::{FaultKind, Link, Scenario, Zone};
 use pools::WrittenPool;
 
 /// Reads a whole tree. The result is meaningless if any error was reported.
@@ -49,6 +49,7 @@ pub(super) fn scenario(tree: &Node, changes: &Changes, findings: &mut Findings) 
         guards,
         gone_guards,
         saved_state: false,
+        applications: Vec::new(),
     };
     let places = services_and_callers(&top, &mut scenario, findings);
     pools::place_services(&written_pools, &mut scenario.topology.pools, &places, findings);
@@ -69,11 +70,12 @@ fn services_and_callers(top: &Section<'_>, scenario: &mut Scenario, findings: &m
     let errors = findings.count();
     scenario.callers =
         top.found("callers").map(|found| services::callers(&found, &places, findings)).unwrap_or_default();
-    let (hosts, is_demand_known) = (scenario.hosts(), findings.count() == errors);
+    if let Some(found) = top.found("applications") {
+        applications::add(&found, &places, scenario, findings);
+    }
+    let is_demand_known = findings.count() == errors;
     for (name, found) in names {
-        let calls =
-            |line: &Callers| line.call_rate() * if line.hosts.is_empty() { hosts } else { line.hosts.len() } as f64;
-        let demand = scenario.callers.iter().filter(|line| line.service == name).map(calls).sum();
+        let demand = scenario.demand(&name);
         if let Some(service) = services::service(&found, is_demand_known.then_some(demand), findings) {
             scenario.services.insert(name, service);
         }
@@ -238,6 +240,7 @@ const KEYS: &[&str] = &[
     "agent",
     "services",
     "callers",
+    "applications",
     "faults",
     "expect",
     "guards",

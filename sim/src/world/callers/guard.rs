@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{MutexGuard, PoisonError};
 
 use breaker_client::wire::{CallReport, Outcome};
-use breaker_client::{AcquireOptions, Permit};
+use breaker_client::{AcquireOptions, Permit, Rejected};
 use rand::rngs::StdRng;
 
 use super::{Applications, CallResult, Request, Wait};
@@ -28,12 +28,18 @@ impl Pass<'_> {
 
 impl Applications {
     /// Returns `None` if the call is rejected.
-    pub(super) async fn acquire(&self, request: &Request, rng: &mut StdRng) -> Option<Pass<'_>> {
+    pub(super) async fn acquire(&self, request: &Request<'_>, rng: &mut StdRng) -> Option<Pass<'_>> {
         let Request { service, callers, wait, .. } = request;
         if let Some(client) = &self.client {
             let timeout = (callers.declares_timeout && *wait != Wait::QuietStream).then_some(callers.timeout);
             let options = AcquireOptions { timeout, ..AcquireOptions::default() };
-            return client.acquire_with(&callers.service, options).await.ok().map(Pass::Agent);
+            let acquired = client.acquire_with(&callers.service, options).await;
+            if let Some(rejection) = acquired.as_ref().err().and_then(Rejected::rejection)
+                && rejection.reason.code == "calls_overdue"
+            {
+                self.world.limited(self.host, *service, &rejection.reason.text);
+            }
+            return acquired.ok().map(Pass::Agent);
         }
         match self.world.mode() {
             Mode::Oracle => self.world.oracle_admits(self.host, *service).then_some(Pass::Oracle),

@@ -3,7 +3,6 @@
 //! Each call of a fan-out is a demand of its own. A pattern that a caller does not use draws no random number.
 
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use breaker_client::Permit;
@@ -17,41 +16,48 @@ use tokio::time::sleep;
 use super::{Applications, CallResult, Request, Wait};
 use crate::plan::{Callers, Mode};
 use crate::world::calls::{AttemptOutcome, Close, Demand};
+use crate::world::requests::Route;
 use crate::world::roster::PathId;
 
 impl Applications {
-    pub(super) async fn request(&self, service: PathId, callers: Arc<Callers>, seed: u64) -> io::Result<()> {
+    pub(super) async fn request(
+        &self,
+        service: PathId,
+        callers: &Callers,
+        route: Route,
+        seed: u64,
+    ) -> io::Result<CallResult> {
         let rng = &mut StdRng::seed_from_u64(seed);
-        let request = Request { service, wait: wait(&callers, rng), callers, cancelled: SetOnce::new() };
+        let request = Request { service, wait: wait(callers, rng), callers, route, cancelled: SetOnce::new() };
         if request.wait == Wait::Patient {
             self.world.patient_request(self.host, service);
         }
         // The oracle decides on calls, not on guards.
         match request.callers.pattern.nested.filter(|_| self.world.mode() != Mode::Oracle) {
             Some(delay) => self.nested(&request, delay, rng).await,
-            None => self.fan_out(&request, rng).await.map(drop),
+            None => self.fan_out(&request, rng).await,
         }
     }
 
     /// Runs the calls inside a guard whose permit they cannot share.
-    async fn nested(&self, request: &Request, delay: Duration, rng: &mut StdRng) -> io::Result<()> {
+    async fn nested(&self, request: &Request<'_>, delay: Duration, rng: &mut StdRng) -> io::Result<CallResult> {
         let asked = self.world.ask(self.host, request.service);
         let Some(pass) = self.acquire(request, rng).await else {
             for _ in 0..request.callers.pattern.fan_out {
                 self.world.refused(&asked);
                 self.close(request, self.world.demand(self.host, request.service), CallResult::Refused);
             }
-            return Ok(());
+            return Ok(CallResult::Refused);
         };
         self.world.permitted(&asked, pass.permit().map(Permit::standing));
         sleep(delay).await;
         let came = self.fan_out(request, rng).await?;
         self.report(request.service, pass, came, rng);
-        Ok(())
+        Ok(came)
     }
 
     /// Makes all calls at once. Returns the first error, or else the last result.
-    async fn fan_out(&self, request: &Request, rng: &mut StdRng) -> io::Result<CallResult> {
+    async fn fan_out(&self, request: &Request<'_>, rng: &mut StdRng) -> io::Result<CallResult> {
         let pattern = &request.callers.pattern;
         if pattern.fan_out == 1 {
             return self.demand(request, rng).await;
@@ -70,7 +76,7 @@ impl Applications {
     }
 
     /// Serves one demand, with retries.
-    async fn demand(&self, request: &Request, rng: &mut StdRng) -> io::Result<CallResult> {
+    async fn demand(&self, request: &Request<'_>, rng: &mut StdRng) -> io::Result<CallResult> {
         let demand = self.world.demand(self.host, request.service);
         let (mut came, mut may_retry) = self.attempt(request, rng).await?;
         for _ in 0..request.callers.retries {
@@ -88,7 +94,7 @@ impl Applications {
     }
 
     /// Makes one attempt. Returns its result and whether the agent allows a retry.
-    async fn attempt(&self, request: &Request, rng: &mut StdRng) -> io::Result<(CallResult, bool)> {
+    async fn attempt(&self, request: &Request<'_>, rng: &mut StdRng) -> io::Result<(CallResult, bool)> {
         let asked = self.world.ask(self.host, request.service);
         let Some(pass) = self.acquire(request, rng).await else {
             self.world.refused(&asked);
@@ -104,7 +110,7 @@ impl Applications {
         Ok((came, may_retry))
     }
 
-    fn close(&self, request: &Request, demand: Demand, came: CallResult) {
+    fn close(&self, request: &Request<'_>, demand: Demand, came: CallResult) {
         let how = match came.outcome() {
             Some(AttemptOutcome::Good) => Close::Served,
             Some(AttemptOutcome::Made) => Close::Excused,
@@ -127,7 +133,7 @@ impl CallResult {
         }
     }
 
-    fn is_error(self) -> bool {
+    pub(super) fn is_error(self) -> bool {
         !matches!(self, Self::Well | Self::Quiet { .. })
     }
 

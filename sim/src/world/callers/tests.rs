@@ -78,6 +78,7 @@ fn run(rate: f64, retries: u32, faults: Vec<FaultKind>) -> Run {
         rate,
         timeout: Duration::from_millis(200),
         declares_timeout: true,
+        uses_workers: false,
         pattern: Default::default(),
         retries,
         hosts: Vec::new(),
@@ -88,6 +89,7 @@ fn run(rate: f64, retries: u32, faults: Vec<FaultKind>) -> Run {
         guards: breaker_agent::core::guards::Guards::ON,
         gone_guards: Vec::new(),
         saved_state: false,
+        applications: Vec::new(),
         name: "calls".to_owned(),
         duration: Duration::from_secs(100),
         zones: vec![Zone { name: None, hosts: 1 }],
@@ -233,8 +235,7 @@ async fn a_liar_is_served_and_reports_failures() {
 
 #[tokio::test(start_paused = true)]
 async fn what_a_stopped_host_would_have_called_is_not_made_up_for() {
-    let callers = Arc::new(run(10.0, 0, vec![]).scenario.callers.remove(0));
-    let mut line = CallStream { service: PathId(0), callers, rng: StdRng::seed_from_u64(1), next: Instant::now() };
+    let mut line = Arrivals { rate: 10.0, rng: StdRng::seed_from_u64(1), next: Instant::now() };
     let woken = Instant::now() + Duration::from_secs(60);
     assert!(line.due(woken).is_empty());
     assert!(line.next > woken && line.next < woken + Duration::from_secs(3));

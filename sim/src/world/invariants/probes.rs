@@ -140,7 +140,10 @@ fn look(facts: &Facts, at: Duration, path: PathId, moved: &mut Duration) -> Opti
     let halfway = |host: &usize| facts.agents.of(*host, path).stay.is_some_and(|stay| stay.phase == Phase::HalfOpen);
     let waits =
         |host: &usize| facts.roster.covers(path).iter().any(|it| facts.ledger.last(*host, *it).waits_until > Some(at));
-    let callers: Vec<usize> = facts.truth.live().filter(|host| fit(host) && halfway(host) && !waits(host)).collect();
+    let is_limited =
+        |host: &usize| facts.roster.covers(path).iter().any(|it| facts.ledger.last(*host, *it).limited >= Some(*moved));
+    let callers: Vec<usize> =
+        facts.truth.live().filter(|host| fit(host) && halfway(host) && !waits(host) && !is_limited(host)).collect();
     let all = facts.roster.callers(path).keys().copied().filter(|host| facts.truth.is_live(*host)).collect();
     let waiting = facts.roster.callers(path).keys().copied().filter(waits).collect::<BTreeSet<_>>();
     let asks_to_wait = waiting.iter().any(|host| is_quorum(&facts.roster, *host, &waiting, &all));
@@ -148,7 +151,12 @@ fn look(facts: &Facts, at: Duration, path: PathId, moved: &mut Duration) -> Opti
         *moved = at;
         return None;
     }
-    let rate: f64 = callers.iter().map(|host| facts.roster.rate(*host, path)).sum();
+    let rate: f64 = callers
+        .iter()
+        .flat_map(|host| facts.roster.lines_to(*host, path))
+        .filter(|line| !line.uses_workers)
+        .map(|line| line.rate)
+        .sum();
     let doublings = (facts.roster.hosts() as f64).log2().ceil();
     let bound = GAP_MAX + RANK.mul_f64(doublings) + SLACK;
     let with_calls = Duration::try_from_secs_f64(CALLS / rate).ok()?.saturating_add(bound);

@@ -55,7 +55,9 @@ impl Invariant for Protected {
         match what {
             WorldEvent::Fault => self.apply_edge(facts, at),
             WorldEvent::HostChange { .. } => self.awaited().for_each(|outage| outage.end = OutageProgress::Clouded),
-            WorldEvent::Notice { .. } => self.awaited().for_each(|outage| outage.look(facts, at)),
+            WorldEvent::Notice { .. } | WorldEvent::Limited { .. } => {
+                self.awaited().for_each(|outage| outage.look(facts, at))
+            }
             _ => {}
         }
         None
@@ -90,8 +92,7 @@ impl Protected {
 
 impl TotalOutage {
     fn look(&mut self, facts: &Facts, at: Duration) {
-        let levels = facts.roster.levels(self.service);
-        let refuses = |host: &&usize| levels.iter().any(|level| facts.agents.refuses(**host, *level));
+        let refuses = |host: &&usize| facts.is_protected(**host, self.service, self.from);
         let callers = facts.roster.callers(self.service);
         if callers.keys().filter(refuses).count() * 100 >= callers.len() * 99 {
             self.end = OutageProgress::Refused { at, in_flight: facts.ledger.in_flight(self.service) };

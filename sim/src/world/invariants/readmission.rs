@@ -4,6 +4,8 @@
 //! arrive, so there is no slack for chance. The bound starts again when a call of this host fails or would fail. Faults
 //! of other hosts or of gossip do not extend it, nor does a breaker that closes and opens again.
 //!
+//! Overdue calls also hold back probes, so the bound starts after their limit. S15 checks that this ends.
+//!
 //! Services with parents or instances are left to L2, because their waits add up.
 
 use std::collections::BTreeMap;
@@ -126,7 +128,7 @@ fn sweep(facts: &Facts, at: Duration, path: PathId, episodes: &mut BTreeMap<usiz
         let last = ledger.last(host, path);
         let would_fail = is_unwell
             || !truth.is_live(host)
-            || last.failed.max(last.waits_until) >= Some(window.from)
+            || last.failed.max(last.waits_until).max(last.limited) >= Some(window.from)
             || truth.is_cut(roster, host, path, window)
             || truth.is_made_to_fail(roster, host, path, window);
         if would_fail {

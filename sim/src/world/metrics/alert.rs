@@ -63,6 +63,7 @@ impl Alert {
             | WorldEvent::Pinged { .. }
             | WorldEvent::Polled { .. }
             | WorldEvent::Replied { .. }
+            | WorldEvent::Limited { .. }
             | WorldEvent::Sweep => {}
         }
     }

@@ -44,6 +44,7 @@ impl FalseOpens {
             | WorldEvent::Granted { .. }
             | WorldEvent::Polled { .. }
             | WorldEvent::Replied { .. }
+            | WorldEvent::Limited { .. }
             | WorldEvent::Fault
             | WorldEvent::Pinged { .. }
             | WorldEvent::Sweep => {}

@@ -1,7 +1,8 @@
 //! What the faults cost the callers, as one number by which any two guards can be compared.
 //!
 //! It covers the time from the first fault to the planned end of the run. A run that ends early serves its demand from
-//! then on, so the rest counts as served.
+//! then on, so the rest counts as served. Users' requests are demand too. They stand for the calls that applications make for
+//! them, because a request without a worker makes none.
 
 use super::super::facts::Facts;
 use super::recovery::{unsettled_bins, whole_bins};
@@ -23,11 +24,18 @@ impl Losses {
         let services = || roster.services().map(|(service, _)| service);
         let unsettled = unsettled_bins(roster, services());
         let until = services().map(|service| facts.ledger.bins(service).len()).max()?.saturating_sub(unsettled);
-        for bin in services().flat_map(|service| facts.ledger.bins(service).iter().take(until).skip(from)) {
-            losses.demand += f64::from(bin.demand);
-            losses.unserved += f64::from(bin.demand.saturating_sub(bin.served));
-            losses.failed_fast += f64::from(bin.failed - bin.timed_out);
-            losses.timed_out += f64::from(bin.timed_out);
+        for service in services() {
+            let weight = f64::from(!roster.is_internal(service));
+            for bin in facts.ledger.bins(service).iter().take(until).skip(from) {
+                losses.demand += weight * f64::from(bin.demand);
+                losses.unserved += weight * f64::from(bin.demand.saturating_sub(bin.served));
+                losses.failed_fast += f64::from(bin.failed - bin.timed_out);
+                losses.timed_out += f64::from(bin.timed_out);
+            }
+        }
+        for (_, requests) in facts.ledger.requests.range(from.min(until)..until) {
+            losses.demand += requests.all as f64;
+            losses.unserved += (requests.all - requests.served) as f64;
         }
         let planned = whole_bins(roster.duration).saturating_sub(unsettled).max(until);
         let stretch = || (planned - from) as f64 / (until - from) as f64;

@@ -3,7 +3,7 @@
 //! A service that a partition hides is down for the hosts that are cut off. The metrics are those of the first
 //! `service_down`, or else of the first such partition. Services that go down in the same moment are one outage; it is
 //! over for the callers when the last of them is refused. A caller refuses a service when its agent refuses it at any
-//! level of the path.
+//! level of the path, or limits it for overdue calls.
 
 use std::time::Duration;
 
@@ -53,14 +53,14 @@ impl Outage {
     pub(super) fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) {
         match what {
             WorldEvent::Fault => {
-                for down in self.down.iter_mut().filter(|down| !down.is_past && down.protected.is_none()) {
+                for down in self.down.iter_mut().filter(|down| !down.is_settled()) {
                     let Some((_, begun, ended)) = facts.truth.faults().nth(down.fault) else { continue };
                     down.begun = begun;
                     down.is_past = ended.and_then(|ended| facts.truth.next_fault_after(ended)).is_some();
                     down.look(facts, at);
                 }
             }
-            WorldEvent::Notice { path, .. } => {
+            WorldEvent::Notice { path, .. } | WorldEvent::Limited { path, .. } => {
                 let of_path = facts.roster.covers(*path);
                 self.down
                     .iter_mut()
@@ -130,18 +130,18 @@ impl DownService {
         }
     }
 
+    fn is_settled(&self) -> bool {
+        self.is_past || self.protected.is_some() && self.first_trip.is_some()
+    }
+
     fn look(&mut self, facts: &Facts, at: Duration) {
-        if self.begun.is_none() || self.is_past || self.protected.is_some() {
-            return;
-        }
-        let levels = facts.roster.levels(self.service);
-        let refuses = |host: &usize| levels.iter().any(|level| facts.agents.refuses(*host, *level));
+        let Some(begun) = self.begun.filter(|_| !self.is_settled()) else { return };
         let live: Vec<usize> = self.hosts.iter().copied().filter(|host| facts.truth.is_live(*host)).collect();
-        let of_them = live.iter().filter(|host| refuses(host)).count();
-        if of_them > 0 {
+        if live.iter().any(|host| facts.has_tripped(*host, self.service)) {
             self.first_trip.get_or_insert(at);
         }
-        if nearly_all(Part { of_them, all: live.len() }) {
+        let of_them = live.iter().filter(|host| facts.is_protected(**host, self.service, begun)).count();
+        if self.protected.is_none() && nearly_all(Part { of_them, all: live.len() }) {
             (self.protected, self.hosts) = (Some(at), live);
         }
     }

@@ -1,9 +1,9 @@
 //! Recovery metrics from the ledger: offered load, queueing delay, the time until demand is served again, and how the
 //! oracle would have served the same demand.
 //!
-//! They cover the services that faults name or cut off, or else all. Demand excludes injected errors, and is served
-//! when any attempt succeeds in time. Peaks use sliding seconds of ten bins, because in a single bin chance alone shows
-//! 1.3 to 1.9 times the capacity.
+//! They cover the services that faults name or cut off and those that call them, or else all, and the requests of users.
+//! Demand excludes injected errors, and is served when any attempt succeeds in time. Peaks use sliding seconds of ten
+//! bins, because in a single bin chance alone shows 1.3 to 1.9 times the capacity.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::plan::FaultKind;
 use crate::series::BIN;
 
 use super::super::facts::Facts;
-use super::super::ledger::Bin;
+use super::super::ledger::{Bin, Requests};
 use super::super::oracle::{Ideal, ideal};
 use super::super::roster::{PathId, Roster};
 
@@ -75,6 +75,12 @@ impl<'a> Recovery<'a> {
                 }
             }
         }
+        let all = facts.roster.services().map(|(service, _)| service);
+        let calls_one = |it: &PathId| {
+            facts.roster.application(*it).is_some()
+                && facts.roster.relies_on(*it).any(|called| services.contains(&called))
+        };
+        services.extend(all.filter(calls_one).collect::<Vec<_>>());
         if services.is_empty() {
             services = facts.roster.services().map(|(service, _)| service).collect();
         }
@@ -193,14 +199,14 @@ impl<'a> Recovery<'a> {
 
     /// The demand of each bin since all were back, but for the last ones, whose calls may still be on their way.
     fn wants(&self) -> Vec<Want> {
-        self.summed(|bins, _| bins.iter().map(|bin| f64::from(bin.served)).collect())
+        self.summed(|bins, _| bins.iter().map(|bin| f64::from(bin.served)).collect(), |requests| requests.served)
     }
 
     fn ideal_wants(&self) -> Vec<Want> {
-        self.summed(|bins, ability| ideal(ability, bins))
+        self.summed(|bins, ability| ideal(ability, bins), |requests| requests.all)
     }
 
-    fn summed(&self, served: impl Fn(&[Bin], Ideal) -> Vec<f64>) -> Vec<Want> {
+    fn summed(&self, served: impl Fn(&[Bin], Ideal) -> Vec<f64>, of_users: fn(&Requests) -> u64) -> Vec<Want> {
         let Some(back) = self.back.map(whole_bins) else { return Vec::new() };
         let all = |service: &PathId| self.facts.ledger.bins(*service);
         let until = self.services.iter().map(|service| all(service).len()).max().unwrap_or_default();
@@ -217,6 +223,10 @@ impl<'a> Recovery<'a> {
                 want.demand += f64::from(bin.demand.saturating_sub(bin.excused));
                 want.served += served;
             }
+        }
+        for (bin, requests) in self.facts.ledger.requests.range(back.min(until)..until) {
+            wants[bin - back].demand += requests.all as f64;
+            wants[bin - back].served += of_users(requests) as f64;
         }
         wants
     }

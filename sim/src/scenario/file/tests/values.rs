@@ -62,6 +62,7 @@ expect: {overshoot: 1.4, collapse_seconds: 0, false_opens: 0, recovered_excess: 
         rate: 10.0,
         timeout: millis(500),
         declares_timeout: true,
+        uses_workers: false,
         pattern: Default::default(),
         retries: 2,
         hosts: vec![],

@@ -1,0 +1,37 @@
+//! Applications with worker pools, through which a hang spreads from a service to its callers.
+
+use std::time::Duration;
+
+use super::Callers;
+
+/// A program with a worker pool on each of its hosts. It handles the calls to the service of its name, if there is one.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Application {
+    pub name: String,
+    pub hosts: Vec<usize>,
+    /// The workers on each host. A request holds one until its calls have ended.
+    pub workers: usize,
+    /// The requests that may wait on each host. Further ones are refused.
+    pub queue: usize,
+    /// The time that a request takes before its calls.
+    pub latency: Duration,
+    pub users: Option<Users>,
+    /// The calls of a request, in order. The first error ends the request.
+    pub calls: Vec<Step>,
+}
+
+/// Requests from outside, which no breaker guards.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Users {
+    /// Requests per second on each host.
+    pub rate: f64,
+    /// A later response does not count as served.
+    pub timeout: Duration,
+}
+
+/// A call that some of an application's requests make.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Step {
+    pub share: f64,
+    pub callers: Callers,
+}

@@ -1,0 +1,121 @@
+//! Reads the applications, and derives the rates of their calls from the requests that reach them.
+
+use std::time::Duration;
+
+use breaker_agent::config::yaml::error::Findings;
+use breaker_agent::config::yaml::section::Found;
+use breaker_agent::config::yaml::tree::{Value, quoted};
+use breaker_agent::core::name::ServiceName;
+
+use super::hosts::{Endpoints, items};
+use super::pattern;
+use super::scalar::{count, duration, percentage_of, rate, required, time, word};
+use super::services::{self, QUEUE_MAX, WORKERS};
+use crate::plan::application::{Application, Step, Users};
+use crate::plan::{Callers, Scenario};
+
+/// Adds the applications and their calls to a scenario that has its other callers.
+pub(super) fn add(found: &Found<'_>, places: &Endpoints, scenario: &mut Scenario, findings: &mut Findings) {
+    let mut waiting = Vec::new();
+    for (key, below) in found.entries(findings) {
+        if waiting.len() == APPLICATIONS_MAX {
+            return found.complain(findings, format!("expected at most {APPLICATIONS_MAX} applications"));
+        }
+        match ServiceName::parse(&key.text) {
+            Ok(_) => waiting.extend(application(&key.text, &below, places, findings)),
+            Err(error) => findings.add(key.position, &below.key, error.to_string()),
+        }
+    }
+    while let Some(next) = waiting.iter().position(|it| caller_of(it, &waiting).is_none()) {
+        let mut application = waiting.remove(next);
+        let from_callers = scenario.demand(&application.name) / application.hosts.len() as f64;
+        for step in &mut application.calls {
+            step.callers.rate = step.share * (from_callers + application.users.map_or(0.0, |users| users.rate));
+            step.callers.hosts.clone_from(&application.hosts);
+            scenario.callers.push(step.callers.clone());
+        }
+        scenario.applications.push(application);
+    }
+    // Each of the rest has a caller among the rest, so following the callers leads into a cycle.
+    if let Some(member) = std::iter::successors(waiting.first(), |it| caller_of(it, &waiting)).nth(waiting.len()) {
+        found.complain(
+            findings,
+            format!("expected no cycle, but the calls of {} lead back to it", quoted(&member.name)),
+        );
+    }
+}
+
+fn caller_of<'a>(called: &Application, among: &'a [Application]) -> Option<&'a Application> {
+    among.iter().find(|it| it.calls.iter().any(|step| step.callers.service == called.name))
+}
+
+fn application(name: &str, found: &Found<'_>, places: &Endpoints, findings: &mut Findings) -> Option<Application> {
+    let section = found.section(&["hosts", "workers", "queue", "latency", "users", "calls"], findings);
+    let all = || Some((0..places.hosts()).collect());
+    let hosts = section.found("hosts").map_or_else(all, |found| places.set_of_hosts(&found, findings));
+    let workers = required(found, &section, "workers", findings).and_then(|found| count(&found, findings, &WORKERS));
+    let queue = section.found("queue").map_or(Some(QUEUE), |found| count(&found, findings, &(0..=QUEUE_MAX)));
+    let latency = section.found("latency").map_or(Some(LATENCY), |found| time(&found, findings));
+    let users = section.found("users").map_or(Some(None), |found| users(&found, findings).map(Some));
+    let calls = section.found("calls").map_or(Some(Vec::new()), |found| calls(&found, places, findings));
+    let (workers, users) = (workers?, users?);
+    if users.is_none() && !places.service_names().contains(&name) {
+        found.complain(findings, format!("expected the key users, or a service named {}", quoted(name)));
+        return None;
+    }
+    Some(Application {
+        name: name.to_owned(),
+        hosts: hosts?,
+        workers,
+        queue: queue?,
+        latency: latency?,
+        users,
+        calls: calls?,
+    })
+}
+
+fn users(found: &Found<'_>, findings: &mut Findings) -> Option<Users> {
+    let section = found.section(&["rate", "timeout"], findings);
+    let rate = required(found, &section, "rate", findings).and_then(|found| rate(&found, findings));
+    let timeout = section.found("timeout").map_or(Some(USER_TIMEOUT), |found| duration(&found, findings));
+    Some(Users { rate: rate?, timeout: timeout? })
+}
+
+fn calls(found: &Found<'_>, places: &Endpoints, findings: &mut Findings) -> Option<Vec<Step>> {
+    if !matches!(found.node.value, Value::List(_)) {
+        found.refuse(findings, "a list of calls");
+        return None;
+    }
+    let mut calls = Vec::new();
+    for item in items(found) {
+        calls.extend(steps(&item, places, findings).unwrap_or_default());
+        if calls.len() > CALLS_MAX {
+            found.complain(findings, format!("expected at most {CALLS_MAX} calls"));
+            return None;
+        }
+    }
+    Some(calls)
+}
+
+/// Reads one call, or one for each service of a range.
+fn steps(found: &Found<'_>, places: &Endpoints, findings: &mut Findings) -> Option<Vec<Step>> {
+    let keys = ["service", "share", "timeout", "declares_timeout", "retries"];
+    let section = found.section(&[&keys[..], &pattern::KEYS].concat(), findings);
+    let share = section.found("share").map_or(Some(1.0), |found| {
+        let expected = "a percentage above 0%, up to 100%";
+        word(&found, findings, expected, |scalar| percentage_of(scalar).filter(|share| *share > 0.0 && *share <= 1.0))
+    });
+    let call = services::call(&section, findings);
+    let names = services::service_named(&required(found, &section, "service", findings)?, places, findings)?;
+    let (share, call) = (share?, call?);
+    let step = |service| Step { share, callers: Callers { service, uses_workers: true, ..call.clone() } };
+    Some(names.into_iter().map(step).collect())
+}
+
+const QUEUE: usize = 100;
+const LATENCY: Duration = Duration::from_millis(5);
+const USER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// These limits keep the calls of all applications to about as many as a scenario's other callers.
+const APPLICATIONS_MAX: usize = 32;
+const CALLS_MAX: usize = 32;
