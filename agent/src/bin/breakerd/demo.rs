@@ -1,4 +1,4 @@
-//! `breakerd demo`: three agents, a real HTTP service that fails now and then, and callers, for a minute.
+//! `breakerd demo`: three agents, a real HTTP service that hangs or fails now and then, and callers, for a minute.
 //!
 //! These are complete agents, wired like the daemon, with their sockets in a temporary folder. Their transitions are
 //! printed, and shown on the first agent's dashboard.
@@ -56,7 +56,7 @@ pub(crate) fn run(lasting: Duration, dashboard: Option<SocketAddr>) -> Result<()
 async fn play(folder: &Path, lasting: Duration, dashboard: Option<SocketAddr>) -> Result<(), BoxError> {
     let doors = open(dashboard).await?;
     print(&format!("Dashboard: http://{}/\n\n", doors.local_addr()?))?;
-    print("Three hosts call payments, catalog and search, ten times a second each.\n")?;
+    print("Three hosts call payments, catalog and search, ten times a second each, without a timeout.\n")?;
     let flaky = Flaky::start().await?;
     let stop = CancellationToken::new();
     let (mut agents, mut clients, mut readers, mut seeds) = (JoinSet::new(), Vec::new(), Vec::new(), Vec::new());
@@ -197,10 +197,16 @@ const WATCH_DEADLINE: Duration = Duration::from_secs(5);
 const PORT: u16 = 7_374;
 
 /// What happens to the service, and when.
-const SCRIPT: [(Duration, Condition, &str); 5] = [
-    (Duration::from_secs(6), Condition::PaymentsFail, "payments returns 503 to all hosts."),
-    (Duration::from_secs(20), Condition::Well, "payments has recovered."),
-    (Duration::from_secs(30), Condition::CutOff, "host-3 cannot reach catalog; the others can."),
-    (Duration::from_secs(42), Condition::Well, "host-3 can reach catalog again."),
-    (Duration::from_secs(50), Condition::HalfFail, "search returns 503 for half of the calls."),
+const SCRIPT: [(Duration, Condition, &str); 7] = [
+    (
+        Duration::from_secs(6),
+        Condition::CatalogHangs,
+        "catalog hangs. Unguarded, ten more calls would wait on each host every second.",
+    ),
+    (Duration::from_secs(13), Condition::Well, "catalog answers again."),
+    (Duration::from_secs(16), Condition::PaymentsFail, "payments returns 503 to all hosts."),
+    (Duration::from_secs(26), Condition::Well, "payments has recovered."),
+    (Duration::from_secs(35), Condition::CutOff, "host-3 cannot reach catalog; the others can."),
+    (Duration::from_secs(44), Condition::Well, "host-3 can reach catalog again."),
+    (Duration::from_secs(52), Condition::HalfFail, "search returns 503 for half of the calls."),
 ];

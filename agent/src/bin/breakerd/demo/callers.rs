@@ -8,10 +8,14 @@ use std::time::Duration;
 
 use breaker_client::wire::CallReport;
 use breaker_client::{CallError, Client};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval};
+
+use super::{print, time};
 
 /// How the calls of all hosts went.
 #[derive(Debug, Default)]
@@ -51,18 +55,41 @@ pub(super) fn start(clients: &[Client], to: SocketAddr, tally: &Arc<CallTally>) 
 async fn keep_calling(client: Client, host: usize, service: &'static str, to: SocketAddr, tally: Arc<CallTally>) {
     let mut beat = interval(Duration::from_millis(100));
     beat.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    let (began, mut calls, mut is_limited) = (Instant::now(), FuturesUnordered::new(), false);
+    let mut most_waiting = 0;
     loop {
-        beat.tick().await;
-        let is_cut_off = host == 2 && service == "catalog" && tally.cut_off.load(Ordering::Relaxed);
-        // Nothing listens on port 1, so the connection is refused.
-        let to = if is_cut_off { SocketAddr::new(to.ip(), 1) } else { to };
-        let ended = client.call(service, get(to, service), call_report).await;
-        let count = match ended {
-            Ok(_) => &tally.good,
-            Err(CallError::Rejected(_)) => &tally.refused,
-            Err(_) => &tally.failed,
+        let ended = tokio::select! {
+            _ = beat.tick() => {
+                let is_cut_off = host == 2 && service == "catalog" && tally.cut_off.load(Ordering::Relaxed);
+                // Nothing listens on port 1, so the connection is refused.
+                let to = if is_cut_off { SocketAddr::new(to.ip(), 1) } else { to };
+                calls.push(client.call(service, get(to, service), call_report));
+                continue;
+            }
+            Some(ended) = calls.next() => ended,
+        };
+        let (count, rejection) = match &ended {
+            Ok(_) => (&tally.good, None),
+            Err(CallError::Rejected(rejected)) => (&tally.refused, rejected.rejection()),
+            Err(_) => (&tally.failed, None),
         };
         count.fetch_add(1, Ordering::Relaxed);
+        most_waiting = most_waiting.max(calls.len());
+        // A limit is no transition, so the agent sends no event for it.
+        let news = match rejection.filter(|rejection| rejection.reason.code == "calls_overdue") {
+            Some(rejection) if !is_limited && !calls.is_empty() => {
+                format!("limits calls to {service}: {}", rejection.reason.text)
+            }
+            None if is_limited && ended.is_ok() && calls.is_empty() => {
+                format!("gets answers from {service} again; {most_waiting} calls had been waiting")
+            }
+            _ => continue,
+        };
+        is_limited = !is_limited;
+        // Standard output is closed.
+        if print(&format!("{}  host-{} {news}\n", time(began.elapsed()), host + 1)).is_err() {
+            return;
+        }
     }
 }
 
