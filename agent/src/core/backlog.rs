@@ -38,6 +38,8 @@ pub struct Backlog {
     /// For the calls through a parent: the first children that were called since the latest answer, or 0. A stall needs
     /// all three, because each child has a limit of its own.
     children: Option<[u32; 3]>,
+    /// Until when permits may be held by open streams.
+    streams_until: MonoTime,
     pile: Option<Pile>,
     /// Since when there has been a stall or a full pile.
     holds_since: Option<MonoTime>,
@@ -136,6 +138,15 @@ impl Backlog {
     fn end_undated(&mut self) {
         let overdue = self.ages.end_untimed(std::mem::take(&mut self.undated));
         self.reduce_pile(overdue, 0);
+    }
+
+    /// Records the end of a permit. Libraries release that of an open stream after a second, so while they do, a younger
+    /// call is not overdue.
+    #[inline]
+    pub fn record_release(&mut self, now: MonoTime, held: Duration, outcome: Outcome, took: Duration) {
+        if STREAM_RELEASE.contains(&held) && (outcome == Outcome::Cancelled || took < held / 2) {
+            self.streams_until = now + STREAMS_FOR;
+        }
     }
 
     /// Records how calls ended.
@@ -256,3 +267,7 @@ impl Backlog {
         (count(cohorts), cohorts.first().map(|oldest| oldest.began))
     }
 }
+
+/// The ages at which the release of a stream's permit arrives.
+const STREAM_RELEASE: std::ops::Range<Duration> = Duration::from_millis(950)..Duration::from_millis(1_250);
+const STREAMS_FOR: Duration = Duration::from_secs(5);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use rand_core::Rng;
 
 use super::ages::{Cohort, count, since};
-use super::{Backlog, Circumstances};
+use super::{Backlog, Circumstances, STREAM_RELEASE};
 use crate::core::policy::Rate;
 use crate::core::reason::Reason;
 use crate::core::time::MonoTime;
@@ -127,7 +127,11 @@ impl Backlog {
     }
 
     fn mark_overdue(&mut self, now: MonoTime, around: &Circumstances) {
-        let after = self.baseline.overdue_after();
+        let after = self.baseline.overdue_after().max(if now < self.streams_until {
+            STREAM_RELEASE.end
+        } else {
+            Duration::ZERO
+        });
         let marked = self.ages.mark_overdue(self.activity.confirmed(now).before(after));
         if let Some(first) = marked.first() {
             let pile = self.pile.get_or_insert(Pile { excess: 0, first: *first });

@@ -152,7 +152,12 @@ impl Breaker {
             RampPlan::Steps(steps) => Some(steps.clone()),
         };
         let away = self.away_since.map_or(Duration::ZERO, |since| now.since(since));
-        let share = share.unwrap_or_else(|| RampStart::first_share(away, back.demand, steps.as_deref()));
+        // A cold service is slower than before, even without load.
+        let is_warm =
+            !back.baseline.is_zero() && (self.before.latency / 4..=self.before.latency).contains(&back.baseline);
+        let cooled_for =
+            if is_warm && !back.are_probes_mixed && !back.is_shared { away.min(WARM_OUTAGE) } else { away };
+        let share = share.unwrap_or_else(|| RampStart::first_share(cooled_for, back.demand, steps.as_deref()));
         let share = self.quota_share.map_or(share, |most| most.min(share));
         // Demand is averaged over a second at least, which understates it after a shorter outage.
         let stretch = 1_000 / u64::try_from(away.as_millis()).unwrap_or(u64::MAX).clamp(100, 1_000);
@@ -184,3 +189,7 @@ impl Breaker {
         }
     }
 }
+
+/// A service whose probes are as fast as its usual calls starts as after an outage of this length: at half of its traffic.
+/// Much faster probes may be cache hits, and show nothing.
+const WARM_OUTAGE: Duration = Duration::from_secs(2);

@@ -50,6 +50,7 @@ impl Registry {
         self.update_backlogs(now, self.services.path(permit.service), permit.caller, |backlog, _, around| {
             backlog.end(permit.since, 1);
             if let Some((outcome, took)) = ended {
+                backlog.record_release(now, now.since(permit.since), outcome, took);
                 backlog.record_outcome(now, outcome, Some(took), 1, around);
             }
         });
