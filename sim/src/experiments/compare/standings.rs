@@ -127,7 +127,8 @@ impl fmt::Display for Standings {
                 .map(|score| format!("{:>7}{:>4.0}%", tenths(score.cost), score.served.clamp(0.0, 1.0) * 100.0))
                 .concat();
             writeln!(f, "{:17}{cells}{}", cut(name, 17), if is_behind(&row) { " <" } else { "" })?;
-            let unrelated = row.iter().map(|score| Some(format!("{:>11.1}%", score.unrelated? * 100.0)));
+            let unrelated =
+                row.iter().map(|score| Some(format!("{:>11.1}%", score.unrelated?.clamp(0.0, 1.0) * 100.0)));
             if let Some(cells) = unrelated.collect::<Option<String>>() {
                 writeln!(f, "{:17}{cells}", "unrelated served")?;
             }
