@@ -8,8 +8,10 @@ mod agent_loss;
 mod application;
 mod calls;
 mod http;
+mod in_flight;
 mod nesting;
 mod recovery;
+mod service;
 
 macro_rules! suite {
     ($($module:ident: $language:ident),*) => {$(
@@ -36,6 +38,8 @@ macro_rules! suite {
                 http::a_call_ends_with_its_body_and_a_stream_with_its_headers,
                 http::a_refused_connection_counts_for_its_host,
                 http::retry_after_sets_the_time_of_the_probe,
+                in_flight::a_hang_is_limited_before_any_call_fails,
+                in_flight::only_calls_that_wait_for_the_service_are_in_flight,
                 nesting::nested_guards_count_once,
                 nesting::nested_guards_share_a_slot,
                 nesting::nested_guards_share_a_probe,

@@ -87,7 +87,8 @@ pub(crate) fn outcomes_are_flushed_at_exit(language: Language) {
 }
 
 pub(crate) fn the_calls_of_a_killed_application_are_released(language: Language) {
-    let (agent, mut application) = start(language, "");
+    // A limit would show the hang before the calls are old enough to count as timeouts.
+    let (agent, mut application) = start(language, "adaptive_concurrency: off");
     application.ask("call pay ok 20");
     application.flush();
     assert_eq!(application.ask("burst pay 7"), "7");
