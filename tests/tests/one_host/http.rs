@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Read};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use breaker_tests::harness::{Agent, Ended, Folder, HttpClient, Plan, policy, require_root};
+use breaker_tests::harness::{Agent, Ended, Folder, HttpClient, Plan, policy, require_root, wait_for};
 use serde_json::{Value, json};
 
 /// Some other user, whom the socket lets in, and one whom nothing does.
@@ -38,6 +38,36 @@ fn a_program_without_a_library_is_guarded_like_one_with() {
         assert_eq!(service["explanation"][1], "Calls to pay/a are rejected.");
         assert_eq!(service["events"][0]["transition"]["to"], "open");
     }
+}
+
+#[test]
+fn overdue_permits_limit_new_ones_until_they_are_reported() {
+    let agent = agent("circuit_breaker: {}");
+    let acquire = || ask(&agent, "/v1/acquire", Some(&json!({"service": "pay"}))).1;
+    let report = |granted: &Value, outcome: &str| {
+        let report = json!({"permit": granted["permit"], "outcome": outcome});
+        assert_eq!(ask(&agent, "/v1/report", Some(&report)).0, 200, "{granted}");
+    };
+    (0..20).for_each(|_| report(&acquire(), "success"));
+    let mut hanging = vec![acquire(), acquire(), acquire()];
+    // Calls age only while their caller is heard from.
+    wait_for("the limit", || {
+        let answer = acquire();
+        if answer["allowed"] == true {
+            report(&answer, "cancelled");
+        }
+        agent.service("pay").reason
+    });
+    let rejection = wait_for("a rejection", || {
+        let answer = acquire();
+        hanging.extend((answer["allowed"] == true).then(|| answer.clone()));
+        (answer["allowed"] == false).then(|| answer["rejection"].clone())
+    });
+    assert_eq!((&rejection["state"], &rejection["reason"]["code"]), (&json!("closed"), &json!("calls_overdue")));
+    assert_eq!(agent.service("pay").window.failed, 0);
+    hanging.iter().for_each(|granted| report(granted, "success"));
+    assert_eq!(agent.service("pay").reason, None);
+    assert!((0..3).all(|_| acquire()["allowed"] == true));
 }
 
 #[test]
