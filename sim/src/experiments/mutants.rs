@@ -59,11 +59,14 @@ const BAITS: [(&str, &[Bait]); 13] = [
     ("probe_budget", &[("outage", A_MINUTE_LONG), SWARM]),
     ("fresh_evidence", &[("fan-out", &[]), ("nested-guards", &[]), SWARM]),
     ("own_probes", &[("busy-hosts-fail", &[]), SWARM]),
-    ("early_signal", &[("recovery-hang", &[])]),
-    ("outstanding", &[("recovery-hang", &[])]),
+    ("early_signal", &[("recovery-hang", RAMP_ALONE)]),
+    ("outstanding", &[("recovery-hang", RAMP_ALONE)]),
 ];
 
 const SWARM: Bait = ("swarm", &[]);
+
+/// The limit on overdue calls would stop the hang too, a little later.
+const RAMP_ALONE: &[(&str, &str)] = &[("agent.defaults.circuit_breaker.adaptive_concurrency", "off")];
 
 /// Far below the 50 % threshold, but every minute or two, ten of the twenty calls that a judgement needs fail by
 /// chance. The hosts' own breakers, which could also trip by chance, get a window that is too short for a rate.

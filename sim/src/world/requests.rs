@@ -34,10 +34,9 @@ impl Route {
     /// Returns the calls that the request makes in an application, each with its own route.
     pub(super) fn calls(self, application: &Application) -> impl Iterator<Item = (&Step, Self)> {
         let mut rng = StdRng::seed_from_u64(self.0);
-        application
-            .calls
-            .iter()
-            .filter_map(move |step| rng.random_bool(step.share).then(|| (step, Self::of(rng.random()))))
+        application.calls.iter().filter_map(move |step| {
+            if rng.random_bool(step.share) { Some((step, Self::of(rng.random()))) } else { None }
+        })
     }
 
     /// Returns whether the request needs a call that a fault can affect directly.

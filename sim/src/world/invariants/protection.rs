@@ -56,7 +56,7 @@ impl Invariant for Protected {
             WorldEvent::Fault => self.apply_edge(facts, at),
             WorldEvent::HostChange { .. } => self.awaited().for_each(|outage| outage.end = OutageProgress::Clouded),
             WorldEvent::Notice { .. } | WorldEvent::Limited { .. } => {
-                self.awaited().for_each(|outage| outage.look(facts, at))
+                self.awaited().for_each(|outage| outage.look(facts, at));
             }
             _ => {}
         }

@@ -124,9 +124,15 @@ fn sweep(facts: &Facts, at: Duration, path: PathId, episodes: &mut BTreeMap<usiz
     });
     let window = Window::before(at, BIN);
     let is_unwell = truth.is_unwell(roster, path, Viewpoint { by: JudgedBy::Itself, window });
+    let is_limited = episodes.keys().any(|host| ledger.last(*host, path).limited >= Some(window.from));
     episodes.iter_mut().find_map(|(&host, episode)| {
         let last = ledger.last(host, path);
+        // In an opening, a host whose own calls may still hang waits for the trial of the peer that has the turn.
+        let awaits_trial = is_limited
+            && agents.number(host, path).is_some()
+            && last.limited.is_some_and(|limited| limited + roster.longest_call(path) >= at);
         let would_fail = is_unwell
+            || awaits_trial
             || !truth.is_live(host)
             || last.failed.max(last.waits_until).max(last.limited) >= Some(window.from)
             || truth.is_cut(roster, host, path, window)
