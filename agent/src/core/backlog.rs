@@ -87,6 +87,8 @@ impl Backlog {
     pub fn new(now: MonoTime, is_for_children: bool, saved_latency: Option<Duration>) -> Self {
         Self {
             baseline: Baseline::new(now, saved_latency),
+            // The saved latency does not tell whether there are streams.
+            streams_until: saved_latency.map_or(MonoTime::START, |_| now + STREAMS_FOR),
             children: is_for_children.then_some([0; 3]),
             ..Self::default()
         }
@@ -140,13 +142,26 @@ impl Backlog {
         self.reduce_pile(overdue, 0);
     }
 
-    /// Records the end of a permit. Libraries release that of an open stream after a second, so while they do, a younger
-    /// call is not overdue.
+    /// Records the outcome of a call with a permit. Libraries release that of an open stream or body after a second, so
+    /// while they do, a younger call is not overdue.
     #[inline]
-    pub fn record_release(&mut self, now: MonoTime, held: Duration, outcome: Outcome, took: Duration) {
-        if STREAM_RELEASE.contains(&held) && (outcome == Outcome::Cancelled || took < held / 2) {
+    pub fn record_permit(
+        &mut self,
+        now: MonoTime,
+        began: MonoTime,
+        outcome: Outcome,
+        took: Duration,
+        around: &Circumstances,
+    ) {
+        let held = now.since(began);
+        let is_open_body = outcome == Outcome::Success && held.saturating_sub(took) >= STREAM_RELEASE.start;
+        if is_open_body && held > self.baseline.overdue_after() && self.record_unfinished_trial(now, began) {
+            return;
+        }
+        if STREAM_RELEASE.contains(&held) && (outcome == Outcome::Cancelled || is_open_body) {
             self.streams_until = now + STREAMS_FOR;
         }
+        self.record_outcome(now, outcome, Some(took), 1, around);
     }
 
     /// Records how calls ended.
@@ -269,5 +284,5 @@ impl Backlog {
 }
 
 /// The ages at which the release of a stream's permit arrives.
-const STREAM_RELEASE: std::ops::Range<Duration> = Duration::from_millis(950)..Duration::from_millis(1_250);
+const STREAM_RELEASE: std::ops::Range<Duration> = Duration::from_millis(900)..Duration::from_millis(1_250);
 const STREAMS_FOR: Duration = Duration::from_secs(5);

@@ -3,6 +3,7 @@
 
 mod cost;
 mod first_failure;
+mod limited;
 mod stats;
 
 pub use cost::{Cost, HostState, Incident, IncidentsOf, Ledger, Trigger};

@@ -79,7 +79,7 @@ pub enum Reason {
     FleetHastened { failed: u64, calls: u64, pools: u32, is_opening: bool },
     #[error("recovering: {} % of calls are allowed", .share.ppm().div_ceil(10_000))]
     Ramping { share: Rate },
-    #[error("at capacity, with {} in flight from this host", many(.in_flight, "call"))]
+    #[error("at capacity, with at least {} in flight from this host", many(.in_flight, "call"))]
     RampBusy { in_flight: u64 },
     #[error("recovered")]
     RampOver,

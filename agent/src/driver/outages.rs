@@ -17,7 +17,8 @@ impl Driver {
     }
 
     pub(super) fn record_refused(&mut self, now: MonoTime, service: &str, calls: u32) {
-        let spared_ppm = self.ledger.record_refused(self.engine.services(), &self.failures, now, service, calls);
+        let spared_ppm = self.ledger.record_refused(self.engine.services(), &self.failures, now, service, calls)
+            + self.ledger.record_limited(self.engine.services(), now, service, calls);
         self.engine.counters.failures_spared_ppm.add(spared_ppm);
     }
 

@@ -15,7 +15,7 @@ use crate::support::{S, Stand, local_override};
 fn warm_up(stand: &mut Stand, service: &str) {
     for _ in 0..30 {
         let permit = stand.permit(service);
-        stand.wait_ms(20).report(permit, Outcome::Success).unwrap();
+        stand.wait_ms(20).report(permit, Outcome::Success).expect("the permit is outstanding");
     }
 }
 
@@ -82,7 +82,22 @@ fn an_agent_that_restarts_during_a_hang_uses_the_saved_latency() {
     let saved = services.snapshot(before.now, &services.view(S).unwrap().name).unwrap();
     let mut after = Stand::new(Policy::default());
     after.wait_ms(100).context(|registry, context| registry.restore(context, saved, Duration::ZERO));
-    assert_eq!(hang(&mut after, S, 20).len(), 14);
+    assert_eq!(hang(&mut after, S, 40).len(), 29);
+}
+
+#[test]
+fn a_trial_whose_body_stalls_does_not_lift_the_limit() {
+    let mut stand = warmed_up(Policy::default());
+    hang(&mut stand, S, 20);
+    let headers = Call { duration: Some(Duration::from_millis(20)), ..Call::of(Outcome::Success) };
+    let mut trials = 0;
+    for _ in 0..25 {
+        for permit in hang(&mut stand, S, 20) {
+            stand.wait_ms(1_000).report_call(permit, &headers).unwrap();
+            trials += 1;
+        }
+    }
+    assert!((1..=6).contains(&trials), "{trials}");
 }
 
 #[test]

@@ -120,6 +120,13 @@ impl Baseline {
             }
             return;
         };
+        // The first calls may have met a service or a caller that was still warming up.
+        let is_early = now.since(self.first_call) < WARM_UP;
+        let usual =
+            if is_early && p90 < usual.median / 2 { UsualLatency::new(usual.median / 2, usual.p90 / 2) } else { usual };
+        if is_early && self.sample.overdue == 0 && answers * u64::from(self.long_share.ppm()) >= 4_000_000 {
+            self.long_bounds = self.long_bounds.map(|bound| bound.times(Rate::percent(50)));
+        }
         let approach = |usual: Duration, found: Duration| {
             let step = |per_mille: u32| usual.max(Duration::from_millis(1)) * per_mille * elapsed / 1_000_000;
             found.clamp(usual.saturating_sub(step(if found < usual / 2 { FALL } else { rise })), usual + step(rise))
@@ -155,6 +162,9 @@ const ANSWERS_MIN: u64 = 10;
 const ANSWERS_INITIAL: u64 = 100;
 const INITIAL: Duration = Duration::from_secs(10);
 
+/// For this long, a baseline that proves far too high is halved with each update.
+const WARM_UP: Duration = Duration::from_secs(120);
+
 const UPDATE_EVERY: Duration = Duration::from_secs(1);
 
 /// The most time that one update stands for, so that the answers after a long hang change little.
@@ -162,7 +172,7 @@ const STEP_MAX: Duration = Duration::from_secs(10);
 
 /// The largest changes of the latency, in thousandths a second.
 const RISE: u32 = 5;
-const RISE_LIMITED: u32 = 20;
+const RISE_LIMITED: u32 = 10;
 const FALL: u32 = 50;
 
 const LONG_SHARE_MEMORY_MS: u64 = 240_000;

@@ -34,6 +34,8 @@ pub(super) struct Limit {
     /// The oldest call that counts.
     from: MonoTime,
     early_trial: EarlyTrial,
+    /// The start of the latest trial whose response began but did not end.
+    unfinished_trial: MonoTime,
 }
 
 /// A trial ahead of its time, because a peer has recovered. Two never follow each other.
@@ -62,7 +64,7 @@ impl Backlog {
     /// Each trial may hold a thread for good, so the waits grow with the age of the oldest overdue call. They grow
     /// faster for a quiet caller, which tends to have fewer threads.
     fn next_trial(&self, limit: &Limit, overdue: &[Cohort]) -> Option<MonoTime> {
-        let (oldest, newest) = (overdue.first()?.began, overdue.last()?.began);
+        let (oldest, newest) = (overdue.first()?.began, overdue.last()?.began.max(limit.unfinished_trial));
         let (rate, age) = (self.activity.rate().max(1), newest.since(oldest));
         let wait = age * (DOUBLING_RATE * 100 / rate).clamp(25, 100) as u32 / 100;
         // Only the first trial comes quickly, in case the calls were stuck by chance.
@@ -70,6 +72,17 @@ impl Backlog {
         // Quiet hosts share the trials, because the first to succeed advances those of its peers.
         let hosts = if rate < DOUBLING_RATE && least > 0 { 1 + limit.peers.min(6) / 2 } else { 1 };
         Some(newest + (wait.max(Duration::from_millis(least)) * hosts * limit.jitter / 100).min(TRIAL_WAIT_MAX))
+    }
+
+    /// Treats a response that is still open as a trial that hangs, because stalled bodies may have caused the limit. Returns
+    /// whether it does. That ends in time, or a caller that only opens streams would stay limited.
+    pub(super) fn record_unfinished_trial(&mut self, now: MonoTime, began: MonoTime) -> bool {
+        let is_own = |limit: &&mut Limit| {
+            matches!(limit.reason, Reason::CallsOverdue { .. }) && now < limit.since + TRIAL_WAIT_MAX
+        };
+        let Some(limit) = self.limit.as_deref_mut().filter(is_own) else { return false };
+        limit.unfinished_trial = began;
+        true
     }
 
     /// Allows a trial at once.
@@ -115,8 +128,16 @@ impl Backlog {
             (Some((reason, from)), Some(limit)) => (limit.reason, limit.from, limit.lifted) = (reason, from, None),
             (Some((reason, from)), None) => {
                 let (jitter, early_trial) = (60 + rng.next_u32() % 81, EarlyTrial::Available);
-                self.limit =
-                    Some(Box::new(Limit { reason, since: now, lifted: None, jitter, peers: 0, from, early_trial }));
+                self.limit = Some(Box::new(Limit {
+                    reason,
+                    since: now,
+                    lifted: None,
+                    jitter,
+                    peers: 0,
+                    from,
+                    early_trial,
+                    unfinished_trial: from,
+                }));
                 (self.answered_run, self.cancelled_run) = (0, 0);
             }
             (None, limit) => {
@@ -170,7 +191,7 @@ impl Backlog {
     }
 
     /// The share of calls that have stayed on the pile since it began.
-    fn piling_share(&self) -> Rate {
+    pub fn piling_share(&self) -> Rate {
         let Some((pile, newest)) = self.pile.zip(self.ages.overdue().last()) else { return Rate::default() };
         if self.answered_in_time_at <= pile.first.began + self.baseline.overdue_after() / 2 {
             return Rate::ALL;

@@ -51,6 +51,11 @@ impl AnswerTimes {
         self.timeouts >= BURST && self.succeeded > began + self.patience()
     }
 
+    /// Whether a timeout is old news: the call waited for seconds, and the service has just answered another.
+    pub fn is_stale_timeout(&self, now: MonoTime, waited: Duration) -> bool {
+        waited >= STALE && waited >= self.patience() && now.since(self.succeeded) < STALE / 5
+    }
+
     /// Classifies a call abandoned after `waited` as timed out or cancelled.
     pub fn given_up_after(&self, waited: Duration) -> Outcome {
         if waited >= self.patience() { Outcome::Timeout } else { Outcome::Cancelled }
@@ -103,6 +108,8 @@ const UNKNOWN: Duration = Duration::from_millis(100);
 
 /// Shorter waits never count, because clients may measure with a coarse clock.
 const SOON: Duration = Duration::from_millis(25);
+
+const STALE: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests;

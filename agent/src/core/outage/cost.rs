@@ -5,6 +5,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use super::first_failure::{Failures, FirstFailure};
+use super::limited::LimitedCalls;
 use super::stats::{OutageStats, RefusalCause, STATES};
 use crate::core::breaker::notice::{ClusterNotice, Notice, Transition};
 use crate::core::breaker::state::{LocalOverride, State, StateKind};
@@ -25,6 +26,7 @@ pub struct Ledger {
 
 #[derive(Clone, Debug, Default)]
 struct Account {
+    limited: LimitedCalls,
     outage_stats: OutageStats,
     /// The start of the current incident, if there is one.
     since: Option<Moment>,
@@ -306,6 +308,18 @@ impl Ledger {
         {
             account.over(now, true, failures.ever(&view.name));
         }
+    }
+
+    /// Adds rejections to the estimate for the limit on overdue calls. Returns the newly spared failures, in millionths.
+    pub fn record_limited(&mut self, services: &Services, now: MonoTime, service: &str, calls: u32) -> u64 {
+        let Some(asked) = services.view(service) else { return 0 };
+        let share =
+            asked.backlogs.overdue_share().filter(|_| !services.is_interrupted(now, service)).unwrap_or_default();
+        let account = self.account(services, &asked.name);
+        let spared_ppm =
+            account.limited.record(now, u64::from(share.ppm()) * u64::from(calls), asked.totals.ended.timed_out);
+        account.outage_stats.prevented_ppm += spared_ppm;
+        spared_ppm
     }
 
     /// Records refused calls and estimates how many failures that spared, in millionths of a call.

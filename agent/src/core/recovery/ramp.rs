@@ -345,6 +345,7 @@ impl Ramp {
         };
         // A host needs calls of its own to find out whether it is affected.
         let is_untested = self.start.steps.is_none() && !self.own_delays.was_affected && self.out.is_empty();
+        self.own_delays.was_held_back |= is_untested && level < self.level.min(Level::of(SHARE_COLD));
         let level = if is_untested { level.max(self.level.min(Level::of(SHARE_COLD))) } else { level };
         (self.decided, self.is_answered) = (now, false);
         let floor = (fails && self.may_be_quota()).then(|| self.quota_floor());

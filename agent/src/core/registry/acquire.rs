@@ -38,7 +38,7 @@ impl Registry {
             Err(rejected) => {
                 self.services.at_mut(slot).totals.rejected += 1;
                 self.update_backlogs(context.now, path, context.caller, |backlog, _, _| {
-                    backlog.record_rejection(context.now)
+                    backlog.record_rejection(context.now);
                 });
                 Answer::Rejected(rejected)
             }
@@ -251,7 +251,7 @@ impl Registry {
         let refused = how.contains(&Admission::WouldRefuse)
             || self.backlog_rejection(context.now, path, context.caller).is_some();
         self.update_backlogs(context.now, path, context.caller, |backlog, child, _| {
-            backlog.begin(context.now, 1, child)
+            backlog.begin(context.now, 1, child);
         });
         let service = self.services.at_mut(slot);
         service.totals.granted += 1;

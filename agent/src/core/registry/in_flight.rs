@@ -22,7 +22,7 @@ impl Registry {
         self.advance(context);
         let Some(path) = self.services.find(name).map(|slot| self.services.path(slot)) else { return };
         self.update_backlogs(context.now, path, context.caller, |backlog, child, _| {
-            backlog.track(context.now, change, child)
+            backlog.track(context.now, change, child);
         });
     }
 
@@ -31,7 +31,7 @@ impl Registry {
         self.advance(context);
         let Some(path) = self.services.find(name).map(|slot| self.services.path(slot)) else { return };
         self.update_backlogs(context.now, path, context.caller, |backlog, _, _| {
-            backlog.end(MonoTime::START, calls.into())
+            backlog.end(MonoTime::START, calls.into());
         });
     }
 
@@ -50,8 +50,7 @@ impl Registry {
         self.update_backlogs(now, self.services.path(permit.service), permit.caller, |backlog, _, around| {
             backlog.end(permit.since, 1);
             if let Some((outcome, took)) = ended {
-                backlog.record_release(now, now.since(permit.since), outcome, took);
-                backlog.record_outcome(now, outcome, Some(took), 1, around);
+                backlog.record_permit(now, permit.since, outcome, took, around);
             }
         });
     }

@@ -6,7 +6,7 @@ use super::Service;
 use super::users::{Caller, USERS_MAX};
 use crate::core::backlog::{Backlog, Circumstances, OverduePeers};
 use crate::core::breaker::state::StateKind;
-use crate::core::policy::WindowShape;
+use crate::core::policy::{Rate, WindowShape};
 use crate::core::reason::Reason;
 use crate::core::recovery::ramp::OverloadEntry;
 use crate::core::time::MonoTime;
@@ -48,6 +48,11 @@ impl Backlogs {
         self.direct().map(Backlog::overdue).sum()
     }
 
+    /// The share of calls that become overdue, while that limits new ones.
+    pub fn overdue_share(&self) -> Option<Rate> {
+        self.all().filter(|backlog| backlog.limit().is_some()).map(Backlog::piling_share).max()
+    }
+
     pub fn limited_since(&self) -> Option<MonoTime> {
         self.all().filter_map(Backlog::limit).map(|(_, since)| since).min()
     }
@@ -87,6 +92,14 @@ impl Service {
     #[inline]
     pub fn backlog_reason(&self) -> Option<Reason> {
         self.backlogs.all().find_map(Backlog::limit).filter(|_| self.may_limit()).map(|(reason, _)| reason.clone())
+    }
+
+    /// Whether a timeout belongs to a past hang. Such calls end together, so they would look like a new outage, both as
+    /// consecutive failures and in the short spans that the cluster judges.
+    pub fn is_stale_timeout(&self, now: MonoTime, waited: Option<Duration>) -> bool {
+        self.may_limit()
+            && self.state() == StateKind::Closed
+            && waited.is_some_and(|waited| self.answer_times.is_stale_timeout(now, waited))
     }
 
     /// Whether the policy and the overrides allow adaptive limits.

@@ -176,7 +176,12 @@ impl Path {
     /// Adds an outcome to the host's own report, and to what each child has put into it.
     #[inline]
     pub fn record_own(self, services: &mut Services, now: MonoTime, level: usize, sample: Sample) -> Option<Span> {
-        let calls = services.at_mut(self.slots()[level]).evidence.record_own(now, sample)?;
+        let service = services.at_mut(self.slots()[level]);
+        if sample.is_timeout() && service.is_stale_timeout(now, sample.duration()) {
+            service.evidence.record_unjudged(now, sample, sample.calls());
+            return None;
+        }
+        let calls = service.evidence.record_own(now, sample)?;
         for (depth, below) in self.slots()[..level].iter().enumerate() {
             let share = &mut services.at_mut(*below).contributions[level - depth - 1];
             share.spans.get_or_insert_default().record(now, calls);

@@ -22,7 +22,7 @@ use crate::core::calls::spans::index_of;
 use crate::core::calls::totals::Totals;
 use crate::core::latency::Latency;
 use crate::core::name::ServiceName;
-use crate::core::outcome::{Call, Outcome};
+use crate::core::outcome::{Call, Outcome, Sequence};
 use crate::core::policy::{DEFAULT_ERROR_RATE, Rate, ResolvedPolicy};
 use crate::core::recovery::opaque_failures::OpaqueFailures;
 use crate::core::recovery::probe_round::ProbeRound;
@@ -373,6 +373,9 @@ impl Service {
             Outcome::Abandoned => Cow::Owned(self.answer_times.interpret(call, out)),
             Outcome::Success if self.is_too_long(now, call.duration) => {
                 Cow::Owned(Call { outcome: Outcome::Timeout, ..call.clone() })
+            }
+            Outcome::Timeout if self.is_stale_timeout(now, call.duration) => {
+                Cow::Owned(Call { sequence: Sequence::Unknown, ..call.clone() })
             }
             _ => Cow::Borrowed(call),
         }

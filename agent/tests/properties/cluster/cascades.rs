@@ -34,6 +34,22 @@ fn a_hang_is_limited_before_any_call_fails_and_traffic_returns_at_once() {
 }
 
 #[test]
+fn a_slow_start_does_not_stay_the_baseline() {
+    let mut pools = warmed_up(1, Load { latency: 500.0, ..HEALTHY });
+    pools.run(HEALTHY, 8_000);
+    let seen = pools.run(HANGING, 5_000);
+    assert!(seen.threads <= 50, "{seen:?}");
+}
+
+#[test]
+fn the_timeouts_of_a_past_hang_do_not_open_the_cluster() {
+    let mut pools = warmed_up(3, HEALTHY);
+    pools.run(Load { timeout: 10_000, rate: 100.0, ..HANGING }, 1_000);
+    assert!(pools.run(Load { rate: 40.0, ..HEALTHY }, 12_000).failed > 100);
+    assert_eq!(pools.world.entered, []);
+}
+
+#[test]
 fn without_adaptive_concurrency_a_hang_fills_the_pool() {
     let mut pools = Pools::new(3, &Policy { adaptive_concurrency: false, ..Policy::default() }, 1);
     pools.run(HEALTHY, 5_000);
@@ -115,7 +131,7 @@ fn a_latency_of_seconds_is_limited_at_first_and_learned_over_minutes() {
     let (mut pools, slow) = (warmed_up(1, HEALTHY), Load { latency: 3_000.0, sigma: 0.1, ..HEALTHY });
     let seen = pools.run(slow, 30_000);
     assert!(seen.threads < 80, "{seen:?}");
-    pools.run(slow, 240_000);
+    pools.run(slow, 400_000);
     assert_eq!(pools.run(slow, 10_000).rejected, 0);
 }
 

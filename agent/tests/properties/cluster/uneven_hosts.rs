@@ -47,9 +47,8 @@ fn the_ramps_of_troubled_hosts_do_not_hold_back_healthy_ones() {
             application.run_by_host(12, backend);
             let healthy = total(&application.run_by_host(30, backend)[2..]);
             if healthy.rejected * 10 > healthy.requests {
-                let changes = application.world.hosts[2].changes();
-                let reasons: Vec<_> =
-                    changes.iter().map(|to| (to.at.as_nanos() / 1_000_000, to.reason.code())).collect();
+                let changes = application.world.hosts[2..].iter().flat_map(|host| host.changes());
+                let reasons: Vec<_> = changes.map(|to| (to.at.as_nanos() / 1_000_000, to.reason.code())).collect();
                 held.push(format!("{percent} % {fault:?}, every {every_ms} ms: {healthy:?} after {reasons:?}"));
             }
         }

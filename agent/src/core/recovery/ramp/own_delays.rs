@@ -11,13 +11,17 @@ pub(super) struct OwnDelays {
     pub(super) was_affected: bool,
     /// The prompt successes since then, while the pool was delayed.
     contradictions: u32,
+    /// Whether peers have held this host at the lowest share for an unaffected one. It then has too few calls for one to
+    /// coincide with their delays.
+    pub(super) was_held_back: bool,
 }
 
 impl OwnDelays {
     pub(super) fn record(&mut self, is_prompt_success: bool) {
         self.was_affected |= !is_prompt_success;
+        let contradicts = self.is_pool_delayed || self.was_held_back && !self.was_affected;
         self.contradictions =
-            if is_prompt_success { self.contradictions.saturating_add(self.is_pool_delayed.into()) } else { 0 };
+            if is_prompt_success { self.contradictions.saturating_add(contradicts.into()) } else { 0 };
     }
 
     /// Takes the evidence from before the ramp as a first prompt call.

@@ -88,10 +88,13 @@ fn more_failures_than_calls_are_malformed_in_all_and_in_a_span() {
 }
 
 #[test]
-fn kinds_and_phases_of_a_later_version_are_malformed_and_its_flags_passed_over() {
+fn kinds_and_phases_of_a_later_version_are_malformed_and_all_flags_are_read() {
     let word = WireDigest { flags: 0xC0, ..WireDigest::of(&FailureDigest::of(service(), StateKind::Open)) };
     let bytes = encode(&word);
-    assert_eq!(decode::<WireDigest>(&bytes).unwrap().into_digest(service()).unwrap().flags, Flags::default());
+    assert_eq!(
+        decode::<WireDigest>(&bytes).unwrap().into_digest(service()).unwrap().flags,
+        Flags { overdue: true, overloaded: true, ..Flags::default() }
+    );
     let mut later = bytes;
     later[1] = 7;
     assert!(decode::<WireDigest>(&later).is_err());
