@@ -74,7 +74,7 @@ impl Judge {
             Box::new(ramp::StepByStep),
             Box::<numbers::Rising>::default(),
             Box::<numbers::NoEcho>::default(),
-            Box::new(network::Budgets),
+            Box::new(network::Budgets::default()),
             Box::<cause::HasCause>::default(),
             Box::new(limits::LimitsHaveCause),
             Box::<protection::Protected>::default(),

@@ -6,8 +6,11 @@
 
 use std::time::Duration;
 
+use breaker_agent::core::breaker::notice::Notice;
+use breaker_agent::core::reason::Reason;
+
 use crate::fabric::host_name;
-use crate::world::facts::{Facts, IncarnationFacts, NetworkFacts, Spent};
+use crate::world::facts::{Facts, IncarnationFacts, NetworkFacts, Spent, WorldEvent};
 
 use super::Invariant;
 
@@ -34,7 +37,11 @@ impl Invariant for GenuineOnly {
 }
 
 /// S13.
-pub(super) struct Budgets;
+#[derive(Default)]
+pub(super) struct Budgets {
+    /// Whether a host has limited calls without a trip. It alerts its peers even if no call fails.
+    has_limited: bool,
+}
 
 impl Invariant for Budgets {
     fn name(&self) -> &'static str {
@@ -45,9 +52,20 @@ impl Invariant for Budgets {
         "a host sends at most 300 datagrams of alerts a second, none at rest, and writes four values"
     }
 
+    fn see(&mut self, _: &Facts, _: Duration, what: &WorldEvent<'_>) -> Option<String> {
+        self.has_limited |= match what {
+            WorldEvent::Notice { notice: Notice::Changed(change), .. } => {
+                matches!(change.reason, Reason::Overloaded(_))
+            }
+            what => matches!(what, WorldEvent::Limited { .. }),
+        };
+        None
+    }
+
     fn finish(&mut self, facts: &Facts, _: Duration, network: &NetworkFacts) -> Option<String> {
         // The ramp after an override sends reports too.
-        let alerts = if facts.ledger.has_failures() || !facts.overrides.is_empty() { ALERTS_PER_SECOND } else { 0.0 };
+        let has_news = facts.ledger.has_failures() || !facts.overrides.is_empty() || self.has_limited;
+        let alerts = if has_news { ALERTS_PER_SECOND } else { 0.0 };
         network.lives.iter().find_map(|life| {
             let alerts =
                 excess(&life.spent, alerts, |spent| spent.alerts).map(|excess| ("datagrams of alerts", excess));
