@@ -126,7 +126,7 @@ fn sustained_delays_the_limit() {
 }
 
 #[test]
-fn one_users_overdue_calls_do_not_limit_another() {
+fn the_overdue_calls_of_one_user_do_not_limit_another() {
     let mut stand = warmed_up(Policy::default());
     hang(&mut stand, S, 20);
     stand.caller = Caller::User(2);

@@ -78,7 +78,7 @@ impl Backlog {
     /// whether it does. That ends in time, or a caller that only opens streams would stay limited.
     pub(super) fn record_unfinished_trial(&mut self, now: MonoTime, began: MonoTime) -> bool {
         let is_own = |limit: &&mut Limit| {
-            matches!(limit.reason, Reason::CallsOverdue { .. }) && now < limit.since + TRIAL_WAIT_MAX
+            matches!(limit.reason, Reason::CallsOverdue { .. }) && now < limit.since + UNFINISHED_TRIALS_FOR
         };
         let Some(limit) = self.limit.as_deref_mut().filter(is_own) else { return false };
         limit.unfinished_trial = began;
@@ -258,4 +258,5 @@ const TRIAL_WAIT_MAX: Duration = Duration::from_secs(300);
 /// Peers report a stall after 0.5 s at the earliest, so an answer this shortly before is newer than its start.
 const ANSWER_REFUTES_FOR: Duration = Duration::from_millis(300);
 
+const UNFINISHED_TRIALS_FOR: Duration = Duration::from_secs(300);
 const LINGER: Duration = Duration::from_secs(2);

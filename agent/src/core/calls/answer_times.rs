@@ -51,7 +51,7 @@ impl AnswerTimes {
         self.timeouts >= BURST && self.succeeded > began + self.patience()
     }
 
-    /// Whether a timeout is old news: the call waited for seconds, and the service has just answered another.
+    /// Whether a timeout is stale: the call waited for seconds, and the service has just answered another.
     pub fn is_stale_timeout(&self, now: MonoTime, waited: Duration) -> bool {
         waited >= STALE && waited >= self.patience() && now.since(self.succeeded) < STALE / 5
     }

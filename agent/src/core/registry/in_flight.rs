@@ -86,8 +86,7 @@ impl Registry {
             update(backlog, child, &around);
             let soon = backlog.needs_review(now).then(|| now + REVIEW_AFTER);
             child = service.serial;
-            let slow =
-                service.breaker.policy().conditions.slow_call_rate.and_then(|_| service.count_slow_in_flight(now));
+            let slow = service.count_slow_in_flight(now);
             if let Some(at) = [is_new.then_some(now), soon, slow].into_iter().flatten().min() {
                 self.schedule_review(*slot, at);
             }
@@ -165,8 +164,7 @@ impl Registry {
 
     fn review_slow_calls(&mut self, context: &mut Context<'_>, slot: SlotId) {
         let service = self.services.at_mut(slot);
-        let next =
-            service.breaker.policy().conditions.slow_call_rate.and_then(|_| service.count_slow_in_flight(context.now));
+        let next = service.count_slow_in_flight(context.now);
         let is_counting = matches!(service.state(), StateKind::Closed | StateKind::Ramping | StateKind::MetricsOnly);
         if is_counting && service.breaker.slow_in_flight > 0 {
             let notice = service.breaker.look_again(context.now, context.rng);

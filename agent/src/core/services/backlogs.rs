@@ -121,8 +121,10 @@ impl Service {
 
     /// Tells the breaker how many direct calls in flight have become slow within its window. Returns when that may next
     /// change its verdict.
+    #[inline]
     pub fn count_slow_in_flight(&mut self, now: MonoTime) -> Option<MonoTime> {
         let policy = self.breaker.policy();
+        policy.conditions.slow_call_rate?;
         let slow = policy.conditions.slow_call_duration + Duration::from_nanos(1);
         let window = match policy.window {
             WindowShape::Time { bucket, buckets } => bucket * buckets as u32,
