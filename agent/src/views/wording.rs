@@ -61,6 +61,7 @@ fn of_outage<'a>(origin: Option<&Origin>, failures: impl Iterator<Item = (&'a st
         kinds.into_iter().filter(|(_, calls)| *calls >= least).map(|(name, _)| kind(name)).collect();
     match origin.map(|origin| origin.code.as_str()) {
         Some("slow_call_rate" | "average_response_time") => "high latency".to_owned(),
+        Some("overloaded") => "overload".to_owned(),
         Some("health_check") => "failed health checks".to_owned(),
         _ if !kinds.is_empty() => kinds.join(", "),
         _ if origin.is_some_and(Origin::is_override_or_expiry) => "half-open after an override".to_owned(),

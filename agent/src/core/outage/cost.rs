@@ -30,7 +30,7 @@ struct Account {
     outage_stats: OutageStats,
     /// The start of the current incident, if there is one.
     since: Option<Moment>,
-    /// When the breaker tripped in it. An incident that an override began may have no trip.
+    /// When the breaker tripped in it. An incident that an overload or an override began may have no trip.
     tripped: Option<Moment>,
     /// How many calls had failed before it, or by the end of the previous one.
     failed_before: u64,
@@ -69,7 +69,7 @@ struct UnconfirmedSpared {
     since: Option<Moment>,
 }
 
-/// A period in which a trip or an override refused calls, or would have outside shadow mode.
+/// A period in which a trip, an overload or an override refused calls, or would have outside shadow mode.
 #[derive(Clone, Debug)]
 pub struct Incident {
     pub at: Moment,
@@ -238,6 +238,11 @@ impl Ledger {
                         account.before = view.map(|view| failures.before_opening(change.at, view));
                     }
                     account.begin(change.at, origin(change.at, &change.reason), failed);
+                } else if matches!(change.reason, Reason::Overloaded(_)) {
+                    // The time from the first failure is shown as the time to the trip, and there is none.
+                    let origin = origin(change.at, &change.reason);
+                    let failed_before = if origin.first.is_some() { origin.failed_before } else { failed };
+                    account.begin(change.at, Origin { first: None, failed_before, ..origin }, failed);
                 }
                 account.changed(change, failed);
             }

@@ -33,6 +33,8 @@ impl Driver {
         // A service that nobody called during its override has no incident.
         let expiry = view.breaker.reason().filter(|reason| matches!(reason, Reason::OverrideExpired));
         let trigger = incident.and_then(|incident| incident.trigger.clone()).map(outages::origin);
+        // An overload that has turned into a trip is no longer a limit.
+        let trigger = trigger.filter(|origin| !origin.is_limit());
         Some(Trouble {
             condition,
             since,

@@ -88,7 +88,8 @@ fn incident(of: &Incident, now: SystemTime) -> String {
     };
     let hosts = plural(of.hosts, "host");
     let at = time_ago(now, of.ago_ms);
-    format!("{at}  {} tripped on {hosts}{noticed}; {back}", visible(&of.service))
+    let verb = if noticed.is_empty() { "was restricted" } else { "tripped" };
+    format!("{at}  {} {verb} on {hosts}{noticed}; {back}", visible(&of.service))
 }
 
 /// What the rows of [`STRETCHES`] cover.
