@@ -5,6 +5,7 @@ mod crash;
 mod drills;
 mod gossip_death;
 mod history;
+mod host_keys;
 mod keys;
 mod membership;
 mod outage;
