@@ -90,6 +90,7 @@ public final class FakeBreakerClient extends BreakerClient {
     private final List<Outcome> outcomes = new CopyOnWriteArrayList<>();
     private final AtomicInteger failures = new AtomicInteger();
     private final AtomicInteger rejections = new AtomicInteger();
+    private final StreamHistory streams = new StreamHistory();
     private volatile boolean isOpen;
     private volatile int threshold;
 
@@ -100,6 +101,11 @@ public final class FakeBreakerClient extends BreakerClient {
     @Override
     public String name() {
       return name;
+    }
+
+    @Override
+    public StreamHistory streams() {
+      return streams;
     }
 
     @Override

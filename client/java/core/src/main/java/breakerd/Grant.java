@@ -35,12 +35,7 @@ final class Grant {
       return false;
     }
 
-    /** Returns whether a caller has waited in vain for a stream or a body. Silence is then no sign of a healthy stream. */
-    default boolean streamsHang() {
-      return false;
-    }
-
-    default void noteHangingStream() {}
+    StreamHistory streams();
   }
 
   /** A finished call. */

@@ -76,18 +76,22 @@ public final class Permit {
 
   /**
    * Marks the call as a stream, which may be healthy and send nothing. If the service is recovering and has not responded
-   * after a second, the permit is returned, so that another call can probe. It does not count as in flight.
+   * after a second, the permit is returned, so that another call can probe. It counts as in flight only if the service's
+   * last ten streams have each responded within five seconds.
    */
-  public void expectStream() {
+  public synchronized void expectStream() {
     watch(Outcome.CANCELLED);
+    setResting(grant != null && !grant.ledger.streams().isPrompt());
   }
 
   /**
    * Records that a successful response has begun. If the service is recovering and the call is still open after a second,
    * it counts as a success. It does not count as in flight until {@link #reading}.
    */
-  public void responded() {
+  public synchronized void responded() {
+    noteResponse();
     watch(Outcome.SUCCESS);
+    setResting(true);
   }
 
   /** Records that the caller begins to read the response, and so waits for the service again. */
@@ -98,6 +102,7 @@ public final class Permit {
   /** Ends the call of a stream as a success. A probe does not wait for an enclosing guard, which may run as long. */
   public void established() {
     synchronized (this) {
+      noteResponse();
       if (holdsRecovery()) {
         grant.settle(endedNow(Outcome.SUCCESS));
       }
@@ -149,18 +154,23 @@ public final class Permit {
     return !hasEnded && grant != null && grant.isRecovering();
   }
 
-  private synchronized void watch(Outcome outcome) {
+  private void watch(Outcome outcome) {
     Provisional watched = new Provisional(endedNow(outcome), System.nanoTime());
     provisional = watched;
-    setResting(true);
     if (holdsRecovery()) {
       CompletableFuture.delayedExecutor(STREAM_WAIT_NANOS, TimeUnit.NANOSECONDS, Runnable::run).execute(() -> release(watched));
     }
   }
 
   private synchronized void release(Provisional watched) {
-    if (provisional == watched && holdsRecovery() && !grant.ledger.streamsHang()) {
+    if (provisional == watched && holdsRecovery() && !grant.ledger.streams().hasHung()) {
       grant.settle(watched.call());
+    }
+  }
+
+  private void noteResponse() {
+    if (!hasEnded && grant != null && provisional != null && provisional.call().outcome() == Outcome.CANCELLED) {
+      grant.ledger.streams().noteResponse(System.nanoTime() - provisional.since());
     }
   }
 
@@ -168,7 +178,7 @@ public final class Permit {
   private void noteHang(Outcome.Result result) {
     if (provisional != null && grant != null && (result == Outcome.Result.TIMEOUT || result == Outcome.Result.ABANDONED)
         && System.nanoTime() - provisional.since() >= STREAM_WAIT_NANOS) {
-      grant.ledger.noteHangingStream();
+      grant.ledger.streams().noteHang();
     }
   }
 

@@ -7,9 +7,6 @@ import java.util.concurrent.atomic.AtomicLong;
 
 /** The decision for one service, and what has happened since the last batch. */
 final class Tally implements Grant.Ledger {
-  /** Shorter than a probe's lease, so that quiet streams cannot hold the probes twice. */
-  private static final long HANG_MEMORY_NANOS = 25_000_000_000L;
-
   /** Calls of a batch that are timed, and durations in one line. */
   private static final int TIMED_MAX = 32;
 
@@ -44,7 +41,7 @@ final class Tally implements Grant.Ledger {
   private int timed;
   private final StringBuilder durations = new StringBuilder();
 
-  private volatile long streamsHangUntil = System.nanoTime();
+  private final StreamHistory streams = new StreamHistory();
 
   Tally(String name, Outbox outbox) {
     this.name = name;
@@ -111,13 +108,8 @@ final class Tally implements Grant.Ledger {
   }
 
   @Override
-  public boolean streamsHang() {
-    return streamsHangUntil - System.nanoTime() > 0;
-  }
-
-  @Override
-  public void noteHangingStream() {
-    streamsHangUntil = System.nanoTime() + HANG_MEMORY_NANOS;
+  public StreamHistory streams() {
+    return streams;
   }
 
   @Override
@@ -129,7 +121,7 @@ final class Tally implements Grant.Ledger {
     inFlight -= terms.isPermit() ? 0 : 1;
     Result result = outcome.result();
     if (result == Result.FAILURE || terms.isPermit() && result == Result.SUCCESS) {
-      streamsHangUntil = System.nanoTime();
+      streams.forgetHang();
     }
     if (result == Result.SUCCESS && tookNanos != 0) {
       lastTook = tookNanos;
