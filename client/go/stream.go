@@ -12,19 +12,31 @@ const hangMemory = 25 * time.Second
 // provisional is the outcome so far of a call that may stay open.
 type provisional struct {
 	ended
-	since time.Duration
+	since      time.Duration
+	method     string
+	mayBeQuiet bool // A stream whose silence is no sign of a hang.
 }
 
 // ExpectStream marks the call as a stream, which may be healthy and send nothing. If the service is recovering and has
-// not responded after a second, the permit is returned, so that another call can probe. It does not count as in flight.
+// not responded after a second, the permit is returned, so that another call can probe. It counts as in flight only if
+// the service's last ten streams that responded did so within five seconds.
 func (p *Permit) ExpectStream() {
-	p.watch(Cancelled)
+	p.ExpectStreamOf("")
+}
+
+// ExpectStreamOf is like [Permit.ExpectStream], but compares the call only with streams of the same method.
+func (p *Permit) ExpectStreamOf(method string) {
+	p.mutex.Lock()
+	t := p.grant.tally()
+	p.mutex.Unlock()
+	mayBeQuiet := t == nil || !t.streams.isPrompt(method)
+	p.watch(&provisional{p.soFar(Cancelled), now(), method, mayBeQuiet})
 }
 
 // Responded records that a successful response has begun. If the service is recovering and the call is still open after
 // a second, it counts as a success. It no longer counts as in flight.
 func (p *Permit) Responded() {
-	p.watch(Success)
+	p.watch(&provisional{ended: p.soFar(Success), since: now()})
 }
 
 // Established ends the call of a stream as a success. Its latency is the time until [Permit.Responded], or else until now.
@@ -32,6 +44,7 @@ func (p *Permit) Responded() {
 func (p *Permit) Established() {
 	call := p.soFar(Success)
 	p.mutex.Lock()
+	p.noteResponse()
 	if p.provisional != nil && p.provisional.Result == Success {
 		call = p.provisional.ended
 	}
@@ -44,14 +57,24 @@ func (p *Permit) Established() {
 	p.end(call)
 }
 
-func (p *Permit) watch(result Result) {
-	call := &provisional{p.soFar(result), now()}
+// noteResponse records how long an expected stream took to respond. The caller holds the mutex.
+func (p *Permit) noteResponse() {
+	if t := p.grant.tally(); t != nil && !p.hasEnded && p.provisional != nil && p.provisional.Result == Cancelled {
+		t.streams.record(p.provisional.method, now()-p.provisional.since)
+	}
+}
+
+func (p *Permit) watch(call *provisional) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
-	p.provisional = call
-	if !p.hasEnded {
-		p.grant.setResting(true)
+	if p.hasEnded {
+		return
 	}
+	if call.Result == Success {
+		p.noteResponse()
+	}
+	p.provisional = call
+	p.grant.setResting(call.Result == Success || call.mayBeQuiet)
 	if g := p.grant; g.isRecovering() {
 		time.AfterFunc(streamWait, func() {
 			p.mutex.Lock()

@@ -22,6 +22,7 @@ type tally struct {
 	allowed  atomic.Int64
 	// Until when silence is no sign of a healthy stream, because a caller has waited in vain for a stream or a body.
 	streamsHangUntil atomic.Int64
+	streams          streamHistory
 
 	mutex                         sync.Mutex
 	isListed                      bool // Whether it is in the next batch.

@@ -61,7 +61,7 @@ func (i Interceptors) Stream(
 		call.end(err)
 		return nil, err
 	}
-	permit.ExpectStream()
+	permit.ExpectStreamOf(method)
 	go call.establish(stream)
 	return stream, nil
 }

@@ -1,0 +1,153 @@
+package testkit
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// Policy is what an [Agent] answers.
+type Policy struct {
+	Timeout time.Duration
+	// Permits makes each call ask.
+	Permits bool
+	// State is "half_open" for probes, "forced_open" for rejections, or empty.
+	State string
+}
+
+// Report is one call, as the agent has received it.
+type Report struct {
+	Result, Kind, Classes string
+	Took                  time.Duration
+}
+
+// Agent speaks the line protocol to one client about one service, and records what it receives.
+type Agent struct {
+	Socket string
+
+	mutex             sync.Mutex
+	policy            Policy
+	service           string
+	reports           []Report
+	permits, inFlight int
+}
+
+// NewAgent returns an agent that does not listen yet.
+func NewAgent(t *testing.T, policy Policy) *Agent {
+	// The path of t.TempDir can be too long for a socket.
+	directory := Must(os.MkdirTemp("", "breakerd"))
+	t.Cleanup(func() { _ = os.RemoveAll(directory) })
+	return &Agent{Socket: filepath.Join(directory, "a"), policy: policy}
+}
+
+// Start serves a client until it disconnects.
+func (a *Agent) Start(t *testing.T) {
+	listener := Must(net.Listen("unix", a.Socket))
+	t.Cleanup(func() { _ = listener.Close() })
+	go func() {
+		if connection, err := listener.Accept(); err == nil {
+			a.serve(connection)
+			_ = connection.Close()
+		}
+	}()
+}
+
+// Set changes the policy. The client receives it with its next flush.
+func (a *Agent) Set(policy Policy) {
+	a.mutex.Lock()
+	defer a.mutex.Unlock()
+	a.policy = policy
+}
+
+// Reports returns all calls so far.
+func (a *Agent) Reports() []Report {
+	a.mutex.Lock()
+	defer a.mutex.Unlock()
+	return slices.Clone(a.reports)
+}
+
+// Results returns the results of all calls so far, separated by spaces.
+func (a *Agent) Results() string {
+	var results []string
+	for _, report := range a.Reports() {
+		results = append(results, report.Result)
+	}
+	return strings.Join(results, " ")
+}
+
+// InFlight counts the unreported permits and the other calls in flight.
+func (a *Agent) InFlight() int {
+	a.mutex.Lock()
+	defer a.mutex.Unlock()
+	return a.permits + a.inFlight
+}
+
+func (a *Agent) serve(connection net.Conn) {
+	send := func(text string) bool {
+		_, err := io.WriteString(connection, text)
+		return err == nil
+	}
+	_, _ = io.CopyN(io.Discard, connection, 8)
+	send("BRKD\x02\x80\x00\x00")
+	go func() {
+		for send("heartbeat\n") {
+			time.Sleep(100 * time.Millisecond)
+		}
+	}()
+	for lines := bufio.NewScanner(connection); lines.Scan(); {
+		send(a.answer(strings.Split(lines.Text(), "\t")))
+	}
+}
+
+func (a *Agent) answer(fields []string) string {
+	a.mutex.Lock()
+	defer a.mutex.Unlock()
+	switch fields[0] {
+	case "acquire":
+		if a.service = fields[1]; a.policy.State == "forced_open" {
+			return "rejected\t\t" + a.service + "\tforced_open\n"
+		}
+		a.permits++
+		return a.decision() + "granted\t\tpermit\t" + a.terms() + "\n"
+	case "sync":
+		return a.decision() + "synced\n"
+	case "used":
+		a.inFlight = Must(strconv.Atoi(fields[4]))
+	case "succeeded":
+		for range Must(strconv.Atoi(fields[3])) {
+			a.reports = append(a.reports, Report{Result: "success"})
+		}
+	case "report":
+		if fields[2] == "permit" {
+			a.permits--
+		}
+		took, _ := time.ParseDuration(fields[4] + "us")
+		a.reports = append(a.reports, Report{fields[3], fields[5], strings.Join(fields[8:], "\t"), took})
+	}
+	return ""
+}
+
+func (a *Agent) terms() string {
+	mayRetry := 0
+	if a.policy.State == "" {
+		mayRetry = 1
+	}
+	return fmt.Sprintf("1000000\t%d\t%d", a.policy.Timeout.Microseconds(), mayRetry)
+}
+
+func (a *Agent) decision() string {
+	permits := "none"
+	if a.policy.Permits || a.policy.State != "" {
+		permits = "required"
+	}
+	return strings.Join([]string{"decision", a.service, "copy", a.terms(), permits, "1", a.service, a.policy.State}, "\t") + "\n"
+}
