@@ -21,7 +21,7 @@ type Options struct {
 	Deadline time.Duration
 	// ServiceName is the name under which others call this process. The default is $OTEL_SERVICE_NAME.
 	ServiceName string
-	// Logger receives a message when the agent becomes unavailable, and when it returns. The default is [slog.Default].
+	// Logger receives the loss and the return of the agent, and invalid names and outcomes. The default is [slog.Default].
 	Logger *slog.Logger
 }
 
@@ -43,6 +43,7 @@ type agent interface {
 	// acquire fills in a grant, or returns a *RejectedError. sampled is the share that has already selected the call.
 	acquire(ctx context.Context, service *Service, sampled int64, into *grant) error
 	fellBack(service string, answered bool)
+	warn(message string, attributes ...any)
 	flush() bool
 	close()
 	counters() Counters
@@ -60,6 +61,18 @@ func New(options Options) *Client {
 // an invalid name are allowed, and the client logs the reason.
 func (c *Client) Service(name string) *Service {
 	return &Service{agent: c.agent, name: wireName(name)}
+}
+
+// ServiceNamedBy is for adapters that take a name from the application's callback. If name panics, it logs that and uses
+// defaultName.
+func (c *Client) ServiceNamedBy(name func() string, defaultName string) (service *Service) {
+	defer func() {
+		if reason := recover(); reason != nil {
+			c.agent.warn("breakerd uses the default name, because Name panicked", "service", defaultName, "panic", reason)
+			service = c.Service(defaultName)
+		}
+	}()
+	return c.Service(name())
 }
 
 // Flush waits until the agent has counted all outcomes so far, so that they decide the next call. It returns false if
@@ -83,6 +96,15 @@ type Service struct {
 	agent agent
 	name  string
 	tally atomic.Pointer[tally] // Saves the lookup by name while it has a decision.
+}
+
+// accepts returns whether an application's outcome is valid, and logs it otherwise.
+func (s *Service) accepts(outcome Outcome) bool {
+	isValid := outcome.isValid()
+	if !isValid {
+		s.agent.warn("breakerd disregards an outcome with an unknown result", "service", s.name, "result", outcome.Result)
+	}
+	return isValid
 }
 
 // RejectedError is the error of a call that was not made.

@@ -100,6 +100,7 @@ func (l *link) write(ctx context.Context, socket net.Conn, greeted <-chan struct
 	case <-ctx.Done():
 		return nil
 	}
+	l.dropOutdated()
 	_, err := io.WriteString(socket, "caller\t"+wireName(l.options.ServiceName)+"\n")
 	for err == nil && ctx.Err() == nil {
 		if batch, outcomes := l.nextBatch(); len(batch) > 0 {

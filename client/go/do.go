@@ -4,35 +4,78 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"reflect"
+	"time"
 )
 
 // Do runs call unless the service's breaker rejects it, and reports the outcome. A rejection is a [*RejectedError].
 //
 // An error is classified by [OutcomeOfError], and an [*http.Response] by its status. The context of call ends at the
-// policy's timeout. Pass it on, so that nested guards share this call's permit.
-func Do[T any](ctx context.Context, service *Service, call func(context.Context) (T, error)) (result T, err error) {
-	outcome := Outcome{Result: Failure, Kind: "panic"}
-	if plain := service.beginPlain(ctx); plain != nil {
-		defer plain.report(&outcome)
-		result, err = call(plain)
-		outcome = outcomeOf(ctx, responseIn(&result), err)
+// policy's timeout, unless call has returned by then. Pass it on, so that nested guards share this call's permit.
+func Do[T any](ctx context.Context, service *Service, call func(context.Context) (T, error)) (T, error) {
+	var outcome ended
+	return guard(ctx, service, call, &outcome)
+}
+
+// DoWithFallback is like [Do], but returns the result of fallback if the call is rejected, fails, or is cancelled by its
+// own timer. Errors that do not count against the service, such as a 404, a duplicate key or the cancellation of ctx, are
+// returned as they are.
+func DoWithFallback[T any](
+	ctx context.Context, service *Service, call func(context.Context) (T, error), fallback func(error) (T, error),
+) (T, error) {
+	var outcome ended
+	began := now()
+	result, err := guard(ctx, service, call, &outcome)
+	if err == nil {
+		return result, nil
+	}
+	// The call has given up on the service, but its caller still waits for a result.
+	gaveUp := outcome.Result == Abandoned &&
+		(ctx.Err() == nil && now()-began >= stallMin || context.Cause(ctx) == context.DeadlineExceeded)
+	var rejected *RejectedError
+	if !errors.As(err, &rejected) && !outcome.isFailure() && !gaveUp {
 		return result, err
 	}
-	permit, err := service.Acquire(ctx)
-	if err != nil {
+	result, err = fallback(err)
+	if rejected == nil || rejected.Code != "drill" {
+		service.agent.fellBack(service.name, err == nil)
+	}
+	return result, err
+}
+
+// guard implements [Do], and stores the call's outcome.
+func guard[T any](ctx context.Context, service *Service, call func(context.Context) (T, error), outcome *ended) (result T, err error) {
+	var permit *Permit
+	plain := service.beginPlain(ctx)
+	if plain != nil {
+		ctx = plain
+	} else if permit, err = service.admit(ctx); err != nil {
+		outcome.Outcome = OutcomeOfError(err)
 		return result, err
+	} else if ctx = permit.Context(); permit.Timeout() > 0 && !endsWithin(ctx, permit.Timeout()) {
+		limited := withTimeout(ctx, permit.Timeout(), !staysOpen(reflect.TypeFor[T]()))
+		defer limited.lift()
+		ctx = limited
 	}
-	ctx, cancel := permit.Context(), func() {}
-	if timeout := permit.Timeout(); timeout > 0 {
-		ctx, cancel = context.WithTimeout(ctx, timeout)
-	}
-	defer func() { permit.Report(outcome); cancel() }()
-	result, err = call(ctx)
-	response := responseIn(&result)
-	outcome = outcomeOf(ctx, response, err)
-	if permit.Timeout() > 0 && err == nil && response != nil && response.Body != nil {
-		// The caller still has to read the body.
-		response.Body, cancel = &body{ReadCloser: response.Body, ctx: ctx, permit: permit, cancel: cancel}, func() {}
+	defer func() {
+		if outcome.Result == "" {
+			outcome.Outcome = outcomeOfPanic(ctx)
+		}
+		if plain != nil {
+			plain.report(outcome)
+		} else {
+			permit.end(outcome.since(permit.began))
+		}
+	}()
+	if result, err = call(ctx); err != nil {
+		*outcome = service.classify(ctx, err)
+		if permit.isCallersFault(err) || plain != nil && plain.permit.Load().isCallersFault(err) {
+			*outcome = ended{Outcome: Outcome{Result: Cancelled}}
+		}
+	} else if response := responseIn(&result); response != nil {
+		outcome.Outcome = OutcomeOfStatus(response.StatusCode, response.Header)
+	} else {
+		outcome.Result = Success
 	}
 	return result, err
 }
@@ -45,33 +88,50 @@ func responseIn(result any) *http.Response {
 	return nil
 }
 
-func outcomeOf(ctx context.Context, response *http.Response, err error) Outcome {
-	if err == nil && response != nil {
-		return OutcomeOfStatus(response.StatusCode, response.Header)
+// classify returns the outcome of a call that has returned an error.
+func (s *Service) classify(ctx context.Context, err error) ended {
+	outcome, chain := OutcomeOfError(err), causes(err)
+	isCause, isChosen := false, false
+	for _, cause := range chain {
+		// net/http returns the cause of a cancellation, such as the error of another goroutine in an errgroup.
+		isCause = isCause || isSame(cause, context.Cause(ctx))
+		if chosen, ok := cause.(*classifiedError); ok && !isCause {
+			isChosen = s.accepts(chosen.outcome) || isChosen
+		}
 	}
-	// net/http returns the cause of a cancellation, such as the error of another goroutine in an errgroup.
-	if err != nil && ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) && !isRejection(err) {
-		return OutcomeOfError(ctx.Err())
+	if isChosen || outcome.Result == Cancelled {
+		return ended{Outcome: outcome, isChosen: isChosen}
 	}
-	return OutcomeOfError(err)
+	if result := interruption(ctx); result != "" && (isCause || outcome.mayBeInterruption()) {
+		return ended{Outcome: Outcome{Result: result}}
+	}
+	return ended{Outcome: outcome, classes: classesOf(outcome, chain)}
 }
 
-// DoWithFallback is like [Do], but returns the result of fallback if the call is rejected or fails. Errors that do not
-// count against the service, such as a 404 or a cancelled context, are returned as they are.
-func DoWithFallback[T any](
-	ctx context.Context, service *Service, call func(context.Context) (T, error), fallback func(error) (T, error),
-) (T, error) {
-	result, err := Do(ctx, service, call)
-	if err == nil {
-		return result, nil
+// outcomeOfPanic allows for handlers that panic when their client has left, as httputil.ReverseProxy does.
+func outcomeOfPanic(ctx context.Context) Outcome {
+	if ctx.Err() == context.Canceled {
+		return Outcome{Result: Abandoned}
 	}
-	var rejected *RejectedError
-	if !errors.As(err, &rejected) && !outcomeOf(ctx, nil, err).isFailure() {
-		return result, err
+	return Outcome{Result: Failure, Kind: "panic"}
+}
+
+// interruption returns the result of a call that its context has ended. It is empty if the context is still valid.
+func interruption(ctx context.Context) Result {
+	switch err := ctx.Err(); {
+	// A socket's copy of the deadline may expire before the context does.
+	case err == context.DeadlineExceeded || err == nil && endsWithin(ctx, 0):
+		return Timeout
+	case err == nil:
+		return ""
+	case isRejection(context.Cause(ctx)):
+		return Cancelled
+	default:
+		return Abandoned
 	}
-	result, err = fallback(err)
-	if rejected == nil || rejected.Code != "drill" {
-		service.agent.fellBack(service.name, err == nil)
-	}
-	return result, err
+}
+
+func endsWithin(ctx context.Context, wait time.Duration) bool {
+	deadline, hasDeadline := ctx.Deadline()
+	return hasDeadline && time.Until(deadline) <= wait
 }

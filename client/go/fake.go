@@ -9,6 +9,8 @@ import (
 
 // Fake is a test double: a client without an agent, whose breakers the test controls. Every change applies to the very
 // next call. Pass its Client to the code under test.
+//
+// With a name that the agent would not guard, a call returns an error, and a method that changes a breaker panics.
 type Fake struct {
 	*Client
 	agent *fakeAgent
@@ -22,17 +24,17 @@ func NewFake() *Fake {
 
 // OpenBreaker rejects all calls to a service and its instances, with a RetryAfter of 30 seconds.
 func (f *Fake) OpenBreaker(service string) {
-	f.agent.with(service, func(b *fakeBreaker) { b.isOpen = true })
+	f.change(service, func(b *fakeBreaker) { b.isOpen = true })
 }
 
 // CloseBreaker allows the calls to a service again.
 func (f *Fake) CloseBreaker(service string) {
-	f.agent.with(service, func(b *fakeBreaker) { b.isOpen, b.failures = false, 0 })
+	f.change(service, func(b *fakeBreaker) { b.isOpen, b.failures = false, 0 })
 }
 
 // OpenAfter opens a service's breaker after this many failures or timeouts in a row.
 func (f *Fake) OpenAfter(service string, failures int) {
-	f.agent.with(service, func(b *fakeBreaker) { b.threshold = failures })
+	f.change(service, func(b *fakeBreaker) { b.threshold = failures })
 }
 
 // Outcomes returns the outcomes of the calls to a service, in order.
@@ -47,7 +49,15 @@ func (f *Fake) Rejections(service string) (calls int) {
 	return calls
 }
 
+func (f *Fake) change(service string, change func(*fakeBreaker)) {
+	if err := checkName(service); err != nil {
+		panic(err)
+	}
+	f.agent.with(service, change)
+}
+
 type fakeAgent struct {
+	warnings
 	mutex    sync.Mutex
 	breakers map[string]*fakeBreaker
 }
@@ -69,17 +79,27 @@ func (a *fakeAgent) with(service string, use func(*fakeBreaker)) {
 }
 
 func (a *fakeAgent) acquire(_ context.Context, service *Service, _ int64, into *grant) (err error) {
+	if err := checkName(service.name); err != nil {
+		return WithOutcome(err, Outcome{Result: Cancelled}) // No fallback may hide it.
+	}
 	a.with(service.name, func(called *fakeBreaker) {
 		into.terms, into.ledger = &terms{mayRetry: true}, called
-		for name, breaker := range a.breakers {
-			if breaker.isOpen && isBelow(service.name, name) {
-				called.rejections++
-				err = &RejectedError{name, "open", "test", "opened by the test", "own", 30 * time.Second}
-				return
-			}
+		if name := a.openBreaker(service.name); name != "" {
+			called.rejections++
+			err = &RejectedError{name, "open", "test", "opened by the test", "own", 30 * time.Second}
 		}
 	})
 	return err
+}
+
+// openBreaker returns the name of a breaker that rejects calls to the service, if any. The caller holds the mutex.
+func (a *fakeAgent) openBreaker(service string) string {
+	for name, breaker := range a.breakers {
+		if breaker.isOpen && isBelow(service, name) {
+			return name
+		}
+	}
+	return ""
 }
 
 func (*fakeAgent) fellBack(string, bool) {}
@@ -87,7 +107,11 @@ func (*fakeAgent) flush() bool           { return true }
 func (*fakeAgent) close()                {}
 func (*fakeAgent) counters() Counters    { return Counters{} }
 
-func (*fakeBreaker) isCurrent(*terms) bool { return true }
+func (b *fakeBreaker) isCurrent(g *grant) bool {
+	b.agent.mutex.Lock()
+	defer b.agent.mutex.Unlock()
+	return b.agent.openBreaker(g.service) == ""
+}
 
 func (b *fakeBreaker) report(_ *terms, call ended) {
 	b.agent.mutex.Lock()

@@ -1,9 +1,8 @@
 package breakerd
 
 import (
-	"cmp"
 	"context"
-	"log/slog"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -20,6 +19,7 @@ const (
 
 // link decides calls by its copies of the agent's decisions, and asks the agent for permits.
 type link struct {
+	warnings
 	options     Options
 	due, urgent chan struct{} // They wake the writer: after the batch interval, or at once.
 	stop        context.CancelFunc
@@ -33,7 +33,6 @@ type link struct {
 	unsent     []byte      // The lines of questions.
 	questions  []*question // Unanswered, in order.
 	problem    string      // Why calls do not wait for the agent. Empty if they do.
-	lastError  time.Duration
 	isWatching bool
 }
 
@@ -50,6 +49,7 @@ func newLink(options Options) *link {
 	l := &link{
 		options: options, due: make(chan struct{}, 1), urgent: make(chan struct{}, 1), stop: stop, tallies: map[string]*tally{},
 	}
+	l.logger = options.Logger
 	go l.run(ctx)
 	return l
 }
@@ -88,7 +88,7 @@ func (l *link) acquire(ctx context.Context, service *Service, sampled int64, int
 		rejection := answer.rejection(2)
 		return &rejection
 	case "error":
-		l.logError(t.name, answer.text(1))
+		l.warn("breakerd does not guard this service", "service", t.name, "reason", answer.text(1))
 	default:
 		if err := ctx.Err(); err != nil {
 			return err
@@ -114,7 +114,7 @@ func (l *link) unanswered(t *tally) error {
 	problem := l.problem
 	l.mutex.Unlock()
 	if problem != "" && !l.hasWarned.Swap(true) {
-		l.logger().Warn("the breakerd agent is unavailable, so calls are allowed unguarded", "reason", problem)
+		l.log().Warn("the breakerd agent is unavailable, so calls are allowed unguarded", "reason", problem)
 	}
 	return nil
 }
@@ -211,7 +211,7 @@ func (l *link) receive(line fields) {
 		q.tally.report(&terms{ticket: line.terms().ticket, isPermit: true}, ended{Outcome: Outcome{Result: Cancelled}})
 	}
 	if l.hasWarned.Load() && l.hasWarned.Swap(false) {
-		l.logger().Info("the breakerd agent is available again")
+		l.log().Info("the breakerd agent is available again")
 	}
 }
 
@@ -252,6 +252,16 @@ func (l *link) enlist(t *tally) {
 	signal(l.due)
 }
 
+// dropOutdated prepares the outcomes that were kept without an agent.
+func (l *link) dropOutdated() {
+	l.mutex.Lock()
+	listed := slices.Clone(l.listed)
+	l.mutex.Unlock()
+	for _, t := range listed {
+		t.dropOutdated()
+	}
+}
+
 // nextBatch takes all unsent lines. Outcomes come first, because a question may depend on them.
 func (l *link) nextBatch() (batch []byte, outcomes int64) {
 	l.mutex.Lock()
@@ -286,23 +296,6 @@ func (l *link) close() {
 
 func (l *link) counters() Counters {
 	return Counters{Unguarded: l.unguarded.Load(), OutcomesLost: l.outcomesLost.Load()}
-}
-
-// logError logs why the agent does not guard a service, at most once a minute.
-func (l *link) logError(service, reason string) {
-	l.mutex.Lock()
-	isDue := now()-l.lastError > time.Minute
-	if isDue {
-		l.lastError = now()
-	}
-	l.mutex.Unlock()
-	if isDue {
-		l.logger().Warn("breakerd does not guard this service", "service", service, "reason", reason)
-	}
-}
-
-func (l *link) logger() *slog.Logger {
-	return cmp.Or(l.options.Logger, slog.Default())
 }
 
 func signal(wake chan struct{}) {

@@ -1,16 +1,10 @@
 package breakerd
 
 import (
-	"context"
-	"errors"
-	"io"
-	"net"
 	"net/http"
-	"reflect"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 )
 
@@ -31,7 +25,7 @@ const (
 // Outcome is the report of a call.
 type Outcome struct {
 	Result Result
-	// Kind names a failure, such as "connect" or "http_503".
+	// Kind names a failure or a database's error, such as "connect", "http_503" or "sql_23505".
 	Kind string
 	// OwnFault marks a failure of this host, such as a missing route. Other hosts do not count it against the service.
 	OwnFault bool
@@ -43,7 +37,20 @@ func (o Outcome) isFailure() bool {
 	return o.Result == Failure || o.Result == Timeout || o.Result == Throttled
 }
 
+// bySeverity has all results, the most severe one last.
+var bySeverity = []Result{Cancelled, Success, Ignored, Abandoned, Throttled, Timeout, Failure}
+
+func (o Outcome) isValid() bool {
+	return slices.Contains(bySeverity, o.Result)
+}
+
+// mayBeInterruption returns whether a driver could have made this error out of the end of a context.
+func (o Outcome) mayBeInterruption() bool {
+	return o.Result == Abandoned || o.Result == Timeout || o == Outcome{Result: Failure} || o == lostConnection || o.Kind == misuse
+}
+
 // WithOutcome wraps an error so that it counts as this outcome, for example as [Ignored]. It returns nil for nil.
+// An outcome with an unknown result has no effect.
 func WithOutcome(err error, outcome Outcome) error {
 	if err == nil {
 		return nil
@@ -88,122 +95,4 @@ func retryAfter(header http.Header) time.Duration {
 		from = time.Now()
 	}
 	return max(until.Sub(from), 0)
-}
-
-// OutcomeOfError classifies an error by the errors that it wraps. Nil is a success.
-//
-// Another guard's rejection is not counted. An error with a gRPC status, or with a method StatusCode or HTTPStatusCode,
-// counts as that status. An exceeded deadline is a timeout, and a cancelled context abandons the call. Of joined
-// errors, a failure outweighs the others.
-func OutcomeOfError(err error) Outcome {
-	if err == nil {
-		return Outcome{Result: Success}
-	}
-	// The wrapper of a rejection may have given it a status.
-	if isRejection(err) {
-		return Outcome{Result: Cancelled}
-	}
-	outcome := Outcome{Result: Failure}
-	for depth, cause := 0, err; cause != nil && depth < causesMax; depth, cause = depth+1, errors.Unwrap(cause) {
-		if known, ok := outcomeOfCause(cause); ok {
-			return known
-		}
-		if _, isNetwork := cause.(*net.OpError); isNetwork || cause == io.ErrUnexpectedEOF {
-			outcome.Kind = "connect"
-		}
-	}
-	return outcome
-}
-
-// causesMax bounds a search, in case an error wraps itself.
-const causesMax = 32
-
-// isRejection does not search joined errors, where a failure outweighs a rejection.
-func isRejection(err error) bool {
-	for depth := 0; err != nil && depth < causesMax; depth, err = depth+1, errors.Unwrap(err) {
-		if _, ok := err.(*RejectedError); ok {
-			return true
-		}
-	}
-	return false
-}
-
-func outcomeOfCause(cause error) (Outcome, bool) {
-	switch cause := cause.(type) {
-	case *classifiedError:
-		return cause.outcome, true
-	case *net.DNSError:
-		if !errors.Is(cause, context.Canceled) {
-			return Outcome{Result: Failure, Kind: "connect", OwnFault: true}, true
-		}
-	case syscall.Errno:
-		if slices.Contains(ownFaults, cause) {
-			return Outcome{Result: Failure, Kind: "connect", OwnFault: true}, true
-		}
-	case interface{ StatusCode() int }:
-		return OutcomeOfStatus(cause.StatusCode(), nil), cause.StatusCode() >= 300
-	case interface{ HTTPStatusCode() int }:
-		return OutcomeOfStatus(cause.HTTPStatusCode(), nil), cause.HTTPStatusCode() >= 300
-	case interface{ Unwrap() []error }:
-		return worst(cause.Unwrap()), true
-	}
-	// A wrapper such as *url.Error repeats the Timeout of its cause, which may be a name lookup.
-	var lookup *net.DNSError
-	if late, ok := cause.(interface{ Timeout() bool }); ok && late.Timeout() && !errors.As(cause, &lookup) {
-		return Outcome{Result: Timeout}, true
-	}
-	if cause == context.Canceled {
-		return Outcome{Result: Abandoned}, true
-	}
-	return outcomeOfGRPC(cause)
-}
-
-func worst(group []error) Outcome {
-	severity := []Result{Cancelled, Success, Ignored, Abandoned, Throttled, Timeout, Failure}
-	found := Outcome{Result: Cancelled}
-	for _, member := range group {
-		outcome := OutcomeOfError(member)
-		if excess := slices.Index(severity, outcome.Result) - slices.Index(severity, found.Result); excess > 0 || excess == 0 && found.OwnFault {
-			found = outcome
-		}
-	}
-	// The rejection has cancelled the other calls.
-	if found.Result == Abandoned && slices.ContainsFunc(group, isRejection) {
-		return Outcome{Result: Cancelled}
-	}
-	return found
-}
-
-// outcomeOfGRPC reads a status by reflection, so that this module does not depend on gRPC.
-func outcomeOfGRPC(cause error) (Outcome, bool) {
-	method := reflect.ValueOf(cause).MethodByName("GRPCStatus")
-	if !method.IsValid() || method.Type().NumIn() != 0 || method.Type().NumOut() != 1 {
-		return Outcome{}, false
-	}
-	code := method.Call(nil)[0].MethodByName("Code")
-	if !code.IsValid() || code.Type().NumIn() != 0 || code.Type().NumOut() != 1 || code.Type().Out(0).Kind() != reflect.Uint32 {
-		return Outcome{}, false
-	}
-	switch code := code.Call(nil)[0].Uint(); code {
-	case 1:
-		return Outcome{Result: Abandoned}, true
-	case 4:
-		return Outcome{Result: Timeout}, true
-	case 8:
-		return Outcome{Result: Throttled, Kind: "grpc_8"}, true
-	case 2, 13, 14, 15:
-		// gRPC keeps only the text of a transport's error.
-		text := cause.Error()
-		isOwn := strings.Contains(text, "name resolver error") || strings.Contains(text, "no such host") ||
-			slices.ContainsFunc(ownFaults, func(errno syscall.Errno) bool { return strings.Contains(text, errno.Error()) })
-		return Outcome{Result: Failure, Kind: "grpc_" + strconv.FormatUint(code, 10), OwnFault: isOwn && code == 14}, true
-	default:
-		return Outcome{Result: Ignored}, code != 0
-	}
-}
-
-// ownFaults are the errors which mean that this host cannot even start a call.
-var ownFaults = []syscall.Errno{
-	syscall.EMFILE, syscall.ENFILE, syscall.EADDRNOTAVAIL, syscall.ENETDOWN, syscall.ENETUNREACH, syscall.EHOSTUNREACH,
-	syscall.ENOBUFS,
 }

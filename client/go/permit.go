@@ -2,6 +2,7 @@ package breakerd
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -22,10 +23,12 @@ type Permit struct {
 	terms     *terms
 	began     time.Duration
 	borrows   bool
+	isLate    bool // The context had ended before the call, which therefore says nothing about the service.
 
 	mutex sync.Mutex
 	held
 	provisional                       *provisional
+	callersErr                        error // An error that an inner guard has found to be the caller's own.
 	isLent, hasInnerFailure, hasEnded bool
 }
 
@@ -55,20 +58,23 @@ const (
 // ledger receives the outcomes of one service.
 type ledger interface {
 	report(terms *terms, call ended)
-	isCurrent(terms *terms) bool
+	isCurrent(g *grant) bool
 }
 
 // ended is a finished call.
 type ended struct {
 	Outcome
-	took time.Duration // Zero if the call was not timed.
+	took     time.Duration // Zero if the call was not timed.
+	classes  string        // Further names of its error, separated by commas.
+	isChosen bool          // By the application, with WithOutcome.
 }
 
-func endedNow(outcome Outcome, began time.Duration) ended {
-	if began == 0 {
-		return ended{Outcome: outcome}
+// since returns the call with its duration, if it is timed.
+func (e ended) since(began time.Duration) ended {
+	if began != 0 {
+		e.took = max(now()-began, 1)
 	}
-	return ended{outcome, max(now()-began, 1)}
+	return e
 }
 
 // Acquire returns a permit for one call, a [*RejectedError], or the error of a context that has ended.
@@ -107,6 +113,19 @@ func (s *Service) Acquire(ctx context.Context) (*Permit, error) {
 	return p, nil
 }
 
+// admit is like Acquire, but also allows a call whose context has ended, so that it behaves as without the guard.
+func (s *Service) admit(ctx context.Context) (*Permit, error) {
+	if ctx.Err() == nil {
+		return s.Acquire(ctx)
+	}
+	p, err := s.Acquire(context.WithoutCancel(ctx))
+	if err != nil {
+		return nil, ctx.Err()
+	}
+	p.parent, p.isLate = ctx, true
+	return p, nil
+}
+
 // borrow finds the nearest related permit, and takes what it holds unless a concurrent call has done so.
 func (p *Permit) borrow() {
 	for outer := p.enclosing; outer != nil && p.outer == nil; outer = outer.enclosing {
@@ -128,12 +147,18 @@ func (p *Permit) borrow() {
 	}
 }
 
-// Report ends the call. Only the first report counts.
+// Report ends the call. Only the first report counts. An unknown result is logged, and counts as [Ignored].
 func (p *Permit) Report(outcome Outcome) {
-	p.end(endedNow(outcome, p.began))
+	if !p.service.accepts(outcome) {
+		outcome = Outcome{Result: Ignored}
+	}
+	p.end(ended{Outcome: outcome}.since(p.began))
 }
 
 func (p *Permit) end(call ended) {
+	if p.isLate {
+		call = ended{Outcome: Outcome{Result: Cancelled}}
+	}
 	p.mutex.Lock()
 	p.noteHang(call.Result)
 	own, hasEnded, hasInnerFailure := p.held, p.hasEnded, p.hasInnerFailure
@@ -179,6 +204,26 @@ func (p *Permit) takeBack(wasLent bool, inner held, call ended, hasInnerFailure 
 	return true
 }
 
+// blameCaller tells the related guards around this one that an error is not the service's fault.
+func (p *Permit) blameCaller(err error) {
+	for outer := p.outer; outer != nil; outer = outer.outer {
+		outer.mutex.Lock()
+		outer.callersErr = err
+		outer.mutex.Unlock()
+	}
+}
+
+// isCallersFault returns whether err wraps such an error. The permit may be nil.
+func (p *Permit) isCallersFault(err error) bool {
+	if p == nil {
+		return false
+	}
+	p.mutex.Lock()
+	callersErr := p.callersErr
+	p.mutex.Unlock()
+	return callersErr != nil && slices.ContainsFunc(causes(err), func(cause error) bool { return isSame(cause, callersErr) })
+}
+
 // Context returns the context for the call. Guards that receive it share this permit.
 func (p *Permit) Context() context.Context {
 	return (*permitContext)(p)
@@ -200,7 +245,7 @@ func (g *grant) covers(service string, earlier *ended) bool {
 	if earlier != nil && (!g.terms.isPermit || g.terms.mayRetry || earlier.Result == Abandoned) {
 		return false
 	}
-	return g.service == service && g.state.Load() != grantUsed && (g.terms.isPermit || g.ledger.isCurrent(g.terms))
+	return g.service == service && g.state.Load() != grantUsed && g.ledger.isCurrent(g)
 }
 
 // settle reports a call, or returns the grant unused.
@@ -235,6 +280,9 @@ type permitContext Permit
 func (c *permitContext) Deadline() (time.Time, bool) { return c.parent.Deadline() }
 func (c *permitContext) Done() <-chan struct{}       { return c.parent.Done() }
 func (c *permitContext) Err() error                  { return c.parent.Err() }
+
+// AfterFunc lets a derived context follow a [timeoutContext] further out without a goroutine.
+func (c *permitContext) AfterFunc(run func()) func() bool { return context.AfterFunc(c.parent, run) }
 
 func (c *permitContext) Value(key any) any {
 	if _, ok := key.(permitKey); ok {

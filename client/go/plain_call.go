@@ -45,10 +45,10 @@ func (c *plainCall) Value(key any) any {
 	return c.permit.Load()
 }
 
-func (c *plainCall) report(outcome *Outcome) {
+func (c *plainCall) report(call *ended) {
 	if p := c.permit.Swap(endedPermit); p != nil {
-		p.Report(*outcome)
+		p.end(call.since(c.began))
 	} else {
-		c.tally.report(c.terms, endedNow(*outcome, c.began))
+		c.tally.report(c.terms, call.since(c.began))
 	}
 }

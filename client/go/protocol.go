@@ -89,13 +89,17 @@ func checkGreeting(greeting [8]byte) error {
 	}
 }
 
-func appendReport(lines []byte, service, ticket string, call ended) []byte {
+func reportLine(service, ticket string, call ended) string {
 	origin := "service"
 	if call.OwnFault {
 		origin = "host"
 	}
-	return fmt.Appendf(lines, "report\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
-		service, ticket, wireName(string(call.Result)), micros(call.took), wireText(call.Kind, 64), origin, micros(call.RetryAfter))
+	// A policy's exceptions can turn an ignored call with a kind into a failure.
+	if call.Result == Ignored && (call.isChosen || !databaseKind.MatchString(call.Kind)) {
+		call.Kind = ""
+	}
+	return fmt.Sprintf("report\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", service, ticket, call.Result, micros(call.took),
+		wireText(call.Kind, 64), origin, micros(call.RetryAfter), wireText(call.classes, 1024))
 }
 
 // micros formats a duration, which is absent if it is zero.

@@ -30,19 +30,19 @@ func (p *Permit) ExpectStreamOf(method string) {
 	t := p.grant.tally()
 	p.mutex.Unlock()
 	mayBeQuiet := t == nil || !t.streams.isPrompt(method)
-	p.watch(&provisional{p.soFar(Cancelled), now(), method, mayBeQuiet})
+	p.watch(&provisional{p.soFar(Outcome{Result: Cancelled}, 0), now(), method, mayBeQuiet})
 }
 
 // Responded records that a successful response has begun. If the service is recovering and the call is still open after
 // a second, it counts as a success. It no longer counts as in flight.
 func (p *Permit) Responded() {
-	p.watch(&provisional{ended: p.soFar(Success), since: now()})
+	p.watch(&provisional{ended: p.soFar(Outcome{Result: Success}, 0), since: now()})
 }
 
 // Established ends the call of a stream as a success. Its latency is the time until [Permit.Responded], or else until now.
 // It is never a timeout.
 func (p *Permit) Established() {
-	call := p.soFar(Success)
+	call := p.soFar(Outcome{Result: Success}, 0)
 	p.mutex.Lock()
 	p.noteResponse()
 	if p.provisional != nil && p.provisional.Result == Success {
@@ -87,19 +87,23 @@ func (p *Permit) watch(call *provisional) {
 	}
 }
 
-// reading counts the call as in flight again, because the caller waits for the body.
-func (p *Permit) reading() {
+// setWaiting sets whether the call waits for the service, and is therefore in flight.
+func (p *Permit) setWaiting(isWaiting bool) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 	if !p.hasEnded {
-		p.grant.setResting(false)
+		p.grant.setResting(!isWaiting || p.provisional != nil && p.provisional.mayBeQuiet)
 	}
 }
 
-// soFar limits the latency, because the agent counts a success after the policy's timeout as a timeout.
-func (p *Permit) soFar(result Result) ended {
-	call := endedNow(Outcome{Result: result}, p.began)
-	if p.terms.timeout > 0 {
+// soFar returns the call without the caller's time. It limits the latency of a success, which the agent would count as a
+// timeout beyond the policy's.
+func (p *Permit) soFar(outcome Outcome, callersTime time.Duration) ended {
+	call := ended{Outcome: outcome}
+	if p.began != 0 {
+		call = call.since(p.began + callersTime)
+	}
+	if p.terms.timeout > 0 && outcome.Result == Success {
 		call.took = min(call.took, p.terms.timeout)
 	}
 	return call

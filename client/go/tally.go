@@ -2,6 +2,7 @@ package breakerd
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -11,6 +12,8 @@ import (
 const (
 	timedMax = 32     // Calls of a batch that are timed, and durations in one line.
 	linesMax = 16_384 // Unsent lines of all services.
+	// How long a permit is shared without a decision, which would show an override.
+	permitAgeMax = 30 * time.Second
 )
 
 // tally holds the decision for one service, and what has happened since the last batch.
@@ -36,8 +39,15 @@ type tally struct {
 	successes int64
 	durations []string
 	// The lines of earlier calls, in order, because consecutive failures matter.
-	lines                []byte
-	lineCount, callCount int64
+	lines    []line
+	outdated int // How many of them a success has followed.
+}
+
+// line is an unsent line of outcomes.
+type line struct {
+	text    string
+	calls   int64
+	mayTrip bool
 }
 
 // allow counts a call that needs no permit, and returns when it began. Reading the clock costs more than the rest, so
@@ -66,9 +76,18 @@ func (t *tally) selects(share int64) (isSelected, mustAsk bool) {
 	return isSelected, mustAsk
 }
 
-func (t *tally) isCurrent(terms *terms) bool {
+// isCurrent returns whether a grant that was issued earlier still allows a call.
+func (t *tally) isCurrent(g *grant) bool {
 	current := t.decision.Load()
-	return current == nil || current.ticket == terms.ticket
+	switch {
+	case current == nil:
+		return !g.terms.isPermit || now()-g.began < permitAgeMax
+	case g.terms.isPermit:
+		hasRecovered := !g.terms.mayRetry && current.mayRetry && current.permits == "none"
+		return current.rejection.State != "forced_open" && !hasRecovered
+	default:
+		return current.ticket == g.terms.ticket
+	}
 }
 
 func (t *tally) report(terms *terms, call ended) {
@@ -91,8 +110,11 @@ func (t *tally) report(terms *terms, call ended) {
 	} else {
 		t.endRun()
 		if t.reserveLine(1, terms.isPermit) {
-			t.lines = appendReport(t.lines, t.name, terms.ticket, call)
+			t.lines = append(t.lines, line{reportLine(t.name, terms.ticket, call), 1, call.Result != Success && call.Result != Cancelled})
 		}
+	}
+	if call.Result == Success {
+		t.outdated = len(t.lines)
 	}
 	t.list()
 	t.mutex.Unlock()
@@ -125,7 +147,8 @@ func (t *tally) succeeded(ticket string, took time.Duration) {
 
 func (t *tally) endRun() {
 	if t.successes > 0 && t.reserveLine(t.successes, false) {
-		t.lines = fmt.Appendf(t.lines, "succeeded\t%s\t%s\t%d\t%s\n", t.name, t.ticket, t.successes, strings.Join(t.durations, ","))
+		text := fmt.Sprintf("succeeded\t%s\t%s\t%d\t%s\n", t.name, t.ticket, t.successes, strings.Join(t.durations, ","))
+		t.lines = append(t.lines, line{text: text, calls: t.successes})
 	}
 	t.successes, t.durations = 0, t.durations[:0]
 }
@@ -137,7 +160,6 @@ func (t *tally) reserveLine(calls int64, isPermit bool) bool {
 		return false
 	}
 	t.link.unsentLines.Add(1)
-	t.lineCount, t.callCount = t.lineCount+1, t.callCount+calls
 	return true
 }
 
@@ -174,11 +196,24 @@ func (t *tally) drain(batch []byte) ([]byte, int64) {
 	t.mutex.Lock()
 	defer t.mutex.Unlock()
 	t.endRun()
-	allowed, calls := t.allowed.Swap(0), t.callCount
+	allowed, calls := t.allowed.Swap(0), int64(0)
 	t.inFlight += allowed
 	batch = fmt.Appendf(batch, "used\t%s\t%d\t%d\t%d\t%d\t%d\n", t.name, allowed, t.rejected, max(t.inFlight, 0), t.fallbacks, t.answered)
-	batch = append(batch, t.lines...)
-	t.link.unsentLines.Add(-t.lineCount)
-	t.isListed, t.lines, t.lineCount, t.callCount, t.rejected, t.fallbacks, t.answered = false, nil, 0, 0, 0, 0, 0
+	for _, each := range t.lines {
+		batch, calls = append(batch, each.text...), calls+each.calls
+	}
+	t.link.unsentLines.Add(-int64(len(t.lines)))
+	t.isListed, t.lines, t.outdated, t.rejected, t.fallbacks, t.answered = false, nil, 0, 0, 0, 0
 	return batch, calls
+}
+
+// dropOutdated discards the failures that a success has followed. They would trip a service that has recovered.
+func (t *tally) dropOutdated() {
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
+	kept := slices.DeleteFunc(t.lines[:t.outdated], func(each line) bool { return each.mayTrip })
+	dropped := int64(t.outdated - len(kept))
+	t.link.outcomesLost.Add(dropped)
+	t.link.unsentLines.Add(-dropped)
+	t.lines, t.outdated = append(kept, t.lines[t.outdated:]...), 0
 }

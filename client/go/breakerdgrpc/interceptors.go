@@ -4,9 +4,7 @@ package breakerdgrpc
 import (
 	"context"
 	"errors"
-	"io"
 	"strings"
-	"sync"
 	"time"
 
 	"example.com/breakerd"
@@ -14,9 +12,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
-
-// establishedAfter is how long a stream stays open after its headers before it counts as a success.
-const establishedAfter = time.Second
 
 // Interceptors guard the calls of a gRPC connection.
 type Interceptors struct {
@@ -36,9 +31,14 @@ func (i Interceptors) Unary(
 	ctx context.Context, method string, request, reply any, connection *grpc.ClientConn, invoke grpc.UnaryInvoker,
 	options ...grpc.CallOption,
 ) error {
+	isInvoked := false
 	_, err := breakerd.Do(ctx, i.service(connection, method), func(ctx context.Context) (struct{}, error) {
+		isInvoked = true
 		return struct{}{}, invoke(ctx, method, request, reply, connection, options...)
 	})
+	if isInvoked {
+		return err
+	}
 	return withStatus(err)
 }
 
@@ -53,55 +53,33 @@ func (i Interceptors) Stream(
 	if err != nil {
 		return nil, withStatus(err)
 	}
-	call := &streamCall{permit: permit}
+	call := &stream{permit: permit, began: time.Now()}
 	// gRPC calls this however the stream ends, even if the application stops reading.
 	options = append(options[:len(options):len(options)], grpc.OnFinish(call.end))
-	stream, err := open(permit.Context(), description, connection, method, options...)
-	if err != nil {
-		call.end(err)
+	err = errNotOpened
+	defer func() {
+		if err != nil {
+			call.end(err)
+		}
+	}()
+	if call.ClientStream, err = open(permit.Context(), description, connection, method, options...); err != nil {
 		return nil, err
 	}
+	call.locked(func() { call.isUploading = description.ClientStreams })
 	permit.ExpectStreamOf(method)
-	go call.establish(stream)
-	return stream, nil
+	go call.awaitResponse()
+	return call, nil
 }
+
+// errNotOpened ends the call if another interceptor panics.
+var errNotOpened = breakerd.WithOutcome(errors.New("the stream was not opened"), breakerd.Outcome{Result: breakerd.Failure, Kind: "panic"})
 
 func (i Interceptors) service(connection *grpc.ClientConn, method string) *breakerd.Service {
-	if i.Name != nil {
-		return i.Client.Service(i.Name(connection, method))
-	}
 	name, _, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
+	if i.Name != nil {
+		return i.Client.ServiceNamedBy(func() string { return i.Name(connection, method) }, name)
+	}
 	return i.Client.Service(name)
-}
-
-type streamCall struct {
-	permit *breakerd.Permit
-
-	mutex        sync.Mutex
-	hasResponded bool
-}
-
-// establish waits for the response. Header returns at the latest when the stream ends.
-func (c *streamCall) establish(stream grpc.ClientStream) {
-	if header, _ := stream.Header(); header == nil {
-		return
-	}
-	c.mutex.Lock()
-	c.hasResponded = true
-	c.permit.Responded()
-	c.mutex.Unlock()
-	time.AfterFunc(establishedAfter, func() { c.end(nil) })
-}
-
-func (c *streamCall) end(err error) {
-	c.mutex.Lock()
-	defer c.mutex.Unlock()
-	// A caller that stops reading a response has been served.
-	if err == nil || errors.Is(err, io.EOF) || c.hasResponded && status.Code(err) == codes.Canceled {
-		c.permit.Established()
-	} else {
-		c.permit.Report(breakerd.OutcomeOfError(err))
-	}
 }
 
 // withStatus gives a status to the errors that do not come from gRPC.

@@ -100,7 +100,7 @@ func (a *Agent) serve(connection net.Conn) {
 	send("BRKD\x02\x80\x00\x00")
 	go func() {
 		for send("heartbeat\n") {
-			time.Sleep(100 * time.Millisecond)
+			time.Sleep(10 * time.Millisecond)
 		}
 	}()
 	for lines := bufio.NewScanner(connection); lines.Scan(); {

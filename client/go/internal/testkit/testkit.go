@@ -3,6 +3,7 @@ package testkit
 
 import (
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -43,7 +44,9 @@ func WaitFor(t *testing.T, what string, condition func() bool) {
 // ExpectResults waits until no call is in flight, and compares the results of all calls.
 func ExpectResults(t *testing.T, agent *Agent, client *breakerd.Client, want string) {
 	t.Helper()
-	WaitFor(t, "all permits", func() bool { return client.Flush() && agent.InFlight() == 0 })
+	WaitFor(t, "all calls to end", func() bool {
+		return client.Flush() && agent.InFlight() == 0 && len(agent.Reports()) >= len(strings.Fields(want))
+	})
 	if got := agent.Results(); got != want {
 		t.Errorf("counted %q, want %q", got, want)
 	}
@@ -52,12 +55,20 @@ func ExpectResults(t *testing.T, agent *Agent, client *breakerd.Client, want str
 // ExpectNoGoroutines checks at the end of a test that none of its goroutines is left.
 func ExpectNoGoroutines(t *testing.T) {
 	before := goroutines()
-	t.Cleanup(func() { WaitFor(t, "the goroutines to end", func() bool { return goroutines() <= before }) })
+	t.Cleanup(func() {
+		WaitFor(t, "the goroutines to end", func() bool {
+			return !slices.ContainsFunc(goroutines(), func(id string) bool { return !slices.Contains(before, id) })
+		})
+	})
 }
 
 // goroutines leaves out the one that times a client's questions, which lingers for a tenth of the deadline.
-func goroutines() int {
+func goroutines() (ids []string) {
 	buffer := make([]byte, 1<<20)
-	stacks := string(buffer[:runtime.Stack(buffer, true)])
-	return strings.Count(stacks, "\n\n") - strings.Count(stacks, "(*link).watch(")
+	for _, stack := range strings.Split(string(buffer[:runtime.Stack(buffer, true)]), "\n\n") {
+		if id, _, _ := strings.Cut(stack, " ["); !strings.Contains(stack, "(*link).watch(") {
+			ids = append(ids, id)
+		}
+	}
+	return ids
 }

@@ -1,0 +1,96 @@
+package breakerd_test
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+
+	"example.com/breakerd"
+	"example.com/breakerd/internal/testkit"
+)
+
+// These types have the shapes of the drivers' errors.
+type (
+	pgError    struct{ code, message string }
+	mysqlError struct {
+		Number   uint16
+		SQLState [5]byte
+	}
+	sqliteError struct{ Code, ExtendedCode int }
+	redisError  string
+	awsError    string
+	awsResponse struct {
+		error
+		status int
+	}
+	codedError struct{ Code string }
+)
+
+func (e *pgError) Error() string          { return e.message }
+func (e *pgError) SQLState() string       { return e.code }
+func (*mysqlError) Error() string         { return "mysql" }
+func (sqliteError) Error() string         { return "sqlite" }
+func (e redisError) Error() string        { return string(e) }
+func (redisError) RedisError()            {}
+func (e awsError) Error() string          { return string(e) }
+func (e awsError) ErrorCode() string      { return string(e) }
+func (e awsResponse) Unwrap() error       { return e.error }
+func (e awsResponse) HTTPStatusCode() int { return e.status }
+func (e codedError) Error() string        { return e.Code }
+
+func TestDatabaseErrorsCountAsTheTableSays(t *testing.T) {
+	type row struct {
+		SQLState, Message, Reply, Code, Kind string
+		Number, Status                       int
+		Outcome                              breakerd.Result
+	}
+	var table struct{ SQL, MySQL, Redis, AWS []row }
+	testkit.Must(0, json.Unmarshal(testkit.Must(os.ReadFile("../../tests/data/outcomes.json")), &table))
+	check := func(rows []row, errorOf func(row) error) {
+		if len(rows) == 0 {
+			t.Error("a section is missing")
+		}
+		for _, row := range rows {
+			if got := breakerd.OutcomeOfError(fmt.Errorf("sql: %w", errorOf(row))); got.Result != row.Outcome || got.Kind != row.Kind {
+				t.Errorf("%v: %v", row, got)
+			}
+		}
+	}
+	check(table.SQL, func(r row) error { return &pgError{r.SQLState, r.Message} })
+	check(table.MySQL, func(r row) error { return &mysqlError{uint16(r.Number), [5]byte([]byte(r.SQLState))} })
+	check(table.Redis, func(r row) error { return redisError(r.Reply) })
+	check(table.AWS, func(r row) error { return awsResponse{awsError(r.Code), r.Status} })
+}
+
+func TestReportsCarryWhatAPolicyCanList(t *testing.T) {
+	agent, client := testkit.Connect(t, testkit.Policy{})
+	own := errors.New("own")
+	for index, row := range []struct {
+		err  error
+		want string
+	}{
+		{&pgError{code: "23505"}, "ignored|sql_23505|breakerd_test.pgError"},
+		{&pgError{code: "HY000"}, "failure||"},
+		{codedError{"EPIPE"}, "failure||"},
+		{sqliteError{19, 2067}, "ignored|sqlite_19|breakerd_test.sqliteError"},
+		{sqliteError{13, 13}, "failure|sqlite_13|breakerd_test.sqliteError"},
+		{driver.ErrBadConn, "failure|connect|errors.errorString"},
+		{errors.New("record not found"), "ignored|no_rows|errors.errorString"},
+		{fmt.Errorf("%w: %w", own, sql.ErrNoRows), "ignored|no_rows|fmt.wrapErrors"},
+		{errors.Join(own, sql.ErrTxDone), "failure||"},
+		{awsResponse{awsError("SlowDown"), 503}, "throttled|http_429|breakerd_test.awsResponse,http_503,breakerd_test.awsError"},
+		{statusError(404), "ignored||"},
+		{breakerd.WithOutcome(sql.ErrNoRows, breakerd.Outcome{Result: breakerd.Ignored, Kind: "no_rows"}), "ignored||"},
+	} {
+		_ = fail(context.Background(), client.Service("db"), row.err)
+		client.Flush()
+		if got := agent.Reports()[index]; got.Result+"|"+got.Kind+"|"+got.Classes != row.want {
+			t.Errorf("%v: %v", row.err, got)
+		}
+	}
+}

@@ -1,0 +1,237 @@
+package breakerd
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"reflect"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+)
+
+// OutcomeOfError classifies an error by the errors that it wraps. Nil is a success.
+//
+// Another guard's rejection is not counted. An error with a gRPC status, or with a method StatusCode or HTTPStatusCode,
+// counts as that status. The answers of a healthy database, such as a duplicate key or no rows, are ignored. An exceeded
+// deadline is a timeout, and a cancelled context abandons the call. Of joined errors, a failure outweighs the others.
+func OutcomeOfError(err error) (outcome Outcome) {
+	if err == nil {
+		return Outcome{Result: Success}
+	}
+	// The wrapper of a rejection may have given it a status.
+	if isRejection(err) {
+		return Outcome{Result: Cancelled}
+	}
+	defer ignorePanic()
+	outcome = Outcome{Result: Failure}
+	chain := causes(err)
+	for _, cause := range chain {
+		if chosen, ok := cause.(*classifiedError); ok && chosen.outcome.isValid() {
+			return chosen.outcome
+		}
+	}
+	// AWS's SDK wraps the code in an error with the status, which is usually 400.
+	if slices.ContainsFunc(chain, isAWSThrottling) {
+		return OutcomeOfStatus(http.StatusTooManyRequests, nil)
+	}
+	for _, cause := range chain {
+		if known, ok := outcomeOfCause(cause); ok {
+			return known
+		}
+		if _, isNetwork := cause.(*net.OpError); isNetwork || slices.Contains(disconnections, cause) {
+			outcome = lostConnection
+		}
+	}
+	return outcome
+}
+
+var lostConnection = Outcome{Result: Failure, Kind: "connect"}
+
+var disconnections = []error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNREFUSED, syscall.ECONNRESET, syscall.EPIPE}
+
+// causesMax bounds a search, in case an error wraps itself.
+const causesMax = 30
+
+// causes returns an error and those that it wraps, outermost first. It does not enter joined errors.
+func causes(err error) (chain []error) {
+	defer ignorePanic()
+	for err != nil && len(chain) < causesMax {
+		chain = append(chain, err)
+		if aws, ok := err.(interface{ OrigErr() error }); ok {
+			err = aws.OrigErr()
+		} else {
+			err = errors.Unwrap(err)
+		}
+	}
+	return chain
+}
+
+// ignorePanic is deferred around the methods of an application's error, which may be a nil pointer.
+func ignorePanic() {
+	_ = recover()
+}
+
+// isSame compares errors, also those of types for which == panics.
+func isSame(a, b error) bool {
+	return reflect.ValueOf(a).Comparable() && a == b
+}
+
+// isRejection does not search joined errors, where a failure outweighs a rejection.
+func isRejection(err error) bool {
+	return slices.ContainsFunc(causes(err), func(cause error) bool {
+		_, ok := cause.(*RejectedError)
+		return ok
+	})
+}
+
+// classesOf returns the further names by which a policy can list an error: its types, and the status behind a throttling
+// code. An error without a kind gets none, because it would then stop counting under a list that does not name them.
+func classesOf(outcome Outcome, chain []error) string {
+	if outcome.Kind == "" {
+		return ""
+	}
+	defer ignorePanic()
+	var names []string
+	for _, cause := range chain {
+		name, _, _ := strings.Cut(strings.TrimLeft(reflect.TypeOf(cause).String(), "*"), "[")
+		names = append(names, name)
+		if status := statusOf(cause); status >= 500 && outcome.Result == Throttled {
+			names = append(names, OutcomeOfStatus(status, nil).Kind)
+		}
+	}
+	return strings.Join(names, ",")
+}
+
+// statusOf returns an error's HTTP status, or zero.
+func statusOf(cause error) int {
+	switch cause := cause.(type) {
+	case interface{ StatusCode() int }:
+		return cause.StatusCode()
+	case interface{ HTTPStatusCode() int }:
+		return cause.HTTPStatusCode()
+	}
+	return 0
+}
+
+func isAWSThrottling(cause error) bool {
+	switch cause := cause.(type) {
+	case interface{ ErrorCode() string }:
+		return slices.Contains(awsThrottling, cause.ErrorCode())
+	case interface{ Code() string }:
+		return slices.Contains(awsThrottling, cause.Code())
+	}
+	return false
+}
+
+var awsThrottling = []string{
+	"BandwidthLimitExceeded", "EC2ThrottledException", "LimitExceededException", "PriorRequestNotComplete",
+	"ProvisionedThroughputExceededException", "RequestLimitExceeded", "RequestThrottled", "RequestThrottledException",
+	"SlowDown", "ThrottledException", "Throttling", "ThrottlingException", "TooManyRequestsException",
+}
+
+// invalidRequest matches the errors with which net/http refuses to send a request. They have no types.
+var invalidRequest = regexp.MustCompile(`^(net/http: (invalid (header|trailer|method)|can't write control)|unsupported protocol scheme|` +
+	`http2?: (no Host|invalid Host|nil Request|(Request\.)?ContentLength=|request body larger|request header list larger))`)
+
+// invalidRPC matches the statuses that gRPC gives to a message or to metadata that cannot be transferred.
+var invalidRPC = regexp.MustCompile(`^rpc error: code = (Internal|ResourceExhausted) desc = (grpc: )?(error while marshaling|` +
+	`(trying to send|received) message (after decompression )?larger than max|header key "|there is an empty key|SendMsg called after)`)
+
+func outcomeOfCause(cause error) (Outcome, bool) {
+	if status := statusOf(cause); status >= 300 {
+		return OutcomeOfStatus(status, nil), true
+	}
+	switch cause := cause.(type) {
+	case *http.MaxBytesError:
+		return Outcome{Result: Cancelled}, true
+	case *net.DNSError:
+		if !errors.Is(cause, context.Canceled) {
+			return Outcome{Result: Failure, Kind: "connect", OwnFault: true}, true
+		}
+	case syscall.Errno:
+		if slices.Contains(ownFaults, cause) {
+			return Outcome{Result: Failure, Kind: "connect", OwnFault: true}, true
+		}
+	case interface{ Unwrap() []error }:
+		return worst(cause.Unwrap()), true
+	}
+	// A wrapper such as *url.Error repeats the Timeout of its cause, which may be a name lookup.
+	var lookup *net.DNSError
+	if late, ok := cause.(interface{ Timeout() bool }); ok && late.Timeout() && !errors.As(cause, &lookup) {
+		return Outcome{Result: Timeout}, true
+	}
+	if cause == context.Canceled {
+		return Outcome{Result: Abandoned}, true
+	}
+	if outcome, ok := outcomeOfGRPC(cause); ok {
+		return outcome, true
+	}
+	if invalidRequest.MatchString(cause.Error()) {
+		return Outcome{Result: Cancelled}, true
+	}
+	return outcomeOfDatabase(cause)
+}
+
+func worst(group []error) Outcome {
+	found, hasUnknown := Outcome{Result: Cancelled}, false
+	for _, member := range group {
+		outcome := OutcomeOfError(member)
+		if outcome == (Outcome{Result: Failure}) {
+			hasUnknown = true
+		} else if excess := slices.Index(bySeverity, outcome.Result) - slices.Index(bySeverity, found.Result); excess > 0 || excess == 0 && found.OwnFault {
+			found = outcome
+		}
+	}
+	// Beside a database's error, an unknown one is the application's name for it, as in fmt.Errorf("%w: %w", ErrExists, err).
+	// A misuse is not, because a rollback after any failure can return one.
+	if hasUnknown && (!databaseKind.MatchString(found.Kind) || found.Kind == misuse) && found != lostConnection {
+		return Outcome{Result: Failure}
+	}
+	// The rejection has cancelled the other calls.
+	if found.Result == Abandoned && slices.ContainsFunc(group, isRejection) {
+		return Outcome{Result: Cancelled}
+	}
+	return found
+}
+
+// outcomeOfGRPC reads a status by reflection, so that this module does not depend on gRPC.
+func outcomeOfGRPC(cause error) (Outcome, bool) {
+	method := reflect.ValueOf(cause).MethodByName("GRPCStatus")
+	if !method.IsValid() || method.Type().NumIn() != 0 || method.Type().NumOut() != 1 {
+		return Outcome{}, false
+	}
+	code := method.Call(nil)[0].MethodByName("Code")
+	if !code.IsValid() || code.Type().NumIn() != 0 || code.Type().NumOut() != 1 || code.Type().Out(0).Kind() != reflect.Uint32 {
+		return Outcome{}, false
+	}
+	if invalidRPC.MatchString(cause.Error()) {
+		return Outcome{Result: Ignored}, true
+	}
+	switch code := code.Call(nil)[0].Uint(); code {
+	case 1:
+		return Outcome{Result: Abandoned}, true
+	case 4:
+		return Outcome{Result: Timeout}, true
+	case 8:
+		return Outcome{Result: Throttled, Kind: "grpc_8"}, true
+	case 2, 13, 14, 15:
+		// gRPC keeps only the text of a transport's error.
+		text := cause.Error()
+		isOwn := strings.Contains(text, "name resolver error") || strings.Contains(text, "no such host") ||
+			slices.ContainsFunc(ownFaults, func(errno syscall.Errno) bool { return strings.Contains(text, errno.Error()) })
+		return Outcome{Result: Failure, Kind: "grpc_" + strconv.FormatUint(code, 10), OwnFault: isOwn && code == 14}, true
+	default:
+		return Outcome{Result: Ignored}, code != 0
+	}
+}
+
+// ownFaults are the errors which mean that this host cannot even start a call.
+var ownFaults = []syscall.Errno{
+	syscall.EMFILE, syscall.ENFILE, syscall.EADDRNOTAVAIL, syscall.ENETDOWN, syscall.ENETUNREACH, syscall.EHOSTUNREACH,
+	syscall.ENOBUFS,
+}

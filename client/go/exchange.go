@@ -1,0 +1,182 @@
+package breakerd
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// exchange follows one HTTP request and its response, and reports the call.
+type exchange struct {
+	request     *http.Request
+	permit      *Permit
+	cancel      context.CancelCauseFunc // Nil unless the policy has a timeout.
+	hasTimedOut atomic.Bool
+
+	mutex                  sync.Mutex
+	pace                   pace // Of the upload, and then of the download.
+	uploadPauses           time.Duration
+	sourceErr              error
+	hasResponded, hasEnded bool
+	timeout                *time.Timer // Limits the wait for the response, and then each wait for its body.
+	idle                   *time.Timer // Returns the agent's permit if the body is not being read.
+	unwatch                func() bool
+}
+
+// send makes the call.
+func (e *exchange) send(base http.RoundTripper) (response *http.Response, err error) {
+	e.pace = pace{isWaiting: true, since: now()}
+	ctx := e.permit.Context()
+	// The timeout is a timer, not a deadline, because it must not end a stream or a long download.
+	if e.permit.Timeout() > 0 {
+		ctx, e.cancel = context.WithCancelCause(ctx)
+		e.timeout = time.AfterFunc(e.permit.Timeout(), func() {
+			e.hasTimedOut.Store(ctx.Err() == nil || e.hasTimedOut.Load())
+			e.cancel(context.DeadlineExceeded)
+		})
+	}
+	if isStreamType(e.request.Header.Get("Accept")) {
+		e.permit.ExpectStream()
+	}
+	sent := e.request.WithContext(ctx)
+	e.watchUpload(sent)
+	defer func() {
+		if response == nil && err == nil {
+			e.locked(func() { e.end(outcomeOfPanic(ctx)) })
+			e.release()
+		}
+	}()
+	if response, err = base.RoundTrip(sent); err != nil {
+		return response, e.fail(err, "connect")
+	}
+	if response != nil {
+		if response.Request == sent {
+			response.Request = e.request
+		} else if response.Request != nil && response.Request.Context() == ctx {
+			response.Request = response.Request.WithContext(e.request.Context())
+		}
+		e.locked(func() { e.receive(response) })
+	}
+	return response, nil
+}
+
+// fail reports an error of the transport, and returns the error for the caller.
+func (e *exchange) fail(err error, kind string) error {
+	defer e.release()
+	e.mutex.Lock()
+	defer e.mutex.Unlock()
+	outcome, result := OutcomeOfError(err), interruption(e.request.Context())
+	// Around a custom transport, http.Client also enforces its timeout through Request.Cancel.
+	isCancelled := strings.HasPrefix(err.Error(), "net/http: request canceled")
+	if e.hasTimedOut.Load() || isCancelled && result == Timeout {
+		result, err = Timeout, context.DeadlineExceeded
+	} else if isCancelled && result == "" {
+		result = Abandoned
+	}
+	switch {
+	case e.sourceErr != nil:
+		e.permit.blameCaller(err)
+		e.end(Outcome{Result: Cancelled})
+	case result != "":
+		if !e.interrupt(result) && result != Timeout {
+			e.permit.blameCaller(err)
+		}
+	default:
+		if outcome.Result == Failure {
+			outcome.Kind = kind
+		}
+		e.end(outcome)
+	}
+	return err
+}
+
+// release frees the context of the policy's timeout.
+func (e *exchange) release() {
+	if e.cancel != nil {
+		e.timeout.Stop()
+		e.cancel(nil)
+	}
+}
+
+// locked holds the mutex, which the methods below need.
+func (e *exchange) locked(change func()) {
+	e.mutex.Lock()
+	defer e.mutex.Unlock()
+	change()
+}
+
+func (e *exchange) receive(response *http.Response) {
+	e.hasResponded, e.uploadPauses, e.pace = true, e.pace.callersTime(), pace{since: now()}
+	setTimer(e.timeout, false, 0)
+	outcome, isStream := OutcomeOfStatus(response.StatusCode, response.Header), isStream(response)
+	// The body of an upgrade is also a writer, and no longer depends on the context.
+	isComplete := response.StatusCode == http.StatusSwitchingProtocols || response.Body == nil || response.Body == http.NoBody
+	if isComplete {
+		e.release()
+	} else {
+		response.Body = &download{ReadCloser: response.Body, exchange: e, isStream: isStream}
+	}
+	switch {
+	case isStream && outcome.Result == Success:
+		e.permit.Established()
+	case isComplete || outcome.Result != Success || response.ContentLength == 0 || e.request.Method == http.MethodHead:
+		e.end(outcome)
+	default:
+		e.permit.Responded()
+		// A body that is never closed must not hold its permit for good.
+		e.unwatch = context.AfterFunc(e.request.Context(), e.endIfUnread)
+		if e.permit.terms.isPermit {
+			e.idle = time.AfterFunc(streamWait, e.endIfUnread)
+		}
+	}
+}
+
+// turn begins a wait for the service, or for the caller. After an interruption, the service has no further turn.
+func (e *exchange) turn(isWaiting bool) {
+	isWaiting = isWaiting && interruption(e.request.Context()) == "" && !e.hasTimedOut.Load()
+	e.pace.turn(isWaiting)
+	if !e.hasEnded {
+		e.permit.setWaiting(isWaiting)
+		setTimer(e.idle, !isWaiting, streamWait)
+	}
+}
+
+// interrupt ends a call that was cut short, and returns whether that may count against the service.
+func (e *exchange) interrupt(result Result) bool {
+	isTransfer := e.hasResponded || e.pace.callersTime() > 0
+	counts := !isTransfer || e.pace.blamesService(result) || e.hasResponded && e.hasTimedOut.Load()
+	switch {
+	case counts:
+	case e.hasResponded:
+		result = Success
+	default:
+		result = Cancelled
+	}
+	e.end(Outcome{Result: result})
+	return counts
+}
+
+// end reports the call, with a latency that leaves out the caller's time.
+func (e *exchange) end(outcome Outcome) {
+	if e.hasEnded {
+		return
+	}
+	e.hasEnded = true
+	setTimer(e.idle, false, 0)
+	if e.unwatch != nil {
+		e.unwatch()
+	}
+	e.permit.end(e.permit.soFar(outcome, e.uploadPauses+e.pace.callersTime()))
+}
+
+// setTimer starts or stops a timer, if there is one.
+func setTimer(timer *time.Timer, runs bool, wait time.Duration) {
+	if timer != nil && runs {
+		timer.Reset(wait)
+	} else if timer != nil {
+		timer.Stop()
+	}
+}

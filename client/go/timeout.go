@@ -1,0 +1,141 @@
+package breakerd
+
+import (
+	"context"
+	"net/http"
+	"reflect"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// timeoutContext has a deadline that is lifted when the call returns. From then on it behaves as its parent, because
+// rows, transactions and bodies live as long as their context. The standard contexts can only be released by cancelling them.
+type timeoutContext struct {
+	parent   context.Context
+	deadline time.Time
+	timer    *time.Timer
+	expiry   context.Context // Ends at the deadline only.
+
+	mutex         sync.Mutex
+	showsDeadline bool
+	isLifted      bool
+	err           error
+	done          chan struct{} // Created on demand.
+	unfollow      func() bool   // Stops the parent from closing done.
+}
+
+func withTimeout(parent context.Context, timeout time.Duration, showsDeadline bool) *timeoutContext {
+	expiry, expire := context.WithCancelCause(context.WithoutCancel(parent))
+	c := &timeoutContext{parent: parent, deadline: time.Now().Add(timeout), showsDeadline: showsDeadline, expiry: expiry}
+	c.timer = time.AfterFunc(timeout, func() {
+		c.mutex.Lock()
+		defer c.mutex.Unlock()
+		if c.refresh(); c.err == nil && !c.isLifted {
+			expire(context.DeadlineExceeded)
+			c.end(context.DeadlineExceeded)
+		}
+	})
+	return c
+}
+
+// lift removes the deadline, unless it has passed.
+func (c *timeoutContext) lift() {
+	c.timer.Stop()
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	c.showsDeadline = false
+	if c.refresh(); c.err != nil {
+		return
+	}
+	c.isLifted = true
+	if c.done != nil && c.parent.Done() != nil {
+		c.unfollow()
+		c.followWhileInUse()
+	}
+}
+
+// refresh ends the context if its parent has ended. The caller holds the mutex, as for end.
+func (c *timeoutContext) refresh() {
+	if err := c.parent.Err(); err != nil && c.err == nil {
+		c.end(err)
+	}
+}
+
+func (c *timeoutContext) end(err error) {
+	if c.err = err; c.done != nil && !c.isLifted {
+		c.unfollow()
+		close(c.done)
+	}
+}
+
+func (c *timeoutContext) Deadline() (time.Time, bool) {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	if !c.showsDeadline {
+		return c.parent.Deadline()
+	}
+	return c.deadline, true
+}
+
+func (c *timeoutContext) Done() <-chan struct{} {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	switch c.refresh(); {
+	case c.isLifted:
+		return c.parent.Done()
+	case c.done == nil && c.err != nil:
+		c.done = make(chan struct{})
+		close(c.done)
+	case c.done == nil:
+		c.done, c.unfollow = make(chan struct{}), context.AfterFunc(c.parent, func() { _ = c.Err() })
+	}
+	return c.done
+}
+
+func (c *timeoutContext) Err() error {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	c.refresh()
+	return c.err
+}
+
+// Value also provides the cause, which [context.Cause] looks up as a value.
+func (c *timeoutContext) Value(key any) any {
+	if c.expiry.Err() != nil {
+		return c.expiry.Value(key)
+	}
+	return c.parent.Value(key)
+}
+
+// AfterFunc lets a derived context follow this one without a goroutine.
+func (c *timeoutContext) AfterFunc(run func()) (stop func() bool) {
+	var isTaken atomic.Bool
+	runOnce := func() {
+		if !isTaken.Swap(true) {
+			run()
+		}
+	}
+	stopParent := context.AfterFunc(c.parent, runOnce)
+	stopExpiry := context.AfterFunc(c.expiry, func() { stopParent(); runOnce() })
+	return func() bool {
+		stopParent()
+		stopExpiry()
+		return !isTaken.Swap(true)
+	}
+}
+
+// staysOpen returns whether a result of this type is still in use after its call. Such a call must not see the deadline,
+// which cannot be lifted once a driver has copied it to a socket or a server.
+func staysOpen(result reflect.Type) bool {
+	return result == reflect.TypeFor[*http.Response]() || result.Kind() == reflect.Chan || result.Kind() == reflect.Func ||
+		result.NumMethod() > 0 && slices.ContainsFunc(openTypes, result.Implements)
+}
+
+var openTypes = []reflect.Type{
+	reflect.TypeFor[interface{ Close() error }](),
+	reflect.TypeFor[interface{ Close() }](),
+	reflect.TypeFor[interface{ CloseSend() error }](),
+	reflect.TypeFor[interface{ Commit() error }](),
+}

@@ -1,0 +1,16 @@
+//go:build !go1.24
+
+package breakerd
+
+import (
+	"context"
+	"runtime"
+)
+
+// followWhileInUse closes done when the parent ends. Without weak pointers, that holds while the context is reachable.
+func (c *timeoutContext) followWhileInUse() {
+	done := c.done
+	stop := context.AfterFunc(c.parent, func() { close(done) })
+	c.timer, c.unfollow = nil, nil // They refer to c, and a cycle is never finalized.
+	runtime.SetFinalizer(c, func(*timeoutContext) { stop() })
+}
