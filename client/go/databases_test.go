@@ -84,6 +84,7 @@ func TestReportsCarryWhatAPolicyCanList(t *testing.T) {
 		{fmt.Errorf("%w: %w", own, sql.ErrNoRows), "ignored|no_rows|fmt.wrapErrors"},
 		{errors.Join(own, sql.ErrTxDone), "failure||"},
 		{awsResponse{awsError("SlowDown"), 503}, "throttled|http_429|breakerd_test.awsResponse,http_503,breakerd_test.awsError"},
+		{errors.Join(errors.New("duplicated key not allowed"), &pgError{code: "23505"}), "ignored|sql_23505|errors.joinError"},
 		{statusError(404), "ignored||"},
 		{breakerd.WithOutcome(sql.ErrNoRows, breakerd.Outcome{Result: breakerd.Ignored, Kind: "no_rows"}), "ignored||"},
 	} {

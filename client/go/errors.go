@@ -183,7 +183,7 @@ func worst(group []error) Outcome {
 		outcome := OutcomeOfError(member)
 		if outcome == (Outcome{Result: Failure}) {
 			hasUnknown = true
-		} else if excess := slices.Index(bySeverity, outcome.Result) - slices.Index(bySeverity, found.Result); excess > 0 || excess == 0 && found.OwnFault {
+		} else if excess := slices.Index(bySeverity, outcome.Result) - slices.Index(bySeverity, found.Result); excess > 0 || excess == 0 && found.isVague() {
 			found = outcome
 		}
 	}

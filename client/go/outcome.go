@@ -44,6 +44,11 @@ func (o Outcome) isValid() bool {
 	return slices.Contains(bySeverity, o.Result)
 }
 
+// isVague returns whether another outcome with the same result would say more about the service.
+func (o Outcome) isVague() bool {
+	return o.OwnFault || strings.HasPrefix(o.Kind, "db_")
+}
+
 // mayBeInterruption returns whether a driver could have made this error out of the end of a context.
 func (o Outcome) mayBeInterruption() bool {
 	return o.Result == Abandoned || o.Result == Timeout || o == Outcome{Result: Failure} || o == lostConnection || o.Kind == misuse
