@@ -83,5 +83,11 @@
         <module>bench</module>
       </modules>
     </profile>
+    <profile>
+      <id>drivers</id>
+      <modules>
+        <module>drivers</module>
+      </modules>
+    </profile>
   </profiles>
 </project>

@@ -1,23 +1,26 @@
 package breakerd;
 
+import static breakerd.Reflection.call;
+import static breakerd.Reflection.get;
+
 import breakerd.Outcome.Result;
-import java.lang.reflect.Method;
-import java.lang.reflect.Modifier;
+import java.io.IOException;
+import java.io.InterruptedIOException;
+import java.net.ConnectException;
 import java.net.SocketException;
 import java.net.UnknownHostException;
-import java.nio.channels.ClosedByInterruptException;
 import java.nio.channels.UnresolvedAddressException;
 import java.time.Duration;
-import java.util.ArrayList;
 import java.util.Collection;
-import java.util.HashMap;
+import java.util.Collections;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
-import java.util.concurrent.CancellationException;
 import java.util.regex.Pattern;
+import java.util.stream.Stream;
 
 /** Classifies results and exceptions. It reads statuses by reflection, so that it depends on no HTTP or gRPC library. */
 final class Classifier {
@@ -27,32 +30,40 @@ final class Classifier {
   private static final Set<String> RESPONSES = Set.of(
       "java.net.http.HttpResponse", "org.springframework.http.ResponseEntity", "okhttp3.Response", "retrofit2.Response");
 
-  /** Spring Security has denied the caller. Its other exceptions may mean that an identity provider is down. */
-  private static final Set<String> DENIALS = Set.of(
+  /**
+   * The application's own caller has left, has sent invalid input, or is denied. Spring Security's other exceptions may
+   * mean that an identity provider is down.
+   */
+  private static final Set<String> CALLER_FAULTS = Set.of(
+      "org.apache.catalina.connector.ClientAbortException",
+      "org.springframework.web.context.request.async.AsyncRequestNotUsableException",
+      "org.springframework.web.multipart.MaxUploadSizeExceededException",
       "org.springframework.security.access.AccessDeniedException",
       "org.springframework.security.authentication.AccountStatusException",
       "org.springframework.security.authentication.AuthenticationCredentialsNotFoundException",
       "org.springframework.security.authentication.BadCredentialsException",
       "org.springframework.security.authentication.InsufficientAuthenticationException");
 
+  private static final Set<String> AWS_THROTTLING = Set.of(
+      "BandwidthLimitExceeded", "EC2ThrottledException", "LimitExceededException", "PriorRequestNotComplete",
+      "ProvisionedThroughputExceededException", "RequestLimitExceeded", "RequestThrottled", "RequestThrottledException",
+      "SlowDown", "ThrottledException", "Throttling", "ThrottlingException", "TooManyRequestsException");
+
+  private static final Set<String> INTERRUPTIONS = Set.of(
+      "java.lang.InterruptedException", "java.util.concurrent.CancellationException",
+      "java.nio.channels.ClosedByInterruptException", "com.mysql.cj.exceptions.OperationCancelledException",
+      "com.mysql.cj.jdbc.exceptions.MySQLStatementCancelledException",
+      "com.amazonaws.AbortedException", "software.amazon.awssdk.core.exception.AbortedException");
+
+  /** The socket of a virtual thread, OkHttp and the JDK's HTTP client show a cancellation only in their messages. */
+  private static final Set<String> CANCELLED_IO = Set.of("Closed by interrupt", "interrupted", "Canceled", "Request cancelled");
+
+  private static final Warning UNREADABLE = new Warning();
+
   private static final ClassValue<Boolean> IS_RESPONSE = new ClassValue<>() {
     @Override
     protected Boolean computeValue(Class<?> type) {
-      return ancestors(type).stream().anyMatch(ancestor -> RESPONSES.contains(ancestor.getName()));
-    }
-  };
-
-  private static final ClassValue<Map<String, Method>> METHODS = new ClassValue<>() {
-    @Override
-    protected Map<String, Method> computeValue(Class<?> type) {
-      Map<String, Method> methods = new HashMap<>();
-      // The class itself is often hidden, so the most general public declaration is used.
-      ancestors(type).stream().filter(ancestor -> Modifier.isPublic(ancestor.getModifiers())).forEach(ancestor -> {
-        for (Method method : ancestor.getMethods()) {
-          methods.put(method.getName() + List.of(method.getParameterTypes()), method);
-        }
-      });
-      return methods;
+      return !Collections.disjoint(RESPONSES, Reflection.types(type));
     }
   };
 
@@ -63,31 +74,68 @@ final class Classifier {
     return value != null && IS_RESPONSE.get(value.getClass()) ? ofStatusIn(value, 0).orElse(Outcome.SUCCESS) : Outcome.SUCCESS;
   }
 
-  static Outcome ofException(Throwable error) {
-    Set<String> classes = new LinkedHashSet<>();
-    Outcome outcome = Outcome.of(Result.FAILURE, error.getClass().getSimpleName());
-    Throwable cause = error;
-    for (int depth = 0; cause != null && depth < CAUSES_MAX; depth++, cause = cause.getCause()) {
+  /** Classifies the exception of a call. {@code tookNanos} is zero if the duration is unknown. */
+  static Outcome ofException(Throwable error, long tookNanos) {
+    try {
+      return ofCauses(Stream.iterate(error, Objects::nonNull, Throwable::getCause).limit(CAUSES_MAX).toList(), tookNanos);
+    } catch (RuntimeException | LinkageError problem) {
+      UNREADABLE.log("breakerd cannot read a " + error.getClass().getName() + ", so it counts as a failure: " + problem);
+      return Outcome.of(Result.FAILURE, error.getClass().getSimpleName());
+    }
+  }
+
+  private static Outcome ofCauses(List<Throwable> causes, long tookNanos) {
+    Outcome general = Outcome.of(Result.FAILURE, causes.get(0).getClass().getSimpleName());
+    Outcome outcome = general;
+    Optional<Outcome> answer = Optional.empty();
+    for (Throwable cause : causes) {
       if (cause instanceof RejectedException) {
         return Outcome.CANCELLED;
+      } else if (Reflection.isAny(cause, CALLER_FAULTS)) {
+        return Outcome.IGNORED;
       }
-      for (Class<?> type = cause.getClass(); type != Object.class; type = type.getSuperclass()) {
-        if (DENIALS.contains(type.getName())) {
-          return Outcome.IGNORED;
-        }
-        classes.add(type.getSimpleName());
+      Optional<Outcome> meaning = ofCause(cause);
+      Optional<Outcome> coded = DatabaseErrors.ofCode(cause).or(() -> ofAws(cause));
+      if (DatabaseErrors.isQueryTimeout(cause, outcome.result() == Result.TIMEOUT, tookNanos)) {
+        coded = Optional.of(Outcome.TIMEOUT);
       }
-      // Libraries implement their timeouts by cancelling the request or by closing its socket.
-      outcome = outcome.result() == Result.TIMEOUT ? outcome : ofCause(cause).orElse(outcome);
+      // A code decides, whatever wraps it. Only a lost connection is explained by its cause.
+      answer = answer.isPresent() ? answer : coded.filter(found -> !found.equals(DatabaseErrors.CONNECT));
+      general = refine(general, meaning);
+      outcome = refine(outcome, meaning.isPresent() ? meaning : coded.or(() -> DatabaseErrors.ofClass(cause)));
     }
-    List<String> names = outcome.isFailure() ? List.copyOf(classes) : List.of();
-    return new Outcome(outcome.result(), outcome.kind(), outcome.ownFault(), outcome.retryAfter(), names);
+    if (answer.isEmpty() && outcome.result() == Result.FAILURE && isInterruptedTransfer(causes)) {
+      return Outcome.ABANDONED;
+    }
+    return withClasses(answer.orElse(outcome), general, causes);
+  }
+
+  /** A timeout stays one, because libraries implement it by cancelling the request or by closing its socket. */
+  private static Outcome refine(Outcome outer, Optional<Outcome> inner) {
+    return outer.result() == Result.TIMEOUT ? outer : inner.orElse(outer);
+  }
+
+  /** Adds the names that a policy may list: the classes, and the kind that the error has without its code. */
+  private static Outcome withClasses(Outcome outcome, Outcome general, List<Throwable> causes) {
+    if (!outcome.isFailure() && outcome.kind().isEmpty()) {
+      return outcome;
+    }
+    Set<String> names = new LinkedHashSet<>();
+    if (general.isFailure() && !general.equals(outcome)) {
+      names.add(general.result() == Result.TIMEOUT ? "timeout" : general.kind());
+    }
+    for (Throwable cause : causes) {
+      for (Class<?> type = cause.getClass(); type != Object.class; type = type.getSuperclass()) {
+        names.add(type.getSimpleName());
+      }
+    }
+    return new Outcome(outcome.result(), outcome.kind(), outcome.ownFault(), outcome.retryAfter(), List.copyOf(names));
   }
 
   private static Optional<Outcome> ofCause(Throwable cause) {
     boolean isUnresolved = cause instanceof UnknownHostException || cause instanceof UnresolvedAddressException;
     String name = cause.getClass().getSimpleName();
-    if (name.contains("Timeout")) {
+    if (name.contains("Timeout") || cause instanceof InterruptedIOException && "timeout".equals(cause.getMessage())) {
       return Optional.of(Outcome.TIMEOUT);
     } else if (isInterruption(cause)) {
       return Optional.of(Outcome.ABANDONED);
@@ -101,12 +149,24 @@ final class Classifier {
     return ofStatusIn(cause, 300);
   }
 
-  /** The socket of an interrupted virtual thread says so only in its message. */
   private static boolean isInterruption(Throwable cause) {
-    return cause instanceof InterruptedException
-        || cause instanceof CancellationException
-        || cause instanceof ClosedByInterruptException
-        || cause instanceof SocketException && "Closed by interrupt".equals(cause.getMessage());
+    return Reflection.isAny(cause, INTERRUPTIONS)
+        || cause.getClass() == InterruptedIOException.class && cause.getMessage() == null
+        || cause instanceof IOException && CANCELLED_IO.contains(String.valueOf(cause.getMessage()));
+  }
+
+  /** Some drivers turn an interrupt into an ordinary I/O error. It cannot cause a refusal or a failed lookup. */
+  private static boolean isInterruptedTransfer(List<Throwable> causes) {
+    return Thread.currentThread().isInterrupted() && causes.stream().anyMatch(IOException.class::isInstance)
+        && causes.stream().noneMatch(cause -> cause instanceof ConnectException || cause instanceof UnknownHostException);
+  }
+
+  private static Optional<Outcome> ofAws(Throwable cause) {
+    Object details = get(cause, "awsErrorDetails");
+    Object code = details == null ? get(cause, "getErrorCode") : get(details, "errorCode");
+    return code instanceof String && AWS_THROTTLING.contains(code)
+        ? Optional.of(Outcome.ofStatus(429, name -> header(cause, name)))
+        : Optional.empty();
   }
 
   private static Outcome ofGrpc(int code) {
@@ -132,34 +192,5 @@ final class Classifier {
     Object headers = get(carrier, "getResponseHeaders", "getHeaders", "responseHeaders", "headers");
     Object value = headers instanceof Map<?, ?> map ? map.get(name) : call(headers, List.of(name), "allValues", "values", "get");
     return value instanceof Collection<?> values && !values.isEmpty() ? String.valueOf(values.iterator().next()) : null;
-  }
-
-  private static Object get(Object target, String... names) {
-    return call(target, List.of(), names);
-  }
-
-  /** Calls the first of these methods that exists. Returns null if there is none, or if it fails. */
-  private static Object call(Object target, List<String> arguments, String... names) {
-    for (String name : target == null ? new String[0] : names) {
-      Method method = METHODS.get(target.getClass()).get(name + (arguments.isEmpty() ? List.of() : List.of(String.class)));
-      if (method != null) {
-        try {
-          return method.invoke(target, arguments.toArray());
-        } catch (ReflectiveOperationException unavailable) {
-          return null;
-        }
-      }
-    }
-    return null;
-  }
-
-  /** Returns the class, followed by its superclasses and interfaces. */
-  private static List<Class<?>> ancestors(Class<?> type) {
-    List<Class<?>> found = new ArrayList<>(List.of(type));
-    for (int index = 0; index < found.size(); index++) {
-      Optional.ofNullable(found.get(index).getSuperclass()).ifPresent(found::add);
-      found.addAll(List.of(found.get(index).getInterfaces()));
-    }
-    return found;
   }
 }

@@ -78,7 +78,7 @@ final class Connection implements Runnable {
         listener.lose(problem);
       }
       if (outbox.ageNanos() > BACKLOG_NANOS) {
-        outbox.take(true);
+        outbox.take(Outbox.Discard.ALL);
       }
       pause = isGreeted ? PAUSE_MIN_NANOS : pause;
       Service.sleep(ThreadLocalRandom.current().nextLong(pause / 2, pause));
@@ -105,7 +105,8 @@ final class Connection implements Runnable {
         }
       }
       if (isGreeted && !outgoing.hasRemaining() && outbox.nanosUntilDue() <= 0) {
-        outgoing = ByteBuffer.wrap((introduction + outbox.take(false)).getBytes(StandardCharsets.UTF_8));
+        String batch = outbox.take(introduction.isEmpty() ? Outbox.Discard.NONE : Outbox.Discard.OUTDATED);
+        outgoing = ByteBuffer.wrap((introduction + batch).getBytes(StandardCharsets.UTF_8));
         introduction = "";
       }
       if (outgoing.hasRemaining()) {

@@ -18,6 +18,12 @@ public final class FakeBreakerClient extends BreakerClient {
     super(new FakeAgent());
   }
 
+  /** Throws {@link IllegalArgumentException} for a name that the agent would not guard. */
+  @Override
+  public Service service(String name) {
+    return super.service(ServiceNames.require(name));
+  }
+
   /** Rejects all calls to a service and its instances, with a {@code retryAfter} of 30 seconds. */
   public void openBreaker(String service) {
     fake.breaker(service).isOpen = true;
@@ -65,7 +71,7 @@ public final class FakeBreakerClient extends BreakerClient {
           throw new RejectedException(new Rejection(breaker.name, "open", "test", "own", wait, "opened by the test"), 0);
         }
       }
-      return new Grant(breaker(service.name), Terms.unguarded(0), 0, 0);
+      return new Grant(breaker(service.name), Terms.unguarded(0), System.nanoTime(), 0);
     }
 
     @Override
@@ -95,7 +101,7 @@ public final class FakeBreakerClient extends BreakerClient {
     private volatile int threshold;
 
     FakeBreaker(String name) {
-      this.name = name;
+      this.name = ServiceNames.require(name);
     }
 
     @Override

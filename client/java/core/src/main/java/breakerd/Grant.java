@@ -27,6 +27,7 @@ final class Grant {
 
     void report(Terms terms, Outcome outcome, long tookNanos);
 
+    /** Returns whether no later decision has overruled the terms. */
     boolean isCurrent(Terms terms);
 
     default void addInFlight(int calls) {}
@@ -58,7 +59,7 @@ final class Grant {
     if (earlier != null && (!terms.isPermit() || terms.mayRetry() || earlier.outcome().result() == Outcome.Result.ABANDONED)) {
       return false;
     }
-    return ledger.name().equals(service) && !isUsed() && (terms.isPermit() || ledger.isCurrent(terms));
+    return ledger.name().equals(service) && !isUsed() && ledger.isCurrent(terms);
   }
 
   boolean isUsed() {

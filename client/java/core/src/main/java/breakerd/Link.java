@@ -27,8 +27,6 @@ final class Link implements Agent, Connection.Listener {
   /** How long a call waits behind others while the agent answers them. */
   private static final int TURNS_MAX = 80;
 
-  private static final long MINUTE = TimeUnit.MINUTES.toNanos(1);
-
   private final Outbox outbox = new Outbox();
   private final Connection connection;
   private final Thread atExit = new Thread(null, this::flush, "breakerd-flush", 0, false);
@@ -39,7 +37,7 @@ final class Link implements Agent, Connection.Listener {
   private final Queue<Question> questions = new ArrayDeque<>();
 
   private final AtomicLong unguarded = new AtomicLong();
-  private final AtomicLong lastError = new AtomicLong(System.nanoTime() - MINUTE);
+  private final Warning refusal = new Warning();
   private final AtomicBoolean hasWarned = new AtomicBoolean();
 
   /** Why calls do not wait for the agent. Null if they do. */
@@ -89,10 +87,7 @@ final class Link implements Agent, Connection.Listener {
       case "rejected":
         throw new RejectedException(answer.rejection(2), 1000 * answer.number(1));
       case "error":
-        long last = lastError.get();
-        if (System.nanoTime() - last > MINUTE && lastError.compareAndSet(last, System.nanoTime())) {
-          LOG.log(Level.WARNING, "breakerd does not guard \"" + tally.name() + "\": " + answer.text(1));
-        }
+        refusal.log("breakerd does not guard \"" + tally.name() + "\": " + answer.text(1));
         return withoutAnswer(tally);
       default:
         return withoutAnswer(tally);

@@ -1,7 +1,9 @@
 package breakerd;
 
 import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
 
 /** Collects the next batch for the agent. */
 final class Outbox {
@@ -12,12 +14,30 @@ final class Outbox {
   volatile Runnable wake = () -> {};
 
   private List<Tally> listed = new ArrayList<>();
-  private List<String> lines = new ArrayList<>();
+  private List<Entry> entries = new ArrayList<>();
+
+  /** For each service with a failure in the batch, how many entries precede its latest success. */
+  private Map<String, Integer> recoveries = new HashMap<>();
+
   private StringBuilder questions = new StringBuilder();
-  private long calls;
   private long lost;
   private long began;
   private boolean isUrgent;
+
+  /** The line that reports some calls. */
+  record Entry(String service, Outcome outcome, long calls, String line) {
+    boolean mayTrip() {
+      return outcome.isFailure() || outcome.result() == Outcome.Result.ABANDONED;
+    }
+  }
+
+  /** Which outcomes of a batch are counted as lost instead of being sent. */
+  enum Discard {
+    NONE,
+    /** Failures that a success has followed. After an absence of the agent, they would trip a recovered service. */
+    OUTDATED,
+    ALL
+  }
 
   synchronized void enlist(Tally tally) {
     listed.add(tally);
@@ -28,12 +48,17 @@ final class Outbox {
   }
 
   /** Appends the line of some calls, if there is room. A permit always has room, because the agent limits permits. */
-  synchronized void append(String line, long outcomes, boolean isPermit) {
-    if (lines.size() < LINES_MAX || isPermit) {
-      lines.add(line);
-      calls += outcomes;
-    } else {
-      lost += outcomes;
+  synchronized void append(Entry entry, boolean isPermit) {
+    if (entry.outcome().result() == Outcome.Result.SUCCESS) {
+      recoveries.replace(entry.service(), entries.size());
+    }
+    if (entries.size() >= LINES_MAX && !isPermit) {
+      lost += entry.calls();
+      return;
+    }
+    entries.add(entry);
+    if (entry.mayTrip()) {
+      recoveries.putIfAbsent(entry.service(), 0);
     }
   }
 
@@ -66,7 +91,7 @@ final class Outbox {
   }
 
   /** Takes all unsent lines. Outcomes come before questions, which may depend on them. */
-  String take(boolean isDiscarded) {
+  String take(Discard discard) {
     final List<Tally> tallies;
     final StringBuilder asked;
     synchronized (this) {
@@ -78,14 +103,18 @@ final class Outbox {
     }
     StringBuilder batch = new StringBuilder();
     tallies.forEach(tally -> batch.append(tally.drain()));
-    final List<String> outcomes;
     synchronized (this) {
-      outcomes = lines;
-      lines = new ArrayList<>();
-      lost += isDiscarded ? calls : 0;
-      calls = 0;
+      for (int index = 0; index < entries.size(); index++) {
+        Entry entry = entries.get(index);
+        if (discard == Discard.ALL || discard == Discard.OUTDATED && entry.mayTrip() && index < recoveries.get(entry.service())) {
+          lost += entry.calls();
+        } else {
+          batch.append(entry.line());
+        }
+      }
+      entries = new ArrayList<>();
+      recoveries = new HashMap<>();
     }
-    outcomes.forEach(batch::append);
     return batch.append(asked).toString();
   }
 }

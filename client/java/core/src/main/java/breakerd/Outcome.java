@@ -38,14 +38,21 @@ public record Outcome(Result result, String kind, boolean ownFault, Duration ret
     ABANDONED
   }
 
+  /** Treats null as absent. */
+  public Outcome {
+    kind = Objects.requireNonNullElse(kind, "");
+    retryAfter = Objects.requireNonNullElse(retryAfter, Duration.ZERO);
+    classes = Objects.requireNonNullElse(classes, List.of());
+  }
+
   /** Returns an outcome with only a result and a kind. */
   public static Outcome of(Result result, String kind) {
     return new Outcome(result, kind, false, Duration.ZERO, List.of());
   }
 
-  /** Classifies an exception by the innermost of its causes that has a meaning. */
+  /** Classifies an exception by a database's error code, or else by the innermost of its causes that has a meaning. */
   public static Outcome ofException(Throwable error) {
-    return Classifier.ofException(error);
+    return Classifier.ofException(error, 0);
   }
 
   /** Classifies an HTTP response. {@code header} returns the value of a header, or null. */

@@ -19,6 +19,8 @@ public final class Permit {
   /** How long an open stream or body may hold the permit of a recovering service. */
   private static final long STREAM_WAIT_NANOS = TimeUnit.SECONDS.toNanos(1);
 
+  private static final Warning NO_RESULT = new Warning();
+
   /** How long a drill delays the call. */
   long waitNanos;
 
@@ -42,6 +44,9 @@ public final class Permit {
   private long sampled;
 
   private Provisional provisional;
+
+  /** Null until a response has begun. */
+  private BodyClock body;
 
   /** The outcome so far of a call that may stay open. */
   private record Provisional(Ended call, long since) {}
@@ -86,17 +91,29 @@ public final class Permit {
 
   /**
    * Records that a successful response has begun. If the service is recovering and the call is still open after a second,
-   * it counts as a success. It does not count as in flight until {@link #reading}.
+   * it counts as a success. From now on, it is in flight and timed only between {@link #reading} and {@link #received}.
    */
   public synchronized void responded() {
     noteResponse();
     watch(Outcome.SUCCESS);
+    body = new BodyClock();
     setResting(true);
   }
 
   /** Records that the caller begins to read the response, and so waits for the service again. */
   public synchronized void reading() {
+    if (body != null) {
+      body.beginRead();
+    }
     setResting(false);
+  }
+
+  /** Records that a read has returned, so that the caller no longer waits for the service. */
+  public synchronized void received() {
+    if (body != null) {
+      body.endRead();
+      setResting(true);
+    }
   }
 
   /** Ends the call of a stream as a success. A probe does not wait for an enclosing guard, which may run as long. */
@@ -110,9 +127,9 @@ public final class Permit {
     report(Outcome.SUCCESS);
   }
 
-  /** Ends the call. Only the first report counts. */
-  public void report(Outcome outcome) {
-    Ended call = endedNow(outcome);
+  /** Ends the call. Only the first report counts. An abandoned response is a success, unless its body has stalled. */
+  public void report(Outcome reported) {
+    Ended call;
     Grant held;
     synchronized (this) {
       if (hasEnded) {
@@ -120,6 +137,8 @@ public final class Permit {
       }
       hasEnded = true;
       held = grant;
+      Outcome outcome = effective(reported);
+      call = endedNow(outcome);
       noteHang(outcome.result());
       if (pending != null && pending.outcome().result() == Outcome.Result.ABANDONED && outcome.equals(Outcome.CANCELLED)) {
         // A rejection has cut the inner call short.
@@ -140,8 +159,24 @@ public final class Permit {
     outer = null;
   }
 
+  void reportException(Throwable error) {
+    report(Classifier.ofException(error, began == 0 ? 0 : System.nanoTime() - began));
+  }
+
+  private Outcome effective(Outcome reported) {
+    if (reported == null || reported.result() == null) {
+      NO_RESULT.log("breakerd ignores a call to \"" + service.name + "\", because its reported outcome or result is null");
+      return Outcome.IGNORED;
+    }
+    return body != null && reported.result() == Outcome.Result.ABANDONED && !body.isStalled() ? Outcome.SUCCESS : reported;
+  }
+
   private Ended endedNow(Outcome outcome) {
-    return new Ended(outcome, began == 0 ? 0 : Math.max(System.nanoTime() - began, 1));
+    if (began == 0) {
+      return new Ended(outcome, 0);
+    }
+    long took = body == null ? System.nanoTime() - began : provisional.call().tookNanos() + body.waitedNanos();
+    return new Ended(outcome, Math.max(took, 1));
   }
 
   private void setResting(boolean isResting) {

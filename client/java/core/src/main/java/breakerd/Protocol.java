@@ -5,6 +5,7 @@ import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.time.temporal.ChronoUnit;
 import java.util.Locale;
+import java.util.concurrent.TimeUnit;
 
 /** The line protocol, as agent/docs/lines.md specifies it. */
 final class Protocol {
@@ -74,9 +75,11 @@ final class Protocol {
   }
 
   static String report(String service, String ticket, Outcome outcome, long tookNanos) {
-    long waitMicros = 1000 * outcome.retryAfter().toMillis();
+    long waitMicros = TimeUnit.MICROSECONDS.convert(outcome.retryAfter());
+    // A policy's `exceptions` may count an ignored exception, but not a call that the application itself has ignored.
+    String kind = outcome.result() == Outcome.Result.IGNORED && outcome.classes().isEmpty() ? "" : outcome.kind();
     return line("report", service, ticket, outcome.result().name().toLowerCase(Locale.ROOT),
-        tookNanos > 0 ? tookNanos / 1000 : "", text(outcome.kind(), 256), outcome.ownFault() ? "host" : "service",
+        tookNanos > 0 ? tookNanos / 1000 : "", text(kind, 256), outcome.ownFault() ? "host" : "service",
         waitMicros > 0 ? waitMicros : "", text(String.join(",", outcome.classes()), 1024));
   }
 

@@ -1,13 +1,12 @@
 package breakerd;
 
-import java.time.Duration;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.Executor;
-import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Function;
 import java.util.function.Supplier;
 
@@ -47,7 +46,7 @@ public final class Service {
       permit.report(Classifier.ofValue(result));
       return result;
     } catch (Throwable error) {
-      permit.report(Outcome.ofException(error));
+      permit.reportException(error);
       throw error;
     }
   }
@@ -78,29 +77,44 @@ public final class Service {
 
   /**
    * Starts a call on this thread, and reports its outcome when it completes. The result fails with {@link
-   * RejectedException}, or at the policy's timeout. Cancelling it cancels the call.
+   * RejectedException}, or at the policy's timeout. Cancelling or completing it does the same to the call's future.
    */
   public <T> CompletableFuture<T> callAsync(Supplier<? extends CompletionStage<T>> call) {
-    CompletableFuture<T> result = new CompletableFuture<>();
     Permit permit;
     try {
       permit = new Permit(this);
     } catch (RejectedException rejected) {
+      CompletableFuture<T> result = new CompletableFuture<>();
       after(rejected.waitNanos).execute(() -> result.completeExceptionally(rejected));
       return result;
     }
-    permit.timeout().ifPresent(timeout -> failAfter(timeout, result));
-    CompletionStage<T> started = start(() -> permit.run(call::get));
+    CompletableFuture<Void> timer = new CompletableFuture<>();
+    permit.timeout().ifPresent(timeout -> timer.orTimeout(timeout.toNanos(), TimeUnit.NANOSECONDS));
+    CompletionStage<T> started = Futures.start(() -> permit.run(call::get));
+    CompletableFuture<T> result = Futures.like(started);
+    // Whichever comes first ends the call: its own result, the policy's timeout, or the caller.
+    AtomicBoolean hasEnded = new AtomicBoolean();
     started.whenCompleteAsync((value, error) -> {
-      permit.report(error == null ? Classifier.ofValue(value) : Outcome.ofException(unwrap(error)));
-      complete(result, value, error);
+      if (!hasEnded.getAndSet(true)) {
+        report(permit, Classifier.ofValue(value), error);
+        Futures.complete(result, value, error);
+      }
     }, after(permit.waitNanos));
-    result.exceptionally(error -> {
-      permit.report(Outcome.ofException(error));
-      if (started instanceof Future<?> future) {
-        future.cancel(true);
+    // Asynchronously, so that the caller's continuations do not run on the JVM's only timer thread.
+    timer.exceptionallyAsync(expired -> {
+      if (!hasEnded.getAndSet(true)) {
+        permit.reportException(expired);
+        result.completeExceptionally(expired);
+        Futures.cancel(started);
       }
       return null;
+    });
+    result.whenComplete((value, error) -> {
+      timer.complete(null);
+      if (!hasEnded.getAndSet(true)) {
+        report(permit, Outcome.ABANDONED, error);
+        Futures.passBack(started, value, error);
+      }
     });
     return result;
   }
@@ -114,10 +128,24 @@ public final class Service {
   /** Like {@link #recover}, for a result that completes later. */
   public <T> CompletableFuture<T> recoverAsync(
       CompletableFuture<T> guarded, Function<Throwable, ? extends CompletionStage<T>> fallback) {
-    CompletableFuture<T> result = guarded.exceptionallyCompose(error -> needsFallback(unwrap(error))
-        ? start(() -> fallback.apply(unwrap(error))).whenComplete((value, failed) -> fellBack(unwrap(error), failed == null))
-        : guarded);
-    result.whenComplete((value, error) -> guarded.cancel(true));
+    CompletableFuture<T> result = Futures.like(guarded);
+    guarded.whenComplete((value, error) -> {
+      Throwable cause = Futures.unwrap(error);
+      if (error == null || result.isDone() || !needsFallback(cause)) {
+        Futures.complete(result, value, error);
+        return;
+      }
+      Futures.start(() -> fallback.apply(cause)).whenComplete((answer, failed) -> {
+        fellBack(cause, failed == null);
+        boolean isBare = failed != null && !(failed instanceof CompletionException);
+        Futures.complete(result, answer, failed == cause ? error : isBare ? new CompletionException(failed) : failed);
+      });
+    });
+    result.whenComplete((value, error) -> {
+      if (!guarded.isDone()) {
+        Futures.passBack(guarded, value, error);
+      }
+    });
     return result;
   }
 
@@ -144,28 +172,12 @@ public final class Service {
     }
   }
 
-  private static <T> CompletionStage<T> start(Supplier<? extends CompletionStage<T>> call) {
-    try {
-      CompletionStage<T> stage = call.get();
-      return stage == null ? CompletableFuture.completedFuture(null) : stage;
-    } catch (Throwable error) {
-      return CompletableFuture.failedFuture(error);
+  private static void report(Permit permit, Outcome withoutError, Throwable error) {
+    if (error == null) {
+      permit.report(withoutError);
+    } else {
+      permit.reportException(Futures.unwrap(error));
     }
-  }
-
-  /** Unlike {@code orTimeout}, it does not run the caller's continuations on the JVM's only timer thread. */
-  private static void failAfter(Duration timeout, CompletableFuture<?> result) {
-    CompletableFuture<Boolean> timer = new CompletableFuture<Boolean>().orTimeout(timeout.toNanos(), TimeUnit.NANOSECONDS);
-    timer.exceptionallyAsync(result::completeExceptionally);
-    result.whenComplete((value, error) -> timer.complete(false));
-  }
-
-  private static <T> boolean complete(CompletableFuture<T> future, T value, Throwable error) {
-    return error == null ? future.complete(value) : future.completeExceptionally(unwrap(error));
-  }
-
-  private static Throwable unwrap(Throwable error) {
-    return error instanceof CompletionException && error.getCause() != null ? error.getCause() : error;
   }
 
   private static Executor after(long nanos) {

@@ -97,7 +97,10 @@ final class Tally implements Grant.Ledger {
   @Override
   public boolean isCurrent(Terms terms) {
     Decision current = decision;
-    return current == null || current.terms().ticket().equals(terms.ticket());
+    if (current == null || !terms.isPermit()) {
+      return current == null || current.terms().ticket().equals(terms.ticket());
+    }
+    return !current.rejection().state().equals("forced_open");
   }
 
   @Override
@@ -134,7 +137,8 @@ final class Tally implements Grant.Ledger {
     // Outcomes keep their order, because consecutive failures matter.
     endRun();
     Outcome reported = result == Result.ABANDONED && isHedged(tookNanos) ? Outcome.CANCELLED : outcome;
-    outbox.append(Protocol.report(name, terms.ticket(), reported, tookNanos), 1, terms.isPermit());
+    outbox.append(new Outbox.Entry(name, reported, 1, Protocol.report(name, terms.ticket(), reported, tookNanos)),
+        terms.isPermit());
     if (terms.isPermit() || outcome.isFailure() || result == Result.ABANDONED) {
       outbox.sendNow();
     }
@@ -183,7 +187,8 @@ final class Tally implements Grant.Ledger {
 
   private void endRun() {
     if (successes > 0) {
-      outbox.append(Protocol.line("succeeded", name, ticket, successes, durations), successes, false);
+      String line = Protocol.line("succeeded", name, ticket, successes, durations);
+      outbox.append(new Outbox.Entry(name, Outcome.SUCCESS, successes, line), false);
     }
     successes = 0;
     timed = 0;

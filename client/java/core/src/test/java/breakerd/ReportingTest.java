@@ -1,10 +1,23 @@
 package breakerd;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import breakerd.Grant.Ended;
+import breakerd.Outcome.Result;
 import breakerd.Protocol.Line;
 import breakerd.Protocol.Terms;
+import java.nio.charset.StandardCharsets;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.Arrays;
+import java.util.List;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import org.junit.jupiter.api.Test;
 
 /** The lines that calls produce for the agent. */
@@ -12,11 +25,12 @@ class ReportingTest {
   private final Outbox outbox = new Outbox();
   private final Tally tally = new Tally("pay", outbox);
   private final Service pay = new Service(new Granting(), "pay");
+  private Terms terms = Terms.unguarded(0);
 
   private final class Granting implements Agent {
     @Override
     public Grant acquire(Service service, long sampled) {
-      return tally.allow(Terms.unguarded(0), true);
+      return tally.allow(terms, true);
     }
 
     @Override
@@ -38,6 +52,79 @@ class ReportingTest {
 
   private long inFlight() {
     return new Line(tally.drain().split("\t")).number(4);
+  }
+
+  private List<Line> outcomes(Outbox.Discard discard) {
+    return outbox.take(discard).lines().filter(line -> !line.startsWith("used")).map(line -> new Line(line.split("\t"))).toList();
+  }
+
+  @Test
+  void failuresThatSuccessHasFollowedAreNotSentAfterAnAbsence() {
+    new Tally("search", outbox).report(terms, Outcome.TIMEOUT, 0);
+    List.of(Outcome.TIMEOUT, Outcome.TIMEOUT, Outcome.SUCCESS, Outcome.TIMEOUT).forEach(outcome -> pay.acquire().report(outcome));
+    assertEquals(List.of("report search", "succeeded pay", "report pay"),
+        outcomes(Outbox.Discard.OUTDATED).stream().map(line -> line.text(0) + " " + line.text(1)).toList());
+    assertEquals(2, outbox.outcomesLost());
+  }
+
+  @Test
+  void onlyIgnoredExceptionsCarryTheirKind() {
+    pay.acquire().report(Outcome.ofException(new SQLException("duplicate", "23505")));
+    pay.acquire().report(Outcome.of(Result.IGNORED, "mine"));
+    assertEquals(List.of("sql_23505 SQLException,Exception,Throwable", " "),
+        outcomes(Outbox.Discard.NONE).stream().map(line -> line.text(5) + " " + line.text(8)).toList());
+  }
+
+  @Test
+  void badOutcomesMakeValidLines() {
+    String text = "€\t\n".repeat(9000);
+    pay.acquire().report(null);
+    pay.acquire().report(Outcome.of(null, ""));
+    pay.acquire().report(new Outcome(Result.FAILURE, null, false, null, null));
+    pay.acquire().report(new Outcome(Result.FAILURE, text, false, Duration.ofSeconds(Long.MAX_VALUE), Arrays.asList(null, text)));
+    List<Line> lines = outcomes(Outbox.Discard.NONE);
+    assertEquals(List.of("ignored", "ignored", "failure", "failure"), lines.stream().map(line -> line.text(3)).toList());
+    assertEquals(9, lines.get(3).fields().length);
+    assertTrue(String.join("\t", lines.get(3).fields()).getBytes(StandardCharsets.UTF_8).length < 8192);
+    assertEquals(0, inFlight());
+  }
+
+  @Test
+  void probeCoversNoInnerCallAfterForceOpen() {
+    Grant probe = new Grant(tally, new Terms("p1.1", 0, 0, false, true), 0, 0);
+    for (String state : List.of("half_open", "forced_open")) {
+      tally.decision = new Line("decision", "pay", "d1.2", "0", "", "0", "none", "0", "pay", state).decision();
+      assertEquals(state.equals("half_open"), probe.covers("pay", new Ended(Outcome.SUCCESS, 1)));
+    }
+  }
+
+  @Test
+  void bodyCountsOnlyWhileItsCallerWaits() throws InterruptedException {
+    long began = System.nanoTime();
+    Permit idle = pay.acquire();
+    idle.responded();
+    idle.reading();
+    idle.received();
+    long waitedMicros = (System.nanoTime() - began) / 1000;
+    Permit stalled = pay.acquire();
+    stalled.responded();
+    stalled.reading();
+    assertEquals(1, inFlight());
+    Thread.sleep(120);
+    stalled.report(Outcome.ABANDONED);
+    idle.report(Outcome.ABANDONED);
+    List<Line> lines = outcomes(Outbox.Discard.NONE);
+    assertEquals(List.of("abandoned", "succeeded"), List.of(lines.get(0).text(3), lines.get(1).text(0)));
+    assertTrue(lines.get(1).number(4) <= waitedMicros);
+  }
+
+  @Test
+  void policyTimeoutCancelsTheCallAndRunsTheFallback() {
+    terms = Terms.unguarded(1_000_000);
+    CompletableFuture<Object> call = new CompletableFuture<>();
+    assertInstanceOf(TimeoutException.class, pay.callAsync(() -> call, CompletableFuture::completedFuture).join());
+    assertThrows(CancellationException.class, () -> call.get(30, TimeUnit.SECONDS));
+    assertEquals(List.of("timeout"), outcomes(Outbox.Discard.NONE).stream().map(line -> line.text(3)).toList());
   }
 
   @Test

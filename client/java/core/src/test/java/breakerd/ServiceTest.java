@@ -6,7 +6,6 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import breakerd.Outcome.Result;
-import io.grpc.Status;
 import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.net.ConnectException;
@@ -97,8 +96,25 @@ class ServiceTest {
     Throwable late = new HttpConnectTimeoutException("late").initCause(new ConnectException());
     assertEquals(Result.TIMEOUT, Outcome.ofException(late).result());
     assertEquals(Outcome.ABANDONED, Outcome.ofException(new UncheckedIOException(new SocketException("Closed by interrupt"))));
-    Map.of(1, Result.ABANDONED, 4, Result.TIMEOUT, 5, Result.IGNORED, 8, Result.THROTTLED, 14, Result.FAILURE).forEach(
-        (code, result) -> assertEquals(result, Outcome.ofException(Status.fromCodeValue(code).asException()).result()));
+  }
+
+  @Test
+  void rejectionByOptionalServiceHidesNoFailure() {
+    fake.openBreaker("other");
+    assertThrows(IOException.class, () -> pay.call(() -> fake.service("other").call(() -> "now", error -> "later")
+        + fail(new IOException())));
+    assertEquals(List.of(Result.FAILURE), results());
+  }
+
+  @Test
+  void fakeRejectsTheNamesThatTheAgentRejects() {
+    for (String name : List.of("", "GET /users", "/api", "http://pay", "a/b/c/d/e", "pay/*", "ö".repeat(101), "a\u200db")) {
+      assertThrows(IllegalArgumentException.class, () -> fake.service(name), name);
+      assertThrows(IllegalArgumentException.class, () -> fake.openBreaker(name), name);
+    }
+    for (String name : List.of("outbound|80||pay", "a/b/c/[::1]:80", "ö".repeat(100), "\u2764\ufe0f", "\u0645\u200c\u0645")) {
+      assertEquals("now", fake.service(name).execute(() -> "now"));
+    }
   }
 
   @Test

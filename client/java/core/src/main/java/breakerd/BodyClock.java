@@ -1,0 +1,36 @@
+package breakerd;
+
+/** Measures how long a caller waits for the body of a response. The time between its reads is its own. */
+final class BodyClock {
+  private static final long STALL_MIN_NANOS = 100_000_000;
+
+  /** Zero between reads. */
+  private long readBegan;
+
+  private long waited;
+  private long longestRead;
+
+  void beginRead() {
+    readBegan = readBegan == 0 ? System.nanoTime() : readBegan;
+  }
+
+  void endRead() {
+    long took = currentRead();
+    waited += took;
+    longestRead = Math.max(longestRead, took);
+    readBegan = 0;
+  }
+
+  long waitedNanos() {
+    return waited + currentRead();
+  }
+
+  /** Returns whether the current read takes much longer than the earlier ones. */
+  boolean isStalled() {
+    return currentRead() > Math.max(STALL_MIN_NANOS, 3 * longestRead);
+  }
+
+  private long currentRead() {
+    return readBegan == 0 ? 0 : System.nanoTime() - readBegan;
+  }
+}

@@ -1,0 +1,122 @@
+package breakerd;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import breakerd.Outcome.Result;
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.ObjectMapper;
+import io.grpc.Status;
+import java.io.File;
+import java.io.IOException;
+import java.io.InterruptedIOException;
+import java.net.ConnectException;
+import java.net.SocketException;
+import java.net.SocketTimeoutException;
+import java.sql.SQLException;
+import java.sql.SQLIntegrityConstraintViolationException;
+import java.sql.SQLNonTransientConnectionException;
+import java.sql.SQLTimeoutException;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+import redis.clients.jedis.exceptions.JedisDataException;
+
+/** The table of outcomes that all libraries share, and the cases that only Java has. */
+class OutcomeTableTest {
+  /** The shape of an exception of the AWS SDK. */
+  public static final class AwsException extends RuntimeException {
+    private static final long serialVersionUID = 1L;
+
+    private final transient JsonNode row;
+
+    /** The SDK's {@code AwsErrorDetails}. */
+    public record Details(String errorCode) {}
+
+    AwsException(JsonNode row) {
+      this.row = row;
+    }
+
+    public Details awsErrorDetails() {
+      return new Details(row.get("code").asText());
+    }
+
+    public int statusCode() {
+      return row.get("status").asInt();
+    }
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"sql", "mysql", "redis", "aws", "grpc"})
+  void errorsCountAsTheTableSays(String section) throws IOException {
+    JsonNode rows = new ObjectMapper().readTree(new File("../../../tests/data/outcomes.json")).get(section);
+    assertFalse(rows.isEmpty());
+    for (JsonNode row : rows) {
+      Exception error = switch (section) {
+        case "redis" -> new JedisDataException(row.get("reply").asText());
+        case "aws" -> new AwsException(row);
+        case "grpc" -> Status.fromCodeValue(row.get("code").asInt()).asException();
+        default -> new SQLException(row.path("message").asText(), row.get("sqlstate").asText(), row.path("number").asInt());
+      };
+      String expected = (row.get("outcome").asText() + " " + row.path("kind").asText()).strip();
+      assertEquals(expected, describe(error), row.toString());
+      assertEquals(expected, describe(new IllegalStateException(error)), row.toString());
+    }
+  }
+
+  @Test
+  void classesAndCausesDecideWithoutStandardCode() {
+    Map.of(
+        new SQLIntegrityConstraintViolationException(), "ignored constraint",
+        new SQLException("unknown", "HY000"), "failure SQLException",
+        new SQLNonTransientConnectionException("H2: connection is broken", "90067", 90067), "failure connect",
+        new SQLException("ORA-03113: end-of-file on communication channel", "08006", 3113), "failure connect",
+        new SQLTimeoutException("ORA-01013: user requested cancel", "72000", 1013), "timeout",
+        new SQLException("I/O error", "08006", new SocketTimeoutException()), "timeout",
+        new SQLException("I/O error", "08006", new SocketException("Closed by interrupt")), "abandoned",
+        new InterruptedIOException("timeout").initCause(new IOException("Canceled")), "timeout",
+        new IOException("Canceled"), "abandoned",
+        new IllegalStateException("WRONGTYPE 23505"), "failure IllegalStateException"
+    ).forEach((error, expected) -> assertEquals(expected, describe(error), error.toString()));
+    assertEquals("abandoned", describe(new InterruptedIOException()));
+    assertEquals("failure connect", describe(new SQLException("Connection is closed")));
+  }
+
+  @Test
+  void cancelledQueryIsTimeoutAfterWholeSeconds() {
+    Map.of(200, Result.ABANDONED, 1005, Result.TIMEOUT, 1600, Result.ABANDONED, 30_020, Result.TIMEOUT).forEach((ms, result) -> {
+      Exception error = new SQLException("canceling statement due to user request", "57014");
+      assertEquals(result, Classifier.ofException(error, ms * 1_000_000L).result());
+      assertEquals(result, Outcome.ofException(new IllegalStateException(error)).result());
+    });
+  }
+
+  @Test
+  void interruptExplainsBrokenTransferButNoRefusal() {
+    Thread.currentThread().interrupt();
+    List<String> seen = List.of(describe(new SocketException("Socket closed")), describe(new ConnectException()));
+    assertTrue(Thread.interrupted());
+    assertEquals(List.of("abandoned", "failure connect"), seen);
+  }
+
+  @Test
+  void unreadableExceptionIsFailure() {
+    @SuppressWarnings("serial")
+    class Broken extends SQLException {
+      @Override
+      public String getMessage() {
+        throw new IllegalStateException();
+      }
+    }
+    assertEquals("failure Broken", describe(new Broken()));
+  }
+
+  private static String describe(Throwable error) {
+    Outcome outcome = Outcome.ofException(error);
+    return (outcome.result().name().toLowerCase(Locale.ROOT) + " " + outcome.kind()).strip();
+  }
+}
