@@ -4,9 +4,12 @@ import breakerd.BreakerClient;
 import breakerd.Outcome;
 import breakerd.Permit;
 import java.io.IOException;
+import java.lang.System.Logger.Level;
 import java.net.URI;
 import java.util.Locale;
 import java.util.Objects;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Function;
 import java.util.regex.Pattern;
 import org.springframework.http.HttpHeaders;
@@ -25,13 +28,14 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
 
   private final BreakerClient client;
   private final Function<HttpRequest, String> name;
+  private final AtomicLong warnedMinute = new AtomicLong(Long.MIN_VALUE);
 
   /** Treats each host as a service, with its port unless that is the scheme's default. */
   public BreakerInterceptor(BreakerClient client) {
     this(client, request -> hostName(request.getURI()));
   }
 
-  /** Names the service of each request with a function. */
+  /** Names the service of each request with a function. If that throws or returns null, the host is the service. */
   public BreakerInterceptor(BreakerClient client, Function<HttpRequest, String> name) {
     this.client = client;
     this.name = name;
@@ -40,27 +44,43 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
   @Override
   public ClientHttpResponse intercept(HttpRequest request, byte[] body, ClientHttpRequestExecution execution)
       throws IOException {
-    Permit permit = client.service(name.apply(request)).acquire();
+    Permit permit = client.service(serviceName(request)).acquire();
+    ClientHttpResponse response = null;
     try {
       if (isStreamType(request.getHeaders().getFirst("Accept"))) {
         permit.expectStream();
       }
-      ClientHttpResponse response = permit.run(() -> execution.execute(request, body));
+      response = permit.run(() -> execution.execute(request, body));
       int status = response.getStatusCode().value();
       HttpHeaders headers = response.getHeaders();
-      Outcome outcome = Outcome.ofStatus(status, headers::getFirst);
+      Outcome outcome = HttpOutcomes.ofStatus(status, headers);
       if (outcome.equals(Outcome.SUCCESS) && (status == 101 || isStreamType(headers.getFirst("Content-Type")))) {
         permit.established();
-      } else if (outcome.equals(Outcome.SUCCESS) && headers.getContentLength() != 0) {
+      } else if (outcome.equals(Outcome.SUCCESS) && !"0".equals(headers.getFirst("Content-Length"))) {
         permit.responded();
         return new ObservedResponse(response, permit);
       } else {
         permit.report(outcome);
       }
       return response;
-    } catch (IOException | RuntimeException | Error error) {
-      permit.report(ObservedResponse.failure(error, "connect"));
+    } catch (Throwable error) {
+      permit.report(HttpOutcomes.ofNoResponse(error));
+      if (response != null) {
+        response.close();
+      }
       throw error;
+    }
+  }
+
+  private String serviceName(HttpRequest request) {
+    try {
+      return Objects.requireNonNull(name.apply(request), "the function has returned null");
+    } catch (RuntimeException error) {
+      long minute = TimeUnit.NANOSECONDS.toMinutes(System.nanoTime());
+      if (warnedMinute.getAndSet(minute) != minute) {
+        System.getLogger("breakerd").log(Level.WARNING, "breakerd cannot name a request's service, so it uses the host", error);
+      }
+      return hostName(request.getURI());
     }
   }
 

@@ -6,18 +6,25 @@ import breakerd.Permit;
 import java.io.FilterInputStream;
 import java.io.IOException;
 import java.io.InputStream;
+import java.lang.ref.Cleaner;
+import java.lang.ref.Reference;
+import java.util.Objects;
 import org.springframework.http.HttpHeaders;
 import org.springframework.http.HttpStatusCode;
 import org.springframework.http.client.ClientHttpResponse;
 
-/** A response that ends its call when it is read or closed. */
-record ObservedResponse(ClientHttpResponse response, Permit permit) implements ClientHttpResponse {
-  /** Classifies an error of the transport. */
-  static Outcome failure(Throwable error, String kind) {
-    Outcome found = Outcome.ofException(error);
-    return found.result() == Outcome.Result.FAILURE
-        ? new Outcome(found.result(), kind, found.ownFault(), found.retryAfter(), found.classes())
-        : found;
+/** A successful response that ends its call when it is read, closed or dropped. */
+final class ObservedResponse implements ClientHttpResponse {
+  private static final Cleaner DROPPED = Cleaner.create();
+
+  private final ClientHttpResponse response;
+  private final Permit permit;
+  private final Cleaner.Cleanable abandon;
+
+  ObservedResponse(ClientHttpResponse response, Permit permit) {
+    this.response = response;
+    this.permit = permit;
+    abandon = DROPPED.register(this, () -> permit.report(Outcome.ABANDONED));
   }
 
   @Override
@@ -37,42 +44,59 @@ record ObservedResponse(ClientHttpResponse response, Permit permit) implements C
 
   @Override
   public InputStream getBody() throws IOException {
-    permit.reading();
-    return new FilterInputStream(observe(response::getBody)) {
-      @Override
-      public int read() throws IOException {
-        return observe(in::read);
-      }
-
-      @Override
-      public int read(byte[] buffer, int offset, int length) throws IOException {
-        return observe(() -> in.read(buffer, offset, length));
-      }
-
-      @Override
-      public void close() throws IOException {
-        permit.report(Outcome.SUCCESS);
-        in.close();
-      }
-    };
+    InputStream body = observe(response::getBody);
+    return body == null ? null : new Body(body);
   }
 
   @Override
   public void close() {
-    permit.report(Outcome.SUCCESS);
+    abandon.clean();
     response.close();
   }
 
   private <T> T observe(Action<T, IOException> read) throws IOException {
+    permit.reading();
     try {
       T result = read.run();
-      if (result.equals(-1)) {
+      if (result instanceof Integer count && count == -1) {
         permit.report(Outcome.SUCCESS);
       }
       return result;
-    } catch (IOException error) {
-      permit.report(failure(error, "connection_closed"));
+    } catch (IOException | RuntimeException error) {
+      permit.report(HttpOutcomes.ofBrokenBody(error));
       throw error;
+    } finally {
+      permit.received();
+      Reference.reachabilityFence(this);
+    }
+  }
+
+  private final class Body extends FilterInputStream {
+    Body(InputStream source) {
+      super(source);
+    }
+
+    @Override
+    public int read() throws IOException {
+      return observe(in::read);
+    }
+
+    @Override
+    public int read(byte[] buffer, int offset, int length) throws IOException {
+      // The caller's mistake must not count as a broken body.
+      Objects.checkFromIndexSize(offset, length, buffer.length);
+      return observe(() -> in.read(buffer, offset, length));
+    }
+
+    @Override
+    public long skip(long count) throws IOException {
+      return observe(() -> in.skip(count));
+    }
+
+    @Override
+    public void close() throws IOException {
+      abandon.clean();
+      in.close();
     }
   }
 }

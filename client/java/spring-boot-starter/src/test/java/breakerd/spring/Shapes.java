@@ -14,6 +14,7 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.Stream;
+import org.springframework.http.client.JdkClientHttpRequestFactory;
 import org.springframework.http.client.SimpleClientHttpRequestFactory;
 import org.springframework.web.client.RestClient;
 
@@ -29,7 +30,8 @@ final class Shapes {
 
   Shapes(BreakerClient client) {
     this.client = client;
-    http = RestClient.builder().requestInterceptor(new BreakerInterceptor(client)).build();
+    http = RestClient.builder().requestFactory(new JdkClientHttpRequestFactory())
+        .requestInterceptor(new BreakerInterceptor(client)).build();
   }
 
   Object get(String url) {
