@@ -14,8 +14,8 @@ final class AdviceOrder {
 
   private AdviceOrder() {}
 
-  /** Moves the guard to its place. If the proxy wraps another one that checks access, that place is in the other one. */
-  static void place(Advisor guard, Advised proxy) {
+  /** Places both parts of the guard. If the proxy wraps another one that checks access, their place is in the other one. */
+  static void place(Advisor guard, Advisor innermost, Advised proxy) {
     Advised owner = proxy;
     for (Object bean = proxy; bean instanceof Advised inner; bean = AopProxyUtils.getSingletonTarget(bean)) {
       if (Arrays.stream(inner.getAdvisors()).anyMatch(AdviceOrder::checksAccess)) {
@@ -24,16 +24,15 @@ final class AdviceOrder {
     }
     proxy.removeAdvisor(guard);
     owner.addAdvisor(position(owner.getAdvisors()), guard);
+    // Without a target, the last advisor makes the call.
+    owner.addAdvisor(owner.getAdvisorCount() - (owner.getTargetClass() == null ? 1 : 0), innermost);
   }
 
   /** The guard follows all access checks, whatever their order, because a fallback must not answer a denied call. */
   private static int position(Advisor[] advisors) {
     int position = advisors.length;
-    while (position > 0 && !checksAccess(advisors[position - 1])) {
+    while (position > 0 && !checksAccess(advisors[position - 1]) && !precedesGuard(advisors[position - 1])) {
       position--;
-    }
-    while (position < advisors.length && precedesGuard(advisors[position])) {
-      position++;
     }
     return position;
   }

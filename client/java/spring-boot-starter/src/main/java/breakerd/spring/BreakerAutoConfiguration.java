@@ -28,15 +28,9 @@ public class BreakerAutoConfiguration {
   }
 
   @Bean
-  static GuardedPostProcessor breakerOuterPostProcessor(
+  static GuardedPostProcessor breakerPostProcessor(
       ObjectProvider<BreakerClient> client, Environment environment, ConfigurableListableBeanFactory beans) {
-    return new GuardedPostProcessor(new GuardedAdvice(client, environment), beans, true);
-  }
-
-  @Bean
-  static GuardedPostProcessor breakerInnerPostProcessor(
-      ObjectProvider<BreakerClient> client, Environment environment, ConfigurableListableBeanFactory beans) {
-    return new GuardedPostProcessor(new GuardedAdvice(client, environment), beans, false);
+    return new GuardedPostProcessor(new GuardedAdvice(client, environment), beans);
   }
 
   @Configuration(proxyBeanMethods = false)

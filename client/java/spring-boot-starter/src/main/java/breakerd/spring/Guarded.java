@@ -8,7 +8,8 @@ import java.lang.annotation.Target;
 
 /**
  * Treats each call of a bean's method as a call to a service. A method that returns a {@code CompletionStage} or a
- * {@code CompletableFuture} ends when that completes. Calls from within the same bean are not guarded.
+ * {@code CompletableFuture} ends when that completes. Calls from within the same bean are not guarded. The method may
+ * be declared by an interface, such as an HTTP client or a repository.
  */
 @Documented
 @Retention(RetentionPolicy.RUNTIME)
@@ -20,6 +21,7 @@ public @interface Guarded {
   /**
    * The method of the same bean that provides the result if the call is rejected or fails. It has the same parameters,
    * optionally followed by an exception. Of several such methods, the one with the closest exception type is called.
+   * Its own annotations apply, unless it is private, static or final. In an interface, use a default method.
    */
   String fallback() default "";
 }

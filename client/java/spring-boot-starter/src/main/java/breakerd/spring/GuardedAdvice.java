@@ -3,19 +3,19 @@ package breakerd.spring;
 import breakerd.Action;
 import breakerd.BreakerClient;
 import breakerd.Service;
+import java.lang.reflect.Method;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Function;
 import org.aopalliance.intercept.MethodInvocation;
-import org.springframework.aop.support.AopUtils;
+import org.springframework.aop.ProxyMethodInvocation;
+import org.springframework.aop.framework.AopProxyUtils;
 import org.springframework.beans.factory.ObjectProvider;
-import org.springframework.core.MethodClassKey;
-import org.springframework.core.annotation.AnnotatedElementUtils;
-import org.springframework.core.annotation.AnnotationUtils;
 import org.springframework.core.env.Environment;
-import org.springframework.util.ReflectionUtils;
 
 /**
  * Guards the calls of {@link Guarded} methods. The outer advice surrounds a transaction, so that a fallback cannot commit
@@ -24,13 +24,34 @@ import org.springframework.util.ReflectionUtils;
 final class GuardedAdvice {
   private final ObjectProvider<BreakerClient> client;
   private final Environment environment;
-  private final Map<MethodClassKey, Guard> guards = new ConcurrentHashMap<>();
+  private final Map<Key, Guard> guards = new ConcurrentHashMap<>();
+
+  /** Beans may share the class of their proxy, and repositories share that of their target. */
+  private record Key(Method method, Class<?> type, Class<?> targetType) {}
 
   private record Guard(Service service, GuardedMethod method) {
     Object call(MethodInvocation invocation) throws Throwable {
-      return method.isAsync()
-          ? service.callAsync(() -> stage(unchecked(invocation::proceed)))
-          : service.execute(invocation::proceed);
+      return method.isAsync() ? callAsync(invocation) : service.execute(invocation::proceed);
+    }
+
+    /** A method that throws or returns null, instead of returning a future, does so with the guard too. */
+    private Object callAsync(MethodInvocation invocation) throws Throwable {
+      AtomicReference<Throwable> thrown = new AtomicReference<>();
+      AtomicBoolean isNull = new AtomicBoolean();
+      CompletableFuture<Object> result = service.callAsync(() -> {
+        try {
+          Object started = invocation.proceed();
+          isNull.set(started == null);
+          return stage(started);
+        } catch (Throwable error) {
+          thrown.set(error);
+          return CompletableFuture.failedFuture(error);
+        }
+      });
+      if (thrown.get() != null) {
+        throw thrown.get();
+      }
+      return isNull.get() ? null : result;
     }
   }
 
@@ -40,11 +61,10 @@ final class GuardedAdvice {
   }
 
   /** Finds mistakes at startup, not in the first outage. */
-  void validate(Class<?> type) {
-    if (AnnotationUtils.isCandidateClass(type, Guarded.class)) {
-      ReflectionUtils.doWithMethods(type, method -> GuardedMethod.of(type, method, environment),
-          method -> !method.isBridge() && AnnotatedElementUtils.hasAnnotation(method, Guarded.class));
-    }
+  void validate(Object bean) {
+    BeanMethods methods = BeanMethods.of(bean);
+    methods.all().stream().filter(method -> methods.annotation(method) != null)
+        .forEach(method -> GuardedMethod.of(methods, method, environment));
   }
 
   Object invokeOuter(MethodInvocation invocation) throws Throwable {
@@ -55,13 +75,15 @@ final class GuardedAdvice {
       return call.run();
     }
     Function<Throwable, Object> fallback =
-        error -> unchecked(() -> method.fallBack(invocation.getThis(), invocation.getArguments(), error));
+        error -> unchecked(() -> method.fallBack((ProxyMethodInvocation) invocation, error));
     if (!method.isAsync()) {
       return guard.service().recover(call, fallback);
     }
-    CompletionStage<Object> started = stage(call.run());
-    CompletableFuture<Object> result = started == null ? CompletableFuture.completedFuture(null) : started.toCompletableFuture();
-    return guard.service().recoverAsync(result, fallback.andThen(GuardedAdvice::stage));
+    return guard.service().recover(() -> {
+      CompletionStage<Object> started = stage(call.run());
+      return started == null ? null
+          : guard.service().recoverAsync(started.toCompletableFuture(), fallback.andThen(GuardedAdvice::stage));
+    }, fallback);
   }
 
   Object invokeInner(MethodInvocation invocation) throws Throwable {
@@ -70,9 +92,10 @@ final class GuardedAdvice {
   }
 
   private Guard find(MethodInvocation invocation) {
-    Class<?> type = AopUtils.getTargetClass(invocation.getThis());
-    return guards.computeIfAbsent(new MethodClassKey(invocation.getMethod(), type), key -> {
-      GuardedMethod found = GuardedMethod.of(type, AopUtils.getMostSpecificMethod(invocation.getMethod(), type), environment);
+    Object bean = GuardedMethod.target((ProxyMethodInvocation) invocation);
+    Key key = new Key(invocation.getMethod(), bean.getClass(), AopProxyUtils.ultimateTargetClass(bean));
+    return guards.computeIfAbsent(key, absent -> {
+      GuardedMethod found = GuardedMethod.of(BeanMethods.of(bean), invocation.getMethod(), environment);
       return new Guard(client.getObject().service(found.service()), found);
     });
   }

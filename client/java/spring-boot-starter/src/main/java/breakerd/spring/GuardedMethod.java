@@ -4,39 +4,51 @@ import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
 import java.util.Arrays;
 import java.util.Comparator;
+import java.util.HashSet;
 import java.util.List;
+import java.util.Objects;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.Future;
+import org.springframework.aop.ProxyMethodInvocation;
+import org.springframework.aop.framework.Advised;
+import org.springframework.aop.framework.AopProxyUtils;
 import org.springframework.aop.support.AopUtils;
 import org.springframework.cache.annotation.AnnotationCacheOperationSource;
 import org.springframework.core.ReactiveAdapterRegistry;
-import org.springframework.core.annotation.AnnotatedElementUtils;
 import org.springframework.core.env.Environment;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.CollectionUtils;
-import org.springframework.util.ReflectionUtils;
 
 /** A {@link Guarded} method, and its fallbacks from the most specific exception type to the least. */
-record GuardedMethod(String service, boolean isAsync, boolean isCached, List<Method> fallbacks) {
+record GuardedMethod(String service, boolean isAsync, boolean isCached, boolean isCyclic, List<Method> fallbacks) {
   /** Reads the annotation, and throws if the method cannot be guarded as it says. */
-  static GuardedMethod of(Class<?> type, Method method, Environment environment) {
-    Guarded guarded = AnnotatedElementUtils.findMergedAnnotation(method, Guarded.class);
+  static GuardedMethod of(BeanMethods bean, Method called, Environment environment) {
+    Guarded guarded = bean.annotation(called);
+    Method method = bean.resolve(called);
     Class<?> result = method.getReturnType();
     boolean isAsync = result == CompletionStage.class || result == CompletableFuture.class;
-    require((method.getModifiers() & (Modifier.PRIVATE | Modifier.STATIC | Modifier.FINAL)) == 0, method,
-        "a proxy cannot intercept a private, static or final method");
+    require(isOverridable(method), method, "a proxy cannot intercept a private, static or final method");
     boolean isReactive = ReactiveAdapterRegistry.getSharedInstance().getAdapter(result) != null;
     require(isAsync || !isReactive && !Future.class.isAssignableFrom(result), method,
         "its result completes later, so it must be a CompletionStage or a CompletableFuture");
-    List<Method> fallbacks = Arrays.stream(ReflectionUtils.getUniqueDeclaredMethods(type))
-        .filter(other -> other.getName().equals(guarded.fallback()) && !other.equals(method) && fits(other, method))
+    List<Method> fallbacks = bean.named(guarded.fallback())
+        .filter(other -> !bean.resolve(other).equals(method) && (fits(other, method) || fitsInterface(bean, other, method)))
         .sorted(Comparator.comparing(other -> -depth(other, method)))
         .toList();
     require(guarded.fallback().isEmpty() || !fallbacks.isEmpty(), method, "there is no method " + guarded.fallback()
         + " with the same result and the same parameters, optionally followed by an exception");
-    boolean isCached = !CollectionUtils.isEmpty(new AnnotationCacheOperationSource(false).getCacheOperations(method, type));
-    return new GuardedMethod(environment.resolveRequiredPlaceholders(guarded.service()), isAsync, isCached, fallbacks);
+    boolean isCyclic = isCyclic(bean, method);
+    require(!isCyclic || !Modifier.isAbstract(method.getModifiers()), method, "its fallbacks lead back to it");
+    AnnotationCacheOperationSource caches = new AnnotationCacheOperationSource(false);
+    boolean isCached = !CollectionUtils.isEmpty(caches.getCacheOperations(method, bean.type()));
+    return new GuardedMethod(environment.resolveRequiredPlaceholders(guarded.service()), isAsync, isCached, isCyclic, fallbacks);
+  }
+
+  /** Returns the object that the proxy wraps, or the proxy if it implements its interface by itself. */
+  static Object target(ProxyMethodInvocation invocation) {
+    return Objects.requireNonNullElse(invocation.getThis(), invocation.getProxy());
   }
 
   boolean hasFallback() {
@@ -44,17 +56,63 @@ record GuardedMethod(String service, boolean isAsync, boolean isCached, List<Met
   }
 
   /** Calls the fallback for this exception, or throws the exception if there is none. */
-  Object fallBack(Object bean, Object[] arguments, Throwable error) throws Throwable {
+  Object fallBack(ProxyMethodInvocation invocation, Throwable error) throws Throwable {
+    Object[] arguments = invocation.getArguments();
     for (Method fallback : fallbacks) {
       Object[] values = Arrays.copyOf(arguments, fallback.getParameterCount());
       if (values.length > arguments.length) {
         values[arguments.length] = error;
       }
       if (values.length == arguments.length || fallback.getParameterTypes()[arguments.length].isInstance(error)) {
-        return AopUtils.invokeJoinpointUsingReflection(bean, fallback, values);
+        return invoke(invocation, fallback, values);
       }
     }
     throw error;
+  }
+
+  /** Calls a fallback through the proxy, so that its annotations apply, unless that is impossible or would never end. */
+  private Object invoke(ProxyMethodInvocation invocation, Method fallback, Object[] values) throws Throwable {
+    Object bean = target(invocation);
+    while (fallback.getDeclaringClass().isInstance(AopProxyUtils.getSingletonTarget(bean))
+        || !fallback.getDeclaringClass().isInstance(bean) && bean instanceof Advised) {
+      bean = AopProxyUtils.getSingletonTarget(bean);
+    }
+    Object proxy = invocation.getProxy();
+    Method exposed = ClassUtils.getInterfaceMethodIfPossible(fallback, AopProxyUtils.ultimateTargetClass(proxy));
+    boolean isEndless = isCyclic && values.length == invocation.getArguments().length;
+    return !isEndless && intercepts(proxy.getClass(), exposed)
+        ? AopUtils.invokeJoinpointUsingReflection(proxy, exposed, values)
+        : AopUtils.invokeJoinpointUsingReflection(bean, fallback, values);
+  }
+
+  /** A method that is not intercepted would run on the proxy, whose fields are empty. */
+  private static boolean intercepts(Class<?> proxy, Method method) {
+    Class<?> owner = method.getDeclaringClass();
+    boolean isVisible =
+        (method.getModifiers() & (Modifier.PUBLIC | Modifier.PROTECTED)) != 0 || owner.getPackage() == proxy.getPackage();
+    return owner.isAssignableFrom(proxy) && isOverridable(method) && isVisible;
+  }
+
+  private static boolean isOverridable(Method method) {
+    return (method.getModifiers() & (Modifier.PRIVATE | Modifier.STATIC | Modifier.FINAL)) == 0;
+  }
+
+  /** Returns whether a chain of guarded fallbacks leads back to the method. All of them then have the same parameters. */
+  private static boolean isCyclic(BeanMethods bean, Method method) {
+    Set<Method> seen = new HashSet<>();
+    Method next = method;
+    while (next != null && seen.add(next)) {
+      Guarded guarded = bean.annotation(next);
+      next = guarded == null ? null : bean.named(guarded.fallback()).map(bean::resolve)
+          .filter(other -> Arrays.equals(other.getParameterTypes(), method.getParameterTypes())).findFirst().orElse(null);
+    }
+    return method.equals(next) && seen.size() > 1;
+  }
+
+  /** The fallback in a generic interface has the erased types of the declaration beside it. */
+  private static boolean fitsInterface(BeanMethods bean, Method fallback, Method method) {
+    return fallback.isDefault() && bean.named(method.getName()).anyMatch(other ->
+        other.getDeclaringClass() == fallback.getDeclaringClass() && bean.resolve(other).equals(method) && fits(fallback, other));
   }
 
   private static boolean fits(Method fallback, Method method) {

@@ -65,6 +65,12 @@ class OtherAdviceTest {
   }
 
   static class Stock {
+    /** Puts the advice of the cache before that of the retry. */
+    @Cacheable("units")
+    public String unit() {
+      return "kg";
+    }
+
     @Guarded(service = "stock")
     public String level() {
       throw new IllegalStateException();
