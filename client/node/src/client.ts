@@ -1,4 +1,5 @@
-import { Link, type Logger } from "./link";
+import { Link } from "./link";
+import { Log, type Logger } from "./log";
 import type { Agent } from "./permit";
 import { wireText } from "./protocol";
 import { Service } from "./service";
@@ -24,7 +25,8 @@ export interface Counters {
 
 /** A connection to the host's agent. Create one for the process. It needs no running agent. */
 export class Client {
-  private readonly agent: Agent;
+  /** @internal */
+  readonly agent: Agent;
 
   constructor(options?: ClientOptions);
   /** @internal */
@@ -34,7 +36,8 @@ export class Client {
       throw new RangeError(`deadlineMs must be above 0 and at most 3600000, not ${deadlineMs}`);
     }
     const { BREAKERD_SOCKET, OTEL_SERVICE_NAME = "" } = process.env;
-    this.agent = agent ?? new Link(socket ?? BREAKERD_SOCKET, serviceName ?? OTEL_SERVICE_NAME, deadlineMs, logger);
+    this.agent =
+      agent ?? new Link(socket ?? BREAKERD_SOCKET, serviceName ?? OTEL_SERVICE_NAME, deadlineMs, new Log(logger));
   }
 
   /**

@@ -4,10 +4,10 @@ import { lstatSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { isAbsolute, join } from "node:path";
 import { performance } from "node:perf_hooks";
-import { clearInterval, clearTimeout, setInterval, setTimeout } from "node:timers";
 import { StringDecoder } from "node:string_decoder";
 
 import { type Fields, HELLO, refusalIn } from "./protocol";
+import { clearInterval, clearTimeout, setInterval, setTimeout } from "./timers";
 
 export const NOT_RESPONDING = "the agent does not respond; check it with `breakerctl status`";
 

@@ -1,20 +1,25 @@
-// Middleware for Express. It uses only Node's own request and response.
+// Middleware for Express. It also works with Node's own request and response.
 
 import type { IncomingMessage, ServerResponse } from "node:http";
+import type { Socket } from "node:net";
 
+import { Flow } from "./flow";
 import {
   ABANDONED,
   acceptsStream,
+  CALLERS_ACT,
   CANCELLED,
+  header,
   isFailure,
   isStream,
   type Outcome,
   outcomeOfStatus,
-  SUCCESS,
 } from "./outcome";
-import type { Permit } from "./permit";
+import { announceRejection, type Permit } from "./permit";
 import { RejectedError } from "./rejected";
+import { RouteRejections } from "./route-rejections";
 import type { Service } from "./service";
+import { isObject } from "./shape";
 
 type Next = (error?: unknown) => void;
 
@@ -33,19 +38,17 @@ export function guardRoute<Request extends IncomingMessage, Response extends Ser
   const guard = async (request: Request, response: Response, next: Next): Promise<void> => {
     const permit = service.permit();
     try {
-      await permit.acquire();
+      const acquiring = permit.acquire();
+      if (acquiring) await acquiring;
     } catch (error) {
       if (!(error instanceof RejectedError)) throw error;
+      announceRejection();
       if (fallback) await service.fallBack(error, () => fallback(request, response, error, next));
       else sendUnavailable(response, error);
       return;
     }
-    if (response.destroyed) {
-      permit.report(CANCELLED);
-      return;
-    }
-    if (acceptsStream(request.headers.accept)) permit.watch(CANCELLED);
-    observe(response, permit);
+    if (response.destroyed) permit.report(CANCELLED);
+    else observe(request, response, permit);
     permit.run(next, undefined);
   };
   return (request, response, next) => {
@@ -53,33 +56,64 @@ export function guardRoute<Request extends IncomingMessage, Response extends Ser
   };
 }
 
-function observe(response: ServerResponse, permit: Permit): void {
-  const report = (): void => {
-    const outcome = outcomeOfStatus(response.statusCode, response.getHeaders());
-    // Express turns another service's rejection into a 500, which says nothing about this service.
-    permit.report(isFailure(outcome) && permit.hasInnerRejection ? CANCELLED : outcome);
+function observe(request: IncomingMessage, response: ServerResponse, permit: Permit): void {
+  const { socket } = request;
+  const rejections = new RouteRejections(request);
+  permit.onRejection = rejections.record.bind(rejections);
+  if (acceptsStream(request.headers.accept)) permit.expectStream();
+  const flow = observeFlow(request, response, permit);
+  const report = (outcome: Outcome): void => {
+    const hasLeftUpload = !request.complete && (socket.readableEnded || socket.errored !== null);
+    if (hasLeftUpload && !response.errored) permit.report(CALLERS_ACT);
+    else permit.report(isFailure(outcome) && rejections.explain(response) ? CANCELLED : outcome);
   };
   // Node has no event for the headers, and always sends them through this method.
   const writeHead = response.writeHead.bind(response) as (...values: unknown[]) => ServerResponse;
   response.writeHead = (...values: unknown[]) => {
-    writeHead(...values);
-    const headers = Object.entries({ ...response.getHeaders(), ...(values.at(-1) as object) });
-    const type: unknown = headers.findLast(([name]) => name.toLowerCase() === "content-type")?.[1];
-    if (response.statusCode >= 400) report();
-    else if (isStream(response.statusCode, String(type))) permit.established();
-    else permit.watch(SUCCESS);
-    return response;
+    const result = writeHead(...values);
+    const headers = { ...response.getHeaders(), ...headersIn(values.at(-1)) };
+    flow.waitFor("service");
+    if (response.statusCode >= 400) report(outcomeOfStatus(response.statusCode, headers));
+    else if (isStream(response.statusCode, header(headers, "content-type"))) permit.established();
+    else permit.responded();
+    return result;
   };
   response.once("close", () => {
-    if (isBrokenOff(response)) permit.report(permit.hasInnerRejection ? CANCELLED : BROKEN_OFF);
-    else if (response.headersSent) report();
-    else permit.report(ABANDONED);
+    if (response.writableEnded) report(outcomeOfStatus(response.statusCode));
+    else if (isBrokenOff(response, socket)) report(BROKEN_OFF);
+    else report(response.headersSent && !flow.isStalled ? CALLERS_ACT : ABANDONED);
   });
 }
 
+/** Follows whether the handlers wait for the client, which may send or read slowly. */
+function observeFlow(request: IncomingMessage, response: ServerResponse, permit: Permit): Flow {
+  const flow = new Flow(permit);
+  const update = (): void => {
+    const awaitsUpload = request.readableFlowing === true && !request.complete;
+    flow.waitFor(awaitsUpload || response.writableNeedDrain || response.writableEnded ? "caller" : "service");
+  };
+  request.on("resume", update).on("pause", update).on("end", update);
+  response.on("drain", update).on("prefinish", update);
+  const write = response.write.bind(response) as (...values: unknown[]) => boolean;
+  response.write = (...values: unknown[]) => {
+    const hasRoom = write(...values);
+    update();
+    return hasRoom;
+  };
+  return flow;
+}
+
+/** Reads the last argument of `writeHead`: an object, a list of pairs, or a list of names and values. */
+function headersIn(argument: unknown): Record<string, unknown> {
+  if (!isObject(argument)) return {};
+  const list: unknown[] = Array.isArray(argument) ? argument : Object.entries(argument);
+  const flat = Array.isArray(list[0]) ? list.flat() : list;
+  return Object.fromEntries(flat.flatMap((name, at) => (at % 2 ? [] : [[String(name).toLowerCase(), flat[at + 1]]])));
+}
+
 /** Whether the application destroyed the response before its end. A client that disconnects is no failure. */
-function isBrokenOff({ writableEnded, errored, req: { socket } }: ServerResponse): boolean {
-  return !writableEnded && (errored != null || !(socket.readableEnded || socket.errored));
+function isBrokenOff({ errored }: ServerResponse, socket: Socket): boolean {
+  return errored != null || !(socket.readableEnded || socket.errored);
 }
 
 function sendUnavailable(response: ServerResponse, { retryAfterMs }: RejectedError): void {

@@ -1,11 +1,24 @@
 // A wrapper for fetch.
 
-import type { Client } from "./client";
-import { Limit, waitForPermit } from "./limit";
-import { acceptsStream, CANCELLED, isStream, type Outcome, outcomeOfError, outcomeOfStatus, SUCCESS } from "./outcome";
+import { AsyncLocalStorage } from "node:async_hooks";
 
-/** How much of a body is read before the application asks for it, so that a call ends although it never does. */
-const READ_AHEAD_BYTES = 65_536;
+import type { Client } from "./client";
+import { observeDownload } from "./download";
+import { attributeToCaller, outcomeOfTransfer } from "./errors";
+import { Limit, waitForPermit } from "./limit";
+import { acceptsStream, CALLERS_ACT, header, isStream, outcomeOfStatus, SUCCESS } from "./outcome";
+import { announceRejection, type Permit } from "./permit";
+import { RejectedError } from "./rejected";
+import { acceptOf, type Input, requestIn, snapshot, urlOf, withOptions } from "./request";
+import { property, text } from "./shape";
+import { Upload } from "./upload";
+
+/** The codes and messages with which fetch fails because of its arguments. */
+const MISTAKES =
+  /^(UND_ERR_(INVALID_ARG|NOT_SUPPORTED|REQ_CONTENT_LENGTH_MISMATCH)|bad port|unknown scheme|unexpected redirect)$/;
+
+/** The guarded functions that have called a replacement of the global `fetch`, further up the current call. */
+const delegating = new AsyncLocalStorage<readonly (typeof fetch)[]>();
 
 export interface FetchOptions {
   /** Sends the requests. The default is the global `fetch`. */
@@ -19,87 +32,97 @@ export interface FetchOptions {
  * is a success once it is established.
  */
 export function guardFetch(client: Client, options: FetchOptions = {}): typeof fetch {
-  // The result may replace the global function.
-  const send = options.fetch ?? fetch;
-  return async (input, init) => {
-    const request = typeof input === "object" && "url" in input ? input : undefined;
-    const url = new URL(request?.url ?? input);
-    const caller = (init?.signal === undefined ? request?.signal : init.signal) ?? undefined;
+  const guarded: typeof fetch = async (input, init) => {
+    const url = urlOf(input);
+    if (!url) return send(input, init);
+    const signal = init?.signal === undefined ? requestIn(input)?.signal : init.signal;
+    const caller = signal instanceof AbortSignal ? signal : undefined;
     caller?.throwIfAborted();
-    const permit = client.service(options.name?.(url) ?? (url.host || "localhost")).permit();
-    const acquiring = permit.acquire();
-    if (acquiring) await waitForPermit(permit, acquiring, caller);
-    const limit = new Limit(permit, caller);
-    const end = (outcome: Outcome): void => {
-      limit.release();
-      permit.report(outcome);
-    };
+    const host = url.host || "localhost";
+    const name = client.agent.log.checked(
+      "name",
+      host,
+      () => options.name?.(url),
+      (value) => typeof value === "string",
+    );
+    const permit = client.service(name ?? host).permit();
     try {
-      if (acceptsStream(acceptOf(init?.headers ?? request?.headers))) permit.watch(CANCELLED);
-      const response = await permit.run((signal) => send(input, { ...init, signal }), limit.signal);
-      const { status, headers, body } = response;
-      const outcome = outcomeOfStatus(status, headers);
-      if (outcome === SUCCESS && isStream(status, headers.get("content-type") ?? "")) {
-        permit.established();
-      } else if (outcome === SUCCESS && body instanceof ReadableStream) {
-        permit.watch(SUCCESS);
-        return withBody(response, observed(body, end));
+      const acquiring = permit.acquire();
+      if (acquiring) {
+        // If the arguments cannot be read, nothing awaits the permit.
+        acquiring.catch(() => undefined);
+        [input, init] = snapshot(input, init);
+        await waitForPermit(permit, acquiring, caller);
       }
-      end(outcome);
-      return response;
     } catch (error) {
-      // Without a cause, the arguments were invalid and no request was sent.
-      end(error instanceof TypeError && !error.cause ? CANCELLED : failure(error, "connect"));
+      permit.report(CALLERS_ACT);
+      if (error instanceof RejectedError) announceRejection();
       throw error;
     }
+    // A signal of another implementation cannot be combined with the policy's.
+    if (signal && !caller) permit.timeoutMs = 0;
+    return exchange(send, input, init, permit, new Limit(permit, caller));
+  };
+  const send = options.fetch ?? globalFetchFor(guarded);
+  return guarded;
+}
+
+/** Follows the global `fetch`, which a mock may replace, unless that leads back to the guarded function. */
+function globalFetchFor(guarded: typeof fetch): typeof fetch {
+  const original = fetch;
+  let isInstalled = false;
+  // This notices `globalThis.fetch = guardFetch(client)` before something else wraps it.
+  queueMicrotask(() => (isInstalled ||= fetch === guarded));
+  return (input, init) => {
+    const callers = delegating.getStore() ?? [];
+    isInstalled ||= fetch === guarded || callers.includes(guarded);
+    if (isInstalled || fetch === original) return original(input, init);
+    return delegating.run([...callers, guarded], fetch, input, init);
   };
 }
 
-/** Unlike `new Headers`, it neither validates the headers nor uses up an iterator. */
-function acceptOf(headers: RequestInit["headers"]): string | null | undefined {
-  if (headers instanceof Headers) return headers.get("accept");
-  const pairs: unknown[][] = Array.isArray(headers) ? headers : Object.entries(headers ?? {});
-  const value = pairs.find(([name]) => String(name).toLowerCase() === "accept")?.[1];
-  return typeof value === "string" ? value : undefined;
+async function exchange(
+  send: typeof fetch,
+  input: Input,
+  init: RequestInit | undefined,
+  permit: Permit,
+  limit: Limit,
+): Promise<Response> {
+  const [request, source] = [requestIn(input), property(init, "body") as RequestInit["body"]];
+  const upload = new Upload(permit, source == null ? request?.body : undefined);
+  limit.interrupted = upload.interrupted.bind(upload);
+  try {
+    if (acceptsStream(acceptOf(init?.headers ?? request?.headers))) permit.expectStream();
+    const body = upload.observe(source);
+    if (body !== source) init = withOptions(input, init, { body });
+    if (permit.timeoutMs) init = withOptions(input, init, { signal: limit.signal });
+    const response = await permit.run((options) => send(input, options), init);
+    upload.end();
+    return receive(response, permit, limit);
+  } catch (error) {
+    if (upload.hasFailed || isMistake(error)) attributeToCaller(error);
+    limit.end(outcomeOfTransfer(error, "connect"));
+    throw error;
+  }
 }
 
-function failure(error: unknown, kind: string): Outcome {
-  const outcome = outcomeOfError(error);
-  return outcome.result === "failure" ? { ...outcome, kind } : outcome;
+function receive(response: Response, permit: Permit, limit: Limit): Response {
+  // The response of a mock may lack any of its parts.
+  const [status, headers] = [Number(property(response, "status") ?? 200), property(response, "headers")];
+  const outcome = outcomeOfStatus(status, headers);
+  if (outcome === SUCCESS && isStream(status, header(headers, "content-type"))) {
+    permit.established();
+  } else if (outcome === SUCCESS) {
+    const observed = observeDownload(response, permit, limit);
+    if (observed) return observed;
+  }
+  limit.end(outcome);
+  return response;
 }
 
-function observed(body: ReadableStream<Uint8Array>, end: (outcome: Outcome) => void): ReadableStream<Uint8Array> {
-  const reader = body.getReader();
-  const stream: ReadableStream<Uint8Array> = new ReadableStream(
-    {
-      async pull(controller): Promise<void> {
-        const { done, value } = await reader.read().catch((error: unknown) => {
-          end(failure(error, "connection_closed"));
-          throw error;
-        });
-        if (done) controller.close();
-        else controller.enqueue(value);
-        if (done || !isWanted(controller)) end(SUCCESS);
-      },
-      cancel(reason): Promise<void> {
-        end(SUCCESS);
-        return reader.cancel(reason);
-      },
-    },
-    { highWaterMark: READ_AHEAD_BYTES, size: (chunk) => chunk.byteLength },
-  );
-  const isWanted = ({ desiredSize }: ReadableStreamDefaultController): boolean =>
-    stream.locked || (desiredSize ?? 0) > 0;
-  return stream;
-}
-
-/** Copies a response. Its constructor cannot set every property, and accepts fewer status texts than servers send. */
-function withBody(response: Response, body: ReadableStream<Uint8Array>): Response {
-  const { url, redirected, type, status, statusText, headers } = response;
-  const kept = Object.entries({ url, redirected, type, statusText }).map(([name, value]) => [name, { value }] as const);
-  const restore = (copy: Response): Response => {
-    const clone = { value: () => restore(Response.prototype.clone.call(copy)) };
-    return Object.defineProperties(copy, { ...Object.fromEntries(kept), clone });
-  };
-  return restore(new Response(body, { status, headers }));
+function isMistake(error: unknown): boolean {
+  if (!(error instanceof TypeError)) return false;
+  if (error.cause) return MISTAKES.test(text(error.cause, "code") || text(error.cause, "message"));
+  // Mocks imitate a network error without its cause.
+  return !/^(fetch failed|Failed to fetch)$/.test(error.message);
 }

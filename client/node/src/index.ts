@@ -1,10 +1,11 @@
 // Guards calls with the circuit breakers of the host's breakerd agent.
 
 export { Client, type ClientOptions, type Counters } from "./client";
+export { outcomeOfError } from "./errors";
 export { guardRoute, type RouteOptions } from "./express";
 export { type FetchOptions, guardFetch } from "./fetch";
-export type { Logger } from "./link";
-export { type Outcome, outcomeOfError, outcomeOfStatus } from "./outcome";
+export type { Logger } from "./log";
+export { type Outcome, outcomeOfStatus } from "./outcome";
 export { RejectedError, type Rejection } from "./rejected";
 export { type Call, type GuardOptions, Service } from "./service";
 export { FakeClient } from "./testing";

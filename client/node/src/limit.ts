@@ -1,10 +1,11 @@
 // Ends a call at the policy's timeout, or when its caller's signal is aborted.
 
 import { setMaxListeners } from "node:events";
-import { clearTimeout, setTimeout } from "node:timers";
 
-import { ABANDONED, CANCELLED, outcomeOfError } from "./outcome";
+import { attributeToCaller, outcomeOfAbort } from "./errors";
+import { ABANDONED, CALLERS_ACT, CANCELLED, type Outcome } from "./outcome";
 import type { Permit } from "./permit";
+import { clearTimeout, setTimeout } from "./timers";
 
 /** Waits for a permit. An aborted signal ends the wait, and the call does not count. */
 export async function waitForPermit(
@@ -42,37 +43,60 @@ function allowListeners(signal: AbortSignal): void {
   setMaxListeners(0, signal);
 }
 
+/** Keeps the source of a combined signal, because `AbortSignal.any` lets an `AbortSignal.timeout` be collected. */
+const sources = new WeakMap<AbortSignal, AbortSignal>();
+
 /** Reports a call as soon as it is cut short. */
 export class Limit {
   /** The signal for the call. The caller's signal still reaches it after `release`, while a response is being read. */
   readonly signal: AbortSignal;
-  private readonly timer: NodeJS.Timeout | undefined;
+  /** Corrects the outcome of an abort by the state of a transfer. */
+  interrupted: ((outcome: Outcome) => Outcome) | undefined;
+  private readonly own = new AbortController();
+  private timer: NodeJS.Timeout | undefined;
 
   constructor(
     private readonly permit: Permit,
-    /** It is kept, because `AbortSignal.any` lets an `AbortSignal.timeout` be collected before it fires. */
-    private readonly caller: AbortSignal | undefined,
+    caller: AbortSignal | undefined,
   ) {
-    const own = new AbortController();
-    this.signal = caller && permit.timeoutMs ? AbortSignal.any([caller, own.signal]) : (caller ?? own.signal);
-    allowListeners(this.signal);
-    this.signal.addEventListener("abort", this.report);
-    if (permit.timeoutMs) {
-      this.timer = setTimeout(() => {
-        own.abort(new DOMException(`the call exceeded the policy's timeout of ${permit.timeoutMs} ms`, "TimeoutError"));
-      }, permit.timeoutMs);
+    this.signal = caller ?? this.own.signal;
+    if (caller && permit.timeoutMs) {
+      this.signal = AbortSignal.any([caller, this.own.signal]);
+      sources.set(this.signal, caller);
     }
+    allowListeners(this.signal);
+    this.signal.addEventListener("abort", this.onAbort);
+    this.startTimer();
+  }
+
+  startTimer(): void {
+    const { timeoutMs } = this.permit;
+    if (!timeoutMs) return;
+    this.timer = setTimeout(() => {
+      this.own.abort(new DOMException(`the call exceeded the policy's timeout of ${timeoutMs} ms`, "TimeoutError"));
+    }, timeoutMs);
+  }
+
+  stopTimer(): void {
+    clearTimeout(this.timer);
   }
 
   release(): void {
-    clearTimeout(this.timer);
-    this.signal.removeEventListener("abort", this.report);
+    this.stopTimer();
+    this.signal.removeEventListener("abort", this.onAbort);
   }
 
-  private readonly report = (): void => {
+  end(outcome: Outcome): void {
     this.release();
-    const { result } = outcomeOfError(this.signal.reason);
-    // The reason may be the rejection of a concurrent call.
-    this.permit.report(result === "timeout" || result === "cancelled" ? { result } : ABANDONED);
+    this.permit.report(outcome);
+  }
+
+  private readonly onAbort = (): void => {
+    const ofReason = outcomeOfAbort(this.signal.reason);
+    const outcome = this.interrupted?.(ofReason) ?? ofReason;
+    // Any other reason may be the failure of a concurrent call, which must still count.
+    const isPlainAbort = ofReason === ABANDONED && this.signal.reason instanceof DOMException;
+    if (outcome === CALLERS_ACT && isPlainAbort) attributeToCaller(this.signal.reason);
+    this.end(outcome);
   };
 }

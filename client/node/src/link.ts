@@ -1,11 +1,10 @@
 // Decides calls by the copies of the agent's decisions, asks the agent for permits, and sends outcomes in batches.
 
 import { performance } from "node:perf_hooks";
-import { clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } from "node:timers";
-import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 
 import { Connection, type Listener, NOT_RESPONDING } from "./connection";
-import { CANCELLED } from "./outcome";
+import type { Log } from "./log";
+import { CANCELLED, isFailure } from "./outcome";
 import { type Agent, Grant } from "./permit";
 import {
   ALL_CALLS,
@@ -18,7 +17,8 @@ import {
   wireText,
 } from "./protocol";
 import { RejectedError } from "./rejected";
-import { type Outbox, Tally } from "./tally";
+import { type Outbox, type Report, Tally } from "./tally";
+import { clearInterval, clearTimeout, nextTurn, setImmediate, setInterval, setTimeout, sleep } from "./timers";
 
 const SERVICES_MAX = 16_384;
 const LINES_MAX = 16_384;
@@ -30,11 +30,6 @@ const BACKLOG_MS = 5000;
 const SILENT_TURNS = 10;
 /** After this many calls without a turn of the event loop, calls wait for one. A failure counts as an eighth of them. */
 const UNBROKEN_CALLS_MAX = 4096;
-
-/** Receives a message when the agent becomes unavailable, and when it returns. */
-export interface Logger {
-  warn(message: string): void;
-}
 
 interface Question {
   readonly tally: Tally | undefined;
@@ -57,7 +52,6 @@ export class Link implements Agent, Listener, Outbox {
   /** Why calls do not wait for the agent. Empty if they do. */
   private problem = "";
   private hasWarned = false;
-  private lastError = -Infinity;
   private unbrokenCalls = 0;
   private turn: Promise<void> | undefined;
 
@@ -65,7 +59,7 @@ export class Link implements Agent, Listener, Outbox {
     socket: string | undefined,
     serviceName: string,
     private readonly deadlineMs: number,
-    private readonly logger: Logger,
+    readonly log: Log,
   ) {
     this.connection = new Connection(socket, `caller\t${wireText(serviceName)}\n`, this);
     if (links.size === 0) process.on("exit", sendAll);
@@ -111,10 +105,8 @@ export class Link implements Agent, Listener, Outbox {
       if (verb === "rejected") throw new RejectedError(parseRejection(answer.slice(2)));
       return new Grant(tally, parseTerms(answer), began);
     }
-    if (verb === "error" && performance.now() - this.lastError > 60_000) {
-      this.lastError = performance.now();
-      this.logger.warn(`breakerd does not guard ${JSON.stringify(tally.name)}: ${detail}`);
-    }
+    if (verb === "error")
+      this.log.warn(() => `breakerd does not guard ${JSON.stringify(tally.name)}: ${detail}`, "service");
     return this.withoutAnswer(tally);
   }
 
@@ -131,7 +123,7 @@ export class Link implements Agent, Listener, Outbox {
     }
     if (this.problem && !this.hasWarned) {
       this.hasWarned = true;
-      this.logger.warn(`the breakerd agent is unavailable, so calls are allowed unguarded: ${this.problem}`);
+      this.log.warn(() => `the breakerd agent is unavailable, so calls are allowed unguarded: ${this.problem}`);
     }
     this.counters.unguarded++;
     return tally.allow(unguardedTerms(tally.timeoutMs), false);
@@ -179,7 +171,7 @@ export class Link implements Agent, Listener, Outbox {
       if (this.questions.length === 0) this.giveUp("");
     }
     [this.problem, this.silentTurns] = ["", 0];
-    if (this.hasWarned) this.logger.warn("the breakerd agent is available again");
+    if (this.hasWarned) this.log.warn(() => "the breakerd agent is available again");
     this.hasWarned = false;
   }
 
@@ -188,9 +180,9 @@ export class Link implements Agent, Listener, Outbox {
     [this.questions, this.answered, this.batch.questions] = [[], 0, ""];
     for (const tally of this.tallies.values()) tally.decision = undefined;
     if (performance.now() - this.batch.began > BACKLOG_MS) {
-      const { calls } = this.takeBatch();
-      this.counters.outcomesLost += calls;
+      for (const { calls } of this.takeBatch().reports) this.counters.outcomesLost += calls;
     }
+    this.batch.isBacklog = true;
   }
 
   private tally(name: string): Tally {
@@ -207,14 +199,12 @@ export class Link implements Agent, Listener, Outbox {
     this.batchTimer ??= setTimeout(this.sendInTurn.bind(this), BATCH_MS).unref();
   }
 
-  append(line: string, calls: number, isPermit: boolean): void {
+  append(report: Report): void {
+    const { reports, lastSuccesses } = this.batch;
+    if (report.outcome.result === "success") lastSuccesses.set(report.service, reports.length);
     // A permit always has room, because the agent limits permits.
-    if (this.batch.lines.length >= LINES_MAX && !isPermit) {
-      this.counters.outcomesLost += calls;
-      return;
-    }
-    this.batch.lines.push(line);
-    this.batch.calls += calls;
+    if (reports.length < LINES_MAX || report.isPermit) reports.push(report);
+    else this.counters.outcomesLost += report.calls;
   }
 
   sendSoon(): void {
@@ -239,9 +229,16 @@ export class Link implements Agent, Listener, Outbox {
 
   /** Writes the batch. Outcomes come before questions, which may depend on them. */
   send(): void {
-    if (!this.connection.isWritable || (this.batch.tallies.length === 0 && !this.batch.questions)) return;
-    const { counts, lines, questions } = this.takeBatch();
-    this.connection.write(counts + lines.join("") + questions);
+    if (!this.connection.isWritable) return;
+    const { counts, reports, lastSuccesses, isBacklog, questions } = this.takeBatch();
+    let lines = counts;
+    for (const [index, { service, outcome, line, isPermit }] of reports.entries()) {
+      // Failures from the agent's absence would trip a service that has recovered since.
+      const isOutdated = isBacklog && !isPermit && index < (lastSuccesses.get(service) ?? 0);
+      if (isOutdated && (isFailure(outcome) || outcome.result === "abandoned")) this.counters.outcomesLost++;
+      else lines += line;
+    }
+    if (lines || questions) this.connection.write(lines + questions);
   }
 
   private takeBatch(): Batch & { counts: string } {
@@ -270,14 +267,17 @@ export class Link implements Agent, Listener, Outbox {
 
 interface Batch {
   readonly tallies: Tally[];
-  readonly lines: string[];
-  calls: number;
+  readonly reports: Report[];
+  /** For each service, how many reports precede its latest success. */
+  readonly lastSuccesses: Map<string, number>;
+  /** Whether it was collected without an agent. */
+  isBacklog: boolean;
   questions: string;
   began: number;
 }
 
 function emptyBatch(): Batch {
-  return { tallies: [], lines: [], calls: 0, questions: "", began: Infinity };
+  return { tallies: [], reports: [], lastSuccesses: new Map(), isBacklog: false, questions: "", began: Infinity };
 }
 
 const links = new Set<Link>();

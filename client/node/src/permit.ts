@@ -2,13 +2,19 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import { performance } from "node:perf_hooks";
-import { clearTimeout, setTimeout } from "node:timers";
 
-import { CANCELLED, isFailure, type Outcome, SUCCESS } from "./outcome";
+import type { History } from "./history";
+import type { Log } from "./log";
+import { ABANDONED, CALLERS_ACT, CANCELLED, isFailure, type Outcome, SUCCESS, TIMEOUT } from "./outcome";
 import type { Terms } from "./protocol";
+import { clearTimeout, setTimeout } from "./timers";
 
 /** How long an open stream or body may hold the permit of a recovering service. */
 const STREAM_WAIT_MS = 1000;
+/** An earlier abort is never taken for a deadline. */
+const DEADLINE_MIN_MS = 90;
+/** The agent judges an earlier abort, because it sees what became of the other calls. */
+const HANG_MIN_MS = 450;
 
 /** The source of decisions: the link to the real agent, or a fake. */
 export interface Agent {
@@ -17,6 +23,7 @@ export interface Agent {
   fellBack(service: string, answered: boolean): void;
   flush(): Promise<boolean>;
   close(): Promise<void>;
+  readonly log: Log;
   readonly counters: { unguarded: number; outcomesLost: number };
 }
 
@@ -25,11 +32,11 @@ export interface Ledger {
   readonly name: string;
   report(terms: Terms, outcome: Outcome, tookMs: number): void;
   addInFlight?(calls: number): void;
-  isCurrent(terms: Terms): boolean;
+  /** Whether a grant still allows an inner call. */
+  isCurrent(grant: Grant): boolean;
   /** Whether these are the terms of a probe or of a call in a ramp. */
   isRecovering(terms: Terms): boolean;
-  /** Until when silence is no sign of a healthy stream, because a caller has waited in vain for a stream or a body. */
-  streamsHangUntil: number;
+  readonly history: History;
 }
 
 /** Shorter than a probe's lease, so that quiet streams cannot hold the probes twice. */
@@ -43,8 +50,9 @@ export class Grant {
   constructor(
     readonly ledger: Ledger,
     readonly terms: Terms,
-    /** Zero if the call is not timed. */
+    /** If the call is not timed, this is the start of an earlier call of its batch. */
     readonly began: number,
+    readonly isTimed = true,
   ) {}
 
   /**
@@ -54,7 +62,7 @@ export class Grant {
   covers(service: string, earlier: Ended | undefined): boolean {
     const { terms, ledger } = this;
     if (earlier && (!terms.isPermit || terms.mayRetry || earlier.outcome.result === "abandoned")) return false;
-    return ledger.name === service && !this.isUsed && (terms.isPermit || ledger.isCurrent(terms));
+    return ledger.name === service && !this.isUsed && ledger.isCurrent(this);
   }
 
   /** Sets whether the call is open without waiting for the service. The agent would take it for a hang. */
@@ -79,6 +87,11 @@ interface Ended {
 
 const running = new AsyncLocalStorage<Permit>();
 
+/** Tells the enclosing call that a guard inside it has ended with a rejection, which no fallback has answered. */
+export function announceRejection(): void {
+  running.getStore()?.onRejection?.();
+}
+
 /**
  * Allows one call.
  *
@@ -90,12 +103,16 @@ export class Permit {
   /** The policy's timeout for the call, or zero. */
   timeoutMs = 0;
   mayRetry = true;
-  /** Whether a guard directly inside this one, of any service, was rejected. */
-  hasInnerRejection = false;
+  onRejection: (() => void) | undefined;
   private enclosing = running.getStore();
   /** The nearest related permit. */
   private outer: Permit | undefined;
   private began = 0;
+  private isTimed = false;
+  /** Since when the call has waited for its caller, or zero. */
+  private pausedAt = 0;
+  /** Whether it is a known stream whose silence is no sign of a hang. */
+  private isQuiet = false;
   private borrows = false;
   private isLent = false;
   private hasInnerFailure = false;
@@ -105,7 +122,8 @@ export class Permit {
   private grant: Grant | undefined;
   private pending: Ended | undefined;
   private sampled = 0;
-  private watched: { readonly since: number; readonly timer: NodeJS.Timeout | undefined } | undefined;
+  private watched:
+    { readonly call: Ended; readonly since: number; readonly timer: NodeJS.Timeout | undefined } | undefined;
 
   constructor(
     private readonly agent: Agent,
@@ -118,7 +136,7 @@ export class Permit {
     const { grant, pending } = this;
     this.grant = this.pending = undefined;
     if (grant?.covers(this.service, pending)) {
-      this.begin(grant, grant.began && performance.now());
+      this.begin(grant, grant.isTimed ? performance.now() : grant.began);
       return undefined;
     }
     if (grant?.terms.isPermit && !grant.isUsed && !pending) this.sampled = grant.terms.share;
@@ -138,26 +156,67 @@ export class Permit {
     return running.run(this, call, argument);
   }
 
+  /** Marks a known stream, which may stay without a response for long. */
+  expectStream(): void {
+    this.watch(CANCELLED);
+  }
+
+  /** Marks the start of a successful response. */
+  responded(): void {
+    this.recordStream();
+    this.watch(SUCCESS);
+  }
+
+  /** Sets whether the call waits for its caller. That time is no latency, and the call is not in flight. */
+  setPaused(isPaused: boolean): void {
+    if (this.hasEnded || isPaused === this.pausedAt > 0) return;
+    if (!isPaused) this.began += performance.now() - this.pausedAt;
+    this.pausedAt = isPaused ? performance.now() : 0;
+    this.updateResting();
+  }
+
+  /**
+   * Judges an abort that came from inside the call. It was a deadline if the call has taken longer than the latest
+   * success; otherwise this returns undefined. It is a timeout if a service that was much faster has fallen silent.
+   */
+  missedDeadline(): Outcome | undefined {
+    const success = this.grant?.ledger.history.lastSuccess;
+    const waitedMs = performance.now() - this.began;
+    if (waitedMs < Math.max(DEADLINE_MIN_MS, success?.tookMs ?? 0)) return undefined;
+    const hangs = success && success.ended < this.began && waitedMs >= Math.max(HANG_MIN_MS, 2 * success.tookMs);
+    return hangs ? TIMEOUT : ABANDONED;
+  }
+
+  private updateResting(): void {
+    if (!this.isLent) this.grant?.setResting(this.isQuiet || this.pausedAt > 0 || this.pending !== undefined);
+  }
+
+  private recordStream(): void {
+    if (!this.hasEnded && this.watched?.call.outcome === CANCELLED)
+      this.grant?.ledger.history.recordStream(performance.now() - this.watched.since);
+  }
+
   /**
    * Sets the outcome so far of a call that may stay open. If the service is recovering, that outcome is reported after a
    * second, so that the call does not hold a probe.
    */
-  watch(outcome: Outcome): void {
+  private watch(outcome: Outcome): void {
     const { grant } = this;
     if (this.hasEnded || !grant) return;
     const call = this.endedNow(outcome);
-    // A body is read ahead, so it always waits for the service.
-    grant.setResting(outcome === CANCELLED);
+    this.isQuiet = outcome === CANCELLED && !grant.ledger.history.streamsRespond;
+    this.updateResting();
     const release = (): void => {
-      if (performance.now() >= grant.ledger.streamsHangUntil) grant.settle(call);
+      if (performance.now() >= grant.ledger.history.streamsHangUntil) grant.settle(call);
     };
     clearTimeout(this.watched?.timer);
     const timer = grant.ledger.isRecovering(grant.terms) ? setTimeout(release, STREAM_WAIT_MS).unref() : undefined;
-    this.watched = { since: performance.now(), timer };
+    this.watched = { call, since: performance.now(), timer };
   }
 
   /** Ends the call of a stream. A probe does not wait for an enclosing guard, which may run for as long as the stream. */
   established(): void {
+    this.recordStream();
     const { grant } = this;
     if (!this.hasEnded && grant?.ledger.isRecovering(grant.terms)) grant.settle(this.endedNow(SUCCESS));
     this.report(SUCCESS);
@@ -168,7 +227,7 @@ export class Permit {
     if (this.hasEnded) return;
     const { outer, grant: held } = this;
     let grant = held;
-    let call = this.endedNow(outcome);
+    let call = (outcome === CALLERS_ACT ? this.watched?.call : undefined) ?? this.endedNow(outcome);
     this.endWatch(outcome);
     // A rejection has cut the inner call short.
     if (outcome.result === "cancelled" && this.pending?.outcome.result === "abandoned") this.pending = undefined;
@@ -178,13 +237,15 @@ export class Permit {
       else call = this.pending ?? (this.hasInnerFailure ? { outcome: CANCELLED, tookMs: 0 } : call);
     }
     // Otherwise each call that schedules the next one would keep all earlier ones in memory.
-    this.enclosing = this.outer = undefined;
+    this.enclosing = this.outer = this.onRejection = undefined;
     this.hasEnded = true;
     if (!outer?.takeBack(this, grant, call)) grant?.settle(call);
   }
 
   private endedNow(outcome: Outcome): Ended {
-    return { outcome, tookMs: this.began && performance.now() - this.began };
+    // The agent judges an abandoned call by its duration, so an estimate is better than none.
+    const hasDuration = this.isTimed || (outcome.result === "abandoned" && this.began > 0);
+    return { outcome, tookMs: hasDuration ? (this.pausedAt || performance.now()) - this.began : 0 };
   }
 
   /** Remembers if the outcome so far would have hidden a hanging service. */
@@ -193,7 +254,7 @@ export class Permit {
     clearTimeout(this.watched.timer);
     const hasWaited = performance.now() - this.watched.since >= STREAM_WAIT_MS;
     if (this.grant && hasWaited && (result === "timeout" || result === "abandoned"))
-      this.grant.ledger.streamsHangUntil = performance.now() + HANG_MEMORY_MS;
+      this.grant.ledger.history.streamsHangUntil = performance.now() + HANG_MEMORY_MS;
   }
 
   /** Finds the nearest related permit, and takes what it holds unless a concurrent call has done so. */
@@ -219,7 +280,7 @@ export class Permit {
     if (hasFailed) this.hold(undefined, undefined, 0);
     else if (call.outcome.result !== "cancelled") this.hold(grant, call, 0);
     else if (grant !== this.grant) this.hold(grant, undefined, inner.sampled);
-    this.grant?.setResting(this.pending !== undefined);
+    this.updateResting();
     return !hasFailed;
   }
 
@@ -239,12 +300,12 @@ export class Permit {
   private begin(grant: Grant, began: number): void {
     this.hold(grant, undefined, 0);
     this.began = began;
+    this.isTimed = grant.isTimed;
     this.timeoutMs = grant.terms.timeoutMs;
     this.mayRetry = grant.terms.mayRetry;
   }
 
   private reject(error: unknown): never {
-    if (this.enclosing) this.enclosing.hasInnerRejection = true;
     this.hasInnerFailure = true;
     this.report(CANCELLED);
     throw error;

@@ -79,9 +79,14 @@ export function refusalIn(greeting: Buffer): string | undefined {
 }
 
 export function reportLine(service: string, ticket: string, outcome: Outcome, tookMs: number): string {
-  const { result, kind = "", ownFault, retryAfterMs = 0, classes = [] } = outcome;
-  const details = [wireText(kind), ownFault ? "host" : "service", micros(retryAfterMs), wireText(classes.join(), 1024)];
-  return `report\t${service}\t${ticket}\t${wireText(result)}\t${micros(tookMs)}\t${details.join("\t")}\n`;
+  const { result, kind, ownFault, retryAfterMs, classes } = outcome;
+  const details = [
+    wireText(kind ?? ""),
+    ownFault ? "host" : "service",
+    micros(retryAfterMs ?? 0),
+    wireText(classes?.join() ?? "", 1024),
+  ];
+  return `report\t${service}\t${ticket}\t${result}\t${micros(tookMs)}\t${details.join("\t")}\n`;
 }
 
 /** Formats a duration, which is absent if it is zero. */

@@ -1,8 +1,9 @@
 // Guards the calls to one service.
 
+import { outcomeOfError } from "./errors";
 import { Limit, untilAborted, waitForPermit } from "./limit";
-import { isFailure, type Outcome, outcomeOfError, outcomeOfValue } from "./outcome";
-import { type Agent, Permit } from "./permit";
+import { ABORTED, CALLERS_ACT, CANCELLED, isFailure, isOutcome, type Outcome, outcomeOfValue } from "./outcome";
+import { type Agent, announceRejection, Permit } from "./permit";
 import { RejectedError } from "./rejected";
 
 /** What a guarded function receives. */
@@ -18,7 +19,7 @@ export interface GuardOptions<F> {
   readonly fallback?: (error: unknown) => F | PromiseLike<F>;
   /** Ends the call. A `TimeoutError` counts as a timeout, and any other reason abandons the call. */
   readonly signal?: AbortSignal | undefined;
-  /** Classifies an error. If it returns nothing, the default applies. */
+  /** Classifies an error. If it returns nothing or an invalid value, or throws, the default applies. */
   readonly classify?: (error: unknown) => Outcome | undefined;
 }
 
@@ -53,16 +54,27 @@ export class Service {
   }
 
   private async fail<F>(permit: Permit, error: unknown, { classify, fallback, signal }: GuardOptions<F>): Promise<F> {
-    let outcome = outcomeOfError(error);
+    const byDefault = outcomeOfError(error);
+    // A rejection is not the application's to classify.
+    const isRejection = byDefault === CANCELLED;
+    const outcome = (classify && !isRejection ? this.classified(error, classify) : undefined) ?? byDefault;
+    const deadline = outcome === ABORTED && !signal?.aborted ? permit.missedDeadline() : undefined;
+    permit.report(deadline ?? outcome);
+    const hasFailed = deadline !== undefined || (signal?.aborted ? outcome.result === "timeout" : isFailure(outcome));
+    const wasNotMade = outcome.result === "cancelled" && outcome !== CALLERS_ACT;
     try {
-      // A rejection is not the application's to classify.
-      if (outcome.result !== "cancelled") outcome = classify?.(error) ?? outcome;
-    } finally {
-      permit.report(outcome);
+      if (!fallback || !(hasFailed || wasNotMade)) throw error;
+      return await this.fallBack(error, fallback);
+    } catch (thrown) {
+      if (isRejection) announceRejection();
+      throw thrown;
     }
-    const hasFailed = isFailure(outcome) && !(signal?.aborted && outcome.result !== "timeout");
-    if (!fallback || !(hasFailed || outcome.result === "cancelled")) throw error;
-    return this.fallBack(error, fallback);
+  }
+
+  private classified(error: unknown, classify: (error: unknown) => unknown): Outcome | undefined {
+    const outcome = this.agent.log.checked("classify", this.name, () => classify(error), isOutcome);
+    // With a kind, the policy's `exceptions` could overrule the application.
+    return outcome?.result === "ignored" ? { result: "ignored" } : outcome;
   }
 
   /** @internal */

@@ -2,18 +2,31 @@
 
 import { performance } from "node:perf_hooks";
 
-import { CANCELLED, isFailure, type Outcome } from "./outcome";
+import { History } from "./history";
+import { CANCELLED, isFailure, type Outcome, SUCCESS } from "./outcome";
 import { Grant, type Ledger } from "./permit";
 import { ALL_CALLS, type Decision, micros, reportLine, type Terms } from "./protocol";
 
 /** Calls of a batch that are timed, and durations in one line. */
 const TIMED_MAX = 32;
+/** How long a permit covers inner calls: the lease of a probe, or much less once the breaker is open. */
+const LEASE_MS = 30_000;
+const LEASE_WHILE_OPEN_MS = 1000;
+
+/** The line of one call, or of a run of successes. */
+export interface Report {
+  readonly service: string;
+  readonly outcome: Outcome;
+  readonly calls: number;
+  readonly isPermit: boolean;
+  readonly line: string;
+}
 
 /** Collects the next batch. */
 export interface Outbox {
   enlist(tally: Tally): void;
-  /** Appends the line of some calls, if there is room. */
-  append(line: string, calls: number, isPermit: boolean): void;
+  /** Appends a report, if there is room. */
+  append(report: Report): void;
   sendSoon(): void;
 }
 
@@ -21,14 +34,16 @@ export class Tally implements Ledger {
   decision: Decision | undefined;
   /** The last known timeout, which still applies without an agent. */
   timeoutMs = 0;
-  streamsHangUntil = 0;
+  readonly history = new History();
   private counts = { allowed: 0, rejected: 0, fallbacks: 0, answered: 0 };
   private inFlight = 0;
   private isListed = false;
   /** The decision may not show the result of a probe yet. */
   private hasEndedPermit = false;
   private credit = 0;
-  private lastSuccess = { tookMs: 0, ended: -Infinity };
+  private lastTimedStart = 0;
+  /** The success that has last excused a hedged call. */
+  private usedSuccess: History["lastSuccess"];
   // The current run of successes.
   private ticket = "";
   private successes = 0;
@@ -43,7 +58,8 @@ export class Tally implements Ledger {
   allow(terms: Terms, timesAll: boolean): Grant {
     const isTimed = this.changing().allowed++ < TIMED_MAX || timesAll;
     this.inFlight++;
-    return new Grant(this, terms, isTimed ? performance.now() : 0);
+    if (isTimed) this.lastTimedStart = performance.now();
+    return new Grant(this, terms, this.lastTimedStart, isTimed);
   }
 
   /** Whether a call is within the share, or must ask the agent although the share is zero. */
@@ -71,8 +87,13 @@ export class Tally implements Ledger {
     if (this.inFlight > 0) this.changing();
   }
 
-  isCurrent(terms: Terms): boolean {
-    return !this.decision || this.decision.terms.ticket === terms.ticket;
+  isCurrent({ terms, began }: Grant): boolean {
+    const { decision } = this;
+    if (!terms.isPermit)
+      return decision?.terms.ticket === terms.ticket || (!decision && performance.now() - began < LEASE_MS);
+    const rejection = decision?.terms.share === 0 ? decision.rejection() : undefined;
+    if (rejection?.evidence === "operator") return false;
+    return performance.now() - began < (rejection?.state === "open" ? LEASE_WHILE_OPEN_MS : LEASE_MS);
   }
 
   isRecovering({ isPermit, mayRetry }: Terms): boolean {
@@ -84,8 +105,8 @@ export class Tally implements Ledger {
     if (terms.isPermit) this.hasEndedPermit = true;
     else this.inFlight--;
     const { result } = outcome;
-    if (result === "failure" || (terms.isPermit && result === "success")) this.streamsHangUntil = 0;
-    if (result === "success" && tookMs) this.lastSuccess = { tookMs, ended: performance.now() };
+    if (result === "failure" || (terms.isPermit && result === "success")) this.history.streamsHangUntil = 0;
+    if (result === "success" && tookMs) this.history.lastSuccess = { tookMs, ended: performance.now() };
     if (result === "success" && !terms.isPermit) {
       if (terms.ticket !== this.ticket || (tookMs && this.durations.length === TIMED_MAX)) this.endRun();
       this.ticket = terms.ticket;
@@ -96,7 +117,8 @@ export class Tally implements Ledger {
     const reported = result === "abandoned" && this.isHedged(tookMs) ? CANCELLED : outcome;
     // Outcomes keep their order, because consecutive failures matter.
     this.endRun();
-    this.outbox.append(reportLine(this.name, terms.ticket, reported, tookMs), 1, terms.isPermit);
+    const line = reportLine(this.name, terms.ticket, reported, tookMs);
+    this.outbox.append({ service: this.name, outcome: reported, calls: 1, isPermit: terms.isPermit, line });
     if (terms.isPermit || isFailure(outcome) || result === "abandoned") this.outbox.sendSoon();
   }
 
@@ -112,15 +134,16 @@ export class Tally implements Ledger {
   /** Whether a call was dropped right after its start, or right after a later call was answered. Each answer excuses one. */
   private isHedged(tookMs: number): boolean {
     if (tookMs < 5) return true;
-    const isLoser = performance.now() - this.lastSuccess.ended < 1 && this.lastSuccess.tookMs < tookMs;
-    this.lastSuccess.ended = -Infinity;
-    return isLoser;
+    const success = this.history.lastSuccess;
+    if (!success || success === this.usedSuccess) return false;
+    this.usedSuccess = success;
+    return performance.now() - success.ended < 1 && success.tookMs < tookMs;
   }
 
   private endRun(): void {
     if (this.successes === 0) return;
     const line = `succeeded\t${this.name}\t${this.ticket}\t${this.successes}\t${this.durations.map(micros).join()}\n`;
-    this.outbox.append(line, this.successes, false);
+    this.outbox.append({ service: this.name, outcome: SUCCESS, calls: this.successes, isPermit: false, line });
     this.successes = 0;
     this.durations = [];
   }

@@ -1,10 +1,16 @@
 // A test double for applications.
 
+import { performance } from "node:perf_hooks";
+
 import { Client } from "./client";
+import { History } from "./history";
+import { Log } from "./log";
+import { checkName } from "./name";
 import type { Outcome } from "./outcome";
 import { type Agent, Grant, isBelow, type Ledger } from "./permit";
 import { type Terms, unguardedTerms } from "./protocol";
 import { RejectedError } from "./rejected";
+import type { Service } from "./service";
 
 /** A client without an agent, whose breakers the test controls. Every change applies to the very next call. */
 export class FakeClient extends Client {
@@ -15,6 +21,12 @@ export class FakeClient extends Client {
     const fake = new FakeAgent();
     super(undefined, fake);
     this.fake = fake;
+  }
+
+  /** Throws a `RangeError` for a name that the agent rejects, as all methods of the fake do. */
+  override service(name: string): Service {
+    checkName(name);
+    return super.service(name);
   }
 
   /** Rejects all calls to a service and its instances, with a `retryAfterMs` of 30 seconds. */
@@ -45,6 +57,7 @@ export class FakeClient extends Client {
 
 class FakeAgent implements Agent {
   readonly counters = { unguarded: 0, outcomesLost: 0 };
+  readonly log = new Log(console);
   readonly fellBack = (): undefined => undefined;
   readonly flush = (): Promise<boolean> => Promise.resolve(true);
   readonly close = (): Promise<void> => Promise.resolve();
@@ -58,7 +71,7 @@ class FakeAgent implements Agent {
 
   acquire(service: string): Grant {
     const open = [...this.breakers.values()].find(({ isOpen, name }) => isOpen && isBelow(service, name));
-    if (!open) return new Grant(this.breaker(service), unguardedTerms(0), 0);
+    if (!open) return new Grant(this.breaker(service), unguardedTerms(0), performance.now());
     this.breaker(service).rejections++;
     const reason = "opened by the test";
     throw new RejectedError({
@@ -78,16 +91,21 @@ class FakeBreaker implements Ledger {
   failures = 0;
   rejections = 0;
   readonly outcomes: Outcome[] = [];
-  streamsHangUntil = 0;
+  readonly history = new History();
   readonly isRecovering = (): boolean => false;
-  readonly isCurrent = (): boolean => true;
+  readonly isCurrent = (): boolean => !this.isOpen;
 
-  constructor(readonly name: string) {}
+  constructor(readonly name: string) {
+    checkName(name);
+  }
 
-  report(_: Terms, outcome: Outcome): void {
+  report(_: Terms, outcome: Outcome, tookMs: number): void {
     const { result } = outcome;
     if (result !== "cancelled") this.outcomes.push(outcome);
-    if (result === "success") this.failures = 0;
+    if (result === "success") {
+      this.failures = 0;
+      this.history.lastSuccess = { tookMs, ended: performance.now() };
+    }
     if ((result === "failure" || result === "timeout") && ++this.failures >= this.threshold) this.isOpen = true;
   }
 }

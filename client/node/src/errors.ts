@@ -1,0 +1,133 @@
+// Classifies errors, as agent/docs/outcomes.md specifies.
+
+import { outcomeOfDatabaseError } from "./database";
+import {
+  ABANDONED,
+  ABORTED,
+  CALLERS_ACT,
+  CANCELLED,
+  CONNECT,
+  isFailure,
+  type Outcome,
+  outcomeOfStatus,
+  SEVERITY,
+  statusOf,
+  SUCCESS,
+  TIMEOUT,
+} from "./outcome";
+import { RejectedError } from "./rejected";
+import { isObject, namesOf, property, text } from "./shape";
+
+const OWN_FAULTS =
+  /\b(ENOTFOUND|EAI_AGAIN|EMFILE|ENFILE|EADDRNOTAVAIL|ENETDOWN|ENETUNREACH|EHOSTUNREACH|ENOBUFS|Name resolution)\b/;
+const NETWORK_ERRORS = /^(ECONNREFUSED|ECONNRESET|EPIPE|EHOSTDOWN|UND_ERR_SOCKET)$/;
+const TIMEOUTS = /TIMEOUT$|^(ETIMEDOUT|ESOCKETTIMEDOUT|ECONNABORTED)$/;
+const TIMEOUT_WORDS = /\b(timeout|timed out|deadline)\b/i;
+const AWS_THROTTLING = new Set([
+  "BandwidthLimitExceeded",
+  "EC2ThrottledException",
+  "LimitExceededException",
+  "PriorRequestNotComplete",
+  "ProvisionedThroughputExceededException",
+  "RequestLimitExceeded",
+  "RequestThrottled",
+  "RequestThrottledException",
+  "SlowDown",
+  "ThrottledException",
+  "Throttling",
+  "ThrottlingException",
+  "TooManyRequestsException",
+]);
+/** Where errors keep their cause: the standard, Sequelize, TypeORM, Objection and node-redis. */
+const CAUSE_KEYS = ["cause", "original", "driverError", "nativeError", "originalError"];
+const CAUSES_MAX = 10;
+
+const callersErrors = new WeakSet<object>();
+
+/** Marks an error as the caller's own, so that the guards further out do not count it either. */
+export function attributeToCaller(error: unknown): void {
+  if (isObject(error)) callersErrors.add(error);
+}
+
+/** Classifies an error by the innermost of its causes that has a meaning. */
+export function outcomeOfError(error: unknown, depth = 0): Outcome {
+  const classes: string[] = [];
+  let outcome: Outcome | undefined;
+  let innermost = error;
+  for (let cause = error; isObject(cause) && depth < CAUSES_MAX; cause = causeOf(cause), depth++) {
+    if (cause instanceof RejectedError) return CANCELLED;
+    if (callersErrors.has(cause)) return CALLERS_ACT;
+    const names = namesOf(cause);
+    classes.push(...names);
+    const found = outcomeOfCause(cause, names, depth);
+    // Libraries implement their timeouts by aborting the request.
+    if (found && outcome?.result !== "timeout") {
+      if (outcome?.kind && isFailure(outcome) && isFailure(found)) classes.push(outcome.kind);
+      outcome = found;
+    }
+    innermost = cause;
+  }
+  if ((!outcome || outcome === ABORTED) && describesTimeout(innermost)) outcome = TIMEOUT;
+  outcome ??= { result: "failure", kind: text(error, "name") };
+  if (!isFailure(outcome) && !outcome.kind) return outcome;
+  return { ...outcome, classes: [...new Set([...(outcome.classes ?? []), ...classes])] };
+}
+
+/** Classifies the reason of an aborted signal. It may be the rejection of a concurrent call. */
+export function outcomeOfAbort(reason: unknown): Outcome {
+  const outcome = outcomeOfError(reason);
+  if (outcome.result === "timeout") return TIMEOUT;
+  return outcome === CANCELLED ? CANCELLED : ABANDONED;
+}
+
+/** Classifies an error of fetch, and gives a failure this kind. */
+export function outcomeOfTransfer(error: unknown, kind: string): Outcome {
+  const outcome = outcomeOfError(error);
+  return outcome.result === "failure" ? { ...outcome, kind } : outcome;
+}
+
+function causeOf(error: object): unknown {
+  // axios leaves the reason in the request's signal.
+  if (text(error, "code") === "ERR_CANCELED") return ["config", "signal", "reason"].reduce<unknown>(property, error);
+  return CAUSE_KEYS.map((key) => property(error, key)).find(isObject);
+}
+
+/** Recognizes what an application's own timer throws, such as `new Error("timed out")`. */
+function describesTimeout(error: unknown): boolean {
+  if (typeof error === "string") return TIMEOUT_WORDS.test(error);
+  return text(error, "name") === "Error" && TIMEOUT_WORDS.test(text(error, "message"));
+}
+
+function outcomeOfCause(cause: object, names: readonly string[], depth: number): Outcome | undefined {
+  const [name, code, members] = [text(cause, "name"), text(cause, "code"), property(cause, "errors")];
+  if (name === "AggregateError" && Array.isArray(members) && members.length > 0) {
+    const rank = (of: Outcome): number => SEVERITY.indexOf(of.result) - (of.ownFault ? 0.5 : 0);
+    const outcomes = members.map((member) => outcomeOfError(member, depth + 1));
+    const worst = outcomes.reduce((a, b) => (rank(b) > rank(a) ? b : a));
+    // A rejection has aborted the other calls.
+    return worst.result === "abandoned" && outcomes.includes(CANCELLED) ? CANCELLED : worst;
+  }
+  const number = property(cause, "code");
+  if (typeof number === "number" && "metadata" in cause) return outcomeOfGrpc(number, text(cause, "details"));
+  const response = property(cause, "response") ?? cause;
+  const status = statusOf(response) ?? statusOf(cause) ?? property(property(cause, "$metadata"), "httpStatusCode");
+  if (("$metadata" in cause || "retryable" in cause) && names.some((each) => AWS_THROTTLING.has(each)))
+    return { result: "throttled", kind: "http_429", classes: status === 503 ? ["http_503"] : [] };
+  if (typeof status === "number" && status >= 300) return outcomeOfStatus(status, property(response, "headers"));
+  if (OWN_FAULTS.test(code)) return { ...CONNECT, ownFault: true };
+  if (NETWORK_ERRORS.test(code)) return CONNECT;
+  const ofDatabase = outcomeOfDatabaseError(cause, names);
+  if (ofDatabase) return ofDatabase;
+  if (name.includes("Timeout") || TIMEOUTS.test(code)) return TIMEOUT;
+  return name === "AbortError" || code === "ERR_CANCELED" ? ABORTED : undefined;
+}
+
+function outcomeOfGrpc(code: number, details: string): Outcome {
+  const kind = `grpc_${code}`;
+  if ([2, 13, 14, 15].includes(code))
+    return { result: "failure", kind, ownFault: code === 14 && OWN_FAULTS.test(details) };
+  return (
+    { 0: SUCCESS, 1: ABANDONED, 4: TIMEOUT }[code] ??
+    (code === 8 ? { result: "throttled", kind } : { result: "ignored" })
+  );
+}
