@@ -6,6 +6,7 @@
 //! A ping first collects what it needs from this host: trusted certificates, addresses, a socket or a process. If that
 //! fails, the result is [`PingError::CannotStart`], which says nothing about the service.
 
+mod algorithms;
 mod children;
 mod command;
 mod connection;

@@ -53,7 +53,7 @@ impl Route {
         // Otherwise the request would wait for the acknowledgement of the handshake's last message.
         stream.set_nodelay(true).map_err(failed)?;
         Ok(match self.tls {
-            Some(tls) => Box::new(tls.handshake(stream).await.map_err(PingError::Failed)?),
+            Some(tls) => Box::new(tls.handshake(stream).await?),
             None => Box::new(stream),
         })
     }

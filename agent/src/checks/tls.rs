@@ -23,8 +23,10 @@ use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+use super::algorithms::{unsupported, with_key_sizes};
 use super::roots::Roots;
 use crate::config::Tls;
+use crate::mail::PingError;
 
 /// A client configuration for each CA file in use, and under `None` for the system's roots.
 #[derive(Default)]
@@ -78,9 +80,12 @@ impl TlsClients {
 }
 
 impl TlsClient {
-    pub(super) async fn handshake(self, stream: TcpStream) -> Result<TlsStream<TcpStream>, String> {
+    pub(super) async fn handshake(self, stream: TcpStream) -> Result<TlsStream<TcpStream>, PingError> {
         let connected = self.connector.connect(self.server_name, stream).await;
-        connected.map_err(|error| format!("TLS handshake failed: {}", explain(&error)))
+        connected.map_err(|error| match error.get_ref().and_then(|inner| unsupported(inner.downcast_ref()?)) {
+            Some(why) => PingError::CannotStart(format!("{why}; use a command check")),
+            None => PingError::Failed(format!("TLS handshake failed: {}", explain(&error))),
+        })
     }
 }
 
@@ -144,16 +149,21 @@ impl ServerCertVerifier for Verifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        match self.standard.verify_server_cert(certificate, intermediates, name, ocsp, now) {
-            // webpki checks the validity period first, and reports that by other variants.
-            Err(Error::InvalidCertificate(CertificateError::Other(_) | CertificateError::UnknownIssuer))
-                if self.listed.iter().any(|listed| listed == certificate) =>
-            {
-                verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
-                Ok(ServerCertVerified::assertion())
+        let error = match self.standard.verify_server_cert(certificate, intermediates, name, ocsp, now) {
+            Ok(verified) => return Ok(verified),
+            Err(error) => with_key_sizes(error, intermediates.iter().chain(&self.listed)),
+        };
+        // webpki checks the validity period first, and reports that by other variants.
+        let is_untrusted =
+            matches!(error, Error::InvalidCertificate(CertificateError::Other(_) | CertificateError::UnknownIssuer));
+        let is_listed = self.listed.iter().any(|listed| listed == certificate);
+        if is_listed && is_untrusted || unsupported(&error).is_some() {
+            verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
+            if is_listed {
+                return Ok(ServerCertVerified::assertion());
             }
-            verified => verified,
         }
+        Err(error)
     }
 
     fn verify_tls12_signature(
@@ -162,7 +172,9 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.standard.verify_tls12_signature(message, certificate, signature)
+        self.standard
+            .verify_tls12_signature(message, certificate, signature)
+            .map_err(|error| with_key_sizes(error, [certificate]))
     }
 
     fn verify_tls13_signature(
@@ -171,7 +183,9 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.standard.verify_tls13_signature(message, certificate, signature)
+        self.standard
+            .verify_tls13_signature(message, certificate, signature)
+            .map_err(|error| with_key_sizes(error, [certificate]))
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
