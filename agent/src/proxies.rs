@@ -12,9 +12,10 @@ pub(crate) mod envoy;
 mod haproxy;
 pub mod log_batch;
 mod nginx;
+pub(crate) mod uploads;
 
 // The parsers, for the fuzz targets.
-pub use envoy::{log::read as envoy_line, otlp::bodies as otlp_bodies};
+pub use envoy::{log::LineReader as EnvoyLines, otlp::bodies as otlp_bodies};
 pub use haproxy::{checked_service, haproxy_statistics};
 pub use nginx::read as nginx_line;
 

@@ -2,7 +2,7 @@
 
 #![no_main]
 
-use breaker_agent::proxies::{checked_service, envoy_line, haproxy_statistics, nginx_line, otlp_bodies};
+use breaker_agent::proxies::{EnvoyLines, checked_service, haproxy_statistics, nginx_line, otlp_bodies};
 use breaker_fuzz::{block_on, pieces};
 
 /// The first piece is the header, and each other piece a reading.
@@ -21,12 +21,13 @@ async fn statistics(input: &[u8]) {
 }
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    let mut envoy = EnvoyLines::default();
     match input {
         [b'c', check @ ..] => drop(checked_service(check)),
         [b's', readings @ ..] => block_on(statistics(readings)),
         [b'n', line @ ..] => drop(nginx_line(&String::from_utf8_lossy(line), |_, _| ())),
-        [b'e', line @ ..] => drop(envoy_line(&String::from_utf8_lossy(line))),
-        [b'o', message @ ..] => otlp_bodies(message).for_each(|line| drop(envoy_line(line))),
+        [b'e', lines @ ..] => pieces(lines).iter().for_each(|line| drop(envoy.read(&String::from_utf8_lossy(line)))),
+        [b'o', message @ ..] => otlp_bodies(message).for_each(|line| drop(envoy.read(line))),
         _ => {}
     }
 });

@@ -23,6 +23,8 @@ pub enum Attempt {
     TimedOut,
     /// The caller disconnected before the response. The agent counts a timeout if it had waited unusually long.
     CallerLeft,
+    /// The caller disconnected or stopped while it was sending the request.
+    UploadCancelled,
     /// The proxy answered without calling the service.
     NotForwarded,
 }
@@ -99,7 +101,7 @@ impl Attempt {
             Self::ConnectFailed => CallReport::failure("connect"),
             Self::TimedOut => CallReport::of(Outcome::Timeout),
             Self::CallerLeft => CallReport::of(Outcome::Abandoned),
-            Self::NotForwarded => CallReport::of(Outcome::Cancelled),
+            Self::UploadCancelled | Self::NotForwarded => CallReport::of(Outcome::Cancelled),
         }
     }
 }

@@ -2,3 +2,4 @@
 
 pub(crate) mod log;
 pub(super) mod otlp;
+mod progress;

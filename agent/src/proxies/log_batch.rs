@@ -195,7 +195,7 @@ fn rounded(us: u64) -> u64 {
     us >> lost << lost
 }
 
-/// The upstream without servers, to which nginx passes refused calls.
+/// The upstream to which nginx passes refused calls, and the file name of its only address, where nothing listens.
 pub const REFUSAL_UPSTREAM: &str = "breakerd_refused";
 
 /// Most users with a batch. One more has the batches sent early.

@@ -17,14 +17,34 @@ use tokio::sync::mpsc;
 use tokio::task::yield_now;
 
 use super::otlp;
+use super::progress::UploadProgress;
 use crate::core::name::ServiceName;
 use crate::core::proxy::{ProxyKind, Target, WaitingCalls};
 use crate::counters::Counters;
 use crate::mail::{Mail, PermittedCall, ProxiedCalls};
 use crate::proxies::attempt::Attempt;
 use crate::proxies::log_batch::{LogEntry, ProxyLog, report};
+use crate::proxies::uploads::{is_grpc_upload, may_be_blocked};
+
+/// Parses the lines of Envoy's logs in order.
+#[derive(Debug, Default)]
+pub struct LineReader {
+    progress: UploadProgress,
+}
+
+/// How much of a request Envoy has sent to the service.
+#[derive(Clone, Copy, Default)]
+struct Sending<'a> {
+    request: &'a str,
+    bytes: u64,
+    /// When the last byte was sent.
+    sent_ms: Option<u64>,
+    /// Whether the service needs more of the body before it can respond.
+    is_uploading: bool,
+}
 
 /// The fields of a line, with `-` for those without a value.
+#[derive(Default)]
 struct Record<'a> {
     cluster: &'a str,
     permit: &'a str,
@@ -35,6 +55,9 @@ struct Record<'a> {
     header_ms: &'a str,
     total_ms: &'a str,
     retry_after: &'a str,
+    /// When the call began to wait for its response.
+    sent_ms: u64,
+    is_upload_cancelled: bool,
 }
 
 /// Forwards Envoy's log records to the driver, as calls of the user that sent them.
@@ -44,6 +67,7 @@ pub(crate) async fn listen(
     counters: Arc<Counters>,
 ) {
     let mut log = ProxyLog::new(ProxyKind::Envoy, mailbox, counters);
+    let mut lines = LineReader::default();
     loop {
         tokio::select! {
             biased;
@@ -51,7 +75,7 @@ pub(crate) async fn listen(
             some = records.recv() => {
                 let Some((uid, some)) = some else { return };
                 for text in otlp::bodies(&some) {
-                    log.take(uid, text, read(text)).await;
+                    log.take(uid, text, lines.read(text)).await;
                 }
                 // Decisions go first.
                 yield_now().await;
@@ -60,42 +84,90 @@ pub(crate) async fn listen(
     }
 }
 
-/// Parses a line in the format of `docs/envoy.md`, which has a field on each line.
-pub fn read(line: &str) -> Option<Vec<LogEntry>> {
-    let fields: Vec<&str> = line.split('\n').collect();
-    let [kind, cluster, permit, host, status, grpc, flags, details, header_ms, total_ms, retry_after, wanted] =
-        *fields.as_slice()
-    else {
-        return read_with_bars(line);
-    };
-    let record = Record { cluster, permit, host, status, grpc, flags, header_ms, total_ms, retry_after };
-    let (header_ms, total_ms): (Option<u64>, u64) = (number(header_ms)?, number(total_ms)?.unwrap_or_default());
-    let header_ms = header_ms.filter(|ms| *ms < PERIODIC_UNTIL_MS);
-    // Whether a periodic line has been written since the response header.
-    let was_reported = header_ms.is_some_and(|ms| total_ms / PERIOD_MS > ms / PERIOD_MS);
-    let has_permit = permit != "-";
-    let counts = match kind {
-        // Only the first line after the response header counts. Its time is off by a few milliseconds.
-        "UpstreamPeriodic" => {
-            header_ms.is_some_and(|ms| total_ms.saturating_add(PERIOD_MS / 2) / PERIOD_MS == ms / PERIOD_MS + 1)
+impl LineReader {
+    /// Parses a line in the format of `docs/envoy.md`, which has a field on each line.
+    pub fn read(&mut self, line: &str) -> Option<Vec<LogEntry>> {
+        let fields: Vec<&str> = line.split('\n').collect();
+        let [kind, cluster, permit, host, status, grpc, flags, details, header_ms, total_ms, retry_after, wanted] =
+            *fields.as_slice()
+        else {
+            return read_with_bars(line);
+        };
+        let sending = Sending::parse(wanted).unwrap_or_default();
+        let sent_ms = sending.sent_ms.unwrap_or(0);
+        let is_upload_cancelled = sending.is_uploading && header_ms == "-" && self.is_cancelled(&sending, flags);
+        let record = Record {
+            cluster,
+            permit,
+            host,
+            status,
+            grpc,
+            flags,
+            header_ms,
+            total_ms,
+            retry_after,
+            sent_ms,
+            is_upload_cancelled,
+        };
+        let (header_ms, total_ms): (Option<u64>, u64) = (number(header_ms)?, number(total_ms)?.unwrap_or_default());
+        let header_ms = header_ms.filter(|ms| *ms < PERIODIC_UNTIL_MS);
+        // Whether a periodic line has been written since the response header.
+        let was_reported = header_ms.is_some_and(|ms| total_ms / PERIOD_MS > ms / PERIOD_MS);
+        let has_permit = permit != "-";
+        // The time of a periodic line is off by a few milliseconds.
+        let is_first_after = |ms: u64| total_ms.saturating_add(PERIOD_MS / 2) / PERIOD_MS == ms / PERIOD_MS + 1;
+        let counts = match kind {
+            "UpstreamPeriodic" => header_ms.is_some_and(is_first_after),
+            "UpstreamEnd" => !has_permit && !was_reported && (status, flags) != ("0", "-"),
+            "DownstreamEnd" => has_permit || record.header_ms == "-" && is_unlogged_upstream(details),
+            _ => false,
+        };
+        let is_periodic = kind == "UpstreamPeriodic";
+        let ended = WaitingCalls { ended: 1, ..WaitingCalls::default() };
+        let waiting = match (kind, sending.is_uploading) {
+            _ if record.header_ms != "-" => None,
+            ("UpstreamPeriodic", true) => self.progress.record(sending.request, sending.bytes),
+            ("UpstreamPeriodic", false) => {
+                Some(WaitingCalls { began: is_first_after(sent_ms).into(), ..WaitingCalls::default() })
+            }
+            ("UpstreamEnd", true) => self.progress.blocked_at(sending.request).and(Some(ended)),
+            ("UpstreamEnd", false) => (total_ms / PERIOD_MS > sent_ms / PERIOD_MS).then_some(ended),
+            _ => None,
+        };
+        let mut entries = Vec::new();
+        if let Some(calls) = waiting.filter(|_| !has_permit) {
+            entries.push(LogEntry::Waiting(ServiceName::fitted(cluster)?, calls));
         }
-        "UpstreamEnd" => !has_permit && !was_reported && (status, flags) != ("0", "-"),
-        "DownstreamEnd" => has_permit || record.header_ms == "-" && is_unlogged_upstream(details),
-        _ => false,
-    };
-    let is_periodic = kind == "UpstreamPeriodic";
-    let has_waited = is_periodic || kind == "UpstreamEnd" && total_ms >= PERIOD_MS;
-    let mut entries = Vec::new();
-    if has_waited && !has_permit && record.header_ms == "-" {
-        let is_first = is_periodic && total_ms < PERIOD_MS * 3 / 2;
-        let calls = WaitingCalls { began: is_first.into(), ended: (!is_periodic).into(), ..WaitingCalls::default() };
-        entries.push(LogEntry::Waiting(ServiceName::fitted(cluster)?, calls));
+        if counts {
+            let wants_stream = ["websocket", "text/event-stream"].iter().any(|name| wanted.contains(name));
+            entries.extend(record.entries(is_periodic || was_reported || wants_stream, !is_periodic && was_reported)?);
+        }
+        Some(entries)
     }
-    if counts {
-        let wants_stream = ["websocket", "text/event-stream"].iter().any(|name| wanted.contains(name));
-        entries.extend(record.entries(is_periodic || was_reported || wants_stream, !is_periodic && was_reported)?);
+
+    /// Whether an unfinished upload ended by the caller's act, rather than because the service did not read it.
+    fn is_cancelled(&self, upload: &Sending<'_>, flags: &str) -> bool {
+        flags.split(',').any(|flag| match flag {
+            // Envoy does not read from a blocked HTTP/1 connection, so it would not have noticed these.
+            "DC" | "DPE" => true,
+            "DR" | "DT" => self.progress.blocked_at(upload.request) != Some(upload.bytes),
+            "SI" => !may_be_blocked(upload.bytes),
+            _ => false,
+        })
     }
-    Some(entries)
+}
+
+impl<'a> Sending<'a> {
+    /// Parses the last field of a line. Returns `None` for the configurations of earlier releases, which lack these values.
+    fn parse(field: &'a str) -> Option<Self> {
+        let mut parts = field.split('\t');
+        let is_upgrade = !parts.next()?.starts_with('-');
+        let (sent_ms, bytes) = (number(parts.next()?)?, parts.next()?.parse().ok()?);
+        let (request, is_grpc) = (parts.next()?, parts.next()? == "application/grpc");
+        // A request without any bytes waits for a connection.
+        let is_uploading = sent_ms.is_none() && bytes > 0 && !is_upgrade && (!is_grpc || is_grpc_upload(bytes));
+        Some(Self { request, bytes, sent_ms, is_uploading })
+    }
 }
 
 /// Whether these response code details mean that an attempt was cut short, which the upstream log does not explain.
@@ -110,7 +182,8 @@ fn is_unlogged_upstream(details: &str) -> bool {
 fn read_with_bars(line: &str) -> Option<Vec<LogEntry>> {
     let fields: Vec<&str> = line.rsplitn(8, '|').collect();
     let [total_ms, header_ms, flags, grpc, status, host, permit, cluster] = *fields.as_slice() else { return None };
-    Record { cluster, permit, host, status, grpc, flags, header_ms, total_ms, retry_after: "-" }.entries(false, false)
+    Record { cluster, permit, host, status, grpc, flags, header_ms, total_ms, retry_after: "-", ..Record::default() }
+        .entries(false, false)
 }
 
 impl Record<'_> {
@@ -118,8 +191,14 @@ impl Record<'_> {
         let service = ServiceName::fitted(self.cluster)?;
         let host = Some(self.host).filter(|host| *host != "-");
         let (status, grpc) = (number(self.status)?.unwrap_or_default(), self.grpc.trim_matches('-').parse().ok());
-        let attempt = host.map_or(Attempt::NotForwarded, |_| Attempt::of_envoy(status, grpc, self.flags));
-        let took = number(self.header_ms)?.or(number(self.total_ms)?).map(Duration::from_millis);
+        let attempt = match host {
+            None => Attempt::NotForwarded,
+            Some(_) if self.is_upload_cancelled => Attempt::UploadCancelled,
+            Some(_) => Attempt::of_envoy(status, grpc, self.flags),
+        };
+        let upload_ms = if attempt == Attempt::CallerLeft { self.sent_ms } else { 0 };
+        let took = number(self.header_ms)?.or(number(self.total_ms)?);
+        let took = took.map(|ms: u64| Duration::from_millis(ms.saturating_sub(upload_ms)));
         let call = report(attempt, took, Some(self.retry_after).filter(|value| *value != "-"));
         let call = ProxiedCalls { is_stream, ..ProxiedCalls::one(Target::new(&service, host), call) };
         // While Envoy does not ask, a caller can send the permit's header with any value.

@@ -9,7 +9,8 @@
 //! | found no connection | `econ`, or `wredis` if another server was tried then |
 //! | was not answered, or not in time | `eresp`, but no more often than there were calls without an answer |
 //! | was upgraded | `hrsp_1xx`, but no more often than there were calls without a final status |
-//! | was abandoned | `cli_abrt`, likewise. It is a timeout if the server answered nothing and callers waited long |
+//! | was abandoned | `cli_abrt`, likewise. It is a timeout if the server answered nothing and callers waited long, unless `bin` suggests uploads |
+//! | was not read to its end | `srv_abrt`, beyond the responses that may have broken off |
 //!
 //! A retried call counts by its last attempt. In TCP mode only connection failures are visible, so a session counts as
 //! a success when it ends or has lasted a few seconds.
@@ -17,6 +18,7 @@
 use std::time::Duration;
 
 use crate::core::proxy::WaitingCalls;
+use crate::proxies::uploads::RequestSizes;
 
 /// The counters of a server since HAProxy began, by the names of their columns.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -29,11 +31,14 @@ pub(super) struct ServerCounters {
     pub(super) wredis: u64,
     pub(super) srv_abrt: u64,
     pub(super) cli_abrt: u64,
+    /// The bytes of requests, which HAProxy adds when each ends.
+    pub(super) bin: u64,
     /// The average response time of recent calls in milliseconds.
     pub(super) rtime: u64,
     /// `None` for a server that speaks only TCP.
     pub(super) answers: Option<ResponseCounts>,
     pub(super) open: OpenSessions,
+    pub(super) sizes: RequestSizes,
 }
 
 /// What earlier readings say about the sessions in `scur`.
@@ -87,7 +92,9 @@ impl ServerCounters {
             left -= calls;
             calls
         };
-        let unanswered = take(more(before.eresp, now.eresp).saturating_sub(more(before.srv_abrt, now.srv_abrt)));
+        let broken = more(before.srv_abrt, now.srv_abrt);
+        let unread = broken.saturating_sub(before.open.counted + more(known.total(), answers.total()));
+        let unanswered = take(more(before.eresp, now.eresp).saturating_sub(broken) + unread);
         // An interim response is followed by a final one, so it is no upgrade if as many final ones were counted.
         let upgraded = take(more(known.hrsp_1xx, answers.hrsp_1xx).min(begun.saturating_sub(responses + unconnected)));
         let abandoned = take(more(before.cli_abrt, now.cli_abrt));
@@ -97,7 +104,12 @@ impl ServerCounters {
         let waited_ms = (u128::from(waiting + still_waiting) * elapsed.as_millis() / 2).checked_div(abandoned.into());
         let is_hung =
             responses + upgraded == 0 && waited_ms >= Some((PATIENCE * now.rtime).max(PATIENCE_MIN_MS).into());
-        let hung = if is_hung { abandoned } else { 0 };
+        let bytes_each = more(before.bin, now.bin) / (responses + unanswered + abandoned).max(1);
+        now.sizes = before.sizes;
+        if responses > 0 && abandoned == 0 {
+            now.sizes.record_answered(bytes_each);
+        }
+        let hung = if is_hung && !now.sizes.is_upload(bytes_each) { abandoned } else { 0 };
         Passed { good: good + upgraded, ignored, unconnected, unanswered, server_errors, hung }
     }
 

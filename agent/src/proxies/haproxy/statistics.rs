@@ -24,6 +24,7 @@ use crate::core::proxy::{ProxyId, Target, WaitingCalls};
 use crate::core::services::SERVICES_MAX;
 use crate::mail::{ProxiedCalls, ProxyMail};
 use crate::proxies::driver_handle::DriverHandle;
+use crate::proxies::uploads::RequestSizes;
 
 /// Polls HAProxy's statistics and reports the outcomes until it is dropped.
 pub(crate) async fn learn(door: ProxyDoor, proxy: ProxyId, driver: DriverHandle) {
@@ -233,12 +234,25 @@ impl StatsColumns {
         // What does not apply to a server is empty.
         let speaks_http = counts.last().is_some_and(|count| !count.is_empty());
         let counts = counts.map(|count| count.parse().map_or(0, |count: u64| count.min(COUNT_MAX)));
-        let [scur, stot, econ, eresp, wretr, wredis, srv_abrt, cli_abrt, rtime, statuses @ ..] = counts;
+        let [scur, stot, econ, eresp, wretr, wredis, srv_abrt, cli_abrt, bin, rtime, statuses @ ..] = counts;
         let [hrsp_1xx, hrsp_2xx, hrsp_3xx, hrsp_4xx, hrsp_5xx] = statuses;
         let answers = speaks_http.then_some(ResponseCounts { hrsp_1xx, hrsp_2xx, hrsp_3xx, hrsp_4xx, hrsp_5xx });
-        let open = OpenSessions::default();
-        let counters =
-            ServerCounters { scur, stot, econ, eresp, wretr, wredis, srv_abrt, cli_abrt, rtime, answers, open };
+        let (open, sizes) = (OpenSessions::default(), RequestSizes::UNKNOWN);
+        let counters = ServerCounters {
+            scur,
+            stot,
+            econ,
+            eresp,
+            wretr,
+            wredis,
+            srv_abrt,
+            cli_abrt,
+            bin,
+            rtime,
+            answers,
+            open,
+            sizes,
+        };
         Some((format!("{backend}/{server}"), counters))
     }
 
@@ -263,7 +277,7 @@ fn target(server: &str) -> Option<Target> {
     Some(Target::new(&ServiceName::fitted(backend.strip_suffix(UNGUARDED).unwrap_or(backend))?, Some(server)))
 }
 
-const NAMES: [&str; 19] = [
+const NAMES: [&str; 20] = [
     "agent_status",
     "status",
     "bck",
@@ -277,6 +291,7 @@ const NAMES: [&str; 19] = [
     "wredis",
     "srv_abrt",
     "cli_abrt",
+    "bin",
     "rtime",
     "hrsp_1xx",
     "hrsp_2xx",

@@ -27,6 +27,7 @@ use crate::core::policy::Rate;
 use crate::core::proxy::{Gates, ProxyId, ProxyKind};
 use crate::core::services::SERVICES_MAX;
 use crate::proxies::driver_handle::DriverHandle;
+use crate::proxies::log_batch::REFUSAL_UPSTREAM;
 
 /// Keeps the directory in step with the driver's decisions.
 pub(super) struct GatePublisher {
@@ -130,6 +131,8 @@ impl Contents {
             }
             unless(ErrorKind::NotFound, fs::remove_dir_all(&services))?;
             create_directory(&services)?;
+            // nginx logs a refused connection as an error, but a missing socket as critical.
+            unless(ErrorKind::AlreadyExists, os::unix::fs::symlink("/dev/null", directory.join(REFUSAL_UPSTREAM)))?;
             set_active(directory, false)?;
             return self.write(directory, Some(&Self::default()));
         };

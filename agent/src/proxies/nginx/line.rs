@@ -14,6 +14,7 @@ use crate::core::proxy::{Target, WatchedCall};
 use crate::mail::{PermittedCall, ProxiedCalls};
 use crate::proxies::attempt::Attempt;
 use crate::proxies::log_batch::{LogEntry, REFUSAL_UPSTREAM, report, unescaped};
+use crate::proxies::uploads::is_grpc_upload;
 
 /// The `$upstream_…` variables of a request, or one group of them.
 #[derive(Clone, Copy)]
@@ -25,6 +26,8 @@ struct Upstreams<'a> {
     /// These two belong to the last response.
     grpc_status: &'a str,
     retry_after: &'a str,
+    /// Whether the request ended while the caller was sending its body.
+    is_uploading: bool,
 }
 
 /// Parses a datagram. `on_alias` receives each name that had to be fitted, and its service.
@@ -46,10 +49,12 @@ pub fn read(datagram: &str, mut on_alias: impl FnMut(&str, &ServiceName)) -> Opt
     }
     let Some(line) = line.strip_prefix("end\t") else { return read_asked(line) };
     let [request, calls, addresses, statuses, header_times, response_times, grpc_status, retry_after] = fields(line)?;
-    let upstreams = Upstreams { addresses, statuses, header_times, response_times, grpc_status, retry_after };
+    let mut parts = calls.split(ESCAPED_TAB);
+    let is_uploading = parts.next().is_some_and(is_uploading);
+    let upstreams =
+        Upstreams { addresses, statuses, header_times, response_times, grpc_status, retry_after, is_uploading };
     let mut entries = vec![LogEntry::Gated(None)];
     // Each call is a tab, its service, a tab, and `WATCH/STATUSES OF EARLIER GROUPS` or `/refused`.
-    let mut parts = calls.split(ESCAPED_TAB).skip(1);
     let mut calls = std::iter::from_fn(|| parts.next().zip(parts.next())).peekable();
     while let Some((service, detail)) = calls.next() {
         let (Some(service), Some((watch, earlier))) = (service_of(service), detail.split_once('/')) else { continue };
@@ -76,12 +81,26 @@ pub fn read(datagram: &str, mut on_alias: impl FnMut(&str, &ServiceName)) -> Opt
     Some(entries)
 }
 
+/// Reads `STATUS/BYTES OF A GRPC REQUEST`, which earlier configurations lack. nginx logs 499 only for a complete request,
+/// and one of these statuses for a body that breaks off, stalls or grows too large.
+fn is_uploading(request: &str) -> bool {
+    matches!(request.split_once('/'), Some(("400" | "408" | "413", bytes)) if bytes.parse().ok().is_none_or(is_grpc_upload))
+}
+
 /// Parses `service|permit|addresses|statuses|header times|response times`. The service may contain `|`.
 fn read_asked(line: &str) -> Option<Vec<LogEntry>> {
     let fields: Vec<&str> = line.trim_end().rsplitn(6, '|').collect();
     let [response_times, header_times, statuses, addresses, permit, service] = *fields.as_slice() else { return None };
     let service = ServiceName::fitted(&unescaped(service))?;
-    let upstreams = Upstreams { addresses, statuses, header_times, response_times, grpc_status: "-", retry_after: "-" };
+    let upstreams = Upstreams {
+        addresses,
+        statuses,
+        header_times,
+        response_times,
+        grpc_status: "-",
+        retry_after: "-",
+        is_uploading: false,
+    };
     let groups = (0..).map_while(|index| upstreams.group(index));
     let attempts = groups.flat_map(|group| group.attempts(&service));
     if matches!(permit, "" | "-") {
@@ -104,6 +123,7 @@ impl<'a> Upstreams<'a> {
             response_times: part(self.response_times)?,
             grpc_status: if is_last { self.grpc_status } else { "-" },
             retry_after: if is_last { self.retry_after } else { "-" },
+            is_uploading: self.is_uploading,
         })
     }
 
@@ -117,7 +137,11 @@ impl<'a> Upstreams<'a> {
         attempts.filter(|(_, ((address, _), _))| !address.contains(REFUSAL_UPSTREAM)).map(move |attempt| {
             let (index, ((address, status), (header, whole))) = attempt;
             let grpc = self.grpc_status.trim_matches('-').parse().ok().filter(|_| index == last);
-            let attempt = grpc.map_or_else(|| Attempt::of_nginx(status.parse().ok(), header.is_some()), Attempt::Grpc);
+            let attempt = match (grpc, status.parse().ok()) {
+                (Some(code), _) => Attempt::Grpc(code),
+                (None, None) if self.is_uploading => Attempt::UploadCancelled,
+                (None, status) => Attempt::of_nginx(status, header.is_some()),
+            };
             let retry_after = Some(self.retry_after).filter(|value| index == last && *value != "-");
             let instance = Some(address).filter(|address| address.parse::<SocketAddr>().is_ok());
             let call = report(attempt, header.or(whole), retry_after);

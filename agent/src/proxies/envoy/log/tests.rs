@@ -4,12 +4,13 @@ use super::*;
 
 /// Describes what some lines count. Their fields are separated by spaces, and the cluster and the host are left out.
 fn counted(lines: &[&str]) -> Vec<String> {
+    let mut reader = LineReader::default();
     let entries = lines.iter().flat_map(|line| {
         let mut fields: Vec<&str> = line.split(' ').collect();
         fields.insert(1, "outbound|80||pay");
         fields.insert(3, "10.0.0.5:80");
-        fields.push("-*/*");
-        read(&fields.join("\n")).unwrap()
+        fields.resize(12, "-*/*");
+        reader.read(&fields.join("\n")).unwrap()
     });
     entries.map(describe).collect()
 }
@@ -72,15 +73,44 @@ fn a_call_with_a_permit_counts_by_its_final_response() {
 }
 
 #[test]
+fn an_upload_counts_only_if_the_service_blocks_it() {
+    let upload = |sent_ms: &str, [first, last]: [u32; 2], kind: &str, end: &str| {
+        let sending = |bytes| format!("--\t{sent_ms}\t{bytes}\t7.aa\t{kind}");
+        counted(&[
+            &format!("UpstreamPeriodic - 0 -- - - - 998 - {}", sending(first)),
+            &format!("UpstreamPeriodic - 0 -- - - - 1997 - {}", sending(last)),
+            &format!("UpstreamEnd - 0 -- - - - 2511 - {}", sending(last)),
+            &format!("DownstreamEnd - {end} - 2511 - {}", sending(last)),
+        ])
+    };
+    let (reset, idle) = ("0 -- DR http2.remote_reset", "408 -- SI stream_idle_timeout");
+    for end in ["0 -- DC downstream_remote_disconnect", reset, idle] {
+        assert_eq!(upload("-", [1_171; 2], "-", end), ["Cancelled"]);
+    }
+    assert_eq!(upload("-", [1 << 20, 2 << 20], "application/grpc", reset), ["Cancelled"]);
+    assert_eq!(upload("-", [5 << 20; 2], "-", reset), ["+1 -0", "+0 -1", "Abandoned"]);
+    assert_eq!(upload("-", [5 << 20; 2], "-", idle), ["+1 -0", "+0 -1", "Timeout"]);
+    for (sent_ms, bytes, kind) in [("3", 5 << 20, "-"), ("-", 0, "-"), ("-", 200, "application/grpc")] {
+        assert_eq!(upload(sent_ms, [bytes; 2], kind, reset), ["+1 -0", "+0 -0", "+0 -1", "Abandoned"]);
+    }
+}
+
+#[test]
 fn the_format_with_bars_is_still_read() {
-    let counted =
-        |rest: &str| read(&format!("outbound|80||pay|{rest}")).unwrap().into_iter().map(describe).collect::<Vec<_>>();
+    let counted = |rest: &str| {
+        LineReader::default()
+            .read(&format!("outbound|80||pay|{rest}"))
+            .unwrap()
+            .into_iter()
+            .map(describe)
+            .collect::<Vec<_>>()
+    };
     assert_eq!(counted("-|10.0.0.5:80|200|14|-|3|3"), ["Failure"]);
     assert_eq!(counted("-|10.0.0.5:80|0|-|-|-|1002"), ["Abandoned"]);
     assert_eq!(counted("47|10.0.0.5:80|504|-|UT|-|1003"), ["47 Timeout"]);
     assert_eq!(counted("47|-|503|-|UH|-|0"), ["47 Cancelled"]);
     assert!(counted("-|-|429|-|UAEX|-|0").is_empty());
     for line in ["", "|", "GET / HTTP/1.1", "payments|-|-|99999|-|-|1|1"] {
-        assert_eq!(read(line), None, "{line}");
+        assert_eq!(LineReader::default().read(line), None, "{line}");
     }
 }

@@ -11,6 +11,8 @@ const NONE: ServerCounters = ServerCounters {
     wredis: 0,
     srv_abrt: 0,
     cli_abrt: 0,
+    bin: 0,
+    sizes: RequestSizes::UNKNOWN,
     rtime: 0,
     answers: Some(NO_ANSWERS),
     open: OpenSessions { counted: 0, quiet_readings: 0 },
@@ -51,6 +53,7 @@ fn each_call_counts_once() {
         ("broke off by time", ServerCounters { srv_abrt: 1, ..good }, one(Passed { good: 1, ..NOTHING })),
         ("closed", ServerCounters { stot: 1, eresp: 1, ..NONE }, one(Passed { unanswered: 1, ..NOTHING })),
         ("reset", ServerCounters { stot: 1, eresp: 2, ..NONE }, one(Passed { unanswered: 1, ..NOTHING })),
+        ("unread", ServerCounters { stot: 1, srv_abrt: 1, ..NONE }, one(Passed { unanswered: 1, ..NOTHING })),
         ("dead port", ServerCounters { stot: 4, econ: 1, wretr: 3, ..NONE }, one(Passed { unconnected: 1, ..NOTHING })),
         ("went elsewhere", ServerCounters { stot: 1, wredis: 1, ..NONE }, one(Passed { unconnected: 1, ..NOTHING })),
         ("under way", ServerCounters { stot: 1, scur: 1, ..NONE }, NOTHING),
@@ -102,6 +105,7 @@ fn abandoned_calls_count_only_if_the_server_hangs() {
         [NOTHING; 2],
         "the service is that slow"
     );
+    assert_eq!(series(NONE, [waiting, ServerCounters { bin: 2_000_000, ..left }]), [NOTHING; 2], "uploads");
     let answering = ServerCounters { stot: 41, answers: Some(ResponseCounts { hrsp_2xx: 1, ..NO_ANSWERS }), ..left };
     assert_eq!(series(NONE, [waiting, answering])[1], Passed { good: 1, ..NOTHING });
 }

@@ -65,6 +65,16 @@ fn a_stream_takes_the_time_to_its_header_and_a_wait_is_kept() {
 }
 
 #[test]
+fn a_caller_that_leaves_during_its_upload_has_not_waited() {
+    for (requests, outcome) in [(["400/", "408/", "400/90000"], "Cancelled"), (["499/", "400/120", ""], "Abandoned")] {
+        for request in requests {
+            let line = end(&format!("{request}~pay~/"), "10.0.0.5:80|-|-|1.301|--|-");
+            assert_eq!(summary(&line), [format!("pay/10.0.0.5:80 {outcome}")], "{request}");
+        }
+    }
+}
+
+#[test]
 fn a_watched_call_has_a_start_and_an_end() {
     assert_eq!(summary("start\t7.1.1\tpay\tstream"), ["pay started, stream: true"]);
     assert_eq!(summary(&end("~pay~gate/", "10.0.0.5:80|200|0.001|0.001|--|-")), ["7.1.1 ended after 1"]);

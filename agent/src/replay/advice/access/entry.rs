@@ -2,16 +2,19 @@
 //!
 //! This module only translates each program's way of logging. [`Attempt`] classifies the result.
 
+use std::borrow::Cow;
+
 use super::field::{Record, Role};
 use crate::core::outcome::GRPC_NAMES;
 use crate::proxies::attempt::Attempt;
 use crate::proxies::log_batch::REFUSAL_UPSTREAM;
+use crate::proxies::uploads::may_be_blocked;
 use crate::replay::advice::time;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Entry<'a> {
     /// Empty if the line names none.
-    pub(super) service: &'a str,
+    pub(super) service: Cow<'a, str>,
     /// The field that named the service.
     pub(super) named_by: Option<Role>,
     pub(super) router: Option<&'a str>,
@@ -24,6 +27,8 @@ pub(super) struct Entry<'a> {
     pub(super) retries: Vec<(Option<&'a str>, Attempt)>,
     pub(super) instance: Option<&'a str>,
     pub(super) attempt: Attempt,
+    /// The size of the request, if nothing else in the line shows whether it was complete.
+    pub(super) request_bytes: Option<u64>,
 }
 
 /// Why a line is not replayed.
@@ -45,7 +50,7 @@ impl<'a> Entry<'a> {
         let (start, end) = (time_of(record, Role::Start), time_of(record, Role::End));
         let logged_ms = start.or(end).ok_or(Skip::InvalidTime)?;
         if record.value(Role::Upstream) == Some(REFUSAL_UPSTREAM)
-            || record.list(Role::Instance).any(|name| name == Some(REFUSAL_UPSTREAM))
+            || record.list(Role::Instance).any(|name| name.is_some_and(|name| name.ends_with(REFUSAL_UPSTREAM)))
         {
             return Err(Skip::NotForwarded);
         }
@@ -80,6 +85,7 @@ impl<'a> Entry<'a> {
             retries,
             instance,
             attempt,
+            request_bytes: request_bytes(record).filter(|_| record.value(Role::RequestTime).is_none()),
         })
     }
 }
@@ -89,7 +95,7 @@ fn attempts<'a>(record: &'a Record<'_>) -> Result<Vec<(Option<&'a str>, Attempt)
     let status = status(record)?;
     let last_instance = || record.list(Role::Instance).last().flatten().and_then(instance_name);
     if let Some(termination) = record.value(Role::Termination) {
-        return Ok(vec![(last_instance(), Attempt::of_haproxy(status, termination))]);
+        return Ok(vec![(last_instance(), of_haproxy(record, status, termination))]);
     }
     if record.has(Role::Flags) {
         return Ok(vec![(last_instance(), of_envoy(record, status.unwrap_or(0))?)]);
@@ -126,6 +132,19 @@ fn attempts<'a>(record: &'a Record<'_>) -> Result<Vec<(Option<&'a str>, Attempt)
     Ok(upstream_statuses.into_iter().map(attempt).collect::<Vec<_>>().split_off(skipped))
 }
 
+fn of_haproxy(record: &Record<'_>, status: Option<u16>, termination: &str) -> Attempt {
+    let has_no_body =
+        || record.value(Role::Request).is_some_and(|line| line.starts_with("GET") || line.starts_with("HEAD"));
+    // An HTTP call that ends in the data phase without a status was still being sent, or was reset over HTTP/2.
+    match termination.get(..2).filter(|_| status.is_none() && record.has(Role::Status)) {
+        Some("CD") if has_no_body() => Attempt::CallerLeft,
+        Some("CD" | "cD") => Attempt::UploadCancelled,
+        Some("sD") => Attempt::TimedOut,
+        Some("SD") => Attempt::ConnectFailed,
+        _ => Attempt::of_haproxy(status, termination),
+    }
+}
+
 fn of_envoy(record: &Record<'_>, status: u16) -> Result<Attempt, Skip> {
     let flags = record.value(Role::Flags).unwrap_or_default();
     let has_flag = |flag| flags.split(',').any(|own| own == flag);
@@ -142,7 +161,17 @@ fn of_envoy(record: &Record<'_>, status: u16) -> Result<Attempt, Skip> {
     if has_no_instance && record.value(Role::HeaderTime).is_none() && matches!(flags, "" | "DC" | "DPE") {
         return Ok(Attempt::NotForwarded);
     }
-    Ok(Attempt::of_envoy(status, grpc(record), flags))
+    let is_unfinished = record.has(Role::RequestTime) && record.value(Role::RequestTime).is_none();
+    Ok(match (Attempt::of_envoy(status, grpc(record), flags), request_bytes(record)) {
+        (Attempt::CallerLeft, Some(1..)) if is_unfinished => Attempt::UploadCancelled,
+        // After a complete request, the status would be 504.
+        (Attempt::TimedOut, Some(bytes @ 1..)) if status == 408 && !may_be_blocked(bytes) => Attempt::UploadCancelled,
+        (attempt, _) => attempt,
+    })
+}
+
+fn request_bytes(record: &Record<'_>) -> Option<u64> {
+    record.value(Role::RequestBytes)?.parse().ok()
 }
 
 /// Whether the proxy answered by itself, as it does for a redirect, a file, a cached response or a rate limit.
@@ -201,17 +230,36 @@ fn is_stream(record: &Record<'_>, attempt: Attempt) -> bool {
     attempt == Attempt::Http(101) || attempt == Attempt::Http(200) && is_events()
 }
 
-fn service<'a>(record: &'a Record<'_>) -> Option<(Role, &'a str)> {
+fn service<'a>(record: &'a Record<'_>) -> Option<(Role, Cow<'a, str>)> {
+    if let Some(name) = inbound_service(record) {
+        return Some((Role::Upstream, name.into()));
+    }
     [Role::Upstream, Role::Router, Role::Host].into_iter().find_map(|role| {
         let name = match (role, record.value(role)?) {
             // Istio sends all calls to hosts outside the mesh through this cluster.
-            (Role::Upstream, "PassthroughCluster") => return None,
+            (Role::Upstream, "PassthroughCluster" | "PassthroughCluster;") => return None,
             (Role::Upstream, arn) if arn.starts_with("arn:") => arn.split('/').nth(1)?,
             (Role::Host, host_and_path) => host_and_path.split('/').next()?,
             (_, name) => name,
         };
-        Some((role, name))
+        Some((role, name.into()))
     })
+}
+
+/// Istio names an inbound cluster only by its port, as `inbound|8080||`. This appends the host that the caller asked for.
+fn inbound_service(record: &Record<'_>) -> Option<String> {
+    let cluster = record.value(Role::Upstream)?.trim_end_matches(';');
+    let separator = match cluster {
+        _ if cluster.starts_with("inbound|") && cluster.ends_with('|') => "",
+        _ if cluster.starts_with("InboundPassthroughCluster") => "|",
+        _ => return None,
+    };
+    // Under mutual TLS, the server name is `outbound_.PORT_.SUBSET_.HOST`, however the caller spelled the host.
+    let in_mesh =
+        record.value(Role::ServerName).and_then(|name| name.strip_prefix("outbound_.")?.splitn(3, "_.").nth(2));
+    let is_name = |host: &&str| !host.starts_with('[') && host.contains(char::is_alphabetic);
+    let host = in_mesh.or_else(|| record.value(Role::Host)?.split([':', '/']).next().filter(is_name))?;
+    Some([cluster, separator, host].concat())
 }
 
 /// Returns the instance as the agent names it. The path of a Unix socket is none, because of its slashes.

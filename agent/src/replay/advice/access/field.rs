@@ -25,6 +25,12 @@ pub(super) enum Role {
     Termination,
     /// The request line, or its method.
     Request,
+    /// The bytes received from the caller.
+    RequestBytes,
+    /// Envoy's time to the end of the request, which an unfinished upload lacks.
+    RequestTime,
+    /// The name that the caller sent in its TLS handshake.
+    ServerName,
     /// The type of the response's body.
     ContentType,
     /// The service that the proxy chose.
@@ -158,7 +164,9 @@ impl Role {
             Self::Upstream | Self::Router | Self::Host => Topic::Service,
             Self::Instance => Topic::Instance,
             Self::HeaderTime | Self::ConnectTime | Self::UpstreamTime | Self::Total => Topic::Duration,
-            Self::Request | Self::ContentType => return None,
+            Self::Request | Self::RequestBytes | Self::RequestTime | Self::ServerName | Self::ContentType => {
+                return None;
+            }
         })
     }
 }

@@ -207,11 +207,19 @@ const TEXTS: [(&[&str], &str, Syntax, &[&str]); 10] = [
         &["istio", "envoy"],
         "Istio",
         Syntax::Envoy,
-        &[concat!(
-            r#"%PREFIX%[%START_TIME%] "%REQUEST_LINE%" %RESPONSE_CODE% %RESPONSE_FLAGS% %DETAILS% "%FAILURE_REASON%" "#,
-            r#"%BYTES_RECEIVED% %BYTES_SENT% %DURATION% %RESP(X-ENVOY-UPSTREAM-SERVICE-TIME)% "%FORWARDED_FOR%" "#,
-            r#""%USER_AGENT%" "%REQUEST_ID%" "%REQ(:AUTHORITY)%" "%UPSTREAM_HOST%" %UPSTREAM_CLUSTER%"#,
-        )],
+        &[
+            concat!(
+                r#"%PREFIX%[%START_TIME%] "%REQUEST_LINE%" %RESPONSE_CODE% %RESPONSE_FLAGS% %DETAILS% "%FAILURE_REASON%" "#,
+                r#"%BYTES_RECEIVED% %BYTES_SENT% %DURATION% %RESP(X-ENVOY-UPSTREAM-SERVICE-TIME)% "%FORWARDED_FOR%" "#,
+                r#""%USER_AGENT%" "%REQUEST_ID%" "%REQ(:AUTHORITY)%" "%UPSTREAM_HOST%" %UPSTREAM_CLUSTER%"#,
+                " %ADDRESS% %ADDRESS% %ADDRESS% %REQUESTED_SERVER_NAME%",
+            ),
+            concat!(
+                r#"%PREFIX%[%START_TIME%] "%REQUEST_LINE%" %RESPONSE_CODE% %RESPONSE_FLAGS% %DETAILS% "%FAILURE_REASON%" "#,
+                r#"%BYTES_RECEIVED% %BYTES_SENT% %DURATION% %RESP(X-ENVOY-UPSTREAM-SERVICE-TIME)% "%FORWARDED_FOR%" "#,
+                r#""%USER_AGENT%" "%REQUEST_ID%" "%REQ(:AUTHORITY)%" "%UPSTREAM_HOST%" %UPSTREAM_CLUSTER%"#,
+            ),
+        ],
     ),
     (
         &["envoy"],
@@ -231,6 +239,7 @@ const TEXTS: [(&[&str], &str, Syntax, &[&str]); 10] = [
         "HAProxy HTTP",
         Syntax::HaProxy,
         &[
+            r#"%ci[%tr] %ft %b/%s %TR/%Tw/%Tc/%Tr/%Ta %ST %B %CC %CS %tsc %queues"%r""#,
             "%ci[%tr] %ft %b/%s %TR/%Tw/%Tc/%Tr/%Ta %ST %B %CC %CS %tsc",
             "%ci[%tr] %ft %b/%s %TR/%Tw/%Tc/%Tr/%Ta %ST",
             r#"%ci[%trg] "%r" %ST %B "" "" %cp %ms "%ft" "%b" "%s" %TR %Tw %Tc %Tr %Ta %tsc"#,
@@ -251,6 +260,10 @@ const TEXTS: [(&[&str], &str, Syntax, &[&str]); 10] = [
                 r#"$client[$time_local] "$request" $status $body_bytes_sent "$http_referer" "$http_user_agent" "#,
                 "$request_length $request_time [$proxy_upstream_name] ",
                 "$upstream_addr $upstream_response_length $upstream_response_time $upstream_status",
+            ),
+            concat!(
+                r#"$client - [$the_real_ip] $user[$time_local] "$request" $status $body_bytes_sent "$http_referer" "#,
+                r#""$http_user_agent" $request_length $request_time [$proxy_upstream_name]"#,
             ),
         ],
     ),
@@ -295,13 +308,13 @@ const TEXTS: [(&[&str], &str, Syntax, &[&str]); 10] = [
         &[
             concat!(
                 "$type $time $elb $client $target_address $request_processing_time $target_processing_time ",
-                "$response_processing_time $elb_status_code $target_status_code $request_length $bytes_sent ",
+                "$response_processing_time $elb_status_code $target_status_code $received_bytes $bytes_sent ",
                 r#""$request" "$user_agent" $ssl_cipher $ssl_protocol $target_group_arn "$trace_id" "$domain_name" "#,
                 r#""$chosen_cert_arn" $matched_rule_priority $request_creation_time"#,
             ),
             concat!(
                 "$type $time $elb $client $target_address $request_processing_time $target_processing_time ",
-                "$response_processing_time $elb_status_code $target_status_code $request_length $bytes_sent ",
+                "$response_processing_time $elb_status_code $target_status_code $received_bytes $bytes_sent ",
                 r#""$request" "$user_agent" $ssl_cipher $ssl_protocol $target_group_arn "$trace_id""#,
             ),
         ],

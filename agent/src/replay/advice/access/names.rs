@@ -22,10 +22,10 @@ pub(super) fn fields(table: &[Names]) -> Vec<Field> {
 pub(super) fn shape(written: &str) -> Option<Shape> {
     Some(match written {
         "$body_bytes_sent" | "$bytes_sent" | "$request_length" | "$RequestCount" => Shape::Integer,
-        "%BYTES_RECEIVED%" | "%BYTES_SENT%" | "%TR" | "%Tw" | "%B" | "%cp" => Shape::Integer,
+        "%BYTES_SENT%" | "%TR" | "%Tw" | "%B" | "%cp" => Shape::Integer,
         "$upstream_response_length" | "$upstream_connect_time" => Shape::Numbers,
         "$request_processing_time" | "$response_processing_time" => Shape::Numbers,
-        "%ft" | "%CC" | "%CS" => Shape::Word,
+        "%ft" | "%CC" | "%CS" | "%ADDRESS%" => Shape::Word,
         "$virtual_host" => Shape::VirtualHost,
         "$client_address" => Shape::IpAddress,
         _ => return None,
@@ -55,6 +55,8 @@ pub(super) const COMMON: &[Names] = &[
     named(Role::Flags, &["response_flags"]),
     named(Role::Termination, &["termination_state"]),
     named(Role::Request, &["request", "request_method", "method"]),
+    named(Role::RequestBytes, &["bytes_received", "received_bytes", "RequestContentSize"]),
+    named(Role::ServerName, &["requested_server_name"]),
     named(Role::ContentType, &["sent_http_content_type", "upstream_http_content_type", "downstream_Content-Type"]),
     named(Role::Upstream, &["service", "upstream_cluster", "upstream_name", "proxy_alternative_upstream_name"]),
     named(Role::Upstream, &["proxy_upstream_name", PROXY_HOST, "backend_name", "backend", "ServiceName"]),
@@ -75,13 +77,15 @@ pub(super) const COMMON: &[Names] = &[
 ];
 
 /// The keys of Envoy's and Istio's JSON whose unit only Envoy defines.
-pub(super) const ENVOY_JSON: &[Names] = &[Names(Role::Total, Unit::Millis, &["duration"])];
+pub(super) const ENVOY_JSON: &[Names] =
+    &[Names(Role::Total, Unit::Millis, &["duration"]), named(Role::RequestTime, &["request_duration"])];
 
 /// The same for Traefik.
 pub(super) const TRAEFIK_JSON: &[Names] = &[Names(Role::Total, Unit::Nanos, &["Duration"])];
 
 pub(super) const CADDY_JSON: &[Names] = &[
     named(Role::Host, &["request.host"]),
+    named(Role::RequestBytes, &["bytes_read"]),
     named(Role::Grpc, &["resp_headers.Grpc-Status"]),
     named(Role::ContentType, &["resp_headers.Content-Type"]),
     Names(Role::Total, Unit::Seconds, &["duration"]),
@@ -94,6 +98,9 @@ pub(super) const ENVOY: &[Names] = &[
     named(Role::Grpc, &["GRPC_STATUS_NUMBER", "GRPC_STATUS"]),
     named(Role::Flags, &["RESPONSE_FLAGS"]),
     named(Role::Request, &["REQUEST_LINE", "REQ(:METHOD)"]),
+    named(Role::RequestBytes, &["BYTES_RECEIVED"]),
+    named(Role::RequestTime, &["REQUEST_DURATION"]),
+    named(Role::ServerName, &["REQUESTED_SERVER_NAME"]),
     named(Role::Upstream, &["UPSTREAM_CLUSTER", "UPSTREAM_CLUSTER_RAW"]),
     named(Role::Host, &["REQ(:AUTHORITY)"]),
     named(Role::Instance, &["UPSTREAM_HOST"]),
@@ -105,6 +112,7 @@ pub(super) const HAPROXY: &[Names] = &[
     named(Role::Start, &["tr", "trg", "trl", "t", "T", "Tl"]),
     named(Role::Status, &["ST"]),
     named(Role::Termination, &["tsc", "ts"]),
+    named(Role::Request, &["r", "HM"]),
     named(Role::Upstream, &["b"]),
     named(Role::Instance, &["s"]),
     Names(Role::HeaderTime, Unit::Millis, &["Tr"]),

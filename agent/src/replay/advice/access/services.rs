@@ -10,6 +10,7 @@ use super::{InstanceAttempt, Logged, ServiceCalls};
 use crate::core::name::ServiceName;
 use crate::proxies::attempt::Attempt;
 use crate::proxies::log_batch::unescaped;
+use crate::proxies::uploads::RequestSizes;
 
 #[derive(Debug, Default)]
 pub(super) struct Services {
@@ -29,6 +30,7 @@ struct Collected {
     has_fractions: bool,
     /// Calls without a duration whose callers left.
     untimed_left: u64,
+    sizes: RequestSizes,
 }
 
 impl Services {
@@ -36,12 +38,12 @@ impl Services {
         if let (Some(Role::Upstream), Some(router)) = (entry.named_by, entry.router)
             && !self.by_router.contains_key(router)
             && self.by_router.len() < SERVICES_MAX
-            && ServiceName::parse(router).and(ServiceName::parse(entry.service)).is_ok()
+            && ServiceName::parse(router).and(ServiceName::parse(&entry.service)).is_ok()
         {
-            self.by_router.insert(router.to_owned(), entry.service.to_owned());
+            self.by_router.insert(router.to_owned(), entry.service.to_string());
         }
-        let routed = self.by_router.get(entry.service).filter(|_| entry.named_by == Some(Role::Router));
-        let name = routed.map_or(entry.service, String::as_str);
+        let routed = self.by_router.get(&*entry.service).filter(|_| entry.named_by == Some(Role::Router));
+        let name = routed.map_or(&*entry.service, String::as_str);
         if let Some(service) = self.by_name.get_mut(name) {
             service.add(entry);
             return;
@@ -90,14 +92,20 @@ impl Collected {
             // Both fit: the second only groups calls, and there are at most ten million.
             self.seconds.push(((entry.logged_ms / 1_000) as u32, self.calls.calls.len() as u32));
         }
-        self.untimed_left += u64::from(entry.attempt == Attempt::CallerLeft && entry.took_ms.is_none());
+        let mut attempt = entry.attempt;
+        match (attempt, entry.request_bytes) {
+            (Attempt::Http(200..) | Attempt::Grpc(_), Some(bytes)) => self.sizes.record_answered(bytes),
+            (Attempt::CallerLeft, Some(bytes)) if self.sizes.is_upload(bytes) => attempt = Attempt::UploadCancelled,
+            _ => {}
+        }
+        self.untimed_left += u64::from(attempt == Attempt::CallerLeft && entry.took_ms.is_none());
         let mut retries = None;
         if !entry.retries.is_empty() {
             let attempts = entry.retries.iter().map(|(instance, attempt)| self.attempt(*instance, *attempt)).collect();
             self.calls.retries.push(attempts);
             retries = NonZeroU32::new(self.calls.retries.len() as u32);
         }
-        let last = self.attempt(entry.instance, entry.attempt);
+        let last = self.attempt(entry.instance, attempt);
         self.calls.calls.push(Logged { began_ms: entry.began_ms, took_ms: entry.took_ms.unwrap_or(0), last, retries });
     }
 

@@ -34,7 +34,8 @@ impl Shape {
             Role::Status | Role::AlbStatus | Role::TraefikStatus => Self::Status,
             Role::Flags | Role::Termination => Self::Letters,
             Role::Request | Role::ContentType => Self::Text,
-            Role::Grpc | Role::Upstream | Role::Router | Role::Host => Self::Word,
+            Role::RequestBytes | Role::RequestTime => Self::Integer,
+            Role::Grpc | Role::ServerName | Role::Upstream | Role::Router | Role::Host => Self::Word,
             Role::Instance => Self::Words,
             Role::UpstreamStatus | Role::HeaderTime | Role::ConnectTime | Role::UpstreamTime | Role::Total => {
                 Self::Numbers

@@ -8,7 +8,7 @@ mod wrappers;
 use proptest::prelude::*;
 
 use super::*;
-use crate::proxies::attempt::Attempt::{CallerLeft, ConnectFailed, Connected, Grpc, Http, TimedOut};
+use crate::proxies::attempt::Attempt::{CallerLeft, ConnectFailed, Connected, Grpc, Http, TimedOut, UploadCancelled};
 
 /// 2026-04-22T10:00:00Z.
 const TEN: u64 = 1_776_852_000_000;
@@ -130,6 +130,13 @@ fn ingress_nginx_lists_attempts_and_has_none_without_endpoints() {
     check_skipped(&line(308, "[pay-80] [] - - - -"), "answered by the proxy");
     check_skipped(&line(503, "[-] [] - - - -"), "answered by the proxy");
 
+    for client in ["10.0.0.9 - [10.0.0.9]", "2001:db8::1234 - [2001:db8::1234]", "10.0.0.9 - [192.0.2.1, 10.0.0.9]"] {
+        let older = |rest| line(500, rest).replace("10.0.0.9", client);
+        check(&older("[pay-80] 10.0.0.5:80 2 0.090 500"), "pay-80/10.0.0.5:80", -100, 90, Http(500));
+        check(&older("[pay-80] [fd00::5]:80 2 0.090 500"), "pay-80/[fd00::5]:80", -100, 90, Http(500));
+        check(&older("[pay-80]"), "pay-80", -100, 100, Http(500));
+    }
+
     let retried = line(200, "[pay-80] [] 10.0.0.5:80, 10.0.0.6:80 0, 2 0.070, 0.030 504, 200");
     check(&retried, "pay-80/10.0.0.6:80", -30, 30, Http(200));
     assert_eq!(*read(&retried).services[0].retries[0], [InstanceAttempt { attempt: TimedOut, instance: Some(0) }]);
@@ -144,6 +151,10 @@ fn haproxy_is_read_by_its_termination_state() {
     check(&http("pay/a 0/0/0/-1/1001 504 198 - - sH--"), "pay/a", 655, 1_001, TimedOut);
     check(&http("pay/a 0/0/0/-1/302 400 206 - - CH--"), "pay/a", 655, 302, CallerLeft);
     check(&http("pay/<NOSRV> 0/-1/-1/-1/0 503 217 - - SC--"), "pay", 655, 0, ConnectFailed);
+    let upload = |end: &str| http(&format!("pay/a 0/0/0/-1/900 -1 0 - - {end}")).replace("GET", "PUT");
+    check(&upload("CD--"), "pay/a", 655, 900, UploadCancelled);
+    check(&upload("sD--"), "pay/a", 655, 900, TimedOut);
+    check(&upload("CD--").replace("PUT", "GET"), "pay/a", 655, 900, CallerLeft);
     check_skipped(&http("web/<NOSRV> 0/-1/-1/-1/0 503 66 - - LR--"), "answered by the proxy");
     check(&line("db/a 1/2/60000 1400 --"), "db/a", 655, 2, Connected);
     check(&line("db/a 1/2/60000 0 sD"), "db/a", 655, 2, Connected);
@@ -160,6 +171,11 @@ fn envoy_and_istio_are_read_by_their_flags() {
     check(&line("101 UC 0 0 702 -", host), name, 310, 0, Http(101));
     check(&line("504 UT 0 24 1003 -", host), name, 310, 1_003, TimedOut);
     check(&line("0 DC 0 0 300 -", host), name, 310, 300, CallerLeft);
+    check(&line("0 DC 90000 0 300 -", host), name, 310, 300, UploadCancelled);
+    check(&line("408 SI 1000 14 300 -", host), name, 310, 300, UploadCancelled);
+    check(&line("408 SI 5403533 14 300 -", host), name, 310, 300, TimedOut);
+    let hang = read(&[line("200 - 9000 9 5 5", host), line("0 DC 9000 0 300 -", host)].join("\n"));
+    assert_eq!(hang.services[0].calls[1].last.attempt, CallerLeft, "the request has the usual size");
     check(&line("503 UH 0 19 0 -", r#""-""#), "pay.example", 310, 0, Http(503));
     check_skipped(&line("503 - 0 0 0 -", r#""-""#), "answered by the proxy");
     check_skipped(&line("400 DPE 0 11 0 -", r#""-""#), "answered by the proxy");
@@ -183,6 +199,21 @@ fn envoy_and_istio_are_read_by_their_flags() {
     let json = r#"{"start_time":"2026-04-22T10:00:00.250Z","response_code":200,"response_flags":"-","duration":9,"grpc_status":"Unavailable","upstream_service_time":null,"upstream_cluster":"pay","upstream_host":"10.0.0.5:80"}"#;
     check(json, "pay/10.0.0.5:80", 250, 9, Grpc(14));
     assert!(!read(json).summary.to_string().contains("assumed"));
+}
+
+#[test]
+fn inbound_services_of_istio_are_named_by_their_host() {
+    let text = r#"[2026-04-22T10:00:00.000Z] "GET / HTTP/1.1" 200 - via_upstream - "-" 0 2 5 5 "-" "curl" "id" "HOST" "10.0.0.5:80" inbound|80|| 127.0.0.6:4000 10.0.0.5:80 10.0.0.9:4000 SNI default"#;
+    let json = r#"{"start_time":"2026-04-22T10:00:00.000Z","response_code":200,"duration":5,"authority":"HOST","upstream_host":"10.0.0.5:80","upstream_cluster":"inbound|80||","requested_server_name":"SNI"}"#;
+    for (authority, server_name, host) in [
+        ("shop.example", "outbound_.80_.v1_.pay.shop.svc", "pay.shop.svc"),
+        ("pay:80", "-", "pay"),
+        ("10.0.0.5:80", "-", ""),
+    ] {
+        for line in [text, json].map(|line| line.replace("HOST", authority).replace("SNI", server_name)) {
+            check(&line, &format!("inbound|80||{host}/10.0.0.5:80"), 0, 5, Http(200));
+        }
+    }
 }
 
 #[test]
