@@ -173,6 +173,12 @@ pub(crate) fn changed(config: &str, old: &str, new: &str) -> String {
     config.replace(old, new)
 }
 
+/// Returns the text from the start of `from` up to the next `to`.
+pub(crate) fn between<'a>(text: &'a str, from: &str, to: &str) -> &'a str {
+    let rest = &text[text.find(from).expect(from)..];
+    &rest[..rest.find(to).expect(to)]
+}
+
 /// The first block of code in a page.
 pub(crate) fn printed(page: &str) -> String {
     let text = std::fs::read_to_string(root().join("agent/docs").join(page)).expect("there is such a page");

@@ -1,4 +1,4 @@
-//! The proxy configurations that release acdfae3 printed keep working.
+//! The proxy configurations that earlier releases printed keep working.
 
 use breaker_tests::harness::wait_for;
 
@@ -12,6 +12,14 @@ use super::nginx::nginx_with;
 fn nginx_with_auth_request() {
     let ground = Ground::start(|places| nginx_with(places, include_str!("../../../data/acdfae3/nginx.conf")));
     a_service_is_refused_until_probes_succeed(&ground, 503);
+}
+
+#[test]
+#[ignore = "needs nginx"]
+fn nginx_with_an_upstream_without_servers() {
+    // Without retries, each call reaches the service once.
+    let config = include_str!("../../../data/bae63d9/nginx.conf").replace(" http_500;", ";");
+    a_service_is_refused_until_probes_succeed(&Ground::start(|places| nginx_with(places, &config)), 503);
 }
 
 #[test]

@@ -10,9 +10,10 @@ use std::process::{Child, Command};
 use breaker_tests::harness::{Ended, Folder, free_address, wait_for};
 
 use super::envoy::envoy_with;
-use super::ground::{Ground, ProxyAddresses, changed, end, exchange, printed};
+use super::ground::{Ground, ProxyAddresses, between, changed, end, exchange, printed};
 use super::haproxy::haproxy_with;
 use super::nginx::nginx_with;
+use super::unguarded::{unguarded_envoy, unguarded_haproxy, unguarded_nginx};
 
 #[test]
 #[ignore = "needs nginx and openssl"]
@@ -24,7 +25,7 @@ fn an_nginx_site_is_unchanged() {
     let page = printed("nginx.md");
     let guard = between(&page, "        set $breaker_service payments;", "\n\n");
     // The page says to delete this line if the site has error pages.
-    let refusal = between(guard, "            error_page 502 =503", "\n");
+    let refusal = between(guard, "            error_page 500 502 =503", "\n");
     let (page, guard) = (changed(&page, refusal, ""), changed(guard, refusal, ""));
     let proxy = "proxy_pass https://payments;";
     let site = format!(
@@ -51,7 +52,7 @@ fn an_nginx_site_is_unchanged() {
     );
     let config = changed(&changed(&page, "listen 80;", &site), "proxy_pass http://payments;", proxy);
     let config = changed(&config, between(&config, "    server 10.0.0.6", "}"), "server 10.0.0.6:8080 backup;\n");
-    let plain: String = config.lines().filter(|line| !line.ends_with("#b")).flat_map(|line| [line, "\n"]).collect();
+    let plain = unguarded_nginx(&config);
     let with_cache = |places: &ProxyAddresses, config: &str| {
         nginx_with(places, &format!("proxy_cache_path {}/cache keys_zone=site:1m;\n{config}", places.folder.display()))
     };
@@ -86,11 +87,7 @@ fn a_haproxy_site_is_unchanged() {
     let config = changed(&config, "10.0.0.6:8080 agent-send", "10.0.0.6:8080 backup agent-send");
     let config =
         format!("{config}\nuserlist users\n user ann insecure-password secret\ncache site\n total-max-size 1\n");
-    let plain = changed(&config, between(&config, "backend breakerd", "userlist"), "");
-    let plain =
-        plain.lines().filter(|line| !line.contains("txn.")).map(|line| line.split(" agent-").next().unwrap_or(line));
-    let ground =
-        application.compare(haproxy_with, &plain.flat_map(|line| [line, "\n"]).collect::<String>(), &config, 8);
+    let ground = application.compare(haproxy_with, &unguarded_haproxy(&config), &config, 8);
     assert_refused(&ground, "503", "sorry");
 }
 
@@ -137,14 +134,7 @@ fn an_envoy_site_is_unchanged() {
     let config = changed(&changed(&printed("envoy.md"), "routes: [", &routes), "http_filters:", &filters);
     let config = changed(&config, "  clusters:\n  - name: payments\n", &clusters);
     let config = changed(&config, standby, &format!("      - priority: 1\n        lb_endpoints:\n{standby}"));
-    let additions = [
-        ("node:", "static_resources:"),
-        ("          - name: breakerd  ", "          - name: envoy.filters.http.router"),
-        ("              upstream_log_options:", "  clusters:"),
-        ("    health_checks:", "  - name: breakerd\n    load_assignment"),
-    ];
-    let plain =
-        additions.iter().fold(config.clone(), |plain, (from, to)| changed(&plain, between(&plain, from, to), ""));
+    let plain = unguarded_envoy(&config);
     // Both requests of the internal redirect count. The cache filter's own request does not pass the router.
     let mut ground = application.compare(envoy_with, &plain, &config, 8);
     assert_refused(&ground, "429", "sorry");
@@ -280,12 +270,6 @@ fn assert_refused(ground: &Ground, status: &str, page: &str) {
 
 fn get(ground: &Ground, path: &str) -> String {
     exchange(ground.address, &format!("GET {path}"), &[LOGIN], "")
-}
-
-/// Returns the text from the start of `from` up to the next `to`.
-fn between<'a>(text: &'a str, from: &str, to: &str) -> &'a str {
-    let rest = &text[text.find(from).expect(from)..];
-    &rest[..rest.find(to).expect(to)]
 }
 
 /// `ann:secret`

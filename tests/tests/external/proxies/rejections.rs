@@ -1,0 +1,117 @@
+//! An nginx site keeps its caches, headers, standbys and gRPC streams while a service is open.
+
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpListener};
+use std::thread::spawn;
+
+use breaker_tests::harness::{free_address, wait_for};
+
+use super::ground::{Ground, between, changed, exchange, printed, status_of};
+use super::nginx::nginx_with;
+
+const CACHING: [&str; 4] = ["proxy", "fastcgi", "uwsgi", "scgi"];
+
+/// The marked lines of a location that uses `PROTOCOL_pass`.
+fn guard(protocol: &str) -> String {
+    let lines = between(&printed("nginx.md"), "set $breaker_service payments;", "\n\n").to_owned() + "\n";
+    changed(&lines, "proxy_pass http://", &pass(protocol))
+}
+
+fn pass(protocol: &str) -> String {
+    format!("{protocol}_pass {}", if protocol == "proxy" { "http://" } else { "" })
+}
+
+fn start(site: &str) -> Ground {
+    Ground::start(|places| {
+        let folder = places.folder.display();
+        let caches = CACHING.map(|name| format!("{name}_cache_path {folder}/{name}-cache keys_zone={name}:1m;\n"));
+        nginx_with(
+            places,
+            &(caches.concat() + &changed(&printed("nginx.md"), "listen 80;", &format!("listen 80; {site}"))),
+        )
+    })
+}
+
+fn force(ground: &Ground, verb: &str, status: u16) {
+    ground.agent.ctl(&[verb, "payments"]).well();
+    wait_for(verb, || (0..20).all(|_| ground.call().status == status).then_some(()));
+}
+
+/// Starts an application that answers every request with 200.
+fn application(protocol: &str) -> SocketAddr {
+    let response: &[u8] = match protocol {
+        // A record of output, and one that ends the request.
+        "fastcgi" => b"\x01\x06\0\x01\0\x16\0\0Status: 200 OK\r\n\r\npage\x01\x03\0\x01\0\x08\0\0\0\0\0\0\0\0\0\0",
+        _ => b"HTTP/1.0 200 OK\r\n\r\npage",
+    };
+    let address = free_address();
+    let listener = TcpListener::bind(address).expect("the address is free");
+    spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let sent = stream.read_exact(&mut [0]).and_then(|()| stream.write_all(response));
+            sent.and_then(|()| stream.shutdown(Shutdown::Write))
+                .and_then(|()| io::copy(&mut stream, &mut io::sink()))
+                .ok();
+        }
+    });
+    address
+}
+
+#[test]
+#[ignore = "needs nginx"]
+fn nginx_serves_its_caches_and_stores_no_rejection() {
+    let locations = CACHING.map(|name| {
+        let cached = format!("{} {name}_cache {name}; {}{};", guard(name), pass(name), application(name));
+        format!(
+            "{name}_cache_key $uri; {name}_cache_valid any 10m;
+            location /{name} {{ {cached} }}
+            location /{name}/stale {{ {cached} {name}_cache_valid 1s; {name}_cache_use_stale error; }}"
+        )
+    });
+    let headers = "add_header X-Site shop always; add_header X-Cache $upstream_cache_status;";
+    let ground = start(&(locations.concat() + headers));
+    let assert_all = |page: &str, status| {
+        CACHING.map(|name| {
+            let response = exchange(ground.address, &format!("GET /{name}/{page}"), &[], "");
+            assert!(
+                status_of(&response) == Some(status) && response.contains("X-Site: shop"),
+                "{name}/{page}: {response}"
+            );
+            response
+        })
+    };
+    assert_all("hit", 200);
+    assert_all("stale", 200);
+    force(&ground, "force-open", 503);
+    assert_all("hit", 200);
+    assert_all("miss", 503);
+    wait_for("stale pages", || assert_all("stale", 200).iter().all(|page| page.contains("STALE")).then_some(()));
+    force(&ground, "force-close", 200);
+    assert_all("miss", 200);
+}
+
+#[test]
+#[ignore = "needs nginx"]
+fn nginx_rejects_a_grpc_request_before_its_body_ends() {
+    let ground = start(&format!("location /chat {{ {} grpc_pass payments; lingering_close off; }}", guard("grpc")));
+    force(&ground, "force-open", 503);
+    assert_eq!(status_of(&exchange(ground.address, "POST /chat", &["Transfer-Encoding: chunked"], "")), Some(503));
+}
+
+#[test]
+#[ignore = "needs nginx"]
+fn nginx_counts_a_rejection_that_a_guarded_standby_serves() {
+    let lines = guard("proxy");
+    let primary = changed(&lines, between(&lines, "error_page", "\n"), "").replace("payments", "primary");
+    let ground = start(&format!(
+        "location /pair {{ {primary} error_page 502 = @standby; proxy_pass http://{}; }}
+        location @standby {{ {lines} proxy_pass http://payments; }}",
+        application("proxy")
+    ));
+    ground.agent.ctl(&["force-open", "primary"]).well();
+    for _ in 0..5 {
+        wait_for("the standby", || exchange(ground.address, "GET /pair", &[], "").ends_with("well\n").then_some(()));
+    }
+    wait_for("each rejection to count", || (ground.agent.service("primary").rejected == 5).then_some(()));
+    ground.wait_told();
+}
