@@ -92,10 +92,16 @@ impl Agent {
         Self { connections, peer: SealedTransport::new(Arc::new(wire), None, [2; 32], Arc::default()), heartbeat: 0 }
     }
 
-    /// Sends frames on a new connection of root, and reads the answers for a moment.
-    pub async fn request(&self, frames: &[u8]) {
-        let (mut client, server) = tokio::io::duplex(1 << 20);
+    /// Opens a connection as root.
+    pub fn connect(&self) -> DuplexStream {
+        let (client, server) = tokio::io::duplex(1 << 20);
         self.connections.send(server).unwrap();
+        client
+    }
+
+    /// Sends frames on a new connection, and reads the answers for a moment.
+    pub async fn request(&self, frames: &[u8]) {
+        let mut client = self.connect();
         client.write_all(&[&VERSIONS.to_hello(), frames].concat()).await.unwrap();
         let _ = timeout(STEP, client.read_to_end(&mut Vec::new())).await;
     }
