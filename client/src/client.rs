@@ -269,8 +269,14 @@ impl Client {
 
     /// Keeps an outcome until the agent next answers.
     pub(crate) fn report_later(&self, service: &str, call: CallReport) {
-        if matches!(call.outcome, Outcome::Ignored | Outcome::Cancelled) {
+        // An invalid name would have the whole batch refused.
+        if matches!((call.outcome, &call.kind), (Outcome::Ignored, None) | (Outcome::Cancelled, _))
+            || crate::name::fault(service).is_some()
+        {
             return;
+        }
+        if call.outcome == Outcome::Success && !self.liveness().is_live() {
+            self.tally().reports_lost.add(self.shared.backlog.drop_failures(service));
         }
         let added = self.shared.backlog.add(Instant::now(), service, call.fitting());
         self.tally().reports_lost.add(added.lost);

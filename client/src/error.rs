@@ -6,6 +6,7 @@
 pub(crate) mod cold_box;
 pub(crate) mod reasons;
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -70,6 +71,21 @@ pub enum CallError<E> {
     Timeout(Duration),
     /// The call returned an error.
     Failed(E),
+}
+
+impl<E: Into<Box<dyn std::error::Error + Send + Sync>>> CallError<E> {
+    /// Returns the call's own error unchanged, or else a `CallError<Infallible>`.
+    ///
+    /// [`CallError::Failed`] has no `source()`, because `E` need not be an error. Use this for code that searches the
+    /// sources, as tonic does for a status: `layer.layer(channel).map_err(CallError::boxed)`.
+    #[must_use]
+    pub fn boxed(self) -> Box<dyn std::error::Error + Send + Sync> {
+        match self {
+            Self::Rejected(rejected) => Box::new(CallError::<Infallible>::Rejected(rejected)),
+            Self::Timeout(limit) => Box::new(CallError::<Infallible>::Timeout(limit)),
+            Self::Failed(error) => error.into(),
+        }
+    }
 }
 
 impl<E: std::fmt::Display> std::fmt::Display for CallError<E> {

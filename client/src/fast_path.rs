@@ -14,6 +14,8 @@ pub(crate) mod page_call;
 pub(crate) mod pass;
 pub(crate) mod report_batcher;
 pub(crate) mod samples;
+#[cfg(any(feature = "reqwest", feature = "tower"))]
+pub(crate) mod streams;
 pub(crate) mod stripes;
 pub(crate) mod table;
 pub(crate) mod ticks;

@@ -53,6 +53,7 @@ mod earlier_names;
 pub mod encoding;
 mod error;
 mod fast_path;
+mod name;
 mod options;
 #[doc(hidden)]
 pub mod queries;

@@ -30,6 +30,9 @@ use crate::{Client, Connector, Options, blocking};
 
 /// Stands in for the agent, inside the test's process. Every change applies to the very next call. Clones share their
 /// breakers, which are all closed at first.
+///
+/// Like the agent, it does not guard a service with an invalid name: the permit is [`crate::Standing::Unguarded`], and
+/// says why. Its own methods panic on such a name.
 #[derive(Clone, Debug, Default)]
 pub struct FakeAgent(Arc<Mutex<Breakers>>);
 
@@ -134,10 +137,23 @@ impl FakeAgent {
 
 impl Breakers {
     fn of(&mut self, service: &str) -> &mut Breaker {
+        if let Some(failure) = invalid_name(service) {
+            panic!("{}", failure.text);
+        }
         self.services.entry(service.to_owned()).or_default()
     }
 
     fn answer(&mut self, request: Request) -> Response {
+        let invalid = match &request {
+            Request::Acquire { service, .. } | Request::Query { service } | Request::Fallback { service } => {
+                invalid_name(service)
+            }
+            Request::ReportBatch { entries } => entries.iter().find_map(|entry| invalid_name(&entry.service)),
+            _ => None,
+        };
+        if let Some(failure) = invalid {
+            return Response::Failed(failure);
+        }
         match request {
             Request::Acquire { service, timeout_us, .. } => self.acquire(service, timeout_us),
             Request::Report { permit, call } => {
@@ -215,6 +231,11 @@ impl Breaker {
         }
         self.outcomes.push(call.clone());
     }
+}
+
+fn invalid_name(service: &str) -> Option<Failure> {
+    let text = format!("{service:?} is not a valid service name: {}", crate::name::fault(service)?);
+    Some(Failure { code: FailureCode::InvalidName, text })
 }
 
 /// No call of a test goes unguarded because the machine is busy.

@@ -5,6 +5,7 @@
 
 #![expect(clippy::print_stdout, reason = "an example shows what it does")]
 
+use std::convert::Infallible;
 use std::error::Error;
 
 use breaker_client::layer::BreakerLayer;
@@ -15,7 +16,7 @@ use tonic::transport::{Endpoint, Server};
 use tonic::{Request, Status};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
-use tower::Layer;
+use tower::{Layer, ServiceExt};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -29,11 +30,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     // services that several hosts offer.
     let breaker = BreakerLayer::by_host(Client::connect_default());
     let channel = Endpoint::from_shared(format!("http://{address}"))?.connect_lazy();
-    let mut client = HealthClient::new(breaker.layer(channel));
+    // tonic derives a status from the channel's own error, so pass that on unwrapped.
+    let mut client = HealthClient::new(breaker.layer(channel).map_err(CallError::boxed));
     for call in 1.. {
         let answer = client.check(HealthCheckRequest::default()).await;
         let status = answer.expect_err("nothing is available");
-        let cause = status.source().and_then(|cause| cause.downcast_ref::<CallError<tonic::transport::Error>>());
+        let cause = status.source().and_then(|cause| cause.downcast_ref::<CallError<Infallible>>());
         if let Some(CallError::Rejected(refused)) = cause {
             println!("call {call}: {refused}");
             break;

@@ -2,17 +2,20 @@
 //!
 //! A server that dies mid-response has already sent a good status, and gRPC sends its status in the trailers. So a call
 //! that starts well ends when its body is read or breaks off. Dropping the body early is a success, unless the reader
-//! was waiting for more: then the call was abandoned.
+//! was waiting on a stalled body: then the call was abandoned. The latency is the time to the headers plus the time that
+//! reads have waited, so it leaves out what the caller does in between.
 //!
 //! A stream may never end, so it is a success once it is established: an upgrade or an event stream with its headers,
 //! and a gRPC call that is still open a second after its first message. During recovery, so is any body that is
 //! still open a second after its headers (see `watch`).
 
+use std::hash::BuildHasher;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use http::header::{ACCEPT, CONTENT_TYPE};
+use foldhash::fast::FixedState;
+use http::header::{ACCEPT, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
 use pin_project_lite::pin_project;
@@ -22,7 +25,8 @@ use tokio::time::{Instant, Sleep, sleep};
 use super::classify::{grpc_answer, grpc_status, is_grpc};
 use super::watch::{Watch, note_hang, watch};
 use crate::call::permit::HeldPermit;
-use crate::wire::{CallReport, Outcome};
+use crate::fast_path::streams::StreamKey;
+use crate::wire::{CallReport, Outcome, micros};
 
 pin_project! {
     /// Wraps a response body and reports the call when the body ends.
@@ -49,9 +53,13 @@ struct StreamingCall {
     is_resting: bool,
     /// Since when the reader has been waiting for more.
     waiting: Option<Instant>,
+    /// The time that earlier reads have waited.
+    waited: Duration,
+    /// The part of that time since the body began.
+    flowed: Duration,
     /// Expires when a gRPC call counts as an established stream.
     established: Option<Pin<Box<Sleep>>>,
-    /// The time to the headers of a gRPC call, which is its latency if it turns out to be a stream.
+    /// The time to the headers, if the call is timed.
     headers_us: Option<u64>,
     _watch: Option<Watch>,
 }
@@ -70,14 +78,16 @@ pub(crate) fn guard<B>(answer: Response<B>, report: CallReport, held: HeldPermit
     // A failure is final, and so is a gRPC status in the headers.
     let is_over = report.outcome != Outcome::Success || grpc_status(headers).is_some();
     let content = if is_grpc(headers) { BodyKind::Grpc } else { BodyKind::Plain };
-    let call = if is_over {
+    let is_empty = matches!(answer.status(), StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
+        || headers.get(CONTENT_LENGTH).is_some_and(|length| length == "0");
+    let call = if is_over || is_empty && content == BodyKind::Plain {
         held.report(report);
         None
     } else if answer.status() == StatusCode::SWITCHING_PROTOCOLS || is_stream_type(headers.get(CONTENT_TYPE)) {
         held.established(report);
         None
     } else {
-        let headers_us = if content == BodyKind::Grpc { held.so_far(Outcome::Success).duration_us } else { None };
+        let headers_us = held.so_far(Outcome::Success).duration_us;
         let (mut held, timer) = watch(held, Outcome::Success);
         held.set_resting(true);
         Some(StreamingCall {
@@ -86,6 +96,8 @@ pub(crate) fn guard<B>(answer: Response<B>, report: CallReport, held: HeldPermit
             has_begun: false,
             is_resting: true,
             waiting: None,
+            waited: Duration::ZERO,
+            flowed: Duration::ZERO,
             established: None,
             headers_us,
             _watch: timer,
@@ -144,6 +156,8 @@ impl<B: Body> GuardedBody<B> {
                 return frame;
             }
             Poll::Ready(None) => Some(call.at_end(None)),
+            // The timer ran out while the caller was not reading.
+            Poll::Ready(Some(Err(error))) if is_timeout(error) && call.waiting.is_none() => Some(call.served()),
             Poll::Ready(Some(Err(error))) if is_timeout(error) => Some(CallReport::of(Outcome::Timeout)),
             Poll::Ready(Some(Err(_))) => Some(CallReport::failure(BROKEN_OFF)),
             Poll::Ready(Some(Ok(frame))) if frame.is_trailers() => Some(call.at_end(frame.trailers_ref())),
@@ -153,8 +167,14 @@ impl<B: Body> GuardedBody<B> {
             }
             Poll::Ready(Some(Ok(_))) => None,
         };
+        let wait = call.waiting.map_or(Duration::ZERO, |since| since.elapsed());
+        call.waited += wait;
+        if call.has_begun {
+            call.flowed += wait;
+        }
         if let Some(report) = report {
-            call.end(report);
+            let duration_us = report.duration_us.or(call.headers_us.map(|us| us.saturating_add(micros(call.waited))));
+            call.end(CallReport { duration_us, ..report });
         }
         (call.has_begun, call.waiting) = (true, None);
         frame
@@ -181,6 +201,16 @@ impl<B: Body> Body for GuardedBody<B> {
 /// Whether a request asks for a stream.
 pub(crate) fn accepts_stream(headers: &HeaderMap) -> bool {
     is_stream_type(headers.get(ACCEPT))
+}
+
+/// Returns the key under which a stream's responses are remembered.
+pub(crate) fn stream_key(headers: &HeaderMap, path: &str) -> StreamKey {
+    if is_grpc(headers) { FixedState::default().hash_one(path) } else { 0 }
+}
+
+/// Whether a transfer that has made progress for `flowed` is only between two chunks after this `silence`.
+pub(crate) fn is_flowing(flowed: Duration, silence: Duration) -> bool {
+    silence < flowed.min(STALLED_AFTER)
 }
 
 /// Whether a media type is used for open-ended streams.
@@ -249,7 +279,8 @@ impl StreamingCall {
 impl Drop for StreamingCall {
     fn drop(&mut self) {
         let Some(held) = &self.held else { return };
-        let given_up = self.hung_for().filter(|time| held.entry().was_abandoned(*time));
+        let given_up =
+            self.hung_for().filter(|time| !is_flowing(self.flowed, *time) && held.entry().was_abandoned(*time));
         self.end(given_up.map_or_else(|| self.served(), |time| CallReport::of(Outcome::Abandoned).took(time)));
     }
 }
@@ -258,6 +289,9 @@ const STREAM_TYPES: [&str; 3] = ["text/event-stream", "application/x-ndjson", "m
 
 /// The status of a unary gRPC call follows its message at once.
 const ESTABLISHED_AFTER: Duration = Duration::from_secs(1);
+
+/// A transfer that is silent for this long has stalled, however long it ran before.
+const STALLED_AFTER: Duration = Duration::from_secs(1);
 
 /// The failure kind of a truncated response.
 const BROKEN_OFF: &str = "connection_closed";

@@ -9,6 +9,7 @@ use std::io;
 
 use rustix::io::Errno;
 
+use super::database::{NO_ROWS, WRONG_TYPE, ignored};
 use crate::error::{CallTimedOut, Rejected};
 use crate::wire::{CallReport, Outcome};
 
@@ -40,13 +41,21 @@ pub fn is_own_fault(error: &(dyn Error + 'static)) -> bool {
 impl CallReport {
     /// Classifies an error by its chain of sources. For an application's own `classify`.
     ///
-    /// Another breaker's rejection means that the call was not made. A timeout is a timeout, and with the feature
+    /// Another breaker's rejection means that the call was not made, and so does an error of the caller's own request
+    /// body. A request that hyper or reqwest refuses to send is ignored, as is a query of tokio-postgres or sqlx that
+    /// finds no row or uses a wrong type. A timeout is a timeout, and with the feature
     /// `reqwest`, an error for an HTTP status counts as that status. Any other error is a failure of this `kind`, marked
     /// as this host's fault if [`is_own_fault`] says so.
     #[must_use]
     pub fn of_error(error: &(dyn Error + 'static), kind: &str) -> Self {
-        if has_cause(error, &|cause| cause.is::<Rejected>()) {
+        if has_cause(error, &|cause| cause.is::<Rejected>() || begins_with(cause, &UPLOAD_FAILED)) {
             Self::of(Outcome::Cancelled)
+        } else if has_cause(error, &|cause| begins_with(cause, &NOT_SENT)) {
+            Self::of(Outcome::Ignored)
+        } else if has_cause(error, &|cause| begins_with(cause, &NO_ROWS)) {
+            ignored("no_rows".to_owned())
+        } else if has_cause(error, &|cause| begins_with(cause, &WRONG_TYPE)) {
+            ignored("db_misuse".to_owned())
         } else if let Some(status) = causes(error).find_map(carried_status) {
             Self::of_status(status)
         } else if is_own_fault(error) {
@@ -112,6 +121,11 @@ fn is_timeout(cause: &(dyn Error + 'static)) -> bool {
     }
 }
 
+fn begins_with(cause: &dyn Error, messages: &[&str]) -> bool {
+    let text = cause.to_string();
+    messages.iter().any(|message| text.starts_with(message))
+}
+
 /// Returns whether `holds` is true of the error or any of its sources.
 fn has_cause(error: &(dyn Error + 'static), holds: &dyn Fn(&(dyn Error + 'static)) -> bool) -> bool {
     causes(error).any(holds)
@@ -144,9 +158,22 @@ const OWN_FAULTS: [Errno; 7] = [
     Errno::NOBUFS,
 ];
 
-/// The timeout messages of tokio, tower, tonic, hyper and reqwest, whose error types are not available here.
-const LATE: [&str; 5] =
-    ["deadline has elapsed", "request timed out", "Timeout expired", "operation timed out", "keep-alive timed out"];
+/// The timeout messages of tokio, tower, tonic, hyper, reqwest and sqlx, whose error types are not available here.
+const LATE: [&str; 6] = [
+    "deadline has elapsed",
+    "request timed out",
+    "Timeout expired",
+    "operation timed out",
+    "keep-alive timed out",
+    "pool timed out while waiting for an open connection",
+];
+
+/// The messages of hyper and h2 for a request body that fails or is shorter than declared.
+const UPLOAD_FAILED: [&str; 3] =
+    ["error from user's Body stream", "user body write aborted", "stream error sent by user"];
+
+/// The messages of hyper and reqwest for an invalid request, and for a redirect that the caller's policy forbids.
+const NOT_SENT: [&str; 4] = ["client error (User", "invalid URL, ", "builder error", "error following redirect"];
 
 /// Bounds the search, in case an error is its own source.
 const CAUSES_MAX: usize = 16;
@@ -214,6 +241,12 @@ mod tests {
             assert!(is_of_a_request(&wrapped));
         }
         assert!(!is_of_a_request(&Wrapped("cache", Some(system(Errno::NOENT).into()))));
+    }
+
+    #[test]
+    fn a_query_without_a_row_is_ignored() {
+        let error = Wrapped("lookup", Some("query returned an unexpected number of rows".into()));
+        assert_eq!(CallReport::of_error(&error, "connect"), ignored("no_rows".to_owned()));
     }
 
     #[test]

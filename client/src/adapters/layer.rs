@@ -46,12 +46,15 @@ use tower_service::Service;
 use super::body;
 pub use super::body::GuardedBody;
 use super::classify::{Judged, KeyOf, http_answer, service_of};
+use super::upload::Upload;
+pub use super::upload::UploadBody;
 use super::watch::ExpectedStream;
 use crate::call::nesting::{self, Scope};
 use crate::call::permit::{HeldPermit, Permit};
 use crate::client::Client;
 use crate::deadline;
 use crate::error::{CallError, Rejected};
+use crate::fast_path::streams::StreamKey;
 use crate::wire::CallReport;
 
 /// Classifies the result of a call.
@@ -61,7 +64,7 @@ pub type ClassifyBy<T, E> = fn(&Result<T, E>) -> CallReport;
 pub struct BreakerLayer<R, T, E, O = AnyAnswer> {
     client: Client,
     key: KeyOf<R>,
-    is_stream: fn(&R) -> bool,
+    inspect: fn(&R) -> Streaming,
     classify: ClassifyBy<T, E>,
     over: PhantomData<fn() -> O>,
 }
@@ -70,6 +73,21 @@ pub struct BreakerLayer<R, T, E, O = AnyAnswer> {
 /// probe and gets no response within a second, its permit is returned, so that another call can probe.
 #[derive(Clone, Copy, Debug)]
 pub struct ExpectStream;
+
+/// Lets the layer follow a streamed request body, whose type it cannot change by itself. Waiting for the body's source
+/// then does not count against the service, nor does cancelling the call while data flows.
+pub fn watch_upload<B>(mut request: Request<B>) -> Request<UploadBody<B>> {
+    let upload = Upload::default();
+    request.extensions_mut().insert(upload.clone());
+    request.map(|body| upload.body(body))
+}
+
+/// Which directions of a call are known to be streamed.
+#[derive(Default)]
+struct Streaming {
+    request: Option<Upload>,
+    response: Option<StreamKey>,
+}
 
 /// Defines when an answered call ends.
 pub trait Over<T> {
@@ -113,7 +131,8 @@ impl<B> Over<Response<B>> for WholeAnswer {
     }
 }
 
-/// A service behind a breaker. Its error is [`CallError`], which carries [`Rejected::retry_after`].
+/// A service behind a breaker. Its error is [`CallError`], which carries [`Rejected::retry_after`]. For tonic, map it
+/// with [`CallError::boxed`].
 pub struct Guarded<S, R, T, E, O = AnyAnswer> {
     inner: S,
     layer: BreakerLayer<R, T, E, O>,
@@ -126,7 +145,7 @@ impl<R, T, E> BreakerLayer<R, T, E> {
         key: impl for<'r> Fn(&'r R) -> Cow<'r, str> + Send + Sync + 'static,
         classify: ClassifyBy<T, E>,
     ) -> Self {
-        Self { client, key: Arc::new(key), is_stream: |_| false, classify, over: PhantomData }
+        Self { client, key: Arc::new(key), inspect: |_| Streaming::default(), classify, over: PhantomData }
     }
 }
 
@@ -144,10 +163,13 @@ impl<B, A, E> BreakerLayer<Request<B>, Response<A>, E, WholeAnswer> {
             Ok(answer) => http_answer(answer.status(), answer.headers()),
             Err(error) => error.judge(),
         };
-        let is_stream = |request: &Request<B>| {
-            body::accepts_stream(request.headers()) || request.extensions().get::<ExpectStream>().is_some()
+        let inspect = |request: &Request<B>| {
+            let (headers, extensions) = (request.headers(), request.extensions());
+            let is_stream = body::accepts_stream(headers) || extensions.get::<ExpectStream>().is_some();
+            let response = is_stream.then(|| body::stream_key(headers, request.uri().path()));
+            Streaming { request: extensions.get().cloned(), response }
         };
-        Self { client, key: Arc::new(key), is_stream, classify, over: PhantomData }
+        Self { client, key: Arc::new(key), inspect, classify, over: PhantomData }
     }
 
     /// Creates an HTTP layer with one breaker per host and port. gRPC clients that name no host, such as tonic's, get
@@ -162,8 +184,8 @@ impl<B, A, E> BreakerLayer<Request<B>, Response<A>, E, WholeAnswer> {
 
 impl<R, T, E, O> Clone for BreakerLayer<R, T, E, O> {
     fn clone(&self) -> Self {
-        let Self { client, key, is_stream, classify, over } = self;
-        Self { client: client.clone(), key: Arc::clone(key), is_stream: *is_stream, classify: *classify, over: *over }
+        let Self { client, key, inspect, classify, over } = self;
+        Self { client: client.clone(), key: Arc::clone(key), inspect: *inspect, classify: *classify, over: *over }
     }
 }
 
@@ -193,13 +215,13 @@ impl<S: Service<R, Response = T, Error = E> + Clone, R, T, E, O: Over<T>> Servic
 
     #[inline]
     fn call(&mut self, request: R) -> Self::Future {
-        let BreakerLayer { client, key, is_stream, classify, over } = &self.layer;
-        let is_stream = is_stream(&request);
+        let BreakerLayer { client, key, inspect, classify, over } = &self.layer;
+        let streaming = inspect(&request);
         let state = match client.hold(&key(&request)) {
-            Ok(Ok(held)) => calling(held, &mut self.inner, request, is_stream),
+            Ok(Ok(held)) => calling(held, &mut self.inner, request, streaming),
             Ok(Err(rejected)) => State::Refused { rejected: Some(rejected) },
             // The request must use the instance that was polled ready.
-            Err(asking) => State::Asking { asking, is_stream, waiting: Some((renew(&mut self.inner), request)) },
+            Err(asking) => State::Asking { asking, waiting: Some((renew(&mut self.inner), request, streaming)) },
         };
         if let State::Refused { .. } | State::Late = state {
             // A ready service may reserve capacity, which it releases only when called or dropped.
@@ -216,12 +238,21 @@ fn renew<S: Clone>(inner: &mut S) -> S {
 }
 
 /// Starts a permitted call, unless its deadline has passed.
-fn calling<S: Service<R>, R>(held: HeldPermit, inner: &mut S, request: R, is_stream: bool) -> State<S, R, S::Future> {
+fn calling<S: Service<R>, R>(
+    held: HeldPermit,
+    inner: &mut S,
+    request: R,
+    streaming: Streaming,
+) -> State<S, R, S::Future> {
     let limit = deadline::limit(held.call_timeout());
     if limit.is_some_and(|limit| limit.is_zero()) {
         return State::Late;
     }
-    let (held, stream) = ExpectedStream::begin(held, is_stream);
+    let held = match streaming.request {
+        Some(upload) => upload.follow(held),
+        None => held,
+    };
+    let (held, stream) = ExpectedStream::begin(held, streaming.response);
     let mut scope = Scope::new(held);
     let future = scope.enclose(|| inner.call(request));
     State::Calling { future, stream, scope: Some(scope), limit: limit.map(|limit| (limit, Box::pin(sleep(limit)))) }
@@ -241,7 +272,7 @@ pin_project! {
 pin_project! {
     #[project = Now]
     enum State<S, R, F> {
-        Asking { asking: BoxFuture<'static, Result<Permit<'static>, Rejected>>, waiting: Option<(S, R)>, is_stream: bool },
+        Asking { asking: BoxFuture<'static, Result<Permit<'static>, Rejected>>, waiting: Option<(S, R, Streaming)> },
         Calling {
             #[pin]
             future: F,
@@ -297,11 +328,11 @@ impl<S: Service<R, Response = T, Error = E>, R, T, E, O: Over<T>> Future for Gua
                     return Poll::Ready(Err(CallError::Rejected(rejected)));
                 }
                 Now::Late => return Poll::Ready(Err(CallError::Timeout(std::time::Duration::ZERO))),
-                Now::Asking { asking, waiting, is_stream } => match ready!(asking.as_mut().poll(context)) {
+                Now::Asking { asking, waiting } => match ready!(asking.as_mut().poll(context)) {
                     Err(rejected) => State::Refused { rejected: Some(rejected) },
                     Ok(permit) => {
-                        let (mut inner, request) = waiting.take().expect("invariant: asked once");
-                        calling(HeldPermit::from(permit), &mut inner, request, *is_stream)
+                        let (mut inner, request, streaming) = waiting.take().expect("invariant: asked once");
+                        calling(HeldPermit::from(permit), &mut inner, request, streaming)
                     }
                 },
             };

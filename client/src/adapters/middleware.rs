@@ -26,6 +26,7 @@ use reqwest_middleware::{Error, Middleware, Next, Result};
 use super::body::{self, GuardedBody, NextFrame};
 use super::classify::{KeyOf, host_of, http_answer};
 use super::fault;
+use super::upload::Upload;
 use super::watch::ExpectedStream;
 use crate::call::permit::HeldPermit;
 use crate::call::service::run_within;
@@ -57,7 +58,7 @@ impl BreakerMiddleware {
 
 #[async_trait::async_trait]
 impl Middleware for BreakerMiddleware {
-    async fn handle(&self, request: Request, extensions: &mut Extensions, next: Next<'_>) -> Result<Response> {
+    async fn handle(&self, mut request: Request, extensions: &mut Extensions, next: Next<'_>) -> Result<Response> {
         let ours = Error::middleware::<CallError<Never>>;
         if deadline::is_over() {
             return Err(ours(CallError::Timeout(Duration::ZERO)));
@@ -68,7 +69,10 @@ impl Middleware for BreakerMiddleware {
             Err(asking) => asking.await.map(HeldPermit::from),
         };
         let held = held.map_err(|rejected| ours(CallError::Rejected(rejected)))?;
-        let (held, stream) = ExpectedStream::begin(held, body::accepts_stream(request.headers()));
+        let held = follow_upload(&mut request, held);
+        let headers = request.headers();
+        let stream = body::accepts_stream(headers).then(|| body::stream_key(headers, request.url().path()));
+        let (held, stream) = ExpectedStream::begin(held, stream);
         let own = held.call_timeout();
         let ran = run_within(held, own, async { next.run(request, extensions).await }).await;
         let (held, ended) = ran.map_err(|limit| ours(CallError::Timeout(limit)))?;
@@ -84,6 +88,14 @@ impl Middleware for BreakerMiddleware {
             }
         }
     }
+}
+
+/// Wraps a streamed request body. One in memory stays as it is, because redirects and retries must clone it.
+fn follow_upload(request: &mut Request, held: HeldPermit) -> HeldPermit {
+    let Some(source) = request.body_mut().take_if(|body| body.as_bytes().is_none()) else { return held };
+    let upload = Upload::default();
+    *request.body_mut() = Some(Body::wrap(upload.body(source)));
+    upload.follow(held)
 }
 
 /// Wraps the response so that the call is reported when its body ends.
@@ -123,7 +135,6 @@ pub type Never = std::convert::Infallible;
 fn classify(ended: &Result<Response>) -> CallReport {
     match ended {
         Ok(answer) => http_answer(answer.status(), answer.headers()),
-        Err(Error::Reqwest(error)) if error.is_builder() => CallReport::of(Outcome::Ignored),
         Err(Error::Reqwest(error)) => {
             CallReport::of_error(error, if error.is_connect() { "connect" } else { "request" })
         }

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::call::permit::{Delegate, HeldPermit, Permit};
 use crate::fast_path::entry::ServiceEntry;
+use crate::fast_path::streams::StreamKey;
 use crate::wire::{CallReport, Outcome};
 
 /// The timer of an early report. Dropping it stops the timer.
@@ -23,6 +24,7 @@ pub(crate) struct Watch(AbortHandle);
 #[derive(Debug)]
 pub(crate) struct ExpectedStream {
     entry: Arc<ServiceEntry>,
+    key: StreamKey,
     since: Instant,
     outcome: Outcome,
     _watch: Option<Watch>,
@@ -60,22 +62,23 @@ pub(crate) fn note_hang(entry: &ServiceEntry, outcome: Outcome, waited: Duration
 }
 
 impl ExpectedStream {
-    /// Watches a request if it is for a stream, which does not count as in flight.
+    /// Watches a request if it is for a stream. It counts as in flight only if such streams respond promptly.
     #[inline]
-    pub(crate) fn begin(held: HeldPermit, is_stream: bool) -> (HeldPermit, Option<Box<Self>>) {
-        if !is_stream {
-            return (held, None);
-        }
+    pub(crate) fn begin(held: HeldPermit, stream: Option<StreamKey>) -> (HeldPermit, Option<Box<Self>>) {
+        let Some(key) = stream else { return (held, None) };
         let Some(client) = held.entry().client() else { return (held, None) };
         let mut permit = held.into_permit(&client);
-        permit.set_resting(true);
+        permit.set_resting(!permit.entry().streams().is_prompt(key));
         let (held, timer) = watch(permit.into(), Outcome::Cancelled);
         let entry = Arc::clone(held.entry());
-        (held, Some(Box::new(Self { entry, since: Instant::now(), outcome: Outcome::Abandoned, _watch: timer })))
+        (held, Some(Box::new(Self { entry, key, since: Instant::now(), outcome: Outcome::Abandoned, _watch: timer })))
     }
 
     /// Ends the wait with a response or an error.
     pub(crate) fn end(mut self, outcome: Outcome) {
+        if outcome == Outcome::Success {
+            self.entry.streams().note_response(self.key, self.since.elapsed());
+        }
         self.outcome = outcome;
     }
 }

@@ -243,6 +243,13 @@ impl<'s> Permit<'s> {
         self.parts().1.is_err_and(|asked| matches!(asked.recipient, Recipient::Agent(_)))
     }
 
+    /// Returns whether the agent granted this permit a while ago, and no page would show an override since then.
+    pub(crate) fn is_unconfirmed(&self) -> bool {
+        const TRUSTED_FOR: Duration = Duration::from_secs(1);
+        let (entry, grant) = self.parts();
+        entry.last_word().is_none() && grant.is_err_and(|asked| asked.granted_at.elapsed() > TRUSTED_FOR)
+    }
+
     /// Returns whether the page granted this permit, under a decision that has changed since.
     pub(crate) fn is_outdated(&self) -> bool {
         let (entry, pass) = self.parts();

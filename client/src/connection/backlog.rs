@@ -59,6 +59,14 @@ impl Backlog {
         Added { is_first, lost }
     }
 
+    /// Removes a service's failures, which a success has outdated, and returns their number.
+    pub(crate) fn drop_failures(&self, service: &str) -> u64 {
+        let is_outdated = |entry: &mut BatchEntry| entry.call.outcome != Outcome::Success && entry.service == service;
+        let mut periods = self.periods();
+        let outdated = periods.iter_mut().flat_map(|period| period.entries.extract_if(.., is_outdated));
+        outdated.map(|entry| u64::from(entry.repeat)).sum()
+    }
+
     pub(crate) fn has_entries(&self) -> bool {
         self.has_entries.load(Ordering::Relaxed)
     }

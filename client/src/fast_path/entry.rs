@@ -24,6 +24,8 @@ use super::owner::WeakClient;
 use super::page::MappedPage;
 use super::pass::{Began, Pass};
 use super::samples::Samples;
+#[cfg(any(feature = "reqwest", feature = "tower"))]
+use super::streams::StreamHistory;
 use super::stripes::{Stripes, Sums};
 use super::ticks;
 use crate::agent_loss::LastRejection;
@@ -49,6 +51,8 @@ pub(crate) struct ServiceEntry {
     has_ended_probe: AtomicBool,
     /// Until when silence is no sign of a healthy stream, because a caller has waited in vain for a stream or a body.
     streams_hang_until: Mutex<Option<Instant>>,
+    #[cfg(any(feature = "reqwest", feature = "tower"))]
+    streams: StreamHistory,
     /// The slow-call threshold. 0 while calls are not timed; [`NEVER_SLOW`] while they are timed only as samples.
     slow_nanos: AtomicU64,
     /// Calls left to sample until the counts are next read.
@@ -110,6 +114,8 @@ impl ServiceEntry {
             is_watched: AtomicBool::new(false),
             is_asking_for_probe: AtomicBool::new(false),
             streams_hang_until: Mutex::default(),
+            #[cfg(any(feature = "reqwest", feature = "tower"))]
+            streams: StreamHistory::default(),
             has_ended_probe: AtomicBool::new(false),
             slow_nanos: AtomicU64::new(0),
             samples_left: AtomicU32::new(0),
@@ -254,6 +260,11 @@ impl ServiceEntry {
         if self.purpose().is_some_and(|(_, purpose)| purpose == Purpose::Probe) {
             self.has_ended_probe.store(true, Ordering::Relaxed);
         }
+    }
+
+    #[cfg(any(feature = "reqwest", feature = "tower"))]
+    pub(crate) fn streams(&self) -> &StreamHistory {
+        &self.streams
     }
 
     #[cfg(any(feature = "reqwest", feature = "tower"))]

@@ -89,8 +89,10 @@ impl Pass {
         let duration_us = call.duration_us.or_else(|| self.took().map(micros));
         match call.outcome {
             Outcome::Cancelled => None,
-            // Without details, ignored calls are added up before they are sent.
-            Outcome::Ignored if entry.is_reportable(self) => Some(CallReport::of(Outcome::Ignored)),
+            // Without a duration, ignored calls are added up before they are sent. An `exceptions` list may name the kind.
+            Outcome::Ignored if entry.is_reportable(self) => {
+                Some(CallReport { kind: call.kind, ..CallReport::of(Outcome::Ignored) })
+            }
             _ if entry.is_reportable(self) => Some(CallReport { duration_us, ..call }),
             _ => entry.has_same_tenant(self).then(|| CallReport { duration_us, ..call }.late()),
         }

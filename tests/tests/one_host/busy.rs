@@ -176,14 +176,14 @@ async fn outcomes_of_unguarded_calls_reach_the_next_agent() {
     for call in 0..60 {
         let permit = service.acquire().await.expect("there is no agent");
         assert!(matches!(permit.standing(), Standing::Unguarded(_)));
-        if call < 12 { permit.failure("connect") } else { permit.success() }
+        if call >= 54 { permit.failure("connect") } else { permit.success() }
     }
     agent.start_again();
     eventually("the agent", || async { client.query("payments").await.ok() }).await;
     client.flush().await.ok();
     eventually("the outcomes", || async { (agent.service("payments").window.total == 60).then_some(()) }).await;
     let status = agent.service("payments");
-    assert_eq!((status.window.failed, status.state), (12, State::Closed), "the service had recovered");
+    assert_eq!((status.window.failed, status.state), (6, State::Closed), "no success has outdated these failures");
 }
 
 #[test]

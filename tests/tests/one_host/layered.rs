@@ -7,13 +7,14 @@ use std::process::Command;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use breaker_client::layer::BreakerLayer;
+use axum::http::{Request, Response};
+use breaker_client::layer::{BreakerLayer, ExpectStream};
 use breaker_client::wire::{CallReport, State};
 use breaker_client::{CallError, Client, Connector, Options, blocking, deadline};
 use breaker_tests::harness::{Agent, eventually, example, policy};
 use tokio::time::timeout;
 use tower::limit::ConcurrencyLimit;
-use tower::{Layer, Service, ServiceExt};
+use tower::{Layer, Service, ServiceExt, service_fn};
 
 /// Answers as it is asked to: with a number, an error for 0, and never for 1.
 #[derive(Clone)]
@@ -113,6 +114,27 @@ async fn a_call_that_has_to_ask_waits_and_then_goes() {
         async move { other.call(2).await.ok() }
     })
     .await;
+}
+
+#[tokio::test]
+async fn silent_streams_are_in_flight_once_their_method_has_responded_promptly() {
+    let agent = Agent::alone("");
+    let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(DEADLINE));
+    let server = service_fn(
+        async |request: Request<bool>| {
+            if *request.body() { Ok::<_, String>(Response::new(())) } else { pending().await }
+        },
+    );
+    let mut guarded = BreakerLayer::by_host(client.clone()).layer(server);
+    let mut call = |method: &str, responds| {
+        let request = Request::post(format!("/chat/{method}")).header("content-type", "application/grpc");
+        guarded.call(request.extension(ExpectStream).body(responds).unwrap())
+    };
+    while client.counters().by_page < 10 {
+        call("Complete", true).await.expect("it responds");
+    }
+    let _silent = ["Subscribe", "Complete", "Complete"].map(|method| call(method, false));
+    eventually("two calls in flight", || async { (agent.service("chat").in_flight == 2).then_some(()) }).await;
 }
 
 /// A service that is ready may hold a place that others wait for.

@@ -2,9 +2,11 @@
 
 use std::time::{Duration, Instant};
 
+use breaker_agent::core::name::ServiceName;
+use breaker_client::testing::FakeAgent;
 use breaker_client::wire::{CallReport, State};
 use breaker_client::{AcquireOptions, AskError, CallError, Client, Connector, Options, Standing};
-use breaker_tests::harness::{Agent, eventually, policy};
+use breaker_tests::harness::{Agent, eventually, flush, policy};
 use rustix::process::Signal;
 
 /// The library's own 5 ms are about a machine that does something else than these tests; they are tried in one of them.
@@ -140,4 +142,64 @@ async fn an_agent_that_does_not_answer_costs_the_deadline_and_no_more() {
     })
     .await;
     eventually("late grants to be given back", || async { (agent.counter("permits_out") == 0).then_some(()) }).await;
+}
+
+#[tokio::test]
+async fn a_blip_while_the_agent_is_away_does_not_trip_it_on_return() {
+    let mut agent = Agent::alone("");
+    agent.kill();
+    let client = client(&agent);
+    for result in [vec![Err("connect"); 90], vec![Ok(1); 30]].concat() {
+        assert_eq!(call(&client, result).await.is_ok(), result.is_ok());
+    }
+    client.acquire("an invalid name").await.expect("unguarded").success();
+    assert_eq!(client.counters().reports_lost, 90);
+    agent.start_again();
+    flush(&client).await;
+    flush(&client).await;
+    let status = agent.service("demo");
+    assert_eq!((status.state, status.window.total, status.window.failed), (State::Closed, 30, 0));
+}
+
+#[tokio::test]
+async fn an_ignored_database_error_counts_only_if_it_is_listed() {
+    let agent = Agent::alone(&policy("exceptions: [sql_40001]"));
+    let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(10 * DEADLINE));
+    let fail = async |state| client.acquire("db").await.expect("closed").report(CallReport::of_sqlstate(state, ""));
+    while client.counters().by_page < 20 {
+        fail("23505").await;
+    }
+    fail("40001").await;
+    flush(&client).await;
+    assert_eq!(agent.service("db").window.failed, 1);
+}
+
+#[tokio::test]
+async fn a_bad_classifier_affects_only_its_call() {
+    let agent = Agent::alone(&policy("max_concurrent: 1"));
+    let client = client(&agent);
+    let service = client.service("demo");
+    let panicking =
+        async move { service.call(async { Ok::<(), ()>(()) }, |_| panic!("a bug in the classifier")).await };
+    assert!(tokio::spawn(panicking).await.expect_err("the caller sees the panic").is_panic());
+    for kind in ["", "a\tb\n", "\u{1f}", "ö".repeat(9_000).leak()] {
+        assert_eq!(call(&client, Err(kind)).await, Err(CallError::Failed(kind)));
+    }
+    eventually("the four failures", || async { (agent.service("demo").window.failed == 4).then_some(()) }).await;
+}
+
+#[tokio::test]
+async fn the_fake_rejects_the_names_that_the_agent_rejects() {
+    let (fake, long) = (FakeAgent::new(), "a".repeat(201));
+    let client = fake.client();
+    let plain = ["", "GET /users", "/api", "api/", "http://pay", "pay*", "a/b/c/d", "a/b/c/d/e", &long, &long[1..]];
+    let unicode =
+        ["größe", "pay\u{200b}", "ö\u{200b}", "a\u{200d}b", "a\u{2800}", "\u{2764}\u{fe0f}", "1\u{fe0f}\u{20e3}"];
+    for name in plain.into_iter().chain(unicode) {
+        let is_invalid = ServiceName::parse(name).is_err();
+        let permit = client.acquire(name).await.expect("it is not open");
+        let says_why = matches!(permit.standing(), Standing::Unguarded(why) if why.to_string().contains("not a valid"));
+        let panics = std::panic::catch_unwind(|| fake.open_after(name, 1)).is_err();
+        assert_eq!((says_why, panics), (is_invalid, is_invalid), "{name:?}");
+    }
 }

@@ -212,6 +212,38 @@ async fn a_long_outer_call_does_not_shield_its_inner_calls() {
 }
 
 #[tokio::test]
+async fn a_long_probe_does_not_shield_its_inner_calls() {
+    for use_page in [true, false] {
+        let agent = Agent::alone(&policy(&format!("{RECOVERING}, failure_threshold: 1")));
+        let client = Client::connect_with(Connector::path(&agent.socket()), &Options { use_page, ..OPTIONS() });
+        let service = client.service("payments");
+        service.acquire().await.expect("closed").failure("connect");
+        eventually("half-open", || async { (agent.service("payments").state == State::HalfOpen).then_some(()) }).await;
+        let inner = || service.call(async { Ok::<(), ()>(()) }, classify);
+        let batch = || async {
+            inner().await.expect("it shares the probe");
+            agent.ctl(&["force-open", "payments"]).well();
+            eventually("the override to hold", || async { inner().await.err() }).await;
+            Ok::<(), ()>(())
+        };
+        eventually("the probe", || async { service.call(batch(), classify).await.ok() }).await;
+    }
+}
+
+#[tokio::test]
+async fn the_rejection_of_an_optional_service_hides_no_failure() {
+    let agent = Agent::alone(&policy(COUNTING));
+    let client = client(&agent);
+    agent.ctl(&["force-open", "ads"]).well();
+    let page = async {
+        client.acquire("ads").await.expect_err("it is open");
+        Err::<(), ()>(())
+    };
+    client.call("shop", page, classify).await.expect_err("it fails");
+    assert_eq!(counted(&client, &agent, "shop").await, (1, 1));
+}
+
+#[tokio::test]
 async fn layers_middleware_and_calls_nest() {
     let agent = Agent::alone(&policy(COUNTING));
     let client = client(&agent);

@@ -7,8 +7,8 @@ use std::task::{Context, Poll};
 
 use axum::body::Bytes;
 use axum::http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
+use breaker_agent::proxies::EnvoyLines;
 use breaker_agent::proxies::attempt::Attempt;
-use breaker_agent::proxies::envoy_line;
 use breaker_agent::proxies::log_batch::LogEntry;
 use breaker_agent::proxies::nginx_line;
 use breaker_client::classify::{grpc_answer, http_answer};
@@ -56,7 +56,10 @@ fn by_nginx(status: &str, header_time: &str, grpc: &str) -> CallReport {
 }
 
 fn by_envoy(status: u16, flags: &str, grpc: &str) -> CallReport {
-    only_attempt(envoy_line(&format!("UpstreamEnd\npay\n-\n10.0.0.5:80\n{status}\n{grpc}-\n{flags}\n-\n10\n10\n-\n--")))
+    only_attempt(
+        EnvoyLines::default()
+            .read(&format!("UpstreamEnd\npay\n-\n10.0.0.5:80\n{status}\n{grpc}-\n{flags}\n-\n10\n10\n-\n--")),
+    )
 }
 
 #[test]
@@ -72,6 +75,22 @@ fn a_status_counts_alike_everywhere() {
         let code = case["code"].to_string();
         let library = grpc_answer(number(&case["code"]));
         assert_all(&case, &[library, by_nginx("200", "0.010", &code), by_envoy(200, "-", &code)]);
+    }
+}
+
+#[test]
+fn a_database_error_counts_by_its_code() {
+    for case in cases("sql") {
+        assert_all(&case, &[CallReport::of_sqlstate(text(&case["sqlstate"]), text(&case["message"]))]);
+    }
+    for case in cases("mysql") {
+        assert_all(&case, &[CallReport::of_mysql(number(&case["number"]))]);
+    }
+    for case in cases("redis") {
+        assert_all(&case, &[CallReport::of_redis(text(&case["reply"]))]);
+    }
+    for case in cases("aws") {
+        assert_all(&case, &[CallReport::of_aws(text(&case["code"]), number(&case["status"]))]);
     }
 }
 

@@ -254,8 +254,12 @@ impl Delegate for Lender {
 /// Returns whether a permit allows an inner call to `target`. After an earlier inner call, only a recovering service's
 /// permit does: a second one might be refused halfway through the outer call.
 fn covers(permit: &Permit<'_>, earlier: Option<&CallReport>, target: &ServiceEntry) -> bool {
-    let is_reusable =
-        |earlier: &CallReport| permit.is_from_agent() && !permit.may_retry() && earlier.outcome != Outcome::Abandoned;
+    let is_reusable = |earlier: &CallReport| {
+        permit.is_from_agent()
+            && !permit.may_retry()
+            && !permit.is_unconfirmed()
+            && earlier.outcome != Outcome::Abandoned
+    };
     permit.entry().path() == target.path() && !permit.is_outdated() && earlier.is_none_or(is_reusable)
 }
 

@@ -1,0 +1,29 @@
+//! The agent's rule for service names, for use where no agent can be asked.
+
+use crate::text::is_hidden;
+
+/// Returns why the agent rejects a name, if it does.
+pub(crate) fn fault(name: &str) -> Option<&'static str> {
+    if name.len() > 200 {
+        Some("it is longer than 200 bytes")
+    } else if name.contains(|c: char| c.is_whitespace() || c.is_control() || c == '*') {
+        Some("it contains a space, a control character or '*'")
+    } else if name.split('/').any(str::is_empty) {
+        Some("it is empty, or has a leading or trailing '/', or '//'")
+    } else if name.split('/').count() > 4 {
+        Some("it has more than 4 segments")
+    } else {
+        has_invisible(name).then_some("it contains an invisible character")
+    }
+}
+
+/// The agent allows joiners and selectors in the scripts that use them. Here they may follow any non-ASCII character.
+fn has_invisible(name: &str) -> bool {
+    name.match_indices(|c| is_hidden(c) || c == '\u{2800}').any(|(at, found)| {
+        let is_modifier = found.starts_with(|c| {
+            matches!(c, '\u{180b}'..='\u{180f}' | '\u{200c}' | '\u{200d}' | '\u{fe00}'..='\u{fe0f}' | '\u{e0020}'..='\u{e01ef}')
+        });
+        let is_keycap = name[at + found.len()..].starts_with('\u{20e3}');
+        !(is_modifier && name[..at].ends_with(|c: char| is_keycap || !c.is_ascii()))
+    })
+}
