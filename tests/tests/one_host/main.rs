@@ -8,6 +8,7 @@ mod advice;
 mod answers;
 mod busy;
 mod checks;
+mod comparison;
 mod configuration;
 mod container;
 mod crowd;
