@@ -22,7 +22,7 @@ type exchange struct {
 	sourceErr              error
 	hasResponded, hasEnded bool
 	timeout                *time.Timer // Limits the wait for the response, and then each wait for its body.
-	idle                   *time.Timer // Returns the agent's permit if the body is not being read.
+	idle                   *time.Timer // Returns the call's slot if the body is not being read.
 	unwatch                func() bool
 }
 
@@ -128,7 +128,7 @@ func (e *exchange) receive(response *http.Response) {
 		e.permit.Responded()
 		// A body that is never closed must not hold its permit for good.
 		e.unwatch = context.AfterFunc(e.request.Context(), e.endIfUnread)
-		if e.permit.terms.isPermit {
+		if e.permit.holdsSlot() {
 			e.idle = time.AfterFunc(streamWait, e.endIfUnread)
 		}
 	}

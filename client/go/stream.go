@@ -87,6 +87,14 @@ func (p *Permit) watch(call *provisional) {
 	}
 }
 
+// holdsSlot returns whether the call has a permit of a closed breaker. That of a recovering one is left to watch, which
+// reports it even inside another guard.
+func (p *Permit) holdsSlot() bool {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	return p.terms.isPermit && !p.grant.isRecovering()
+}
+
 // setWaiting sets whether the call waits for the service, and is therefore in flight.
 func (p *Permit) setWaiting(isWaiting bool) {
 	p.mutex.Lock()

@@ -258,6 +258,18 @@ func TestUnreadBodyReturnsItsPermitWithTheLatencyOfItsResponse(t *testing.T) {
 	}
 }
 
+func TestUnreadBodyHoldsNoProbeOfAnOuterGuard(t *testing.T) {
+	t.Parallel()
+	agent, client := testkit.Connect(t, testkit.Policy{State: "half_open"})
+	s := newSite(t, client, false)
+	ctx := s.ctx
+	for range 8 {
+		s.ctx = testkit.Must(client.Service(testkit.Service).Acquire(ctx)).Context()
+		testkit.Must(s.send("/stalled", nil))
+	}
+	testkit.ExpectResults(t, agent, client, "success"+strings.Repeat(" success", 7))
+}
+
 func TestFailedSourceIsNoFailureOfAnOuterGuard(t *testing.T) {
 	fake := breakerd.NewFake()
 	s := newSite(t, fake.Client, false)
