@@ -8,6 +8,7 @@ mod ages;
 mod baseline;
 mod limit;
 mod queue;
+mod relapse;
 mod throttling;
 
 use std::time::Duration;
@@ -21,6 +22,7 @@ use ages::{Ages, count, since};
 use baseline::Baseline;
 use limit::{Limit, Pile};
 use queue::Delay;
+use relapse::PastHang;
 use throttling::Throttling;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,6 +46,7 @@ pub struct Backlog {
     /// Since when there has been a stall or a full pile.
     holds_since: Option<MonoTime>,
     limit: Option<Box<Limit>>,
+    past_hang: Option<PastHang>,
     delay: Option<Box<Delay>>,
     throttling: Option<Box<Throttling>>,
 }
@@ -179,7 +182,10 @@ impl Backlog {
         match outcome {
             Outcome::Cancelled | Outcome::Abandoned => self.cancelled_run += on_time,
             Outcome::Timeout | Outcome::Failure if is_late || outcome == Outcome::Timeout => {
-                self.baseline.record_late_failures(u64::from(calls) - on_time);
+                if let Some(took) = took.filter(|_| is_late) {
+                    self.baseline.record_late_failures(calls);
+                    self.restore_pile(now.before(took), calls);
+                }
                 if let Some(delay) = &mut self.delay {
                     delay.timeout = delay.timeout.max(took);
                 }
@@ -187,8 +193,9 @@ impl Backlog {
             _ => {
                 (self.answered_at, self.children) = (Some(now), self.children.map(|_| [0; 3]));
                 self.answered_run += on_time;
-                if !is_late {
-                    self.answered_in_time_at = now;
+                match took.filter(|_| is_late) {
+                    Some(took) => self.record_late_answer(now.before(took)),
+                    None => self.answered_in_time_at = now,
                 }
                 Throttling::record(&mut self.throttling, now, calls, outcome == Outcome::Throttled);
                 if let Some(throttling) = &mut self.throttling {
@@ -234,6 +241,7 @@ impl Backlog {
             || self.pile.is_some()
             || self.limit.is_some()
             || self.holds_since.is_some()
+            || self.past_hang.is_some()
             || self.undated > 0 && !self.ages.overdue().is_empty()
             || self.overload(now, Duration::ZERO).is_some()
     }

@@ -15,6 +15,8 @@ pub(super) struct Baseline {
     pub(super) long_share: Rate,
     /// Moving averages that bound it: calls that were answered late, and all that became overdue without failing.
     long_bounds: [Rate; 2],
+    /// Until it is known whether the long calls among the first were long polls: the late answers minus the late failures.
+    long_polls_score: Option<i64>,
     /// Whether the initial measurement is over.
     is_settled: bool,
     first_call: MonoTime,
@@ -61,7 +63,10 @@ impl Baseline {
     /// Records answers. While calls are limited, load is an unlikely cause of their latency, so it is learned faster.
     pub(super) fn record_answers(&mut self, now: MonoTime, took: Duration, calls: u32, is_limited: bool) {
         self.sample.latencies.note(took, calls);
-        self.sample.answered_late += if took > self.overdue_after() { calls.into() } else { 0 };
+        if took > self.overdue_after() {
+            self.sample.answered_late += u64::from(calls);
+            self.score_long_polls(calls.into());
+        }
         let (answers, elapsed) = (self.sample.latencies.total(), now.since(self.updated));
         let is_due = match self.is_settled {
             true => answers >= 2 * ANSWERS_MIN && elapsed >= UPDATE_EVERY,
@@ -77,8 +82,18 @@ impl Baseline {
     }
 
     /// Records overdue calls that have failed, and so were no long polls.
-    pub(super) fn record_late_failures(&mut self, calls: u64) {
-        self.sample.overdue = self.sample.overdue.saturating_sub(calls);
+    pub(super) fn record_late_failures(&mut self, calls: u32) {
+        self.sample.overdue = self.sample.overdue.saturating_sub(calls.into());
+        self.score_long_polls(-i64::from(calls));
+    }
+
+    /// Discards the initial long share if those calls turn out to hang.
+    fn score_long_polls(&mut self, change: i64) {
+        self.long_polls_score = self.long_polls_score.map(|score| score + change);
+        if self.long_polls_score.take_if(|score| score.abs() >= DECISIVE_SCORE).is_some_and(i64::is_negative) {
+            self.settle();
+            (self.long_share, self.long_bounds) = Default::default();
+        }
     }
 
     /// Measures the long share among the first calls, because long polls may not end for minutes. It leaves out the
@@ -90,6 +105,7 @@ impl Baseline {
         }
         self.long_share = Rate::of(self.sample.overdue.saturating_sub(unanswered), begun).unwrap_or_default();
         self.long_bounds = [self.long_share; 2];
+        self.long_polls_score = (self.long_share.ppm() > 0).then(|| self.long_polls_score.unwrap_or_default());
         true
     }
 
@@ -175,5 +191,6 @@ const RISE: u32 = 5;
 const RISE_LIMITED: u32 = 10;
 const FALL: u32 = 50;
 
+const DECISIVE_SCORE: i64 = 5;
 const LONG_SHARE_MEMORY_MS: u64 = 240_000;
 const BY_CHANCE_PPM: u32 = 10;

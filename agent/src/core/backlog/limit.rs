@@ -94,7 +94,8 @@ impl Backlog {
 
     /// Stops counting the calls that are overdue now.
     pub fn write_off(&mut self, now: MonoTime) {
-        (self.pile, self.limit, self.holds_since, self.answered_at) = (None, None, None, Some(now));
+        (self.pile, self.limit, self.holds_since, self.past_hang) = (None, None, None, None);
+        self.answered_at = Some(now);
     }
 
     /// Marks overdue calls, and starts or ends the limit. Returns when to do so again if nothing is reported.
@@ -103,7 +104,12 @@ impl Backlog {
         if self.baseline.latency.is_some() || around.is_suspect() {
             self.mark_overdue(now, around);
         }
-        let own = self.piled_since().or_else(|| self.stalled_since(around));
+        self.expire_past_hang(now);
+        let own = self.piled_since().or_else(|| self.stalled_since(now, around));
+        let own = own.map(|from| self.start_of_hang(from));
+        if let Some(limit) = self.limit.as_ref().filter(|_| own.is_none() && self.holds_since.is_some()) {
+            self.remember_hang(now, limit.from);
+        }
         self.holds_since = own.map(|_| self.holds_since.unwrap_or(now));
         let due = self.holds_since.map(|since| since + around.sustained);
         let cause = match own.filter(|_| due <= Some(now)) {
@@ -174,8 +180,10 @@ impl Backlog {
         // A call that hangs is noticed only later, so the answers meanwhile prove nothing.
         let needed = needed + self.activity.rate() * after.as_millis() as u64 / 2_000;
         let is_prompt = self.ages.on_time().first().is_none_or(|oldest| now.since(oldest.began) < after / 2);
-        if is_usual || is_prompt && self.answered_run >= needed {
-            self.pile = None;
+        let written_off = self.pile.take_if(|_| is_usual || is_prompt && self.answered_run >= needed);
+        let is_large = |pile: &Pile| pile.excess / CALL >= PILE_MIN + self.baseline.unlikely_run();
+        if let Some(pile) = written_off.filter(|pile| !is_usual && is_large(pile)) {
+            self.remember_hang(now, pile.first.began);
         }
     }
 
@@ -188,6 +196,14 @@ impl Backlog {
             pile.excess = pile.excess.saturating_sub(explained);
             pile.excess == 0
         });
+    }
+
+    /// Undoes that for failed calls from before the pile. In a steady hang they would offset the new ones.
+    pub(super) fn restore_pile(&mut self, began: MonoTime, failed: u32) {
+        if let Some(pile) = self.pile.as_mut().filter(|pile| began + BURST_TIME < pile.first.began) {
+            let most = count(since(self.ages.overdue(), pile.first.began)) * CALL;
+            pile.excess = (pile.excess + u64::from(failed) * CALL).min(most.max(pile.excess));
+        }
     }
 
     /// The share of calls that have stayed on the pile since it began.
@@ -203,6 +219,7 @@ impl Backlog {
         let (pile, after) = (self.pile.filter(|_| self.children.is_none())?, self.baseline.overdue_after());
         let calls_in = |time: Duration| self.activity.rate().saturating_mul(time.as_millis() as u64) / 1_000;
         let budget = calls_in(PILE_TIME.max(after * 2 / 3)).clamp(PILE_MIN, PILE_MAX.max(calls_in(after / 4)));
+        let budget = if self.past_hang.is_some() { (budget / 2).max(PILE_MIN) } else { budget };
         let budget = budget + self.baseline.unlikely_run();
         let calls = pile.excess / CALL;
         let expected = calls + count(self.ages.on_time()) * u64::from(self.piling_share().ppm()) / CALL;
@@ -210,8 +227,8 @@ impl Backlog {
         (has_grown && calls * 2 >= budget && expected >= budget).then_some(pile.first.began)
     }
 
-    fn stalled_since(&self, around: &Circumstances) -> Option<MonoTime> {
-        let unanswered = self.unanswered();
+    fn stalled_since(&self, now: MonoTime, around: &Circumstances) -> Option<MonoTime> {
+        let unanswered = self.relapsed(now).unwrap_or_else(|| self.unanswered());
         let needed = self.baseline.unlikely_run().max(STALL_MIN) - u64::from(around.peers.is_some());
         let is_wide = self.children.is_none_or(|children| !children.contains(&0));
         unanswered.first().filter(|_| is_wide && count(unanswered) >= needed).map(|oldest| oldest.began)
@@ -235,7 +252,7 @@ impl Backlog {
 const CALL: u64 = 1_000_000;
 
 /// Fewer calls may hang for reasons of their own.
-const STALL_MIN: u64 = 3;
+pub(super) const STALL_MIN: u64 = 3;
 
 /// A pile may hold the calls of this time. The caller's pool is unknown, but it must already absorb a pause of 0.5 s.
 const PILE_TIME: Duration = Duration::from_millis(800);

@@ -80,6 +80,34 @@ fn calls_that_never_end_do_not_block_a_service_that_answers_again() {
 }
 
 #[test]
+fn repeated_hangs_whose_calls_stay_stuck_do_not_fill_the_pool() {
+    for (hosts, hanging, hang_ms, gap_ms, threads) in [
+        (1, 1.0, 2_000, 5_000, 100),
+        (3, 1.0, 3_000, 3_000, 100),
+        (3, 1.0, 300, 2_000, 100),
+        (3, 0.5, 4_000, 4_000, 150),
+    ] {
+        let mut pools = warmed_up(hosts, HEALTHY);
+        for _ in 0..40_000 / (hang_ms + gap_ms) {
+            let seen = pools.run(Load { hanging, ..HEALTHY }, hang_ms);
+            assert!(seen.threads <= threads, "hangs of {hang_ms} ms: {seen:?}");
+            pools.run(HEALTHY, gap_ms);
+        }
+        pools.run(HEALTHY, 45_000);
+        assert_eq!(pools.run(HEALTHY, 5_000).rejected, 0);
+    }
+}
+
+#[test]
+fn a_partial_hang_from_the_start_is_limited_once_its_calls_time_out() {
+    let (mut pools, partial) =
+        (Pools::new(1, &Policy::default(), 1), Load { hanging: 0.25, timeout: 10_000, ..HEALTHY });
+    assert!(pools.run(partial, 30_000).threads > 100, "they look like long polls");
+    let seen = pools.run(partial, 20_000);
+    assert!(seen.threads < 80, "{seen:?}");
+}
+
+#[test]
 fn a_new_host_is_protected_by_a_quorum_of_peers() {
     for (peers, authority, is_protected) in
         [(2, Authority::Authoritative, true), (1, Authority::Authoritative, false), (2, Authority::Advisory, false)]
