@@ -19,6 +19,7 @@ pub struct Notices(Mutex<NoticeLog>);
 pub enum Source {
     Storage,
     Configuration,
+    Policies,
     Limits,
     Gossip,
     Fleet,

@@ -1,5 +1,6 @@
 //! Calls that were made, and how they are counted.
 
+pub mod abandonments;
 pub mod answer_times;
 pub mod contribution;
 pub mod counts;

@@ -190,8 +190,11 @@ impl Drill {
             return (call.clone(), out);
         };
         if let Some(permit) = permit.filter(|_| self.is_on()) {
-            let call = self.registry.services().interpret(context.now, service, call, out);
-            self.note_end(&call);
+            let call = Call {
+                duration: call.duration.or((call.outcome == Outcome::Abandoned).then_some(out)),
+                ..call.clone()
+            };
+            self.note_end(&self.registry.services().interpret(context.now, service, &call, out));
             // Its lease may be over.
             self.registry.report(context, permit, &call).ok();
         }

@@ -2,6 +2,7 @@
 //! totals of all of them (`stats`). Nothing here affects a call.
 
 mod cost;
+mod exception_lists;
 mod first_failure;
 mod limited;
 mod stats;

@@ -73,10 +73,12 @@ impl Call {
     }
 
     /// Returns the cause of a failed call: a timeout for every [`Outcome::Timeout`], otherwise the reported kind.
+    /// An ignored call has one if it ended with a named error, such as a constraint violation.
     pub fn cause(&self) -> Option<Cause> {
         let said = self.kind.as_ref().map(Kind::cause);
         match self.outcome {
-            Outcome::Success | Outcome::Ignored | Outcome::Cancelled | Outcome::Abandoned => None,
+            Outcome::Success | Outcome::Cancelled | Outcome::Abandoned => None,
+            Outcome::Ignored => self.kind.as_ref().filter(|kind| kind.is_error_reply()).map(Kind::cause),
             Outcome::Timeout => Some(said.filter(|said| said.is_timeout()).unwrap_or(Cause::TIMEOUT)),
             Outcome::Failure | Outcome::Throttled => said,
         }

@@ -325,12 +325,17 @@ impl Policy {
     ///
     /// A failure without a kind is always a failure.
     pub fn classify(&self, call: &Call) -> Outcome {
-        if self.exceptions.is_empty() && self.ignore.is_empty() {
+        if self.exceptions.is_empty() && self.ignore.is_empty() && self.conditions.kinds.is_empty() {
             return call.outcome;
         }
         let named = |kinds: &[Kind]| kinds.iter().any(|kind| call.is_of(kind));
         match call.cause() {
             Some(_) if named(&self.ignore) => Outcome::Ignored,
+            // The policy overrules a library that ignores this error by default.
+            Some(_) if call.outcome == Outcome::Ignored => {
+                let has_condition = self.conditions.kinds.iter().any(|condition| call.is_of(&condition.kind));
+                if has_condition || named(&self.exceptions) { Outcome::Failure } else { Outcome::Ignored }
+            }
             Some(_) if !self.exceptions.is_empty() && !named(&self.exceptions) => Outcome::Success,
             Some(_) | None => call.outcome,
         }

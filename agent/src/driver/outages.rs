@@ -8,8 +8,26 @@ use crate::core::outage::{HostState, IncidentsOf};
 use crate::core::outcome::Call;
 use crate::core::time::MonoTime;
 use crate::history::incidents::{INCIDENTS_MAX, NotedIncident};
+use crate::notices::{Source, notice};
 
 impl Driver {
+    /// Raises one notice for all `exceptions` lists that match none of their service's errors, or clears it.
+    pub(super) fn update_exceptions_notice(&self, now: MonoTime) {
+        let mut unmatched = self.failures.lists.unmatched(self.engine.services(), now);
+        let raised = unmatched.next().map(|(service, errors, kind)| {
+            let others = match unmatched.count() {
+                0 => String::new(),
+                more => format!(" (other services affected: {more})"),
+            };
+            let text = format!(
+                "the exceptions list of {service} matches none of its last {errors} errors, so they count as \
+                 successes. Add {kind} to exceptions if it is a fault of the service, or else to ignore{others}"
+            );
+            notice("exceptions_unmatched", text)
+        });
+        self.engine.notices.update(Source::Policies, raised.into_iter().collect(), now);
+    }
+
     pub(super) fn record_notice(&mut self, now: MonoTime, service: &ServiceName, notice: &Notice) {
         let Self { engine, failures, warnings, ledger, .. } = self;
         let host = HostState { registry: &engine.registry, failures, warnings, node: &engine.identity.node };

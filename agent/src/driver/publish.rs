@@ -38,6 +38,7 @@ impl Driver {
         let host = self.engine.registry.cluster().status();
         self.health_checks.judge(&mut self.engine, now);
         self.health_checks.update_notice(&self.engine, now);
+        self.update_exceptions_notice(now);
         let (pings, checks) = (self.health_checks.checks.published(), self.health_checks.checks.marks());
         let (proxies, waits) = (self.proxy_states(now), self.warnings.waits(now));
         let (settings, drill) = (self.settings(), self.drills.status());

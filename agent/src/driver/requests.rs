@@ -318,11 +318,12 @@ impl Driver {
         call: &Call,
         calls: u32,
     ) -> Result<Option<u32>, Unserved> {
+        let abandoned = Some(call).filter(|call| call.outcome == Outcome::Abandoned);
         let call = self.engine.services().interpret(now, service, call, Duration::ZERO);
         let before = HealthBefore::of(self.engine.services(), now, service, &call);
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
         let unenforced = registry.unenforced();
-        let counted = registry.report_unasked(&mut context, service, &call, calls)?;
+        let counted = registry.report_unasked(&mut context, service, abandoned.unwrap_or(&call), calls)?;
         self.record_if_unenforced(now, unenforced, service, &call, calls);
         self.watch_latency(now, asker, service, &call, calls);
         if let Some(before) = before {

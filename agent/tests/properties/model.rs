@@ -55,6 +55,8 @@ pub(crate) struct Model {
     failed_at: MonoTime,
     /// How long answers took.
     answers_ms: Vec<u64>,
+    /// The length and the start of the run of abandoned calls.
+    abandoned: (u32, MonoTime),
     succeeded_at: MonoTime,
     left_closed_at: MonoTime,
     entered: MonoTime,
@@ -95,6 +97,7 @@ impl Model {
             run: 0,
             failed_at: MonoTime::START,
             answers_ms: Vec::new(),
+            abandoned: (0, MonoTime::START),
             succeeded_at: MonoTime::START,
             left_closed_at: MonoTime::START,
             entered: MonoTime::START,
@@ -429,10 +432,13 @@ impl Model {
         }
     }
 
-    /// What a caller's giving up means: a timeout after three times what calls usually take, or less for a probe.
+    /// What a caller's giving up means: a timeout after three times what calls usually take, or less in a run or a probe.
     fn interpret(&mut self, now: MonoTime, call: Done, out: Duration) -> Done {
         if call.outcome == Outcome::Success {
             self.succeeded_at = now;
+        }
+        if matches!(call.outcome, Outcome::Success | Outcome::Ignored) {
+            self.abandoned.0 = self.abandoned.0.saturating_sub(3);
         }
         match (call.outcome, call.ms) {
             (Outcome::Success | Outcome::Ignored, Some(ms)) => self.answers_ms.push(ms),
@@ -447,7 +453,14 @@ impl Model {
                 };
                 let began = now.before(Duration::from_millis(waited));
                 let is_probe = self.state == StateKind::HalfOpen && began >= self.left_closed_at.max(self.succeeded_at);
-                let hangs = waited >= usual(3) || is_probe && waited > usual(1);
+                let (is_unusual, (run, since)) = (waited >= usual(3) || waited * 2 >= usual(1) * 3, self.abandoned);
+                let is_in_run =
+                    is_unusual && run >= 3 && began.since(since).as_millis() >= if run >= 20 { 450 } else { 2_000 };
+                if is_unusual {
+                    self.abandoned = ((run + 1).min(40), if run == 0 { began } else { since });
+                }
+                let is_long = waited >= usual(3) && (waited >= 450 || self.state != StateKind::Closed);
+                let hangs = is_long || is_in_run || is_probe && waited > usual(1);
                 let outcome = if hangs { Outcome::Timeout } else { Outcome::Cancelled };
                 return Done { outcome, ms: Some(waited), ..call };
             }

@@ -57,7 +57,7 @@ fn a_service_that_answers_nobody_opens_by_those_who_gave_up() {
     assert_eq!(stand.state(S), StateKind::Closed, "they left at once");
     let mut refused = 0;
     for _ in 0..30 {
-        refused += u32::from(!stand.wait_ms(300).call_of(S, &took(Abandoned, 300)));
+        refused += u32::from(!stand.wait_ms(500).call_of(S, &took(Abandoned, 500)));
     }
     assert_eq!((stand.state(S), refused), (StateKind::HalfOpen, 19), "one call is an early probe");
 }
@@ -66,15 +66,15 @@ fn a_service_that_answers_nobody_opens_by_those_who_gave_up() {
 fn one_that_hangs_after_good_days_opens_by_those_who_gave_up() {
     let mut stand = answered(Policy::default(), 10);
     for _ in 0..10 {
-        stand.call_of(S, &took(Abandoned, 300));
+        stand.call_of(S, &took(Abandoned, 500));
     }
     assert_eq!((stand.state(S), stand.counts(S).timeouts), (StateKind::Open, 10));
 }
 
 #[test]
 fn without_a_duration_a_call_was_out_since_its_permit_was_given() {
-    for (ms, timeouts) in [(29, 0), (30, 1)] {
-        let mut stand = answered(Policy::default(), 10);
+    for (latency, ms, timeouts) in [(10, 449, 0), (10, 450, 1), (200, 599, 0), (200, 600, 1)] {
+        let mut stand = answered(Policy::default(), latency);
         let permit = stand.permit(S);
         assert_eq!(stand.wait_ms(ms).report(permit, Abandoned), Ok(ReportFate::Counted));
         assert_eq!(stand.counts(S).timeouts, timeouts, "after {ms} ms");

@@ -3,13 +3,14 @@
 //! An abandoned call alone proves nothing: a user may leave, and one of two hedged calls is always dropped. It counts
 //! as a timeout if it lasted several times the usual latency. That is the third longest of the last sixteen answers, so
 //! two outliers change nothing, but one long call in five is usual. While few answers are known, the caller must have
-//! waited at least a tenth of a second.
+//! waited at least a tenth of a second. A closed breaker counts a short wait only within a [run](super::abandonments).
 //!
 //! Clients report how long a call took with its permit, and for other calls once in a while.
 
 use std::time::Duration;
 
-use crate::core::outcome::{Call, Outcome};
+use super::abandonments::{Abandonments, LONG_WAIT};
+use crate::core::outcome::Outcome;
 use crate::core::time::MonoTime;
 
 /// How long the last answers of a service took.
@@ -23,6 +24,7 @@ pub struct AnswerTimes {
     succeeded: MonoTime,
     /// Timeouts since then.
     timeouts: u32,
+    pub abandonments: Abandonments,
 }
 
 impl AnswerTimes {
@@ -36,6 +38,9 @@ impl AnswerTimes {
     /// Records `calls` equal outcomes, for [`AnswerTimes::is_burst`].
     #[inline]
     pub fn note_order(&mut self, now: MonoTime, outcome: Outcome, calls: u32) {
+        if matches!(outcome, Outcome::Success | Outcome::Ignored) {
+            self.abandonments.record_answers(calls);
+        }
         match outcome {
             Outcome::Success => (self.succeeded, self.timeouts) = (now, 0),
             Outcome::Timeout => self.timeouts = self.timeouts.saturating_add(calls),
@@ -46,9 +51,8 @@ impl AnswerTimes {
     /// Whether an abandoned call belongs to a burst, as when clients close their long polls: the service answered
     /// later calls while it waited, and several others have already counted as timeouts since the latest answer.
     #[cold]
-    pub fn is_burst(&self, now: MonoTime, call: &Call, out: Duration) -> bool {
-        let began = now.before(call.duration.unwrap_or(out));
-        self.timeouts >= BURST && self.succeeded > began + self.patience()
+    pub fn is_burst(&self, now: MonoTime, waited: Duration) -> bool {
+        self.timeouts >= BURST && self.succeeded > now.before(waited) + self.patience()
     }
 
     /// Whether a timeout is stale: the call waited for seconds, and the service has just answered another.
@@ -61,11 +65,15 @@ impl AnswerTimes {
         if waited >= self.patience() { Outcome::Timeout } else { Outcome::Cancelled }
     }
 
-    /// Reclassifies an abandoned call. `out` is used if the report has no duration.
-    #[cold]
-    pub fn interpret(&self, call: &Call, out: Duration) -> Call {
-        let waited = call.duration.unwrap_or(out);
-        Call { outcome: self.given_up_after(waited), duration: Some(waited), ..call.clone() }
+    /// Like [`AnswerTimes::given_up_after`], for a service with no other sign of trouble.
+    pub fn given_up_alone_after(&self, waited: Duration) -> Outcome {
+        if waited >= LONG_WAIT { self.given_up_after(waited) } else { Outcome::Cancelled }
+    }
+
+    /// Whether a wait was clearly longer than the usual latency. Where callers leave early, only fast calls are answered,
+    /// so a smaller margin would count every one of them.
+    pub fn is_unusual(&self, waited: Duration) -> bool {
+        waited >= self.patience().min(self.usual_times(1) * 3 / 2)
     }
 
     /// Whether a probe that was abandoned after `waited` shows that the service still hangs. The usual latency is

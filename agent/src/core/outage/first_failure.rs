@@ -13,6 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::exception_lists::ExceptionLists;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{SPANS, Span, span};
 use crate::core::digest::PeerReport;
@@ -27,6 +28,7 @@ use crate::core::time::MonoTime;
 #[derive(Clone, Debug, Default)]
 pub struct Failures {
     services: BTreeMap<ServiceName, ServiceFailures>,
+    pub lists: ExceptionLists,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -148,6 +150,10 @@ impl Failures {
         for (path, health) in levels(before.service.as_str()).zip(before.health) {
             // An untracked service has no status to show them in.
             let Some(view) = services.view(path) else { continue };
+            if call.outcome == Outcome::Ignored && view.breaker.policy().classify(call) == Outcome::Ignored {
+                continue;
+            }
+            self.lists.record(services, now, view, call, calls);
             let of_service = self.services.entry(view.name.clone()).or_default();
             of_service.note(now, view, health, call, calls);
         }
@@ -269,7 +275,8 @@ impl ServiceFailures {
 fn kind_of(call: &Call) -> Option<&str> {
     let said = call.kind.as_ref().map(Kind::as_str);
     match call.outcome {
-        Outcome::Success | Outcome::Ignored | Outcome::Cancelled | Outcome::Abandoned => None,
+        Outcome::Success | Outcome::Cancelled | Outcome::Abandoned => None,
+        Outcome::Ignored => call.cause().and(said),
         Outcome::Failure => Some(said.unwrap_or("failure")),
         Outcome::Timeout => Some(said.unwrap_or("timeout")),
         Outcome::Throttled => Some(said.unwrap_or("throttled")),

@@ -34,7 +34,9 @@ pub struct Kind {
 pub struct Cause(Meaning);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a failure kind must be 1 to {KIND_MAX} bytes long, without control characters")]
+#[error(
+    "a failure kind must be 1 to {KIND_MAX} bytes long ({QUALIFIED_MAX} with its package), without control characters"
+)]
 pub struct KindError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,6 +56,8 @@ enum Meaning {
     /// An inclusive range of HTTP statuses.
     Http(u16, u16),
     Grpc(usize),
+    /// The class of a SQLSTATE, and its subclass unless the whole class is meant.
+    Sql([u8; 2], Option<[u8; 3]>),
     /// An application-defined name, by its hash.
     Other(u64),
 }
@@ -61,7 +65,9 @@ enum Meaning {
 impl Kind {
     /// Checks a kind.
     pub fn parse(text: &str) -> Result<Self, KindError> {
-        if text.is_empty() || text.len() > KIND_MAX || text.chars().any(char::is_control) {
+        let is_too_long =
+            text.len() > KIND_MAX && (text.len() > QUALIFIED_MAX || without_package(text).len() > KIND_MAX);
+        if text.is_empty() || is_too_long || text.chars().any(char::is_control) {
             return Err(KindError);
         }
         let word = match text {
@@ -70,6 +76,12 @@ impl Kind {
             other => other,
         };
         Ok(Self { word: word.into(), cause: Cause::read(word), name: name_hash(word), classes: None })
+    }
+
+    /// Checks a kind from a client. It is stored and displayed, so a long class name loses its package.
+    pub fn parse_reported(text: &str) -> Result<Self, KindError> {
+        let kind = Self::parse(text)?;
+        if text.len() > KIND_MAX { Self::parse(without_package(text)) } else { Ok(kind) }
     }
 
     /// Adds the names of the exception's class, its base classes, and those of its causes.
@@ -93,12 +105,13 @@ impl Kind {
 
     /// Whether this kind, listed in a policy, matches a call's cause.
     pub fn covers(&self, met: Cause) -> bool {
-        use Meaning::{BrokeOff, ConnectTimeout, Connection, Http, Refused, Timeout, TimeoutOf};
+        use Meaning::{BrokeOff, ConnectTimeout, Connection, Http, Refused, Sql, Timeout, TimeoutOf};
         match (self.cause.0, met.0) {
             (listed, met) if listed == met => true,
             (Connection, Refused | BrokeOff(_) | ConnectTimeout) | (Refused, Connection) => true,
             (Timeout, TimeoutOf(_) | ConnectTimeout) | (TimeoutOf(_) | ConnectTimeout, Timeout) => true,
             (Http(first, last), Http(from, to)) => first <= from && to <= last,
+            (Sql(listed, None), Sql(class, _)) => listed == class,
             _ => false,
         }
     }
@@ -106,6 +119,12 @@ impl Kind {
     /// Whether this kind, listed in a policy, names one of the classes of a reported kind.
     pub fn is_class_of(&self, reported: &Self) -> bool {
         reported.classes.as_ref().is_some_and(|classes| classes.contains(&self.name))
+    }
+
+    /// Whether it names an error that a service has answered with, other than a status. A report with classes but without
+    /// a kind is named after its outcome.
+    pub fn is_error_reply(&self) -> bool {
+        matches!(self.cause.0, Meaning::Sql(..) | Meaning::Other(_)) && self.as_str() != "ignored"
     }
 
     /// Whether it is strictly more specific than `other`.
@@ -137,7 +156,8 @@ impl Cause {
         let short = ENDINGS.iter().find_map(|ending| whole.strip_suffix(ending)).filter(|short| !short.is_empty());
         let plain = short.unwrap_or(&whole);
         let hash = || Fnv::of(if plain.is_empty() { word } else { plain }.as_bytes()).value();
-        let known = named(plain).or_else(|| http_status(plain)).or_else(|| grpc_status(plain));
+        let known =
+            named(plain).or_else(|| http_status(plain)).or_else(|| grpc_status(plain)).or_else(|| sql_state(plain));
         Self(known.unwrap_or_else(|| {
             let in_time = ["timeout", "timedout"].iter().any(|ending| plain.ends_with(ending));
             if in_time { Meaning::TimeoutOf(hash()) } else { Meaning::Other(hash()) }
@@ -155,12 +175,12 @@ fn name_hash(word: &str) -> u64 {
     Fnv::of(normalized(word).as_bytes()).value()
 }
 
-/// The last part of a name such as `java.net.ConnectException` or `StatusCode.UNAVAILABLE`.
+/// The last part of a name such as `java.net.ConnectException`, `Outer$Inner` or `StatusCode.UNAVAILABLE`.
 fn without_package(word: &str) -> &str {
     let is_name = |part: &str| part.starts_with(|first: char| first.is_alphabetic() || first == '_');
     let is_package =
-        !word.contains(char::is_whitespace) && word.split(['.', ':']).all(|part| part.is_empty() || is_name(part));
-    match word.rsplit(['.', ':']).next() {
+        !word.contains(char::is_whitespace) && word.split(['.', ':', '$']).all(|part| part.is_empty() || is_name(part));
+    match word.rsplit(['.', ':', '$']).next() {
         Some(last) if is_package && !last.is_empty() => last,
         Some(_) | None => word,
     }
@@ -188,6 +208,9 @@ fn named(plain: &str) -> Option<Meaning> {
         "exit28" | "exit124" => Meaning::Timeout,
         "timeout" | "timedout" | "etimedout" | "timeoutexpired" => Meaning::Timeout,
         "http" | "httpstatus" => Meaning::Http(400, 599),
+        // Spring's `HttpServerErrorException` and `HttpClientErrorException`.
+        "httpservererror" => Meaning::Http(500, 599),
+        "httpclienterror" => Meaning::Http(400, 499),
         "internalserver" => Meaning::Http(500, 500),
         "badgateway" => Meaning::Http(502, 502),
         "serviceunavailable" => Meaning::Http(503, 503),
@@ -213,8 +236,18 @@ fn grpc_status(plain: &str) -> Option<Meaning> {
     Some(if GRPC_NAMES.get(code) == Some(&"deadlineexceeded") { Meaning::Timeout } else { Meaning::Grpc(code) })
 }
 
+/// `sql_23505`, and `sql_23` for its class.
+fn sql_state(plain: &str) -> Option<Meaning> {
+    let (class, subclass) = plain.strip_prefix("sql")?.as_bytes().split_first_chunk()?;
+    let subclass = if subclass.is_empty() { None } else { Some(subclass.try_into().ok()?) };
+    Some(Meaning::Sql(*class, subclass))
+}
+
 /// Longest kind in bytes: exception names are rarely longer, and a report must stay small.
 pub const KIND_MAX: usize = 64;
+
+/// Longest class name with its package.
+const QUALIFIED_MAX: usize = 255;
 
 /// The suffixes of error type names.
 const ENDINGS: [&str; 2] = ["exception", "error"];

@@ -7,10 +7,10 @@ fn a_timeout_is_one_whatever_was_said_and_what_went_well_met_nothing() {
     let kind = Kind::parse("other").unwrap();
     let met = |outcome| Call { kind: Some(kind.clone()), ..Call::of(outcome) }.cause();
     assert_eq!(met(Outcome::Timeout), Some(Cause::TIMEOUT));
-    for outcome in [Outcome::Failure, Outcome::Throttled] {
+    for outcome in [Outcome::Failure, Outcome::Throttled, Outcome::Ignored] {
         assert_eq!((met(outcome), Call::of(outcome).cause()), (Some(kind.cause()), None));
     }
-    for outcome in [Outcome::Success, Outcome::Ignored, Outcome::Cancelled] {
+    for outcome in [Outcome::Success, Outcome::Cancelled] {
         assert_eq!(met(outcome), None);
     }
     let read = Kind::parse("ReadTimeout").unwrap();

@@ -50,7 +50,9 @@ impl Registry {
         let path = self.services.path(permit.service);
         // An abandoned call may count as cancelled too, but it did wait for the service.
         let is_returned = call.outcome == Outcome::Cancelled;
-        let call = path.interpret(&self.services, context.now, call, context.now.since(permit.since));
+        let (reported, out) = (call, context.now.since(permit.since));
+        let call = path.interpret(&self.services, context.now, reported, out);
+        path.record_abandoned(&mut self.services, context.now, reported, out, 1);
         self.note_end(context, path, &call, 1);
         self.end_permitted(context.now, &permit, Some(&call));
         let is_closed = path.slots().iter().all(|slot| self.services.at(*slot).state() == StateKind::Closed);
@@ -81,7 +83,8 @@ impl Registry {
             return Ok(None);
         };
         let path = self.services.path(slot);
-        let call = path.interpret(&self.services, context.now, call, Duration::ZERO);
+        let (reported, call) = (call, path.interpret(&self.services, context.now, call, Duration::ZERO));
+        path.record_abandoned(&mut self.services, context.now, reported, Duration::ZERO, calls);
         self.register_user(context, path);
         self.note_end(context, path, &call, calls);
         self.end_unpermitted(context, path, &call, calls);

@@ -135,23 +135,46 @@ impl Path {
         lineage
     }
 
-    /// Reclassifies a call as [`Service::interpret`](super::Service::interpret) does. With degraded mode, an abandoned one
-    /// is cancelled if it belongs to a burst on any level.
+    /// Reclassifies a call as [`Service::interpret`](super::Service::interpret) does, and an abandoned one as timed out or
+    /// cancelled. `out` is used if the report has no duration.
     #[inline]
     pub fn interpret<'c>(self, services: &Services, now: MonoTime, call: &'c Call, out: Duration) -> Cow<'c, Call> {
-        let called = services.at(self.slots[0]);
-        let is_burst = |slot: &SlotId| services.at(*slot).answer_times.is_burst(now, call, out);
-        if call.outcome == Outcome::Abandoned
-            && called.breaker.policy().degraded_mode
-            && self.slots().iter().any(is_burst)
-        {
-            return Cow::Owned(Call { outcome: Outcome::Cancelled, ..call.clone() });
+        if call.outcome != Outcome::Abandoned {
+            return services.at(self.slots[0]).interpret(now, call);
         }
         let waited = call.duration.unwrap_or(out);
-        if call.outcome == Outcome::Abandoned && self.is_hung_probe(services, now, waited) {
-            return Cow::Owned(Call { outcome: Outcome::Timeout, duration: Some(waited), ..call.clone() });
+        Cow::Owned(Call {
+            outcome: self.abandoned_after(services, now, waited),
+            duration: Some(waited),
+            ..call.clone()
+        })
+    }
+
+    #[cold]
+    fn abandoned_after(self, services: &Services, now: MonoTime, waited: Duration) -> Outcome {
+        let (called, levels) = (services.at(self.slots[0]), || self.slots().iter().map(|slot| services.at(*slot)));
+        let is_in_run = called.answer_times.is_unusual(waited)
+            && levels().any(|level| level.answer_times.abandonments.show_hang(now.before(waited)));
+        if called.breaker.policy().degraded_mode && levels().any(|level| level.answer_times.is_burst(now, waited)) {
+            Outcome::Cancelled
+        } else if is_in_run || self.is_hung_probe(services, now, waited) {
+            Outcome::Timeout
+        } else if levels().all(|level| level.state() == StateKind::Closed) {
+            called.answer_times.given_up_alone_after(waited)
+        } else {
+            called.answer_times.given_up_after(waited)
         }
-        called.interpret(now, call, out)
+    }
+
+    /// Adds calls to the runs of every level, if they were abandoned after an unusual wait.
+    #[inline]
+    pub fn record_abandoned(self, services: &mut Services, now: MonoTime, call: &Call, out: Duration, calls: u32) {
+        let waited = call.duration.unwrap_or(out);
+        if call.outcome == Outcome::Abandoned && services.at(self.slots[0]).answer_times.is_unusual(waited) {
+            for slot in self.slots() {
+                services.at_mut(*slot).answer_times.abandonments.record(now.before(waited), calls);
+            }
+        }
     }
 
     #[cold]

@@ -56,7 +56,11 @@ impl Services {
     pub fn interpret<'c>(&self, now: MonoTime, name: &str, call: &'c Call, out: Duration) -> Cow<'c, Call> {
         match self.find(name) {
             Some(slot) => self.path(slot).interpret(self, now, call, out),
-            None if call.outcome == Outcome::Abandoned => Cow::Owned(AnswerTimes::default().interpret(call, out)),
+            None if call.outcome == Outcome::Abandoned => {
+                let waited = call.duration.unwrap_or(out);
+                let outcome = AnswerTimes::default().given_up_alone_after(waited);
+                Cow::Owned(Call { outcome, duration: Some(waited), ..call.clone() })
+            }
             None => Cow::Borrowed(call),
         }
     }

@@ -365,12 +365,10 @@ impl Service {
         self.breaker.trip_for(context.now, reason, context.rng)
     }
 
-    /// Reclassifies a call. An abandoned one becomes timed out or cancelled. While the critical latency limit is
-    /// exceeded, a success above it becomes a timeout. `out` is used if the report has no duration.
+    /// Reclassifies a call. While the critical latency limit is exceeded, a success above it becomes a timeout.
     #[inline]
-    pub fn interpret<'c>(&self, now: MonoTime, call: &'c Call, out: Duration) -> Cow<'c, Call> {
+    pub fn interpret<'c>(&self, now: MonoTime, call: &'c Call) -> Cow<'c, Call> {
         match call.outcome {
-            Outcome::Abandoned => Cow::Owned(self.answer_times.interpret(call, out)),
             Outcome::Success if self.is_too_long(now, call.duration) => {
                 Cow::Owned(Call { outcome: Outcome::Timeout, ..call.clone() })
             }

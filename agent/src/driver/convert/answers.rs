@@ -170,8 +170,8 @@ pub fn call(report: &CallReport) -> Result<Call, Failure> {
 
 /// Parses a reported kind, and the class names that may follow it.
 fn kind(text: &str) -> Result<Kind, KindError> {
-    let Some((word, classes)) = text.split_once(CLASS_SEPARATOR) else { return Kind::parse(text) };
-    Ok(Kind::parse(word)?.with_classes(classes.split(CLASS_SEPARATOR).take(CLASSES_MAX)))
+    let Some((word, classes)) = text.split_once(CLASS_SEPARATOR) else { return Kind::parse_reported(text) };
+    Ok(Kind::parse_reported(word)?.with_classes(classes.split(CLASS_SEPARATOR).take(CLASSES_MAX)))
 }
 
 /// Parses a service name from a client.

@@ -49,11 +49,84 @@ fn callers_who_gave_up_after_long_are_timeouts_and_those_in_a_hurry_are_nothing(
     let mut stand = Stand::new();
     let mut client = stand.connect(None);
     let gave_up = |ms: u64| CallReport::of(Outcome::Abandoned).took(Duration::from_millis(ms));
-    stand.ask(&mut client, Request::ReportBatch { entries: vec![entry(S, gave_up(300), 3), entry(S, gave_up(9), 5)] });
+    stand.ask(&mut client, Request::ReportBatch { entries: vec![entry(S, gave_up(500), 3), entry(S, gave_up(9), 5)] });
     let permit = stand.granted(&mut client, S);
-    stand.report(&mut client, permit, gave_up(300));
+    stand.report(&mut client, permit, gave_up(500));
     let failures = details(&mut stand, &mut client, S).failures;
     assert_eq!(failures.iter().map(|of| (of.kind.as_str(), of.calls)).collect::<Vec<_>>(), [("timeout", 4)]);
+}
+
+/// Reports `rounds` times, `every` ms apart, some successes of `latency` ms and some calls that were abandoned after `waited` ms.
+fn after_abandoning(latency: u64, waited: u64, [answered, abandoned]: [u32; 2], every: u64, rounds: u32) -> State {
+    let mut stand = Stand::new();
+    let mut client = stand.connect(None);
+    let took = |outcome, ms| entry(S, CallReport::of(outcome).took(Duration::from_millis(ms)), 1);
+    stand.ask(&mut client, Request::ReportBatch { entries: vec![took(Outcome::Success, latency); 16] });
+    stand.pass(SECOND);
+    for _ in 0..rounds {
+        stand.pass(Duration::from_millis(every));
+        let mut entries = vec![took(Outcome::Success, latency); answered as usize];
+        entries.extend(vec![took(Outcome::Abandoned, waited); abandoned as usize]);
+        stand.ask(&mut client, Request::ReportBatch { entries });
+    }
+    stand.service(&mut client, S).state
+}
+
+#[test]
+fn cancelled_slow_queries_do_not_trip_a_fast_service() {
+    for (calls, every, rounds) in [([0, 1], 100, 20), ([0, 60], 0, 1), ([1, 1], 100, 200), ([1, 3], 100, 200)] {
+        assert_eq!(after_abandoning(1, 100, calls, every, rounds), State::Closed, "{calls:?}");
+    }
+    assert_eq!(after_abandoning(200, 250, [0, 1], 50, 200), State::Closed);
+}
+
+#[test]
+fn a_hang_trips_although_callers_wait_only_briefly() {
+    for (latency, waited, every, rounds) in
+        [(1, 30, 30, 30), (1, 300, 1_000, 13), (200, 500, 50, 30), (2_000, 3_000, 3_000, 13)]
+    {
+        assert_eq!(after_abandoning(latency, waited, [0, 1], every, rounds), State::Open, "{latency}, {waited}");
+    }
+}
+
+#[test]
+fn an_ignored_database_error_counts_only_if_the_policy_names_it() {
+    for (policy, kind, state) in [
+        ("{}", "sql_23505", State::Closed),
+        ("{exceptions: [connect]}", "sql_23505", State::Closed),
+        ("{exceptions: [sql_23]}", "sql_23505", State::Open),
+        ("{exceptions: [IntegrityError]}", "sql_23505\x1fIntegrityError", State::Open),
+        ("{exceptions: [sql_23], ignore: [sql_23505]}", "sql_23505", State::Closed),
+        ("{failure_criteria: {kinds: {no_rows: {count: 5}}}}", "no_rows", State::Open),
+        ("{exceptions: [HTTPError]}", "http_404", State::Closed),
+        ("{exceptions: [HTTPError]}", "ignored\x1fHTTPError", State::Closed),
+    ] {
+        let mut stand = Stand::with(&format!("circuit_breaker: {policy}"));
+        let mut client = stand.connect(None);
+        let call = CallReport { kind: Some(kind.to_owned()), ..CallReport::of(Outcome::Ignored) };
+        stand.ask(&mut client, Request::ReportBatch { entries: vec![entry(S, call, 30)] });
+        assert_eq!(stand.service(&mut client, S).state, state, "{policy}");
+        assert_eq!(details(&mut stand, &mut client, S).failures.is_empty(), state == State::Closed, "{policy}");
+    }
+}
+
+#[test]
+fn an_exceptions_list_that_matches_none_of_many_errors_raises_a_notice() {
+    let mut stand = Stand::with("circuit_breaker: {exceptions: [conect, timeout], ignore: [declined]}");
+    let mut client = stand.connect(None);
+    for (kind, calls, is_raised) in [
+        ("declined", 50, false),
+        ("connect", 19, false),
+        ("connect", 1, true),
+        ("timeout", 1, false),
+        ("connect", 20, true),
+    ] {
+        (0..calls).for_each(|_| fail(&mut stand, &mut client, S, kind));
+        stand.pass(SECOND * 2);
+        assert_eq!(stand.notices() == ["exceptions_unmatched"], is_raised, "{calls} of {kind}");
+    }
+    stand.pass(SECOND * 600);
+    assert!(stand.notices().is_empty());
 }
 
 #[test]

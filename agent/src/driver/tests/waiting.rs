@@ -19,14 +19,14 @@ fn after_a_kill(stand: &mut Stand, told: &[(u32, u64)]) -> (State, WindowStatus)
 
 #[test]
 fn calls_of_a_killed_worker_that_were_out_for_long_are_timeouts() {
-    let (state, window) = after_a_kill(&mut Stand::new(), &[(9, 300)]);
+    let (state, window) = after_a_kill(&mut Stand::new(), &[(9, 500)]);
     assert_eq!((state, window.timeouts, window.consecutive_failures), (State::Closed, 9, 9));
-    assert_eq!(after_a_kill(&mut Stand::new(), &[(10, 300)]).0, State::Open);
+    assert_eq!(after_a_kill(&mut Stand::new(), &[(10, 500)]).0, State::Open);
 }
 
 #[test]
 fn calls_that_had_only_begun_or_have_ended_since_say_nothing() {
-    for told in [&[(50, 20)][..], &[(50, 300), (0, 0)]] {
+    for told in [&[(50, 20)][..], &[(50, 500), (0, 0)]] {
         let (state, window) = after_a_kill(&mut Stand::new(), told);
         assert_eq!((state, window.total), (State::Closed, 0), "{told:?}");
     }

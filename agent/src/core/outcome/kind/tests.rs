@@ -16,6 +16,26 @@ fn a_kind_is_a_word_of_limited_length_without_control_characters() {
     }
 }
 
+#[test]
+fn class_names_match_with_long_packages_and_enclosing_classes() {
+    assert!(covers(
+        "org.springframework.web.reactive.function.client.WebClientResponseException",
+        "web_client_response"
+    ));
+    assert!(covers("shop.Api$Down", "down"));
+    assert!(covers("org.springframework.web.client.HttpServerErrorException", "http_503"));
+    assert!(!covers("org.springframework.web.client.HttpServerErrorException$BadGateway", "http_503"));
+    assert_eq!(Kind::parse(&format!("{}Down", "shop.".repeat(51))), Err(KindError));
+}
+
+#[test]
+fn a_sqlstate_class_covers_its_states() {
+    assert!(covers("sql_57", "sql_57p01") && covers("SQL 57P01", "sql_57p01"));
+    assert!(
+        !covers("sql_57p03", "sql_57p01") && !covers("sql_23", "sql_57p01") && !covers("SQLException", "sql_23505")
+    );
+}
+
 /// One client's name for a failure must match another client's name for it.
 #[test]
 fn the_words_of_a_family_stand_for_one_another() {

@@ -1,0 +1,45 @@
+//! A run of abandoned calls, which shows a hang even if each caller waited only briefly.
+//!
+//! One short wait proves nothing: the caller may have cancelled a slow query. It counts once most calls have been abandoned
+//! for a while.
+
+use std::time::Duration;
+
+use crate::core::time::MonoTime;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Abandonments {
+    /// The abandoned calls that answers have not outweighed.
+    calls: u32,
+    /// When the first of them began.
+    since: MonoTime,
+}
+
+impl Abandonments {
+    pub fn record(&mut self, began: MonoTime, calls: u32) {
+        if self.calls == 0 {
+            self.since = began;
+        }
+        self.calls = self.calls.saturating_add(calls).min(2 * MANY);
+    }
+
+    #[inline]
+    pub fn record_answers(&mut self, calls: u32) {
+        self.calls = self.calls.saturating_sub(calls.saturating_mul(ANSWER_WEIGHT));
+    }
+
+    /// Whether the run was long enough for a hang when a call began. Calls that are cancelled together do not confirm
+    /// each other.
+    pub fn show_hang(&self, began: MonoTime) -> bool {
+        self.calls >= ANSWER_WEIGHT && began.since(self.since) >= if self.calls >= MANY { LONG_WAIT } else { LONG_RUN }
+    }
+}
+
+/// A healthy service may pause for 400 ms.
+pub const LONG_WAIT: Duration = Duration::from_millis(450);
+
+const LONG_RUN: Duration = Duration::from_secs(2);
+const MANY: u32 = 20;
+
+/// A run grows only while more than three calls in four are abandoned.
+const ANSWER_WEIGHT: u32 = 3;
