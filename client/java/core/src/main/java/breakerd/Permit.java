@@ -128,8 +128,12 @@ public final class Permit {
   }
 
   /** Ends the call. Only the first report counts. An abandoned response is a success, unless its body has stalled. */
-  public void report(Outcome reported) {
-    Ended call;
+  public void report(Outcome outcome) {
+    end(outcome == Outcome.SUCCESS ? outcome : effective(outcome));
+  }
+
+  private void end(Outcome outcome) {
+    Ended call = endedNow(outcome);
     Grant held;
     synchronized (this) {
       if (hasEnded) {
@@ -137,8 +141,6 @@ public final class Permit {
       }
       hasEnded = true;
       held = grant;
-      Outcome outcome = effective(reported);
-      call = endedNow(outcome);
       noteHang(outcome.result());
       if (pending != null && pending.outcome().result() == Outcome.Result.ABANDONED && outcome.equals(Outcome.CANCELLED)) {
         // A rejection has cut the inner call short.
@@ -163,7 +165,7 @@ public final class Permit {
     report(Classifier.ofException(error, began == 0 ? 0 : System.nanoTime() - began));
   }
 
-  private Outcome effective(Outcome reported) {
+  private synchronized Outcome effective(Outcome reported) {
     if (reported == null || reported.result() == null) {
       NO_RESULT.log("breakerd ignores a call to \"" + service.name + "\", because its reported outcome or result is null");
       return Outcome.IGNORED;
@@ -172,11 +174,11 @@ public final class Permit {
   }
 
   private Ended endedNow(Outcome outcome) {
-    if (began == 0) {
-      return new Ended(outcome, 0);
-    }
-    long took = body == null ? System.nanoTime() - began : provisional.call().tookNanos() + body.waitedNanos();
-    return new Ended(outcome, Math.max(took, 1));
+    return new Ended(outcome, began == 0 ? 0 : Math.max(waitedNanos(), 1));
+  }
+
+  private synchronized long waitedNanos() {
+    return body == null ? System.nanoTime() - began : provisional.call().tookNanos() + body.waitedNanos();
   }
 
   private void setResting(boolean isResting) {
