@@ -90,6 +90,7 @@ fn check(proxy: fn(&ProxyAddresses, &str) -> Command, config: &str, unguarded: f
         assert_eq!(status_of(&found), Some(status), "{request:?}");
     }
 
+    let names = [format!("payments/{}", instances[0]), format!("payments/{}", instances[1]), "payments".to_owned()];
     for request in UNFINISHED {
         wait_for_connections(0);
         let mut callers = Vec::from([(); CALLERS].map(|()| send(&with, request)));
@@ -98,10 +99,10 @@ fn check(proxy: fn(&ProxyAddresses, &str) -> Command, config: &str, unguarded: f
             caller.write_all(&vec![b'x'; 20_000]).expect("the proxy reads");
         }
         wait_for_connections(callers.len());
-        assert_stays_healthy(&with);
+        assert_stays_healthy(&with, &names);
     }
     wait_for_connections(0);
-    assert_stays_healthy(&with);
+    assert_stays_healthy(&with, &names);
 
     wait_for("the hang to open the service", || {
         let mut callers = [(); CALLERS].map(|()| send(&with, ("POST /hang", "Content-Length: 4\r\n", "body")));
@@ -111,11 +112,13 @@ fn check(proxy: fn(&ProxyAddresses, &str) -> Command, config: &str, unguarded: f
     });
 }
 
-fn assert_stays_healthy(ground: &Ground) {
+fn assert_stays_healthy(ground: &Ground, names: &[String]) {
     let began = Instant::now();
     wait_for("the proxy to have reported", || {
-        let status = ground.agent.service("payments");
-        assert_eq!((status.state, status.window.failed), (State::Closed, 0));
+        for name in names {
+            let status = ground.agent.service(name);
+            assert_eq!((status.state, status.window.failed), (State::Closed, 0), "{name}");
+        }
         (began.elapsed() >= LONG_WAIT).then_some(())
     });
 }
