@@ -15,8 +15,9 @@ Most calls need no request: the agent publishes its decisions on a page of share
 it. A background thread reports outcomes in batches. `agent/docs/socket.md` specifies the socket protocol, and
 `agent/docs/page.md` the page. This package needs only the standard library.
 
-Applications use `client`, `service`, `permit` and `best_of`, and their tests `testing`. `outcomes` and `causes` classify
-exceptions and answers, `answers` tracks answers that complete after their function returns, `nesting` shares a permit
+Applications use `client`, `service`, `permit` and `best_of`, and their tests `testing`. `outcomes`, `databases` and
+`causes` classify exceptions and answers, `exchange` and `reading` serve the HTTP adapters, `forks` resets a child process,
+`answers` tracks answers that complete after their function returns, `nesting` shares a permit
 between nested guards, `page` counts calls decided by the page, `backlog` keeps the outcomes of unguarded calls,
 `session` holds the connection, and `wire` encodes its messages.
 """

@@ -2,29 +2,31 @@
 
 An answer that is awaited, entered or iterated can still fail, so the call ends only when the answer completes. Futures
 and gRPC calls are returned unchanged, with a completion callback. Generators and coroutines are wrapped in another of
-the same kind. Other awaitables and context managers get a proxy with their type and attributes.
+the same kind. Other awaitables, iterators and context managers get a proxy with their type and attributes.
 
 A context manager is tracked only if it has no public attributes: a connection or a file is already a complete answer.
-So is a connection that an await has returned, even if it can be awaited again.
+So is a connection or a model that an await has returned, even if it can be awaited again.
 
 During recovery, an answer that is unused or stays open is reported after a second (see `Permit._watch`).
 """
 
 from __future__ import annotations
 
-import functools
+import inspect
 import sys
-import weakref
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterator
 from contextlib import contextmanager
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any
 
 from .causes import attribute, wrapped
-from .outcomes import ABANDONED, GOOD, NOT_MADE, Outcome, grpc_code, is_stream, of_answer, of_body_error, of_error, of_grpc
-from .permit import Permit, Reading, microseconds_since
-from .streams import GeneratorReading, watch_grpc_stream
-from .timer import timer
+from .downloads import Progress, follow_download, is_download
+from .outcomes import GOOD, NOT_MADE, grpc_code, is_stream, of_answer, of_body_error, of_error, of_grpc, status_of
+from .permit import Permit, microseconds_since
+from .proxy import Proxy, proxy_class
+from .reading import Reading
+from .results import ABANDONED, Outcome
+from .streams import GeneratorReading, follow_grpc_stream
 
 Follow = Callable[[Any, Permit], Any]
 
@@ -48,8 +50,8 @@ async def awaited(answer: Awaitable[Any], permit: Permit) -> Any:
         limit = permit.call_timeout
         # If an asyncio loop runs, asyncio is already imported. Other event loops get no time-out.
         asyncio = limit is not None and sys.modules.get("asyncio")
-        if asyncio and asyncio._get_running_loop():
-            found = await asyncio.wait_for(answer, limit)
+        if limit is not None and asyncio and asyncio._get_running_loop() and asyncio.current_task():
+            found = await _within(limit, answer, asyncio)
         else:
             found = await answer
     except BaseException as error:
@@ -57,15 +59,38 @@ async def awaited(answer: Awaitable[Any], permit: Permit) -> Any:
         raise
     finally:
         permit._leave()
-    if found is answer or (hasattr(type(found), "__await__") and _is_connection(type(found))):
+    if found is answer or (hasattr(type(found), "__await__") and not _is_pending(type(found))):
         return _complete(found, permit)
     return followed(found, permit)
 
 
-def _is_connection(kind: type) -> bool:
-    """Whether an awaitable type is a resource, rather than a coroutine or a future."""
-    is_pending = hasattr(kind, "throw") or hasattr(kind, "add_done_callback")
-    return not is_pending and (hasattr(kind, "close") or hasattr(kind, "aclose"))
+async def _within(limit: float, answer: Awaitable[Any], asyncio: Any) -> Any:
+    """Awaits in the caller's task and context, which `wait_for` does only since Python 3.12."""
+    if hasattr(asyncio, "timeout"):
+        async with asyncio.timeout(limit):
+            return await answer
+    task, expired = asyncio.current_task(), list[bool]()
+    timer = asyncio.get_running_loop().call_later(limit, lambda: expired.append(task.cancel()))
+    try:
+        return await answer
+    except asyncio.CancelledError as error:
+        if expired:
+            raise asyncio.TimeoutError from error
+        raise
+    finally:
+        timer.cancel()
+
+
+def _is_pending(kind: type) -> bool:
+    """Whether an awaitable type stands for unfinished work, rather than a connection or a model."""
+    if hasattr(kind, "throw") or hasattr(kind, "add_done_callback"):
+        return True
+    is_resource = any(hasattr(kind, name) for name in ("close", "aclose", "commit"))
+    return not is_resource and (hasattr(kind, "__aenter__") or _is_bare(kind))
+
+
+def _is_bare(kind: type) -> bool:
+    return all(name.startswith("_") for name in dir(kind))
 
 
 def _way(kind: type) -> Follow:
@@ -77,14 +102,23 @@ def _way(kind: type) -> Follow:
     if issubclass(kind, CoroutineType):
         return _coroutine
     if callable(getattr(kind, "add_done_callback", None)):
-        return _future
-    if kind.__module__.startswith("aiohttp.") and hasattr(kind, "content"):
-        return _aiohttp_response
-    offers_nothing_else = all(name.startswith("_") for name in dir(kind))
-    if hasattr(kind, "__await__") or (offers_nothing_else and (hasattr(kind, "__aenter__") or hasattr(kind, "__enter__"))):
-        return _stand_in(kind)
-    if offers_nothing_else and hasattr(kind, "__next__"):
-        return _iterator
+        is_grpc_stream = hasattr(kind, "initial_metadata") and (hasattr(kind, "__aiter__") or hasattr(kind, "__next__"))
+        return follow_grpc_stream if is_grpc_stream else _future
+    if is_download(kind):
+        return follow_download
+    if hasattr(kind, "__await__") or (_is_bare(kind) and (hasattr(kind, "__aenter__") or hasattr(kind, "__enter__"))):
+        is_coroutine = hasattr(kind, "send") and hasattr(kind, "throw")
+        return proxy_class(
+            kind,
+            _Coroutine if is_coroutine else _StandIn,
+            __await__=_await,
+            __enter__=_enter,
+            __exit__=_exit,
+            __aenter__=_enter_async,
+            __aexit__=_exit_async,
+        )
+    if _is_bare(kind) and hasattr(kind, "__next__"):
+        return proxy_class(kind, _Iterator, __next__=_Iterator.__next__)
     return _complete
 
 
@@ -97,30 +131,25 @@ def _complete(answer: Any, permit: Permit) -> Any:
     return answer
 
 
-def _aiohttp_response(answer: Any, permit: Permit) -> Any:
-    """Tracks the body through its stream's end and exception, because the application reads it directly."""
-    reading, content = Reading.of_status(permit, answer.status, answer.headers), answer.content
+class _Unstarted:
+    """Closes a coroutine whose wrapper was closed or cancelled before it began. Python would warn that nobody awaited it."""
 
-    def end() -> None:
-        error = content.exception()
-        reading.fail(error) if error else reading.end()
+    def __init__(self, coroutine: Any) -> None:
+        self.coroutine = coroutine
 
-    weakref.finalize(answer, end)
-    # A body that has broken off is no success, although the application may still hold the response.
-    if permit._probe is not None:
-        timer.schedule(lambda: end() if content.exception() else None)
-        permit._watch(GOOD, permit._took_us())
-    content.on_eof(reading.end)
-    return answer
+    def __del__(self) -> None:
+        if self.coroutine is not None:
+            self.coroutine.close()
 
 
 def _coroutine(answer: Any, permit: Permit) -> Any:
-    async def run() -> Any:
+    async def run(unstarted: _Unstarted) -> Any:
+        unstarted.coroutine = None
         permit._set_resting(False)
         return await awaited(answer, permit)
 
     permit._watch(NOT_MADE)
-    coroutine: Any = run()
+    coroutine: Any = run(_Unstarted(answer))
     # Python's "never awaited" warning must name the application's coroutine.
     coroutine.__name__, coroutine.__qualname__ = answer.__name__, answer.__qualname__
     return coroutine
@@ -139,26 +168,48 @@ def _future(future: Any, permit: Permit) -> Any:
             permit._returned(future.result())
 
     future.add_done_callback(end)
-    if hasattr(future, "initial_metadata"):
-        watch_grpc_stream(future, permit)
     return future
 
 
-def _iterator(answer: Iterator[Any], permit: Permit) -> Generator[Any, None, None]:
-    return _read((item for item in answer), permit, GeneratorReading(permit, type(answer)))
+class _Iterator(Proxy):
+    __slots__ = ("_permit", "_reading")
+
+    def __init__(self, answer: Iterator[Any], permit: Permit) -> None:
+        super().__init__(answer)
+        self._permit, self._reading = permit, GeneratorReading(permit, type(answer))
+
+    def __next__(self) -> Any:
+        self._reading.ask()
+        self._permit._enclose()
+        try:
+            item = next(self._wrapped)
+        except BaseException as error:
+            self._reading.end() if isinstance(error, StopIteration) else self._reading.fail(error)
+            raise
+        finally:
+            self._permit._leave()
+        self._reading.hear()
+        return item
 
 
-def _generator(answer: GeneratorType[Any, Any, Any], permit: Permit) -> Generator[Any, Any, Any]:
-    return _read(answer, permit, GeneratorReading(permit, answer.gi_code))
+def _generator(answer: GeneratorType[Any, Any, Any], permit: Permit) -> Any:
+    if inspect.isawaitable(answer):
+        return _coroutine(answer, permit)
+    is_started = inspect.getgeneratorstate(answer) == inspect.GEN_SUSPENDED
+    generator: Any = _read(answer, permit, GeneratorReading(permit, answer.gi_code), is_started)
+    generator.__name__, generator.__qualname__ = answer.__name__, answer.__qualname__
+    if is_started:
+        next(generator)
+    return generator
 
 
 def _async_generator(answer: AsyncGeneratorType[Any, Any], permit: Permit) -> AsyncGenerator[Any, Any]:
     return _read_async(answer, permit, GeneratorReading(permit, answer.ag_code))
 
 
-def _read(answer: Generator[Any, Any, Any], permit: Permit, reading: Reading) -> Generator[Any, Any, Any]:
-    """Wraps a generator. Closing it early counts as a success."""
-    resume: Callable[[Any], Any] = answer.send
+def _read(answer: Generator[Any, Any, Any], permit: Permit, reading: Reading, is_started: bool) -> Generator[Any, Any, Any]:
+    """Wraps a generator. Closing it early counts as a success. If it has started, a first `next` starts only the wrapper."""
+    resume: Callable[[Any], Any] = (lambda _: None) if is_started else answer.send
     sent: Any = None
     item: Any = None
     thrown: BaseException | None = None
@@ -223,45 +274,52 @@ def _of_exit(error: BaseException, body_error: BaseException | None, resource: o
     return of_body_error(error, resource) or of_answer(resource)
 
 
-class _StandIn:
-    """A proxy for an answer that holds its permit. Subclasses add the special methods of the answer's type."""
+class _StandIn(Proxy):
+    """A proxy for an answer that is awaited or entered. The `with` body is the caller's time, so it adds no latency."""
+
+    __slots__ = ("_entered", "_permit", "_progress", "_took_us")
 
     def __init__(self, answer: Any, permit: Permit) -> None:
-        self._answer = answer
+        super().__init__(answer)
         self._permit = permit
-        self._entered: object = None
+        self._entered: Any = None
+        self._progress: Progress | None = None
+        self._took_us: int | None = None
         permit._watch(NOT_MADE)
 
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._answer, name)
-
-    def __repr__(self) -> str:
-        return repr(self._answer)
+    def _awaiting(self) -> Any:
+        self._permit._wait()
+        return awaited(self._wrapped, self._permit)
 
     @contextmanager
     def _entering(self) -> Iterator[None]:
         """Guards entering a context manager. The permit then encloses the `with` body."""
-        self._permit._unwatch()
-        self._permit._wait()
-        self._permit._enclose()
+        permit = self._permit
+        permit._unwatch()
+        permit._wait()
+        permit._enclose()
         try:
             yield
         except BaseException as error:
-            self._permit._leave()
-            self._permit._fail(error)
+            permit._leave()
+            permit._fail(error)
             raise
-        status, outcome = attribute(self._entered, "status_code"), of_answer(self._entered)
-        if not (isinstance(status, int) and is_stream(status, attribute(self._entered, "headers"))):
-            self._permit._watch(outcome, self._permit._took_us())
+        entered, self._took_us = self._entered, permit._took_us()
+        status, outcome = status_of(entered), of_answer(entered)
+        if status is None or not is_stream(status, attribute(entered, "headers")):
+            permit._watch(outcome, self._took_us)
         elif outcome == GOOD:
-            self._permit._established(self._permit._took_us())
+            permit._established(self._took_us)
         else:
-            self._permit._returned(self._entered)
+            permit._returned(entered)
+        if is_download(type(entered)):
+            permit._set_resting(True)
+            self._progress = Progress(entered.content, permit)
 
     @contextmanager
     def _exiting(self, body_error: BaseException | None) -> Iterator[None]:
         """Guards leaving a context manager, and ends the call."""
-        error = body_error
+        error, stalled_us = body_error, None if self._progress is None else self._progress.stop()
         try:
             yield
         except BaseException as other:
@@ -269,77 +327,62 @@ class _StandIn:
             raise
         finally:
             self._permit._leave()
-            if error is None:
-                self._permit._returned(self._entered)
+            outcome = GOOD if error is None else _of_exit(error, body_error, self._entered)
+            if error is None or outcome == GOOD or (outcome[0] == ABANDONED and self._progress and stalled_us is None):
+                self._permit._returned(self._entered, self._took_us)
             else:
-                self._permit._fail(error, _of_exit(error, body_error, self._entered))
+                self._permit._fail(error, outcome, stalled_us)
 
 
-class _Awaited(_StandIn):
-    """An awaitable proxy. Event loops may also drive its coroutine directly, through `_Coroutine`."""
+class _Coroutine(_StandIn):
+    """An awaitable that an event loop may also drive directly."""
 
-    @functools.cached_property
-    def _coroutine(self) -> Any:
-        self._permit._wait()
-        return awaited(self._answer, self._permit)
+    __slots__ = ("_running",)
 
-    def __await__(self) -> Any:
-        return self._coroutine.__await__()
+    def __init__(self, answer: Any, permit: Permit) -> None:
+        super().__init__(answer, permit)
+        self._running: Any = None
 
+    def _awaiting(self) -> Any:
+        self._running = self._running or super()._awaiting()
+        return self._running
 
-class _Coroutine(_Awaited):
     def send(self, value: Any) -> Any:
-        return self._coroutine.send(value)
+        return self._awaiting().send(value)
 
     def throw(self, *error: Any) -> Any:
-        return self._coroutine.throw(*error)
+        return (self._running or self._wrapped).throw(*error)
 
     def close(self) -> None:
-        if "_coroutine" in self.__dict__:
-            self._coroutine.close()
-        self._answer.close()
+        if self._running is not None:
+            self._running.close()
+        self._wrapped.close()
 
 
-class _Entered(_StandIn):
-    def __enter__(self) -> Any:
-        with self._entering():
-            self._entered = self._answer.__enter__()
-        return self._entered
-
-    def __exit__(self, kind: Any, error: Any, trace: Any) -> Any:
-        with self._exiting(error):
-            return self._answer.__exit__(kind, error, trace)
+def _await(proxy: _StandIn) -> Any:
+    return proxy._awaiting().__await__()
 
 
-class _EnteredAsync(_StandIn):
-    async def __aenter__(self) -> Any:
-        with self._entering():
-            self._entered = await self._answer.__aenter__()
-        return self._entered
-
-    async def __aexit__(self, kind: Any, error: Any, trace: Any) -> Any:
-        with self._exiting(error):
-            return await self._answer.__aexit__(kind, error, trace)
+def _enter(proxy: _StandIn) -> Any:
+    with proxy._entering():
+        proxy._entered = proxy._wrapped.__enter__()
+    return proxy._entered
 
 
-class _Called(_StandIn):
-    def __call__(self, *args: Any, **kwargs: Any) -> Any:
-        return self._answer(*args, **kwargs)
+def _exit(proxy: _StandIn, kind: Any, error: Any, trace: Any) -> Any:
+    with proxy._exiting(error):
+        return proxy._wrapped.__exit__(kind, error, trace)
 
 
-def _stand_in(kind: type) -> Follow:
-    """Builds a proxy class that is used like `kind` and passes `isinstance` checks for it."""
-    abilities: list[tuple[str, type]] = [
-        ("send", _Coroutine),
-        ("__await__", _Awaited),
-        ("__enter__", _Entered),
-        ("__aenter__", _EnteredAsync),
-        ("__call__", _Called),
-    ]
-    bases = [ability for name, ability in abilities if any(name in vars(each) for each in kind.__mro__)]
-    if _Coroutine in bases and _Awaited in bases:
-        bases.remove(_Awaited)
-    return type(kind.__name__, tuple(bases), {"__class__": property(lambda _: kind), "__doc__": kind.__doc__})
+async def _enter_async(proxy: _StandIn) -> Any:
+    with proxy._entering():
+        proxy._entered = await proxy._wrapped.__aenter__()
+    return proxy._entered
+
+
+async def _exit_async(proxy: _StandIn, kind: Any, error: Any, trace: Any) -> Any:
+    with proxy._exiting(error):
+        return await proxy._wrapped.__aexit__(kind, error, trace)
 
 
 # Caches `_way`, which is slow. Most programs have only a few answer types.

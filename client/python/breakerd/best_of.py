@@ -14,6 +14,7 @@ from threading import Lock
 from time import monotonic
 from typing import Any
 
+from . import forks
 from .rejected import Rejected
 
 
@@ -26,7 +27,6 @@ class BestOf:
             raise ValueError("at least one candidate is required")
         self._known = [_Known(function) for function in functions]
         self._chance = random.Random(seed)
-        self._lock = Lock()
 
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
         """Returns the first successful answer."""
@@ -48,7 +48,8 @@ class BestOf:
         raise AssertionError("the last one has answered or raised")
 
     def _order(self) -> list[_Known]:
-        with self._lock:
+        forks.check()
+        with _lock[0]:
             fastest = min((known.took for known in self._known if known.took), default=LEAST)
             now = monotonic()
             worth = [known.drawn(now, self._chance) / known.likely_to_take(now, fastest) for known in self._known]
@@ -56,7 +57,8 @@ class BestOf:
             return [self._known[place] for place in places]
 
     def _note(self, known: _Known, took: float, is_good: bool) -> None:
-        with self._lock:
+        forks.check()
+        with _lock[0]:
             known.note(monotonic(), max(took, LEAST), is_good)
 
 
@@ -111,6 +113,13 @@ class _Watched:
             self._best._note(self._known, monotonic() - self._began, error is None)
         return isinstance(error, Exception) and not self._is_last
 
+
+def _reset_in_child() -> None:
+    _lock[0] = Lock()
+
+
+_lock = [Lock()]
+forks.in_child(_reset_in_child)
 
 # The weight that earlier outcomes keep at each new one, so about the last twenty decide.
 KEPT = 0.95

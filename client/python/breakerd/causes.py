@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from opcode import opmap
 from types import FrameType
 from typing import Any
 
@@ -63,6 +64,13 @@ def attribute(thing: object, name: str) -> Any:
     return None
 
 
+def text_of(error: object) -> str:
+    """Returns an exception's message, or nothing if its `__str__` raises."""
+    with suppress(Exception):
+        return str(error)
+    return ""
+
+
 def _chain(first: BaseException, follows: Callable[[BaseException, BaseException], bool]) -> Iterator[BaseException]:
     error: BaseException | None = first
     # An exception can be its own cause.
@@ -78,18 +86,25 @@ def _chain(first: BaseException, follows: Callable[[BaseException, BaseException
 
 
 def _last_attempt(error: BaseException) -> BaseException | None:
-    """Returns the exception in a `RetryError` of tenacity or retrying, or in urllib3's `MaxRetryError`."""
+    """Returns the exception in a `RetryError` of tenacity or retrying, in urllib3's `MaxRetryError`, or in an ORM's error."""
     attempt = attribute(error, "last_attempt")
     value = attribute(attempt, "value")
     found = (attribute(attempt, "_exception"), value[1] if isinstance(value, tuple) and value[1:] else None)
-    return next((each for each in (*found, attribute(error, "reason")) if isinstance(each, BaseException)), None)
+    named = (attribute(error, "reason"), attribute(error, "orig"))
+    return next((each for each in (*found, *named) if isinstance(each, BaseException)), None)
 
 
 def _is_raised_by_handler(error: BaseException, context: BaseException) -> bool:
-    # A system error comes from an operation of its own, although built-in functions leave no frame.
-    if context.__traceback__ is None or (isinstance(error, OSError) and isinstance(error.errno, int)):
+    trace = error.__traceback__
+    # A system error comes from an operation of its own.
+    if trace is None or context.__traceback__ is None or (isinstance(error, OSError) and isinstance(error.errno, int)):
         return False
-    return context.__traceback__.tb_frame in list(frames(error))[-1:] and not _was_there_before(context)
+    while trace.tb_next is not None:
+        trace = trace.tb_next
+    if trace.tb_frame is not context.__traceback__.tb_frame or _was_there_before(context):
+        return False
+    # A function in C leaves no frame, so only the instruction tells its error from the handler's `raise`.
+    return trace.tb_frame.f_code.co_code[trace.tb_lasti :].startswith(RAISE)
 
 
 def _was_there_before(context: BaseException) -> bool:
@@ -105,5 +120,6 @@ def _was_there_before(context: BaseException) -> bool:
     return False
 
 
+RAISE = bytes([opmap["RAISE_VARARGS"]])
 CAUSES_MAX = 10
 GROUPS_MAX = 4  # Groups inside groups.

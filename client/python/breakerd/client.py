@@ -17,11 +17,13 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from time import monotonic, monotonic_ns, sleep
 
+from . import forks, mistakes
 from .backlog import Backlog
-from .outcomes import SUCCESS
+from .names import is_well_formed
 from .page import SHARE, TRACKING, Slot, Tally, purpose_of
 from .permit import Call, Permit
 from .rejected import EVIDENCE, STATES, Rejected
+from .results import SUCCESS
 from .service import Service
 from .session import DEADLINE_MAX, GRACE, PATIENCE, TROUBLE, Session
 from .wire import BUSY, DELAYED, FAILED, GRANTED, REJECTED, AgentFullError, Answer
@@ -51,6 +53,8 @@ class Client:
     `OTEL_SERVICE_NAME`.
     """
 
+    _raises_mistakes = False  # A test double raises the error of an adapter's `key`.
+
     def __init__(
         self, path: str | os.PathLike[str] | None = None, deadline: float = 0.005, service_name: str | None = None
     ) -> None:
@@ -61,10 +65,21 @@ class Client:
         self._is_named = bool(named)
         self._deadline = deadline
         self._service_name = service_name or os.environ.get("OTEL_SERVICE_NAME")
+        if self._service_name and not is_well_formed(self._service_name):
+            mistakes.warn("name of this service", self._service_name, "its calls are reported without it")
+            self._service_name = None
         self._services: weakref.WeakValueDictionary[str, Service] = weakref.WeakValueDictionary()
         self._hanging_streams: dict[str, int] = {}
+        self._prompt_streams: dict[tuple[str, object], int] = {}
         self._begin()
         _clients.add(self)
+
+    def __deepcopy__(self, _memo: object) -> Client:
+        return self
+
+    def __reduce__(self) -> tuple[object, ...]:
+        """A session of `requests` can be pickled with its adapters. The copies in a process share one client."""
+        return _unpickled, (self._places[0][0] if self._is_named else None, self._deadline, self._service_name)
 
     def _begin(self) -> None:
         """Resets the state. Also runs in a forked child, which cannot use its parent's threads or connection."""
@@ -84,6 +99,7 @@ class Client:
         """Returns the service with this name, such as `payments` or `payments/10.0.0.5:8080`."""
         service = self._services.get(path)
         if service is None:
+            forks.check()
             with self._counting:
                 service = self._services.setdefault(path, Service(self, path))
         return service
@@ -91,6 +107,7 @@ class Client:
     @property
     def counters(self) -> Counters:
         """A snapshot of the counters."""
+        forks.check()
         with self._counting:
             return replace(self._counters)
 
@@ -101,11 +118,13 @@ class Client:
         """
         if not 0 <= timeout <= DEADLINE_MAX:
             raise ValueError(f"the timeout must be between 0 and {DEADLINE_MAX} seconds, not {timeout}")
+        forks.check()
         session = self._session
         return not self._backlog if session is None else session.flush(timeout)
 
     def close(self) -> None:
         """Sends pending reports and disconnects; also runs at exit. A later call reconnects."""
+        forks.check()
         with self._lock:
             session, self._session = self._session, None
             if session is not None and session.has_served:
@@ -213,7 +232,7 @@ class Client:
                 raise ConnectionError("the last attempt to connect failed; waiting to retry")
             # Back off until a connection works, with jitter so that processes do not reconnect together.
             pause = min(PAUSE_MIN * 2 ** min(self._attempts, DOUBLINGS_MAX), PAUSE_MAX)
-            self._not_before = monotonic() + pause * random.uniform(0.5, 1)
+            self._not_before = monotonic() + pause * random.SystemRandom().uniform(0.5, 1)
             self._attempts += 1
             self._count(connects=1)
             self._session = Session(_connect(self._places), self._count, self._service_name, self._backlog, self._slots)
@@ -247,6 +266,11 @@ class Client:
             advice = "start `breakerd`, or set the socket path in BREAKERD_SOCKET or in the program"
         why = trouble.__context__ if isinstance(trouble.__context__, ConnectionError) else trouble
         _log.warning("the breakerd agent is unavailable, so calls are allowed unguarded: %s; %s", why, advice)
+
+
+@functools.cache
+def _unpickled(path: str | None, deadline: float, service_name: str | None) -> Client:
+    return Client(path, deadline, service_name)
 
 
 def _report(session: Session, service: Service, permit: int, call: Call) -> None:
@@ -333,14 +357,14 @@ def _forget_connections() -> None:
         for service in tuple(client._services.values()):
             service.forked()
         if session is not None:
-            session.end()
+            session.disown()
 
 
 _log = logging.getLogger("breakerd")
 _clients: weakref.WeakSet[Client] = weakref.WeakSet()
 _warned: set[str] = set()  # The first socket path of each client that has warned of unguarded calls.
 _told_at_exit_by = [0]
-os.register_at_fork(after_in_child=_forget_connections)
+forks.in_child(_forget_connections)
 atexit.register(_close_all)
 
 # Unguarded calls in a row before a warning, if no socket was configured. Brief runs without an agent stay quiet.

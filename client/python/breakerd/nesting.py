@@ -8,14 +8,15 @@ a failure. Only one inner guard borrows at a time: concurrent ones are separate 
 from __future__ import annotations
 
 import functools
-import os
 import threading
 from time import monotonic_ns
 from typing import Protocol, cast
 
+from . import forks
 from .holding import holder_of
-from .outcomes import ABANDONED, CANCELLED, FAILURES
-from .permit import UNUSED, Call, Permit, Scope, covers, enclosing, is_related
+from .outcomes import FAILURES
+from .permit import NO_PERMIT, UNUSED, Call, Permit, Scope, covers, enclosing, held, is_related, set_enclosing
+from .results import ABANDONED, CANCELLED
 
 
 class Nestable(Protocol):
@@ -197,11 +198,14 @@ def _settle(permit: Permit | None, call: Call | None) -> None:
 
 
 def _reset_in_child() -> None:
+    """The permits around the fork belong to the parent."""
     _lock[0] = threading.RLock()
+    set_enclosing(NO_PERMIT)
+    held.set(())
 
 
 # Reentrant, because a dropped permit's finalizer can run while it is held.
 _lock = [threading.RLock()]
-os.register_at_fork(after_in_child=_reset_in_child)
+forks.in_child(_reset_in_child)
 
 DEPTH_MAX = 100  # Enclosing guards that are searched.

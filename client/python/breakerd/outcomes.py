@@ -1,7 +1,7 @@
 """Classifies exceptions and answers as outcomes.
 
 Libraries and applications wrap errors in their own exception types. An exception is therefore classified by the
-innermost cause that is a refusal, carries a status, or has `Timeout` in its name.
+innermost cause that is a refusal, is a database's error, carries a status, or has `Timeout` in its name.
 """
 
 from __future__ import annotations
@@ -11,27 +11,30 @@ import re
 import socket
 from contextlib import suppress
 
-from .causes import GROUPS_MAX, attribute, frames, leaves, members, stems_from, wrapped
+from .causes import GROUPS_MAX, attribute, causes, frames, leaves, members, stems_from, text_of, wrapped
+from .databases import of_database_error
+from .marks import mark_of
 from .rejected import Rejected
+from .responses import is_response
+from .results import ABANDONED, CANCELLED, FAILURE, HOST, IGNORED, SERVICE, SUCCESS, THROTTLED, TIMEOUT, Outcome
 from .wire import CLASSES_BYTES_MAX, CLASSES_MAX
-
-Outcome = tuple[int, str | None, int]  # How the call went, the kind of failure, whose fault it is.
-
-SUCCESS, FAILURE, TIMEOUT, THROTTLED, IGNORED, CANCELLED, ABANDONED = range(7)
-SERVICE, HOST = range(2)
 
 
 def of_error(error: BaseException, depth: int = 0) -> Outcome:
     """Returns the outcome of a call that raised this exception."""
     if isinstance(error, GeneratorExit):
         return NOT_MADE
-    if _is_interruption(error) and not members(error):
-        # Cancellation, exit or an outer time limit ended the call. The agent decides whether it took too long.
-        return ABANDONED, None, SERVICE
-    outcome = None
+    if is_interruption(error) and not members(error):
+        # The agent decides whether a cancelled call took too long. The timers of gevent and eventlet say so themselves.
+        return TIMED_OUT if _is_timeout(error) else (ABANDONED, None, SERVICE)
+    outcome: Outcome | None = None
+    has_network_error = False
     for cause in wrapped(error):
         if isinstance(cause, Rejected):
+            return _of_hidden_failure(cause, depth) or NOT_MADE
+        if _is_invalid_request(cause) and not has_network_error:
             return NOT_MADE
+        has_network_error |= _is_network_error(cause)
         if (group := members(cause)) and depth < GROUPS_MAX:
             outcomes = [of_error(member, depth + 1) for member in group]
             worst = min(outcomes, key=lambda each: SEVERITY.index(each[0]))
@@ -41,41 +44,61 @@ def of_error(error: BaseException, depth: int = 0) -> Outcome:
             # A plain failure is named after the wrapper.
             if cause is error or worst[0] != FAILURE or any(map(_of_carried_status, group)):
                 return worst
+        elif (verdict := of_database_error(cause)) is not None:
+            # A driver reports the caller's timer as a cancelled query.
+            if outcome != TIMED_OUT or verdict[0] != ABANDONED:
+                outcome = _of_verdict(error, cause, *verdict)
         elif (status := _of_carried_status(cause)) is not None:
             outcome = status
-        elif any("Timeout" in name for name in _names(type(cause))):
+        elif _is_timeout(cause):
             outcome = TIMED_OUT
-        elif outcome != TIMED_OUT and _is_network_error(cause):
+        elif outcome and outcome != TIMED_OUT and outcome[1] != "connect" and _is_network_error(cause):
             # No response arrived, whatever status a wrapper has made of that.
             outcome = None
     return outcome or (FAILURE, _kind(error), HOST if _is_own_fault(error) else SERVICE)
 
 
+def _of_verdict(error: BaseException, cause: BaseException, result: int, kind: str | None) -> Outcome:
+    if result not in (FAILURE, IGNORED):
+        return result, None, SERVICE
+    is_own = result == FAILURE and (_is_own_fault(error) or _names_own_fault(text_of(cause).partition("\n")[0]))
+    return result, kind or _kind(error), HOST if is_own else SERVICE
+
+
+def _of_hidden_failure(rejected: Rejected, depth: int) -> Outcome | None:
+    """Returns the call's own failure, if it was handling that when another service rejected it."""
+    earlier = list(causes(rejected))[1:]
+    if depth >= GROUPS_MAX or any(map(mark_of, earlier)) or not any(map(_is_remote, earlier)):
+        return None
+    outcome = of_error(earlier[0], depth + 1)
+    return outcome if outcome[0] in FAILURES else None
+
+
 def of_body_error(error: BaseException, resource: object) -> Outcome | None:
     """Classifies an exception from a `with` body that uses the service's `resource`. None if it is the caller's own.
 
-    It is the service's if it carries a status, is a time-out or a network error, or comes from the resource's library.
+    It is the service's if it carries a status, is a timeout, a network error or a database's, or comes from the resource's
+    library. So is a cancellation, if it has interrupted that library.
     """
-    outcome = of_error(error)
-    if outcome[0] != FAILURE:
-        return None if outcome == NOT_MADE else outcome
-    package = _package(type(resource))
+    outcome, package = of_error(error), _package(type(resource))
 
     def is_of_service(cause: BaseException) -> bool:
         methods = (frame for frame in frames(cause) if frame.f_code.co_varnames[:1] == ("self",))
-        return (
-            _is_network_error(cause)
-            or _of_carried_status(cause) is not None
-            or (package is not None and package == _package(type(cause)))
-            or any(frame.f_locals.get("self", methods) is resource for frame in methods)
-        )
+        if any(frame.f_locals.get("self", methods) is resource for frame in methods):
+            return True
+        if is_interruption(cause):
+            packages = {str(frame.f_globals.get("__name__")).partition(".")[0] for frame in frames(cause)}
+            return resource is None or package in packages
+        return _is_remote(cause) or (package is not None and package == _package(type(cause)))
 
-    return outcome if any(map(is_of_service, leaves(error))) else None
+    return outcome if outcome != NOT_MADE and any(map(is_of_service, leaves(error))) else None
 
 
-def classes_of(error: BaseException) -> tuple[str, ...]:
-    """Returns the class names that a policy's lists may match: with their base classes, for each wrapped exception."""
-    names = dict.fromkeys(name for cause in leaves(error) for name in _names(type(cause)) if name.isidentifier())
+def classes_of(error: BaseException, kind: str | None = None) -> tuple[str, ...]:
+    """Returns the names that a policy's lists may match besides `kind`: the classes of each wrapped exception."""
+    statuses = (f"http_{status}" for cause in leaves(error) if kind == "http_429" and (status := _carried_status(cause)))
+    classes = (name for cause in leaves(error) for name in _names(type(cause)))
+    names = dict.fromkeys(name for name in (*statuses, _kind(error), *classes) if name.isidentifier() and name != kind)
     found, size = [], 0
     for name in list(names)[:CLASSES_MAX]:
         size += len(name.encode()) + 1
@@ -85,9 +108,15 @@ def classes_of(error: BaseException) -> tuple[str, ...]:
 
 
 def of_answer(answer: object) -> Outcome:
-    """Classifies an answer by its HTTP status. An answer without one is a success."""
-    status = _http_status(answer, "status_code", "status")
+    """Classifies an HTTP response by its status. Any other answer is a success."""
+    status = status_of(answer)
     return GOOD if status is None else of_status(status)
+
+
+def status_of(answer: object) -> int | None:
+    """Returns the status of an HTTP response, or None for any other answer."""
+    kind: type = type(answer)
+    return _http_status(answer, "status_code", "status") if is_response(kind) else None
 
 
 def of_status(status: int) -> Outcome:
@@ -112,8 +141,10 @@ def is_stream_type(media_type: object) -> bool:
 
 def of_grpc(code: int, text: str = "") -> Outcome:
     """Classifies a gRPC status. `text` is the library's error message."""
+    if any(fault in text for fault in GRPC_CALLER_FAULTS):
+        return NOT_MADE
     if code in GRPC_FAILURES:
-        return FAILURE, f"grpc_{code}", HOST if any(fault in text for fault in OWN_FAULTS_IN_WORDS) else SERVICE
+        return FAILURE, f"grpc_{code}", HOST if _names_own_fault(text) else SERVICE
     if code == 8:
         return THROTTLED, "grpc_8", SERVICE
     return {0: SUCCESS, 1: ABANDONED, 4: TIMEOUT}.get(code, IGNORED), None, SERVICE
@@ -145,7 +176,24 @@ def _names(kind: type) -> tuple[str, ...]:
     return tuple(name for name in names if "Timeout" not in name) if "NewConnectionError" in names else names
 
 
-def _is_interruption(error: BaseException) -> bool:
+def _names_own_fault(text: str) -> bool:
+    return any(fault in text for fault in OWN_FAULTS_IN_WORDS)
+
+
+def _is_timeout(error: BaseException) -> bool:
+    return any("Timeout" in name for name in _names(type(error)))
+
+
+def _is_remote(error: BaseException) -> bool:
+    return bool(_is_network_error(error) or _is_timeout(error) or _of_carried_status(error) or of_database_error(error))
+
+
+def _is_invalid_request(error: BaseException) -> bool:
+    return any(kind.__name__ in INVALID_REQUESTS.get(_package(kind), ()) for kind in type(error).__mro__)
+
+
+def is_interruption(error: BaseException) -> bool:
+    """Whether the exception cancels its caller, and is not an error of the call."""
     return not isinstance(error, Exception) or "CancelledError" in _names(type(error))
 
 
@@ -163,7 +211,16 @@ def _package(kind: type) -> str | None:
 
 def _of_carried_status(error: BaseException) -> Outcome | None:
     if (code := grpc_code(error)) is not None:
-        return of_grpc(code, str(error))
+        return of_grpc(code, text_of(error))
+    response = attribute(error, "response")
+    details = response.get("Error") if isinstance(response, dict) else None
+    if isinstance(details, dict) and details.get("Code") in AWS_THROTTLING:
+        return of_status(429)
+    status = _carried_status(error)
+    return None if status is None else of_status(status)
+
+
+def _carried_status(error: BaseException) -> int | None:
     response = attribute(error, "response")
     if response is None:
         # A retry library that gave up on a status keeps the last response.
@@ -176,7 +233,7 @@ def _of_carried_status(error: BaseException) -> Outcome | None:
         status = _http_status(response, "status_code", "status")
         status = status or _http_status(error, "status_code", "status") or _status_in_code(error)
     # An exception in spite of a 2xx status is about something else, such as an answer that cannot be read.
-    return of_status(status) if isinstance(status, int) and status >= 300 else None
+    return status if isinstance(status, int) and status >= 300 else None
 
 
 def _status_in_code(error: BaseException) -> int | None:
@@ -214,7 +271,7 @@ def _is_errno(error: BaseException, numbers: tuple[int, ...]) -> bool:
     if error.errno is not None:
         return error.errno in numbers
     # Where several addresses were tried, asyncio has the numbers in its text only.
-    found = re.findall(r"\[Errno (\d+)\]", str(error))
+    found = re.findall(r"\[Errno (\d+)\]", text_of(error))
     return bool(found) and all(int(number) in numbers for number in found)
 
 
@@ -225,6 +282,30 @@ FAILURES = (FAILURE, TIMEOUT, THROTTLED)
 SEVERITY = (*FAILURES, ABANDONED, IGNORED, SUCCESS, CANCELLED)  # The first of these decides for a group.
 STREAM_TYPES = ("text/event-stream", "application/x-ndjson", "multipart/x-mixed-replace")
 GRPC_FAILURES = (2, 13, 14, 15)  # UNKNOWN, INTERNAL, UNAVAILABLE, DATA_LOSS
+GRPC_CALLER_FAULTS = ('details = "Exception iterating requests!"', 'details = "Exception serializing request!"')
+AWS_THROTTLING = (
+    "BandwidthLimitExceeded",
+    "EC2ThrottledException",
+    "LimitExceededException",
+    "PriorRequestNotComplete",
+    "ProvisionedThroughputExceededException",
+    "RequestLimitExceeded",
+    "RequestThrottled",
+    "RequestThrottledException",
+    "SlowDown",
+    "ThrottledException",
+    "Throttling",
+    "ThrottlingException",
+    "TooManyRequestsException",
+)
+# By package, the errors for a request that cannot be sent as the caller has written it.
+INVALID_REQUESTS: dict[str | None, tuple[str, ...]] = {
+    "aiohttp": ("InvalidURL",),
+    "botocore": ("ParamValidationError",),
+    "h11": ("LocalProtocolError",),
+    "httpx": ("InvalidURL", "LocalProtocolError", "StreamError", "UnsupportedProtocol"),
+    "requests": ("InvalidHeader", "InvalidSchema", "InvalidURL", "MissingSchema", "StreamConsumedError"),
+}
 
 # Classes that libraries use for a connection that failed, without deriving them from `ConnectionError`: those of
 # requests and redis, httpx, urllib3 and httpcore, http.client, and the DB-API.
@@ -234,6 +315,9 @@ OWN_FAULTS = (errno.EMFILE, errno.ENFILE, errno.EADDRNOTAVAIL, errno.ENETDOWN, e
 OWN_FAULTS_IN_WORDS = (
     "DNS resolution failed",
     "address lookup failed",
+    "could not translate host name",
+    "failed to resolve host",
+    "Unknown MySQL server host",
     "Too many open files",
     "Cannot assign requested address",
     "Network is down",

@@ -21,8 +21,8 @@ from collections.abc import Callable, Iterator
 from time import monotonic, monotonic_ns
 from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeVar, cast
 
-from .outcomes import ABANDONED, CANCELLED, FAILURE, IGNORED, SERVICE, SUCCESS, TIMEOUT
 from .permit import IN_FLIGHT, Call, Permit, Target, enclosing, set_enclosing
+from .results import ABANDONED, CANCELLED, FAILURE, IGNORED, SERVICE, SUCCESS, TIMEOUT
 from .wire import CALL_US_MAX, LATE, Answer
 
 T = TypeVar("T")
@@ -170,6 +170,7 @@ class PagePermit(Permit):
     _is_tracked = False
     _lender = None
     _probe = None
+    _tell = None
 
     @property
     def guarded(self) -> bool:
@@ -225,7 +226,7 @@ class PagePermit(Permit):
         elif self._moment is turn.resting:
             self._moment = turn.moment
             if turn.tally.has_left:
-                turn.tally.session.wake()
+                turn.tally.stir()
 
     def _wait(self) -> None:
         self._set_resting(False)
@@ -249,6 +250,7 @@ class Tally:
         self.service = service
         self._turns: list[Turn] = []
         self._called_at = monotonic()
+        self._polled_until = 0.0
         self._drawn = 0
         self._drawing = threading.Lock()
 
@@ -273,6 +275,17 @@ class Tally:
         for turn in tuple(self._turns):
             turn.is_attentive = True
         self.service.forget(self)
+
+    def stir(self) -> None:
+        """Has the calls in flight polled after it has left. A long download must not wake the thread for each piece."""
+        now = monotonic()
+        if now > self._polled_until - IDLE_MAX / 2:
+            self._polled_until = now + IDLE_MAX
+            self.session.wake()
+
+    def is_polled(self) -> bool:
+        """Returns whether calls can begin to wait without waking the reporting thread."""
+        return not self.has_left or monotonic() < self._polled_until
 
     def news(self, now: float) -> tuple[int, int, Iterator[tuple[Call, int]]]:
         """Returns the granted count, the refused count and the outcomes since the last report."""

@@ -5,39 +5,21 @@ from __future__ import annotations
 import functools
 import logging
 import weakref
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from contextvars import ContextVar
 from threading import get_ident
 from time import monotonic_ns
 from typing import Protocol, TypeVar
 
+from . import forks, mistakes
 from .causes import attribute, leaves
-from .outcomes import (
-    ABANDONED,
-    CANCELLED,
-    FAILURE,
-    FAILURES,
-    GOOD,
-    HOST,
-    IGNORED,
-    NOT_MADE,
-    SERVICE,
-    SUCCESS,
-    THROTTLED,
-    TIMEOUT,
-    Outcome,
-    classes_of,
-    is_stream,
-    of_answer,
-    of_error,
-    of_status,
-)
+from .marks import Mark, mark_of, set_mark
+from .outcomes import FAILURES, GOOD, NOT_MADE, classes_of, of_answer, of_error, of_status
+from .results import ABANDONED, CANCELLED, FAILURE, HOST, IGNORED, SERVICE, SUCCESS, THROTTLED, TIMEOUT, Outcome
 from .retry_after import wait_in_error, wait_in_headers, wait_of
 from .timer import STREAM_WAIT, timer
 from .wire import CALL_US_MAX, KIND_MAX
 
-T = TypeVar("T")
 Self = TypeVar("Self", bound="Permit")
 # The outcome, microseconds, the kind of failure, whose fault, and the class names of the exception with any wait last.
 Call = tuple[int, int | None, str | None, int, tuple[str, ...]]
@@ -50,6 +32,8 @@ class Target(Protocol):
     # Whether a caller has waited in vain for a stream or a body. Silence is then no sign of a healthy stream.
     streams_hang: bool
 
+    @property
+    def prompt_streams(self) -> dict[tuple[str, object], int]: ...
     def note_inner_guard(self) -> None: ...
 
 
@@ -135,8 +119,12 @@ class Permit:
         if isinstance(kind, BaseException):
             outcome, word, origin = of_error(kind)
             self._fail(kind, (outcome, word, HOST if own_fault else origin))
-        else:
-            self._end(FAILURE, f"http_{int(kind)}" if isinstance(kind, int) else kind, HOST if own_fault else SERVICE)
+            return
+        word = f"http_{int(kind)}" if isinstance(kind, int) else kind
+        if word is not None and not isinstance(word, str):
+            mistakes.warn("kind of a failure", kind, "the failure is reported without a kind")
+            word = None
+        self._end(FAILURE, word, HOST if own_fault else SERVICE)
 
     def timeout(self) -> None:
         """The call took too long."""
@@ -156,6 +144,9 @@ class Permit:
 
     def answered(self, status: int, headers: object = None) -> None:
         """Reports the outcome by HTTP status, with any `Retry-After` in `headers`. 4xx other than 429 is ignored."""
+        if not isinstance(status, (int, float)):
+            mistakes.warn("HTTP status", status, "the call is classified without it")
+            return
         outcome = of_status(status)
         self._end(*outcome, None, wait_in_headers(outcome[1], headers))
 
@@ -173,13 +164,13 @@ class Permit:
     def _service(self) -> Target | None:
         return self._target
 
-    def _returned(self, answer: object) -> None:
+    def _returned(self, answer: object, took_us: int | None = None) -> None:
         """Ends the call with its answer, which may be an HTTP response."""
         outcome = of_answer(answer)
         if outcome is GOOD:
-            self._end(SUCCESS)
+            self._end(SUCCESS, None, SERVICE, took_us)
         else:
-            self._end(*outcome, None, wait_in_headers(outcome[1], attribute(answer, "headers")))
+            self._end(*outcome, took_us, wait_in_headers(outcome[1], attribute(answer, "headers")))
 
     def _watch(self, outcome: Outcome, took_us: int | None = None) -> None:
         """Sets the outcome so far of a call that may stay open. During recovery, it is reported after a second."""
@@ -187,6 +178,9 @@ class Permit:
         self._watched_since: int | None = since
         if outcome is NOT_MADE:
             self._set_resting(True)
+        elif outcome is GOOD and self._tell is not None:
+            # In a reference cycle, the report may be finalized before the body that would end it.
+            self._tell.if_dropped = (SUCCESS, took_us, None, SERVICE, ())
         if self._probe is not None and self._moment is not None:
             # A dropped permit must be released at once.
             timer.schedule(functools.partial(_release_if_unchanged, weakref.ref(self), since, outcome, took_us))
@@ -237,23 +231,30 @@ class Permit:
         if enclosing() is self:
             set_enclosing((self._scope and self._scope.outer) or NO_PERMIT)
 
-    def _fail(self, error: BaseException, outcome: Outcome | None = None, took_us: int | None = None) -> None:
+    def _fail(
+        self, error: BaseException, outcome: Outcome | None = None, took_us: int | None = None, is_callers: bool = False
+    ) -> None:
         """Ends the call with an exception, unless an inner guard in another thread has already reported that."""
         if self._moment is None:
             return
         outcome, service = outcome or of_error(error), self._service()
         if service is not None and self._began is not None:
-            for cause in leaves(error):
-                path, began, thread = vars(cause).get(REPORTED_BY, ("", 0, 0))
-                if began > self._began and covers(service.path, path) and not (self._scope and self._scope.shared):
-                    outcome = (CANCELLED, None, SERVICE)
+            for path, began, thread, was_callers in filter(None, map(mark_of, leaves(error))):
+                if began <= self._began or not covers(service.path, path):
+                    continue
+                if was_callers:
+                    outcome = NOT_MADE
+                elif not (self._scope and self._scope.shared):
+                    outcome = NOT_MADE
                     if thread == get_ident():
                         service.note_inner_guard()
                     elif self._scope is None or self._scope.inner_outcome is None:
                         _warn_of_lost_context(service.path.partition("/")[0])
-            if outcome[0] in FAILURES:
-                vars(error)[REPORTED_BY] = (service.path, self._began, get_ident())
-        self._end(*outcome, took_us, classes_of(error) + wait_in_error(outcome[1], error) if outcome[0] in FAILURES else ())
+            if outcome[0] in FAILURES or is_callers:
+                set_mark(error, Mark(service.path, self._began, get_ident(), is_callers))
+        # An ignored error of a database has a kind, because a policy may list it.
+        result, kind, _ = outcome
+        self._end(*outcome, took_us, classes_of(error, kind) + wait_in_error(kind, error) if kind or result in FAILURES else ())
 
     def _end(
         self,
@@ -266,6 +267,7 @@ class Permit:
         if self._moment is None:
             return
         self._moment = None
+        forks.check()
         if outcome != SUCCESS:
             self._note_hang(outcome)
         call = (outcome, self._took_us() if took_us is None else took_us, fitting(kind), origin, classes)
@@ -367,12 +369,13 @@ class Scope:
 
 
 class Word:
-    """Reports a call once. If dropped before that, it reports the call as cancelled."""
+    """Reports a call once. If dropped before that, it reports a call without a response as cancelled."""
 
-    __slots__ = ("_tell",)
+    __slots__ = ("_tell", "if_dropped")
 
     def __init__(self, tell: Callable[[Call], None]) -> None:
         self._tell: Callable[[Call], None] | None = tell
+        self.if_dropped = UNUSED
 
     @property
     def is_sent(self) -> bool:
@@ -386,82 +389,7 @@ class Word:
             tell(call)
 
     def __del__(self) -> None:
-        self.say(UNUSED)
-
-
-class Reading:
-    """A call with a streamed answer. Its latency is the time to the first piece, because readers may be slow."""
-
-    __slots__ = ("_asked", "_outcome", "_permit", "_took_us")
-
-    def __init__(self, permit: Permit, outcome: Outcome) -> None:
-        self._permit = permit
-        self._outcome = outcome  # The outcome unless reading fails.
-        self._took_us: int | None = None
-        self._asked = monotonic_ns()
-        permit._set_resting(True)
-
-    @classmethod
-    def of_status(cls, permit: Permit, status: int, headers: object) -> Reading:
-        """Tracks the body of an HTTP response. An error status or a stream is reported at once."""
-        outcome = of_status(status)
-        reading = cls(permit, outcome)
-        reading._took_us = permit._took_us()
-        if outcome != GOOD:
-            permit.answered(status, headers)
-        elif is_stream(status, headers):
-            permit._established(reading._took_us)
-        else:
-            permit._watch(GOOD, reading._took_us)
-        return reading
-
-    def all_of(self, pieces: Iterable[T]) -> Iterator[T]:
-        """Yields the pieces, then ends the call."""
-        with self.piece():
-            for piece in pieces:
-                yield piece
-                self.ask()
-        self.end()
-
-    @contextmanager
-    def piece(self) -> Iterator[None]:
-        """Guards a read. An exception fails the call, but a reader that stops early does not."""
-        self._permit._set_resting(False)
-        self.ask()
-        try:
-            yield
-        except GeneratorExit:
-            self.end()
-            raise
-        except BaseException as error:
-            self.fail(error)
-            raise
-
-    def ask(self) -> None:
-        """The reader waits for the next piece."""
-        self._asked = monotonic_ns()
-        if self._took_us is None:
-            self._permit._wait()
-
-    def hear(self) -> None:
-        """Notes that a piece has arrived."""
-        if self._took_us is None:
-            self._took_us = microseconds_since(self._asked)
-            self._permit._set_resting(True)
-            self._permit._watch(self._outcome, self._took_us)
-
-    def __del__(self) -> None:
-        # An answer that arrived counts even if it was not read to the end.
-        if self._took_us is not None:
-            self.end()
-
-    def end(self) -> None:
-        """Ends the call when the answer is fully read or the reader stops."""
-        self._permit._end(*self._outcome, self._took_us)
-
-    def fail(self, error: BaseException, outcome: Outcome | None = None) -> None:
-        """Ends the call with the error that interrupted reading."""
-        self._permit._fail(error, outcome, microseconds_since(self._asked))
+        self.say(self.if_dropped)
 
 
 def _release_if_unchanged(reference: weakref.ref[Permit], since: int, outcome: Outcome, took_us: int | None) -> None:
@@ -512,8 +440,6 @@ def microseconds_since(moment: int) -> int:
 
 UNUSED: Call = (CANCELLED, None, None, SERVICE, ())
 IN_FLIGHT = object()
-# The attribute in which an exception names the service, start and thread of the call that it was reported for.
-REPORTED_BY = "_breakerd_reported_by"
 
 # The permit of the innermost guard. An ended permit encloses nothing, so the outermost guard need not reset this.
 NO_PERMIT = Permit()

@@ -7,15 +7,19 @@ import time
 from contextlib import suppress
 from email.utils import mktime_tz, parsedate_tz
 
+from . import mistakes
 from .causes import attribute, leaves
 from .wire import RETRY_AFTER_PREFIX
 
 
 def wait_of(seconds: float | None) -> tuple[str, ...]:
     """Returns the wait as it follows the kind in a report, or nothing if it is not a positive number."""
-    if seconds is None or not 0 < seconds < math.inf:
+    try:
+        wait = float(seconds or 0)
+    except (TypeError, ValueError, OverflowError):
+        mistakes.warn("retry_after", seconds, "the call is reported without a wait")
         return ()
-    return (f"{RETRY_AFTER_PREFIX}{math.ceil(min(seconds, SECONDS_MAX) * 1000)}",)
+    return (f"{RETRY_AFTER_PREFIX}{math.ceil(min(wait, SECONDS_MAX) * 1000)}",) if 0 < wait < math.inf else ()
 
 
 def wait_in_headers(kind: str | None, headers: object) -> tuple[str, ...]:

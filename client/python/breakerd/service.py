@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import functools
 import inspect
-import re
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -12,8 +11,10 @@ from time import monotonic_ns
 from types import FunctionType
 from typing import Any, ParamSpec, Protocol, TypeVar, overload
 
-from . import holding, nesting
+from . import forks, holding, nesting
 from .answers import awaited, followed
+from .forks import unforked
+from .names import check_form
 from .page import (
     ALL_PPM,
     EVIDENCE_AT,
@@ -30,8 +31,9 @@ from .page import (
     seconds_until,
 )
 from .permit import Permit, enclosing, set_enclosing
+from .proxy import GeneratorFunction
 from .rejected import EVIDENCE, STATES, WHOSE, Rejected
-from .wire import NAME_MAX, PICK_AGENT, PICK_CLIENT, Answer
+from .wire import PICK_AGENT, PICK_CLIENT, Answer
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -43,6 +45,7 @@ class AgentClient(Protocol):
     """The part of `Client` that a `Service` needs."""
 
     _hanging_streams: dict[str, int]
+    _prompt_streams: dict[tuple[str, object], int]
 
     def ask(self, service: Service, pick: int) -> Permit: ...
     def resume(self, service: Service) -> Tally | None: ...
@@ -54,9 +57,7 @@ class Service:
     """The calls to one service. Made by `Client.service`."""
 
     def __init__(self, client: AgentClient, path: str) -> None:
-        if len(path.encode()) > NAME_MAX or not NAME.fullmatch(path):
-            expected = f"1 to 4 segments separated by /, without spaces or *, at most {NAME_MAX} bytes"
-            raise ValueError(f"{path[:NAME_MAX]!r} is not a valid service name: expected {expected}")
+        check_form(path)
         self.path = path
         self._client = client
         # The page's last decision that allowed all calls, or `NO_TURN`.
@@ -90,10 +91,15 @@ class Service:
             paths.popitem()
         paths[self.path] = monotonic_ns() + HANG_MEMORY_NS
 
+    @property
+    def prompt_streams(self) -> dict[tuple[str, object], int]:
+        """By service and gRPC method, how many known streams in a row have responded promptly."""
+        return self._client._prompt_streams
+
     def acquire(self) -> Permit:
         """Returns a permit for one call, or raises `Rejected`. If the agent does not answer, the call is allowed."""
         turn = self._turn
-        if turn.words[turn.index] != turn.word or enclosing()._moment is not None:
+        if turn.words[turn.index] != turn.word or enclosing()._moment is not None or not unforked[0]:
             return self._acquire_to_hold()
         permit = PagePermit()
         permit._turn = turn
@@ -106,7 +112,7 @@ class Service:
     def acquire_for_guard(self) -> Permit:
         """Like `acquire`, for an adapter that makes the call itself. It shares a permit that the caller holds."""
         turn = self._turn
-        if turn.words[turn.index] != turn.word or enclosing()._moment is not None:
+        if turn.words[turn.index] != turn.word or enclosing()._moment is not None or not unforked[0]:
             permit = self._acquire(is_guard=True)
         else:
             turn.begun.append(None)
@@ -130,8 +136,7 @@ class Service:
         """Decorates a function or an async function: each call of it is a call to the service.
 
         The call ends when its answer has been read or has failed, even if the function returns earlier with a
-        generator, context manager, future or other awaitable. An answer with an HTTP status is classified by that
-        status.
+        generator, context manager, future or other awaitable. An HTTP response is classified by its status.
 
         A rejected call runs `fallback` with the same arguments, or raises `Rejected`. An awaited call is cancelled at
         the policy's time-out. A synchronous call cannot be interrupted, so its late answer is reported as a time-out.
@@ -148,6 +153,8 @@ class Service:
         async def call_async(*args: Any, **kwargs: Any) -> Any:
             return await run(function, fallback, args, kwargs)
 
+        if inspect.isfunction(function) and function.__code__.co_flags & (inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR):
+            return GeneratorFunction(function, call)
         return functools.wraps(function)(call_async if _is_async(function) else call)
 
     def place(self, tally: Tally) -> None:
@@ -167,11 +174,12 @@ class Service:
     def forked(self) -> None:
         """Drops what a thread of the parent process may have held."""
         self._probe_turn = threading.Lock()
+        self.placed, self._turn, self.asked_on = None, NO_TURN, None
 
     def _run(self, function: Function, fallback: Function | None, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
         """Runs one call. The fast path repeats `acquire`, because calling it would cost a tenth more."""
         turn = self._turn
-        if turn.words[turn.index] != turn.word or enclosing()._moment is not None:
+        if turn.words[turn.index] != turn.word or enclosing()._moment is not None or not unforked[0]:
             return self._run_otherwise(function, fallback, args, kwargs)
         permit = PagePermit()
         permit._turn = turn
@@ -260,6 +268,7 @@ class Service:
         return Rejected(self.path, state, "the agent did not confirm a slot for the call in time", evidence, None)
 
     def _acquire_to_hold(self) -> Permit:
+        forks.check()
         if holding.has_released():
             return self.acquire()
         turn = self._turn
@@ -272,6 +281,7 @@ class Service:
 
     def _acquire(self, is_guard: bool) -> Permit:
         """Gets a permit when the cached decision does not apply, or inside another guard."""
+        forks.check()
         holding.has_released()
         return nesting.acquire(self, is_guard) if enclosing()._moment is not None else self._acquire_alone()
 
@@ -320,8 +330,8 @@ class Service:
         return self._ask(PICK_CLIENT if ours and theirs and ours & SHARE >= theirs & SHARE else PICK_AGENT)
 
     def _word(self) -> int | None:
-        """Returns the page's decision, if the service has a slot."""
-        tally = self.placed
+        """Returns the page's decision, if the service has a slot. Calls that share a permit leave it idle."""
+        tally = self.placed or self._client.resume(self)
         return None if tally is None else tally.slot.live_word()
 
     def _is_open(self) -> bool:
@@ -356,7 +366,6 @@ def _is_async(function: Function) -> bool:
     return inspect.iscoroutinefunction(function)
 
 
-NAME = re.compile(r"[^/*\s\0-\x1f\x7f-\x9f]+(/[^/*\s\0-\x1f\x7f-\x9f]+){0,3}")
 HANG_MEMORY_NS = 25 * 10**9  # Shorter than a probe's lease, so that quiet streams cannot hold the probes twice.
 HANGING_MAX = 16_384  # Services whose hanging streams are remembered: as many as a page has.
 # Never matches, which forces the slow path.

@@ -2,7 +2,8 @@
 
 Calling threads send their own requests. The thread that holds the connection sends those of all waiting threads, so a
 burst costs few round trips. A background thread reports outcomes. Failures, and calls with a permit from the agent, are
-reported by the calling thread, so they arrive even if the process exits at once.
+reported by the calling thread, so they arrive even if the process exits at once. A process that cannot have that
+thread asks the agent for every call.
 
 Every wait is bounded, and counts from when a request was written: time that a thread spends waiting for the CPU or the
 GIL is not the agent's silence. A thread that times out leaves the buffers for the next thread to continue with, so
@@ -12,6 +13,7 @@ answers are delivered to callbacks, not to threads.
 from __future__ import annotations
 
 import functools
+import os
 import queue
 import socket
 import struct
@@ -20,8 +22,8 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from time import monotonic, monotonic_ns
 
+from . import forks
 from .backlog import Backlog
-from .outcomes import ABANDONED, CANCELLED, TIMEOUT
 from .page import (
     BEAT_MAX,
     PAGE_BEAT,
@@ -36,6 +38,7 @@ from .page import (
     taken,
 )
 from .permit import UNUSED, Call
+from .results import ABANDONED, CANCELLED, TIMEOUT
 from .service import Service
 from .wire import (
     ACQUIRE,
@@ -104,6 +107,8 @@ class Session:
         self._acquires: dict[_Acquire, bool] = {}  # Those not yet sent, in order.
         self._resumed: list[tuple[Service, Tally]] = []
         self._line = line
+        self._file = os.fstat(line.fileno())
+        self._has_thread = False
         self._service_name = service_name
         self._lock = threading.Lock()
         self._page: memoryview | None = None
@@ -180,19 +185,20 @@ class Session:
 
     def report(self, permit: int, call: Call) -> None:
         """Reports the outcome of a permitted call."""
+        forks.check()
         # No limit applies: a lost report would occupy the permit's slot, and the agent limits the number of permits.
         if self.is_over:
             self.count(reports_lost=1)
         else:
             self._reports.append((permit, call))
             # A finalizer may cancel a permit while this thread holds the lock, so cancelling must not wait for it.
-            self.wake() if call[0] == CANCELLED else self.tell_at_once()
+            self.wake() if call[0] == CANCELLED and self._has_thread else self.tell_at_once()
 
     def fell_back(self, path: str, answered: bool) -> None:
         """Queues a report of a fallback, or drops it if the queue is full."""
         if self._version > 7 and not self.is_over and len(self._fallbacks) < FALLBACKS_MAX:
             self._fallbacks.append((path, answered))
-            self.wake()
+            self.wake() if self._has_thread else self.tell_at_once()
 
     def tell_at_once(self, *paths: str) -> None:
         """Reports these services' outcomes now, or leaves that to the reporting thread if the connection stays busy."""
@@ -211,7 +217,8 @@ class Session:
 
     def wake(self) -> None:
         """Wakes the reporting thread."""
-        self._wake.put(None)
+        if self._has_thread:
+            self._wake.put(None)
 
     def flush(self, wait: float) -> bool:
         """Sends pending reports. Returns whether the agent has answered them all within `wait` seconds."""
@@ -238,9 +245,19 @@ class Session:
             tally.leave()
         self.wake()
 
+    def disown(self) -> None:
+        """Ends a session that a child has inherited. The child may have closed the descriptor, and reused its number."""
+        descriptor = self._line.detach()
+        with suppress(OSError):
+            if os.path.samestat(os.fstat(descriptor), self._file):
+                os.close(descriptor)
+        self.end()
+
     @contextmanager
     def _speaking(self, wait: float) -> Iterator[None]:
         """Locks the connection for this thread. Any `TROUBLE` other than a time-out closes it."""
+        # Under gevent, the reporting thread is a greenlet, which survives a fork.
+        forks.check()
         if not self._lock.acquire(timeout=wait):
             raise TimeoutError("timed out behind other requests to the agent")
         try:
@@ -278,6 +295,8 @@ class Session:
 
     def _send_acquires(self) -> None:
         """Queues the waiting requests for permits and, the first time, for their services' slots."""
+        if not self._start_thread():
+            self._send_backlog()
         if self._reports:
             # Calls that have ended must free their permits first.
             self._tell_news(())
@@ -286,7 +305,7 @@ class Session:
             if not self._acquires.pop(acquire, False):
                 continue
             self._send(pack("ntNnn", ACQUIRE, service.path, None, 0, acquire.pick), functools.partial(self._answer, acquire))
-            if acquire.pick == PICK_AGENT and self._page is not None and service.asked_on is not self:
+            if acquire.pick == PICK_AGENT and self._has_thread and self._page is not None and service.asked_on is not self:
                 service.asked_on = self
                 self._locate(service)
 
@@ -359,12 +378,13 @@ class Session:
             self.count(connections=1)
             if self._service_name and self._version > 9:
                 self._send(pack("nt", INTRODUCE, self._service_name), lambda _: None)
-            try:
-                threading.Thread(target=self._tell, name="breakerd", daemon=True).start()
-            except RuntimeError:
-                # An exiting interpreter cannot start threads, so calls decided by the page would go unreported.
-                self._page = None
+            self._start_thread()
         return None
+
+    def _start_thread(self) -> bool:
+        """Returns whether the reporting thread runs. Without it, calls decided by the page would go unreported."""
+        self._has_thread = self._has_thread or forks.start_thread(self._tell, "breakerd")
+        return self._has_thread
 
     def _take_answers(self) -> None:
         """Passes each complete answer to its callback."""
@@ -434,7 +454,7 @@ class Session:
                 if (
                     not self._owed
                     and not any(self._under_way.values())
-                    and all(tally.has_left for tally in self._all_tallies())
+                    and not any(tally.is_polled() for tally in self._all_tallies())
                 ):
                     pause = None
         with self._lock:

@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
+import functools
 import sys
 import threading
 import weakref
 from contextlib import suppress
 from typing import Any
 
-from .outcomes import GOOD, NOT_MADE, is_stream_type
-from .permit import Permit, Reading
+from . import forks
+from .causes import attribute
+from .outcomes import GOOD, NOT_MADE, grpc_code, of_grpc
+from .permit import Permit
+from .reading import Reading
+from .results import ABANDONED, SERVICE
 
 ESTABLISHED_AFTER = 1.0  # Seconds. The status of a unary call follows its headers at once.
-PROMPT_US = 5_000_000  # A generator whose first item has always come sooner is a call, not a subscription.
+PROMPT_US = 5_000_000  # Streams that always begin to respond sooner are calls, not subscriptions.
+PROMPT_MIN = 10  # Known streams that must have done so in a row.
+SOURCES_MAX = 16_384  # Services and methods for which that is remembered.
 
 # By a generator's code or an iterator's type: whether it has always been prompt.
 _is_prompt: weakref.WeakKeyDictionary[object, bool] = weakref.WeakKeyDictionary()
@@ -24,58 +31,107 @@ class GeneratorReading(Reading):
     __slots__ = ("_source",)
 
     def __init__(self, permit: Permit, source: object) -> None:
-        super().__init__(permit, GOOD)
+        super().__init__(permit)
         self._source = source
         permit._watch(NOT_MADE)
 
     def ask(self) -> None:
         """A prompt generator keeps its permit while the reader waits for the first item."""
         super().ask()
-        if self._took_us is None and _is_prompt.get(self._source):
+        if self._took_us is not None:
+            return
+        self._permit._wait()
+        if _is_prompt.get(self._source):
             self._permit._unwatch()
-        elif self._took_us is None:
+        else:
             self._permit._set_resting(True)
 
     def hear(self) -> None:
         """Learns how long the first item takes."""
+        super().hear()
         if self._took_us is None:
-            super().hear()
-            _is_prompt[self._source] = _is_prompt.get(self._source, True) and (self._took_us or 0) < PROMPT_US
+            self._took_us = self.waited_us()
+            self._permit._set_resting(True)
+            self._permit._watch(GOOD, self._took_us)
+            _is_prompt[self._source] = _is_prompt.get(self._source, True) and self._took_us < PROMPT_US
 
 
-def watch_request(accept: object, permit: Permit) -> None:
-    """Keeps a request whose `Accept` header asks for a stream from holding a probe while there is no response."""
-    if is_stream_type(accept):
+class KnownStream:
+    """A request for a stream. It holds no probe while it is quiet, and is in flight only if such streams are prompt."""
+
+    def __init__(self, permit: Permit, method: object = None) -> None:
+        service = permit._service()
+        self.permit = permit
+        self.took_us: int | None = None
+        self._runs = {} if service is None else service.prompt_streams
+        self._source = ("" if service is None else service.path, method)
+        self.is_prompt = self._runs.get(self._source, 0) >= PROMPT_MIN
         permit._watch(NOT_MADE)
+        permit._set_resting(not self.is_prompt)
+
+    def respond(self) -> None:
+        """Learns how long the response took to begin."""
+        if self.took_us is not None:
+            return
+        self.took_us = self.permit._took_us() or 0
+        self.permit._unwatch()
+        self.permit._set_resting(True)
+        if len(self._runs) >= SOURCES_MAX and self._source not in self._runs:
+            self._runs.popitem()
+        self._runs[self._source] = self._runs.get(self._source, 0) + 1 if self.took_us <= PROMPT_US else 0
 
 
-def watch_grpc_stream(call: Any, permit: Permit) -> None:
-    """Reports a success if a `grpc` or `grpc.aio` call is still open a second after its response headers."""
-    if hasattr(call, "__aiter__"):
-        permit._watch(NOT_MADE)
-        _watch_in_task(call, permit)
-    elif hasattr(call, "__next__"):
-        permit._watch(NOT_MADE)
-        _watch_in_thread(call, permit)
+def follow_grpc_stream(answer: Any, permit: Permit) -> Any:
+    """Tracks a `grpc` or `grpc.aio` call. It is a success if it is still open a second after its response headers."""
+    call = _observer_of(answer)
+    stream = KnownStream(permit, attribute(call, "_method") or attribute(attribute(call, "_state"), "method"))
+
+    def end(_: object) -> None:
+        outcome = (ABANDONED, None, SERVICE) if call.cancelled() else of_grpc(grpc_code(call) or 0, str(call))
+        if outcome == GOOD or (outcome[0] == ABANDONED and stream.took_us is not None):
+            stream.respond()
+            permit._end(*GOOD, stream.took_us)
+        else:
+            permit._end(*outcome)
+
+    call.add_done_callback(end)
+    (_watch_in_task if hasattr(call, "__aiter__") else _watch_in_thread)(call, stream)
+    return answer
 
 
-def _watch_in_task(call: Any, permit: Permit) -> None:
+def _observer_of(call: Any) -> Any:
+    """Returns a twin of a blocking gRPC call. The call is cancelled when it is dropped, so no callback may refer to it."""
+    kind: type = type(call)
+    if kind.__module__ != "grpc._channel":
+        return call
+    twin = Exception.__new__(_without_finalizer(kind))
+    vars(twin).update(vars(call))
+    return twin
+
+
+@functools.cache
+def _without_finalizer(kind: type) -> type[Exception]:
+    return type(kind.__name__, (kind,), {"__del__": lambda _: None})
+
+
+def _watch_in_task(call: Any, stream: KnownStream) -> None:
     asyncio = sys.modules["asyncio"]
 
     async def watch() -> None:
         with suppress(Exception):
             await call.initial_metadata()
-            took_us = permit._took_us()
-            permit._unwatch()
+            if call.done():
+                return
+            stream.respond()
             await asyncio.sleep(ESTABLISHED_AFTER)
             if not call.done():
-                permit._established(took_us)
+                stream.permit._established(stream.took_us)
 
     task = asyncio.ensure_future(watch())
     call.add_done_callback(lambda _: task.cancel())
 
 
-def _watch_in_thread(call: Any, permit: Permit) -> None:
+def _watch_in_thread(call: Any, stream: KnownStream) -> None:
     """The blocking API offers no callback for the headers."""
     ended = threading.Event()
     call.add_done_callback(lambda _: ended.set())
@@ -83,11 +139,11 @@ def _watch_in_thread(call: Any, permit: Permit) -> None:
     def watch() -> None:
         with suppress(Exception):
             call.initial_metadata()
-            took_us = permit._took_us()
-            permit._unwatch()
+            if call.done():
+                return
+            stream.respond()
             if not ended.wait(ESTABLISHED_AFTER):
-                permit._established(took_us)
+                stream.permit._established(stream.took_us)
 
-    # At the limit of threads, the call is reported when it ends.
-    with suppress(RuntimeError):
-        threading.Thread(target=watch, name="breakerd-stream", daemon=True).start()
+    # Without a thread, the call is reported when it ends.
+    forks.start_thread(watch, "breakerd-stream")

@@ -10,9 +10,10 @@ from time import monotonic_ns
 from typing import NamedTuple
 
 from .client import Client
-from .outcomes import CANCELLED, FAILURE, SUCCESS, TIMEOUT
+from .names import checked
 from .permit import Call, Permit, covers
 from .rejected import Rejected
+from .results import CANCELLED, FAILURE, SUCCESS, TIMEOUT
 from .service import Service
 
 
@@ -20,7 +21,7 @@ class Outcome(NamedTuple):
     """The report of a call."""
 
     result: str  # One of RESULTS.
-    kind: str | None  # Names a failure, such as `connect` or `http_503`.
+    kind: str | None  # Names an error, such as `connect` or `http_503`.
 
 
 @dataclass
@@ -33,7 +34,12 @@ class _Breaker:
 
 
 class FakeClient(Client):
-    """A client without an agent. Its breakers are all closed at first, and every change applies to the very next call."""
+    """A client without an agent. Its breakers are all closed at first, and every change applies to the very next call.
+
+    Each method raises `ValueError` for a name that the agent would reject.
+    """
+
+    _raises_mistakes = True
 
     def __init__(self) -> None:
         super().__init__()
@@ -41,25 +47,32 @@ class FakeClient(Client):
         # Reentrant, because a dropped permit's finalizer can run while it is held.
         self._breakers_lock = threading.RLock()
 
+    def __reduce__(self) -> tuple[object, ...]:
+        return FakeClient, ()
+
+    def service(self, path: str) -> Service:
+        """Returns the service with this name."""
+        return super().service(checked(path))
+
     def open_breaker(self, service: str) -> None:
         """Rejects all calls to a service and its instances, with a `retry_after` of 30 seconds."""
-        self._breakers[service].is_open = True
+        self._breakers[checked(service)].is_open = True
 
     def close_breaker(self, service: str) -> None:
         """Allows the calls to a service again."""
-        self._breakers[service].is_open, self._breakers[service].failures = False, 0
+        self._breakers[checked(service)].is_open, self._breakers[checked(service)].failures = False, 0
 
     def open_after(self, service: str, failures: int) -> None:
         """Opens a service's breaker after this many failures or timeouts in a row."""
-        self._breakers[service].threshold = failures
+        self._breakers[checked(service)].threshold = failures
 
     def outcomes(self, service: str) -> list[Outcome]:
         """Returns the outcomes of the calls to a service, in order."""
-        return list(self._breakers[service].outcomes)
+        return list(self._breakers[checked(service)].outcomes)
 
     def rejections(self, service: str) -> int:
         """Returns how many calls to a service were rejected."""
-        return self._breakers[service].rejections
+        return self._breakers[checked(service)].rejections
 
     def ask(self, service: Service, pick: int) -> Permit:  # noqa: ARG002 - it overrides Client.ask
         """Decides a call, as the agent would."""

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-import os
 import threading
 from collections import deque
 from collections.abc import Callable
 from time import monotonic, sleep
+
+from . import forks
 
 STREAM_WAIT = 1.0  # Seconds for which an open stream or a returned object may hold the permit of a recovering service.
 
@@ -24,17 +25,15 @@ class Timer:
 
     def schedule(self, function: Callable[[], None]) -> None:
         """Runs the function after `STREAM_WAIT`."""
+        forks.check()
         self._waiting.append((monotonic() + STREAM_WAIT, function))
         self._start()
 
     def _start(self) -> None:
-        if self._waiting and self._running.acquire(blocking=False):
-            try:
-                threading.Thread(target=self._run, name="breakerd-timer", daemon=True).start()
-            except RuntimeError:
-                # At the limit of threads, calls are reported when they end.
-                self._waiting.clear()
-                self._running.release()
+        if self._waiting and self._running.acquire(blocking=False) and not forks.start_thread(self._run, "breakerd-timer"):
+            # Without a thread, calls are reported when they end.
+            self._waiting.clear()
+            self._running.release()
 
     def _run(self) -> None:
         try:
@@ -48,4 +47,4 @@ class Timer:
 
 
 timer = Timer()
-os.register_at_fork(after_in_child=timer.reset)
+forks.in_child(timer.reset)

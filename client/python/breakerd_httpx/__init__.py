@@ -7,7 +7,7 @@
 `AsyncBreakerTransport` guard a single transport; a client created with `transport=` leaves proxies and `verify` to it.
 
 Each request is a call to the service named by `key`, by default its host. Redirects are separate calls. Rejected
-requests raise `breakerd.Rejected`.
+requests raise `breakerd.Rejected`. The shorter of the request's timeouts and the policy's applies until the response begins.
 
 A call ends when its response has been read or reading fails, even with `stream()`. 5xx is a failure, 429 is throttled,
 and other 4xx are ignored.
@@ -21,9 +21,9 @@ from typing import Any, TypeVar
 import httpx
 
 import breakerd
+from breakerd.exchange import Exchange, Source
 from breakerd.hosts import host_name
-from breakerd.permit import Reading
-from breakerd.streams import watch_request
+from breakerd.reading import Reading
 
 __all__ = ["AsyncBreakerTransport", "BreakerTransport", "guard", "host_of"]
 
@@ -39,11 +39,12 @@ def host_of(request: httpx.Request) -> str:
 
 def guard(http: Http, client: breakerd.Client, key: Callable[[httpx.Request], str] = host_of) -> Http:
     """Guards all future requests of `http`, and returns it."""
-    wrap: Callable[[Any], Any] = (
-        (lambda transport: BreakerTransport(client, transport, key))
-        if isinstance(http, httpx.Client)
-        else (lambda transport: AsyncBreakerTransport(client, transport, key))
-    )
+    guarded: Any = BreakerTransport if isinstance(http, httpx.Client) else AsyncBreakerTransport
+
+    def wrap(transport: Any) -> Any:
+        is_guarded = isinstance(transport, guarded) and (transport._client, transport._key) == (client, key)
+        return transport if is_guarded else guarded(client, transport, key)
+
     # httpx has no public access to the transports it builds from its arguments and the environment.
     http._transport = wrap(http._transport)
     http._mounts = {pattern: transport and wrap(transport) for pattern, transport in http._mounts.items()}
@@ -69,21 +70,23 @@ class BreakerTransport(httpx.BaseTransport):
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
         """Sends the request, if it is allowed."""
-        permit = self._client.service(self._key(request)).acquire_for_guard()
-        watch_request(request.headers.get("accept"), permit)
-        try:
+        with _Exchange(self._client, request, self._key) as exchange:
             response = _chosen(self._transport, self._mounts, request).handle_request(request)
-        except BaseException as error:
-            permit.failure(error)
-            raise
-        response.stream = _Body(response.stream, Reading.of_status(permit, response.status_code, response.headers))
-        return response
+        return exchange.follow(response, _Body)
+
+    def __enter__(self) -> BreakerTransport:
+        for transport in _all(self._transport, self._mounts):
+            transport.__enter__()
+        return self
+
+    def __exit__(self, *error: Any, **named: Any) -> None:
+        for transport in _all(self._transport, self._mounts):
+            transport.__exit__(*error, **named)
 
     def close(self) -> None:
         """Closes the wrapped transports."""
-        for transport in (self._transport, *self._mounts.values()):
-            if transport is not None:
-                transport.close()
+        for transport in _all(self._transport, self._mounts):
+            transport.close()
 
 
 class AsyncBreakerTransport(httpx.AsyncBaseTransport):
@@ -105,21 +108,61 @@ class AsyncBreakerTransport(httpx.AsyncBaseTransport):
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         """Sends the request, if it is allowed."""
-        permit = self._client.service(self._key(request)).acquire_for_guard()
-        watch_request(request.headers.get("accept"), permit)
-        try:
+        with _Exchange(self._client, request, self._key) as exchange:
             response = await _chosen(self._transport, self._mounts, request).handle_async_request(request)
-        except BaseException as error:
-            permit.failure(error)
-            raise
-        response.stream = _AsyncBody(response.stream, Reading.of_status(permit, response.status_code, response.headers))
-        return response
+        return exchange.follow(response, _AsyncBody)
+
+    async def __aenter__(self) -> AsyncBreakerTransport:
+        for transport in _all(self._transport, self._mounts):
+            await transport.__aenter__()
+        return self
+
+    async def __aexit__(self, *error: Any, **named: Any) -> None:
+        for transport in _all(self._transport, self._mounts):
+            await transport.__aexit__(*error, **named)
 
     async def aclose(self) -> None:
         """Closes the wrapped transports."""
-        for transport in (self._transport, *self._mounts.values()):
-            if transport is not None:
-                await transport.aclose()
+        for transport in _all(self._transport, self._mounts):
+            await transport.aclose()
+
+
+class _Exchange(Exchange):
+    """Watches a request's upload and limits its timeouts while it is sent, and then restores both."""
+
+    def __init__(self, client: breakerd.Client, request: httpx.Request, key: Callable[[httpx.Request], str]) -> None:
+        super().__init__(client, request, key, host_of)
+        self._request, self._source, self._extensions = request, request.stream, request.extensions
+        self._timeouts: dict[str, float | None] = {}
+
+    def __enter__(self) -> _Exchange:
+        if not isinstance(self._source, httpx.ByteStream):
+            self._request.stream = self.watch(self._source)
+        if self.permit.call_timeout is not None:
+            own = self._extensions.get("timeout", {})
+            self._timeouts = {phase: self.limit(own.get(phase)) for phase in ("connect", "read", "write", "pool")}
+            self._request.extensions = {**self._extensions, "timeout": self._timeouts}
+        return self
+
+    def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
+        # A transport that reads the whole request replaces its stream.
+        if isinstance(self._request.stream, Source):
+            self._request.stream = self._source
+        if self._timeouts:
+            # httpcore looks the timeout up again when it reads the body.
+            self._timeouts["read"] = self._extensions.get("timeout", {}).get("read")
+            self._request.extensions = self._extensions
+        if error is not None:
+            self.fail(error)
+
+    def follow(self, response: httpx.Response, body: type[_Body | _AsyncBody]) -> httpx.Response:
+        """Tracks the response's body, unless the transport has already read it."""
+        reading = self.respond(response.status_code, response.headers)
+        if response.is_closed:
+            reading.end()
+        else:
+            response.stream = body(response.stream, reading)
+        return response
 
 
 class _Body(httpx.SyncByteStream):
@@ -142,16 +185,21 @@ class _AsyncBody(httpx.AsyncByteStream):
         self._reading = reading
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
-        with self._reading.piece():
+        with self._reading:
             async for piece in self._stream:
+                self._reading.pause()
                 yield piece
-                self._reading.ask()
+                self._reading.resume()
         self._reading.end()
 
     async def aclose(self) -> None:
         """Ends the call. Closing early is not a failure."""
         self._reading.end()
         await self._stream.aclose()
+
+
+def _all(transport: Transport, mounts: dict[Any, Any]) -> list[Transport]:
+    return [transport, *filter(None, mounts.values())]
 
 
 def _chosen(transport: Transport, mounts: dict[Any, Transport | None], request: httpx.Request) -> Transport:

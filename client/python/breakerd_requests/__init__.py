@@ -6,7 +6,7 @@
 
 Each request is a call to the service named by `key`, by default its host. Redirects are separate calls; the adapter's
 own retries are not. Rejected requests raise `breakerd.Rejected`. Proxies, `verify` and certificates come from the
-session. A request without a time-out gets the policy's.
+session. The shorter of the request's timeout and the policy's applies until the call returns.
 
 A call ends when its response has been read or reading fails, even with `stream=True`. 5xx is a failure, 429 is
 throttled, and other 4xx are ignored.
@@ -14,17 +14,22 @@ throttled, and other 4xx are ignored.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+import copy
+import functools
+from collections.abc import Callable
+from contextlib import suppress
+from threading import get_ident
 from typing import Any
 from urllib.parse import urlsplit
 
 from requests import PreparedRequest, Response
 from requests.adapters import HTTPAdapter
+from urllib3 import HTTPResponse, Timeout
 
 import breakerd
+from breakerd.exchange import Exchange
 from breakerd.hosts import host_name
-from breakerd.permit import Reading
-from breakerd.streams import watch_request
+from breakerd.reading import Reading
 
 __all__ = ["BreakerAdapter", "host_of"]
 
@@ -38,6 +43,8 @@ def host_of(request: PreparedRequest) -> str:
 class BreakerAdapter(HTTPAdapter):
     """An adapter that acquires a permit for each request. Other options are passed to `HTTPAdapter`."""
 
+    __attrs__ = [*HTTPAdapter.__attrs__, "_client", "_key"]  # noqa: RUF012 - the attributes that are pickled
+
     def __init__(self, client: breakerd.Client, key: Callable[[PreparedRequest], str] = host_of, **options: Any) -> None:
         super().__init__(**options)
         self._client = client
@@ -45,47 +52,79 @@ class BreakerAdapter(HTTPAdapter):
 
     def send(self, request: PreparedRequest, stream: bool = False, timeout: Any = None, *rest: Any, **options: Any) -> Response:
         """Sends the request, if it is allowed."""
-        permit = self._client.service(self._key(request)).acquire_for_guard()
-        watch_request(request.headers.get("accept"), permit)
+        exchange, body = Exchange(self._client, request, self._key, host_of), request.body
         try:
-            response = super().send(request, stream, timeout or permit.call_timeout, *rest, **options)
+            request.body = _watched(body, exchange)
+            response = super().send(request, stream, _limited(timeout, exchange), *rest, **options)
         except BaseException as error:
-            permit.failure(error)
+            exchange.fail(error)
             raise
-        response.raw = _Body(response.raw, Reading.of_status(permit, response.status_code, response.headers))
+        finally:
+            request.body = body
+        if stream and exchange.permit.call_timeout is not None:
+            _restore_timeout(response.raw, timeout)
+        _follow(response.raw, exchange.respond(response.status_code, response.headers))
         return response
 
 
-class _Body:
-    """A proxy for the `urllib3` response that reports how reading it ends."""
+def _limited(timeout: Any, exchange: Exchange) -> Any:
+    if isinstance(timeout, Timeout):
+        timeout = copy.copy(timeout)
+        timeout.total = exchange.limit(timeout.total)
+        return timeout
+    return tuple(map(exchange.limit, timeout)) if isinstance(timeout, tuple) else exchange.limit(timeout)
 
-    def __init__(self, raw: Any, reading: Reading) -> None:
-        self._raw = raw
-        self._reading = reading
 
-    @property  # type: ignore[misc]
-    def __class__(self) -> type:
-        return type(self._raw)
+def _restore_timeout(raw: Any, timeout: Any) -> None:
+    """Leaves a streamed body to the caller's timeout. Only the response has the socket of a connection that will close."""
+    if isinstance(timeout, Timeout):
+        timeout = timeout.clone()
+        timeout.start_connect()
+        timeout = timeout.read_timeout
+    with suppress(AttributeError, OSError, TypeError):
+        raw._fp.fp.raw._sock.settimeout(timeout[1] if isinstance(timeout, tuple) else timeout)
 
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._raw, name)
 
-    def __iter__(self) -> Iterator[bytes]:
-        return self._reading.all_of(self._raw)
+def _watched(body: Any, exchange: Exchange) -> Any:
+    """Returns a proxy for a file or an iterable, and any other body as it is."""
+    if body is None or isinstance(body, (str, bytes, list, tuple)):
+        return body
+    with suppress(TypeError), memoryview(body):
+        return body
+    return exchange.watch(body)
 
-    def stream(self, *args: Any, **options: Any) -> Iterator[bytes]:
-        """Yields the body in chunks; `requests` reads it this way."""
-        return self._reading.all_of(self._raw.stream(*args, **options))
 
-    def read(self, *args: Any, **options: Any) -> bytes:
-        """Reads all or part of the body."""
-        with self._reading.piece():
-            found: bytes = self._raw.read(*args, **options)
-        if not found:
-            self._reading.end()
-        return found
+def _follow(raw: Any, reading: Reading) -> None:
+    """Moves the `urllib3` response to a subclass that reports how reading ends. It remains the same file object."""
+    kind: type = type(raw)
+    if issubclass(kind, HTTPResponse) and raw.length_remaining != 0:
+        raw._breakerd_reading, raw.__class__ = reading, _body_class(kind)
+    else:
+        reading.end()
 
-    def close(self) -> None:
-        """Ends the call. Closing early is not a failure."""
-        self._reading.end()
-        self._raw.close()
+
+@functools.lru_cache
+def _body_class(kind: type) -> type:
+    wrappers = {"read": _read, "read1": _read, "read_chunked": _iterate, "stream": _iterate}
+    wrappers |= dict.fromkeys(("close", "drain_conn", "shutdown"), _close)
+    methods = {name: functools.partialmethod(run, getattr(kind, name)) for name, run in wrappers.items() if hasattr(kind, name)}
+    return type(kind.__name__, (kind,), {"__module__": kind.__module__, **methods})
+
+
+def _read(raw: Any, method: Callable[..., Any], *args: Any, **options: Any) -> Any:
+    with raw._breakerd_reading:
+        piece = method(raw, *args, **options)
+    if raw.isclosed():
+        raw._breakerd_reading.end()
+    return piece
+
+
+def _iterate(raw: Any, method: Callable[..., Any], *args: Any, **options: Any) -> Any:
+    return raw._breakerd_reading.all_of(method(raw, *args, **options))
+
+
+def _close(raw: Any, method: Callable[..., Any], *args: Any, **options: Any) -> Any:
+    # urllib3 itself closes a body whose chunks break off, before it raises the error.
+    if raw._breakerd_reading.reader != get_ident():
+        raw._breakerd_reading.end()
+    return method(raw, *args, **options)

@@ -5,7 +5,8 @@ from collections.abc import Iterator
 from concurrent.futures import Future
 from unittest import mock
 
-from breakerd import page
+from breakerd import page, streams
+from breakerd.reading import Reading
 
 from .stage import Stage, wait_for
 
@@ -35,6 +36,21 @@ class InFlight(Stage):
             yield self.in_flight()
 
         self.assertEqual([list(counts()), list(counts())], [[0, 0], [1, 0]])
+
+    def test_a_known_stream_counts_after_ten_prompt_responses_of_its_method(self) -> None:
+        def wait(method: str) -> int:
+            stream = streams.KnownStream(self.pay.acquire_for_guard(), method)
+            waiting = self.in_flight()
+            stream.respond()
+            return waiting
+
+        self.assertEqual([wait("chat") for _ in range(11)] + [wait("watch")], [0] * 10 + [1, 0])
+        with mock.patch.object(streams, "PROMPT_US", 0):
+            self.assertEqual([wait("chat"), wait("chat")], [1, 0])
+
+    def test_a_body_counts_only_while_its_reader_waits(self) -> None:
+        body = Reading.of_status(self.pay.acquire_for_guard(), 200, {}).all_of(self.in_flight() for _ in range(2))
+        self.assertEqual([(waiting, self.in_flight()) for waiting in body], [(1, 0)] * 2)
 
     def test_a_dropped_permit_is_released_after_its_service_has_become_idle(self) -> None:
         permit = self.pay.acquire()

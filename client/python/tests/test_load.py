@@ -98,6 +98,18 @@ class Load(Stage):
         probes[0].success()
         self.assertIsNotNone(attempt(service), "the next call sees the effect of the probe")
 
+    def test_calls_inside_a_long_probe_do_not_pass_an_override(self):
+        agent = self.agent("failure_threshold: 1, recovery_timeout: 10ms")
+        service = self.located(self.client(agent), "payments")
+        service.acquire().failure("connect")
+        wait_for("half-open", lambda: agent.service("payments")["state"] == "half_open")
+        with wait_for("a probe", lambda: attempt(service)):
+            service.call(int)
+            agent.ask("force-open", "payments")
+            with mock.patch.object(page, "IDLE_MAX", 0.0):
+                wait_for("the service to be idle", lambda: service.placed is None)
+            self.assertRaises(breakerd.Rejected, service.call, int)
+
     def test_a_delayed_agent_keeps_its_cap(self):
         agent = self.agent("max_concurrent: 5")
         self.assertIsNone(self.while_stopped(agent, self.located(self.client(agent, DEFAULT), "payments")))
@@ -148,11 +160,12 @@ class Load(Stage):
         for call in range(60):
             with client.service("payments").acquire() as permit:
                 self.assertFalse(permit.guarded)
-                permit.answered(503 if call < 12 else 200)
+                permit.answered(503 if call < 12 or call >= 57 else 200)
         agent.start()
         wait_for("a guarded call", lambda: client.service("other").acquire().guarded)
-        status = agent.counted("payments", 60)
-        self.assertEqual((status["window"]["failed"], status["state"]), (12, "closed"), "the service had recovered")
+        status = agent.counted("payments", 48)
+        self.assertEqual((status["window"]["failed"], status["state"]), (3, "closed"))
+        self.assertEqual(client.counters.reports_lost, 12, "successes have outdated the first failures")
 
     def test_a_full_agent_is_named_as_such(self):
         with tempfile.TemporaryDirectory(prefix="brk-py-") as folder, socket.socket(socket.AF_UNIX) as listener:

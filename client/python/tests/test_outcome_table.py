@@ -2,18 +2,48 @@
 
 import asyncio
 import json
+import sqlite3
+from contextlib import closing
 from unittest import mock
 
 from breakerd import outcomes, streams
-from breakerd.permit import Reading
+from breakerd.reading import Reading
 
-from .stage import ROOT, Stage
+from .stage import ROOT, Stage, wait_for
+from .test_outcomes import raised
 
 TABLE = json.loads((ROOT.parent.parent / "tests/data/outcomes.json").read_text())
 
 
 def expected(case):
     return getattr(outcomes, case["outcome"].upper()), case.get("kind")
+
+
+def error_of(classes, *args, **attributes):
+    """A driver's exception. `classes` names its class, after the base classes."""
+    kind = Exception
+    for name in classes.split():
+        kind = type(name, (kind,), attributes)
+    return kind(*args)
+
+
+def driver_errors():
+    """Yields each case in the forms that drivers give it."""
+    operational = "Error DatabaseError OperationalError"
+    for case in TABLE["sql"]:
+        state, message = case["sqlstate"], case["message"]
+        yield case, error_of("PostgresError", message, sqlstate=state)
+        yield case, error_of(operational, message, pgcode=state)
+        yield case, error_of(operational, {"C": state, "M": message})
+        yield case, error_of(operational, state, message)
+    for case in TABLE["mysql"]:
+        yield case, error_of(operational, case["number"], "a message")
+        yield case, error_of("Error", errno=case["number"], sqlstate=case["sqlstate"], __module__="mysql.connector")
+    for case in TABLE["redis"]:
+        yield case, error_of("RedisError ResponseError", case["reply"].removeprefix("ERR "))
+    for case in TABLE["aws"]:
+        response = {"Error": {"Code": case["code"]}, "ResponseMetadata": {"HTTPStatusCode": case["status"]}}
+        yield case, error_of("ClientError", response=response)
 
 
 class OpenStream:
@@ -46,6 +76,37 @@ class OutcomeTable(Stage):
     def test_statuses(self):
         self.assertEqual([outcomes.of_status(case["status"])[:2] for case in TABLE["http"]], list(map(expected, TABLE["http"])))
         self.assertEqual([outcomes.of_grpc(case["code"])[:2] for case in TABLE["grpc"]], list(map(expected, TABLE["grpc"])))
+
+    def test_errors_of_drivers_and_their_wrappers(self):
+        for case, error in driver_errors():
+            for each in (
+                error,
+                raised(error_of("DatabaseError OperationalError", "no connection"), error),
+                error_of("DatabaseError", orig=error),
+            ):
+                self.assertEqual(outcomes.of_error(each)[:2], expected(case), case)
+
+    def test_errors_without_a_code(self):
+        for error, outcome, kind in (
+            (error_of("ObjectDoesNotExist DoesNotExist"), "ignored", "no_rows"),
+            (error_of("SQLAlchemyError StaleDataError"), "ignored", "stale_data_error"),
+            (error_of("SQLAlchemyError TimeoutError"), "timeout", None),
+            (error_of("DatabaseError", "EPIPE", "a message", sqlstate="HY000"), "failure", "database_error"),
+            (error_of("IntegrityError", "a download has the wrong checksum"), "failure", "integrity_error"),
+        ):
+            self.assertEqual(outcomes.of_error(error)[:2], expected({"outcome": outcome, "kind": kind}))
+
+    def test_sqlite_counts_only_when_full_unless_a_list_says_otherwise(self):
+        statements = ("insert into t values (1)",) * 2 + ("select timeout", "insert into t values (zeroblob(99999))")
+        for policy, failed in (("", 1), ("exceptions: [IntegrityError]", 2), ("exceptions: [DatabaseError]", 4)):
+            agent = self.agent(policy)
+            client = self.client(agent)
+            with closing(sqlite3.connect(":memory:")) as connection:
+                connection.executescript("create table t (id unique); insert into t values (1); pragma max_page_count = 3")
+                for statement in statements:
+                    self.assertRaises(sqlite3.Error, client.service("database").call, connection.execute, statement)
+            wait_for("a flush", client.flush)
+            self.assertEqual(agent.service("database")["window"]["failed"], failed, policy)
 
     def test_a_stream_is_reported_with_its_headers(self):
         for case in TABLE["streams"]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import concurrent.futures
 import errno
+import functools
 import os
 import socket
 import subprocess
@@ -202,6 +203,23 @@ class Outcomes(unittest.TestCase):
             }
         )
 
+    def test_the_rejection_of_an_optional_service_hides_no_failure(self) -> None:
+        def optional() -> None:
+            raise breakerd.Rejected("cache", "open", "", "own", None)
+
+        line, other = socket.socketpair()
+        line.settimeout(0.001)
+        hang = functools.partial(line.recv, 1)
+        calls: list[Call] = []
+        with line, other:
+            for first, second in ((optional, hang), (hang, optional), ({}.popitem, optional)):
+                with suppress(Exception), breakerd.Permit(calls.append):
+                    try:
+                        first()
+                    except Exception:
+                        second()
+        self.assertEqual([call[0] for call in calls], [TIMEOUT, TIMEOUT, CANCELLED])
+
     def test_statuses_of_grpc_count_as_in_other_languages(self) -> None:
         import grpc
 
@@ -224,7 +242,7 @@ class Outcomes(unittest.TestCase):
         self.check(
             {
                 concurrent.futures.CancelledError(): (ABANDONED, None, SERVICE),
-                named("Timeout", BaseException): (ABANDONED, None, SERVICE),
+                named("Timeout", BaseException): (TIMEOUT, None, SERVICE),
                 KeyboardInterrupt(): (ABANDONED, None, SERVICE),
                 SystemExit(1): (ABANDONED, None, SERVICE),
                 GeneratorExit(): (CANCELLED, None, SERVICE),

@@ -76,7 +76,7 @@ class Processes(Stage):
         program = (
             "import sys, time, breakerd\n"
             "from breakerd import page, session\n"
-            "page.MOMENT, session.WAITING_MIN = 10**7, 3 * 10**8\n"
+            "page.MOMENT, session.WAITING_MIN = 10**7, 6 * 10**8\n"
             "client = breakerd.Client(sys.argv[1], 5)\n"
             "service = client.service('payments')\n"
             "while service.placed is None: service.acquire().success()\n"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import subprocess
 import unittest
+from unittest import mock
 
 import breakerd
 from breakerd import page
@@ -42,6 +43,19 @@ class Totals(Stage):
         self.assertEqual(agent.service("payments")["state"], "closed")
         figures = agent.ask("history", "payments")["stretches"][-1]["figures"]
         self.assertEqual((figures["calls"], figures["failed"]), (first + 11, 10))
+
+    def test_a_failure_of_half_a_second_or_more_is_reported_with_its_duration(self) -> None:
+        client = self.client(self.agent())
+        service = client.service("payments")
+        self.by_page(service)
+        wait_for("a flush", client.flush)
+        with mock.patch.object(client._session, "_fields", wraps=client._session._fields) as sent:
+            for took_us in (499_999, 500_000, 1_234_567):
+                permit = service.acquire()
+                with mock.patch("breakerd.permit.monotonic_ns", return_value=permit._began + took_us * 1000):
+                    permit.failure("http_503")
+            wait_for("a flush", client.flush)
+        self.assertEqual([call.args[0][1] for call in sent.call_args_list], [None, 500_000, 1_200_000])
 
     def test_a_drill_rejects_calls_but_its_fallbacks_are_not_history(self) -> None:
         agent = self.agent()

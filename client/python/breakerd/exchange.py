@@ -1,0 +1,131 @@
+"""An adapter's HTTP request, from its permit to the response's headers."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Iterator
+from time import monotonic_ns
+from typing import Any, TypeVar
+
+from . import mistakes
+from .client import Client
+from .names import is_well_formed
+from .outcomes import NOT_MADE, is_interruption, is_stream_type
+from .permit import Permit
+from .proxy import Proxy, proxy_class
+from .reading import Flow, Reading
+from .streams import KnownStream
+
+T = TypeVar("T")
+
+
+class Exchange:
+    """Acquires a permit, or raises `Rejected`. The errors and the time of an upload's source are the caller's."""
+
+    def __init__(self, client: Client, request: Any, key: Callable[[Any], str], host_of: Callable[[Any], str]) -> None:
+        self.permit = _acquire(client, request, key, host_of)
+        self._stream = KnownStream(self.permit) if is_stream_type(request.headers.get("accept")) else None
+        self._upload = Flow()
+        self._is_uploading = False
+        self._in_source_since: int | None = None
+
+    def limit(self, seconds: Any) -> Any:
+        """Returns the shorter of the caller's timeout and the policy's."""
+        policy = self.permit.call_timeout
+        is_longer = policy is not None and (seconds is None or (isinstance(seconds, (int, float)) and seconds > policy))
+        return policy if is_longer else seconds
+
+    def watch(self, source: object) -> Any:
+        """Returns a proxy for the file or iterable that is uploaded."""
+        kind: type = type(source)
+        return _source_class(kind)(source, self)
+
+    def read(self, source: Any, *args: Any) -> Any:
+        """Reads a piece of an upload from a file."""
+        self._enter_source()
+        piece = source.read(*args)
+        self._leave_source(bool(piece))
+        return piece
+
+    def pieces(self, source: Iterable[T]) -> Iterator[T]:
+        """Yields the pieces of an upload."""
+        self._enter_source()
+        for piece in source:
+            self._leave_source(True)
+            yield piece
+            self._enter_source()
+        self._leave_source(False)
+
+    async def async_pieces(self, source: AsyncIterable[T]) -> AsyncIterator[T]:
+        """Yields the pieces of an upload."""
+        self._enter_source()
+        async for piece in source:
+            self._leave_source(True)
+            yield piece
+            self._enter_source()
+        self._leave_source(False)
+
+    def fail(self, error: BaseException) -> None:
+        """Ends a call without a response. Transports raise plain built-in errors only for invalid arguments."""
+        has_left = self._is_uploading and is_interruption(error)
+        is_invalid = type(error) in (TypeError, ValueError, UnicodeEncodeError)
+        if self._in_source_since is not None or is_invalid or (has_left and self._upload.is_flowing()):
+            self.permit._fail(error, NOT_MADE, is_callers=True)
+        else:
+            self.permit._fail(error, None, self._upload.waited_us() if has_left else None)
+
+    def respond(self, status: int, headers: object) -> Reading:
+        """Continues the call with its response."""
+        if self._stream is not None and status < 300:
+            self._stream.respond()
+        return Reading.of_status(self.permit, status, headers)
+
+    def _enter_source(self) -> None:
+        self._upload.hear()
+        self._in_source_since = monotonic_ns()
+        self.permit._set_resting(True)
+
+    def _leave_source(self, has_more: bool) -> None:
+        if self.permit._began is not None and self._in_source_since is not None:
+            self.permit._began += monotonic_ns() - self._in_source_since
+        self._in_source_since, self._is_uploading = None, has_more
+        self._upload.ask()
+        self.permit._set_resting(self._stream is not None and not self._stream.is_prompt)
+
+
+class Source(Proxy):
+    """The source of an upload."""
+
+    __slots__ = ("_exchange",)
+
+    def __init__(self, source: object, exchange: Exchange) -> None:
+        super().__init__(source)
+        self._exchange = exchange
+
+    def __getattr__(self, name: str) -> Any:
+        found = getattr(self._wrapped, name)
+        return functools.partial(self._exchange.read, self._wrapped) if name == "read" else found
+
+
+@functools.lru_cache
+def _source_class(kind: type) -> type:
+    return proxy_class(
+        kind,
+        Source,
+        __iter__=lambda source: source._exchange.pieces(source._wrapped),
+        __aiter__=lambda source: source._exchange.async_pieces(source._wrapped),
+    )
+
+
+def _acquire(client: Client, request: Any, key: Callable[[Any], str], host_of: Callable[[Any], str]) -> Permit:
+    try:
+        service = client.service(key(request))
+    except Exception as error:
+        if client._raises_mistakes and (key is not host_of or host_of(request)):
+            raise
+        mistakes.warn("key of a request", error, "the service is named after the host, if that is a valid name")
+        if not is_well_formed(host := host_of(request)):
+            client._count(unguarded=1)
+            return Permit()
+        service = client.service(host)
+    return service.acquire_for_guard()

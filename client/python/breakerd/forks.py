@@ -1,0 +1,82 @@
+"""Detects forks, including those made in C without Python's hooks, as uWSGI makes them.
+
+A child must not use its parent's connection, threads or locks. The kernel clears `unforked` in every child, so a call
+detects a fork by reading one byte.
+"""
+
+from __future__ import annotations
+
+import mmap
+import os
+import sys
+import threading
+from collections.abc import Callable
+
+MADV_WIPEONFORK = 18  # Linux 4.14. The `mmap` module does not name it.
+
+
+class _ProcessIdFlag:
+    """Replaces the byte where the kernel cannot clear it, at the cost of a system call for each read."""
+
+    def __getitem__(self, _index: int) -> int:
+        return self._process == os.getpid()
+
+    def __setitem__(self, _index: int, value: int) -> None:
+        self._process = value and os.getpid()
+
+
+def in_child(reset: Callable[[], None]) -> None:
+    """Registers a function that runs in a child before the library does anything else there."""
+    _resets.append(reset)
+
+
+def check() -> None:
+    """Resets the library if this process is a new child."""
+    if unforked[0]:
+        return
+    # An inherited lock may be held. This one is reentrant, because a reset can run a permit's finalizer.
+    lock, pending = _children.setdefault(os.getpid(), (threading.RLock(), _resets[:]))
+    with lock:
+        while pending and not unforked[0]:
+            pending.pop(0)()
+        unforked[0] = 1
+        _children.clear()
+
+
+def start_thread(run: Callable[[], None], name: str) -> bool:
+    """Starts a background thread. Returns False at exit, at the limit of threads, and in uWSGI's master."""
+    if _is_uwsgi_master():
+        return False
+    try:
+        threading.Thread(target=run, name=name, daemon=True).start()
+    except RuntimeError:
+        return False
+    return True
+
+
+def _is_uwsgi_master() -> bool:
+    """That process forks at any time without the GIL. If a thread holds the GIL just then, the worker deadlocks."""
+    uwsgi = sys.modules.get("uwsgi") or sys.modules.get("pyuwsgi")
+    return uwsgi is not None and not any(getattr(uwsgi, role, int)() for role in ("worker_id", "mule_id"))
+
+
+def _flag() -> mmap.mmap | _ProcessIdFlag:
+    try:
+        memory = mmap.mmap(-1, mmap.PAGESIZE, mmap.MAP_PRIVATE)
+        memory.madvise(MADV_WIPEONFORK)
+    except OSError:
+        return _ProcessIdFlag()
+    return memory
+
+
+def _after_python_fork() -> None:
+    # An emulator may accept the advice and ignore it.
+    unforked[0] = 0
+    check()
+
+
+unforked = _flag()
+unforked[0] = 1
+_resets: list[Callable[[], None]] = []
+_children: dict[int, tuple[threading.RLock, list[Callable[[], None]]]] = {}
+os.register_at_fork(after_in_child=_after_python_fork)

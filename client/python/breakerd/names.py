@@ -1,0 +1,46 @@
+"""The agent's rules for service names."""
+
+from __future__ import annotations
+
+import re
+
+from .wire import NAME_MAX
+
+SEGMENT = r"[^/*\s\0-\x1f\x7f-\x9f\ud800-\udfff]+"
+NAME = re.compile(rf"{SEGMENT}(/{SEGMENT}){{0,3}}")
+
+INVISIBLE = (
+    r"[\xad\u034f\u061c\u115f\u1160\u17b4\u17b5\u180b-\u180f\u200b-\u200f\u2028-\u202e\u2060-\u206f\u2800\u3164"
+    r"\ufe00-\ufe0f\ufeff\uffa0\ufff0-\ufffb\U0001bca0-\U0001bca3\U0001d173-\U0001d17a\U000e0000-\U000e0fff]"
+)
+ARABIC = r"[\u0600-\u08ff\ufb50-\ufdff\ufe70-\ufefc\U0001e900-\U0001e95f]"
+INDIC = r"[\u0900-\u109f\u1700-\u17ff\u1900-\u1cff\ua800-\uabff\U00011000-\U00011fff]"
+SYMBOL = r"[\xa9\xae\u203c\u2049\u2100-\u2bff\u3030\u303d\u3297\u3299\ufe0f\U0001f000-\U0001faff]"
+IDEOGRAPH = r"[\u2e80-\u9fff\uf900-\ufaff\U00020000-\U0003ffff]"
+SELECTOR = r"[\ufe00-\ufe0f\U000e0100-\U000e01ef]"
+# Joiners, variation selectors and tags are allowed where they change how their neighbours are rendered.
+RENDERED = (
+    rf"(?<={ARABIC})[\u200c\u200d]{ARABIC}|(?<={INDIC})[\u200c\u200d]|(?<={SYMBOL})\u200d{SYMBOL}"
+    rf"|(?<={SYMBOL}|{IDEOGRAPH}){SELECTOR}|(?<=.){SELECTOR}\u20e3|(?<=[\u1820-\u18aa])[\u180b-\u180f]"
+    r"|(?<=[\U0001f3f4\U000e0020-\U000e007e])[\U000e0020-\U000e007f]"
+)
+
+
+def is_well_formed(path: object) -> bool:
+    """Whether the value has the form of a service name."""
+    return isinstance(path, str) and bool(NAME.fullmatch(path)) and len(path.encode()) <= NAME_MAX
+
+
+def check_form(path: str) -> None:
+    """Raises `ValueError` unless the value has the form of a service name."""
+    if not is_well_formed(path):
+        expected = f"1 to 4 segments separated by /, without spaces or *, at most {NAME_MAX} bytes"
+        raise ValueError(f"{path!r:.{NAME_MAX}} is not a valid service name: expected {expected}")
+
+
+def checked(path: str) -> str:
+    """Returns the name if the agent accepts it, and otherwise raises `ValueError`."""
+    check_form(path)
+    if not path.isascii() and (found := re.search(f"(?!{RENDERED}){INVISIBLE}", path)):
+        raise ValueError(f"{path!r} is not a valid service name: it has the invisible character U+{ord(found[0]):04X}")
+    return path

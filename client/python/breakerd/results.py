@@ -1,0 +1,6 @@
+"""How a call can end, numbered as in the protocol."""
+
+Outcome = tuple[int, str | None, int]  # How the call went, the kind of failure, whose fault it is.
+
+SUCCESS, FAILURE, TIMEOUT, THROTTLED, IGNORED, CANCELLED, ABANDONED = range(7)
+SERVICE, HOST = range(2)
