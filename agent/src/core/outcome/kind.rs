@@ -111,6 +111,10 @@ impl Kind {
             (Connection, Refused | BrokeOff(_) | ConnectTimeout) | (Refused, Connection) => true,
             (Timeout, TimeoutOf(_) | ConnectTimeout) | (TimeoutOf(_) | ConnectTimeout, Timeout) => true,
             (Http(first, last), Http(from, to)) => first <= from && to <= last,
+            // PostgreSQL closes or refuses connections with these codes.
+            (Connection, Sql(class, Some(subclass))) => {
+                matches!((&class, &subclass), (b"57", b"p01" | b"p02" | b"p03") | (b"53", b"300"))
+            }
             (Sql(listed, None), Sql(class, _)) => listed == class,
             _ => false,
         }

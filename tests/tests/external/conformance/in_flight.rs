@@ -26,6 +26,8 @@ pub(crate) fn a_hang_is_limited_before_any_call_fails(language: Language) {
 
     application.ask("release");
     wait_for("the calls to end", || (application.status(&agent, "pay").in_flight == 0).then_some(()));
+    wait_for("the limit to end", || (!agent.ctl(&["status", "pay"]).out.contains("overdue")).then_some(()));
+    application.flush();
     assert_eq!(application.ask("burst pay 50"), "50");
 }
 

@@ -30,6 +30,7 @@ fn class_names_match_with_long_packages_and_enclosing_classes() {
 
 #[test]
 fn a_sqlstate_class_covers_its_states() {
+    assert!(covers("connect", "sql_57p01") && covers("connect", "sql_53300") && !covers("connect", "sql_57p05"));
     assert!(covers("sql_57", "sql_57p01") && covers("SQL 57P01", "sql_57p01"));
     assert!(
         !covers("sql_57p03", "sql_57p01") && !covers("sql_23", "sql_57p01") && !covers("SQLException", "sql_23505")
