@@ -454,8 +454,9 @@ impl Model {
                 let began = now.before(Duration::from_millis(waited));
                 let is_probe = self.state == StateKind::HalfOpen && began >= self.left_closed_at.max(self.succeeded_at);
                 let (is_unusual, (run, since)) = (waited >= usual(3) || waited * 2 >= usual(1) * 3, self.abandoned);
-                let is_in_run =
-                    is_unusual && run >= 3 && began.since(since).as_millis() >= if run >= 20 { 450 } else { 2_000 };
+                let lasted = began.since(since).as_millis() as u64;
+                let is_busy = run >= 20 || waited * u64::from(run) >= 2 * lasted;
+                let is_in_run = is_unusual && run >= 3 && lasted >= if is_busy { 450 } else { 2_000 };
                 if is_unusual {
                     self.abandoned = ((run + 1).min(40), if run == 0 { began } else { since });
                 }

@@ -30,8 +30,11 @@ impl Abandonments {
 
     /// Whether the run was long enough for a hang when a call began. Calls that are cancelled together do not confirm
     /// each other.
-    pub fn show_hang(&self, began: MonoTime) -> bool {
-        self.calls >= ANSWER_WEIGHT && began.since(self.since) >= if self.calls >= MANY { LONG_WAIT } else { LONG_RUN }
+    pub fn show_hang(&self, now: MonoTime, waited: Duration) -> bool {
+        let lasted = now.before(waited).since(self.since);
+        // A single caller that cancels one call after another does not overlap with itself.
+        let is_busy = self.calls >= MANY || waited * self.calls >= lasted * 2;
+        self.calls >= ANSWER_WEIGHT && lasted >= if is_busy { LONG_WAIT } else { LONG_RUN }
     }
 }
 
@@ -39,7 +42,9 @@ impl Abandonments {
 pub const LONG_WAIT: Duration = Duration::from_millis(450);
 
 const LONG_RUN: Duration = Duration::from_secs(2);
-const MANY: u32 = 20;
+
+/// The calls that make a run long enough after [`LONG_WAIT`].
+pub const MANY: u32 = 20;
 
 /// A run grows only while more than three calls in four are abandoned.
 const ANSWER_WEIGHT: u32 = 3;

@@ -154,7 +154,7 @@ impl Path {
     fn abandoned_after(self, services: &Services, now: MonoTime, waited: Duration) -> Outcome {
         let (called, levels) = (services.at(self.slots[0]), || self.slots().iter().map(|slot| services.at(*slot)));
         let is_in_run = called.answer_times.is_unusual(waited)
-            && levels().any(|level| level.answer_times.abandonments.show_hang(now.before(waited)));
+            && levels().any(|level| level.answer_times.abandonments.show_hang(now, waited));
         if called.breaker.policy().degraded_mode && levels().any(|level| level.answer_times.is_burst(now, waited)) {
             Outcome::Cancelled
         } else if is_in_run || self.is_hung_probe(services, now, waited) {

@@ -4,10 +4,13 @@
 //! flight when the service died or when 99 % refused. Failed calls are retried at once, so the call rate is demand
 //! times attempts. Only an isolated outage is judged: no other fault during it or in the minute before, and all hosts
 //! running and known to each other. A scenario's own bound on failed calls replaces this one. In a fleet, each pool
-//! has a minimum of its own. The calls of a fan-out fail together on one host, so they count as one.
+//! has a minimum of its own. The calls of a fan-out fail together on one host, so they count as one. Callers that leave
+//! early are no evidence at first, so each host may lose a run of their calls too.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
+
+use breaker_agent::core::calls::abandonments::{LONG_WAIT, MANY};
 
 use crate::plan::FaultKind;
 use crate::world::facts::{Facts, NetworkFacts, WorldEvent};
@@ -113,7 +116,12 @@ impl TotalOutage {
         let pools: BTreeSet<_> =
             facts.roster.callers(self.service).keys().map(|host| facts.roster.pool(*host)).collect();
         let fan_out = facts.roster.patterns(self.service).map(|pattern| pattern.fan_out).max().unwrap_or(1);
+        let mut impatience = facts.roster.patterns(self.service).filter_map(|pattern| pattern.impatient);
+        let runs =
+            facts.roster.callers(self.service).values().map(|rate| (rate * LONG_WAIT.as_secs_f64()).max(MANY.into()));
+        let uncounted = if impatience.any(|impatient| impatient.after < LONG_WAIT) { runs.sum() } else { 0.0 };
         let most = (3.0 * minimum * pools.len() as f64).max(DETECTION * rate) * f64::from(fan_out)
+            + uncounted
             + (self.in_flight + in_flight) as f64;
         (failed as f64 > most).then(|| {
             let (name, from) = (facts.roster.name(self.service), self.from.as_secs_f64());
