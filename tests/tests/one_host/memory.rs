@@ -52,11 +52,11 @@ fn what_held_is_over_if_it_ended_while_the_agent_was_away() {
     for _ in 0..2 {
         assert_eq!(agent.ctl(&["run", "dead", "--", "false"]).code, 1);
     }
-    agent.ctl(&["force-open", "held", "--for", "200ms"]).well();
+    agent.ctl(&["force-open", "held", "--for", "3s"]).well();
     agent.signal(Signal::TERM);
     agent.wait_end(Duration::from_secs(5));
     let ended = std::time::Instant::now();
-    wait_for("the times to be over", || (ended.elapsed() > Duration::from_millis(400)).then_some(()));
+    wait_for("the times to be over", || (ended.elapsed() > Duration::from_millis(3_200)).then_some(()));
     agent.start_again();
     assert_eq!(agent.service("held").state, State::Closed);
     assert_eq!(agent.ctl(&["run", "dead", "--", "true"]).code, 0, "it is probed");

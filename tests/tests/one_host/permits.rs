@@ -54,7 +54,7 @@ fn a_client_killed_in_a_call_that_was_out_for_long_has_met_a_timeout() {
     let input = hangs.stdin.take();
     wait_for("the call", || (agent.service("reports").in_flight == 1).then_some(()));
     let begun = Instant::now();
-    wait_for("a while", || (begun.elapsed() > Duration::from_millis(150)).then_some(()));
+    wait_for("a while", || (begun.elapsed() > Duration::from_millis(500)).then_some(()));
     hangs.kill().expect("it runs");
     let window = wait_for("the end", || Some(agent.service("reports")).filter(|service| service.in_flight == 0)).window;
     assert_eq!((window.total, window.timeouts), (1, 1), "{window:?}");
