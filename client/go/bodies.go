@@ -98,8 +98,9 @@ func (d *download) turn(isWaiting bool) {
 
 // Close is a success, unless it interrupts a read that has stalled.
 func (d *download) Close() error {
-	d.exchange.locked(func() { d.exchange.interrupt(Abandoned) })
-	defer d.exchange.release()
+	e := d.exchange
+	e.locked(func() { e.isDiscarded = e.isDiscarded || !e.interrupt(Abandoned) || d.isStream })
+	defer e.release()
 	return d.ReadCloser.Close()
 }
 

@@ -21,6 +21,7 @@ type exchange struct {
 	uploadPauses           time.Duration
 	sourceErr              error
 	hasResponded, hasEnded bool
+	isDiscarded            bool        // The caller has closed a stream, or a body that had not stalled.
 	timeout                *time.Timer // Limits the wait for the response, and then each wait for its body.
 	idle                   *time.Timer // Returns the call's slot if the body is not being read.
 	unwatch                func() bool
@@ -77,7 +78,7 @@ func (e *exchange) fail(err error, kind string) error {
 		result = Abandoned
 	}
 	switch {
-	case e.sourceErr != nil:
+	case e.sourceErr != nil || e.isDiscarded && result != Timeout:
 		e.permit.blameCaller(err)
 		e.end(Outcome{Result: Cancelled})
 	case result != "":

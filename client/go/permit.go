@@ -28,7 +28,7 @@ type Permit struct {
 	mutex sync.Mutex
 	held
 	provisional                       *provisional
-	callersErr                        error // An error that an inner guard has found to be the caller's own.
+	callersErrs                       []error // The latest errors that an inner guard has found to be the caller's own.
 	isLent, hasInnerFailure, hasEnded bool
 }
 
@@ -204,11 +204,14 @@ func (p *Permit) takeBack(wasLent bool, inner held, call ended, hasInnerFailure 
 	return true
 }
 
+// callersErrsMax bounds the memory of a guard that runs for long.
+const callersErrsMax = 256
+
 // blameCaller tells the related guards around this one that an error is not the service's fault.
 func (p *Permit) blameCaller(err error) {
 	for outer := p.outer; outer != nil; outer = outer.outer {
 		outer.mutex.Lock()
-		outer.callersErr = err
+		outer.callersErrs = append(outer.callersErrs[max(len(outer.callersErrs)+1-callersErrsMax, 0):], err)
 		outer.mutex.Unlock()
 	}
 }
@@ -219,9 +222,11 @@ func (p *Permit) isCallersFault(err error) bool {
 		return false
 	}
 	p.mutex.Lock()
-	callersErr := p.callersErr
+	known := p.callersErrs
 	p.mutex.Unlock()
-	return callersErr != nil && slices.ContainsFunc(causes(err), func(cause error) bool { return isSame(cause, callersErr) })
+	return known != nil && slices.ContainsFunc(causes(err), func(cause error) bool {
+		return slices.ContainsFunc(known, func(other error) bool { return isSame(cause, other) })
+	})
 }
 
 // Context returns the context for the call. Guards that receive it share this permit.

@@ -275,9 +275,33 @@ func TestFailedSourceIsNoFailureOfAnOuterGuard(t *testing.T) {
 	s := newSite(t, fake.Client, false)
 	_, err := breakerd.Do(s.ctx, fake.Service(testkit.Service), func(ctx context.Context) (*http.Response, error) {
 		s.ctx = ctx
-		return s.send("/silent", iotest.ErrReader(io.ErrClosedPipe))
+		response, first := s.send("/silent", iotest.ErrReader(io.ErrClosedPipe))
+		s.read(s.send("/silent", iotest.ErrReader(io.ErrNoProgress)))
+		return response, first
 	})
 	if got := results(fake, testkit.Service); got != "" || !errors.Is(err, io.ErrClosedPipe) {
 		t.Error(got, err)
+	}
+}
+
+func TestClosedBodyIsNoFailureOfAnOuterGuard(t *testing.T) {
+	t.Parallel()
+	for mediaType, closeBody := range map[string]func(*site, io.Closer){
+		"text/plain":        func(_ *site, body io.Closer) { _ = body.Close() },
+		"text/event-stream": func(s *site, body io.Closer) { s.later(func() { _ = body.Close() }) },
+	} {
+		for _, isHTTP2 := range []bool{false, true} {
+			fake := breakerd.NewFake()
+			s := newSite(t, fake.Client, isHTTP2)
+			_, err := breakerd.DoWithFallback(s.ctx, fake.Service(testkit.Service), func(ctx context.Context) ([]byte, error) {
+				s.ctx = ctx
+				body := s.begin("/stalled", with("Accept", mediaType)).Body
+				closeBody(s, body)
+				return io.ReadAll(body)
+			}, func(error) ([]byte, error) { return nil, nil })
+			if got := results(fake, testkit.Service); got != "success " || err == nil {
+				t.Error(mediaType, isHTTP2, got, err)
+			}
+		}
 	}
 }
