@@ -19,6 +19,7 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
+import java.util.WeakHashMap;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
 
@@ -58,6 +59,10 @@ final class Classifier {
   /** The socket of a virtual thread, OkHttp and the JDK's HTTP client show a cancellation only in their messages. */
   private static final Set<String> CANCELLED_IO = Set.of("Closed by interrupt", "interrupted", "Canceled", "Request cancelled");
 
+  /** Exceptions that an inner guard has found to be the caller's own. */
+  private static final Set<Throwable> CAUSED_BY_CALLER =
+      Collections.synchronizedSet(Collections.newSetFromMap(new WeakHashMap<>()));
+
   private static final Warning UNREADABLE = new Warning();
 
   private static final ClassValue<Boolean> IS_RESPONSE = new ClassValue<>() {
@@ -68,6 +73,10 @@ final class Classifier {
   };
 
   private Classifier() {}
+
+  static void blameCaller(Throwable error) {
+    CAUSED_BY_CALLER.add(error);
+  }
 
   /** Classifies a result by its HTTP status, if it is a response. Anything else is a success. */
   static Outcome ofValue(Object value) {
@@ -91,7 +100,7 @@ final class Classifier {
     for (Throwable cause : causes) {
       if (cause instanceof RejectedException) {
         return Outcome.CANCELLED;
-      } else if (Reflection.isAny(cause, CALLER_FAULTS)) {
+      } else if (Reflection.isAny(cause, CALLER_FAULTS) || CAUSED_BY_CALLER.contains(cause)) {
         return Outcome.IGNORED;
       }
       Optional<Outcome> meaning = ofCause(cause);

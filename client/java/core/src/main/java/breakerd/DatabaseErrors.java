@@ -64,7 +64,10 @@ final class DatabaseErrors {
         "org.springframework.dao.DataRetrievalFailure", "org.springframework.transaction.TransactionUsage",
         "jakarta.persistence.NonUniqueResult", "jakarta.persistence.TransactionRequired", "org.hibernate.NonUniqueResult",
         "org.hibernate.Query", "org.hibernate.LazyInitialization", "org.jooq.exception.InvalidResult",
-        "org.apache.ibatis.exceptions.TooManyResults");
+        "org.apache.ibatis.exceptions.TooManyResults", "org.springframework.data.mapping.PropertyReference",
+        "org.springframework.data.core.PropertyReference", "org.hibernate.id.IdentifierGeneration",
+        "org.hibernate.NonUniqueObject", "org.hibernate.PersistentObject", "org.hibernate.TransientObject",
+        "org.hibernate.PropertyAccess", "org.hibernate.TypeMismatch");
   }
 
   private DatabaseErrors() {}
@@ -87,6 +90,10 @@ final class DatabaseErrors {
 
   /** Classifies an error by the nearest of its classes that JDBC, JPA, Spring or a well-known library defines. */
   static Optional<Outcome> ofClass(Throwable error) {
+    // An empty Optional, as in repository.findById(id).orElseThrow().
+    if (error instanceof NoSuchElementException && message(error).equals("No value present")) {
+      return Optional.of(ignored("no_rows"));
+    }
     return Reflection.types(error.getClass()).stream().map(CLASSES::get).filter(Objects::nonNull).findFirst();
   }
 

@@ -36,6 +36,8 @@ public final class Permit {
   private boolean isLent;
   private boolean hasInnerFailure;
   private boolean hasEnded;
+  private boolean hasStalled;
+  private boolean mayBeQuiet;
 
   // What a permit lends: its grant, the unreported outcome of the last inner call, and the share that selected a call
   // whose grant was returned unused.
@@ -44,6 +46,9 @@ public final class Permit {
   private long sampled;
 
   private Provisional provisional;
+
+  /** Null until an upload has begun. */
+  private UploadClock upload;
 
   /** Null until a response has begun. */
   private BodyClock body;
@@ -86,7 +91,27 @@ public final class Permit {
    */
   public synchronized void expectStream() {
     watch(Outcome.CANCELLED);
-    setResting(grant != null && !grant.ledger.streams().isPrompt());
+    mayBeQuiet = grant != null && !grant.ledger.streams().isPrompt();
+    setResting(mayBeQuiet);
+  }
+
+  /** Records whether an upload waits for the caller's own data. Meanwhile, the call is neither in flight nor timed. */
+  public synchronized void producing(boolean isProducing) {
+    if (body == null) {
+      upload = Objects.requireNonNullElseGet(upload, UploadClock::new);
+      upload.turn(isProducing);
+      setResting(isProducing || mayBeQuiet);
+    }
+  }
+
+  /**
+   * Marks an exception as the caller's own, such as that of reading a body that it has closed. Enclosing guards then ignore
+   * it and run no fallback. This has no effect if the call was abandoned on a stalled body.
+   */
+  public synchronized void blameCaller(Throwable error) {
+    if (!hasStalled) {
+      Classifier.blameCaller(error);
+    }
   }
 
   /**
@@ -170,7 +195,13 @@ public final class Permit {
       NO_RESULT.log("breakerd ignores a call to \"" + service.name + "\", because its reported outcome or result is null");
       return Outcome.IGNORED;
     }
-    return body != null && reported.result() == Outcome.Result.ABANDONED && !body.isStalled() ? Outcome.SUCCESS : reported;
+    if (body != null && reported.result() == Outcome.Result.ABANDONED) {
+      hasStalled |= body.isStalled();
+      return hasStalled ? reported : Outcome.SUCCESS;
+    }
+    // Neither this permit nor an enclosing one then counts the interruption.
+    hasInnerFailure |= body == null && upload != null && upload.blamesCaller(reported.result());
+    return reported;
   }
 
   private Ended endedNow(Outcome outcome) {
@@ -178,7 +209,10 @@ public final class Permit {
   }
 
   private synchronized long waitedNanos() {
-    return body == null ? System.nanoTime() - began : provisional.call().tookNanos() + body.waitedNanos();
+    if (body != null) {
+      return provisional.call().tookNanos() + body.waitedNanos();
+    }
+    return System.nanoTime() - began - (upload == null ? 0 : upload.callerNanos());
   }
 
   private void setResting(boolean isResting) {

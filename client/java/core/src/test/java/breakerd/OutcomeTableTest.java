@@ -2,6 +2,7 @@ package breakerd;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import breakerd.Outcome.Result;
@@ -21,6 +22,8 @@ import java.sql.SQLTimeoutException;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.NoSuchElementException;
+import java.util.Optional;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
@@ -84,6 +87,12 @@ class OutcomeTableTest {
     ).forEach((error, expected) -> assertEquals(expected, describe(error), error.toString()));
     assertEquals("abandoned", describe(new InterruptedIOException()));
     assertEquals("failure connect", describe(new SQLException("Connection is closed")));
+  }
+
+  @Test
+  void emptyOptionalIsNoRows() {
+    assertEquals("ignored no_rows", describe(assertThrows(NoSuchElementException.class, Optional.empty()::orElseThrow)));
+    assertEquals("failure NoSuchElementException", describe(new NoSuchElementException("Pool exhausted")));
   }
 
   @Test

@@ -1,5 +1,6 @@
 package breakerd.spring;
 
+import breakerd.Action;
 import breakerd.BreakerClient;
 import breakerd.Outcome;
 import breakerd.Permit;
@@ -15,6 +16,7 @@ import java.util.regex.Pattern;
 import org.springframework.http.HttpHeaders;
 import org.springframework.http.HttpRequest;
 import org.springframework.http.client.ClientHttpRequestExecution;
+import org.springframework.http.client.ClientHttpRequestFactory;
 import org.springframework.http.client.ClientHttpRequestInterceptor;
 import org.springframework.http.client.ClientHttpResponse;
 
@@ -25,6 +27,7 @@ import org.springframework.http.client.ClientHttpResponse;
 public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
   private static final Pattern STREAMS =
       Pattern.compile("(?i)\\s*(text/event-stream|application/x-ndjson|multipart/x-mixed-replace)\\s*(;.*)?");
+  private static final Pattern INVALID = Pattern.compile("(?i)invalid|illegal|restricted|unsupported|header");
 
   private final BreakerClient client;
   private final Function<HttpRequest, String> name;
@@ -41,16 +44,32 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
     this.name = name;
   }
 
+  /**
+   * Returns a factory whose requests are guarded. Use it in place of this interceptor to stream uploads, because Spring
+   * holds the whole body of a request in memory if a client has any interceptor.
+   */
+  public ClientHttpRequestFactory around(ClientHttpRequestFactory factory) {
+    return (address, method) -> new GuardedRequest(factory.createRequest(address, method), this);
+  }
+
   @Override
   public ClientHttpResponse intercept(HttpRequest request, byte[] body, ClientHttpRequestExecution execution)
       throws IOException {
-    Permit permit = client.service(serviceName(request)).acquire();
+    return exchange(request, acquire(request), () -> execution.execute(request, body));
+  }
+
+  Permit acquire(HttpRequest request) {
+    return client.service(serviceName(request)).acquire();
+  }
+
+  static ClientHttpResponse exchange(HttpRequest request, Permit permit, Action<ClientHttpResponse, IOException> send)
+      throws IOException {
     ClientHttpResponse response = null;
     try {
       if (isStreamType(request.getHeaders().getFirst("Accept"))) {
         permit.expectStream();
       }
-      response = permit.run(() -> execution.execute(request, body));
+      response = permit.run(send);
       int status = response.getStatusCode().value();
       HttpHeaders headers = response.getHeaders();
       Outcome outcome = HttpOutcomes.ofStatus(status, headers);
@@ -58,12 +77,16 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
         permit.established();
       } else if (outcome.equals(Outcome.SUCCESS) && !"0".equals(headers.getFirst("Content-Length"))) {
         permit.responded();
-        return new ObservedResponse(response, permit);
       } else {
         permit.report(outcome);
+        return response;
       }
-      return response;
+      return new ObservedResponse(response, permit);
     } catch (Throwable error) {
+      // A load balancer without instances may throw the same class, which needs the fallback of an enclosing guard.
+      if (error.getClass() == IllegalArgumentException.class && INVALID.matcher(String.valueOf(error.getMessage())).find()) {
+        permit.blameCaller(error);
+      }
       permit.report(HttpOutcomes.ofNoResponse(error));
       if (response != null) {
         response.close();

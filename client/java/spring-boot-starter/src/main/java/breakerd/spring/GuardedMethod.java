@@ -1,7 +1,9 @@
 package breakerd.spring;
 
+import java.lang.invoke.MethodHandles;
 import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
+import java.lang.reflect.Proxy;
 import java.util.Arrays;
 import java.util.Comparator;
 import java.util.HashSet;
@@ -17,6 +19,8 @@ import org.springframework.aop.framework.AopProxyUtils;
 import org.springframework.aop.support.AopUtils;
 import org.springframework.cache.annotation.AnnotationCacheOperationSource;
 import org.springframework.core.ReactiveAdapterRegistry;
+import org.springframework.core.annotation.MergedAnnotations;
+import org.springframework.core.annotation.MergedAnnotations.SearchStrategy;
 import org.springframework.core.env.Environment;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.CollectionUtils;
@@ -70,12 +74,15 @@ record GuardedMethod(String service, boolean isAsync, boolean isCached, boolean 
     throw error;
   }
 
-  /** Calls a fallback through the proxy, so that its annotations apply, unless that is impossible or would never end. */
+  /** Calls a fallback through the proxy, so that its annotations apply, unless that is impossible or harmful. */
   private Object invoke(ProxyMethodInvocation invocation, Method fallback, Object[] values) throws Throwable {
     Object bean = target(invocation);
     while (fallback.getDeclaringClass().isInstance(AopProxyUtils.getSingletonTarget(bean))
         || !fallback.getDeclaringClass().isInstance(bean) && bean instanceof Advised) {
       bean = AopProxyUtils.getSingletonTarget(bean);
+    }
+    if (onlyInheritsTransaction(fallback, bean.getClass())) {
+      return invokeWithoutAdvice(bean, fallback, values);
     }
     Object proxy = invocation.getProxy();
     Method exposed = ClassUtils.getInterfaceMethodIfPossible(fallback, AopProxyUtils.ultimateTargetClass(proxy));
@@ -83,6 +90,24 @@ record GuardedMethod(String service, boolean isAsync, boolean isCached, boolean 
     return !isEndless && intercepts(proxy.getClass(), exposed)
         ? AopUtils.invokeJoinpointUsingReflection(proxy, exposed, values)
         : AopUtils.invokeJoinpointUsingReflection(bean, fallback, values);
+  }
+
+  /** The transaction of its class would make a fallback wait for the database that has just failed. */
+  private static boolean onlyInheritsTransaction(Method fallback, Class<?> type) {
+    MergedAnnotations ofType = MergedAnnotations.from(type, SearchStrategy.TYPE_HIERARCHY);
+    boolean isTransactional = ofType.isPresent("org.springframework.transaction.annotation.Transactional")
+        || ofType.isPresent("jakarta.transaction.Transactional");
+    return isTransactional && MergedAnnotations.from(fallback, SearchStrategy.TYPE_HIERARCHY).stream().findAny().isEmpty();
+  }
+
+  private static Object invokeWithoutAdvice(Object bean, Method method, Object[] values) throws Throwable {
+    if (method.isDefault() && Proxy.isProxyClass(bean.getClass())) {
+      // A repository is itself the proxy that begins transactions.
+      Class<?> owner = method.getDeclaringClass();
+      return MethodHandles.privateLookupIn(owner, MethodHandles.lookup()).unreflectSpecial(method, owner)
+          .bindTo(bean).invokeWithArguments(values);
+    }
+    return AopUtils.invokeJoinpointUsingReflection(bean, method, values);
   }
 
   /** A method that is not intercepted would run on the proxy, whose fields are empty. */

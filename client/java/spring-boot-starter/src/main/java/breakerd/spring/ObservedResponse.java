@@ -20,6 +20,7 @@ final class ObservedResponse implements ClientHttpResponse {
   private final ClientHttpResponse response;
   private final Permit permit;
   private final Cleaner.Cleanable abandon;
+  private volatile boolean isClosed;
 
   ObservedResponse(ClientHttpResponse response, Permit permit) {
     this.response = response;
@@ -50,8 +51,13 @@ final class ObservedResponse implements ClientHttpResponse {
 
   @Override
   public void close() {
-    abandon.clean();
+    noteClosed();
     response.close();
+  }
+
+  private void noteClosed() {
+    abandon.clean();
+    isClosed = true;
   }
 
   private <T> T observe(Action<T, IOException> read) throws IOException {
@@ -63,6 +69,9 @@ final class ObservedResponse implements ClientHttpResponse {
       }
       return result;
     } catch (IOException | RuntimeException error) {
+      if (isClosed) {
+        permit.blameCaller(error);
+      }
       permit.report(HttpOutcomes.ofBrokenBody(error));
       throw error;
     } finally {
@@ -95,7 +104,7 @@ final class ObservedResponse implements ClientHttpResponse {
 
     @Override
     public void close() throws IOException {
-      abandon.clean();
+      noteClosed();
       in.close();
     }
   }

@@ -6,11 +6,13 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import breakerd.FakeBreakerClient;
 import breakerd.Outcome;
 import breakerd.Outcome.Result;
+import breakerd.Permit;
 import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpServer;
 import java.io.ByteArrayInputStream;
 import java.io.IOException;
 import java.io.InputStream;
+import java.io.InterruptedIOException;
 import java.io.OutputStream;
 import java.net.InetSocketAddress;
 import java.net.URI;
@@ -19,6 +21,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.TreeMap;
+import java.util.concurrent.Callable;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -160,6 +163,15 @@ class HttpComparisonTest {
   void usesLookAlike(ClientHttpRequestFactory factory) {
     RestClient plain = RestClient.builder().baseUrl(url).requestFactory(factory).build();
     RestClient guarded = plain.mutate().requestInterceptor(interceptor).requestInterceptor(this::countOpen).build();
+    compare(plain, guarded);
+    compare(plain, streaming(factory));
+  }
+
+  private RestClient streaming(ClientHttpRequestFactory factory) {
+    return RestClient.builder().baseUrl(url).requestFactory(interceptor.around(factory)).build();
+  }
+
+  private void compare(RestClient plain, RestClient guarded) {
     for (Use use : uses()) {
       fake.reset();
       assertThat(seen(use, guarded)).as(use.name()).isEqualTo(seen(use, plain));
@@ -206,9 +218,58 @@ class HttpComparisonTest {
     assertThat(fake.outcomes("pay")).containsExactly(Outcome.SUCCESS);
   }
 
+  private Object inOuterGuard(Callable<Object> call) throws Exception {
+    return fake.service("pay").call(call, error -> "fallback");
+  }
+
+  @Test
+  void closedBodyIsNoFailureOfAnOuterGuard() {
+    for (String path : List.of("/", "/events")) {
+      assertThatThrownBy(() -> inOuterGuard(() -> client(interceptor).get().uri(path).exchange((request, response) -> {
+        InputStream body = response.getBody();
+        body.close();
+        return body.read();
+      }))).hasCauseInstanceOf(IOException.class);
+    }
+    assertThat(fake.outcomes("pay")).containsExactly(Outcome.SUCCESS, Outcome.SUCCESS);
+  }
+
+  @ParameterizedTest
+  @MethodSource("factories")
+  void failedSourceIsNoFailureOfAnOuterGuard(ClientHttpRequestFactory factory) {
+    assertThatThrownBy(() -> inOuterGuard(() -> streaming(factory).post().body(out -> {
+      throw new IOException("unreadable file");
+    }).retrieve().toBodilessEntity())).hasRootCauseMessage("unreadable file");
+    assertThat(fake.outcomes("pay")).containsExactly(Outcome.IGNORED);
+  }
+
+  @Test
+  void endlessUploadFailsWhenTheServerDisconnects() throws Exception {
+    server.createContext("/disconnect", exchange -> {
+      throw new IOException("closes the connection");
+    });
+    assertThat(inOuterGuard(() -> streaming(new SimpleClientHttpRequestFactory()).post().uri("/disconnect").body(out -> {
+      while (true) {
+        out.write(new byte[8192]);
+      }
+    }).retrieve().toBodilessEntity())).isEqualTo("fallback");
+    assertThat(fake.outcomes("pay")).extracting(Outcome::kind).containsExactly("connect");
+  }
+
+  @Test
+  void interruptionWhileTheCallerProducesIsNotCounted() {
+    assertThatThrownBy(() -> inOuterGuard(() -> {
+      Permit permit = fake.service("pay").acquire();
+      permit.producing(true);
+      permit.report(Outcome.ABANDONED);
+      throw new InterruptedIOException();
+    })).isInstanceOf(InterruptedIOException.class);
+    assertThat(fake.outcomes("pay")).isEmpty();
+  }
+
   @Test
   void invalidRequestIsNoFailure() {
-    assertThatThrownBy(() -> client(interceptor).get().header("X-A", "1\n2").retrieve().toBodilessEntity())
+    assertThatThrownBy(() -> inOuterGuard(() -> client(interceptor).get().header("X-A", "1\n2").retrieve().toBodilessEntity()))
         .isInstanceOf(IllegalArgumentException.class);
     assertThat(fake.outcomes("pay")).containsExactly(Outcome.IGNORED);
   }

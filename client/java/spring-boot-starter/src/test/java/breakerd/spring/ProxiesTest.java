@@ -20,6 +20,7 @@ import org.springframework.aop.support.AopUtils;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.transaction.annotation.Transactional;
 import org.springframework.web.client.RestClient;
 import org.springframework.web.client.support.RestClientAdapter;
 import org.springframework.web.service.annotation.GetExchange;
@@ -44,6 +45,36 @@ class ProxiesTest {
 
     private String unknown(Exception cause) {
       return "unknown";
+    }
+  }
+
+  @Transactional
+  interface Items {
+    @Guarded(service = "db", fallback = "none")
+    String find();
+
+    @Guarded(service = "db", fallback = "queue")
+    String save();
+
+    default String none() {
+      return "none";
+    }
+
+    @Transactional
+    default String queue() {
+      return "queued";
+    }
+  }
+
+  @Transactional
+  static class Orders {
+    @Guarded(service = "db", fallback = "none")
+    public String find() {
+      return "order";
+    }
+
+    public String none() {
+      return "none";
     }
   }
 
@@ -112,6 +143,19 @@ class ProxiesTest {
       assertThat(fake.outcomes("stock")).extracting(Outcome::result).containsExactly(Result.FAILURE);
       assertThat(fake.outcomes("store")).containsExactly(Outcome.SUCCESS);
     });
+  }
+
+  @Test
+  void fallbackNeedsTransactionOnlyIfItDeclaresOne() {
+    MethodInterceptor failedBegin = invocation -> down();
+    ProxyFactory orders = new ProxyFactory(new Orders());
+    orders.addAdvice(failedBegin);
+    runner.withBean(Orders.class, () -> (Orders) orders.getProxy())
+        .withBean(Items.class, () -> ProxyFactory.getProxy(Items.class, failedBegin)).run(context -> {
+          assertThat(context.getBean(Orders.class).find()).isEqualTo("none");
+          assertThat(context.getBean(Items.class).find()).isEqualTo("none");
+          assertThatThrownBy(context.getBean(Items.class)::save).hasMessage("down");
+        });
   }
 
   @Test
