@@ -17,7 +17,7 @@ import { Upload } from "./upload";
 const MISTAKES =
   /^(UND_ERR_(INVALID_ARG|NOT_SUPPORTED|REQ_CONTENT_LENGTH_MISMATCH)|bad port|unknown scheme|unexpected redirect)$/;
 
-/** The guarded functions that have called a replacement of the global `fetch`, further up the current call. */
+/** The guarded functions that have called a mock of the global `fetch`, further up the current call. */
 const delegating = new AsyncLocalStorage<readonly (typeof fetch)[]>();
 
 export interface FetchOptions {
@@ -67,7 +67,10 @@ export function guardFetch(client: Client, options: FetchOptions = {}): typeof f
   return guarded;
 }
 
-/** Follows the global `fetch`, which a mock may replace, unless that leads back to the guarded function. */
+/**
+ * Sends with the current global `fetch`, or with a later mock unless that leads back to the guarded function. Any other
+ * replacement may be a wrapper around the guarded function, which must not run twice.
+ */
 function globalFetchFor(guarded: typeof fetch): typeof fetch {
   const original = fetch;
   let isInstalled = false;
@@ -76,9 +79,18 @@ function globalFetchFor(guarded: typeof fetch): typeof fetch {
   return (input, init) => {
     const callers = delegating.getStore() ?? [];
     isInstalled ||= fetch === guarded || callers.includes(guarded);
-    if (isInstalled || fetch === original) return original(input, init);
+    if (isInstalled || fetch === original || !isMock(fetch)) return original(input, init);
     return delegating.run([...callers, guarded], fetch, input, init);
   };
+}
+
+/** Recognizes the marks that mocking libraries and request interceptors put on their functions. */
+function isMock(send: unknown): boolean {
+  if (typeof send !== "function") return false;
+  return (
+    ["mock", "isSinonProxy"].some((mark) => Reflect.get(send, mark)) ||
+    Object.getOwnPropertySymbols(send).some(({ description }) => description === "isPatchedModule")
+  );
 }
 
 async function exchange(

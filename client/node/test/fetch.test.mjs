@@ -226,6 +226,19 @@ test("the guarded function can replace the global one, also inside a wrapper", a
   }
 });
 
+test("a global wrapper around the guarded function runs once for each call", async (context) => {
+  const original = fetch;
+  context.after(() => (globalThis.fetch = original));
+  for (const isLate of [false, true]) {
+    globalThis.fetch = async (url) => new Response(url);
+    const guarded = guardFetch(new FakeClient());
+    if (isLate) await Promise.resolve();
+    globalThis.fetch = (url) => Promise.resolve(`${url}/signed`).then(guarded);
+    for (const response of await Promise.all([fetch("http://pay"), fetch("http://pay")]))
+      assert.equal(await response.text(), "http://pay/signed");
+  }
+});
+
 test("a faulty name function leaves the default name", async (context) => {
   const [fake, { mock }] = [new FakeClient(), context.mock.method(console, "warn", () => {})];
   for (const name of [() => 7, assert.fail])
