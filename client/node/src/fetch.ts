@@ -84,13 +84,9 @@ function globalFetchFor(guarded: typeof fetch): typeof fetch {
   };
 }
 
-/** Recognizes the marks that mocking libraries and request interceptors put on their functions. */
+/** Recognizes the marks that mocking libraries put on their functions. */
 function isMock(send: unknown): boolean {
-  if (typeof send !== "function") return false;
-  return (
-    ["mock", "isSinonProxy"].some((mark) => Reflect.get(send, mark)) ||
-    Object.getOwnPropertySymbols(send).some(({ description }) => description === "isPatchedModule")
-  );
+  return typeof send === "function" && ["mock", "isSinonProxy"].some((mark) => Reflect.get(send, mark));
 }
 
 async function exchange(
