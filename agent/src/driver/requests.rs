@@ -250,6 +250,9 @@ impl Driver {
     /// whether they were.
     fn report_if_late(&mut self, now: MonoTime, asker: Asker<'_>, entry: &BatchEntry, call: &Call) -> bool {
         let (service, calls, is_marked) = (entry.service.as_str(), entry.repeat, entry.call.is_late());
+        // Clients also mark calls when a limit starts or ends, although the state is the same.
+        let began = call.duration.map_or(MonoTime::START, |took| now.before(took + REPORT_DELAY_MAX));
+        let is_marked = is_marked && !self.engine.services().is_closed_since(began, service);
         if !is_marked && !self.engine.services().is_interrupted(now, service) {
             return false;
         }
@@ -414,3 +417,6 @@ fn nobody() -> Failure {
     let text = "a detached permit belongs to a user, but the client's user is unknown".to_owned();
     answers::failure(FailureCode::NotPermitted, text)
 }
+
+/// Allows for the time that a client takes to report a call, and for its rounding of the duration.
+const REPORT_DELAY_MAX: Duration = Duration::from_secs(1);

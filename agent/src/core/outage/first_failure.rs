@@ -204,10 +204,13 @@ impl Failures {
             .max_by_key(|first| first.ago)
     }
 
-    /// Kinds that the service's policy names but that have never occurred, although other failures have.
+    /// Kinds that the service's policy names but that have never occurred, although other failures have. Well-known
+    /// kinds are left out, because they are not misspelt.
     pub fn unseen(&self, policy: &Policy, name: &ServiceName) -> Vec<String> {
         let Some(of_service) = self.services.get(name) else { return Vec::new() };
-        let unseen = named(policy).enumerate().filter(|(index, _)| !of_service.seen.contains(index));
+        let unseen = named(policy)
+            .enumerate()
+            .filter(|(index, kind)| !of_service.seen.contains(index) && !kind.cause().is_known());
         let unseen: BTreeSet<&str> = unseen.map(|(_, kind)| kind.as_str()).collect();
         unseen.into_iter().map(str::to_owned).collect()
     }

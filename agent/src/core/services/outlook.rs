@@ -74,6 +74,12 @@ impl Services {
         !is_closed && self.outlook(now, slot).is_some_and(|outlook| outlook.is_interrupted())
     }
 
+    /// Whether every level of a service's path has been closed since before `then`.
+    pub fn is_closed_since(&self, then: MonoTime, service: &str) -> bool {
+        let is_closed = |level: &Service| level.state() == StateKind::Closed && level.breaker.since() < then;
+        self.find(service).is_some_and(|slot| self.path(slot).slots().iter().all(|slot| is_closed(self.at(*slot))))
+    }
+
     /// Returns whether the service at `slot` may refuse calls by its own state or limit.
     pub fn is_restricted(&self, slot: SlotId) -> bool {
         let level = self.get(slot).and_then(|service| service.decided);

@@ -90,6 +90,19 @@ fn a_hang_trips_although_callers_wait_only_briefly() {
 }
 
 #[test]
+fn a_call_that_is_marked_as_late_counts_if_the_breaker_was_closed_all_along() {
+    for (seconds, state) in [(1, State::Open), (20, State::Closed)] {
+        let mut stand = Stand::new();
+        let mut client = stand.connect(None);
+        well(&mut stand, &mut client, 100);
+        stand.pass(SECOND * 5);
+        let call = CallReport::of(Outcome::Timeout).took(SECOND * seconds).late();
+        stand.ask(&mut client, Request::ReportBatch { entries: vec![entry(S, call, 10)] });
+        assert_eq!(stand.service(&mut client, S).state, state, "after {seconds} s");
+    }
+}
+
+#[test]
 fn an_ignored_database_error_counts_only_if_the_policy_names_it() {
     for (policy, kind, state) in [
         ("{}", "sql_23505", State::Closed),
@@ -178,7 +191,7 @@ fn an_application_with_endless_kinds_keeps_the_frequent_ones() {
 
 #[test]
 fn a_kind_that_a_policy_names_and_that_never_came_is_told_once_others_did() {
-    let yaml = "circuit_breaker: {exceptions: [conect, timeout, http_999], ignore: [http_404], failure_criteria: {kinds: {http_999: {count: 2}}}}";
+    let yaml = "circuit_breaker: {exceptions: [conect, timeout, sql_53, http_999], ignore: [http_404], failure_criteria: {kinds: {http_999: {count: 2}}}}";
     let mut stand = Stand::with(yaml);
     let mut client = stand.connect(None);
     stand.granted(&mut client, S);
