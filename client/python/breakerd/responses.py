@@ -18,8 +18,7 @@ def is_response(kind: type) -> bool:
         return False
     if members.keys() & {"raise_for_status", "getcode", "getheader"} or kind.__module__ == "unittest.mock":
         return True
-    names = [base.__name__ for base in kind.__mro__]
-    fields = next((members[name] for name in FIELD_LISTS if isinstance(members.get(name), (dict, tuple))), None)
-    if fields is not None and "headers" not in fields:
-        return not {"Response", "HttpResponse", "HTTPResponse"}.isdisjoint(names)
-    return any(name.endswith(("Response", "Resp", "Reply")) for name in names)
+    fields = next((members[name] for name in FIELD_LISTS if isinstance(members.get(name), (dict, tuple))), ())
+    if "id" in fields and "headers" not in fields:
+        return False
+    return any(base.__name__.endswith(("Response", "Resp", "Reply", "Result", "Answer")) for base in kind.__mro__)

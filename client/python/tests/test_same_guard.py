@@ -126,7 +126,8 @@ FUNCTIONS: Table = {
     "task and context": (share_context, "success"),
     "own timer": (own_timer, "timeout"),
     "named tuple": row(namedtuple("Row", "status_code headers")(503, {})),
-    "dataclass": row(dataclasses.make_dataclass("WebhookResponse", ["status"])(503)),
+    "dataclass": row(dataclasses.make_dataclass("WebhookResponse", ["id", "status"])(7, 503)),
+    "own response type": (row(dataclasses.make_dataclass("ApiResult", ["status"])(503))[0], "failure"),
     "namespace": row(SimpleNamespace(status=503)),
     "deferred column": (lambda guard: vars(guard(StoredResponse)()), "success"),
 }
