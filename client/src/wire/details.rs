@@ -30,7 +30,7 @@ pub struct ServiceDetails {
     pub failures: Vec<KindCount>,
     /// The first failure of the current outage, if any.
     pub first_failure: Option<FirstFailure>,
-    /// Kinds that the policy counts as failures, or ignores, and that never came, while others did.
+    /// Kinds in the policy that may be misspelt: they are not well known, and have not occurred although others have.
     pub unseen: Vec<String>,
 }
 
