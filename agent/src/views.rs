@@ -6,8 +6,8 @@
 
 mod history;
 mod hosts;
-mod material;
 mod pools;
+mod reports;
 mod rounds;
 mod service;
 mod services;
@@ -28,7 +28,7 @@ use tokio::time::Instant;
 use crate::core::name::ServiceName;
 use crate::history::host_report::Scope;
 use crate::mail::{Mail, ViewMail};
-use material::{HostPages, Material};
+use reports::{HostPages, HostReports};
 use rounds::Rounds;
 use survey::Surveyor;
 
@@ -58,13 +58,13 @@ impl Views {
             let text = format!("limit is {limit}, expected 1 to {LIMIT_MAX}");
             return Err(Failure { code: FailureCode::InvalidArgument, text });
         }
-        self.build(Scope::Services, None, true, move |material| services::view(material, &filter, limit as usize)).await
+        self.build(Scope::Services, None, true, move |reports| services::view(reports, &filter, limit as usize)).await
     }
 
     pub async fn service(&self, service: &str) -> Result<ServiceView, Failure> {
         let name = parse(service)?;
         let scope = Scope::Service(name.to_string());
-        self.build(scope, Some(name.clone()), true, move |material| service::view(material, name.as_str())).await
+        self.build(scope, Some(name.clone()), true, move |reports| service::view(reports, name.as_str())).await
     }
 
     pub async fn hosts(&self) -> Result<HostsView, Failure> {
@@ -75,7 +75,7 @@ impl Views {
     pub async fn history(&self, service: Option<&str>, since_ms: u64, cluster: bool) -> Result<HistoryView, Failure> {
         let (service, period) = (service.map(parse).transpose()?, Period::of(since_ms));
         let scope = Scope::History { service: service.as_ref().map(ToString::to_string), period };
-        self.build(scope, service, cluster, move |material| history::view(material, period)).await
+        self.build(scope, service, cluster, move |reports| history::view(reports, period)).await
     }
 
     /// Gathers the reports and merges them on another thread, because thousands of services take milliseconds.
@@ -84,7 +84,7 @@ impl Views {
         scope: Scope,
         service: Option<ServiceName>,
         cluster: bool,
-        merge: impl FnOnce(&Material<'_>) -> T + Send + 'static,
+        merge: impl FnOnce(&HostReports<'_>) -> T + Send + 'static,
     ) -> Result<T, Failure> {
         let mut roster = self.surveyor.ask(|answer| ViewMail::Roster { answer }).await.ok_or_else(stopping)?;
         roster.hosts.retain(|host| cluster || host.presence == Presence::Myself);
@@ -109,7 +109,7 @@ impl Views {
                 let is_complete = report.is_none_or(|report| report.is_complete);
                 HostPages { host, pages: report.map(|report| report.aged(now)).unwrap_or_default(), is_complete }
             });
-            merge(&Material::new(reports.collect(), &digests, roster.unix_ms))
+            merge(&HostReports::new(reports.collect(), &digests, roster.unix_ms))
         });
         merged.await.map_err(|_died| stopping())
     }

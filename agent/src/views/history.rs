@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use breaker_client::views::{HistoryView, Impact, IncidentSummary, Period, ServiceImpact, Step};
 use breaker_client::wire::IncidentReport;
 
-use super::material::{Material, sum};
+use super::reports::{HostReports, sum};
 use super::wording::{cause_of_incident, is_override, with_dependency};
 use crate::history::impact;
 use crate::history::incidents::{IncidentNote, NotedIncident, merge_noted};
 
-pub(super) fn view(material: &Material<'_>, period: Period) -> HistoryView {
-    let histories = || material.pages().filter_map(|(_, age_ms, page)| Some((age_ms, page.history.as_ref()?)));
+pub(super) fn view(reports: &HostReports<'_>, period: Period) -> HistoryView {
+    let histories = || reports.pages().filter_map(|(_, age_ms, page)| Some((age_ms, page.history.as_ref()?)));
     let mut steps: BTreeMap<u64, Step> = BTreeMap::new();
     let mut services: BTreeMap<&str, Impact> = BTreeMap::new();
     for (_, history) in histories() {
@@ -31,7 +31,7 @@ pub(super) fn view(material: &Material<'_>, period: Period) -> HistoryView {
     let services = services.into_iter().map(|(service, impact)| ServiceImpact { service: service.to_owned(), impact });
     let incidents = histories().map(|(age_ms, history)| history.incidents.iter().map(|of| aged(of, age_ms)).collect());
     HistoryView {
-        coverage: material.coverage(),
+        coverage: reports.coverage(),
         step_ms: period.step_ms,
         steps: (0..period.steps).rev().map(|ago| steps.get(&ago).copied().unwrap_or_default()).collect(),
         services: impact::largest(services.collect()),

@@ -5,19 +5,19 @@ use std::collections::BTreeMap;
 use breaker_client::views::{HostSummary, HostsView, some_of};
 use breaker_client::wire::{HostProxy, Presence, ProxyState};
 
-use super::material::{HostPages, Material, Sighting, first_few};
+use super::reports::{HostPages, HostReports, ServiceOnHost, first_few};
 use super::summary::rows;
 use super::traffic;
 
-pub(super) fn view(material: &Material<'_>) -> HostsView {
-    let rows = rows(material);
+pub(super) fn view(reports: &HostReports<'_>) -> HostsView {
+    let rows = rows(reports);
     let mut affected: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    let mut sightings: BTreeMap<&str, Vec<Sighting<'_>>> = BTreeMap::new();
+    let mut on_hosts: BTreeMap<&str, Vec<ServiceOnHost<'_>>> = BTreeMap::new();
     for row in rows.iter().filter(|row| row.is_listed) {
         row.affected.iter().for_each(|node| affected.entry(node).or_default().push(&row.summary.service));
         // The traffic of an instance is part of its service's.
-        for sighting in row.sightings.iter().filter(|_| !row.summary.service.contains('/')) {
-            sightings.entry(&sighting.host.node).or_default().push(*sighting);
+        for on_host in row.on_hosts.iter().filter(|_| !row.summary.service.contains('/')) {
+            on_hosts.entry(&on_host.host.node).or_default().push(*on_host);
         }
     }
     let summary = |of: &HostPages<'_>| {
@@ -33,7 +33,7 @@ pub(super) fn view(material: &Material<'_>) -> HostsView {
             services: facts.map(|facts| facts.services),
             rates: facts
                 .filter(|_| of.is_complete)
-                .map(|_| traffic::rates(sightings.get(node).map_or(&[], Vec::as_slice))),
+                .map(|_| traffic::rates(on_hosts.get(node).map_or(&[], Vec::as_slice))),
             affected: affected.len() as u64,
             affected_services: first_few(affected.iter().copied()),
             notices: problems(of),
@@ -42,15 +42,15 @@ pub(super) fn view(material: &Material<'_>) -> HostsView {
                 .collect(),
         }
     };
-    let mut hosts: Vec<HostSummary> = material.hosts.iter().map(summary).collect();
+    let mut hosts: Vec<HostSummary> = reports.hosts.iter().map(summary).collect();
     hosts.sort_by_key(|host| host.version.is_some() && host.notices.is_empty());
-    HostsView { coverage: material.coverage(), hosts }
+    HostsView { coverage: reports.coverage(), hosts }
 }
 
 /// The problems of all hosts. Each is named once, with its hosts; those of this host come first.
-pub(super) fn cluster_notices(material: &Material<'_>) -> Vec<String> {
+pub(super) fn cluster_notices(reports: &HostReports<'_>) -> Vec<String> {
     let mut hosts: BTreeMap<String, Vec<&HostPages<'_>>> = BTreeMap::new();
-    for of in &material.hosts {
+    for of in &reports.hosts {
         problems(of).into_iter().for_each(|problem| hosts.entry(problem).or_default().push(of));
     }
     let mut notices: Vec<_> = hosts.into_iter().collect();

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 
 use breaker_client::views::PoolSummary;
 
-use super::material::Material;
+use super::reports::HostReports;
 
 /// For each pool, takes the word of a gateway that reaches it, or else of the one that reached it last.
-pub(super) fn pools(material: &Material<'_>) -> Vec<PoolSummary> {
+pub(super) fn pools(reports: &HostReports<'_>) -> Vec<PoolSummary> {
     let mut all: Vec<_> =
-        material.pages().flat_map(|(_, age_ms, page)| page.pools.iter().map(move |of| (age_ms, of))).collect();
+        reports.pages().flat_map(|(_, age_ms, page)| page.pools.iter().map(move |of| (age_ms, of))).collect();
     all.sort_by_key(|(_, of)| (Reverse(of.unreachable_ms), of.hosts));
     let best: BTreeMap<_, _> = all.into_iter().map(|(age_ms, of)| (&of.pool, (age_ms, of))).collect();
     let aged = |(age_ms, of): (u64, &PoolSummary)| {

@@ -7,8 +7,8 @@ use breaker_client::text::percent;
 use breaker_client::views::{Caller, ClusterEvent, HostLane, ServiceView, StateChange};
 use breaker_client::wire::{Event, Quantiles, ShareChange, State};
 
-use super::material::{Material, Sighting, first_few};
 use super::pools::pools;
+use super::reports::{HostReports, ServiceOnHost, first_few};
 use super::summary::{Row, rows};
 use super::traffic::{self, at};
 use super::wording::with_dependency;
@@ -18,34 +18,34 @@ use crate::history::host_report::{BUCKETS, LISTED_BUCKETS, ServiceDetail};
 /// A host's detail, after its name and the detail's age in milliseconds.
 type Details<'a> = BTreeMap<&'a str, (u64, &'a ServiceDetail)>;
 
-pub(super) fn view(material: &Material<'_>, name: &str) -> ServiceView {
-    let (mut rows, timeline) = (rows(material), material.timeline());
+pub(super) fn view(reports: &HostReports<'_>, name: &str) -> ServiceView {
+    let (mut rows, timeline) = (rows(reports), reports.timeline());
     let own = rows.iter().position(|row| row.summary.service == name);
     let own = own.map_or_else(|| Row::of(name, Vec::new()), |index| rows.remove(index));
     let details =
-        material.pages().filter_map(|(host, age_ms, page)| Some((host.node.as_str(), (age_ms, page.detail.as_ref()?))));
+        reports.pages().filter_map(|(host, age_ms, page)| Some((host.node.as_str(), (age_ms, page.detail.as_ref()?))));
     let details: Details<'_> = details.collect();
-    let mut hosts: Vec<HostLane> = own.sightings.iter().map(|sighting| lane(sighting, &own, &details)).collect();
+    let mut hosts: Vec<HostLane> = own.on_hosts.iter().map(|on_host| lane(on_host, &own, &details)).collect();
     hosts.sort_by_key(|lane| !lane.is_affected);
     let origin = own.judgement.affected.iter().find_map(|of| of.trouble.trigger());
     ServiceView {
-        coverage: material.coverage(),
+        coverage: reports.coverage(),
         summary: own.summary(timeline, BUCKETS),
         trip_reason: origin.map(|origin| origin.text.clone()),
-        would_reject: traffic::column(&own.sightings, timeline, BUCKETS, |of, index| at(&of.would_reject, index)),
-        mean_latency_us: traffic::latencies(&own.sightings, timeline, BUCKETS),
-        totals: traffic::counts(&own.sightings, &(0..BUCKETS + 1)),
+        would_reject: traffic::column(&own.on_hosts, timeline, BUCKETS, |of, index| at(&of.would_reject, index)),
+        mean_latency_us: traffic::latencies(&own.on_hosts, timeline, BUCKETS),
+        totals: traffic::counts(&own.on_hosts, &(0..BUCKETS + 1)),
         latency: quantiles(&details),
         hosts,
         instances: rows.iter().take(INSTANCES_MAX).map(|row| row.summary(timeline, LISTED_BUCKETS)).collect(),
         callers: callers(&details),
         events: events(&details),
-        pools: pools(material),
+        pools: pools(reports),
     }
 }
 
-fn lane(sighting: &Sighting<'_>, row: &Row<'_>, details: &Details<'_>) -> HostLane {
-    let Sighting { host, report, age_ms, .. } = *sighting;
+fn lane(on_host: &ServiceOnHost<'_>, row: &Row<'_>, details: &Details<'_>) -> HostLane {
+    let ServiceOnHost { host, report, age_ms, .. } = *on_host;
     let aged = |change: &StateChange| StateChange { ago_ms: change.ago_ms.saturating_add(age_ms), ..*change };
     let states = match details.get(host.node.as_str()) {
         Some((_, detail)) => detail.states.iter().map(aged).collect(),
@@ -58,7 +58,7 @@ fn lane(sighting: &Sighting<'_>, row: &Row<'_>, details: &Details<'_>) -> HostLa
         state: report.state,
         is_affected: row.affected.contains(host.node.as_str()),
         enforced_ppm: has_answered.then_some(report.enforced_ppm),
-        rates: has_answered.then(|| traffic::rates(&[*sighting])),
+        rates: has_answered.then(|| traffic::rates(&[*on_host])),
         states,
     }
 }

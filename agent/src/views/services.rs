@@ -3,13 +3,13 @@
 use breaker_client::views::{ServicesView, VerdictCounts};
 
 use super::hosts;
-use super::material::Material;
 use super::pools::pools;
+use super::reports::HostReports;
 use super::summary::{Row, rows};
 use crate::history::host_report::LISTED_BUCKETS;
 
-pub(super) fn view(material: &Material<'_>, filter: &str, limit: usize) -> ServicesView {
-    let (rows, timeline, filter) = (rows(material), material.timeline(), filter.trim().to_lowercase());
+pub(super) fn view(reports: &HostReports<'_>, filter: &str, limit: usize) -> ServicesView {
+    let (rows, timeline, filter) = (rows(reports), reports.timeline(), filter.trim().to_lowercase());
     let mut counts = VerdictCounts::default();
     rows.iter().filter(|row| row.is_listed).for_each(|row| counts.add(row.summary.verdict));
     let matches = |row: &&Row<'_>| {
@@ -17,9 +17,9 @@ pub(super) fn view(material: &Material<'_>, filter: &str, limit: usize) -> Servi
     };
     let matching: Vec<&Row<'_>> = rows.iter().filter(matches).collect();
     ServicesView {
-        coverage: material.coverage(),
-        notices: hosts::cluster_notices(material),
-        pools: pools(material),
+        coverage: reports.coverage(),
+        notices: hosts::cluster_notices(reports),
+        pools: pools(reports),
         counts,
         matching: matching.len() as u64,
         services: matching.into_iter().take(limit).map(|row| row.summary(timeline, LISTED_BUCKETS)).collect(),

@@ -6,14 +6,14 @@ use std::time::{Duration, SystemTime};
 use breaker_client::text::{brief, plural, time_ago};
 use breaker_client::views::{ServiceSummary, Verdict};
 
-use super::material::{Material, Sighting, Timeline, first_few};
+use super::reports::{HostReports, ServiceOnHost, Timeline, first_few};
 use super::verdict::{Judgement, judge};
 use super::{traffic, wording};
 use crate::history::host_report::{Buckets, Timestamp};
 
 /// A service with its verdict.
 pub(super) struct Row<'a> {
-    pub(super) sightings: Vec<Sighting<'a>>,
+    pub(super) on_hosts: Vec<ServiceOnHost<'a>>,
     pub(super) judgement: Judgement<'a>,
     /// Still without traffic, which only the rows that are shown need.
     pub(super) summary: ServiceSummary,
@@ -35,11 +35,11 @@ struct Instances {
 }
 
 /// All services, the most urgent first.
-pub(super) fn rows<'a>(material: &Material<'a>) -> Vec<Row<'a>> {
+pub(super) fn rows<'a>(reports: &HostReports<'a>) -> Vec<Row<'a>> {
     let (mut rows, mut instances): (Vec<Row<'_>>, BTreeMap<&str, Instances>) = Default::default();
     // In reverse order of name, a service comes after its instances.
-    for (name, sightings) in material.by_service().into_iter().rev() {
-        let mut row = Row::of(name, sightings);
+    for (name, on_hosts) in reports.by_service().into_iter().rev() {
+        let mut row = Row::of(name, on_hosts);
         if let Some(instances) = instances.remove(name) {
             let select = |indices: &[usize]| indices.iter().map(|index| &rows[*index]).collect::<Vec<_>>();
             row.add_instances(instances.in_use, &select(&instances.down));
@@ -66,9 +66,9 @@ pub(super) fn rows<'a>(material: &Material<'a>) -> Vec<Row<'a>> {
 }
 
 impl<'a> Row<'a> {
-    pub(super) fn of(name: &str, sightings: Vec<Sighting<'a>>) -> Self {
-        let judgement = judge(&sightings);
-        let is_calling = |of: &&Sighting<'_>| {
+    pub(super) fn of(name: &str, on_hosts: Vec<ServiceOnHost<'a>>) -> Self {
+        let judgement = judge(&on_hosts);
+        let is_calling = |of: &&ServiceOnHost<'_>| {
             of.report.trouble.is_some()
                 || of.report.buckets.as_ref().is_none_or(|buckets| *buckets != Buckets::default())
         };
@@ -76,15 +76,15 @@ impl<'a> Row<'a> {
             service: name.to_owned(),
             verdict: judgement.verdict,
             cause: wording::cause(&judgement.affected),
-            progress: wording::progress(&judgement, &sightings),
-            is_shadow: judgement.affected.iter().any(|of| of.sighting.report.enforced_ppm == 0),
-            is_since_estimated: judgement.affected.first().is_some_and(|of| of.sighting.report.buckets.is_none()),
-            hosts: sightings.iter().filter(is_calling).count() as u64,
+            progress: wording::progress(&judgement, &on_hosts),
+            is_shadow: judgement.affected.iter().any(|of| of.on_host.report.enforced_ppm == 0),
+            is_since_estimated: judgement.affected.first().is_some_and(|of| of.on_host.report.buckets.is_none()),
+            hosts: on_hosts.iter().filter(is_calling).count() as u64,
             ..ServiceSummary::default()
         };
-        let since = judgement.affected.first().map(|first| aged(first.trouble.since, &first.sighting));
-        let affected = judgement.affected.iter().map(|of| of.sighting.host.node.as_str()).collect();
-        let mut row = Self { sightings, judgement, summary, affected, is_listed: true, since };
+        let since = judgement.affected.first().map(|first| aged(first.trouble.since, &first.on_host));
+        let affected = judgement.affected.iter().map(|of| of.on_host.host.node.as_str()).collect();
+        let mut row = Self { on_hosts, judgement, summary, affected, is_listed: true, since };
         if row.summary.verdict == Verdict::Healthy {
             row.add_last_incident();
         }
@@ -99,16 +99,16 @@ impl<'a> Row<'a> {
             lasted_ms: self.since.map(|since| since.ago_ms),
             affected: self.affected.len() as u64,
             affected_hosts: first_few(self.affected.iter().copied()),
-            rates: traffic::rates(&self.sightings),
-            traffic: traffic::series(&self.sightings, timeline, buckets),
+            rates: traffic::rates(&self.on_hosts),
+            traffic: traffic::series(&self.on_hosts, timeline, buckets),
             ..self.summary.clone()
         }
     }
 
     /// The incident lasted from the first host's trip until the last host had recovered.
     fn add_last_incident(&mut self) {
-        let all = self.sightings.iter().filter_map(|of| Some((of, of.report.recovered.as_deref()?)));
-        let Some((sighting, last)) = all.clone().max_by_key(|(_, recovered)| recovered.ended.unix_ms) else {
+        let all = self.on_hosts.iter().filter_map(|of| Some((of, of.report.recovered.as_deref()?)));
+        let Some((on_host, last)) = all.clone().max_by_key(|(_, recovered)| recovered.ended.unix_ms) else {
             self.summary.progress = (self.summary.hosts == 0).then(|| "no recent calls".to_owned());
             return;
         };
@@ -118,7 +118,7 @@ impl<'a> Row<'a> {
         let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
         let lasted = brief(last.ended.unix_ms.saturating_sub(began_ms));
         self.summary.progress = Some(format!("recovered from an incident of {lasted}{cause}"));
-        self.since = Some(aged(last.ended, sighting));
+        self.since = Some(aged(last.ended, on_host));
     }
 
     /// Healthy instances are not listed, so their service mentions the latest incident.
@@ -164,8 +164,8 @@ impl<'a> Row<'a> {
     }
 }
 
-fn aged(time: Timestamp, sighting: &Sighting<'_>) -> Timestamp {
-    Timestamp { ago_ms: time.ago_ms.saturating_add(sighting.age_ms), ..time }
+fn aged(time: Timestamp, on_host: &ServiceOnHost<'_>) -> Timestamp {
+    Timestamp { ago_ms: time.ago_ms.saturating_add(on_host.age_ms), ..time }
 }
 
 /// The end of the year 9999, after which RFC 3339 has no form.

@@ -78,7 +78,7 @@ fn seen_from(viewer: usize, pages: &[Option<(u64, ReportPage)>], digests: &[(Hos
     });
     let mut reports: Vec<_> = reports.collect();
     reports.swap(0, viewer);
-    services::view(&Material::new(reports, digests, NOW_MS), "", 100)
+    services::view(&HostReports::new(reports, digests, NOW_MS), "", 100)
 }
 
 /// The summary of a service with one report from each host.

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use breaker_client::views::{CallCounts, Rates, Traffic};
 
-use super::material::{Sighting, Timeline, sum};
+use super::reports::{ServiceOnHost, Timeline, sum};
 use crate::history::host_report::{BUCKET_MS, Buckets};
 
 /// The buckets from which current rates are computed: the current one and the one before.
@@ -14,9 +14,9 @@ pub(super) const RECENT: Range<usize> = 0..2;
 pub(super) const EARLIER: Range<usize> = 2..5;
 
 /// The calls in a range of each host's own buckets.
-pub(super) fn counts(sightings: &[Sighting<'_>], range: &Range<usize>) -> CallCounts {
+pub(super) fn counts(on_hosts: &[ServiceOnHost<'_>], range: &Range<usize>) -> CallCounts {
     let total = |column: fn(&Buckets) -> &Vec<u64>| {
-        let buckets = sightings.iter().filter_map(|sighting| sighting.report.buckets.as_ref());
+        let buckets = on_hosts.iter().filter_map(|on_host| on_host.report.buckets.as_ref());
         sum(buckets.flat_map(|buckets| column(buckets).iter().take(range.end).skip(range.start).copied()))
     };
     CallCounts {
@@ -27,11 +27,11 @@ pub(super) fn counts(sightings: &[Sighting<'_>], range: &Range<usize>) -> CallCo
     }
 }
 
-pub(super) fn rates(sightings: &[Sighting<'_>]) -> Rates {
+pub(super) fn rates(on_hosts: &[ServiceOnHost<'_>]) -> Rates {
     let mut rates = Rates::default();
-    for sighting in sightings {
-        let calls = counts(&[*sighting], &RECENT);
-        let seconds = (sighting.elapsed_ms + (RECENT.end as u64 - 1) * BUCKET_MS) as f64 / 1_000.0;
+    for on_host in on_hosts {
+        let calls = counts(&[*on_host], &RECENT);
+        let seconds = (on_host.elapsed_ms + (RECENT.end as u64 - 1) * BUCKET_MS) as f64 / 1_000.0;
         rates.succeeded += calls.succeeded as f64 / seconds;
         rates.failed += calls.failed as f64 / seconds;
         rates.rejected += calls.rejected as f64 / seconds;
@@ -40,40 +40,40 @@ pub(super) fn rates(sightings: &[Sighting<'_>]) -> Rates {
 }
 
 /// The finished buckets of reports that have `length` of them.
-pub(super) fn series(sightings: &[Sighting<'_>], timeline: Timeline, length: usize) -> Traffic {
+pub(super) fn series(on_hosts: &[ServiceOnHost<'_>], timeline: Timeline, length: usize) -> Traffic {
     Traffic {
         step_ms: BUCKET_MS,
         until_ms: timeline.until_ms,
-        succeeded: column(sightings, timeline, length, |of, index| at(&of.succeeded, index)),
-        failed: column(sightings, timeline, length, |of, index| at(&of.failed, index)),
-        rejected: column(sightings, timeline, length, |of, index| at(&of.rejected, index)),
+        succeeded: column(on_hosts, timeline, length, |of, index| at(&of.succeeded, index)),
+        failed: column(on_hosts, timeline, length, |of, index| at(&of.failed, index)),
+        rejected: column(on_hosts, timeline, length, |of, index| at(&of.rejected, index)),
     }
 }
 
 /// The sum of a figure in each finished bucket, oldest first. Buckets that some host no longer has are left out.
 pub(super) fn column(
-    sightings: &[Sighting<'_>],
+    on_hosts: &[ServiceOnHost<'_>],
     timeline: Timeline,
     length: usize,
     figure: impl Fn(&Buckets, usize) -> u64,
 ) -> Vec<u64> {
-    let of_host = |sighting: &Sighting<'_>, index: usize| {
-        Some(figure(sighting.report.buckets.as_ref()?, index.checked_sub(sighting.shift)?))
+    let of_host = |on_host: &ServiceOnHost<'_>, index: usize| {
+        Some(figure(on_host.report.buckets.as_ref()?, index.checked_sub(on_host.shift)?))
     };
-    let of_all = |index| sum(sightings.iter().filter_map(|sighting| of_host(sighting, index)));
+    let of_all = |index| sum(on_hosts.iter().filter_map(|on_host| of_host(on_host, index)));
     (timeline.newest..=length).rev().map(of_all).collect()
 }
 
 /// The mean latency of each finished bucket, in microseconds.
-pub(super) fn latencies(sightings: &[Sighting<'_>], timeline: Timeline, length: usize) -> Vec<Option<u64>> {
-    let (calls, took) = (column(sightings, timeline, length, timed), column(sightings, timeline, length, took_us));
+pub(super) fn latencies(on_hosts: &[ServiceOnHost<'_>], timeline: Timeline, length: usize) -> Vec<Option<u64>> {
+    let (calls, took) = (column(on_hosts, timeline, length, timed), column(on_hosts, timeline, length, took_us));
     took.into_iter().zip(calls).map(|(took, calls)| took.checked_div(calls)).collect()
 }
 
 /// The mean latency in a range of each host's own buckets, in microseconds.
-pub(super) fn mean_us(sightings: &[Sighting<'_>], range: &Range<usize>) -> Option<u64> {
+pub(super) fn mean_us(on_hosts: &[ServiceOnHost<'_>], range: &Range<usize>) -> Option<u64> {
     let total = |figure: fn(&Buckets, usize) -> u64| {
-        let buckets = sightings.iter().filter_map(|sighting| sighting.report.buckets.as_ref());
+        let buckets = on_hosts.iter().filter_map(|on_host| on_host.report.buckets.as_ref());
         sum(buckets.flat_map(|buckets| range.clone().map(move |index| figure(buckets, index))))
     };
     total(took_us).checked_div(total(timed))

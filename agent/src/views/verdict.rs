@@ -3,7 +3,7 @@
 use breaker_client::views::Verdict;
 use breaker_client::wire::State;
 
-use super::material::{Sighting, sum};
+use super::reports::{ServiceOnHost, sum};
 use super::traffic::{self, RECENT};
 use crate::history::host_report::{Condition, ServiceReport, Trouble, is_significant};
 use crate::history::incidents::Origin;
@@ -18,44 +18,44 @@ pub(super) struct Judgement<'a> {
 
 #[derive(Clone, Copy)]
 pub(super) struct Affected<'a> {
-    pub(super) sighting: Sighting<'a>,
+    pub(super) on_host: ServiceOnHost<'a>,
     pub(super) trouble: &'a Trouble,
 }
 
-pub(super) fn judge<'a>(sightings: &[Sighting<'a>]) -> Judgement<'a> {
+pub(super) fn judge<'a>(on_hosts: &[ServiceOnHost<'a>]) -> Judgement<'a> {
     let allow_all = |of: &&ServiceReport| matches!(of.state, State::Closed | State::MetricsOnly | State::Disabled);
-    let closed = || sightings.iter().map(|of| of.report).filter(allow_all).filter(|of| !of.is_outlier);
+    let closed = || on_hosts.iter().map(|of| of.report).filter(allow_all).filter(|of| !of.is_outlier);
     let pooled = (sum(closed().map(|of| of.window.0)), sum(closed().map(|of| of.window.1)));
     let troubled =
-        sightings.iter().filter_map(|of| Some(Affected { sighting: *of, trouble: of.report.trouble.as_deref()? }));
+        on_hosts.iter().filter_map(|of| Some(Affected { on_host: *of, trouble: of.report.trouble.as_deref()? }));
     let is_chance = |of: &Affected<'_>| {
         of.trouble.condition == Condition::Failing
             && !is_significant(pooled)
-            && !is_significant(of.sighting.report.window)
+            && !is_significant(of.on_host.report.window)
     };
     let (overridden, failing): (Vec<_>, Vec<_>) =
         troubled.filter(|of| !is_chance(of)).partition(Affected::is_overridden);
     let has_override =
-        |of: &&Sighting<'_>| matches!(of.report.state, State::ForcedOpen | State::MetricsOnly | State::Disabled);
+        |of: &&ServiceOnHost<'_>| matches!(of.report.state, State::ForcedOpen | State::MetricsOnly | State::Disabled);
     let (verdict, mut affected, overridden) = match (failing.is_empty(), overridden.is_empty()) {
         (true, true) => (Verdict::Healthy, failing, 0),
         (true, false) => (Verdict::Overridden, overridden, 0),
         (false, _) => {
-            (of_failing(sightings, &failing, pooled), failing, sightings.iter().filter(has_override).count() as u64)
+            (of_failing(on_hosts, &failing, pooled), failing, on_hosts.iter().filter(has_override).count() as u64)
         }
     };
     let began_it = |of: &Affected<'_>| verdict == Verdict::Degraded || of.is_open() || of.is_ramping();
     affected.sort_by_key(|of| {
-        let report = of.sighting.report;
+        let report = of.on_host.report;
         (!began_it(of), report.is_outlier, report.buckets.is_none(), of.trouble.since.unix_ms)
     });
     Judgement { verdict, affected, overridden }
 }
 
-fn of_failing(sightings: &[Sighting<'_>], failing: &[Affected<'_>], (calls, failed): (u64, u64)) -> Verdict {
-    let serving = sightings.iter().filter(|sighting| is_serving(sighting)).count();
+fn of_failing(on_hosts: &[ServiceOnHost<'_>], failing: &[Affected<'_>], (calls, failed): (u64, u64)) -> Verdict {
+    let serving = on_hosts.iter().filter(|on_host| is_serving(on_host)).count();
     // An unhealthy host, or one without calls to probe with, says nothing about a service that others reach.
-    let counts = |of: &&Affected<'_>| serving == 0 || !of.sighting.report.is_outlier && !of.is_idle();
+    let counts = |of: &&Affected<'_>| serving == 0 || !of.on_host.report.is_outlier && !of.is_idle();
     let hangs = |of: &Trouble| matches!(of.condition, Condition::Hanging(_)) && of.since.ago_ms >= HUNG_MS;
     let is_hanging = failing.iter().any(|of| hangs(of.trouble));
     let fails_untripped = serving == 0 && (is_hanging || is_significant((calls, failed)) && failed >= calls);
@@ -69,10 +69,10 @@ fn of_failing(sightings: &[Sighting<'_>], failing: &[Affected<'_>], (calls, fail
 }
 
 /// Whether calls from this host currently succeed.
-fn is_serving(sighting: &Sighting<'_>) -> bool {
-    let report = sighting.report;
+fn is_serving(on_host: &ServiceOnHost<'_>) -> bool {
+    let report = on_host.report;
     let is_below_open = report.trouble.as_ref().is_some_and(|of| matches!(of.condition, Condition::AncestorOpen(_)));
-    let has_successes = report.buckets.is_none() || traffic::counts(&[*sighting], &RECENT).succeeded > 0;
+    let has_successes = report.buckets.is_none() || traffic::counts(&[*on_host], &RECENT).succeeded > 0;
     match report.state {
         State::Ramping => true,
         State::Closed | State::MetricsOnly | State::Disabled => {
@@ -102,7 +102,7 @@ impl Affected<'_> {
     /// Whether the breaker is half-open only because a `force-open` has expired. No call has failed.
     fn is_after_override(&self) -> bool {
         let is_by_operator = self.trouble.origin.as_ref().is_some_and(Origin::is_override_or_expiry);
-        self.sighting.report.state == State::HalfOpen && is_by_operator && self.trouble.failures.is_empty()
+        self.on_host.report.state == State::HalfOpen && is_by_operator && self.trouble.failures.is_empty()
     }
 }
 

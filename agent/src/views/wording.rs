@@ -6,7 +6,7 @@ use breaker_client::text::{brief, brief_us, percent, plural};
 use breaker_client::views::{CallCounts, Verdict};
 use breaker_client::wire::{Operator, Recovery, State};
 
-use super::material::{Sighting, sum};
+use super::reports::{ServiceOnHost, sum};
 use super::traffic::{self, EARLIER, RECENT};
 use super::verdict::{Affected, Judgement};
 use crate::history::host_report::{Condition, Trouble};
@@ -17,7 +17,7 @@ pub(super) fn cause(affected: &[Affected<'_>]) -> Option<String> {
     let origin = affected.iter().find_map(|of| of.trouble.trigger());
     let kinds = affected.iter().flat_map(|of| &of.trouble.failures).map(|(kind, calls)| (kind.as_str(), *calls));
     let cause = match &first.trouble.condition {
-        Condition::Overridden(operator) => return Some(of_override(first.sighting.report.state, operator.as_ref())),
+        Condition::Overridden(operator) => return Some(of_override(first.on_host.report.state, operator.as_ref())),
         Condition::Drill(faults) => return Some(format!("drill: {faults}")),
         Condition::AncestorOpen(ancestor) => return Some(format!("parent {ancestor} is open")),
         _ if first.trouble.limit().is_some_and(Origin::is_overload) => "overload".to_owned(),
@@ -94,16 +94,16 @@ fn of_override(state: State, operator: Option<&Operator>) -> String {
     format!("{action} by {user}{}", reason.unwrap_or_default())
 }
 
-pub(super) fn progress(judgement: &Judgement<'_>, sightings: &[Sighting<'_>]) -> Option<String> {
+pub(super) fn progress(judgement: &Judgement<'_>, on_hosts: &[ServiceOnHost<'_>]) -> Option<String> {
     let affected = &judgement.affected[..];
     let first = affected.first()?;
     let main = match judgement.verdict {
         Verdict::Down if affected.iter().any(Affected::is_open) => of_down(affected),
-        Verdict::Recovering => of_recovering(affected, sightings),
-        Verdict::Down | Verdict::Degraded => of_degraded(affected, sightings),
+        Verdict::Recovering => of_recovering(affected, on_hosts),
+        Verdict::Down | Verdict::Degraded => of_degraded(affected, on_hosts),
         Verdict::Overridden | Verdict::Healthy => of_overridden(first),
     };
-    let outliers = affected.iter().filter(|of| of.sighting.report.is_outlier).count() as u64;
+    let outliers = affected.iter().filter(|of| of.on_host.report.is_outlier).count() as u64;
     let parts = [
         enforcement(affected).filter(|_| judgement.verdict != Verdict::Overridden),
         main,
@@ -115,7 +115,7 @@ pub(super) fn progress(judgement: &Judgement<'_>, sightings: &[Sighting<'_>]) ->
 
 /// Describes shadow mode and partial enforcement.
 fn enforcement(affected: &[Affected<'_>]) -> Option<String> {
-    let shares = || affected.iter().map(|of| of.sighting.report.enforced_ppm);
+    let shares = || affected.iter().map(|of| of.on_host.report.enforced_ppm);
     let calls = sum(affected.iter().map(|of| of.trouble.unenforced));
     let is_tripped = affected.iter().any(|of| of.trouble.condition == Condition::Open || of.is_ramping());
     let is_limited = !is_tripped && affected.iter().any(|of| of.trouble.limit().is_some());
@@ -131,11 +131,11 @@ fn enforcement(affected: &[Affected<'_>]) -> Option<String> {
 
 fn of_down(affected: &[Affected<'_>]) -> Option<String> {
     let open = || affected.iter().filter(|of| of.trouble.condition == Condition::Open);
-    let aged = |of: &Affected<'_>, ms: u64| ms.saturating_add(of.sighting.age_ms);
+    let aged = |of: &Affected<'_>, ms: u64| ms.saturating_add(of.on_host.age_ms);
     let idle_ms = open().map(|of| aged(of, of.trouble.idle_ms)).min()?;
     if open().all(Affected::is_idle) {
         // A failure digest does not say for how long.
-        let is_known = open().all(|of| of.sighting.report.buckets.is_some());
+        let is_known = open().all(|of| of.on_host.report.buckets.is_some());
         let calls = if is_known { format!("no calls for {}", brief(idle_ms)) } else { "no recent calls".to_owned() };
         return Some(format!("{calls}, so no probes"));
     }
@@ -148,7 +148,7 @@ fn of_down(affected: &[Affected<'_>]) -> Option<String> {
         return Some(format!("improving: {good} of {needed} probes succeeded"));
     }
     let waits = open().filter_map(|of| match of.trouble.recovery? {
-        Recovery::Waiting { ms } => Some(ms.saturating_sub(of.sighting.age_ms)),
+        Recovery::Waiting { ms } => Some(ms.saturating_sub(of.on_host.age_ms)),
         Recovery::Probing { .. } | Recovery::Ramping { .. } => None,
     });
     let is_checked = open().any(|of| of.trouble.origin.as_ref().is_some_and(|origin| origin.code == "health_check"));
@@ -168,7 +168,7 @@ fn of_down(affected: &[Affected<'_>]) -> Option<String> {
     })
 }
 
-fn of_recovering(affected: &[Affected<'_>], sightings: &[Sighting<'_>]) -> Option<String> {
+fn of_recovering(affected: &[Affected<'_>], on_hosts: &[ServiceOnHost<'_>]) -> Option<String> {
     let shares: Vec<u64> = affected.iter().filter_map(|of| ramp_share(of.trouble)).collect();
     let mean = sum(shares.iter().copied()).checked_div(shares.len() as u64)?;
     if mean >= 1_000_000 {
@@ -176,11 +176,11 @@ fn of_recovering(affected: &[Affected<'_>], sightings: &[Sighting<'_>]) -> Optio
     }
     let lost = |calls: CallCounts| calls.failed.saturating_add(calls.rejected);
     // A ramp that has just begun hardly shows in the counts yet.
-    let is_new = traffic::counts(sightings, &EARLIER).succeeded == 0;
-    let trend = match trend(sightings, lost) {
+    let is_new = traffic::counts(on_hosts, &EARLIER).succeeded == 0;
+    let trend = match trend(on_hosts, lost) {
         _ if is_new => IMPROVING,
         // The rejections of a short outage do not make its ramp worse.
-        WORSENING if trend(sightings, |calls| calls.failed) != WORSENING => "",
+        WORSENING if trend(on_hosts, |calls| calls.failed) != WORSENING => "",
         trend => trend,
     };
     Some(format!("{} of calls allowed{trend}", percent(u32::try_from(mean).ok())))
@@ -193,22 +193,22 @@ fn ramp_share(trouble: &Trouble) -> Option<u64> {
     }
 }
 
-fn of_degraded(affected: &[Affected<'_>], sightings: &[Sighting<'_>]) -> Option<String> {
+fn of_degraded(affected: &[Affected<'_>], on_hosts: &[ServiceOnHost<'_>]) -> Option<String> {
     let open = affected.iter().filter(|of| of.is_open()).count() as u64;
     if open > 0 {
         return Some(format!("open on {}, calls from others succeed", plural(open, "host")));
     }
     let of_calls = |part: fn(CallCounts) -> u64, verb: &str| {
-        let calls = traffic::counts(sightings, &RECENT);
+        let calls = traffic::counts(on_hosts, &RECENT);
         let ppm = (u128::from(part(calls)) * 1_000_000).checked_div(all(calls).into())?;
-        Some(format!("{} of calls {verb}{}", percent(u32::try_from(ppm).ok()), trend(sightings, part)))
+        Some(format!("{} of calls {verb}{}", percent(u32::try_from(ppm).ok()), trend(on_hosts, part)))
     };
     let first = affected.first()?.trouble;
     match first.condition {
         _ if first.limit().is_some_and(Origin::is_overload) => of_calls(|calls| calls.rejected, "rejected"),
         Condition::Saturated => of_calls(|calls| calls.rejected, "rejected"),
         Condition::Slow => {
-            let (recent, earlier) = (traffic::mean_us(sightings, &RECENT)?, traffic::mean_us(sightings, &EARLIER));
+            let (recent, earlier) = (traffic::mean_us(on_hosts, &RECENT)?, traffic::mean_us(on_hosts, &EARLIER));
             let trend = earlier.map_or("", |earlier| direction(recent as f64 - earlier as f64, earlier as f64 / 5.0));
             Some(format!("mean latency {}{trend}", brief_us(recent)))
         }
@@ -218,8 +218,8 @@ fn of_degraded(affected: &[Affected<'_>], sightings: &[Sighting<'_>]) -> Option<
             let calls = sum(affected.iter().map(calls));
             (calls > 0).then(|| format!("{} still waiting", plural(calls, "call")))
         }
-        _ if all(traffic::counts(sightings, &RECENT)) < RATE_CALLS_MIN => {
-            let windows = || sightings.iter().map(|of| of.report.window);
+        _ if all(traffic::counts(on_hosts, &RECENT)) < RATE_CALLS_MIN => {
+            let windows = || on_hosts.iter().map(|of| of.report.window);
             let (calls, failed) = (sum(windows().map(|of| of.0)), sum(windows().map(|of| of.1)));
             Some(format!("{failed} of the last {} failed", plural(calls, "call")))
         }
@@ -228,17 +228,17 @@ fn of_degraded(affected: &[Affected<'_>], sightings: &[Sighting<'_>]) -> Option<
 }
 
 fn of_overridden(first: &Affected<'_>) -> Option<String> {
-    let effect = if first.sighting.report.state == State::ForcedOpen { "rejected" } else { "allowed" };
-    let effect = match first.sighting.report.enforced_ppm {
-        0 if first.sighting.report.state == State::ForcedOpen => "shadow mode: all calls would be rejected".to_owned(),
-        ppm @ ..1_000_000 if first.sighting.report.state == State::ForcedOpen => {
+    let effect = if first.on_host.report.state == State::ForcedOpen { "rejected" } else { "allowed" };
+    let effect = match first.on_host.report.enforced_ppm {
+        0 if first.on_host.report.state == State::ForcedOpen => "shadow mode: all calls would be rejected".to_owned(),
+        ppm @ ..1_000_000 if first.on_host.report.state == State::ForcedOpen => {
             format!("{} of calls rejected", percent(Some(ppm)))
         }
         _ => format!("all calls {effect}"),
     };
     match &first.trouble.condition {
         Condition::Overridden(Some(Operator { ends_in_ms: Some(ms), .. })) => {
-            Some(format!("{effect}, expires in {}", brief(ms.saturating_sub(first.sighting.age_ms))))
+            Some(format!("{effect}, expires in {}", brief(ms.saturating_sub(first.on_host.age_ms))))
         }
         Condition::Overridden(Some(_)) => Some(format!("{effect}, no expiry")),
         Condition::Overridden(None) => Some(effect),
@@ -248,8 +248,8 @@ fn of_overridden(first: &Affected<'_>) -> Option<String> {
 
 /// Compares the share of bad calls with that of the buckets before. A change counts if it is at least five points and
 /// three standard errors.
-fn trend(sightings: &[Sighting<'_>], bad: fn(CallCounts) -> u64) -> &'static str {
-    let [recent, earlier] = [RECENT, EARLIER].map(|range| traffic::counts(sightings, &range));
+fn trend(on_hosts: &[ServiceOnHost<'_>], bad: fn(CallCounts) -> u64) -> &'static str {
+    let [recent, earlier] = [RECENT, EARLIER].map(|range| traffic::counts(on_hosts, &range));
     let [(bad_now, now), (bad_before, before)] = [recent, earlier].map(|calls| (bad(calls) as f64, all(calls) as f64));
     if now == 0.0 || before == 0.0 {
         return "";

@@ -9,7 +9,7 @@ use crate::core::name::HostId;
 use crate::history::host_report::{BUCKET_MS, HostFacts, ReportPage, ServiceReport};
 use crate::mail::RosterHost;
 
-pub(super) struct Material<'a> {
+pub(super) struct HostReports<'a> {
     /// In order of name.
     pub(super) hosts: Vec<HostPages<'a>>,
     digests: &'a [(HostId, ServiceReport)],
@@ -28,7 +28,7 @@ pub(super) struct HostPages<'a> {
 
 /// One host's report of one service.
 #[derive(Clone, Copy)]
-pub(super) struct Sighting<'a> {
+pub(super) struct ServiceOnHost<'a> {
     pub(super) host: &'a RosterHost,
     pub(super) report: &'a ServiceReport,
     /// To be added to the report's ages.
@@ -48,7 +48,7 @@ pub(super) struct Timeline {
     pub(super) until_ms: u64,
 }
 
-impl<'a> Material<'a> {
+impl<'a> HostReports<'a> {
     pub(super) fn new(mut hosts: Vec<HostPages<'a>>, digests: &'a [(HostId, ServiceReport)], unix_ms: u64) -> Self {
         hosts.sort_by_key(|of| &of.host.node);
         let own = hosts.iter().find(|of| of.host.presence == Presence::Myself).and_then(|of| of.pages.last());
@@ -76,23 +76,23 @@ impl<'a> Material<'a> {
         self.hosts.iter().flat_map(|of| of.pages.iter().map(|(age_ms, page)| (of.host, *age_ms, *page)))
     }
 
-    /// The sightings of each service, at most one for each host. A failure digest stands in for a missing report.
-    pub(super) fn by_service(&self) -> BTreeMap<&'a str, Vec<Sighting<'a>>> {
+    /// The reports of each service, at most one for each host. A failure digest stands in for a missing report.
+    pub(super) fn by_service(&self) -> BTreeMap<&'a str, Vec<ServiceOnHost<'a>>> {
         let reported = self.pages().flat_map(|(host, age_ms, page)| {
             let (elapsed_ms, shift) = (page.bucket_elapsed_ms.min(BUCKET_MS), self.shift(age_ms, page));
-            page.services.iter().map(move |report| Sighting { host, report, age_ms, elapsed_ms, shift })
+            page.services.iter().map(move |report| ServiceOnHost { host, report, age_ms, elapsed_ms, shift })
         });
         let hosts: BTreeMap<&HostId, &RosterHost> = self.hosts.iter().map(|of| (&of.host.id, of.host)).collect();
         let derived = self.digests.iter().filter_map(|(id, report)| {
-            Some(Sighting { host: hosts.get(id)?, report, age_ms: 0, elapsed_ms: 0, shift: 0 })
+            Some(ServiceOnHost { host: hosts.get(id)?, report, age_ms: 0, elapsed_ms: 0, shift: 0 })
         });
-        let mut services: BTreeMap<&str, Vec<Sighting<'_>>> = BTreeMap::new();
-        for sighting in reported.chain(derived) {
-            services.entry(&sighting.report.service).or_default().push(sighting);
+        let mut services: BTreeMap<&str, Vec<ServiceOnHost<'_>>> = BTreeMap::new();
+        for on_host in reported.chain(derived) {
+            services.entry(&on_host.report.service).or_default().push(on_host);
         }
-        for sightings in services.values_mut() {
-            sightings.sort_by_key(|sighting| &sighting.host.node);
-            sightings.dedup_by_key(|sighting| &sighting.host.node);
+        for on_hosts in services.values_mut() {
+            on_hosts.sort_by_key(|on_host| &on_host.host.node);
+            on_hosts.dedup_by_key(|on_host| &on_host.host.node);
         }
         services
     }
