@@ -324,6 +324,7 @@ impl Ledger {
         let spared_ppm =
             account.limited.record(now, u64::from(share.ppm()) * u64::from(calls), asked.totals.ended.timed_out);
         account.outage_stats.prevented_ppm += spared_ppm;
+        account.outage_stats.estimated += spared_ppm / 1_000_000;
         spared_ppm
     }
 
@@ -363,6 +364,7 @@ impl Ledger {
         account.outage_stats.refused[cause as usize] += calls;
         let stats = &mut account.outage_stats;
         stats.prevented_ppm += spared_ppm;
+        stats.estimated += if failed_ppm > 0 { calls } else { 0 };
         if let Some(mean) = failures.mean_duration(by) {
             let saved_us = u64::try_from(mean.as_micros() * u128::from(spared_ppm) / 1_000_000).unwrap_or(u64::MAX);
             stats.timed_prevented_ppm += spared_ppm;

@@ -18,6 +18,8 @@ pub struct OutageStats {
     pub recovering: Duration,
     /// Refused calls that would have failed, in millionths of a call.
     pub prevented_ppm: u64,
+    /// The rejected calls for which that estimate has a basis. Nothing is known about the others.
+    pub estimated: u64,
     /// How often its calls began to be refused.
     pub trips: u64,
     /// How often each kind of fallback was tried, and had an answer.

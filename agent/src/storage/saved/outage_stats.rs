@@ -24,18 +24,32 @@ pub(super) struct SavedOutageStats {
     /// Prevented failures of known duration in millionths of a call, and that duration in microseconds.
     #[serde(default)]
     prevented_time: [u64; 2],
+    #[serde(default)]
+    estimated: u64,
 }
 
 impl SavedOutageStats {
     pub(super) fn of(stats: OutageStats) -> Self {
-        let OutageStats { entered, refused, recovered, recovering, prevented_ppm, trips, fallbacks, .. } = stats;
+        let OutageStats { entered, refused, recovered, recovering, prevented_ppm, trips, fallbacks, estimated, .. } =
+            stats;
         let unenforced = [stats.unenforced, stats.unenforced_failed, stats.unenforced_failed_us];
         let prevented_time = [stats.timed_prevented_ppm, stats.prevented_us];
-        Self { entered, refused, recovered, recovering, prevented_ppm, trips, fallbacks, unenforced, prevented_time }
+        Self {
+            entered,
+            refused,
+            recovered,
+            recovering,
+            prevented_ppm,
+            trips,
+            fallbacks,
+            unenforced,
+            prevented_time,
+            estimated,
+        }
     }
 
     pub(super) fn restored(self) -> OutageStats {
-        let Self { entered, refused, recovered, recovering, prevented_ppm, trips, fallbacks, .. } = self;
+        let Self { entered, refused, recovered, recovering, prevented_ppm, trips, fallbacks, estimated, .. } = self;
         let [unenforced, unenforced_failed, unenforced_failed_us] = self.unenforced;
         let [timed_prevented_ppm, prevented_us] = self.prevented_time;
         OutageStats {
@@ -44,6 +58,7 @@ impl SavedOutageStats {
             recovered,
             recovering,
             prevented_ppm,
+            estimated,
             trips,
             fallbacks,
             unenforced,
