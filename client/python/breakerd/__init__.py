@@ -13,7 +13,7 @@ it runs, its rejections and limits hold, however busy the process is. Share one 
 
 Most calls need no request: the agent publishes its decisions on a page of shared memory, and a call reads one word of
 it. A background thread reports outcomes in batches. `agent/docs/socket.md` specifies the socket protocol, and
-`agent/docs/page.md` the page. This package needs only the standard library.
+`agent/docs/shared-memory.md` the page. This package needs only the standard library.
 
 Applications use `client`, `service`, `permit` and `best_of`, and their tests `testing`. `outcomes`, `databases` and
 `causes` classify exceptions and answers, `exchange` and `reading` serve the HTTP adapters, `forks` resets a child process,
