@@ -78,7 +78,7 @@ struct Call {
 
 struct Host {
     ramp: Ramp,
-    last_contact: Vec<Option<(f64, Rate, Delays, Duration)>>,
+    peer_ramps: Vec<Option<(f64, Rate, Delays, Duration)>>,
 }
 
 struct World {
@@ -160,7 +160,7 @@ impl World {
                 credit: world.rng.next_u32(),
                 guards: Guards::ON,
             };
-            world.hosts.push(Host { ramp: Ramp::begin(MonoTime::START, start), last_contact: vec![None; case.hosts] });
+            world.hosts.push(Host { ramp: Ramp::begin(MonoTime::START, start), peer_ramps: vec![None; case.hosts] });
             let (first, look, tell) = (world.gap(), 0.0, world.rng.random::<f64>() * TELL_EVERY);
             world.plan(first, Event::Arrives(host));
             world.plan(look, Event::Looks(host));
@@ -248,8 +248,8 @@ impl World {
 
     fn looks(&mut self, host: usize) {
         let now = self.now;
-        let Host { ramp, last_contact } = &mut self.hosts[host];
-        let last_contact: Vec<PeerRamp> = last_contact
+        let Host { ramp, peer_ramps } = &mut self.hosts[host];
+        let peer_ramps: Vec<PeerRamp> = peer_ramps
             .iter()
             .flatten()
             .map(|&(at, share, seen, baseline)| PeerRamp {
@@ -260,7 +260,7 @@ impl World {
             })
             .collect();
         // The step is ignored, because no case here makes a ramp fail.
-        ramp.look(time(now), &last_contact);
+        ramp.look(time(now), &peer_ramps);
         let next = ramp.next_look().since(time(now));
         self.plan(next.as_secs_f64(), Event::Looks(host));
     }
@@ -272,7 +272,7 @@ impl World {
         for _ in 0..5 {
             let to = self.rng.random_range(0..self.hosts.len());
             if to != host && to % self.case.groups == host % self.case.groups {
-                self.hosts[to].last_contact[host] = told;
+                self.hosts[to].peer_ramps[host] = told;
             }
         }
     }

@@ -77,9 +77,9 @@ pub struct Breaker {
     /// The end of the wait that the latest failed call asked for.
     retry_at: Option<MonoTime>,
     /// When it left Closed, by its own decision or the cluster's.
-    away_since: Option<MonoTime>,
+    tripped_at: Option<MonoTime>,
     /// Inputs for the next ramp, collected while probing.
-    pub back: RampInputs,
+    pub ramp_inputs: RampInputs,
     pub before: BeforeTrip,
     /// The highest first share of the next ramp, if the last one exceeded a quota.
     quota_share: Option<Rate>,
@@ -191,8 +191,8 @@ impl Breaker {
             failures: LatestFailures::default(),
             has_healthy_siblings: false,
             retry_at: None,
-            away_since: None,
-            back: RampInputs::default(),
+            tripped_at: None,
+            ramp_inputs: RampInputs::default(),
             before: BeforeTrip::default(),
             quota_share: None,
             demand: Demand::default(),
@@ -237,15 +237,19 @@ impl Breaker {
     pub fn admission(&self, now: MonoTime) -> Result<(), Refusal> {
         match &self.state {
             State::Closed | State::Disabled(_) | State::MetricsOnly { .. } => Ok(()),
-            State::Open { until } | State::Together { open_until: Some(until) } if now >= *until => Ok(()),
-            State::Together { open_until: None } => Ok(()),
+            State::Open { until } | State::ClusterOpening { open_until: Some(until) } if now >= *until => Ok(()),
+            State::ClusterOpening { open_until: None } => Ok(()),
             State::HalfOpen { pace: Pace::Paused(until), .. } if now < *until => {
                 Err(Refusal { retry_after: Some(until.since(now)), ..self.refusal(now, Reason::ProbeFailed) })
             }
-            State::HalfOpen { out, probes, .. } if self.free_permits(*out, probes) > 0 => Ok(()),
-            State::HalfOpen { out, .. } => Err(self.refusal(now, Reason::ProbesOut { out: *out })),
+            State::HalfOpen { probes_in_flight, probes, .. } if self.free_permits(*probes_in_flight, probes) > 0 => {
+                Ok(())
+            }
+            State::HalfOpen { probes_in_flight, .. } => {
+                Err(self.refusal(now, Reason::ProbesOut { out: *probes_in_flight }))
+            }
             State::Ramping(ramp) => ramp.admits(self.wanted(now)).map_err(|reason| self.refusal(now, reason)),
-            State::Open { .. } | State::Together { .. } | State::ForcedOpen(_) => {
+            State::Open { .. } | State::ClusterOpening { .. } | State::ForcedOpen(_) => {
                 Err(self.refusal(now, self.reason.clone().unwrap_or(Reason::Operator(None))))
             }
         }
@@ -276,8 +280,8 @@ impl Breaker {
             return (Grant::Ramped(self.ramped), None);
         }
         let notice = matches!(self.state, State::Open { until } if now >= until).then(|| self.half_open(now));
-        if let State::HalfOpen { out, pace, deadline, .. } = &mut self.state {
-            *out += 1;
+        if let State::HalfOpen { probes_in_flight, pace, deadline, .. } = &mut self.state {
+            *probes_in_flight += 1;
             let latest = now + self.policy.half_open.max_wait;
             *deadline = Some(deadline.map_or(latest, |deadline| deadline.min(latest)));
             // The whole wait has passed without many calls, so the backoff applies again.
@@ -303,12 +307,14 @@ impl Breaker {
             return Settled::uncounted(call);
         }
         match &mut self.state {
-            State::HalfOpen { out, overdue, .. } => {
-                *(if grant == Grant::State(generation) { out } else { overdue }) -= 1;
+            State::HalfOpen { probes_in_flight, overdue, .. } => {
+                *(if grant == Grant::State(generation) { probes_in_flight } else { overdue }) -= 1;
                 self.settle_probe(now, call, rng)
             }
             State::Closed | State::MetricsOnly { .. } => self.settle_in_window(now, call, rng),
-            State::Open { .. } | State::Together { .. } | State::Ramping(_) => Settled::quietly(Disposition::Nowhere),
+            State::Open { .. } | State::ClusterOpening { .. } | State::Ramping(_) => {
+                Settled::quietly(Disposition::Nowhere)
+            }
             State::ForcedOpen(_) | State::Disabled(_) => Settled::quietly(Disposition::Nowhere),
         }
     }
@@ -317,7 +323,7 @@ impl Breaker {
     pub fn settle_unasked(&mut self, now: MonoTime, call: Classified, rng: &mut dyn Rng) -> Settled {
         match self.state {
             State::Closed | State::MetricsOnly { .. } => self.settle_in_window(now, call, rng),
-            State::Open { .. } | State::HalfOpen { .. } | State::Together { .. } => Settled::uncounted(call),
+            State::Open { .. } | State::HalfOpen { .. } | State::ClusterOpening { .. } => Settled::uncounted(call),
             State::Ramping(_) | State::ForcedOpen(_) | State::Disabled(_) => Settled::uncounted(call),
         }
     }
@@ -326,8 +332,8 @@ impl Breaker {
     /// the call's new grant.
     pub fn mark_overdue(&mut self, grant: Grant) -> Grant {
         match &mut self.state {
-            State::HalfOpen { out, overdue, .. } if grant == Grant::State(self.generation) => {
-                *out -= 1;
+            State::HalfOpen { probes_in_flight, overdue, .. } if grant == Grant::State(self.generation) => {
+                *probes_in_flight -= 1;
                 *overdue += 1;
                 Grant::Overdue(self.generation)
             }
@@ -366,7 +372,7 @@ impl Breaker {
             self.window.roll(now);
             let row = self.row(begun());
             let tally = self.window.rolled().with_slow(self.slow_in_flight, &self.policy);
-            let reason = self.sustained.look(now, &self.policy, &tally, row);
+            let reason = self.sustained.evaluate(now, &self.policy, &tally, row);
             if let (State::MetricsOnly { is_notified, .. }, None) = (&mut self.state, reason) {
                 *is_notified = false;
             }
@@ -388,13 +394,13 @@ impl Breaker {
             .as_mut()
             .zip(self.policy.detection)
             .and_then(|(baseline, sensitivity)| baseline.note(now, sample.span(), sensitivity, is_deployed));
-        Settled { fate: Disposition::InWindow(sample), notice: self.look(now, unusual, rng) }
+        Settled { fate: Disposition::InWindow(sample), notice: self.evaluate(now, unusual, rng) }
     }
 
     /// Evaluates the conditions, and trips if one holds.
-    fn look(&mut self, now: MonoTime, unusual: Option<Reason>, rng: &mut dyn Rng) -> Option<Notice> {
+    fn evaluate(&mut self, now: MonoTime, unusual: Option<Reason>, rng: &mut dyn Rng) -> Option<Notice> {
         let tally = self.window.rolled().with_slow(self.slow_in_flight, &self.policy);
-        let mut reason = self.sustained.look(now, &self.policy, &tally, self.streak.failures);
+        let mut reason = self.sustained.evaluate(now, &self.policy, &tally, self.streak.failures);
         // Parents use only the fixed conditions, because only those can identify a child to blame.
         if !self.is_parent && self.baseline.as_ref().is_some_and(|baseline| baseline.is_known()) {
             reason = unusual.or(reason.filter(|reason| !reason.is_of_failures()));
@@ -466,8 +472,8 @@ impl Breaker {
         enough && now.since(self.since) >= ANSWERS_DECIDE_AFTER && self.all_went_well()
     }
 
-    fn free_permits(&self, out: u64, probes: &Tally) -> u64 {
-        self.policy.half_open.verdict.probes().saturating_sub(out + probes.counts().total)
+    fn free_permits(&self, probes_in_flight: u64, probes: &Tally) -> u64 {
+        self.policy.half_open.verdict.probes().saturating_sub(probes_in_flight + probes.counts().total)
     }
 
     fn refusal(&self, now: MonoTime, reason: Reason) -> Refusal {

@@ -148,8 +148,8 @@ impl Pair {
         let Some(view) = self.real.registry.services().view(S) else { return Ok(()) };
         let until = match view.breaker.state() {
             State::Open { until } => Some(*until),
-            State::HalfOpen { deadline, out, .. } => {
-                prop_assert_eq!(*out, model.out());
+            State::HalfOpen { deadline, probes_in_flight, .. } => {
+                prop_assert_eq!(*probes_in_flight, model.out());
                 *deadline
             }
             state => state.local_override().and_then(|local_override| local_override.until),

@@ -102,7 +102,7 @@ impl Run {
 /// State, probes out, and permits out for itself, of every service.
 fn reserved(stand: &Stand) -> Vec<(String, StateKind, u64, u64)> {
     let out = |state: &State| match state {
-        State::HalfOpen { out, .. } => *out,
+        State::HalfOpen { probes_in_flight, .. } => *probes_in_flight,
         _ => 0,
     };
     let views = stand.registry.services().views_after(None);
@@ -124,9 +124,9 @@ fn check(stand: &Stand, settings: &Settings) -> Result<(), TestCaseError> {
             prop_assert!(stand.registry.services().view(parent.as_str()).is_some(), "{} has no parent", &view.name);
         }
         let (Verdict::Permits(limit) | Verdict::Successes(limit)) = view.breaker.policy().half_open.verdict;
-        if let State::HalfOpen { out, probes, .. } = view.breaker.state() {
+        if let State::HalfOpen { probes_in_flight, probes, .. } = view.breaker.state() {
             // Only probes without a verdict make room beyond the limit.
-            prop_assert!(settings.cluster.guards.fresh_evidence || out + probes.counts().total <= limit);
+            prop_assert!(settings.cluster.guards.fresh_evidence || probes_in_flight + probes.counts().total <= limit);
         }
     }
     Ok(())

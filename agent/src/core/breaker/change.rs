@@ -27,7 +27,7 @@ impl Breaker {
         match &self.state {
             State::Closed => self.sustained.deadline(&self.policy).into_iter().chain(self.degraded_until()).min(),
             State::HalfOpen { deadline, .. } => *deadline,
-            State::Open { .. } | State::Together { .. } => None,
+            State::Open { .. } | State::ClusterOpening { .. } => None,
             State::Ramping(ramp) => self.sustained.deadline(&self.policy).into_iter().chain([ramp.next_look()]).min(),
             State::MetricsOnly { local_override, is_notified: false } => {
                 [local_override.until, self.sustained.deadline(&self.policy)].into_iter().flatten().min()
@@ -61,15 +61,15 @@ impl Breaker {
                 self.enter_half_open(now, Reason::OverrideExpired)
             }
             (State::Disabled(_) | State::MetricsOnly { .. }, true) => self.close(now, Reason::OverrideExpired),
-            (State::HalfOpen { out, overdue, .. }, _) => match self.policy.half_open.after_max_wait {
+            (State::HalfOpen { probes_in_flight, overdue, .. }, _) => match self.policy.half_open.after_max_wait {
                 AfterMaxWait::Closed => self.close(now, Reason::MaxWaitOver),
                 // There were too few probes, but all succeeded. Without this arm, a client that calls once a minute
                 // would be refused every other time for ever.
-                AfterMaxWait::Open if *out + *overdue == 0 && self.all_went_well() => {
+                AfterMaxWait::Open if *probes_in_flight + *overdue == 0 && self.all_went_well() => {
                     self.recover_after_probes(now, rng)
                 }
                 // Nothing was tried since the override ended, so nothing has failed.
-                AfterMaxWait::Open if *out + *overdue == 0 && self.is_untried_after_override() => {
+                AfterMaxWait::Open if *probes_in_flight + *overdue == 0 && self.is_untried_after_override() => {
                     self.close(now, Reason::MaxWaitOver)
                 }
                 AfterMaxWait::Open => {
@@ -79,7 +79,7 @@ impl Breaker {
             },
             (State::Ramping(_), _) => self.steer(now, &[], rng),
             (State::Closed | State::MetricsOnly { .. }, _) => self.look_again(now, rng),
-            (State::Open { .. } | State::Together { .. } | State::ForcedOpen(_) | State::Disabled(_), _) => None,
+            (State::Open { .. } | State::ClusterOpening { .. } | State::ForcedOpen(_) | State::Disabled(_), _) => None,
         }
     }
 
@@ -106,7 +106,7 @@ impl Breaker {
         if self.degraded_until().is_some_and(|until| until <= now) {
             self.failure_rate = None;
         }
-        self.look(now, None, rng)
+        self.evaluate(now, None, rng)
     }
 
     /// Enters HalfOpen from any state: because Open has expired, or else by an operator's action.
@@ -159,9 +159,9 @@ impl Breaker {
     /// Suspends HalfOpen's `max_wait` until the next probe, if it has passed and would reopen the breaker.
     pub fn suspend_max_wait(&mut self, now: MonoTime) {
         let recovers = self.all_went_well() || self.is_untried_after_override();
-        if let State::HalfOpen { deadline, out, overdue, .. } = &mut self.state
+        if let State::HalfOpen { deadline, probes_in_flight, overdue, .. } = &mut self.state
             && self.policy.half_open.after_max_wait == AfterMaxWait::Open
-            && !(recovers && *out + *overdue == 0)
+            && !(recovers && *probes_in_flight + *overdue == 0)
         {
             deadline.take_if(|deadline| *deadline <= now);
         }
@@ -181,7 +181,7 @@ impl Breaker {
         let earliest = self.retry_at(now).unwrap_or(now);
         if let State::Open { until }
         | State::HalfOpen { pace: Pace::Paused(until), .. }
-        | State::Together { open_until: Some(until) } = &mut self.state
+        | State::ClusterOpening { open_until: Some(until) } = &mut self.state
         {
             *until = (*until).min(earliest);
         }
@@ -229,7 +229,7 @@ impl Breaker {
         let probes = self.policy.half_open.verdict.probes();
         let idle_since = match self.state {
             State::Open { until } => until,
-            State::HalfOpen { out: 0, overdue: 0, .. } => self.since,
+            State::HalfOpen { probes_in_flight: 0, overdue: 0, .. } => self.since,
             _ => return None,
         };
         let is_over = now >= idle_since + ANSWERS_DECIDE_AFTER && good >= probes;
@@ -242,26 +242,36 @@ impl Breaker {
         lets_go.then(|| self.trip(now, reason, rng)).flatten()
     }
 
-    /// Joins an opening that began `been` ago. Outcomes of calls in flight will be dropped. Open lasts for `whole` in
-    /// total, so it ends at the same moment on all hosts.
-    pub fn join(&mut self, now: MonoTime, reason: Reason, been: Duration, whole: Duration) -> Option<Notice> {
-        self.away_since.get_or_insert(now.before(been));
+    /// Joins an opening that began `elapsed` ago. Outcomes of calls in flight will be dropped. Open lasts for
+    /// `open_duration` in total, so it ends at the same moment on all hosts.
+    pub fn join(
+        &mut self,
+        now: MonoTime,
+        reason: Reason,
+        elapsed: Duration,
+        open_duration: Duration,
+    ) -> Option<Notice> {
+        self.tripped_at.get_or_insert(now.before(elapsed));
         if let Some(baseline) = &mut self.baseline {
             baseline.confirm_trip();
         }
         self.empty();
-        let been = been.min(whole);
-        let notice = self.enter(now, State::Together { open_until: Some(now + (whole - been)) }, reason.clone());
+        let elapsed = elapsed.min(open_duration);
+        let notice = self.enter(
+            now,
+            State::ClusterOpening { open_until: Some(now + (open_duration - elapsed)) },
+            reason.clone(),
+        );
         // It may have been Open already, by its own judgement.
-        (self.since, self.reason) = (now.before(been), Some(reason));
+        (self.since, self.reason) = (now.before(elapsed), Some(reason));
         notice
     }
 
     /// Begins the shared HalfOpen of an opening, if its Open has expired.
     pub fn probe_together(&mut self, now: MonoTime) -> Option<Notice> {
         match self.state {
-            State::Together { open_until: Some(until) } if now >= until => {
-                self.enter(now, State::Together { open_until: None }, Reason::RecoveryTimeoutOver)
+            State::ClusterOpening { open_until: Some(until) } if now >= until => {
+                self.enter(now, State::ClusterOpening { open_until: None }, Reason::RecoveryTimeoutOver)
             }
             _ => None,
         }
@@ -272,7 +282,7 @@ impl Breaker {
         self.empty();
         (self.state, self.since, self.reason) = (State::Closed, now, None);
         self.generation = self.generation.wrapping_add(1);
-        (self.away_since, self.failure_rate, self.retry_at) = (None, None, None);
+        (self.tripped_at, self.failure_rate, self.retry_at) = (None, None, None);
         (self.backoff, self.early) = Default::default();
     }
 
@@ -305,7 +315,7 @@ impl Breaker {
             baseline.learn_false_trip(now);
         }
         let notice = self.enter(now, State::Closed, reason);
-        (self.away_since, self.early) = Default::default();
+        (self.tripped_at, self.early) = Default::default();
         if notice.is_some() {
             self.backoff.closed(now);
         }
@@ -320,7 +330,16 @@ impl Breaker {
         let probes = Tally::new(self.policy.conditions.kinds.len());
         let blame = Blame::default();
         let pace = if reason == Reason::ProbingEarly { Pace::Early } else { Pace::Once };
-        let state = State::HalfOpen { deadline, out: 0, overdue: 0, answered: 0, blame, probes, fastest: None, pace };
+        let state = State::HalfOpen {
+            deadline,
+            probes_in_flight: 0,
+            overdue: 0,
+            answered: 0,
+            blame,
+            probes,
+            fastest: None,
+            pace,
+        };
         self.enter(now, state, reason)
     }
 
@@ -329,7 +348,7 @@ impl Breaker {
         let (from, to) = (self.state.kind(), state.kind());
         if from == StateKind::Closed && to != from {
             self.backoff.leave_closed(now, &self.policy);
-            self.away_since.get_or_insert(now);
+            self.tripped_at.get_or_insert(now);
         }
         if !matches!(to, StateKind::Open | StateKind::HalfOpen) {
             (self.probed, self.quota_share) = (ProbeHistory::default(), None);

@@ -101,7 +101,7 @@ impl SustainedTimers {
     /// Returns the reason of the first condition that has held long enough. Without `sustained`, a condition counts at
     /// once and no timers are kept.
     #[inline]
-    pub fn look(&mut self, now: MonoTime, policy: &Policy, tally: &Tally, streak: u64) -> Option<Reason> {
+    pub fn evaluate(&mut self, now: MonoTime, policy: &Policy, tally: &Tally, streak: u64) -> Option<Reason> {
         let Some(asked) = policy.conditions.sustained else { return first(policy, tally, streak) };
         let mut tripped = None;
         for (index, reason) in reasons(policy, Subset::All, tally, streak).enumerate() {

@@ -46,12 +46,12 @@ impl Breaker {
     }
 
     /// Adjusts the ramp by local and peer delays. Call it at each [`Breaker::deadline`].
-    pub fn steer(&mut self, now: MonoTime, last_contact: &[PeerRamp], rng: &mut dyn Rng) -> Option<Notice> {
+    pub fn steer(&mut self, now: MonoTime, peer_ramps: &[PeerRamp], rng: &mut dyn Rng) -> Option<Notice> {
         let State::Ramping(ramp) = &mut self.state else { return None };
         if now < ramp.next_look() {
             return self.look_again(now, rng);
         }
-        match ramp.look(now, last_contact)? {
+        match ramp.look(now, peer_ramps)? {
             RampStep::To { share, why } => Some(Notice::Share { share, why }),
             RampStep::Done => self.close(now, Reason::RampOver),
             RampStep::Failed => self.trip(now, Reason::RampFailed, rng),
@@ -63,11 +63,11 @@ impl Breaker {
         &mut self,
         now: MonoTime,
         number: u64,
-        back: RampInputs,
+        ramp_inputs: RampInputs,
         share: Rate,
         rng: &mut dyn Rng,
     ) -> Option<Notice> {
-        let start = self.start(now, back, Some(share), rng)?;
+        let start = self.start(now, ramp_inputs, Some(share), rng)?;
         let notice = self.enter_ramp(now, start, Reason::RampAdopted { number });
         self.measure_failures(now, false);
         notice
@@ -78,10 +78,10 @@ impl Breaker {
         &mut self,
         now: MonoTime,
         entry: OverloadEntry,
-        back: RampInputs,
+        ramp_inputs: RampInputs,
         rng: &mut dyn Rng,
     ) -> Option<Notice> {
-        let start = self.start_at(entry.share, back.demand + u64::from(self.before.rate), back, rng);
+        let start = self.start_at(entry.share, ramp_inputs.demand + u64::from(self.before.rate), ramp_inputs, rng);
         let ramp = Ramp::begin_overloaded(now, RampStart { before: entry.baseline, ..start }, entry);
         self.empty();
         let notice = self.enter(now, State::Ramping(Box::new(ramp)), Reason::Overloaded(entry.cause));
@@ -95,22 +95,28 @@ impl Breaker {
         let probes =
             (probes.counts().total + answered).max(if self.may_degrade() { self.probed.successes() } else { 0 });
         let (reason, baseline) = (Reason::ProbesSucceeded { probes }, fastest.unwrap_or_default());
-        let demand = self.back.demand.max(self.demand.rate(now).into());
+        let demand = self.ramp_inputs.demand.max(self.demand.rate(now).into());
         self.recover(
             now,
             reason,
-            RampInputs { baseline, demand, are_probes_mixed: self.probed.is_mixed(), ..self.back },
+            RampInputs { baseline, demand, are_probes_mixed: self.probed.is_mixed(), ..self.ramp_inputs },
             rng,
         )
     }
 
     /// Starts a ramp after successful probes, or closes if no ramp is needed.
-    pub fn recover(&mut self, now: MonoTime, reason: Reason, back: RampInputs, rng: &mut dyn Rng) -> Option<Notice> {
-        let notice = match self.start(now, back, None, rng) {
+    pub fn recover(
+        &mut self,
+        now: MonoTime,
+        reason: Reason,
+        ramp_inputs: RampInputs,
+        rng: &mut dyn Rng,
+    ) -> Option<Notice> {
+        let notice = match self.start(now, ramp_inputs, None, rng) {
             Some(start) => self.enter_ramp(now, start, reason),
             None => self.close(now, reason),
         };
-        self.measure_failures(now, back.are_probes_mixed);
+        self.measure_failures(now, ramp_inputs.are_probes_mixed);
         notice
     }
 
@@ -145,47 +151,56 @@ impl Breaker {
     }
 
     /// Returns the ramp's parameters, or `None` if no ramp is needed. The default share depends on the outage's length.
-    fn start(&self, now: MonoTime, back: RampInputs, share: Option<Rate>, rng: &mut dyn Rng) -> Option<RampStart> {
+    fn start(
+        &self,
+        now: MonoTime,
+        ramp_inputs: RampInputs,
+        share: Option<Rate>,
+        rng: &mut dyn Rng,
+    ) -> Option<RampStart> {
         let steps = match &self.policy.ramp {
             RampPlan::Off => return None,
             RampPlan::Adaptive => None,
             RampPlan::Steps(steps) => Some(steps.clone()),
         };
-        let away = self.away_since.map_or(Duration::ZERO, |since| now.since(since));
+        let away = self.tripped_at.map_or(Duration::ZERO, |since| now.since(since));
         // A cold service is slower than before, even without load.
-        let is_warm =
-            !back.baseline.is_zero() && (self.before.latency / 4..=self.before.latency).contains(&back.baseline);
-        let cooled_for =
-            if is_warm && !back.are_probes_mixed && !back.is_shared { away.min(WARM_OUTAGE) } else { away };
-        let share = share.unwrap_or_else(|| RampStart::first_share(cooled_for, back.demand, steps.as_deref()));
+        let is_warm = !ramp_inputs.baseline.is_zero()
+            && (self.before.latency / 4..=self.before.latency).contains(&ramp_inputs.baseline);
+        let cooled_for = if is_warm && !ramp_inputs.are_probes_mixed && !ramp_inputs.is_shared {
+            away.min(WARM_OUTAGE)
+        } else {
+            away
+        };
+        let share = share.unwrap_or_else(|| RampStart::first_share(cooled_for, ramp_inputs.demand, steps.as_deref()));
         let share = self.quota_share.map_or(share, |most| most.min(share));
         // Demand is averaged over a second at least, which understates it after a shorter outage.
         let stretch = 1_000 / u64::try_from(away.as_millis()).unwrap_or(u64::MAX).clamp(100, 1_000);
-        let demand = back.demand.saturating_mul(stretch).max(self.before.rate.into());
+        let demand = ramp_inputs.demand.saturating_mul(stretch).max(self.before.rate.into());
         // A short outage may have been an overload, which would return without the ramp's limit on calls in flight.
         let needs_limit = self.policy.recovery == Recovery::Adaptive && RampStart::may_be_overload(away, demand);
         if share == Rate::ALL && !needs_limit {
             return None;
         }
-        Some(RampStart { steps, ..self.start_at(share, demand, back, rng) })
+        Some(RampStart { steps, ..self.start_at(share, demand, ramp_inputs, rng) })
     }
 
-    fn start_at(&self, share: Rate, demand: u64, back: RampInputs, rng: &mut dyn Rng) -> RampStart {
+    fn start_at(&self, share: Rate, demand: u64, ramp_inputs: RampInputs, rng: &mut dyn Rng) -> RampStart {
         let [credit, jitter] = [rng.next_u32(), rng.next_u32()];
         let dwell = DWELL * (900 + jitter % 201) / 1_000;
         // Most calls are slower than the fastest probe, but a larger margin on a slow probe would hide a queue.
-        let baseline = back.baseline * 13 / 10;
+        let baseline = ramp_inputs.baseline * 13 / 10;
         RampStart {
             share,
             steps: None,
             baseline,
             before: self.before.latency,
-            is_shared: back.is_shared,
+            is_shared: ramp_inputs.is_shared,
             failing: self.before.failing,
             harmless: RampStart::harmless_share(demand),
             dwell,
             credit,
-            guards: back.guards,
+            guards: ramp_inputs.guards,
         }
     }
 }

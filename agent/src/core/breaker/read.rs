@@ -29,8 +29,8 @@ impl Breaker {
     }
 
     /// When it last left Closed, or else when it entered its state.
-    pub fn away_since(&self) -> MonoTime {
-        self.away_since.unwrap_or(self.since)
+    pub fn tripped_at(&self) -> MonoTime {
+        self.tripped_at.unwrap_or(self.since)
     }
 
     /// Whether it waits in Open, or its latest early probe has failed.

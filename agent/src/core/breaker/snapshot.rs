@@ -99,7 +99,7 @@ impl Breaker {
             kept.window.samples().for_each(|sample| self.window.record(now, sample));
             (self.streak.failures, self.streak.latest) = (kept.row, now);
         } else {
-            self.away_since = Some(now);
+            self.tripped_at = Some(now);
         }
     }
 }

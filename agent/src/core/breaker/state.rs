@@ -19,8 +19,7 @@ pub enum State {
     HalfOpen {
         /// When it ends without a verdict; `None` until the next probe, if all so far were cancelled.
         deadline: Option<MonoTime>,
-        /// Probes in flight.
-        out: u64,
+        probes_in_flight: u64,
         /// Probes that take longer than their lease: their callers still wait, and others may go in their place.
         overdue: u64,
         /// Probes whose answers were ignored.
@@ -34,7 +33,7 @@ pub enum State {
         pace: Pace,
     },
     /// Calls are refused and then probed by all hosts together, in an opening that has a budget of probes.
-    Together {
+    ClusterOpening {
         /// When probing may begin (inclusive); `None` once it has.
         open_until: Option<MonoTime>,
     },
@@ -122,8 +121,8 @@ impl State {
     pub fn kind(&self) -> StateKind {
         match self {
             Self::Closed => StateKind::Closed,
-            Self::Open { .. } | Self::Together { open_until: Some(_) } => StateKind::Open,
-            Self::HalfOpen { .. } | Self::Together { open_until: None } => StateKind::HalfOpen,
+            Self::Open { .. } | Self::ClusterOpening { open_until: Some(_) } => StateKind::Open,
+            Self::HalfOpen { .. } | Self::ClusterOpening { open_until: None } => StateKind::HalfOpen,
             Self::Ramping(_) => StateKind::Ramping,
             Self::ForcedOpen(_) => StateKind::ForcedOpen,
             Self::Disabled(_) => StateKind::Disabled,
@@ -136,7 +135,11 @@ impl State {
             Self::ForcedOpen(local_override)
             | Self::Disabled(local_override)
             | Self::MetricsOnly { local_override, .. } => Some(local_override),
-            Self::Closed | Self::Open { .. } | Self::HalfOpen { .. } | Self::Together { .. } | Self::Ramping(_) => None,
+            Self::Closed
+            | Self::Open { .. }
+            | Self::HalfOpen { .. }
+            | Self::ClusterOpening { .. }
+            | Self::Ramping(_) => None,
         }
     }
 
@@ -144,7 +147,7 @@ impl State {
     pub fn refuses_until(&self) -> Option<MonoTime> {
         match self {
             Self::Open { until } => Some(*until),
-            Self::Together { open_until } => *open_until,
+            Self::ClusterOpening { open_until } => *open_until,
             Self::ForcedOpen(local_override) => local_override.until,
             Self::Closed | Self::HalfOpen { .. } | Self::Ramping(_) => None,
             Self::Disabled(_) | Self::MetricsOnly { .. } => None,

@@ -105,8 +105,8 @@ impl Participant<'_> {
         self.cluster.peers.numbers_mut(&self.service.name).close(self.now, number);
         let left = ClusterNotice::Left { number, reason: reason.clone() };
         self.changes.push(SideEffect::Step(left));
-        let back = RampInputs { are_probes_mixed, ..self.cluster.ramp_inputs(self.now, self.service, fastest) };
-        let notice = self.service.breaker.recover(self.now, reason, back, self.rng);
+        let ramp_inputs = RampInputs { are_probes_mixed, ..self.cluster.ramp_inputs(self.now, self.service, fastest) };
+        let notice = self.service.breaker.recover(self.now, reason, ramp_inputs, self.rng);
         if self.service.evidence.has_followed_needlessly() {
             self.service.breaker.ramp_apart();
         }
@@ -299,9 +299,9 @@ impl Participant<'_> {
 
     /// Adjusts the ramp, and reports it to peers.
     pub fn steer(&mut self) -> Option<Notice> {
-        let mut last_contact = self.cluster.peer_ramps(self.now, &self.service.name);
-        last_contact.extend(self.cluster.fleet_ramp(self.now, self.service));
-        let notice = self.service.breaker.steer(self.now, &last_contact, self.rng);
+        let mut peer_ramps = self.cluster.peer_ramps(self.now, &self.service.name);
+        peer_ramps.extend(self.cluster.fleet_ramp(self.now, self.service));
+        let notice = self.service.breaker.steer(self.now, &peer_ramps, self.rng);
         let ramps = self.service.breaker.ramp().is_some();
         if ramps && self.service.evidence.polled.is_none_or(|at| self.now.since(at) >= REPORT_EVERY) {
             self.service.evidence.polled = Some(self.now);
@@ -316,10 +316,10 @@ impl Participant<'_> {
         let reported = self.cluster.peer_digests(self.now, &name);
         let fastest_us = reported.filter_map(|(digest, _)| digest.stay?.probes.fastest_us).min();
         let fastest = fastest_us.map(|took| Duration::from_micros(took.get().into()));
-        let back = self.cluster.ramp_inputs(self.now, self.service, fastest);
+        let ramp_inputs = self.cluster.ramp_inputs(self.now, self.service, fastest);
         self.cluster.peers.numbers_mut(&name).leave(along.number);
         let breaker = &mut self.service.breaker;
-        let notice = breaker.follow(self.now, along.number, back, along.share, self.rng);
+        let notice = breaker.follow(self.now, along.number, ramp_inputs, along.share, self.rng);
         self.changes.push(SideEffect::Own(notice));
     }
 }

@@ -167,8 +167,8 @@ impl Peers {
     /// Whether fewer than half of the cluster are heard, this host among them.
     pub fn reaches_few(&self, now: MonoTime) -> bool {
         let known = self.hosts.values().filter(|host| host.is_reachable(now, self.reach.known_for));
-        let last_contact = self.hosts.values().filter(|host| host.is_reachable(now, self.reach.reachable_for));
-        (last_contact.count() + 1) * 2 < known.count() + 1
+        let reachable = self.hosts.values().filter(|host| host.is_reachable(now, self.reach.reachable_for));
+        (reachable.count() + 1) * 2 < known.count() + 1
     }
 
     /// Returns each host's incarnation and status.

@@ -220,7 +220,7 @@ impl ServiceFailures {
     /// The start of the current outage on this host. There is none if its calls had stopped failing well before the
     /// cluster opened the service.
     fn start(&self, view: &Service) -> Option<&OutageStart> {
-        let is_stale = is_tripped(view) && view.breaker.away_since().since(self.last) > LATELY;
+        let is_stale = is_tripped(view) && view.breaker.tripped_at().since(self.last) > LATELY;
         self.relapse(view).or(self.first.as_ref()).filter(|_| !is_stale)
     }
 
@@ -237,7 +237,7 @@ impl ServiceFailures {
             let ended_before = view.totals.ended.all().saturating_sub(calls.into());
             let start = || Some(OutageStart { at: now, kind: label.to_owned(), before: self.failed, ended_before });
             // The call that trips the breaker continues an outage, however long ago the previous one failed.
-            let has_tripped = view.breaker.away_since() == now;
+            let has_tripped = view.breaker.tripped_at() == now;
             if health == Health::Healthy || self.first.is_none() || !has_tripped && self.start(view).is_none() {
                 (self.first, self.relapse, self.timed) = (start(), None, (0, Duration::ZERO));
                 self.kinds.iter_mut().for_each(|kind| kind.in_outage = 0);

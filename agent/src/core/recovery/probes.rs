@@ -20,7 +20,7 @@ pub struct ProbeBudget {
     /// The highest own claim, and what is known of the probes of all. Its `good` is not kept here.
     known: Probes,
     /// When this host learned of the highest claim.
-    last_contact: MonoTime,
+    last_claim_at: MonoTime,
     /// Own probes that succeeded, above the highest that failed.
     good: BTreeSet<u32>,
     /// Own probes in flight, by serial number.
@@ -63,7 +63,7 @@ impl ProbeBudget {
         }
         if highest > self.known.highest {
             self.known.highest = highest;
-            self.last_contact = now;
+            self.last_claim_at = now;
         }
         self.known.failures = self.known.failures.max(reported.failures);
         self.raise_failed(reported.failed);
@@ -74,7 +74,7 @@ impl ProbeBudget {
     pub fn claim(&mut self, now: MonoTime, serial: u32) -> u32 {
         self.known.highest = self.next();
         self.known.claimed = self.known.highest;
-        self.last_contact = now;
+        self.last_claim_at = now;
         self.out.insert(serial, self.known.highest);
         self.known.highest
     }
@@ -152,12 +152,12 @@ impl ProbeBudget {
         }
         // After a success nothing is gained by waiting: it takes only a few more to end the opening.
         let gap = if self.pooled > 0 { Duration::ZERO } else { gap(self.known.highest) };
-        begun.max(self.last_contact + gap)
+        begun.max(self.last_claim_at + gap)
     }
 
     /// Makes the next probe due at once.
     pub fn end_wait(&mut self) {
-        self.last_contact = MonoTime::START;
+        self.last_claim_at = MonoTime::START;
     }
 
     /// How long after a probe is due a host may grant it: the first in line at once, twice as many every step.

@@ -270,19 +270,19 @@ impl Ramp {
     }
 
     /// Evaluates local and peer delays. Returns the resulting step, if any.
-    pub fn look(&mut self, now: MonoTime, last_contact: &[PeerRamp]) -> Option<RampStep> {
+    pub fn look(&mut self, now: MonoTime, peer_ramps: &[PeerRamp]) -> Option<RampStep> {
         self.looked = now;
         self.out.look(now);
         if self.is_draining(now) {
             return None;
         }
-        last_contact.iter().for_each(|peer| self.baseline.lower_to(peer.baseline));
+        peer_ramps.iter().for_each(|peer| self.baseline.lower_to(peer.baseline));
         let own = self.seen(now);
-        let fresh = last_contact.iter().filter(|peer| peer.age < SPAN);
+        let fresh = peer_ramps.iter().filter(|peer| peer.age < SPAN);
         let all = fresh.fold(own, |all, peer| all + peer.seen.at_most(OF_ONE_PEER));
         self.own_delays.is_pool_delayed =
             all.delay() >= DELAY_TARGET || self.is_failing && !self.own_delays.was_affected;
-        let (all, last_contact) = if self.is_apart() { (own, &[][..]) } else { (all, last_contact) };
+        let (all, peer_ramps) = if self.is_apart() { (own, &[][..]) } else { (all, peer_ramps) };
         let is_unlimited = self.level == self.start.highest();
         let is_delayed = if is_unlimited { all.is_a_queue() } else { all.ends_a_climb() };
         // Half of the calls may be slow outer guards, so the fastest third must be delayed too.
@@ -298,13 +298,13 @@ impl Ramp {
         if is_full && self.refusals.share(now) == Rate::default() {
             return Some(RampStep::Done);
         }
-        self.decide(now, own, all, last_contact)
+        self.decide(now, own, all, peer_ramps)
     }
 
     /// Returns the share of their demand that this host and its peers have sent together.
-    fn pooled_share(&self, own: Delays, last_contact: &[PeerRamp]) -> Rate {
+    fn pooled_share(&self, own: Delays, peer_ramps: &[PeerRamp]) -> Rate {
         let peers =
-            last_contact.iter().filter(|peer| peer.age < SPAN).map(|peer| (peer.seen.at_most(OF_ONE_PEER), peer.share));
+            peer_ramps.iter().filter(|peer| peer.age < SPAN).map(|peer| (peer.seen.at_most(OF_ONE_PEER), peer.share));
         let (sent, demand) = peers.chain([(own, self.share())]).fold((0, 0), |(sent, demand), (seen, share)| {
             let calls = u64::from(seen.calls()) * 1_000;
             (sent + calls, demand + calls * u64::from(Rate::ALL.ppm()) / u64::from(share.max(SHARE_LEAST).ppm()))
@@ -313,7 +313,7 @@ impl Ramp {
     }
 
     /// Adjusts the level once per dwell. Without any outcome yet, it waits for the calls in flight.
-    fn decide(&mut self, now: MonoTime, own: Delays, all: Delays, last_contact: &[PeerRamp]) -> Option<RampStep> {
+    fn decide(&mut self, now: MonoTime, own: Delays, all: Delays, peer_ramps: &[PeerRamp]) -> Option<RampStep> {
         let has_stayed = now.since(self.stage.since) >= STAY_MAX;
         // Under a small quota, most stages would have no call.
         let is_idle = self.out.is_empty() && !(self.is_failing && self.may_be_quota());
@@ -321,7 +321,7 @@ impl Ramp {
         if now < self.decided + self.dwell() || !is_reported && !has_stayed {
             return None;
         }
-        let is_learned = self.judge_failures(own, all, last_contact);
+        let is_learned = self.judge_failures(own, all, peer_ramps);
         let fails = self.is_failing;
         self.calm = if fails || all.delay() >= DELAY_NONE { 0 } else { self.calm.saturating_add(1) };
         // The climb resumes when failures turn out not to depend on load, or when capacity is clearly back.
@@ -362,8 +362,8 @@ impl Ramp {
     }
 
     /// Updates `is_failing` for a stage. Returns whether failures have just become the baseline.
-    fn judge_failures(&mut self, own: Delays, all: Delays, last_contact: &[PeerRamp]) -> bool {
-        let pooled = self.pooled_share(own, last_contact);
+    fn judge_failures(&mut self, own: Delays, all: Delays, peer_ramps: &[PeerRamp]) -> bool {
+        let pooled = self.pooled_share(own, peer_ramps);
         self.baseline.see(all);
         // Once begun, the cuts continue until the failures are nearly gone. Otherwise a failure rate close to the margin
         // would keep the share hovering, and never be learned.
@@ -376,7 +376,7 @@ impl Ramp {
         if is_light {
             self.baseline.learn_failures(all);
         }
-        let is_unrelated = may_be_quota && self.test_quota(all, last_contact);
+        let is_unrelated = may_be_quota && self.test_quota(all, peer_ramps);
         let is_learned = fails && (is_light || is_unrelated) && !self.baseline.is_exceeded();
         self.is_failing = fails && !is_learned && self.successes < UNAFFECTED && !self.is_apart();
         is_learned

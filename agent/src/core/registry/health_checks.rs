@@ -31,7 +31,7 @@ impl Registry {
                 self.services.at_mut(slot).breaker.extend_open(context.now);
                 None
             }
-            State::Open { .. } | State::HalfOpen { .. } | State::Together { .. } | State::Ramping(_) => return,
+            State::Open { .. } | State::HalfOpen { .. } | State::ClusterOpening { .. } | State::Ramping(_) => return,
             State::ForcedOpen(_) | State::Disabled(_) | State::MetricsOnly { .. } => return,
         };
         self.own_change(context, slot, notice);

@@ -184,8 +184,8 @@ impl Registry {
         let own = service.backlogs.overload(now, |backlog| backlog.overload(now, sustained));
         let Some(entry) = own.or_else(|| self.cluster.shared_overload(now, service)) else { return };
         service.remember_calls(now);
-        let back = self.cluster.ramp_inputs(now, service, None);
-        let notice = service.breaker.ramp_for_overload(now, entry, back, context.rng);
+        let ramp_inputs = self.cluster.ramp_inputs(now, service, None);
+        let notice = service.breaker.ramp_for_overload(now, entry, ramp_inputs, context.rng);
         self.own_change(context, slot, notice);
         if own.is_some() {
             self.alert(context, slot, Urgency::Failing);

@@ -269,8 +269,8 @@ impl Registry {
             return (fate, matches!(fate, Disposition::Probe(sample) if sample.is_failure()));
         }
         if matches!(self.services.at(slot).breaker.state(), State::HalfOpen { .. }) {
-            let back = self.cluster.ramp_inputs(context.now, self.services.at(slot), None);
-            self.services.at_mut(slot).breaker.back = back;
+            let ramp_inputs = self.cluster.ramp_inputs(context.now, self.services.at(slot), None);
+            self.services.at_mut(slot).breaker.ramp_inputs = ramp_inputs;
         }
         let is_exempt = self.services.at(slot).exempts(context.caller);
         let breaker = &mut self.services.at_mut(slot).breaker;

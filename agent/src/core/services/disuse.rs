@@ -96,7 +96,7 @@ impl Service {
 
     /// The latest of its trip, its last acquire and its last failed health check.
     fn last_active(&self) -> MonoTime {
-        let opened = if self.has_failed_here() { self.breaker.away_since() } else { self.breaker.since() };
+        let opened = if self.has_failed_here() { self.breaker.tripped_at() } else { self.breaker.since() };
         opened.max(self.last_asked.max(self.check_failed).unwrap_or_default())
     }
 

@@ -62,7 +62,7 @@ impl Path {
         self.slots().iter().enumerate().any(|(level, slot)| {
             let service = services.at(*slot);
             let rejects_since = match service.state() {
-                StateKind::Open | StateKind::HalfOpen => service.breaker.away_since(),
+                StateKind::Open | StateKind::HalfOpen => service.breaker.tripped_at(),
                 StateKind::ForcedOpen => service.breaker.since(),
                 StateKind::Closed | StateKind::Ramping | StateKind::Disabled | StateKind::MetricsOnly => return false,
             };
@@ -180,7 +180,7 @@ impl Path {
     #[cold]
     fn is_hung_probe(self, services: &Services, now: MonoTime, waited: Duration) -> bool {
         let mut levels = self.slots().iter().map(|slot| services.at(*slot));
-        levels.any(|level| level.state() == StateKind::HalfOpen && level.breaker.away_since() <= now.before(waited))
+        levels.any(|level| level.state() == StateKind::HalfOpen && level.breaker.tripped_at() <= now.before(waited))
             && services.at(self.slots[0]).answer_times.is_hung_probe(now, waited)
     }
 

@@ -182,7 +182,7 @@ impl Service {
     }
 
     fn is_together(&self) -> bool {
-        matches!(self.breaker.state(), State::Together { .. })
+        matches!(self.breaker.state(), State::ClusterOpening { .. })
     }
 
     /// Whether it is Open, HalfOpen or Ramping outside a cluster opening.
@@ -221,7 +221,7 @@ impl Service {
         let allows_all = match self.breaker.state() {
             State::Closed | State::Disabled(_) | State::MetricsOnly { .. } => true,
             State::Ramping(ramp) => ramp.allowed_share() == Rate::ALL,
-            State::Open { .. } | State::HalfOpen { .. } | State::Together { .. } | State::ForcedOpen(_) => false,
+            State::Open { .. } | State::HalfOpen { .. } | State::ClusterOpening { .. } | State::ForcedOpen(_) => false,
         };
         allows_all && self.breaker.degradation(now).is_none() && self.backlog_reason().is_none()
     }

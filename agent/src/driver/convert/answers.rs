@@ -261,11 +261,11 @@ pub(crate) fn recovery(now: MonoTime, view: &Service) -> Option<Recovery> {
         return Some(Recovery::Waiting { ms: millis_up(until.since(now)) });
     }
     match view.breaker.state() {
-        State::Together { open_until: None } => {
+        State::ClusterOpening { open_until: None } => {
             let good = view.opening().map_or(0, |opening| opening.probes.good().max(opening.own.successes));
             Some(Recovery::Probing { good, needed: verdict.probes() })
         }
-        State::Open { until } | State::Together { open_until: Some(until) } => {
+        State::Open { until } | State::ClusterOpening { open_until: Some(until) } => {
             Some(Recovery::Waiting { ms: millis_up(until.since(now)) })
         }
         State::HalfOpen { probes, .. } => {

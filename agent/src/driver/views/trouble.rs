@@ -43,7 +43,7 @@ impl Driver {
             dependency: incident.and_then(|incident| incident.first_cause.clone()).or(dependency),
             recovery: answers::recovery(now, view),
             last_failure_ms: last_failure.map(|last| millis(now.since(last))),
-            idle_ms: millis(now.since(last_attempt.max(view.breaker.away_since()))),
+            idle_ms: millis(now.since(last_attempt.max(view.breaker.tripped_at()))),
             unenforced: incident.map_or(0, |incident| incident.unenforced),
         })
     }
@@ -63,7 +63,7 @@ impl Driver {
 
     /// When the breaker tripped. Probes and the ramp do not change that.
     fn tripped_at(&self, clock: ReportClock, view: &Service) -> Timestamp {
-        let left_closed = || Moment::before(view.breaker.away_since(), Duration::ZERO);
+        let left_closed = || Moment::before(view.breaker.tripped_at(), Duration::ZERO);
         clock.stamp(self.ongoing_incident(view).map_or_else(left_closed, |incident| incident.at))
     }
 

@@ -152,10 +152,10 @@ impl SeenOpening {
 }
 
 /// Raises a maximum and returns whether it changed.
-fn raise<T: Ord>(known: &mut T, last_contact: T) -> bool {
-    let is_new = last_contact > *known;
+fn raise<T: Ord>(known: &mut T, received: T) -> bool {
+    let is_new = received > *known;
     if is_new {
-        *known = last_contact;
+        *known = received;
     }
     is_new
 }
