@@ -34,6 +34,7 @@ use crate::mail::{ALERTS_MAX, MAILBOX_MAX, PINGS_MAX, Published, QUESTIONS_MAX};
 use crate::notices::Notices;
 use crate::observe::Observer;
 use crate::page::Page;
+pub use crate::runner::Runner;
 use crate::seal::keyring::Ring;
 use crate::socket::listener::Listener;
 use crate::socket::server;
@@ -45,7 +46,7 @@ use self::gateway::FleetGossip;
 use self::gossip_supervisor::GossipSupervisor;
 pub use self::persistence::Persistence;
 use self::tuning::tune;
-pub use self::upkeep::{Reload, Runner, Watchdog};
+pub use self::upkeep::{Reload, Watchdog};
 use self::upkeep::{feed_watchdog, reload_config};
 
 /// Everything that differs between a real host and a simulation.
@@ -78,6 +79,8 @@ pub struct Seams<L> {
     pub memory: Option<Persistence>,
     /// The service manager's watchdog, if it has one.
     pub watchdog: Option<Watchdog>,
+    /// Where views are merged and encoded.
+    pub runner: Runner,
 }
 
 /// The socket, keys and callbacks that gossip needs.
@@ -130,6 +133,7 @@ pub async fn run<L: Listener>(
         log,
         memory,
         watchdog,
+        runner,
     } = seams;
     let stop = CancellationToken::new();
     let (mailbox, received) = mpsc::channel(MAILBOX_MAX);
@@ -170,7 +174,7 @@ pub async fn run<L: Listener>(
         None => (state, None),
     };
     let mut driver = spawn_owned(driver::run(state, clock, received));
-    let views = Views::new(&mailbox);
+    let views = Views::new(&mailbox, runner);
     let links = Links {
         mailbox: mailbox.clone(),
         counters: counters.clone(),

@@ -23,6 +23,7 @@ pub mod override_wire;
 pub mod page;
 pub mod proxies;
 pub mod replay;
+pub mod runner;
 pub mod seal;
 pub mod socket;
 pub mod storage;

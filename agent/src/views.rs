@@ -28,6 +28,7 @@ use tokio::time::Instant;
 use crate::core::name::ServiceName;
 use crate::history::host_report::Scope;
 use crate::mail::{Mail, ViewMail};
+use crate::runner::Runner;
 use reports::{HostPages, HostReports};
 use rounds::Rounds;
 use survey::Surveyor;
@@ -39,12 +40,13 @@ pub struct Views {
     rounds: Arc<Rounds>,
     building: Arc<Semaphore>,
     turns: Arc<Semaphore>,
+    pub(crate) runner: Runner,
 }
 
 impl Views {
-    pub fn new(mailbox: &mpsc::Sender<Mail>) -> Self {
+    pub fn new(mailbox: &mpsc::Sender<Mail>, runner: Runner) -> Self {
         let [building, turns] = [BUILDING_MAX, TURNS_MAX].map(|permits| Arc::new(Semaphore::new(permits)));
-        Self { surveyor: Surveyor::new(mailbox), rounds: Arc::default(), building, turns }
+        Self { surveyor: Surveyor::new(mailbox), rounds: Arc::default(), building, turns, runner }
     }
 
     /// Waits for the right to hold a view in memory. HTTP has limits of its own instead.
@@ -103,13 +105,13 @@ impl Views {
         let own = self.surveyor.own(&scope).await.ok_or_else(stopping)?;
         let now = Instant::now();
         roster.unix_ms += u64::try_from(now.duration_since(listed_at).as_millis()).unwrap_or_default();
-        let merged = tokio::task::spawn_blocking(move || {
+        let merged = self.runner.run(move || {
             let reports = roster.hosts.iter().map(|host| {
                 let report = if host.presence == Presence::Myself { Some(&own) } else { round.reports.get(&host.id) };
                 let is_complete = report.is_none_or(|report| report.is_complete);
                 HostPages { host, pages: report.map(|report| report.aged(now)).unwrap_or_default(), is_complete }
             });
-            merge(&HostReports::new(reports.collect(), &digests, roster.unix_ms))
+            Ok(merge(&HostReports::new(reports.collect(), &digests, roster.unix_ms)))
         });
         merged.await.map_err(|_died| stopping())
     }

@@ -335,6 +335,7 @@ impl Host {
             log: None,
             memory,
             watchdog: None,
+            runner: Runner::Inline,
         };
         let replays = async {
             sleep(REPLAY_AFTER).await;

@@ -63,6 +63,7 @@ pub(crate) fn agent(socket: PathBuf, config: Config) {
             log: None,
             memory: None,
             watchdog: None,
+            runner: daemon::Runner::Blocking,
         };
         daemon::run(Arc::new(config), seams, std::future::pending()).await.expect("no part of it dies");
     });

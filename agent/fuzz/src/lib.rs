@@ -86,6 +86,7 @@ impl Agent {
             log: None,
             memory,
             watchdog: None,
+            runner: daemon::Runner::Blocking,
         };
         tokio::spawn(async { daemon::run(Arc::clone(&CONFIG), seams, std::future::pending()).await.unwrap() });
         let wire = Wire { here: PEER, there: AGENT, sent: to_agent, received: Mutex::new(at_peer) };

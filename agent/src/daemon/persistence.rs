@@ -11,8 +11,8 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::upkeep::Runner;
 use crate::mail::{Mail, SavePart, SavedPage};
+use crate::runner::Runner;
 use crate::storage::{Loaded, MemoryDisk, Scope, Store};
 
 /// State that is kept across restarts.

@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::{Config, Update};
 use crate::mail::Mail;
+use crate::runner::Runner;
 
 /// A supervisor that kills the agent when its heartbeats stop.
 pub struct Watchdog {
@@ -17,15 +18,6 @@ pub struct Watchdog {
     pub every: Duration,
     /// Sends a heartbeat.
     pub feed: Box<dyn Fn() + Send>,
-}
-
-/// Where work that may block is done.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Runner {
-    /// On another thread.
-    Blocking,
-    /// In place, which keeps a simulation deterministic.
-    Inline,
 }
 
 /// How to reload the configuration.
@@ -36,19 +28,6 @@ pub struct Reload {
     /// Signals that a reload was requested.
     pub wanted: Arc<Notify>,
     pub runner: Runner,
-}
-
-impl Runner {
-    /// Returns the result of `work`, or the message of its panic.
-    pub(super) async fn run<T: Send + 'static>(
-        self,
-        work: impl FnOnce() -> Result<T, String> + Send + 'static,
-    ) -> Result<T, String> {
-        match self {
-            Self::Blocking => tokio::task::spawn_blocking(work).await.unwrap_or_else(|death| Err(death.to_string())),
-            Self::Inline => work(),
-        }
-    }
 }
 
 /// Feeds the watchdog for as long as the driver answers.

@@ -147,6 +147,7 @@ fn agent(
         log: None,
         memory: None,
         watchdog: None,
+        runner: daemon::Runner::Blocking,
     };
     Ok((config, seams))
 }

@@ -170,6 +170,7 @@ pub(crate) fn run(
                 log: Some(filter),
                 memory: Some(memory),
                 watchdog: systemd::watchdog(),
+                runner: Runner::Blocking,
             },
             stopped,
         )

@@ -17,14 +17,14 @@ pub(super) async fn serve<S: Stream>(mut stream: S, views: &Views) {
     // An answer can take megabytes, so only a few may wait for their readers.
     let _turn = views.turn().await;
     let answer = match serde_json::from_slice(&request) {
-        Ok(ViewRequest::Services { limit }) => line(views.services(String::new(), limit).await).await,
-        Ok(ViewRequest::Service { service }) => line(views.service(&service).await).await,
+        Ok(ViewRequest::Services { limit }) => line(views, views.services(String::new(), limit).await).await,
+        Ok(ViewRequest::Service { service }) => line(views, views.service(&service).await).await,
         Ok(ViewRequest::History { service, since_ms, cluster }) => {
-            line(views.history(service.as_deref(), since_ms, cluster).await).await
+            line(views, views.history(service.as_deref(), since_ms, cluster).await).await
         }
         Err(error) => {
             let text = format!("invalid request for a view: {error}");
-            line::<()>(Err(Failure { code: FailureCode::InvalidArgument, text })).await
+            line::<()>(views, Err(Failure { code: FailureCode::InvalidArgument, text })).await
         }
     };
     if let Some(answer) = answer {
@@ -40,8 +40,8 @@ async fn read<S: Stream>(stream: &mut S) -> io::Result<Vec<u8>> {
 }
 
 /// Encodes on another thread, because thousands of services take milliseconds.
-async fn line<T: Serialize + Send + 'static>(answer: Result<T, Failure>) -> Option<Vec<u8>> {
-    let mut line = tokio::task::spawn_blocking(move || serde_json::to_vec(&answer)).await.ok()?.ok()?;
+async fn line<T: Serialize + Send + 'static>(views: &Views, answer: Result<T, Failure>) -> Option<Vec<u8>> {
+    let mut line = views.runner.run(move || Ok(serde_json::to_vec(&answer))).await.ok()?.ok()?;
     line.push(b'\n');
     Some(line)
 }

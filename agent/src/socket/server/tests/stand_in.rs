@@ -42,7 +42,7 @@ pub(crate) fn stand_in() -> (Links, Diary) {
 }
 
 pub(crate) fn links(mailbox: mpsc::Sender<Mail>) -> Links {
-    let views = crate::views::Views::new(&mailbox);
+    let views = crate::views::Views::new(&mailbox, crate::runner::Runner::Blocking);
     Links { mailbox, counters: Arc::default(), shutdown: CancellationToken::new(), page: None, views }
 }
 
