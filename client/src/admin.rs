@@ -51,7 +51,7 @@ impl Client {
     ///
     /// # Errors
     /// [`AskError`] if there is no answer.
-    #[cfg(any(feature = "cli", feature = "_schema"))]
+    #[cfg(feature = "_internal")]
     #[doc(hidden)]
     pub async fn view<T: serde::de::DeserializeOwned>(
         &self,

@@ -8,6 +8,6 @@ pub(crate) mod session;
 pub mod socket_path;
 pub(crate) mod task;
 pub(crate) mod transport;
-#[cfg(any(feature = "cli", feature = "_schema"))]
+#[cfg(feature = "_internal")]
 pub(crate) mod view;
 pub(crate) mod watch;
