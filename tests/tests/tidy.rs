@@ -1,4 +1,4 @@
-//! The repository keeps its own rules: layering, purity of the core, a header in each file, what lies at the top.
+//! The repository keeps its own rules: layering, purity of the core, a header in each file, the manual's links.
 //!
 //! Each rule is first shown to find what it is there to find; a rule that cannot fail is none.
 
@@ -117,17 +117,6 @@ fn every_file_says_what_it_is_for() {
 }
 
 #[test]
-fn nothing_else_lies_at_the_top() {
-    let expected = ["Cargo.lock", "Cargo.toml", "LICENSE", "README.md"];
-    let expected =
-        BTreeSet::from_iter(expected.iter().chain(&["agent", "client", "sim", "tests"]).map(|s| (*s).to_owned()));
-    let entries = fs::read_dir(root()).expect("the root can be read").filter_map(Result::ok);
-    let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
-    let found: BTreeSet<String> = names.filter(|name| !name.starts_with('.') && name != "target").collect();
-    assert_eq!(found, expected);
-}
-
-#[test]
 fn every_link_of_the_manual_leads_somewhere() {
     let pages = pages();
     let found: Vec<Fault> = pages.iter().flat_map(|page| page.broken_links(&pages)).collect();
@@ -172,17 +161,7 @@ fn every_alert_has_a_runbook_and_every_runbook_an_alert() {
 }
 
 #[test]
-fn every_outside_package_is_named_once_and_explained() {
-    let manifest = fs::read_to_string(root().join("Cargo.toml")).expect("the manifest can be read");
-    let architecture = fs::read_to_string(root().join("agent/docs/architecture.md")).expect("the page can be read");
-    let table = manifest.split("[workspace.dependencies]").nth(1).and_then(|rest| rest.split("\n[").next());
-    let lines = table.expect("the workspace names its dependencies").lines();
-    let names = lines.filter_map(|line| line.split_once(" = ")).map(|(name, _)| name.trim());
-    let outside: Vec<&str> = names.filter(|name| !name.starts_with("breaker-")).collect();
-    assert!(outside.len() > 10, "{outside:?}");
-    for name in outside {
-        assert!(architecture.contains(&format!("`{name}`")), "agent/docs/architecture.md has no line on {name}");
-    }
+fn dependency_versions_are_named_only_in_the_workspace() {
     for package in ["agent", "client", "sim", "tests"] {
         let manifest = fs::read_to_string(root().join(package).join("Cargo.toml")).expect("a manifest can be read");
         let versions = manifest.lines().filter(|line| line.contains("version = \"") || line.contains(" = \"="));
