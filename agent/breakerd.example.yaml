@@ -7,7 +7,7 @@
 #
 # Durations need a unit (250ms, 30s, 5m, 1h30m), and percentages a percent sign
 # (12.5%). The value off disables a condition. Unknown keys are errors. An
-# omitted key keeps its default, even if other keys in its section are set.
+# omitted key keeps its default, except for recovery_mode and degraded_mode.
 
 # The agent's identity. Changes require a restart.
 node:
@@ -150,7 +150,7 @@ defaults:
     #   failure_threshold: 10  # default
 
     # adaptive: ten rejected calls trigger an early probe, at most about once a
-    # second, and Retry-After sets the wait. fixed: the breaker always waits for
+    # second, and Retry-After sets the wait. fixed: a local trip always waits for
     # recovery_timeout, and degraded_mode defaults to off. A policy that sets
     # recovery_timeout or backoff without this key is fixed.
     #   recovery_mode: adaptive  # default
