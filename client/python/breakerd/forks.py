@@ -2,6 +2,12 @@
 
 A child must not use its parent's connection, threads or locks. The kernel clears `unforked` in every child, so a call
 detects a fork by reading one byte.
+
+Only Python's hooks renew the GIL. Without them, it may still list a thread of the parent as waiting, and then deadlocks as
+soon as two threads compete for it. So such a child starts no thread if the library had one in the parent.
+
+A `pthread_atfork` handler could pause that thread, but would need the GIL. It would deadlock any parent that holds the GIL
+while it waits for a native thread to start a program.
 """
 
 from __future__ import annotations
@@ -44,9 +50,11 @@ def check() -> None:
 
 
 def start_thread(run: Callable[[], None], name: str) -> bool:
-    """Starts a background thread. Returns False at exit, at the limit of threads, and in uWSGI's master."""
-    if _is_uwsgi_master():
+    """Starts a background thread. Returns False at exit, at the limit of threads, and where it could deadlock."""
+    global _threaded_process
+    if _is_uwsgi_master() or _threaded_process not in (None, os.getpid()):
         return False
+    _threaded_process = os.getpid()
     try:
         threading.Thread(target=run, name=name, daemon=True).start()
     except RuntimeError:
@@ -70,6 +78,8 @@ def _flag() -> mmap.mmap | _ProcessIdFlag:
 
 
 def _after_python_fork() -> None:
+    global _threaded_process
+    _threaded_process = None
     # An emulator may accept the advice and ignore it.
     unforked[0] = 0
     check()
@@ -77,6 +87,7 @@ def _after_python_fork() -> None:
 
 unforked = _flag()
 unforked[0] = 1
+_threaded_process: int | None = None  # The process whose background threads have used this GIL.
 _resets: list[Callable[[], None]] = []
 _children: dict[int, tuple[threading.RLock, list[Callable[[], None]]]] = {}
 os.register_at_fork(after_in_child=_after_python_fork)

@@ -47,6 +47,26 @@ inherited.failure("the parent reports this call")
 os.fstat(reused)
 os._exit(not client.flush(10))
 """
+FORK_WHILE_A_THREAD_AWAITS_THE_GIL = """
+import breakerd, ctypes, os, signal, sys
+sys.setswitchinterval(100)
+libc, client = ctypes.PyDLL(None), breakerd.Client(sys.argv[1], 5)
+
+def threads_after_calls():
+    signal.alarm(20)
+    for _ in range(50):
+        client.service("pay").call(int)
+        assert client.flush(10)
+    return len(os.listdir("/proc/self/task"))
+
+assert threads_after_calls() == 2
+client._session.wake()
+libc.usleep(200_000)
+for fork, threads in ((libc.fork, 1), (libc.fork, 1), (os.fork, 2)):
+    if fork():
+        os._exit(bool(os.wait()[1]))
+    assert threads_after_calls() == threads
+"""
 WITHOUT_KERNEL_SUPPORT = """
 import mmap, unittest.mock
 with unittest.mock.patch("mmap.mmap", side_effect=OSError):
@@ -61,6 +81,12 @@ class Forks(Stage):
             subprocess.run([sys.executable, "-c", prelude + FORK_IN_C, agent.socket], cwd=ROOT, check=True, timeout=PATIENCE)
             window = agent.counted("pay", 21)["window"]
             self.assertEqual((window["total"], window["failed"]), (21, 0))
+
+    def test_descendants_start_no_thread_until_the_gil_is_renewed(self) -> None:
+        agent = self.agent()
+        command = [sys.executable, "-c", FORK_WHILE_A_THREAD_AWAITS_THE_GIL, agent.socket]
+        subprocess.run(command, cwd=ROOT, check=True, timeout=PATIENCE)
+        self.assertEqual(agent.counted("pay", 200)["window"]["total"], 200)
 
     def test_uwsgi_with_a_master(self) -> None:
         self.check_uwsgi("--master", "--threads", "2")
