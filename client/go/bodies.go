@@ -99,7 +99,15 @@ func (d *download) turn(isWaiting bool) {
 // Close is a success, unless it interrupts a read that has stalled.
 func (d *download) Close() error {
 	e := d.exchange
-	e.locked(func() { e.isDiscarded = e.isDiscarded || !e.interrupt(Abandoned) || d.isStream })
+	e.locked(func() {
+		switch {
+		case e.closedAs != "":
+		case e.interrupt(Abandoned) && !d.isStream:
+			e.closedAs = Abandoned
+		default:
+			e.closedAs = Cancelled
+		}
+	})
 	defer e.release()
 	return d.ReadCloser.Close()
 }

@@ -68,9 +68,10 @@ func guard[T any](ctx context.Context, service *Service, call func(context.Conte
 		}
 	}()
 	if result, err = call(ctx); err != nil {
-		*outcome = service.classify(ctx, err)
-		if permit.isCallersFault(err) || plain != nil && plain.permit.Load().isCallersFault(err) {
-			*outcome = ended{Outcome: Outcome{Result: Cancelled}}
+		if plain != nil {
+			*outcome = service.classifyCall(ctx, err, plain.permit.Load(), &plain.inner)
+		} else {
+			*outcome = service.classifyCall(ctx, err, permit, &permit.inner)
 		}
 	} else if response := responseIn(&result); response != nil {
 		outcome.Outcome = OutcomeOfStatus(response.StatusCode, response.Header)
@@ -86,6 +87,18 @@ func responseIn(result any) *http.Response {
 		return *response
 	}
 	return nil
+}
+
+// classifyCall is like classify, but also uses what has happened inside the call. The permit may be nil.
+func (s *Service) classifyCall(ctx context.Context, err error, permit *Permit, inner *innerDeadline) ended {
+	outcome := s.classify(ctx, err)
+	switch result := permit.callersResult(err); {
+	case result == Cancelled, result == Abandoned && outcome.Result == Failure && !outcome.isChosen:
+		return ended{Outcome: Outcome{Result: result}}
+	case outcome.Result == Abandoned && !outcome.isChosen && ctx.Err() == nil && inner.explains(err):
+		return ended{Outcome: Outcome{Result: Timeout}}
+	}
+	return outcome
 }
 
 // classify returns the outcome of a call that has returned an error.

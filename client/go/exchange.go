@@ -21,7 +21,7 @@ type exchange struct {
 	uploadPauses           time.Duration
 	sourceErr              error
 	hasResponded, hasEnded bool
-	isDiscarded            bool        // The caller has closed a stream, or a body that had not stalled.
+	closedAs               Result      // Set when the caller closes the body: Abandoned if it had stalled, or else Cancelled.
 	timeout                *time.Timer // Limits the wait for the response, and then each wait for its body.
 	idle                   *time.Timer // Returns the call's slot if the body is not being read.
 	unwatch                func() bool
@@ -78,12 +78,16 @@ func (e *exchange) fail(err error, kind string) error {
 		result = Abandoned
 	}
 	switch {
-	case e.sourceErr != nil || e.isDiscarded && result != Timeout:
-		e.permit.blameCaller(err)
+	case e.sourceErr != nil:
+		e.permit.blameCaller(err, Cancelled)
 		e.end(Outcome{Result: Cancelled})
+	case e.closedAs != "" && result != Timeout:
+		e.permit.blameCaller(err, e.closedAs)
 	case result != "":
 		if !e.interrupt(result) && result != Timeout {
-			e.permit.blameCaller(err)
+			e.permit.blameCaller(err, Cancelled)
+		} else if result == Abandoned {
+			e.permit.blameCaller(err, Abandoned)
 		}
 	default:
 		if outcome.Result == Failure {

@@ -22,13 +22,14 @@ type Permit struct {
 	own       grant
 	terms     *terms
 	began     time.Duration
+	inner     innerDeadline
 	borrows   bool
 	isLate    bool // The context had ended before the call, which therefore says nothing about the service.
 
 	mutex sync.Mutex
 	held
 	provisional                       *provisional
-	callersErrs                       []error // The latest errors that an inner guard has found to be the caller's own.
+	callersErrs                       []callersErr // The latest errors that an inner guard has found to be the caller's own.
 	isLent, hasInnerFailure, hasEnded bool
 }
 
@@ -204,29 +205,38 @@ func (p *Permit) takeBack(wasLent bool, inner held, call ended, hasInnerFailure 
 	return true
 }
 
+// callersErr is an error that the caller's own act has caused.
+type callersErr struct {
+	err    error
+	result Result // Abandoned if the caller was waiting for the service, and otherwise Cancelled.
+}
+
 // callersErrsMax bounds the memory of a guard that runs for long.
 const callersErrsMax = 256
 
-// blameCaller tells the related guards around this one that an error is not the service's fault.
-func (p *Permit) blameCaller(err error) {
+// blameCaller tells the related guards around this one how to count such an error.
+func (p *Permit) blameCaller(err error, result Result) {
 	for outer := p.outer; outer != nil; outer = outer.outer {
 		outer.mutex.Lock()
-		outer.callersErrs = append(outer.callersErrs[max(len(outer.callersErrs)+1-callersErrsMax, 0):], err)
+		outer.callersErrs = append(outer.callersErrs[max(len(outer.callersErrs)+1-callersErrsMax, 0):], callersErr{err, result})
 		outer.mutex.Unlock()
 	}
 }
 
-// isCallersFault returns whether err wraps such an error. The permit may be nil.
-func (p *Permit) isCallersFault(err error) bool {
+// callersResult is empty unless err wraps such an error. The permit may be nil.
+func (p *Permit) callersResult(err error) Result {
 	if p == nil {
-		return false
+		return ""
 	}
 	p.mutex.Lock()
 	known := p.callersErrs
 	p.mutex.Unlock()
-	return known != nil && slices.ContainsFunc(causes(err), func(cause error) bool {
-		return slices.ContainsFunc(known, func(other error) bool { return isSame(cause, other) })
-	})
+	for i := len(known) - 1; i >= 0; i-- {
+		if slices.ContainsFunc(causes(err), func(cause error) bool { return isSame(cause, known[i].err) }) {
+			return known[i].result
+		}
+	}
+	return ""
 }
 
 // Context returns the context for the call. Guards that receive it share this permit.
@@ -282,9 +292,13 @@ type permitKey struct{}
 // permitContext makes a permit its own context, which saves an allocation.
 type permitContext Permit
 
-func (c *permitContext) Deadline() (time.Time, bool) { return c.parent.Deadline() }
-func (c *permitContext) Done() <-chan struct{}       { return c.parent.Done() }
-func (c *permitContext) Err() error                  { return c.parent.Err() }
+func (c *permitContext) Deadline() (time.Time, bool) {
+	c.inner.observe()
+	return c.parent.Deadline()
+}
+
+func (c *permitContext) Done() <-chan struct{} { return c.parent.Done() }
+func (c *permitContext) Err() error            { return c.parent.Err() }
 
 // AfterFunc lets a derived context follow a [timeoutContext] further out without a goroutine.
 func (c *permitContext) AfterFunc(run func()) func() bool { return context.AfterFunc(c.parent, run) }

@@ -305,3 +305,26 @@ func TestClosedBodyIsNoFailureOfAnOuterGuard(t *testing.T) {
 		}
 	}
 }
+
+func TestStalledBodyIsAlsoAbandonedInAnOuterGuard(t *testing.T) {
+	t.Parallel()
+	for name, leave := range map[string]func(io.Closer, context.CancelCauseFunc){
+		"Close":  func(body io.Closer, _ context.CancelCauseFunc) { _ = body.Close() },
+		"cancel": func(_ io.Closer, cancel context.CancelCauseFunc) { cancel(io.ErrNoProgress) },
+	} {
+		for _, isHTTP2 := range []bool{false, true} {
+			fake := breakerd.NewFake()
+			s := newSite(t, fake.Client, isHTTP2)
+			_, err := breakerd.DoWithFallback(s.ctx, fake.Service(testkit.Service), func(ctx context.Context) ([]byte, error) {
+				ctx, cancel := context.WithCancelCause(ctx)
+				s.ctx = ctx
+				body := testkit.Must(s.send("/stalled", nil)).Body
+				time.AfterFunc(3*testkit.Stall, func() { leave(body, cancel) })
+				return io.ReadAll(body)
+			}, func(error) ([]byte, error) { return nil, nil })
+			if got := results(fake, testkit.Service); got != "abandoned " || err != nil {
+				t.Error(name, isHTTP2, got, err)
+			}
+		}
+	}
+}

@@ -54,6 +54,30 @@ func TestDatabaseSQL(t *testing.T) {
 	}
 }
 
+func TestDeadlineInsideAGuardIsATimeout(t *testing.T) {
+	t.Parallel()
+	for _, driver := range []string{"pgx", "postgres"} {
+		for _, policy := range []testkit.Policy{{}, {Permits: true}, {Timeout: time.Hour}} {
+			agent, client := testkit.Connect(t, policy)
+			slow := query(open(t, driver, "connect_timeout=20"), "select pg_sleep(20)")
+			for _, derive := range []func(context.Context, time.Duration) (context.Context, context.CancelFunc){cancelAfter, context.WithTimeout} {
+				_, _ = breakerd.Do(t.Context(), client.Service("db"), func(ctx context.Context) (int, error) {
+					ctx, cancel := derive(ctx, 2*testkit.Stall)
+					defer cancel()
+					return 0, slow(ctx)
+				})
+			}
+			testkit.ExpectResults(t, agent, client, "abandoned timeout")
+		}
+	}
+}
+
+func cancelAfter(ctx context.Context, wait time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	time.AfterFunc(wait, cancel)
+	return ctx, cancel
+}
+
 func TestRowsAndTransactionsOutliveThePolicyTimeout(t *testing.T) {
 	t.Parallel()
 	for _, driver := range []string{"pgx", "postgres"} {
