@@ -59,9 +59,8 @@ final class Classifier {
   /** The socket of a virtual thread, OkHttp and the JDK's HTTP client show a cancellation only in their messages. */
   private static final Set<String> CANCELLED_IO = Set.of("Closed by interrupt", "interrupted", "Canceled", "Request cancelled");
 
-  /** Exceptions that an inner guard has found to be the caller's own. */
-  private static final Set<Throwable> CAUSED_BY_CALLER =
-      Collections.synchronizedSet(Collections.newSetFromMap(new WeakHashMap<>()));
+  /** Exceptions that an inner guard has found to be the caller's own, and how they count. */
+  private static final Map<Throwable, Outcome> CAUSED_BY_CALLER = Collections.synchronizedMap(new WeakHashMap<>());
 
   private static final Warning UNREADABLE = new Warning();
 
@@ -74,8 +73,17 @@ final class Classifier {
 
   private Classifier() {}
 
-  static void blameCaller(Throwable error) {
-    CAUSED_BY_CALLER.add(error);
+  static void blameCaller(Throwable error, Outcome outcome) {
+    CAUSED_BY_CALLER.put(error, outcome);
+  }
+
+  /** Returns whether the exception comes from closing a stalled body, as a caller's own timer does. */
+  static boolean isClosedStall(Throwable error) {
+    return causes(error).map(CAUSED_BY_CALLER::get).anyMatch(Outcome.ABANDONED::equals);
+  }
+
+  private static Stream<Throwable> causes(Throwable error) {
+    return Stream.iterate(error, Objects::nonNull, Throwable::getCause).limit(CAUSES_MAX);
   }
 
   /** Classifies a result by its HTTP status, if it is a response. Anything else is a success. */
@@ -86,7 +94,7 @@ final class Classifier {
   /** Classifies the exception of a call. {@code tookNanos} is zero if the duration is unknown. */
   static Outcome ofException(Throwable error, long tookNanos) {
     try {
-      return ofCauses(Stream.iterate(error, Objects::nonNull, Throwable::getCause).limit(CAUSES_MAX).toList(), tookNanos);
+      return ofCauses(causes(error).toList(), tookNanos);
     } catch (RuntimeException | LinkageError problem) {
       UNREADABLE.log("breakerd cannot read a " + error.getClass().getName() + ", so it counts as a failure: " + problem);
       return Outcome.of(Result.FAILURE, error.getClass().getSimpleName());
@@ -100,8 +108,8 @@ final class Classifier {
     for (Throwable cause : causes) {
       if (cause instanceof RejectedException) {
         return Outcome.CANCELLED;
-      } else if (Reflection.isAny(cause, CALLER_FAULTS) || CAUSED_BY_CALLER.contains(cause)) {
-        return Outcome.IGNORED;
+      } else if (Reflection.isAny(cause, CALLER_FAULTS) || CAUSED_BY_CALLER.containsKey(cause)) {
+        return CAUSED_BY_CALLER.getOrDefault(cause, Outcome.IGNORED);
       }
       Optional<Outcome> meaning = ofCause(cause);
       Optional<Outcome> coded = DatabaseErrors.ofCode(cause).or(() -> ofAws(cause));

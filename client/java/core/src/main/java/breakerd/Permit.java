@@ -106,12 +106,10 @@ public final class Permit {
 
   /**
    * Marks an exception as the caller's own, such as that of reading a body that it has closed. Enclosing guards then ignore
-   * it and run no fallback. This has no effect if the call was abandoned on a stalled body.
+   * it and run no fallback. If the body had stalled, they count the call as abandoned, and run their fallback.
    */
   public synchronized void blameCaller(Throwable error) {
-    if (!hasStalled) {
-      Classifier.blameCaller(error);
-    }
+    Classifier.blameCaller(error, hasStalled ? Outcome.ABANDONED : Outcome.IGNORED);
   }
 
   /**

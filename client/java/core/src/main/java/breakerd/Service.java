@@ -163,7 +163,8 @@ public final class Service {
 
   private static boolean needsFallback(Throwable error) {
     Outcome outcome = Outcome.ofException(error);
-    return error instanceof Exception && (outcome.isFailure() || outcome.result() == Outcome.Result.CANCELLED);
+    boolean gaveUp = outcome.result() == Outcome.Result.ABANDONED && Classifier.isClosedStall(error);
+    return error instanceof Exception && (outcome.isFailure() || gaveUp || outcome.result() == Outcome.Result.CANCELLED);
   }
 
   private void fellBack(Throwable error, boolean answered) {

@@ -6,6 +6,7 @@ import breakerd.spring.Guarded;
 import org.springframework.beans.factory.annotation.Value;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
+import org.springframework.http.client.JdkClientHttpRequestFactory;
 import org.springframework.web.bind.annotation.GetMapping;
 import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.client.RestClient;
@@ -17,9 +18,9 @@ public class Shop {
   private final RestClient payments;
 
   Shop(BreakerClient client, @Value("${PAYMENTS_URL}") String url) {
-    // The interceptor shares the permit of the annotated method, so each call counts once.
+    // The request shares the permit of the annotated method, so each call counts once.
     BreakerInterceptor breaker = new BreakerInterceptor(client, request -> "payments");
-    payments = RestClient.builder().baseUrl(url).requestInterceptor(breaker).build();
+    payments = RestClient.builder().baseUrl(url).requestFactory(breaker.around(new JdkClientHttpRequestFactory())).build();
   }
 
   public static void main(String[] arguments) {

@@ -11,6 +11,7 @@ import breakerd.RejectedException;
 import breakerd.Service;
 import java.io.IOException;
 import java.io.InputStream;
+import java.nio.file.Path;
 import java.sql.SQLException;
 import java.util.List;
 import java.util.Map;
@@ -21,10 +22,13 @@ import java.util.function.BiConsumer;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.extension.ExtendWith;
+import org.junit.jupiter.api.io.TempDir;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 
 /** Each way in which a method or a future ends looks the same without a guard, with a service's, and with the annotation. */
+@ExtendWith(NoThreadIsLeft.class)
 @Timeout(120)
 class CallComparisonTest {
   private static final SQLException DUPLICATE = new SQLException("duplicate", "23505");
@@ -101,6 +105,13 @@ class CallComparisonTest {
       }
     });
     compare("text", Result.SUCCESS, () -> pay.callAsync(() -> CompletableFuture.completedStage("text")).join());
+  }
+
+  @Test
+  void realClientEndsWithItsApplication(@TempDir Path directory) {
+    new ApplicationContextRunner().withConfiguration(AutoConfigurations.of(BreakerAutoConfiguration.class))
+        .withPropertyValues("breakerd.socket=" + directory.resolve("absent")).withBean(Calls.class)
+        .run(context -> assertThat(context.getBean(Calls.class).now(() -> "text")).isEqualTo("text"));
   }
 
   private static List<String> end(Ending ending, CompletableFuture<Object> source, CompletableFuture<Object> held) {

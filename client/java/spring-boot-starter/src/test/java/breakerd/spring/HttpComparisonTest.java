@@ -22,8 +22,11 @@ import java.util.Map;
 import java.util.Set;
 import java.util.TreeMap;
 import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Function;
@@ -32,6 +35,7 @@ import org.aopalliance.intercept.MethodInterceptor;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
 import org.springframework.aop.framework.ProxyFactory;
@@ -52,6 +56,7 @@ import org.springframework.web.client.RestClient;
 import org.springframework.web.client.RestTemplate;
 
 /** Each use of a {@code RestClient} looks the same with and without the interceptor, to the server and to the caller. */
+@ExtendWith(NoThreadIsLeft.class)
 @Timeout(180)
 class HttpComparisonTest {
   private final FakeBreakerClient fake = new FakeBreakerClient();
@@ -241,6 +246,40 @@ class HttpComparisonTest {
       throw new IOException("unreadable file");
     }).retrieve().toBodilessEntity())).hasRootCauseMessage("unreadable file");
     assertThat(fake.outcomes("pay")).containsExactly(Outcome.IGNORED);
+  }
+
+  @Test
+  void closedStallIsAbandonedWithAndWithoutAnOuterGuard() throws Exception {
+    server.createContext("/stalled", exchange -> {
+      exchange.sendResponseHeaders(200, 0);
+      exchange.getResponseBody().flush();
+    });
+    Callable<Object> call = () -> client(interceptor).get().uri("/stalled").exchange((request, response) -> {
+      InputStream body = response.getBody();
+      CompletableFuture.delayedExecutor(1, TimeUnit.SECONDS).execute(new FutureTask<>(() -> {
+        body.close();
+        return null;
+      }));
+      return body.read();
+    });
+    assertThatThrownBy(call::call).hasCauseInstanceOf(IOException.class);
+    assertThat(inOuterGuard(call)).isEqualTo("fallback");
+    assertThat(fake.outcomes("pay")).containsExactly(Outcome.ABANDONED, Outcome.ABANDONED);
+  }
+
+  @ParameterizedTest
+  @MethodSource("factories")
+  void uploadArrivesWhileItIsWritten(ClientHttpRequestFactory factory) {
+    CompletableFuture<Integer> firstByte = new CompletableFuture<>();
+    server.createContext("/upload", exchange -> {
+      firstByte.complete(exchange.getRequestBody().read());
+      serve(exchange);
+    });
+    assertThat(streaming(factory).post().uri("/upload").body(out -> {
+      out.write(new byte[1 << 16]);
+      out.flush();
+      out.write(firstByte.orTimeout(30, TimeUnit.SECONDS).join());
+    }).retrieve().body(String.class)).isEqualTo("answer");
   }
 
   @Test
