@@ -39,7 +39,7 @@ use crate::seal::keyring::Ring;
 use crate::socket::listener::Listener;
 use crate::socket::server;
 use crate::socket::session::Links;
-use crate::views::Views;
+use crate::views::{HISTORY_REQUESTS_MAX, Views};
 use crate::{http, proxies};
 
 use self::gateway::FleetGossip;
@@ -173,8 +173,10 @@ pub async fn run<L: Listener>(
         Some(Persistence { loaded, away, saver }) => (state.restored(loaded, away), Some(saver)),
         None => (state, None),
     };
-    let mut driver = spawn_owned(driver::run(state, clock, received));
+    let (history_requests_to, history_requests) = mpsc::channel(HISTORY_REQUESTS_MAX);
+    let mut driver = spawn_owned(driver::run(state.with_history_requests(history_requests_to), clock, received));
     let views = Views::new(&mailbox, runner);
+    let _history = spawn_owned(views.clone().serve_history(history_requests));
     let links = Links {
         mailbox: mailbox.clone(),
         counters: counters.clone(),

@@ -61,7 +61,7 @@ use crate::core::warnings::Warnings;
 use crate::counters::Counters;
 use crate::datagram::Datagrams;
 use crate::history::activity::Activity;
-use crate::mail::{ConnectionId, HistoryKind, Mail, PingRequest, Published, RaisedAlert, ToPeers};
+use crate::mail::{ConnectionId, HistoryRequest, Mail, PingRequest, Published, RaisedAlert, ToPeers};
 use crate::notices::Notices;
 use crate::observe::Observer;
 use crate::page::Page;
@@ -71,7 +71,7 @@ use convert::member_list::MemberList;
 use engine::Engine;
 use events::Events;
 use fleet::Gateway;
-use history::{Histories, PendingQuery};
+use history::Histories;
 use in_flight::InFlight;
 use in_flight::waiting::WaitingCalls;
 use keys::Keys;
@@ -174,8 +174,8 @@ pub struct Driver {
     weekly_drills: WeeklySchedule,
     /// Policies chosen by automatic tuning.
     tuned: BTreeMap<ServiceName, &'static str>,
-    /// History queries that wait for peers, by question number.
-    pending_queries: BTreeMap<u64, PendingQuery>,
+    /// Takes requests for the cluster's history to the views.
+    history_requests: Option<mpsc::Sender<HistoryRequest>>,
     /// Reload requests that wait for the next read of the configuration to begin.
     reload_requested: Vec<ReplyTo>,
     /// Reload requests that the read in progress will answer.
@@ -280,7 +280,7 @@ impl Driver {
             drills: Drills::default(),
             weekly_drills: WeeklySchedule::default(),
             tuned: BTreeMap::new(),
-            pending_queries: BTreeMap::new(),
+            history_requests: None,
             reload_requested: Vec::new(),
             reload_in_progress: Vec::new(),
             rollout: None,
@@ -316,6 +316,11 @@ impl Driver {
         self
     }
 
+    pub fn with_history_requests(mut self, requests: mpsc::Sender<HistoryRequest>) -> Self {
+        self.history_requests = Some(requests);
+        self
+    }
+
     /// Handles expired deadlines, then one mail.
     pub fn apply(&mut self, now: MonoTime, mail: Mail) {
         self.advance(now);
@@ -340,18 +345,6 @@ impl Driver {
                 let asker = Asker { connection: None, uid, service: service.as_ref().map(ServiceName::top) };
                 match request {
                     Request::Reload => self.reload(asker, ReplyTo::Question(answer)),
-                    Request::Past { service, cluster } => {
-                        self.history(now, HistoryKind::Figures, service.as_deref(), cluster, ReplyTo::Question(answer));
-                    }
-                    Request::Incidents { service, cluster } => {
-                        self.history(
-                            now,
-                            HistoryKind::Incidents,
-                            service.as_deref(),
-                            cluster,
-                            ReplyTo::Question(answer),
-                        );
-                    }
                     request @ (Request::Operate { .. } | Request::Order { .. } | Request::ChangeKeys { .. }) => {
                         if let Some((reply_to, response)) = self.command(now, asker, request, ReplyTo::Question(answer))
                         {
@@ -372,10 +365,6 @@ impl Driver {
             Mail::Reading => self.reload_in_progress.append(&mut self.reload_requested),
             Mail::Configure(read) => self.configure(now, read),
             Mail::Tune { service, policy } => self.tune(now, service, policy),
-            Mail::HistoryWanted { what, service, answer } => {
-                drop(answer.send(self.history_of(now, what, service.as_ref())));
-            }
-            Mail::Gathered { number, pages } => self.gathered(number, pages),
             Mail::Gone { connection, by_shutdown } => {
                 let asker = Asker { connection: Some(connection), uid: self.uid(connection), service: None };
                 self.subscriptions.disconnect(connection);

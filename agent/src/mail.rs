@@ -11,9 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use breaker_client::wire::{
-    GossipHealth, HistoryPage, IncidentsPage, ProxyKind, ProxyState, Request, RequestFrame, Response, ResponseFrame,
-};
+use breaker_client::wire::{GossipHealth, ProxyKind, ProxyState, Request, RequestFrame, Response, ResponseFrame};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::config::{HealthCheck, Update};
@@ -28,14 +26,14 @@ use crate::core::name::{HostId, ServiceName};
 use crate::core::proxy::ProxyId;
 use crate::core::time::MonoTime;
 use crate::core::warnings::Waits;
-use crate::history::host_report::ReportMessage;
+use crate::history::host_report::{ReportMessage, ReportPeer};
 use crate::history::metrics::MeasuresPage;
 use crate::seal::keyring::{KeyId, KeyringStatus, Ring};
 use crate::storage::saved::Saved;
 
 pub use self::lines::{LineExchange, LineReply, LineRequest, Terms, Ticket, UsedCounts};
 pub use self::proxies::{PermittedCall, ProxiedCalls, ProxyMail};
-pub use self::views::{Roster, RosterHost, ViewMail};
+pub use self::views::{HistoryKind, HistoryRequest, Roster, RosterHost, ViewMail};
 
 /// One connection of a client, numbered by the server in order of arrival, never used twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -96,14 +94,6 @@ pub enum Mail {
         after: Option<ServiceName>,
         answer: oneshot::Sender<MeasuresPage>,
     },
-    /// A peer requests this host's history of one service, or of all.
-    HistoryWanted { what: HistoryKind, service: Option<ServiceName>, answer: oneshot::Sender<HistoryAnswer> },
-    /// What peers answered to a question.
-    Gathered {
-        /// The number of the question.
-        number: u64,
-        pages: Vec<HistoryAnswer>,
-    },
     /// The result of a ping that the driver requested.
     Pinged { service: ServiceName, ended: Result<(), PingError> },
     /// A question or a report of a proxy.
@@ -119,55 +109,10 @@ pub enum Mail {
 /// What the driver sends to peers on the query plane.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ToPeers {
-    Question(PeerQuestion),
     Replication { to: Vec<SocketAddr>, message: Box<Replication> },
-    Report { to: SocketAddr, message: Box<ReportMessage> },
+    Report { to: ReportPeer, message: Box<ReportMessage> },
     Pool { to: Vec<SocketAddr>, report: Box<PoolReport> },
     Outages { to: Vec<SocketAddr>, outages: Outages },
-}
-
-/// Asks all peers for their history of one service, or of all.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PeerQuestion {
-    /// Matches the answers to the question.
-    pub number: u64,
-    pub what: HistoryKind,
-    pub service: Option<ServiceName>,
-}
-
-/// Which part of the history is requested.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HistoryKind {
-    /// Figures of the last weeks.
-    Figures,
-    /// Periods in which calls were refused, and what they cost.
-    Incidents,
-}
-
-/// The answer to a history query.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum HistoryAnswer {
-    /// See [`HistoryKind::Figures`].
-    Figures(HistoryPage),
-    /// See [`HistoryKind::Incidents`].
-    Incidents(IncidentsPage),
-}
-
-impl HistoryAnswer {
-    /// An empty answer that stands for `hosts` hosts that did not reply.
-    pub fn nothing(what: HistoryKind, hosts: u64) -> Self {
-        match what {
-            HistoryKind::Figures => Self::Figures(HistoryPage { hosts, ..HistoryPage::default() }),
-            HistoryKind::Incidents => Self::Incidents(IncidentsPage { hosts, ..IncidentsPage::default() }),
-        }
-    }
-
-    pub fn what(&self) -> HistoryKind {
-        match self {
-            Self::Figures(_) => HistoryKind::Figures,
-            Self::Incidents(_) => HistoryKind::Incidents,
-        }
-    }
 }
 
 /// A request to ping a service.
@@ -239,7 +184,7 @@ pub enum GossipNews {
     /// A message from a peer's override register.
     Replication { from: SocketAddr, message: Box<Replication> },
     /// A peer's question for a cluster view, or its answer.
-    HostReport { from: SocketAddr, message: Box<ReportMessage> },
+    HostReport { from: ReportPeer, message: Box<ReportMessage> },
     /// Another gateway's summary of its pool.
     Pool(Box<PoolReport>),
     /// The outages of global services in other pools, from a gateway of this one.

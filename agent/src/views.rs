@@ -1,4 +1,4 @@
-//! Cluster views: the one model behind `status --cluster`, `top`, `explain`, HTTP and the dashboard.
+//! Views of this host or the cluster: the one model behind the reading commands, HTTP and the dashboard.
 //!
 //! Nothing is sent until somebody looks. A view then asks each live peer for its report (`survey`). All requests share
 //! those answers, within a budget (`rounds`). This host's own report is always current. The other modules are pure:
@@ -19,19 +19,21 @@ mod wording;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
-use breaker_client::views::{HistoryView, HostsView, Period, ServiceView, ServicesView};
-use breaker_client::wire::{Failure, FailureCode, Presence};
+use breaker_client::views::{HistoryQuery, HistoryView, HostVerdict, HostsView, Period, ServiceView, ServicesView};
+use breaker_client::wire::{Failure, FailureCode, Presence, Response, ResponseFrame};
+use futures_util::{StreamExt, stream};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio::time::Instant;
 
 use crate::core::name::ServiceName;
 use crate::history::host_report::Scope;
-use crate::mail::{Mail, ViewMail};
+use crate::mail::{HistoryRequest, Mail, ViewMail};
 use crate::runner::Runner;
 use reports::{HostPages, HostReports};
 use rounds::Rounds;
-use survey::Surveyor;
+use survey::{ROUND_TIME, Surveyor};
 
 /// Builds views. Clones share their cache and their limits.
 #[derive(Clone, Debug)]
@@ -41,6 +43,17 @@ pub struct Views {
     building: Arc<Semaphore>,
     turns: Arc<Semaphore>,
     pub(crate) runner: Runner,
+}
+
+/// How a view gets the reports of peers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Peers {
+    /// It covers only this host.
+    Excluded,
+    /// It shares them with other views, within a budget.
+    Cached,
+    /// It asks for them, and waits this long at most.
+    Fresh(Duration),
 }
 
 impl Views {
@@ -60,24 +73,70 @@ impl Views {
             let text = format!("limit is {limit}, expected 1 to {LIMIT_MAX}");
             return Err(Failure { code: FailureCode::InvalidArgument, text });
         }
-        self.build(Scope::Services, None, true, move |reports| services::view(reports, &filter, limit as usize)).await
+        self.build(Scope::Services, None, Peers::Cached, move |reports| {
+            services::view(reports, &filter, limit as usize)
+        })
+        .await
     }
 
     pub async fn service(&self, service: &str) -> Result<ServiceView, Failure> {
         let name = parse(service)?;
         let scope = Scope::Service(name.to_string());
-        self.build(scope, Some(name.clone()), true, move |reports| service::view(reports, name.as_str())).await
+        self.build(scope, Some(name.clone()), Peers::Cached, move |reports| service::view(reports, name.as_str())).await
     }
 
     pub async fn hosts(&self) -> Result<HostsView, Failure> {
-        self.build(Scope::Services, None, true, hosts::view).await
+        self.build(Scope::Services, None, Peers::Cached, hosts::view).await
     }
 
-    /// The last `since_ms` milliseconds of one service or all, in the cluster or on this host.
+    /// This host's own verdicts of one service and its instances, or of all. It asks no peer.
+    pub async fn verdicts(&self, service: Option<&str>) -> Result<Vec<HostVerdict>, Failure> {
+        let scope = service.map(parse).transpose()?.map_or(Scope::Services, |name| Scope::Service(name.to_string()));
+        self.build(scope, None, Peers::Excluded, services::verdicts).await
+    }
+
+    /// The last `since_ms` milliseconds of one service or all, for a page that polls.
     pub async fn history(&self, service: Option<&str>, since_ms: u64, cluster: bool) -> Result<HistoryView, Failure> {
-        let (service, period) = (service.map(parse).transpose()?, Period::of(since_ms));
-        let scope = Scope::History { service: service.as_ref().map(ToString::to_string), period };
-        self.build(scope, service, cluster, move |reports| history::view(reports, period)).await
+        self.build_history(service, since_ms, Vec::new(), if cluster { Peers::Cached } else { Peers::Excluded }).await
+    }
+
+    /// The history as of now, for a command.
+    pub async fn full_history(&self, query: &HistoryQuery) -> Result<HistoryView, Failure> {
+        let peers = if query.cluster { Peers::Fresh(ROUND_TIME) } else { Peers::Excluded };
+        let build = |itemized, peers| self.build_history(query.service.as_deref(), query.since_ms, itemized, peers);
+        if !query.itemize {
+            return build(Vec::new(), peers).await;
+        }
+        // Every host must itemize the same services. That takes a second round if only peers had an incident of one.
+        let expected = build(Vec::new(), Peers::Excluded).await?.services_with_incidents();
+        let view = build(expected.clone(), peers).await?;
+        let needed = view.services_with_incidents();
+        if needed.iter().all(|service| expected.contains(service)) { Ok(view) } else { build(needed, peers).await }
+    }
+
+    /// Answers the binary protocol's requests for the cluster's history, until the driver stops.
+    pub async fn serve_history(self, mut requests: mpsc::Receiver<HistoryRequest>) {
+        let requests = stream::poll_fn(|context| requests.poll_recv(context));
+        requests.for_each_concurrent(HISTORY_REQUESTS_MAX, |request| self.answer(request)).await;
+    }
+
+    async fn answer(&self, HistoryRequest { kind, service, connection, id }: HistoryRequest) {
+        let service = service.as_ref().map(ServiceName::as_str);
+        let view = self.build_history(service, 0, Vec::new(), Peers::Fresh(HISTORY_REQUEST_TIME)).await;
+        let response = view.map_or_else(Response::Failed, |view| kind.response(view.incidents_page(), view.stretches));
+        self.surveyor.send(ViewMail::Reply { connection, frame: Box::new(ResponseFrame { id, response }) }).await;
+    }
+
+    async fn build_history(
+        &self,
+        service: Option<&str>,
+        since_ms: u64,
+        itemized: Vec<String>,
+        peers: Peers,
+    ) -> Result<HistoryView, Failure> {
+        let (service, period) = (service.map(parse).transpose()?.map(|name| name.to_string()), Period::of(since_ms));
+        let scope = Scope::History { service, period, itemized };
+        self.build(scope, None, peers, move |reports| history::view(reports, period)).await
     }
 
     /// Gathers the reports and merges them on another thread, because thousands of services take milliseconds.
@@ -85,13 +144,17 @@ impl Views {
         &self,
         scope: Scope,
         service: Option<ServiceName>,
-        cluster: bool,
+        peers: Peers,
         merge: impl FnOnce(&HostReports<'_>) -> T + Send + 'static,
     ) -> Result<T, Failure> {
         let mut roster = self.surveyor.ask(|answer| ViewMail::Roster { answer }).await.ok_or_else(stopping)?;
-        roster.hosts.retain(|host| cluster || host.presence == Presence::Myself);
+        roster.hosts.retain(|host| peers != Peers::Excluded || host.presence == Presence::Myself);
         let listed_at = Instant::now();
-        let round = self.rounds.latest(&self.surveyor, &scope, &roster).await;
+        let round = match peers {
+            Peers::Excluded => Arc::default(),
+            Peers::Cached => self.rounds.latest(&self.surveyor, &scope, &roster).await,
+            Peers::Fresh(within) => Arc::new(self.surveyor.round(&scope, &roster, within).await),
+        };
 
         let _building = self.building.acquire().await.map_err(|_closed| stopping())?;
         let live = roster.hosts.iter().filter(|host| host.presence == Presence::Live);
@@ -132,6 +195,13 @@ pub const LIMIT_MAX: u32 = 50_000;
 const BUILDING_MAX: usize = 2;
 
 const TURNS_MAX: usize = 8;
+
+/// Most requests of the binary protocol that wait for peers, and most that wait behind those. Further ones get only
+/// this host's history.
+pub const HISTORY_REQUESTS_MAX: usize = 32;
+
+/// How long those wait for peers. Earlier releases of `breakerctl` give up after a second.
+const HISTORY_REQUEST_TIME: Duration = Duration::from_millis(600);
 
 #[cfg(test)]
 mod tests;

@@ -293,7 +293,7 @@ impl Client {
         }
     }
 
-    /// Returns the latest periods in which one service or any was refused, for the cluster or this host.
+    /// Returns the latest incidents of one service or all, for the cluster or this host.
     ///
     /// # Errors
     /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
@@ -362,6 +362,11 @@ impl Client {
 impl Source for &Client {
     fn send(&self, request: Request) -> impl Future<Output = Result<Response, AskError>> + Send {
         self.ask(request)
+    }
+
+    #[cfg(feature = "_internal")]
+    async fn verdicts(&self, service: Option<&str>) -> Result<Option<Vec<crate::views::HostVerdict>>, AskError> {
+        self.view(&crate::views::ViewRequest::Verdicts { service: service.map(str::to_owned) }).await
     }
 }
 

@@ -53,6 +53,8 @@ mod earlier_names;
 pub mod encoding;
 mod error;
 mod fast_path;
+#[cfg(feature = "_internal")]
+mod history;
 mod name;
 mod options;
 #[doc(hidden)]

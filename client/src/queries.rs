@@ -8,6 +8,7 @@ mod status;
 use std::time::Duration;
 
 use crate::error::AskError;
+use crate::views::HostVerdict;
 use crate::wire::{
     DetailsPage, DrillReport, EventsPage, IncidentsPage, Member, Mesh, PeerDigest, Reason, Request, Response,
     ServiceBaseline, ServiceLatency, StatusPage, Verdict, WithPeers,
@@ -19,6 +20,14 @@ pub use status::{Explanation, FullStatus};
 pub trait Source {
     /// Sends one request. [`Response::Failed`] becomes an error.
     fn send(&self, request: Request) -> impl Future<Output = Result<Response, AskError>> + Send;
+
+    /// The host's verdicts of one service or of all, in order of name; `None` if the agent is too old to give them.
+    fn verdicts(
+        &self,
+        _service: Option<&str>,
+    ) -> impl Future<Output = Result<Option<Vec<HostVerdict>>, AskError>> + Send {
+        async { Ok(None) }
+    }
 }
 
 /// The requests that change nothing.

@@ -11,11 +11,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::text::plural;
 
-pub use history::{HistoryView, Impact, IncidentSummary, Period, ServiceImpact, Step};
+pub use history::{
+    Avoided, HistoryQuery, HistoryView, Impact, IncidentSummary, Period, ServiceImpact, ServiceTotals, Step,
+};
 pub use pools::{PoolService, PoolSummary};
 pub use services::{
-    CallCounts, Caller, ClusterEvent, HostLane, HostSummary, HostsView, Rates, ServiceSummary, ServiceView,
-    ServicesView, StateChange, Traffic, Verdict, VerdictCounts,
+    CallCounts, Caller, ClusterEvent, HostLane, HostSummary, HostVerdict, HostsView, Rates, ServiceSummary,
+    ServiceView, ServicesView, StateChange, Traffic, Verdict, VerdictCounts,
 };
 
 /// A request for a view. The answer is a `Result` of the view and a [`Failure`](crate::wire::Failure).
@@ -40,6 +42,13 @@ pub enum ViewRequest {
         since_ms: u64,
         /// Whether to cover all hosts instead of this one.
         cluster: bool,
+    },
+    /// Answered by a [`HistoryView`] that uses no cached reports.
+    FullHistory(HistoryQuery),
+    /// Answered by a list of [`HostVerdict`], in order of name.
+    Verdicts {
+        /// Only this service and its instances.
+        service: Option<String>,
     },
 }
 
@@ -69,7 +78,7 @@ impl Coverage {
     pub fn describe(&self) -> String {
         let missing = self.hosts.saturating_sub(self.answered);
         let notes = [
-            (missing > 0).then(|| format!("no answer from {}", some_of(&self.missing, missing))),
+            (!self.missing.is_empty()).then(|| format!("no answer from {}", some_of(&self.missing, missing))),
             (self.truncated > 0).then(|| format!("only some services of {}", plural(self.truncated, "host"))),
         ];
         let notes: Vec<String> = notes.into_iter().flatten().collect();

@@ -49,6 +49,7 @@ pub struct AgentInfo {
     pub is_unsaved: bool,
     /// Whether it links its pool with others.
     pub is_gateway: bool,
+    pub reads_tagged_reports: bool,
     /// By how many seconds its wall clock is ahead of the cluster time. Zero within the tolerance.
     pub clock_skew_s: i64,
 }

@@ -1,17 +1,13 @@
-//! The services' history over the last weeks: sampled a few services at a time, and queried for a host or the cluster.
+//! The services' history over the last weeks: sampled a few services at a time, and read for this host's report.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::time::Duration;
 
-use breaker_client::views::{Period, ServiceImpact};
-use breaker_client::wire::{
-    Failure, FallbackUse, Figures, HistoryPage, Incident, IncidentReport, IncidentsPage, Response, STRETCHES, Stretch,
-};
+use breaker_client::views::{Period, ServiceImpact, ServiceTotals, Step};
+use breaker_client::wire::{Failure, FallbackUse, Figures, Incident, IncidentsPage, Response, STRETCHES, Stretch};
 
-use super::Driver;
 use super::convert::{answers, encoding};
-use super::reload::ReplyTo;
+use super::{Asker, Driver};
 use crate::core::digest::Liveness;
 use crate::core::drill::RecentCalls;
 use crate::core::name::ServiceName;
@@ -21,7 +17,7 @@ use crate::core::time::MonoTime;
 use crate::history::host_report::HostHistory;
 use crate::history::series::{self, Series};
 use crate::history::{impact, incidents};
-use crate::mail::{HistoryAnswer, HistoryKind, PeerQuestion, ToPeers};
+use crate::mail::{HistoryKind, HistoryRequest};
 
 /// The history of each service that has one.
 #[derive(Debug, Default)]
@@ -31,29 +27,11 @@ pub(super) struct Histories {
     impact: BTreeMap<ServiceName, Series>,
     /// The last service sampled; `None` at the start of a round.
     last_sampled: Option<ServiceName>,
-    /// The number of the latest history query.
-    asked: u64,
-}
-
-/// A history query that waits for the peers' answers.
-#[derive(Debug)]
-pub(super) struct PendingQuery {
-    waiting: ReplyTo,
-    since: MonoTime,
-    own: HistoryAnswer,
-    /// The hosts that a complete answer covers.
-    hosts: u64,
 }
 
 impl Driver {
-    /// Samples the next services, and answers queries that gossip has not completed in time.
+    /// Samples the next services.
     pub(super) fn sample_history(&mut self, now: MonoTime) {
-        while let Some(lost) =
-            self.pending_queries.first_entry().filter(|first| now.since(first.get().since) > QUERY_TIMEOUT)
-        {
-            let number = *lost.key();
-            self.gathered(number, Vec::new());
-        }
         let clock = self.engine.unix_ms(now);
         let Self { engine, ledger, histories, failures, .. } = self;
         engine.services().prune(&mut histories.of);
@@ -70,104 +48,81 @@ impl Driver {
         histories.last_sampled = None;
     }
 
-    /// This host's history of one service, or of all.
-    pub(super) fn history_of(
-        &mut self,
-        now: MonoTime,
-        what: HistoryKind,
-        service: Option<&ServiceName>,
-    ) -> HistoryAnswer {
-        let reports = self.incidents(now, service.map_or(IncidentsOf::All, IncidentsOf::ServiceAndInstances));
-        let reports: Vec<IncidentReport> = reports.into_iter().map(|noted| noted.report).collect();
-        if what == HistoryKind::Incidents {
-            return HistoryAnswer::Incidents(IncidentsPage { hosts: 1, answered: 1, incidents: reports });
-        }
-        let incidents: Vec<Incident> = reports.into_iter().map(|report| report.incident).collect();
-        let stretches = self.stretches(now, service, incidents.iter());
-        HistoryAnswer::Figures(HistoryPage { hosts: 1, answered: 1, stretches, incidents })
-    }
-
     /// This host's part of a history view.
     pub(super) fn history_report(
         &mut self,
         now: MonoTime,
         service: Option<&ServiceName>,
         period: Period,
+        itemized: &[String],
     ) -> HostHistory {
         let incidents = self.incidents(now, service.map_or(IncidentsOf::All, IncidentsOf::ServiceAndInstances));
-        let mut figures = self.stretches(now, service, incidents.iter().map(|noted| &noted.report.incident));
-        figures.retain(|stretch| period.contains(stretch));
-        let clock = self.engine.unix_ms(now);
-        let (mut impact, mut services) = (Vec::new(), Vec::new());
-        for (name, series) in selected(&self.histories.impact, service) {
-            let stretches: Vec<Stretch> = series.stretches(clock).filter(|stretch| period.contains(stretch)).collect();
-            if let Some(sum) = stretches.iter().map(|stretch| stretch.figures).reduce(Figures::and) {
-                services.push(ServiceImpact { service: name.to_string(), impact: impact::of(sum) });
-            }
-            impact.extend(stretches);
+        let itemized: Vec<ServiceName> = itemized.iter().filter_map(|name| ServiceName::from_peer(name).ok()).collect();
+        self.sample_now(
+            now,
+            service.into_iter().chain(&itemized),
+            incidents.iter().map(|noted| &noted.report.incident),
+        );
+        let (clock, histories) = (self.engine.unix_ms(now), &self.histories);
+        let mut history =
+            HostHistory { figures: sum(&histories.of, service, clock), incidents, ..HostHistory::default() };
+        for stretch in sum(&histories.impact, service, clock).iter().filter(|stretch| period.contains(stretch)) {
+            let step = impact::unpack(stretch.figures);
+            history.impact.push((stretch.ago, step.impact));
+            history.estimated.push((stretch.ago, step.estimated));
         }
-        let impact = series::sum(impact).into_iter().map(|of| (of.ago, impact::of(of.figures))).collect();
-        HostHistory { figures, impact, services: impact::largest(services), incidents }
+        let services = selected(&histories.impact, service).filter_map(|(name, series)| {
+            let total = Some(period.total(series.stretches(clock))).filter(|total| *total != Figures::default())?;
+            Some(ServiceImpact { service: name.to_string(), impact: impact::unpack(total).impact })
+        });
+        history.services = impact::largest(services.collect());
+        for name in &itemized {
+            let [figures, impact] =
+                [&histories.of, &histories.impact].map(|all| period.total(sum(all, Some(name), clock)));
+            let totals = Step { figures, ..impact::unpack(impact) };
+            history.itemized.push(ServiceTotals { service: name.to_string(), totals });
+        }
+        history
     }
 
-    /// The history of a service and its instances, where most of its calls are counted, or of all services.
-    fn stretches<'a>(
+    /// Samples the services that an answer names, so that their figures agree with their incidents.
+    fn sample_now<'a>(
         &mut self,
         now: MonoTime,
-        service: Option<&ServiceName>,
+        services: impl Iterator<Item = &'a ServiceName>,
         incidents: impl Iterator<Item = &'a Incident>,
-    ) -> Vec<Stretch> {
+    ) {
         let clock = self.engine.unix_ms(now);
         let Self { engine, ledger, histories, .. } = self;
-        // Sample these services now, so that the totals agree with a follow-up query for any of them.
-        let asked = service.into_iter().flat_map(|name| engine.services().views_from(name.as_str()));
-        let opened = incidents.filter_map(|incident| engine.services().view(&incident.service));
-        for view in asked.take(SAMPLED_MAX).chain(opened) {
+        let asked = services.flat_map(|name| engine.services().views_from(name.as_str()).take(SAMPLED_MAX));
+        for view in asked.chain(incidents.filter_map(|incident| engine.services().view(&incident.service))) {
             histories.note(clock, view, ledger.outage_stats_of(&view.name));
         }
-        series::sum(selected(&histories.of, service).flat_map(|(_, history)| history.stretches(clock)))
     }
 
-    /// Answers a history query: at once for this host, or after the peers have answered for the cluster.
+    /// Answers a request of the binary protocol from this host's report. Returns `None` if it needs the peers, and the
+    /// views have room for it.
     pub(super) fn history(
         &mut self,
         now: MonoTime,
-        what: HistoryKind,
+        kind: HistoryKind,
         service: Option<&str>,
         cluster: bool,
-        waiting: ReplyTo,
-    ) {
-        let service = match service.map(answers::name).transpose() {
-            Ok(service) => service,
-            Err(failure) => return self.reply(waiting, Response::Failed(failure)),
-        };
-        let own = self.history_of(now, what, service.as_ref());
-        self.histories.asked += 1;
-        let number = self.histories.asked;
-        // A silent member cannot be asked, but its calls are missing from the totals.
+        asker: Asker<'_>,
+        id: u32,
+    ) -> Result<Option<Response>, Failure> {
+        let service = service.map(answers::name).transpose()?;
         let peers = self.engine.members.peers().iter().filter(|peer| cluster && peer.liveness != Liveness::Left);
         let hosts = 1 + peers.count() as u64;
-        let is_asked = cluster
-            && self.engine.registry.peers().live().next().is_some()
-            && self.pending_queries.len() < PENDING_QUERIES_MAX
-            && self
-                .engine
-                .outlets
-                .questions
-                .try_send(ToPeers::Question(PeerQuestion { number, what, service }))
-                .is_ok();
-        if is_asked {
-            self.pending_queries.insert(number, PendingQuery { waiting, since: now, own, hosts });
-        } else {
-            self.reply(waiting, answer([own], hosts));
+        if let (2.., Some(connection), Some(views)) = (hosts, asker.connection, &self.history_requests)
+            && views.try_send(HistoryRequest { kind, service: service.clone(), connection, id }).is_ok()
+        {
+            return Ok(None);
         }
-    }
-
-    /// Completes a query after the peers have answered or timed out.
-    pub(super) fn gathered(&mut self, number: u64, pages: Vec<HistoryAnswer>) {
-        if let Some(PendingQuery { waiting, own, hosts, .. }) = self.pending_queries.remove(&number) {
-            self.reply(waiting, answer(std::iter::once(own).chain(pages), hosts));
-        }
+        let own = self.history_report(now, service.as_ref(), Period::of(0), &[]);
+        let merged = incidents::merge_noted(std::iter::once(own.incidents));
+        let incidents = merged.into_iter().map(|(report, _)| report).collect();
+        Ok(Some(kind.response(IncidentsPage { hosts, answered: 1, incidents }, own.figures)))
     }
 
     /// Records which fallbacks a client has tried.
@@ -235,22 +190,9 @@ fn selected<'a>(
     alike.filter(move |(name, _)| is_wanted(name))
 }
 
-/// Merges the answers of several hosts, which are all of the same kind. `hosts` should have answered.
-fn answer(reported: impl IntoIterator<Item = HistoryAnswer>, hosts: u64) -> Response {
-    let (mut figures, mut reports) = (Vec::new(), Vec::new());
-    for reported in reported {
-        match reported {
-            HistoryAnswer::Figures(page) => figures.push(page),
-            HistoryAnswer::Incidents(page) => reports.push(page),
-        }
-    }
-    if reports.is_empty() {
-        let page = series::together(figures);
-        Response::Past(HistoryPage { hosts: hosts.max(page.hosts), ..page })
-    } else {
-        let page = incidents::together(reports);
-        Response::Incidents(IncidentsPage { hosts: hosts.max(page.hosts), ..page })
-    }
+/// Adds up the series of a service and its instances, or of all services.
+fn sum(all: &BTreeMap<ServiceName, Series>, service: Option<&ServiceName>, unix_ms: u64) -> Vec<Stretch> {
+    series::sum(selected(all, service).flat_map(|(_, series)| series.stretches(unix_ms)))
 }
 
 /// The cumulative counts of a service.
@@ -275,12 +217,6 @@ fn figures(view: &Service, outage_stats: OutageStats) -> Figures {
 
 /// Services sampled each second. That takes a tenth of a millisecond and covers 10,000 in forty seconds.
 const SAMPLED_MAX: usize = 256;
-
-/// The timeout of a cluster query. Gossip answers much sooner if it is running.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Most concurrent cluster queries. Further ones get only this host's answer.
-const PENDING_QUERIES_MAX: usize = 64;
 
 /// Most entries read from one request. A client sends those of one service.
 const FALLBACKS_MAX: usize = 1_000;

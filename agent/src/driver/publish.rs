@@ -75,6 +75,7 @@ impl Driver {
             allows_drills: self.engine.config.drills.value != Drills::Off,
             is_unsaved: self.saving.has_failed(),
             is_gateway: self.gateway.is_some(),
+            reads_tagged_reports: true,
             clock_skew_s: self.clock_skew_s(now),
         }
     }

@@ -63,28 +63,10 @@ impl Driver {
                 return None;
             }
             Request::Past { service, cluster } => {
-                if let Some(connection) = asker.connection {
-                    self.history(
-                        now,
-                        HistoryKind::Figures,
-                        service.as_deref(),
-                        cluster,
-                        ReplyTo::Frame { connection, id },
-                    );
-                }
-                return None;
+                self.history(now, HistoryKind::Past, service.as_deref(), cluster, asker, id).transpose()?
             }
             Request::Incidents { service, cluster } => {
-                if let Some(connection) = asker.connection {
-                    self.history(
-                        now,
-                        HistoryKind::Incidents,
-                        service.as_deref(),
-                        cluster,
-                        ReplyTo::Frame { connection, id },
-                    );
-                }
-                return None;
+                self.history(now, HistoryKind::Incidents, service.as_deref(), cluster, asker, id).transpose()?
             }
             Request::Drill { service, faults } => self.start_drill(now, asker, &service, faults),
             Request::EndDrill => self.end_drill(now, asker),

@@ -5,7 +5,6 @@ mod pages;
 mod trouble;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 
 use breaker_client::wire::Presence;
 use tokio::sync::oneshot;
@@ -17,14 +16,14 @@ use crate::core::digest::Liveness;
 use crate::core::members::{MemberView, PeerAgent};
 use crate::core::services::Service;
 use crate::core::time::{Moment, MonoTime};
-use crate::history::host_report::{ReportMessage, ReportPage, Timestamp};
+use crate::history::host_report::{ReportFormat, ReportMessage, ReportPage, ReportPeer, Scope, Timestamp};
 use crate::mail::{Roster, RosterHost, ToPeers, ViewMail};
 
 /// The questions to peers that a view is waiting for, by number.
 #[derive(Debug, Default)]
 pub(super) struct AwaitedPages {
     asked: u64,
-    pending: BTreeMap<u64, (SocketAddr, oneshot::Sender<ReportPage>)>,
+    pending: BTreeMap<u64, (ReportPeer, oneshot::Sender<ReportPage>)>,
 }
 
 impl Driver {
@@ -40,16 +39,22 @@ impl Driver {
                 pending.insert(number, (to, answer));
                 self.send_report(to, ReportMessage::Question { number, question });
             }
+            ViewMail::Reply { connection, frame } => self.send(connection, vec![*frame]),
             ViewMail::Digests { hosts, service, answer } => {
                 drop(answer.send(self.digest_reports(now, &hosts, service.as_ref())));
             }
         }
     }
 
-    pub(super) fn receive_report(&mut self, now: MonoTime, from: SocketAddr, message: ReportMessage) {
+    pub(super) fn receive_report(&mut self, now: MonoTime, from: ReportPeer, message: ReportMessage) {
         match message {
             ReportMessage::Question { number, question } => {
-                let page = Box::new(self.report_page(now, &question));
+                let mut page = Box::new(self.report_page(now, &question));
+                if let (ReportFormat::Positional, Scope::History { period, .. }, Some(history)) =
+                    (from.format, question.scope, &mut page.history)
+                {
+                    history.figures.retain(|stretch| period.contains(stretch));
+                }
                 self.send_report(from, ReportMessage::Answer { number, page });
             }
             ReportMessage::Answer { number, page } => {
@@ -69,7 +74,7 @@ impl Driver {
     }
 
     /// A message that finds the queue full is lost, and the view asks again.
-    fn send_report(&self, to: SocketAddr, message: ReportMessage) {
+    fn send_report(&self, to: ReportPeer, message: ReportMessage) {
         self.engine.outlets.questions.try_send(ToPeers::Report { to, message: Box::new(message) }).ok();
     }
 
@@ -87,7 +92,7 @@ impl Driver {
             node: full_name(member).unwrap_or(member.node.as_str()).to_owned(),
             zone: member.zone.as_deref().map(str::to_owned),
             presence: if member.is_live() { Presence::Live } else { Presence::Silent },
-            address: (member.is_live() && member.agent != PeerAgent::Legacy).then_some(member.address),
+            address: member.is_live().then(|| ReportPeer { address: member.address, format: format(&member.agent) }),
         };
         let peers = self.engine.members.peers().iter().filter(|member| member.liveness != Liveness::Left);
         Roster { hosts: std::iter::once(myself).chain(peers.map(peer)).collect(), unix_ms: self.clock(now).unix_ms }
@@ -98,6 +103,15 @@ impl Driver {
         let now = MonoTime::from_millis(millis_up(now.since(MonoTime::START)));
         let unix_ms = self.engine.unix_ms(now).saturating_add_signed(self.clock_skew_s(now).saturating_mul(-1_000));
         ReportClock { now, unix_ms }
+    }
+}
+
+/// The newest format that a peer is expected to read.
+fn format(agent: &PeerAgent) -> ReportFormat {
+    match agent {
+        PeerAgent::Current(info) if info.reads_tagged_reports => ReportFormat::Tagged,
+        PeerAgent::Current(_) | PeerAgent::Unknown => ReportFormat::Positional,
+        PeerAgent::Legacy => ReportFormat::Incidents,
     }
 }
 

@@ -1,33 +1,31 @@
-//! The query plane: direct messages that replicate overrides, query the history of the whole cluster, and carry the
-//! reports of cluster views and the urgent news of a fleet.
+//! The query plane: direct messages that replicate overrides, and carry the reports of cluster views and the urgent
+//! news of a fleet.
 //!
-//! The driver repeats replication messages that get lost, and views repeat their questions. A history query goes to
-//! every live peer. Peers that do not answer within [`ANSWERED_WITHIN`] are left out. The answers are only displayed,
-//! and only the requester waits for them.
+//! It keeps no state. The driver repeats replication messages that get lost, and views repeat their questions.
 //!
 //! ```text
 //! tag of the cluster, 4 | bincode
 //! ```
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use breaker_client::wire::{HistoryPage, IncidentsPage};
 use serde::{Deserialize, Serialize};
-use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::{Instant, sleep_until};
+use tokio::sync::mpsc;
 
 use super::QuestionSource;
-use super::alerts::{ClusterTag, Neighbour};
+use super::alerts::ClusterTag;
 use super::socket::Inbound;
 use super::wire::digest::{decode, encode};
 use super::wire::fleet::{WireOutages, WirePool};
 use super::wire::overrides::WireReplication;
-use crate::core::name::ServiceName;
-use crate::history::host_report::ReportMessage;
-use crate::mail::{GossipNews, HistoryAnswer, HistoryKind, Mail, PeerQuestion, ToPeers};
+use super::wire::reports::{from_tagged, to_tagged};
+use crate::history::host_report::{
+    Cursor, HostHistory, Question, ReportFormat, ReportMessage, ReportPage, ReportPeer, Scope,
+};
+use crate::history::incidents::{IncidentNote, NotedIncident};
+use crate::mail::{GossipNews, Mail, ToPeers};
 use crate::seal::{Plane, SealedTransport};
 
 /// The task that sends and answers queries.
@@ -36,7 +34,6 @@ pub(super) struct QueryTask {
     pub(super) transport: Arc<SealedTransport>,
     pub(super) questions: QuestionSource,
     pub(super) inbox: mpsc::Receiver<Inbound>,
-    pub(super) live: watch::Receiver<Vec<Neighbour>>,
     pub(super) news: mpsc::Sender<Mail>,
 }
 
@@ -51,15 +48,7 @@ enum QueryMessage {
     Report(Box<ReportMessage>),
     Pool(WirePool),
     Outages(WireOutages),
-}
-
-/// A query that awaits answers.
-struct PendingQuery {
-    what: HistoryKind,
-    asked: usize,
-    /// One answer per peer.
-    answers: BTreeMap<SocketAddr, HistoryAnswer>,
-    until: Instant,
+    TaggedReport(Vec<u8>),
 }
 
 impl QueryTask {
@@ -67,18 +56,11 @@ impl QueryTask {
     pub(super) async fn run(mut self) {
         let questions = Arc::clone(&self.questions);
         let mut questions = questions.lock().await;
-        let mut pending: BTreeMap<u64, PendingQuery> = BTreeMap::new();
         loop {
-            let until = pending.values().map(|pending| pending.until).min();
             tokio::select! {
                 biased;
-                Some(inbound) = self.inbox.recv() => self.receive(&inbound, &mut pending).await,
-                () = sleep_until(until.unwrap_or_else(Instant::now)), if until.is_some() => {}
+                Some(inbound) = self.inbox.recv() => self.receive(&inbound),
                 Some(outgoing) = questions.recv() => match outgoing {
-                    ToPeers::Question(question) => {
-                        let (number, asked) = self.ask(question).await;
-                        pending.insert(number, asked);
-                    }
                     ToPeers::Replication { to, message } => {
                         self.send(&to, &QueryMessage::Replication(WireReplication::of(*message))).await;
                     }
@@ -86,98 +68,23 @@ impl QueryTask {
                     ToPeers::Outages { to, outages } => {
                         self.send(&to, &QueryMessage::Outages(WireOutages::of(&outages))).await;
                     }
-                    ToPeers::Report { to, message } => self.send(&[to], &QueryMessage::Report(message)).await,
+                    ToPeers::Report { to, message } => {
+                        if let Some(message) = QueryMessage::of_report(to.format, *message) {
+                            self.send(&[to.address], &message).await;
+                        }
+                    }
                 },
                 else => return,
             }
-            let is_over =
-                |pending: &PendingQuery| pending.answers.len() >= pending.asked || Instant::now() >= pending.until;
-            for (number, PendingQuery { what, asked, answers, .. }) in
-                pending.extract_if(.., |_, pending| is_over(pending))
-            {
-                let missing = HistoryAnswer::nothing(what, asked.saturating_sub(answers.len()) as u64);
-                let pages = answers.into_values().chain([missing]).collect();
-                // If the mailbox is full, the driver answers on its own shortly afterwards.
-                let _ = self.news.try_send(Mail::Gathered { number, pages });
-            }
         }
     }
 
-    async fn ask(&self, question: PeerQuestion) -> (u64, PendingQuery) {
-        let PeerQuestion { number, what, service } = question;
-        let peers: Vec<_> = self.live.borrow().iter().map(|peer| peer.address).collect();
-        let service = service.map(|service| service.to_string());
-        let message = match what {
-            HistoryKind::Figures => QueryMessage::History { number, service },
-            HistoryKind::Incidents => QueryMessage::Incidents { number, service },
-        };
-        self.send(&peers, &message).await;
-        (
-            number,
-            PendingQuery {
-                what,
-                asked: peers.len(),
-                answers: BTreeMap::new(),
-                until: Instant::now() + ANSWERED_WITHIN,
-            },
-        )
-    }
-
-    /// Answers a query or records an answer. Anything else is ignored.
-    async fn receive(&self, inbound: &Inbound, pending: &mut BTreeMap<u64, PendingQuery>) {
-        let received = &inbound.received;
-        let Some(message) = received.message.strip_prefix(&self.cluster.bytes()) else { return };
-        match decode(message) {
-            Ok(QueryMessage::History { number, service }) => {
-                self.answer(received.from, number, HistoryKind::Figures, service).await;
-            }
-            Ok(QueryMessage::Incidents { number, service }) => {
-                self.answer(received.from, number, HistoryKind::Incidents, service).await;
-            }
-            Ok(QueryMessage::HistoryAnswer { number, page }) => {
-                let page = HistoryPage { hosts: 1, answered: 1, ..page };
-                take(pending, number, received.from, HistoryAnswer::Figures(page));
-            }
-            Ok(QueryMessage::IncidentsAnswer { number, page }) => {
-                let page = IncidentsPage { hosts: 1, answered: 1, ..page };
-                take(pending, number, received.from, HistoryAnswer::Incidents(page));
-            }
-            Ok(QueryMessage::Replication(message)) => {
-                if let Ok(message) = message.into_message() {
-                    let news = GossipNews::Replication { from: received.from, message: Box::new(message) };
-                    let _ = self.news.try_send(Mail::Gossip(news));
-                }
-            }
-            Ok(QueryMessage::Report(message)) => {
-                let _ = self.news.try_send(Mail::Gossip(GossipNews::HostReport { from: received.from, message }));
-            }
-            Ok(QueryMessage::Pool(report)) => {
-                if let Ok(report) = report.into_report() {
-                    let _ = self.news.try_send(Mail::Gossip(GossipNews::Pool(Box::new(report))));
-                }
-            }
-            Ok(QueryMessage::Outages(outages)) => {
-                if let Ok(outages) = outages.into_outages() {
-                    let _ = self.news.try_send(Mail::Gossip(GossipNews::Outages { from: received.from, outages }));
-                }
-            }
-            Err(_malformed) => {}
+    /// Drops a message that is malformed, or that finds the mailbox full.
+    fn receive(&self, Inbound { received, .. }: &Inbound) {
+        let message = received.message.strip_prefix(&self.cluster.bytes()).and_then(|bytes| decode(bytes).ok());
+        if let Some(news) = message.and_then(|message: QueryMessage| message.into_news(received.from)) {
+            let _ = self.news.try_send(Mail::Gossip(news));
         }
-    }
-
-    /// Answers a question.
-    async fn answer(&self, to: SocketAddr, number: u64, what: HistoryKind, service: Option<String>) {
-        let Ok(service) = service.as_deref().map(ServiceName::from_peer).transpose() else { return };
-        let (answer, answered) = oneshot::channel();
-        if self.news.try_send(Mail::HistoryWanted { what, service, answer }).is_err() {
-            return;
-        }
-        let message = match answered.await {
-            Ok(HistoryAnswer::Figures(page)) => QueryMessage::HistoryAnswer { number, page },
-            Ok(HistoryAnswer::Incidents(page)) => QueryMessage::IncidentsAnswer { number, page },
-            Err(_gone) => return,
-        };
-        self.send(&[to], &message).await;
     }
 
     async fn send(&self, peers: &[SocketAddr], message: &QueryMessage) {
@@ -189,15 +96,57 @@ impl QueryTask {
     }
 }
 
-/// Records an answer if it matches a pending query.
-fn take(pending: &mut BTreeMap<u64, PendingQuery>, number: u64, from: SocketAddr, reported: HistoryAnswer) {
-    let pending = pending
-        .get_mut(&number)
-        .filter(|pending| pending.what == reported.what() && pending.answers.len() < pending.asked);
-    if let Some(pending) = pending {
-        pending.answers.insert(from, reported);
+impl QueryMessage {
+    /// Returns `None` if the format cannot express the message.
+    fn of_report(format: ReportFormat, message: ReportMessage) -> Option<Self> {
+        Some(match (format, message) {
+            (ReportFormat::Tagged, message) => Self::TaggedReport(to_tagged(message)),
+            (ReportFormat::Positional, message) => Self::Report(Box::new(message)),
+            (_, ReportMessage::Question { number, question }) => match (format, question.scope) {
+                (ReportFormat::Figures, Scope::History { service, .. }) => Self::History { number, service },
+                (_, Scope::History { service, .. }) => Self::Incidents { number, service },
+                (_, Scope::Services | Scope::Service(_)) => return None,
+            },
+            (ReportFormat::Figures, ReportMessage::Answer { number, page }) => {
+                let HostHistory { figures: stretches, incidents, .. } = page.history?;
+                let incidents = incidents.into_iter().map(|noted| noted.report.incident).collect();
+                Self::HistoryAnswer { number, page: HistoryPage { hosts: 1, answered: 1, stretches, incidents } }
+            }
+            (ReportFormat::Incidents, ReportMessage::Answer { number, page }) => {
+                let incidents = page.history?.incidents.into_iter().map(|noted| noted.report).collect();
+                Self::IncidentsAnswer { number, page: IncidentsPage { hosts: 1, answered: 1, incidents } }
+            }
+        })
+    }
+
+    fn into_news(self, from: SocketAddr) -> Option<GossipNews> {
+        let report = |format, message| GossipNews::HostReport { from: ReportPeer { address: from, format }, message };
+        let question = |number, service| {
+            let question = Question { scope: Scope::history_of(service), cursor: Cursor::default() };
+            Box::new(ReportMessage::Question { number, question })
+        };
+        let answer = |number, figures, incidents| {
+            let history = Some(HostHistory { figures, incidents, ..HostHistory::default() });
+            Box::new(ReportMessage::Answer { number, page: Box::new(ReportPage { history, ..ReportPage::default() }) })
+        };
+        let bare = |report| NotedIncident { report, note: IncidentNote::default(), undetected_ms: 0 };
+        Some(match self {
+            Self::History { number, service } => report(ReportFormat::Figures, question(number, service)),
+            Self::HistoryAnswer { number, page } => {
+                report(ReportFormat::Figures, answer(number, page.stretches, Vec::new()))
+            }
+            Self::Incidents { number, service } => report(ReportFormat::Incidents, question(number, service)),
+            Self::IncidentsAnswer { number, page } => {
+                let incidents = page.incidents.into_iter().map(bare).collect();
+                report(ReportFormat::Incidents, answer(number, Vec::new(), incidents))
+            }
+            Self::Report(message) => report(ReportFormat::Positional, message),
+            Self::TaggedReport(bytes) => report(ReportFormat::Tagged, from_tagged(&bytes)?.into()),
+            Self::Replication(message) => {
+                GossipNews::Replication { from, message: message.into_message().ok()?.into() }
+            }
+            Self::Pool(pool) => GossipNews::Pool(pool.into_report().ok()?.into()),
+            Self::Outages(outages) => GossipNews::Outages { from, outages: outages.into_outages().ok()? },
+        })
     }
 }
-
-/// How long to wait for answers: a first message takes three trips, and a busy host needs a moment more.
-const ANSWERED_WITHIN: Duration = Duration::from_millis(500);

@@ -94,14 +94,8 @@ impl GossipTasks {
             own_pause: Arc::clone(&own_pause),
             counters: Arc::clone(&counters),
         };
-        let queries = QueryTask {
-            cluster,
-            transport: Arc::clone(&transport),
-            questions,
-            inbox: asked_here,
-            live: live_now.clone(),
-            news: news.clone(),
-        };
+        let queries =
+            QueryTask { cluster, transport: Arc::clone(&transport), questions, inbox: asked_here, news: news.clone() };
         let dispatch = Dispatch {
             alerts,
             transport,

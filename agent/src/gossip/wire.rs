@@ -11,4 +11,5 @@ pub(super) mod host_status;
 pub(super) mod keys;
 pub(super) mod overrides;
 pub(super) mod pings;
+pub(super) mod reports;
 pub(super) mod varint;

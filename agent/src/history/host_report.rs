@@ -1,13 +1,34 @@
 //! What one host contributes to a cluster view, and how it is asked for that.
 //!
-//! These types travel on the query plane, encoded by position. Once released they cannot change: a new field needs a
-//! new message in `gossip/queries.rs`.
+//! These types travel on the query plane, encoded by position, so their released fields cannot change. A new field is
+//! `#[serde(skip)]` here, and gets a tag in `gossip/wire/reports.rs`.
 
-use breaker_client::views::{Impact, Period, PoolSummary, ServiceImpact, StateChange};
+use std::net::SocketAddr;
+
+use breaker_client::views::{Impact, Period, PoolSummary, ServiceImpact, ServiceTotals, StateChange};
 use breaker_client::wire::{Event, Operator, ProxyKind, ProxyState, Recovery, State, Stretch};
 use serde::{Deserialize, Serialize};
 
 use super::incidents::{NotedIncident, Origin};
+
+/// The other end of a question or an answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReportPeer {
+    pub address: SocketAddr,
+    pub format: ReportFormat,
+}
+
+/// The encodings of a report, oldest first. A peer that reads one also reads those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ReportFormat {
+    /// Only the figures of a history.
+    Figures,
+    /// Only the incidents of a history, without their notes.
+    Incidents,
+    /// All fields without a tag. A history has only the figures of its period.
+    Positional,
+    Tagged,
+}
 
 /// A question or its answer. `number` matches them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -37,7 +58,17 @@ pub enum Scope {
     History {
         service: Option<String>,
         period: Period,
+        /// The services whose own totals are wanted.
+        #[serde(skip)]
+        itemized: Vec<String>,
     },
+}
+
+impl Scope {
+    /// A history whose period does not matter.
+    pub fn history_of(service: Option<String>) -> Self {
+        Self::History { service, period: Period::of(0), itemized: Vec::new() }
+    }
 }
 
 /// A position among a host's services. They are listed in two passes, so that a report that is cut short still has
@@ -117,6 +148,9 @@ pub struct Trouble {
     pub idle_ms: u64,
     /// Calls of the ongoing incident that a fully enforced policy would have rejected.
     pub unenforced: u64,
+    /// How long its calls had suffered before the start given here. Zero from earlier releases.
+    #[serde(skip)]
+    pub undetected_ms: u64,
 }
 
 impl Trouble {
@@ -165,6 +199,9 @@ pub struct Timestamp {
 pub struct Recovered {
     pub began_ms: u64,
     pub ended: Timestamp,
+    /// How long its calls had suffered before the start given here. Zero from earlier releases.
+    #[serde(skip)]
+    pub undetected_ms: u64,
     pub origin: Option<Origin>,
 }
 
@@ -187,6 +224,11 @@ pub struct HostHistory {
     pub impact: Vec<(u64, Impact)>,
     pub services: Vec<ServiceImpact>,
     pub incidents: Vec<NotedIncident>,
+    /// The rejections of each step that have an estimate, after the number of steps since.
+    #[serde(skip)]
+    pub estimated: Vec<(u64, u64)>,
+    #[serde(skip)]
+    pub itemized: Vec<ServiceTotals>,
 }
 
 /// Whether this many failures make a service degraded. Nobody calls a failure rate of a tenth healthy.

@@ -1,27 +1,33 @@
-//! Keeps a service's impact in a [`Series`](super::series::Series), as the first five of its figures.
+//! Keeps a service's impact in a [`Series`](super::series::Series), as the first six of its figures.
 
-use breaker_client::views::{Impact, ServiceImpact};
-use breaker_client::wire::{FIGURES, Figures};
+use breaker_client::views::{Impact, ServiceImpact, Step};
+use breaker_client::wire::Figures;
 
 use crate::core::outage::OutageStats;
 
-/// The cumulative impact of a service. The order is part of the state file's format.
+/// The cumulative impact of a service.
 pub fn figures(stats: &OutageStats) -> Figures {
-    let mut numbers = [0; FIGURES];
-    numbers[..5].copy_from_slice(&[
-        stats.unenforced,
-        stats.unenforced_failed,
-        stats.unenforced_failed_us,
-        stats.timed_prevented_ppm,
-        stats.prevented_us,
-    ]);
-    Figures::of(numbers)
+    let impact = Impact {
+        would_reject: stats.unenforced,
+        would_avoid: stats.unenforced_failed,
+        would_save_us: stats.unenforced_failed_us,
+        timed_avoided_ppm: stats.timed_prevented_ppm,
+        saved_us: stats.prevented_us,
+    };
+    pack(impact, stats.estimated)
 }
 
-/// Reads what [`figures`] has written.
-pub fn of(figures: Figures) -> Impact {
-    let [would_reject, would_avoid, would_save_us, timed_avoided_ppm, saved_us, ..] = figures.numbers();
-    Impact { would_reject, would_avoid, would_save_us, timed_avoided_ppm, saved_us }
+/// The order is part of the state file's format.
+pub fn pack(impact: Impact, estimated: u64) -> Figures {
+    let Impact { would_reject, would_avoid, would_save_us, timed_avoided_ppm, saved_us } = impact;
+    Figures::of([would_reject, would_avoid, would_save_us, timed_avoided_ppm, saved_us, estimated, 0, 0, 0, 0, 0])
+}
+
+/// Reads what [`pack`] has written, as a step without calls.
+pub fn unpack(figures: Figures) -> Step {
+    let [would_reject, would_avoid, would_save_us, timed_avoided_ppm, saved_us, estimated, ..] = figures.numbers();
+    let impact = Impact { would_reject, would_avoid, would_save_us, timed_avoided_ppm, saved_us };
+    Step { impact, estimated, ..Step::default() }
 }
 
 /// Keeps the services with the most rejected calls, real or hypothetical.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use breaker_client::wire::{Incident, IncidentReport, IncidentsPage};
+use breaker_client::wire::{Incident, IncidentReport};
 use serde::{Deserialize, Serialize};
 
 use crate::core::reason::Reason;
@@ -12,6 +12,9 @@ use crate::core::reason::Reason;
 pub struct NotedIncident {
     pub report: IncidentReport,
     pub note: IncidentNote,
+    /// How long its calls had suffered before the start given here. Zero from earlier releases.
+    #[serde(skip)]
+    pub undetected_ms: u64,
 }
 
 /// The state file stores this, so it may only gain optional fields.
@@ -50,20 +53,6 @@ impl Origin {
     }
 }
 
-/// Merges the pages of several hosts into one.
-pub fn together(pages: Vec<IncidentsPage>) -> IncidentsPage {
-    let (hosts, answered) = pages.iter().fold((0, 0), |sum, page| (sum.0 + page.hosts, sum.1 + page.answered));
-    let incidents = merge_overlapping(pages.into_iter().map(|page| page.incidents).collect());
-    IncidentsPage { hosts, answered, incidents }
-}
-
-/// Like [`merge_noted`], for incidents without notes.
-pub fn merge_overlapping(hosts: Vec<Vec<IncidentReport>>) -> Vec<IncidentReport> {
-    let bare = |report| NotedIncident { report, note: IncidentNote::default() };
-    let merged = merge_noted(hosts.into_iter().map(|reports| reports.into_iter().map(bare).collect()));
-    merged.into_iter().map(|(report, _)| report).collect()
-}
-
 /// Merges a service's overlapping incidents from different hosts. Returns the newest first, each with the notes of its
 /// hosts in their order.
 pub fn merge_noted(hosts: impl Iterator<Item = Vec<NotedIncident>>) -> Vec<(IncidentReport, Vec<IncidentNote>)> {
@@ -74,7 +63,7 @@ pub fn merge_noted(hosts: impl Iterator<Item = Vec<NotedIncident>>) -> Vec<(Inci
             let known = incidents.get(&report.incident.service).into_iter().flatten();
             known.map(|known| apart(&known.report, report)).min()
         });
-        for NotedIncident { report, note } in reports {
+        for NotedIncident { report, note, .. } in reports {
             let of_service = incidents.entry(report.incident.service.clone()).or_default();
             let is_it =
                 |known: &&mut Merged| known.last_host != host && is_same(&known.report.incident, &report.incident);

@@ -10,12 +10,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use breaker_client::wire::{
-    Cost, FIGURES, Figures, HistoryPage, IncidentReport, STRETCHES, Stretch, from_bytes, to_bytes,
-};
+use breaker_client::wire::{FIGURES, Figures, STRETCHES, Stretch, from_bytes, to_bytes};
 use serde::Deserialize;
-
-use super::incidents::merge_overlapping;
 
 /// The history of one service. It deserializes from format 1 of the state file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -141,21 +137,6 @@ pub fn sum(stretches: impl IntoIterator<Item = Stretch>) -> Vec<Stretch> {
         *sum = sum.and(figures);
     }
     sums.into_iter().map(|((lasting_ms, ago), figures)| Stretch { lasting_ms, ago, figures }).collect()
-}
-
-/// Merges the pages of several hosts: adds up buckets by age, and merges overlapping incidents.
-pub fn together(pages: impl IntoIterator<Item = HistoryPage>) -> HistoryPage {
-    let mut all = HistoryPage::default();
-    let (mut stretches, mut incidents) = (Vec::new(), Vec::new());
-    for page in pages {
-        (all.hosts, all.answered) = (all.hosts + page.hosts, all.answered + page.answered);
-        stretches.extend(page.stretches);
-        let report = |incident| IncidentReport { incident, first_cause: None, cost: Cost::default() };
-        incidents.push(page.incidents.into_iter().map(report).collect());
-    }
-    all.stretches = sum(stretches);
-    all.incidents = merge_overlapping(incidents).into_iter().map(|report| report.incident).collect();
-    all
 }
 
 const ROWS: usize = STRETCHES.len();

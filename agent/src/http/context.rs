@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::body::Bytes;
 use breaker_client::AskError;
 use breaker_client::queries::{Queries, Source};
+use breaker_client::views::HostVerdict;
 use breaker_client::wire::{EventId, EventsPage, Failure, Request, Response};
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tokio::task::yield_now;
@@ -52,11 +53,8 @@ impl ApiContext {
     }
 
     async fn send(&self, asker: Asker, service: Option<ServiceName>, request: Request) -> Result<Response, Failure> {
-        // These wait for peers, and would hold up all other reads meanwhile.
-        let asks_peers =
-            matches!(request, Request::Past { cluster: true, .. } | Request::Incidents { cluster: true, .. });
         let question = |answer| Mail::Question { uid: asker.uid, service, request, answer };
-        match self.query(asker.class.is_background() && !asks_peers, question).await? {
+        match self.query(asker.class.is_background(), question).await? {
             Response::Failed(failure) => Err(failure),
             response => Ok(response),
         }
@@ -126,5 +124,9 @@ pub(super) struct AskedBy<'a> {
 impl Source for AskedBy<'_> {
     async fn send(&self, request: Request) -> Result<Response, AskError> {
         self.context.send(self.asker, None, request).await.map_err(AskError::Failed)
+    }
+
+    async fn verdicts(&self, service: Option<&str>) -> Result<Option<Vec<HostVerdict>>, AskError> {
+        self.context.views.verdicts(service).await.map(Some).map_err(AskError::Failed)
     }
 }

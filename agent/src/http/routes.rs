@@ -17,6 +17,7 @@ use breaker_client::documents::{
     OperatedDocument, unsaved,
 };
 use breaker_client::queries::Selection;
+use breaker_client::views::HistoryQuery;
 use breaker_client::wire::{BatchEntry, CallReport, FLEET_SUFFIX, Hold, Pick, Request, Response, WithPeers};
 use tokio::time::timeout;
 
@@ -88,10 +89,10 @@ async fn service(
     service: Result<Path<String>, PathRejection>,
 ) -> Result<Answer, Problem> {
     let Path(service) = service.map_err(|wrong| Problem::invalid(wrong.body_text()))?;
+    let mut explanation = context.queries(asker).explanation(&service).await?;
+    explanation.cluster = Some(context.views.service(&service).await?);
     // HTTP clients are not told the names of local accounts.
-    let explanation = context.queries(asker).explanation(&service, "").await?;
-    let explanation = explanation.with_cluster(context.views.service(&service).await?);
-    json(&explanation.document(wall_clock()).ok_or_else(Problem::bug)?)
+    json(&explanation.document(&explanation.sentences(""), wall_clock()).ok_or_else(Problem::bug)?)
 }
 
 async fn acquire(
@@ -205,26 +206,20 @@ async fn members(State(context): State<ApiContext>, Extension(asker): Extension<
 
 async fn history(
     State(context): State<ApiContext>,
-    Extension(asker): Extension<Asker>,
     of: Result<Query<PastOf>, QueryRejection>,
 ) -> Result<Answer, Problem> {
     let PastOf { service, cluster } = query(of)?;
-    match context.ask(asker, Request::Past { service, cluster }).await? {
-        Response::Past(page) => json(&HistoryDocument::new(&page, wall_clock())),
-        _ => Err(Problem::bug()),
-    }
+    let view = context.views.full_history(&HistoryQuery::new(service.as_deref(), cluster)).await?;
+    json(&HistoryDocument::new(&view, wall_clock()))
 }
 
 async fn incidents(
     State(context): State<ApiContext>,
-    Extension(asker): Extension<Asker>,
     of: Result<Query<PastOf>, QueryRejection>,
 ) -> Result<Answer, Problem> {
     let PastOf { service, cluster } = query(of)?;
-    match context.ask(asker, Request::Incidents { service, cluster }).await? {
-        Response::Incidents(page) => json(&IncidentsDocument::new(&page, wall_clock())),
-        _ => Err(Problem::bug()),
-    }
+    let view = context.views.full_history(&HistoryQuery::new(service.as_deref(), cluster)).await?;
+    json(&IncidentsDocument::new(&view, wall_clock()))
 }
 
 async fn config(

@@ -1,13 +1,13 @@
 //! What cluster views ask of the driver.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 
-use breaker_client::wire::Presence;
+use breaker_client::wire::{HistoryPage, IncidentsPage, Presence, Response, ResponseFrame, Stretch};
 use tokio::sync::oneshot;
 
+use super::ConnectionId;
 use crate::core::name::{HostId, ServiceName};
-use crate::history::host_report::{Question, ReportPage, ServiceReport};
+use crate::history::host_report::{Question, ReportPage, ReportPeer, ServiceReport};
 
 #[derive(Debug)]
 pub enum ViewMail {
@@ -16,7 +16,7 @@ pub enum ViewMail {
     },
     /// Requests a page from a peer, or from this host. A peer's answer may never come.
     Page {
-        peer: Option<SocketAddr>,
+        peer: Option<ReportPeer>,
         question: Question,
         answer: oneshot::Sender<ReportPage>,
     },
@@ -26,6 +26,39 @@ pub enum ViewMail {
         service: Option<ServiceName>,
         answer: oneshot::Sender<Vec<(HostId, ServiceReport)>>,
     },
+    /// Sends the answer to a [`HistoryRequest`] to its client.
+    Reply {
+        connection: ConnectionId,
+        frame: Box<ResponseFrame>,
+    },
+}
+
+/// A request of the binary protocol for the cluster's history, which the driver passes on to the views.
+#[derive(Debug)]
+pub struct HistoryRequest {
+    pub kind: HistoryKind,
+    pub service: Option<ServiceName>,
+    pub connection: ConnectionId,
+    pub id: u32,
+}
+
+/// The binary protocol's two forms of a history.
+#[derive(Clone, Copy, Debug)]
+pub enum HistoryKind {
+    Past,
+    Incidents,
+}
+
+impl HistoryKind {
+    pub fn response(self, page: IncidentsPage, stretches: Vec<Stretch>) -> Response {
+        match self {
+            Self::Incidents => Response::Incidents(page),
+            Self::Past => {
+                let incidents = page.incidents.into_iter().map(|report| report.incident).collect();
+                Response::Past(HistoryPage { hosts: page.hosts, answered: page.answered, stretches, incidents })
+            }
+        }
+    }
 }
 
 /// The hosts that a view should cover.
@@ -44,6 +77,6 @@ pub struct RosterHost {
     pub node: String,
     pub zone: Option<String>,
     pub presence: Presence,
-    /// Set for a live peer whose release may answer questions.
-    pub address: Option<SocketAddr>,
+    /// Set for a live peer.
+    pub address: Option<ReportPeer>,
 }

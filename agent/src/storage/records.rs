@@ -92,7 +92,7 @@ fn encode_service(mut service: SavedService, at_ms: u64, records: &mut Vec<Recor
     }
     let incidents = service.take_incidents().into_iter();
     let mut incidents: Vec<_> =
-        incidents.map(|NotedIncident { report, note }| IncidentRecord { report, note }).collect();
+        incidents.map(|NotedIncident { report, note, .. }| IncidentRecord { report, note }).collect();
     if !incidents.is_empty() {
         incidents.iter_mut().for_each(|record| to_time(&mut record.report.incident.ago_ms, at_ms));
         records.push(Record::json(format!("incidents/{name}"), &incidents));
@@ -157,8 +157,11 @@ impl Decoder {
             ("incidents", name) => {
                 let mut records: Vec<IncidentRecord> = from_json(value)?;
                 records.iter_mut().for_each(|record| to_age(&mut record.report.incident.ago_ms, at_ms));
-                let incidents =
-                    records.into_iter().map(|IncidentRecord { report, note }| NotedIncident { report, note });
+                let incidents = records.into_iter().map(|IncidentRecord { report, note }| NotedIncident {
+                    undetected_ms: 0,
+                    report,
+                    note,
+                });
                 let incidents = incidents.collect();
                 let service = self.service(name);
                 *service = std::mem::take(service).with_incidents(incidents);

@@ -201,8 +201,9 @@ impl SavedService {
     }
 
     pub fn with_incidents(self, noted: Vec<NotedIncident>) -> Self {
-        let split =
-            |NotedIncident { report, note }: NotedIncident| (report.incident, (report.first_cause, report.cost), note);
+        let split = |NotedIncident { report, note, .. }: NotedIncident| {
+            (report.incident, (report.first_cause, report.cost), note)
+        };
         let (incidents, costs, notes) = noted.into_iter().map(split).collect();
         Self { incidents, costs, notes, ..self }
     }
@@ -213,7 +214,7 @@ impl SavedService {
         let notes = std::mem::take(&mut self.notes).into_iter().chain(std::iter::repeat_with(Default::default));
         let incidents = std::mem::take(&mut self.incidents).into_iter().zip(costs);
         let reports = incidents.map(|(incident, (first_cause, cost))| IncidentReport { incident, first_cause, cost });
-        reports.zip(notes).map(|(report, note)| NotedIncident { report, note }).collect()
+        reports.zip(notes).map(|(report, note)| NotedIncident { report, note, undetected_ms: 0 }).collect()
     }
 
     /// Converts to a snapshot and outage statistics; `None` if the name is invalid.

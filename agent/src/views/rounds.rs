@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::survey::{Round, Surveyor};
+use super::survey::{ROUND_TIME, Round, Surveyor};
 use crate::history::host_report::Scope;
 use crate::mail::Roster;
 
@@ -54,11 +54,11 @@ impl Rounds {
         if let Some(at) = ready_at {
             sleep_until(at).await;
         }
-        let peers = roster.hosts.iter().filter_map(|host| Some((host.id.clone(), host.address?))).collect();
+        let roster = roster.clone();
         let (rounds, surveyor, scope) = (Arc::clone(self), surveyor.clone(), scope.clone());
         // The round has a task of its own, so that it is paid for and cached even if the request is cancelled.
         let round = tokio::spawn(async move {
-            let round = Arc::new(surveyor.round(scope.clone(), peers).await);
+            let round = Arc::new(surveyor.round(&scope, &roster, ROUND_TIME).await);
             budget.spend(Instant::now(), round.bytes);
             rounds.cache().insert(scope, (Instant::now(), Arc::clone(&round)));
             tokio::spawn(async move {

@@ -1,6 +1,6 @@
 //! The view of all services.
 
-use breaker_client::views::{ServicesView, VerdictCounts};
+use breaker_client::views::{HostVerdict, ServicesView, VerdictCounts};
 
 use super::hosts;
 use super::pools::pools;
@@ -24,4 +24,12 @@ pub(super) fn view(reports: &HostReports<'_>, filter: &str, limit: usize) -> Ser
         matching: matching.len() as u64,
         services: matching.into_iter().take(limit).map(|row| row.summary(timeline, LISTED_BUCKETS)).collect(),
     }
+}
+
+/// The verdicts of all services and instances, in order of name.
+pub(super) fn verdicts(reports: &HostReports<'_>) -> Vec<HostVerdict> {
+    let timeline = reports.timeline();
+    let mut verdicts: Vec<HostVerdict> = rows(reports).iter().map(|row| row.summary(timeline, 0).into()).collect();
+    verdicts.sort_by(|a, b| a.service.cmp(&b.service));
+    verdicts
 }

@@ -1,18 +1,18 @@
-//! Fetches the reports of this host and its peers, page by page.
+//! Fetches the reports of this host and its peers, page by page. No other code queries peers for display.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use breaker_client::wire::to_bytes;
+use breaker_client::views::ServiceTotals;
+use breaker_client::wire::{Stretch, to_bytes};
 use futures_util::{StreamExt, stream};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::yield_now;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout_at};
 
 use crate::core::name::HostId;
-use crate::history::host_report::{Cursor, Question, ReportPage, Scope};
-use crate::mail::{Mail, ViewMail};
+use crate::history::host_report::{Cursor, Question, ReportFormat, ReportPage, ReportPeer, Scope};
+use crate::mail::{Mail, Roster, ViewMail};
 
 /// The way to the driver. It does not keep the driver running at shutdown.
 #[derive(Clone, Debug)]
@@ -52,8 +52,12 @@ impl Surveyor {
         // The runtime polls the sockets before it resumes this task, so calls come first.
         yield_now().await;
         let (answer, answered) = oneshot::channel();
-        self.0.upgrade()?.send(Mail::View(mail(answer))).await.ok()?;
+        self.send(mail(answer)).await?;
         answered.await.ok()
+    }
+
+    pub(super) async fn send(&self, mail: ViewMail) -> Option<()> {
+        self.0.upgrade()?.send(Mail::View(mail)).await.ok()
     }
 
     /// This host's whole report.
@@ -68,10 +72,13 @@ impl Surveyor {
     }
 
     /// Asks the peers a few at a time, so that their answers do not overflow the socket's buffer.
-    pub(super) async fn round(self, scope: Scope, peers: Vec<(HostId, SocketAddr)>) -> Round {
-        let (share, until) = (ROUND_BYTES / peers.len().max(1), Instant::now() + ROUND_TIME);
-        let (this, scope) = (&self, &scope);
-        let fetch = |(host, address)| async move { (host, this.of_peer(address, scope, share, until).await) };
+    pub(super) async fn round(&self, scope: &Scope, roster: &Roster, within: Duration) -> Round {
+        let mut peers: Vec<_> = roster.hosts.iter().filter_map(|host| Some((host.id.clone(), host.address?))).collect();
+        peers.retain(|(_, peer)| peer.format >= ReportFormat::Positional || matches!(scope, Scope::History { .. }));
+        // The first release never answers, and must not use up the time of the others.
+        peers.sort_by_key(|(_, peer)| std::cmp::Reverse(peer.format));
+        let (share, until) = (ROUND_BYTES / peers.len().max(1), Instant::now() + within);
+        let fetch = |(host, address)| async move { (host, self.of_peer(address, scope, share, until).await) };
         let mut reports: BTreeMap<HostId, Report> =
             stream::iter(peers).map(fetch).buffer_unordered(AT_ONCE).collect().await;
         let bytes = reports.values().map(|report| report.bytes).sum();
@@ -80,27 +87,63 @@ impl Surveyor {
     }
 
     /// Fetches pages until the last, or until they have used `share` bytes or the round is over.
-    async fn of_peer(&self, peer: SocketAddr, scope: &Scope, share: usize, until: Instant) -> Report {
-        let (mut report, mut cursor, mut lost) = (Report::default(), Cursor::default(), 0);
-        while report.bytes < share && lost < ATTEMPTS && Instant::now() < until {
-            report.bytes += OVERHEAD;
-            let question = Question { scope: scope.clone(), cursor: cursor.clone() };
-            let Ok(Some(page)) = timeout(ANSWER_TIME, self.page(Some(peer), question)).await else {
-                lost += 1;
-                continue;
-            };
-            lost = 0;
-            report.bytes += to_bytes(&page).map_or(0, |bytes| bytes.len());
-            let next = page.next.clone();
-            report.pages.push((Instant::now(), page));
-            let Some(next) = next else { return Report { is_complete: true, ..report } };
-            cursor = next;
+    async fn of_peer(&self, peer: ReportPeer, scope: &Scope, share: usize, until: Instant) -> Report {
+        let mut exchange = Exchange { surveyor: self, peer, until, bytes: 0 };
+        let (mut pages, mut next) = (Vec::new(), Some(Cursor::default()));
+        while let Some(cursor) = next.clone().filter(|_| exchange.bytes < share) {
+            let Some(mut page) = exchange.page(peer.format, scope.clone(), cursor).await else { break };
+            let arrived = Instant::now();
+            if peer.format < ReportFormat::Tagged && exchange.complete_history(scope, &mut page).await.is_none() {
+                break;
+            }
+            next.clone_from(&page.next);
+            pages.push((arrived, page));
         }
-        report
+        Report { pages, is_complete: next.is_none(), bytes: exchange.bytes }
     }
 
-    async fn page(&self, peer: Option<SocketAddr>, question: Question) -> Option<ReportPage> {
+    async fn page(&self, peer: Option<ReportPeer>, question: Question) -> Option<ReportPage> {
         self.ask(|answer| ViewMail::Page { peer, question, answer }).await
+    }
+}
+
+/// The questions to one peer in a round.
+struct Exchange<'a> {
+    surveyor: &'a Surveyor,
+    peer: ReportPeer,
+    until: Instant,
+    bytes: usize,
+}
+
+impl Exchange<'_> {
+    async fn page(&mut self, format: ReportFormat, scope: Scope, cursor: Cursor) -> Option<ReportPage> {
+        let (peer, question) = (ReportPeer { format, ..self.peer }, Question { scope, cursor });
+        for _ in 0..ATTEMPTS {
+            let now = Some(Instant::now()).filter(|now| *now < self.until)?;
+            self.bytes += OVERHEAD;
+            let answer = self.surveyor.page(Some(peer), question.clone());
+            if let Ok(Some(page)) = timeout_at(self.until.min(now + ANSWER_TIME), answer).await {
+                self.bytes += to_bytes(&page).map_or(0, |bytes| bytes.len());
+                return Some(page);
+            }
+        }
+        None
+    }
+
+    /// Fetches the figures that a history from an earlier release lacks, with one question for each service.
+    async fn complete_history(&mut self, scope: &Scope, page: &mut ReportPage) -> Option<()> {
+        let Scope::History { service, period, itemized } = scope else { return Some(()) };
+        let history = page.history.as_mut()?;
+        for name in itemized {
+            let figures = period.total(self.figures(Some(name.clone())).await?);
+            history.itemized.push(ServiceTotals::of_earlier_release(name, figures, &history.services));
+        }
+        history.figures = self.figures(service.clone()).await?;
+        Some(())
+    }
+
+    async fn figures(&mut self, service: Option<String>) -> Option<Vec<Stretch>> {
+        Some(self.page(ReportFormat::Figures, Scope::history_of(service), Cursor::default()).await?.history?.figures)
     }
 }
 
@@ -112,8 +155,8 @@ const ANSWER_TIME: Duration = Duration::from_millis(400);
 
 const ATTEMPTS: u32 = 2;
 
-/// No question is sent later in a round.
-const ROUND_TIME: Duration = Duration::from_secs(2);
+/// The usual time limit of a round.
+pub(super) const ROUND_TIME: Duration = Duration::from_secs(2);
 
 /// The peers share this. Each may exceed its share by one page.
 const ROUND_BYTES: usize = 4 << 20;

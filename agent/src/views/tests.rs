@@ -40,6 +40,7 @@ fn troubled(service: &str, state: State, condition: Condition, ago_ms: u64) -> S
         last_failure_ms: None,
         idle_ms: 0,
         unenforced: 0,
+        undetected_ms: 0,
     };
     ServiceReport { state, trouble: Some(Box::new(trouble)), ..healthy(service) }
 }
@@ -195,7 +196,8 @@ fn a_recovered_service_keeps_its_incident_for_a_while() {
     let origin =
         Some(Origin { code: "cluster_opened".to_owned(), text: String::new(), kind: Some("timeout".to_owned()) });
     let recovered = |began, ended| {
-        let recovered = Recovered { began_ms: NOW_MS - began, ended: ago(ended), origin: origin.clone() };
+        let recovered =
+            Recovered { undetected_ms: 0, began_ms: NOW_MS - began, ended: ago(ended), origin: origin.clone() };
         ServiceReport { recovered: Some(Box::new(recovered)), ..healthy("pay") }
     };
     let summary = merged(vec![recovered(60_000, 20_000), recovered(59_000, 15_000), recovered(600_000, 500_000)]);

@@ -8,7 +8,7 @@ use std::time::SystemTime;
 use serde::Serialize;
 
 use super::summary::drill_of;
-use crate::views::ServiceSummary;
+use crate::views::{HostVerdict, ServiceSummary};
 use crate::wire::{
     Action, AgentStatus, CheckedService, Deploy, DetailsPage, DrillReport, Event, EventsPage, FirstFailure, HostProxy,
     KeysPage, KindCount, Known, LimitExceeded, Member, Mesh, PeerDigest, Permit, Presence, Quantiles, Reason,
@@ -47,6 +47,8 @@ pub struct ServiceDocument<'a> {
     status: &'a ServiceStatus,
     #[serde(flatten)]
     beside: Option<BesideDocument<'a>>,
+    /// This host's verdict; `null` if the host has no calls to judge by.
+    health: Option<&'a HostVerdict>,
     /// Latency percentiles of the last one to two minutes.
     latency: Option<Quantiles>,
     /// The active warning, if the latency or failure rate is too high.
@@ -257,6 +259,7 @@ impl<'a> StatusDocument<'a> {
         let of = |status: &'a ServiceStatus| ServiceDocument {
             status,
             beside: details_of(details, &status.service).map(BesideDocument::of),
+            health: None,
             latency: None,
             warning: None,
             usually_failing_ppm: None,
@@ -293,6 +296,13 @@ impl<'a> StatusDocument<'a> {
     pub fn with_drills(mut self, drills: &'a [DrillReport]) -> Self {
         for service in &mut self.services {
             service.drill = drill_of(drills, &service.status.service);
+        }
+        self
+    }
+
+    pub(crate) fn with_verdicts(mut self, verdicts: &'a [HostVerdict]) -> Self {
+        for service in &mut self.services {
+            service.health = verdict_of(verdicts, &service.status.service);
         }
         self
     }
@@ -411,6 +421,10 @@ const EVENTS_SHOWN: usize = 20;
 pub fn details_of<'a>(details: &'a DetailsPage, service: &str) -> Option<&'a ServiceDetails> {
     let index = details.services.binary_search_by(|details| details.service.as_str().cmp(service));
     index.ok().and_then(|index| details.services.get(index))
+}
+
+pub(crate) fn verdict_of<'a>(verdicts: &'a [HostVerdict], service: &str) -> Option<&'a HostVerdict> {
+    verdicts.get(verdicts.binary_search_by(|verdict| verdict.service.as_str().cmp(service)).ok()?)
 }
 
 /// Finds the latency of a service.

@@ -4,8 +4,10 @@
 //! The cause comes from past events, because a half-open breaker's status no longer says why it opened.
 
 use super::accounts::user;
-use super::summary::{Health, Summary, drill_notice, kind};
+use super::legacy;
+use super::summary::{Summary, drill_notice, kind};
 use crate::text::{brief, percent, plural};
+use crate::views::{ServiceView, Verdict};
 use crate::wire::{
     Event, OpeningStep, Reason, RecordedEvent, Recovery, Rejection, ServiceDetails, ServiceStatus, ShareChange, State,
 };
@@ -18,18 +20,35 @@ pub fn explain(
     refusal: Option<&Rejection>,
     events: &[RecordedEvent],
 ) -> Vec<String> {
-    Summary { details, ..Summary::of(service) }.explain(refusal, events)
+    let summary = Summary { status: service, details, health: None, drill: None, passwd: "" };
+    let health = legacy::judge(&summary, None).filter(|health| health.verdict != Verdict::Overridden);
+    Summary { health, ..summary }.explain(refusal, events, None)
 }
 
 impl Summary<'_> {
     /// Returns the sentences, most important first. `events` are the service's recent events, oldest first; `refusal`
-    /// is the rejection that a call would get now.
+    /// is the rejection that a call would get now. What the cluster knows comes first.
     #[must_use]
-    pub fn explain(&self, refusal: Option<&Rejection>, events: &[RecordedEvent]) -> Vec<String> {
+    pub fn explain(
+        &self,
+        refusal: Option<&Rejection>,
+        events: &[RecordedEvent],
+        cluster: Option<&ServiceView>,
+    ) -> Vec<String> {
         let service = self.status;
+        let cluster = cluster.filter(|ServiceView { summary, coverage, .. }| {
+            coverage.hosts > 1 && (summary.hosts > 0 || coverage.answered < coverage.hosts)
+        });
+        // A cluster view knows more about other hosts than their failure digests do.
+        let uses_digests = cluster.is_none_or(|view| view.summary.hosts == 0);
+        let headline = self.headline().filter(|_| uses_digests || self.open_elsewhere_ms().is_none());
+        let is_untripped = matches!(self.verdict(), Some(Verdict::Down | Verdict::Degraded)) && !is_open(service);
         let ancestor = refusal.filter(|refusal| refusal.service != service.service);
         let sentences = [
-            self.headline(),
+            cluster
+                .map(|view| format!("This covers {}. On this host, {}:", view.coverage.describe(), view.coverage.node)),
+            headline.map(|headline| format!("{}: {headline}.", service.service)),
+            self.progress().filter(|_| is_untripped).map(|progress| format!("Now: {progress}.")),
             Some(ancestor.map_or_else(|| calls(self), |refusal| rejected_by_parent(service, refusal))),
             self.drill.map(|drill| drill_notice(drill, self.passwd)),
             enforcement(self),
@@ -37,26 +56,17 @@ impl Summary<'_> {
             warning(service, events),
             deployed(events, self.passwd),
             source(self),
-            first_failure(self),
+            first_failure(self, uses_digests),
             last_step(service, events),
             self.still_failing().map(|ms| format!("It is still failing: the last failure here was {} ago.", brief(ms))),
             next(service),
         ];
-        sentences.into_iter().flatten().collect()
+        cluster.into_iter().flat_map(|view| view.summary.sentences()).chain(sentences.into_iter().flatten()).collect()
     }
+}
 
-    /// The sentences about the cluster that rest on failure digests alone. A cluster view knows better.
-    #[must_use]
-    pub fn estimates(&self) -> Vec<String> {
-        let is_of_peer =
-            self.details.and_then(|of| of.first_failure.as_ref()).is_some_and(|first| first.kind.is_none());
-        self.headline().into_iter().chain(first_failure(self).filter(|_| is_of_peer)).collect()
-    }
-
-    fn headline(&self) -> Option<String> {
-        let verdict = self.verdict().filter(|_| self.health() != Health::Overridden)?;
-        Some(format!("{}: {verdict}.", self.status.service))
-    }
+fn is_open(service: &ServiceStatus) -> bool {
+    matches!(service.state, State::Open | State::HalfOpen)
 }
 
 /// What happens to its calls.
@@ -76,7 +86,7 @@ fn calls(summary: &Summary<'_>) -> String {
         _ if summary.is_overdue() => {
             format!("Calls to {name} are limited until the overdue calls end or it answers again.")
         }
-        (State::Closed, _) if summary.health() == Health::DownElsewhere => {
+        (State::Closed, _) if summary.open_elsewhere_ms().is_some() => {
             "This host has not called it recently, and may reject the next call.".to_owned()
         }
         (State::Closed | State::Ramping, None | Some(Recovery::Ramping { share_ppm: 1_000_000, .. })) => {
@@ -154,23 +164,18 @@ fn why(summary: &Summary<'_>, events: &[RecordedEvent]) -> Option<String> {
         0 => "No call has completed recently".to_owned(),
         calls => format!("{} of the last {} failed", window.failed, plural(calls, "call")),
     };
-    match summary.health() {
-        Health::DownElsewhere => None,
-        Health::Degraded if summary.limit().is_some() => {
-            service.reason.as_ref().map(|reason| format!("Reason: {}.", plain(reason)))
+    let reason = service.reason.as_ref().map(|reason| format!("Reason: {}.", plain(reason)));
+    match (service.state, &service.reason) {
+        _ if summary.open_elsewhere_ms().is_some() => None,
+        _ if summary.is_limited() => reason,
+        _ if service.is_degraded() => Some(format!(
+            "{recent}. Rejecting calls did not help, so the breaker is tolerating failures and stops only retries."
+        )),
+        (State::Closed, None) => Some(format!("{recent}. The breaker is closed.")),
+        (State::Closed, Some(reason)) => {
+            Some(format!("{recent}. The breaker closed {} ago: {}.", brief(service.since_ms), plain(reason)))
         }
-        Health::Degraded if service.is_degraded() => {
-            Some(format!("{recent}. Rejecting calls did not help, so only retries are stopped."))
-        }
-        Health::Degraded => Some(format!("{recent}, which has not tripped the breaker.")),
-        Health::Healthy | Health::Overridden => {
-            let closed = |reason| format!(". The breaker closed {} ago: {}", brief(service.since_ms), plain(reason));
-            Some(format!("{recent}{}.", service.reason.as_ref().map(closed).unwrap_or_default()))
-        }
-        Health::Down | Health::Recovering => {
-            let current = || service.reason.as_ref().map(|reason| format!("Reason: {}.", plain(reason)));
-            last_trip(events).or_else(current)
-        }
+        _ => last_trip(events).or(reason),
     }
 }
 
@@ -190,7 +195,7 @@ fn last_trip(events: &[RecordedEvent]) -> Option<String> {
 /// On whose evidence the breaker is open.
 fn source(summary: &Summary<'_>) -> Option<String> {
     let source = match summary.opening() {
-        _ if summary.health() != Health::Down => return None,
+        _ if !is_open(summary.status) => return None,
         Some(_) if summary.is_hearsay() => "failed calls on other hosts. This host's own calls did not fail",
         Some(_) => "failed calls on this host and its peers",
         None if summary.status.is_refused_for_its_checks() => "health checks. No real call has failed",
@@ -200,9 +205,9 @@ fn source(summary: &Summary<'_>) -> Option<String> {
 }
 
 /// Names the first known failure, unless the outage is known to be older.
-fn first_failure(summary: &Summary<'_>) -> Option<String> {
+fn first_failure(summary: &Summary<'_>, uses_digests: bool) -> Option<String> {
     let first = summary.details?.first_failure.as_ref()?;
-    if summary.health() == Health::DownElsewhere && first.ago_ms < summary.lasted_ms() {
+    if Some(first.ago_ms) < summary.open_elsewhere_ms() || first.kind.is_none() && !uses_digests {
         return None;
     }
     let kind = first.kind.as_deref().map(|name| format!(" ({})", kind(name))).unwrap_or_default();

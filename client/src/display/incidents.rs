@@ -5,8 +5,8 @@ use std::time::SystemTime;
 use serde::Serialize;
 
 use crate::text::time_ago;
-use crate::views::HistoryView;
-use crate::wire::{Cost, HistoryPage, Incident, IncidentReport, IncidentsPage, Stretch};
+use crate::views::{Avoided, HistoryView, IncidentSummary};
+use crate::wire::{Cost, Incident, Stretch};
 
 /// The latest incidents, newest first.
 #[derive(Debug, Serialize)]
@@ -47,53 +47,46 @@ struct ReportDocument<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     cause: Option<&'a str>,
     /// Calls that were made, and that a fully enforced policy would have rejected.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    would_reject: Option<u64>,
+    would_reject: u64,
+    /// Whether the service was overloaded or throttled calls. `would_reject` then does not predict enforcement.
+    is_overload: bool,
+    /// Whether `cost.spared_ppm` covers most of the rejected calls. Otherwise it is a lower bound.
+    is_spared_complete: bool,
 }
 
-/// A period in which a breaker was open.
+/// An incident with its start time.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema), schemars(rename = "Incident"))]
 struct IncidentDocument<'a> {
     #[serde(flatten)]
     incident: &'a Incident,
-    /// When the breaker opened, in RFC 3339.
+    /// When it began, in RFC 3339.
     started_at: String,
 }
 
 impl<'a> IncidentsDocument<'a> {
-    /// Converts a page of incidents. `now` is the wall-clock time.
+    /// `now` is the wall-clock time.
     #[must_use]
-    pub fn new(page: &'a IncidentsPage, now: SystemTime) -> Self {
-        let report = |IncidentReport { incident, first_cause, cost }: &'a IncidentReport| ReportDocument {
-            incident: IncidentDocument::new(incident, now),
-            first_cause: first_cause.as_deref(),
-            cost: *cost,
-            cause: None,
-            would_reject: None,
+    pub fn new(HistoryView { coverage, incidents, .. }: &'a HistoryView, now: SystemTime) -> Self {
+        let report = |summary: &'a IncidentSummary| ReportDocument {
+            incident: IncidentDocument::new(&summary.report.incident, now),
+            first_cause: summary.report.first_cause.as_deref(),
+            cost: summary.report.cost,
+            cause: summary.cause.as_deref(),
+            would_reject: summary.would_reject,
+            is_overload: summary.is_overload,
+            is_spared_complete: matches!(Avoided::of(summary.report.cost), Avoided::About(_)),
         };
-        Self { hosts: page.hosts, answered: page.answered, incidents: page.incidents.iter().map(report).collect() }
-    }
-
-    /// Adds what `view` knows about the incidents of `page`, from which the document was made.
-    #[must_use]
-    pub fn with_causes(mut self, page: &IncidentsPage, view: &'a HistoryView) -> Self {
-        for (document, report) in self.incidents.iter_mut().zip(&page.incidents) {
-            let summary = view.find(report);
-            document.cause = summary.and_then(|summary| summary.cause.as_deref());
-            document.would_reject = summary.map(|summary| summary.would_reject);
-        }
-        self
+        Self { hosts: coverage.hosts, answered: coverage.answered, incidents: incidents.iter().map(report).collect() }
     }
 }
 
 impl<'a> HistoryDocument<'a> {
-    /// Converts a page of history. `now` is the wall-clock time.
+    /// `now` is the wall-clock time.
     #[must_use]
-    pub fn new(page: &'a HistoryPage, now: SystemTime) -> Self {
-        let HistoryPage { hosts, answered, stretches, incidents } = page;
-        let incidents = incidents.iter().map(|incident| IncidentDocument::new(incident, now)).collect();
-        Self { hosts: *hosts, answered: *answered, stretches, incidents }
+    pub fn new(HistoryView { coverage, stretches, incidents, .. }: &'a HistoryView, now: SystemTime) -> Self {
+        let incidents = incidents.iter().map(|summary| IncidentDocument::new(&summary.report.incident, now)).collect();
+        Self { hosts: coverage.hosts, answered: coverage.answered, stretches, incidents }
     }
 }
 

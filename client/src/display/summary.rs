@@ -1,126 +1,88 @@
-//! Summarizes a service in a few words: its health, since when, on how many hosts, the cause, and its progress. Pure.
-//!
-//! This is one host's perspective, for `status` and `explain`; `views` has the cluster's. It branches on reason codes,
-//! never on their texts.
+//! Words a service's status and this host's verdict for `status` and `explain`. The agent decides the verdict. Pure.
 
 use super::accounts::user;
 use crate::text::{brief, percent, plural};
+use crate::views::{HostVerdict, Verdict};
 use crate::wire::{
     DrillReport, DrillState, Evidence, Faults, KindCount, OpeningStatus, PeerDigest, Phase, Recovery, ServiceDetails,
     ServiceStatus, State,
 };
 
 /// A service's status with the facts that accompany it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Summary<'a> {
     /// Its status. Other hosts are counted only if it has the peers' reports.
     pub status: &'a ServiceStatus,
     /// Its failures and its enforcement, if the agent has sent them.
     pub details: Option<&'a ServiceDetails>,
-    /// The age of its ongoing incident. The status has only the time in the current state, which each probe resets.
-    pub incident_ms: Option<u64>,
+    /// This host's verdict, if it has one.
+    pub health: Option<HostVerdict>,
     /// The running drill that affects it.
     pub drill: Option<&'a DrillReport>,
     /// The contents of `/etc/passwd`, for the names of operators; may be empty.
     pub passwd: &'a str,
 }
 
-/// How a service is doing, the most urgent first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Health {
-    /// This host's breaker is open or half-open.
-    Down,
-    /// This host has no recent calls, and the breakers of other hosts are open.
-    DownElsewhere,
-    /// Many calls fail, and all are allowed; or calls are limited without a trip.
-    Degraded,
-    /// Traffic is ramping up.
-    Recovering,
-    /// An operator has overridden the breaker.
-    Overridden,
-    /// The breaker is closed.
-    Healthy,
-}
-
 impl<'a> Summary<'a> {
-    /// Summarizes a status alone.
+    /// This host's verdict, if it has one.
     #[must_use]
-    pub fn of(status: &'a ServiceStatus) -> Self {
-        Self { status, details: None, incident_ms: None, drill: None, passwd: "" }
+    pub fn verdict(&self) -> Option<Verdict> {
+        self.health.as_ref().map(|health| health.verdict)
     }
 
-    /// Classifies the service.
+    /// The verdict with its duration, extent and cause, as in `down for 19s on 3 hosts (HTTP 503)`.
     #[must_use]
-    pub fn health(&self) -> Health {
-        match self.status.state {
-            State::Open | State::HalfOpen => Health::Down,
-            State::ForcedOpen | State::Disabled | State::MetricsOnly => Health::Overridden,
-            State::Closed | State::Ramping if self.status.is_degraded() || self.limit().is_some() => Health::Degraded,
-            State::Ramping => Health::Recovering,
-            State::Closed if self.status.window.total == 0 && self.open_peers().next().is_some() => {
-                Health::DownElsewhere
-            }
-            State::Closed if self.status.window.failure_rate_ppm >= Some(DEGRADED_PPM) => Health::Degraded,
-            State::Closed => Health::Healthy,
+    pub fn headline(&self) -> Option<String> {
+        let peers = self.open_peers().count() as u64;
+        if let Some(ms) = self.open_elsewhere_ms() {
+            return Some(format!("down for at least {} on {}", brief(ms), plural(peers, "other host")));
         }
-    }
-
-    /// The health with its duration, extent and cause, as in `down for 19s on 3 hosts (HTTP 503)`; `None` if healthy.
-    #[must_use]
-    pub fn verdict(&self) -> Option<String> {
-        let (lasted, peers) = (brief(self.lasted_ms()), self.open_peers().count() as u64);
-        let cause = self.cause().map(|kind| format!(" ({kind})")).unwrap_or_default();
-        Some(match self.health() {
-            Health::Down if peers == 0 => format!("down for {lasted}{cause}"),
-            Health::Down => format!("down for {lasted} on {}{cause}", plural(peers + 1, "host")),
-            Health::DownElsewhere => format!("down for at least {lasted} on {}", plural(peers, "other host")),
-            Health::Degraded if self.degraded_ms().is_none() => format!("degraded{cause}"),
-            Health::Degraded => format!("degraded for {lasted}{cause}"),
-            Health::Recovering => format!("recovering, tripped {lasted} ago{cause}"),
-            Health::Overridden => {
-                let by = self.status.operator.as_ref().map(|operator| user(self.passwd, operator.uid));
-                format!("overridden{} {lasted} ago", by.map(|by| format!(" by {by}")).unwrap_or_default())
-            }
-            Health::Healthy => return None,
-        })
+        let HostVerdict { verdict, lasted_ms, cause, .. } = self.health.as_ref()?;
+        let extent = match (verdict, lasted_ms.map(brief)) {
+            (Verdict::Overridden, _) if self.status.operator.is_some() => return self.overridden(),
+            (Verdict::Healthy, _) | (_, None) => String::new(),
+            (Verdict::Recovering, Some(lasted)) => format!(", incident began {lasted} ago"),
+            (Verdict::Down, Some(lasted)) if peers > 0 => format!(" for {lasted} on {}", plural(peers + 1, "host")),
+            (_, Some(lasted)) => format!(" for {lasted}"),
+        };
+        let cause = cause.as_ref().map(|cause| format!(" ({cause})")).unwrap_or_default();
+        Some(format!("{}{extent}{cause}", verdict.as_str()))
     }
 
     /// Whether it is getting better, and what happens next.
     #[must_use]
     pub fn progress(&self) -> Option<String> {
-        if let Some(operator) = &self.status.operator {
-            return Some(operator.ends_in_ms.map_or("no expiry".to_owned(), |ms| format!("expires in {}", brief(ms))));
+        match self.open_elsewhere_ms() {
+            Some(_) => Some("no recent calls from this host".to_owned()),
+            None => self.health.as_ref()?.progress.clone(),
         }
-        match self.health() {
-            Health::Degraded if self.is_overdue() => {
-                return Some(format!("new calls {} limited", if self.is_shadow() { "would be" } else { "are" }));
-            }
-            Health::Degraded if self.limit().is_some() => {}
-            Health::DownElsewhere => return Some("no recent calls from this host".to_owned()),
-            Health::Degraded if self.status.is_degraded() => {
-                return Some("calls are allowed, retries are not".to_owned());
-            }
-            Health::Degraded => return Some("not tripped".to_owned()),
-            Health::Down | Health::Recovering | Health::Overridden | Health::Healthy => {}
-        }
-        let failed = if self.reason_code() == Some("probe_failed") { "last probe failed, " } else { "" };
-        Some(match self.status.recovery? {
-            Recovery::Waiting { ms: 0 } => "the next call is a probe".to_owned(),
-            Recovery::Waiting { .. } if self.status.is_refused_for_its_checks() => {
-                "next probe when a health check passes".to_owned()
-            }
-            Recovery::Waiting { ms } => format!("{failed}next probe in {}", brief(ms)),
-            Recovery::Probing { .. } if self.still_failing().is_some() => match self.still_failing() {
-                // Later probes may have ended without a verdict.
-                Some(ms @ 10_000..) => format!("last failure here {} ago, probing", brief(ms)),
-                _ => "probes are failing".to_owned(),
-            },
-            Recovery::Probing { good, needed } => format!("{good} of {needed} probes succeeded"),
-            Recovery::Ramping { share_ppm: 1_000_000, next_ms } => {
-                format!("all calls allowed, closes in {}", brief(next_ms))
-            }
-            Recovery::Ramping { share_ppm, .. } => format!("{} of calls allowed", percent(Some(share_ppm))),
-        })
+    }
+
+    /// Who has overridden the breaker, and when.
+    #[must_use]
+    pub fn overridden(&self) -> Option<String> {
+        let by = user(self.passwd, self.status.operator.as_ref()?.uid);
+        Some(format!("overridden by {by} {} ago", brief(self.status.since_ms)))
+    }
+
+    /// When the override ends.
+    #[must_use]
+    pub fn expiry(&self) -> Option<String> {
+        let ends_in_ms = self.status.operator.as_ref()?.ends_in_ms;
+        Some(ends_in_ms.map_or("no expiry".to_owned(), |ms| format!("expires in {}", brief(ms))))
+    }
+
+    /// For how long the breakers of other hosts have been open at least, if this host has no calls to judge by.
+    #[must_use]
+    pub fn open_elsewhere_ms(&self) -> Option<u64> {
+        let is_idle = self.status.window.total == 0 && self.verdict().unwrap_or_default() == Verdict::Healthy;
+        self.open_peers().map(|peer| peer.since_ms).max().filter(|_| is_idle && self.status.state == State::Closed)
+    }
+
+    /// Whether the policy calls for rejections. The progress then says how far they are enforced.
+    #[must_use]
+    pub fn is_restricting(&self) -> bool {
+        matches!(self.status.state, State::Open | State::HalfOpen | State::Ramping) || self.is_limited()
     }
 
     /// Describes shadow mode or partial enforcement; `None` if the policy is fully enforced.
@@ -152,13 +114,9 @@ impl<'a> Summary<'a> {
         self.status.reason.as_ref().map(|reason| reason.code.as_str())
     }
 
-    /// Why calls are limited without a trip, if they are.
-    pub(super) fn limit(&self) -> Option<&'static str> {
-        match self.reason_code()? {
-            "calls_overdue" => Some("overdue calls"),
-            "overloaded" => Some("overload"),
-            _ => None,
-        }
+    /// Whether calls are limited without a trip.
+    pub(super) fn is_limited(&self) -> bool {
+        self.is_overdue() || self.reason_code() == Some("overloaded")
     }
 
     pub(super) fn is_overdue(&self) -> bool {
@@ -170,26 +128,6 @@ impl<'a> Summary<'a> {
         self.status.cluster.as_ref()?.opening.as_ref().filter(|opening| opening.phase != Phase::Closed)
     }
 
-    /// For how long the service has had its health. Of other hosts, only the time in their current state is known.
-    pub(super) fn lasted_ms(&self) -> u64 {
-        let since_ms = self.status.since_ms;
-        match self.health() {
-            Health::Down | Health::Recovering => self.incident_ms.unwrap_or(0).max(since_ms),
-            Health::Degraded => self.degraded_ms().unwrap_or(0),
-            Health::DownElsewhere => self.open_peers().map(|peer| peer.since_ms).max().unwrap_or(0),
-            Health::Overridden | Health::Healthy => since_ms,
-        }
-    }
-
-    /// A breaker may have been closed for much longer than its calls have been failing.
-    fn degraded_ms(&self) -> Option<u64> {
-        if self.limit().is_some() {
-            // An overload begins with a transition, but overdue calls do not.
-            return (!self.is_overdue()).then_some(self.status.since_ms);
-        }
-        self.incident_ms.or_else(|| Some(self.details?.first_failure.as_ref()?.ago_ms))
-    }
-
     /// The age of the last failure, if it came during the probes and none has succeeded since.
     pub(super) fn still_failing(&self) -> Option<u64> {
         let last_ms = self.last_failure()?.last_ms;
@@ -197,13 +135,7 @@ impl<'a> Summary<'a> {
         (is_probing && last_ms < self.status.since_ms.min(RECENT_MS)).then_some(last_ms)
     }
 
-    /// The cause of a limit, or the kind of this host's last failure if it belongs to the current outage.
-    fn cause(&self) -> Option<String> {
-        let is_current = |last: &&KindCount| last.last_ms <= self.lasted_ms().saturating_add(RECENT_MS);
-        self.limit().map(str::to_owned).or_else(|| self.last_failure().filter(is_current).map(|last| kind(&last.kind)))
-    }
-
-    fn last_failure(&self) -> Option<&'a KindCount> {
+    pub(super) fn last_failure(&self) -> Option<&'a KindCount> {
         self.details?.failures.iter().filter(|kind| kind.counts).min_by_key(|kind| kind.last_ms)
     }
 
@@ -252,8 +184,5 @@ pub fn kind(kind: &str) -> String {
     status.map_or_else(|| kind.to_owned(), |status| format!("HTTP {status}"))
 }
 
-/// The failure rate from which a closed service is shown as degraded. Chosen by feel: nobody calls a tenth healthy.
-const DEGRADED_PPM: u32 = 100_000;
-
 /// How old a failure may be and still describe the present: the longest span of the cluster's judgement.
-const RECENT_MS: u64 = 65_536;
+pub(super) const RECENT_MS: u64 = 65_536;

@@ -3,10 +3,11 @@
 use std::time::SystemTime;
 
 use super::{Queries, Selection, Source, empty_if_too_old};
-use crate::display::documents::{ExplainedDocument, StatusDocument, details_of};
+use crate::display::documents::{ExplainedDocument, StatusDocument, details_of, verdict_of};
+use crate::display::legacy;
 use crate::display::summary::{Summary, drill_of};
 use crate::error::AskError;
-use crate::views::ServiceView;
+use crate::views::{HostVerdict, ServiceView};
 use crate::wire::{
     DetailsPage, DrillReport, DrillState, Incident, Mesh, PeerDigest, Reason, RecordedEvent, Rejection,
     ServiceBaseline, ServiceLatency, ServiceStatus, State, StatusPage, Verdict, WithPeers,
@@ -27,7 +28,9 @@ pub struct FullStatus {
     pub baselines: Vec<ServiceBaseline>,
     /// The running drills.
     pub drills: Vec<DrillReport>,
-    /// The ongoing incidents of this host.
+    /// This host's verdicts; `None` if the agent is too old to give them.
+    pub verdicts: Option<Vec<HostVerdict>>,
+    /// The ongoing incidents of such an agent.
     pub incidents: Vec<Incident>,
     /// For a single service, the rejection that a call would get now.
     pub refusal: Option<Rejection>,
@@ -38,11 +41,10 @@ pub struct FullStatus {
 pub struct Explanation {
     /// Its status.
     pub status: FullStatus,
-    /// The explanation for people.
-    pub sentences: Vec<String>,
     hosts: Vec<PeerDigest>,
     events: Vec<RecordedEvent>,
-    cluster: Option<ServiceView>,
+    /// What all hosts know, if the caller has fetched that.
+    pub cluster: Option<ServiceView>,
 }
 
 impl<S: Source> Queries<S> {
@@ -63,14 +65,12 @@ impl<S: Source> Queries<S> {
         Ok(FullStatus { refusal, ..self.complete(page, Selection::One(service)).await? })
     }
 
-    /// Explains the state of one service. `passwd` names its operators.
-    pub async fn explanation(&self, service: &str, passwd: &str) -> Result<Explanation, AskError> {
+    /// Explains the state of one service.
+    pub async fn explanation(&self, service: &str) -> Result<Explanation, AskError> {
         let status = self.full_status_of(service, WithPeers::Yes).await?;
         let events = empty_if_too_old(self.events(Some(service), None).await)?.events;
         let hosts = empty_if_too_old(self.hosts(service).await)?;
-        let explained = |found| status.summary(found, passwd).explain(status.refusal.as_ref(), &events);
-        let sentences = status.page.services.first().map(explained).unwrap_or_default();
-        Ok(Explanation { status, sentences, hosts, events, cluster: None })
+        Ok(Explanation { status, hosts, events, cluster: None })
     }
 
     /// The agent's notices after a command. The command has taken effect, so a failure to fetch them is no error. It
@@ -85,9 +85,11 @@ impl<S: Source> Queries<S> {
     async fn complete(&self, page: StatusPage, which: Selection<'_>) -> Result<FullStatus, AskError> {
         let mut drills = empty_if_too_old(self.drills().await)?;
         drills.retain(|drill| matches!(drill.state, DrillState::Failing | DrillState::Recovering));
+        let verdicts = self.0.verdicts(which.service().as_deref()).await?;
         Ok(FullStatus {
             drills,
-            incidents: self.ongoing_incidents(&page, which).await?,
+            incidents: if verdicts.is_none() { self.ongoing_incidents(&page, which).await? } else { Vec::new() },
+            verdicts,
             page,
             details: empty_if_too_old(self.details(which).await)?,
             mesh: empty_if_too_old(self.mesh(which.service().as_deref()).await)?,
@@ -111,14 +113,14 @@ impl FullStatus {
     /// Summarizes one of its services. `passwd` names the operators.
     #[must_use]
     pub fn summary<'a>(&'a self, status: &'a ServiceStatus, passwd: &'a str) -> Summary<'a> {
+        let (details, drill) = (details_of(&self.details, &status.service), drill_of(&self.drills, &status.service));
+        let summary = Summary { status, details, health: None, drill, passwd };
         let incident = self.incidents.iter().find(|incident| incident.service == status.service);
-        Summary {
-            status,
-            details: details_of(&self.details, &status.service),
-            incident_ms: incident.map(|incident| incident.ago_ms),
-            drill: drill_of(&self.drills, &status.service),
-            passwd,
-        }
+        let health = match &self.verdicts {
+            Some(verdicts) => verdict_of(verdicts, &status.service).cloned(),
+            None => legacy::judge(&summary, incident.map(|incident| incident.ago_ms)),
+        };
+        Summary { health, ..summary }
     }
 
     /// The JSON form.
@@ -129,22 +131,16 @@ impl FullStatus {
             .with_latency(&self.latency)
             .with_baselines(&self.baselines)
             .with_drills(&self.drills)
+            .with_verdicts(self.verdicts.as_deref().unwrap_or_default())
     }
 }
 
 impl Explanation {
-    /// Puts what the whole cluster knows first. It replaces this host's own verdict, which may have another start.
+    /// The explanation for people. `passwd` names the operators.
     #[must_use]
-    pub fn with_cluster(mut self, view: ServiceView) -> Self {
-        let ServiceView { summary, coverage, .. } = &view;
-        if coverage.hosts > 1 && (summary.hosts > 0 || coverage.answered < coverage.hosts) {
-            let estimates = self.status.page.services.iter().flat_map(|own| self.status.summary(own, "").estimates());
-            let estimates: Vec<String> = estimates.filter(|_| summary.hosts > 0).collect();
-            self.sentences.retain(|sentence| !estimates.contains(sentence));
-            let scope = format!("This covers {}. On this host, {}:", coverage.describe(), coverage.node);
-            self.sentences.splice(0..0, summary.sentences().into_iter().chain([scope]));
-        }
-        Self { cluster: Some(view), ..self }
+    pub fn sentences(&self, passwd: &str) -> Vec<String> {
+        let Some(service) = self.status.page.services.first() else { return Vec::new() };
+        self.status.summary(service, passwd).explain(self.status.refusal.as_ref(), &self.events, self.cluster.as_ref())
     }
 
     /// Whether any host calls the service, or has trouble with it.
@@ -155,8 +151,8 @@ impl Explanation {
 
     /// The JSON form; `None` if the agent has no status of the service. `now` is the wall-clock time.
     #[must_use]
-    pub fn document(&self, now: SystemTime) -> Option<ExplainedDocument<'_>> {
-        let document = ExplainedDocument::new(self.status.document(), &self.sentences, &self.hosts, &self.events, now)?;
+    pub fn document<'a>(&'a self, sentences: &'a [String], now: SystemTime) -> Option<ExplainedDocument<'a>> {
+        let document = ExplainedDocument::new(self.status.document(), sentences, &self.hosts, &self.events, now)?;
         Some(document.with_summary(self.cluster.as_ref().map(|view| &view.summary)))
     }
 }

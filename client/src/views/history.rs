@@ -1,9 +1,25 @@
 //! The view of the past: figures over a period, the effect of enforcement and of shadow mode, and incidents.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::Coverage;
-use crate::wire::{Figures, IncidentReport, STRETCHES, Stretch};
+use crate::wire::{Cost, Figures, IncidentReport, IncidentsPage, STRETCHES, Stretch};
+
+/// Selects a history.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HistoryQuery {
+    /// Only this service and its instances.
+    pub service: Option<String>,
+    /// The length of the period, in milliseconds.
+    pub since_ms: u64,
+    /// Whether to cover all hosts instead of this one.
+    pub cluster: bool,
+    /// Whether to add the totals of each service with an incident.
+    pub itemize: bool,
+}
 
 /// The history of one service, or of all.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -19,9 +35,25 @@ pub struct HistoryView {
     pub services: Vec<ServiceImpact>,
     /// The latest incidents, newest first.
     pub incidents: Vec<IncidentSummary>,
+    /// The figures of the last hour, day, week and five weeks, whatever the period.
+    #[serde(default)]
+    pub stretches: Vec<Stretch>,
+    /// The totals of each service with an incident, if they were requested.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub itemized: Vec<ServiceTotals>,
 }
 
-/// One step of a period.
+/// One service and its instances over the period.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
+pub struct ServiceTotals {
+    /// Its name.
+    pub service: String,
+    /// The sum of its steps.
+    pub totals: Step,
+}
+
+/// One step of a period, or the sum of several.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct Step {
@@ -29,9 +61,25 @@ pub struct Step {
     pub figures: Figures,
     /// What breakers changed in it, or would have.
     pub impact: Impact,
+    /// The rejected calls that `spared_ppm` covers: those of an open breaker or a confirmed hang. What the others
+    /// would have done is unknown. Earlier releases did not count this.
+    #[serde(default)]
+    pub estimated: u64,
+}
+
+/// How many rejected calls would have failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Avoided {
+    /// The estimate covers at least nine tenths of the rejections.
+    About(u64),
+    /// It covers fewer.
+    AtLeast(u64),
+    /// Nothing indicates what the rejected calls would have done.
+    Unknown,
 }
 
 /// What rejecting calls saved, and what it would have saved and cost in shadow mode.
+// Peers exchange this by position, so it cannot grow.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct Impact {
@@ -68,6 +116,9 @@ pub struct IncidentSummary {
     pub cause: Option<String>,
     /// Whether an override began it.
     pub is_override: bool,
+    /// Whether the service was overloaded or throttled calls. Shadow mode then cannot show the effect of enforcing.
+    #[serde(default)]
+    pub is_overload: bool,
     /// Calls that were made, and that a fully enforced policy would have rejected.
     pub would_reject: u64,
 }
@@ -96,6 +147,13 @@ impl Period {
         stretch.lasting_ms == self.step_ms && stretch.ago < self.steps
     }
 
+    /// Adds up the stretches that are its steps.
+    #[must_use]
+    pub fn total(self, stretches: impl IntoIterator<Item = Stretch>) -> Figures {
+        let steps = stretches.into_iter().filter(|stretch| self.contains(stretch));
+        steps.fold(Figures::default(), |sum, stretch| sum.and(stretch.figures))
+    }
+
     /// When its first step began. Both times are in milliseconds since 1970.
     #[must_use]
     pub fn start_ms(self, now_ms: u64) -> u64 {
@@ -117,20 +175,88 @@ impl Impact {
     }
 }
 
-impl HistoryView {
-    /// Finds the incident that `report` describes, which another query has returned at about the same time.
+impl Step {
+    /// Returns the sum of both.
     #[must_use]
-    pub fn find(&self, report: &IncidentReport) -> Option<&IncidentSummary> {
-        let apart = |summary: &IncidentSummary| summary.report.incident.ago_ms.abs_diff(report.incident.ago_ms);
-        let of_service = self.incidents.iter().filter(|of| of.report.incident.service == report.incident.service);
-        // An incident has the same duration in both, unless a host is missing from one.
-        let unlike = |summary: &IncidentSummary| summary.report.incident.lasted_ms != report.incident.lasted_ms;
-        of_service.filter(|summary| apart(summary) <= APART_MAX_MS).min_by_key(|of| (unlike(of), apart(of)))
+    pub fn and(self, other: Self) -> Self {
+        let estimated = self.estimated.saturating_add(other.estimated);
+        Self { figures: self.figures.and(other.figures), impact: self.impact.and(other.impact), estimated }
+    }
+
+    /// The rejected calls without an estimate. In the figures of earlier releases, only the avoided ones have one.
+    #[must_use]
+    pub fn unestimated(&self) -> u64 {
+        self.figures.refused.saturating_sub(self.estimated.max(self.figures.spared_ppm / 1_000_000))
+    }
+
+    /// The failed calls that its rejections avoided.
+    #[must_use]
+    pub fn avoided(&self) -> Avoided {
+        match self.figures.spared_ppm / 1_000_000 {
+            calls if self.unestimated() <= self.figures.refused / 10 => Avoided::About(calls),
+            0 => Avoided::Unknown,
+            calls => Avoided::AtLeast(calls),
+        }
     }
 }
 
-/// The most time between two queries of one command.
-const APART_MAX_MS: u64 = 5_000;
+impl Avoided {
+    /// For figures without a count of the estimated calls. A dead service has at least half of them as avoided.
+    #[must_use]
+    pub fn of(Cost { refused, spared_ppm, .. }: Cost) -> Self {
+        let figures = Figures { refused, spared_ppm, ..Figures::default() };
+        Step { figures, estimated: spared_ppm / 500_000, ..Step::default() }.avoided()
+    }
+}
+
+impl ServiceTotals {
+    /// Earlier releases list the impact of a service and of each instance separately.
+    #[must_use]
+    pub fn of_earlier_release(service: &str, figures: Figures, impacts: &[ServiceImpact]) -> Self {
+        let parts = impacts.iter().filter(|part| is_within(&part.service, service));
+        let impact = parts.fold(Impact::default(), |sum, part| sum.and(part.impact));
+        Self { service: service.to_owned(), totals: Step { figures, impact, estimated: 0 } }
+    }
+}
+
+impl HistoryQuery {
+    /// Selects the stretches and the incidents, which do not depend on a period.
+    #[must_use]
+    pub fn new(service: Option<&str>, cluster: bool) -> Self {
+        Self { service: service.map(str::to_owned), cluster, ..Self::default() }
+    }
+}
+
+impl HistoryView {
+    /// The services of its incidents, in order of name.
+    #[must_use]
+    pub fn services_with_incidents(&self) -> Vec<String> {
+        let names: BTreeSet<_> = self.incidents.iter().map(|summary| &summary.report.incident.service).collect();
+        names.into_iter().cloned().collect()
+    }
+
+    /// Whether a service, or any, was overloaded in shadow mode during the period.
+    #[must_use]
+    pub fn has_shadow_overload(&self, service: Option<&str>) -> bool {
+        let period_ms = self.step_ms.saturating_mul(self.steps.len() as u64);
+        let overloads = self.incidents.iter().filter(|summary| summary.is_overload && summary.would_reject > 0);
+        overloads.map(|summary| &summary.report.incident).any(|incident| {
+            service.is_none_or(|service| is_within(service, &incident.service))
+                && incident.lasted_ms.is_none_or(|lasted_ms| incident.ago_ms.saturating_sub(lasted_ms) < period_ms)
+        })
+    }
+
+    /// Its incidents as the binary protocol has them.
+    #[must_use]
+    pub fn incidents_page(&self) -> IncidentsPage {
+        let incidents = self.incidents.iter().map(|summary| summary.report.clone()).collect();
+        IncidentsPage { hosts: self.coverage.hosts, answered: self.coverage.answered, incidents }
+    }
+}
+
+fn is_within(name: &str, service: &str) -> bool {
+    name.strip_prefix(service).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
 
 #[cfg(test)]
 mod tests {

@@ -25,7 +25,7 @@ pub struct ServicesView {
     pub services: Vec<ServiceSummary>,
 }
 
-/// The condition of a service in the whole cluster.
+/// The condition of a service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema), schemars(rename = "ClusterVerdict"))]
 #[serde(rename_all = "snake_case")]
@@ -85,6 +85,28 @@ pub struct ServiceSummary {
     pub rates: Rates,
     /// Its traffic over time.
     pub traffic: Traffic,
+}
+
+/// A service's condition by the calls of this host alone.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
+pub struct HostVerdict {
+    /// The service's name.
+    pub service: String,
+    /// Its condition.
+    pub verdict: Verdict,
+    /// The milliseconds since that began. For a healthy service, since the end of a recent incident.
+    pub lasted_ms: Option<u64>,
+    /// The cause, such as `HTTP 503`.
+    pub cause: Option<String>,
+    /// Whether it is getting better, such as `45% of calls allowed`.
+    pub progress: Option<String>,
+}
+
+impl From<ServiceSummary> for HostVerdict {
+    fn from(ServiceSummary { service, verdict, lasted_ms, cause, progress, .. }: ServiceSummary) -> Self {
+        Self { service, verdict, lasted_ms, cause, progress }
+    }
 }
 
 /// Calls per second, averaged over the last 5 to 10 seconds.
@@ -302,7 +324,9 @@ impl ServiceSummary {
         let (verdict, lasted) = (self.verdict.as_str(), brief(lasted_ms));
         let headline = match self.verdict {
             Verdict::Healthy => format!("{service}: healthy for {lasted}, since {since}."),
-            Verdict::Recovering => format!("{service}: recovering; tripped {at_least}{lasted} ago, at {since}."),
+            Verdict::Recovering => {
+                format!("{service}: recovering; the incident began {at_least}{lasted} ago, at {since}.")
+            }
             _ => format!("{service}: {verdict} for {at_least}{lasted}, since {since}."),
         };
         let hosts = (*affected > 0).then(|| {

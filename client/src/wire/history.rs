@@ -42,7 +42,8 @@ pub struct Figures {
     pub failed: u64,
     /// Calls that were rejected.
     pub refused: u64,
-    /// The estimated number of rejected calls that would have failed, in millionths of a call.
+    /// The estimated number of rejected calls that would have failed, in millionths of a call. Rejections during an
+    /// overload, a ramp or an override have no estimate, and add nothing.
     pub spared_ppm: u64,
     /// Calls with a known duration.
     pub timed: u64,
@@ -60,24 +61,23 @@ pub struct Figures {
     pub answered: u64,
 }
 
-/// A period in which a service's calls were rejected, or would have been in shadow mode.
+/// A period in which a service's calls failed, hung, were slow or were rejected, whether or not a breaker tripped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "_schema", derive(schemars::JsonSchema), schemars(rename = "IncidentPeriod"))]
 pub struct Incident {
     /// The name of the service.
     pub service: String,
-    /// Milliseconds since the breaker opened.
+    /// Milliseconds since it began: since its first failed call, if it had one.
     pub ago_ms: u64,
     /// The host on which the first call failed, if known.
     pub noticed_by: Option<String>,
-    /// Milliseconds from that failure until the breaker opened.
+    /// Milliseconds from its start until a breaker tripped; `null` if failed calls did not trip one.
     pub noticed_ms: Option<u64>,
-    /// Milliseconds from when the breaker opened until it closed, or an operator intervened; `null` while the incident
-    /// is ongoing.
+    /// Milliseconds from its start until its end; `null` while it is ongoing.
     pub lasted_ms: Option<u64>,
     /// Whether the incident ended without an operator's action.
     pub recovered: bool,
-    /// The number of hosts on which the breaker opened.
+    /// The number of hosts that it affected.
     pub hosts: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Times in which calls were refused, with what began them and what they cost. Since version 11 of the protocol.
+//! Incidents, with what began them and what they cost. Since version 11 of the protocol.
 
 use serde::{Deserialize, Serialize};
 
@@ -28,7 +28,7 @@ pub struct IncidentReport {
     pub cost: Cost,
 }
 
-/// The cost of an incident, summed over the hosts that rejected calls.
+/// The cost of an incident, summed over the hosts that it affected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct Cost {
@@ -36,7 +36,8 @@ pub struct Cost {
     pub failed: u64,
     /// Calls that were rejected.
     pub refused: u64,
-    /// The estimated number of rejected calls that would have failed, in millionths of a call.
+    /// The estimated number of rejected calls that would have failed, in millionths of a call. Rejections during an
+    /// overload, a ramp or an override have no estimate, and add nothing.
     pub spared_ppm: u64,
 }
 

@@ -63,5 +63,5 @@ fn the_history_of_a_cluster_is_the_sum_of_its_hosts_also_after_a_restart() {
     last.start_again();
     wait_for("the sum to be whole again", || (week(&cluster.agents[0], &["fine"]).0["calls"] == 7).then_some(()));
     let told = cluster.agents[0].ctl(&["history", "pay"]).well().out;
-    assert!(told.contains("after the first failure on a; recovered after"), "{told}");
+    assert!(told.contains("after it began on a; recovered after"), "{told}");
 }

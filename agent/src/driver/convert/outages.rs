@@ -36,11 +36,11 @@ pub(crate) fn noted(now: MonoTime, service: &ServiceName, incident: Incident) ->
         hosts: 1,
     };
     let report = IncidentReport { incident, first_cause, cost: wire::Cost { failed, refused, spared_ppm } };
-    NotedIncident { report, note: IncidentNote { origin: trigger.map(origin), unenforced } }
+    NotedIncident { report, note: IncidentNote { origin: trigger.map(origin), unenforced }, undetected_ms: 0 }
 }
 
 /// Reads a report that was saved `away` before the agent's start.
-pub(crate) fn restored(NotedIncident { report, note }: NotedIncident, away: Duration) -> Incident {
+pub(crate) fn restored(NotedIncident { report, note, .. }: NotedIncident, away: Duration) -> Incident {
     let IncidentReport { incident, first_cause, cost: wire::Cost { failed, refused, spared_ppm } } = report;
     Incident {
         at: Moment::before(MonoTime::START, away + Duration::from_millis(incident.ago_ms)),

@@ -1,6 +1,6 @@
 //! What operators see while calls are limited without a trip.
 
-use breaker_client::summary::{Health, Summary};
+use breaker_client::explain::explain;
 
 use super::*;
 use crate::core::outage::IncidentsOf;
@@ -36,8 +36,8 @@ fn a_service_is_degraded_while_overdue_calls_limit_it() {
         stand.pass(STEP);
     }
     let (status, metrics) = (stand.service(&mut client, S), measures(&stand));
-    let text = Summary::of(&status).explain(None, &[]).join(" ");
-    assert!(text.starts_with("payments: degraded (overdue calls). Calls to payments are limited"), "{text}");
+    let text = explain(&status, None, None, &[]).join(" ");
+    assert!(text.starts_with("payments: degraded. Calls to payments are limited"), "{text}");
     assert_eq!((status.state, metrics.limit), (State::Closed, Some("calls_overdue")));
     assert!(metrics.overdue.abs_diff(permits.len() as u64) <= 1);
     assert_eq!(stand.reported().trouble.unwrap().condition, Condition::Hanging(metrics.overdue));
@@ -46,7 +46,7 @@ fn a_service_is_degraded_while_overdue_calls_limit_it() {
         stand.report(&mut client, permit, CallReport::success());
     }
     stand.pass(3 * SECOND);
-    assert_eq!(Summary::of(&stand.service(&mut client, S)).health(), Health::Healthy);
+    assert_eq!(stand.service(&mut client, S).reason, None);
     assert_eq!((measures(&stand).limit, measures(&stand).overdue), (None, 0));
 }
 
@@ -55,8 +55,8 @@ fn an_overload_is_neither_a_trip_nor_a_recovery() {
     let (mut stand, mut client) = with_baseline();
     (0..200).for_each(|call| answer(&mut stand, &mut client, STEP * call / 2));
     let status = stand.service(&mut client, S);
-    let text = Summary::of(&status).explain(None, &[]).join(" ");
-    assert!(text.contains("(overload)") && !text.contains("trip") && !text.contains("recover"), "{text}");
+    let text = explain(&status, None, None, &[]).join(" ");
+    assert!(text.contains("overload") && !text.contains("trip") && !text.contains("recover"), "{text}");
     assert_eq!((status.state, measures(&stand).limit), (State::Ramping, Some("overloaded")));
     let trouble = stand.reported().trouble.unwrap();
     assert_eq!((&trouble.condition, trouble.trigger()), (&Condition::Slow, None));

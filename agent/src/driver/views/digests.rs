@@ -61,6 +61,7 @@ fn report(clock: ReportClock, made: Moment, digest: &FailureDigest) -> ServiceRe
         last_failure_ms: None,
         idle_ms: if digest.flags.wanted { 0 } else { millis(in_state) },
         unenforced: 0,
+        undetected_ms: 0,
     };
     ServiceReport {
         service: digest.service.to_string(),

@@ -21,9 +21,9 @@ impl Driver {
         let page = match scope {
             Scope::Services => self.services_page(clock, cursor),
             Scope::Service(service) => self.service_page(clock, service),
-            Scope::History { service, period } => {
+            Scope::History { service, period, itemized } => {
                 let service = service.as_deref().map(ServiceName::from_peer).transpose().ok();
-                let history = service.map(|service| self.history_report(now, service.as_ref(), *period));
+                let history = service.map(|service| self.history_report(now, service.as_ref(), *period, itemized));
                 ReportPage { history, ..ReportPage::default() }
             }
         };

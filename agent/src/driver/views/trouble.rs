@@ -45,6 +45,7 @@ impl Driver {
             last_failure_ms: last_failure.map(|last| millis(now.since(last))),
             idle_ms: millis(now.since(last_attempt.max(view.breaker.tripped_at()))),
             unenforced: incident.map_or(0, |incident| incident.unenforced),
+            undetected_ms: 0,
         })
     }
 
@@ -54,7 +55,12 @@ impl Driver {
         let began = clock.stamp(incident.at);
         let ended = clock.ago(began.ago_ms.saturating_sub(millis(incident.lasted?)));
         let origin = || incident.trigger.clone().map(outages::origin);
-        (ended.ago_ms < RECOVERED_FOR_MS).then(|| Recovered { began_ms: began.unix_ms, ended, origin: origin() })
+        (ended.ago_ms < RECOVERED_FOR_MS).then(|| Recovered {
+            began_ms: began.unix_ms,
+            ended,
+            origin: origin(),
+            undetected_ms: 0,
+        })
     }
 
     fn ongoing_incident(&self, view: &Service) -> Option<&Incident> {

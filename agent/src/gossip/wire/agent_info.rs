@@ -13,7 +13,8 @@ use crate::core::members::AgentInfo;
 pub(crate) struct WireAgent {
     full_name: Option<String>,
     overrides: u64,
-    /// Bit 0: drills are allowed; bit 1: the last save failed; bit 2: it is a gateway. Other bits are ignored.
+    /// Bit 0: drills are allowed; bit 1: the last save failed; bit 2: it is a gateway; bit 3: it reads tagged reports.
+    /// Other bits are ignored.
     flags: u8,
     clock_skew_s: i64,
 }
@@ -23,7 +24,10 @@ impl WireAgent {
         Self {
             full_name: info.full_name.as_deref().map(str::to_owned),
             overrides: info.overrides,
-            flags: u8::from(info.allows_drills) | u8::from(info.is_unsaved) << 1 | u8::from(info.is_gateway) << 2,
+            flags: u8::from(info.allows_drills)
+                | u8::from(info.is_unsaved) << 1
+                | u8::from(info.is_gateway) << 2
+                | u8::from(info.reads_tagged_reports) << 3,
             clock_skew_s: info.clock_skew_s,
         }
     }
@@ -40,6 +44,7 @@ impl WireAgent {
             allows_drills,
             is_unsaved,
             is_gateway,
+            reads_tagged_reports: flags & 8 != 0,
             clock_skew_s,
         })
     }

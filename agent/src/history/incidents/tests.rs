@@ -4,6 +4,12 @@ use breaker_client::wire::{Cost, Incident, IncidentReport};
 
 use super::*;
 
+fn merge_overlapping(hosts: Vec<Vec<IncidentReport>>) -> Vec<IncidentReport> {
+    let bare = |report| NotedIncident { report, note: IncidentNote::default(), undetected_ms: 0 };
+    let merged = merge_noted(hosts.into_iter().map(|reports| reports.into_iter().map(bare).collect()));
+    merged.into_iter().map(|(report, _)| report).collect()
+}
+
 /// A host's report of an outage that began `ago_ms` ago.
 fn report(ago_ms: u64, by: &str, noticed_ms: u64, lasted_ms: Option<u64>) -> IncidentReport {
     let incident = Incident {

@@ -19,6 +19,8 @@ pub(super) async fn serve<S: Stream>(mut stream: S, views: &Views) {
     let answer = match serde_json::from_slice(&request) {
         Ok(ViewRequest::Services { limit }) => line(views, views.services(String::new(), limit).await).await,
         Ok(ViewRequest::Service { service }) => line(views, views.service(&service).await).await,
+        Ok(ViewRequest::Verdicts { service }) => line(views, views.verdicts(service.as_deref()).await).await,
+        Ok(ViewRequest::FullHistory(query)) => line(views, views.full_history(&query).await).await,
         Ok(ViewRequest::History { service, since_ms, cluster }) => {
             line(views, views.history(service.as_deref(), since_ms, cluster).await).await
         }

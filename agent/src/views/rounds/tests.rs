@@ -10,7 +10,7 @@ use tokio::time::interval;
 
 use super::*;
 use crate::core::name::HostId;
-use crate::history::host_report::{Cursor, HostFacts, ReportPage};
+use crate::history::host_report::{Cursor, HostFacts, ReportFormat, ReportPage, ReportPeer};
 use crate::mail::{Mail, RosterHost, ViewMail};
 
 #[derive(Default)]
@@ -25,7 +25,7 @@ fn roster(peers: u16) -> Roster {
         node: format!("h{port}"),
         zone: None,
         presence: Presence::Live,
-        address: Some(SocketAddr::from(([127, 0, 0, 1], port))),
+        address: Some(ReportPeer { address: SocketAddr::from(([127, 0, 0, 1], port)), format: ReportFormat::Tagged }),
     };
     Roster { hosts: (1..=peers).map(peer).collect(), unix_ms: 0 }
 }

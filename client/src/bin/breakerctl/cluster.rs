@@ -38,7 +38,7 @@ pub(crate) fn all(view: &ServicesView, screen: Screen, lines: usize) -> String {
     text.extend(notices.iter().map(|notice| screen.inked(notice, Ink::Warning)));
     text += &super::pools::lines(pools, "All breakers are", screen);
     if services.is_empty() {
-        return text + &screen.sentence("No service has been called yet.");
+        return text + &screen.sentence(&format!("No service has been called yet on {}.", coverage.describe()));
     }
     let (header, rows) = table("SERVICE", services).render_parts(screen);
     text += &header;
@@ -93,17 +93,11 @@ fn table(title: &'static str, services: &[ServiceSummary]) -> Table {
     let names = [Column::left(title, 12), Column::whole("STATUS"), Column::whole("SINCE"), Column::right("HOSTS")];
     let mut table = Table::new(names.into_iter().chain(RATES.map(Column::right)).collect(), "WHY");
     for service in services {
-        let ink = match service.verdict {
-            Verdict::Down => Ink::Bad,
-            Verdict::Degraded | Verdict::Recovering => Ink::Warning,
-            Verdict::Overridden => Ink::Special,
-            Verdict::Healthy => Ink::Good,
-        };
         let hosts = match service.affected {
             0 => service.hosts.to_string(),
             affected => format!("{affected}/{}", service.hosts),
         };
-        let verdict = Cell::inked(service.verdict.as_str(), ink);
+        let verdict = Cell::of_verdict(service.verdict);
         let cells = [service.service.as_str().into(), verdict, since(service).into(), hosts.into()];
         table.push(
             cells
@@ -142,7 +136,7 @@ fn why(service: &ServiceSummary) -> String {
     let at_least = if service.is_since_estimated { "at least " } else { "" };
     let cause = service.cause.as_ref().zip(service.lasted_ms).map(|(cause, ms)| match service.verdict {
         Verdict::Down | Verdict::Degraded => format!("{cause} for {at_least}{}", brief(ms)),
-        Verdict::Recovering => format!("tripped {at_least}{} ago ({cause})", brief(ms)),
+        Verdict::Recovering => format!("began {at_least}{} ago ({cause})", brief(ms)),
         Verdict::Overridden | Verdict::Healthy => cause.clone(),
     });
     cause.into_iter().chain(service.progress.clone()).collect::<Vec<_>>().join("; ")

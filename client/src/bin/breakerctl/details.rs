@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use breaker_client::documents::{baseline_of, details_of, latency_of};
 use breaker_client::queries::FullStatus;
-use breaker_client::summary::{Health, Summary};
+use breaker_client::summary::Summary;
 use breaker_client::wire::{Known, ServiceBaseline, ServiceDetails, ServiceLatency, ServiceStatus, State};
 
 use super::text::{brief, count, state};
@@ -28,7 +28,7 @@ impl StatusView {
     /// The services to list: this host's own, and those that are down on other hosts.
     pub(crate) fn listed(&self) -> impl Iterator<Item = &ServiceStatus> {
         let is_listed =
-            |service: &&ServiceStatus| !is_untracked(service) || Summary::of(service).health() == Health::DownElsewhere;
+            |service: &&ServiceStatus| !is_untracked(service) || self.summary(service).open_elsewhere_ms().is_some();
         self.status.page.services.iter().filter(is_listed)
     }
 

@@ -4,10 +4,10 @@
 //! reported by whom. The sentences answer the first two, with observed and required values side by side. The table
 //! answers the third over the judged span, so its figures add up to the sentence's, except for silent callers.
 
-use breaker_client::summary::{Health, Summary};
+use breaker_client::summary::Summary;
 use breaker_client::wire::{
     DigestFlags, Entry, Evidence, JudgementStatus, OpeningStatus, OpeningStep, PeerDigest, Phase, Rejection, SPANS_MS,
-    Scope, ServiceStatus,
+    Scope, ServiceStatus, State,
 };
 
 use super::screen::{Ink, Screen};
@@ -19,7 +19,8 @@ pub(crate) fn facts(service: &Summary<'_>) -> Vec<(&'static str, String)> {
     let Some(cluster) = &service.status.cluster else { return Vec::new() };
     let opening = cluster.opening.as_ref().map(|opening| ("opening", stay(opening)));
     // The judgement is about a new trip, so it would mislead for a service that is down or overridden.
-    let can_trip = matches!(service.health(), Health::Healthy | Health::Degraded | Health::Recovering);
+    let can_trip =
+        matches!(service.status.state, State::Closed | State::Ramping) && service.open_elsewhere_ms().is_none();
     let judged = Some(&cluster.judged).filter(|judged| can_trip && (judged.trips || judged.calls > 0)).map(|judged| {
         let side = if judged.trips { "above" } else { "below" };
         ("cluster", format!("{side} the trip threshold: {}", judgement(judged)))

@@ -2,10 +2,11 @@
 
 use std::time::SystemTime;
 
+use breaker_client::Client;
 use breaker_client::documents::HistoryDocument;
 use breaker_client::text::visible;
-use breaker_client::wire::{Figures, HistoryPage, Incident, STRETCHES};
-use breaker_client::{Client, Reach};
+use breaker_client::views::{Avoided, HistoryQuery, HistoryView, IncidentSummary, Period};
+use breaker_client::wire::{Cost, Figures, IncidentReport, STRETCHES};
 
 use super::exit::{CliError, Exit};
 use super::output::Output;
@@ -19,21 +20,22 @@ pub(crate) async fn history(
     here: bool,
     output: &Output,
 ) -> Result<Exit, CliError> {
-    let page = client.history(service, if here { Reach::Host } else { Reach::Cluster }).await?;
+    let view = client.history_view(&HistoryQuery::new(service, !here)).await?;
     let now = SystemTime::now();
-    output.answer(|screen| render(service, &page, now, screen), &HistoryDocument::new(&page, now))?;
+    output.answer(|screen| render(service, &view, now, screen), &HistoryDocument::new(&view, now))?;
     Ok(Exit::Ok)
 }
 
-fn render(service: Option<&str>, page: &HistoryPage, now: SystemTime, screen: Screen) -> String {
-    let of = service.map_or("all services".to_owned(), |service| visible(service).into_owned());
-    if page.stretches.is_empty() && page.incidents.is_empty() {
-        return screen.sentence(&format!("No calls recorded for {of} in the last five weeks."));
+/// What an answer covers, as in `all services on 3 of 4 hosts (no answer from web-4)`.
+pub(super) fn scope(service: Option<&str>, view: &HistoryView) -> String {
+    format!("{} on {}", service.map_or("all services".into(), visible), view.coverage.describe())
+}
+
+fn render(service: Option<&str>, view: &HistoryView, now: SystemTime, screen: Screen) -> String {
+    let scope = scope(service, view);
+    if view.stretches.is_empty() && view.incidents.is_empty() {
+        return screen.sentence(&format!("No calls recorded in the last five weeks for {scope}."));
     }
-    let title = match page.hosts {
-        1 => format!("{of}, on this host:"),
-        hosts => format!("{of}, on {} of {hosts} hosts:", page.answered),
-    };
     let columns = vec![
         Column::whole("LAST"),
         Column::right("CALLS"),
@@ -45,12 +47,32 @@ fn render(service: Option<&str>, page: &HistoryPage, now: SystemTime, screen: Sc
         Column::right("RECOVERY"),
     ];
     let mut table = Table::new(columns, "FALLBACKS");
-    for (name, (lasting_ms, _)) in ROWS.into_iter().zip(STRETCHES) {
-        let of_row = page.stretches.iter().filter(|stretch| stretch.lasting_ms == lasting_ms);
-        table.push(row(name, of_row.fold(Figures::default(), |sum, stretch| sum.and(stretch.figures))));
+    let totals = STRETCHES.map(|(step_ms, steps)| Period { step_ms, steps }.total(view.stretches.iter().copied()));
+    ROWS.into_iter().zip(totals).for_each(|(name, figures)| table.push(row(name, figures)));
+    let incidents = view.incidents.iter().map(|summary| incident(summary, now));
+    let lines = avoided_note(totals.into_iter().map(avoided_in)).into_iter().chain(incidents);
+    let lines = lines.map(|line| screen.sentence(&line));
+    [screen.sentence(&format!("{scope}:")), table.render(screen)].into_iter().chain(lines).collect()
+}
+
+fn avoided_in(Figures { failed, refused, spared_ppm, .. }: Figures) -> Avoided {
+    Avoided::of(Cost { failed, refused, spared_ppm })
+}
+
+/// A cell of the column `AVOIDED`.
+pub(super) fn avoided(avoided: Avoided) -> String {
+    match avoided {
+        Avoided::About(calls) => count(calls),
+        Avoided::AtLeast(calls) => format!("{}+", count(calls)),
+        Avoided::Unknown => "unknown".to_owned(),
     }
-    let incidents = page.incidents.iter().map(|known| screen.sentence(&incident(known, now)));
-    [screen.sentence(&title), table.render(screen)].into_iter().chain(incidents).collect()
+}
+
+/// Explains the column `AVOIDED` if one of its cells is not a plain number.
+pub(super) fn avoided_note(mut cells: impl Iterator<Item = Avoided>) -> Option<String> {
+    let note = "AVOIDED is unknown for calls that were rejected during an overload, a quota, a ramp or an override, \
+                and may be for those of an earlier release. + marks a lower bound.";
+    cells.any(|cell| !matches!(cell, Avoided::About(_))).then(|| note.to_owned())
 }
 
 fn row(name: &str, of: Figures) -> Vec<super::table::Cell> {
@@ -62,7 +84,7 @@ fn row(name: &str, of: Figures) -> Vec<super::table::Cell> {
         count(of.calls).into(),
         percent(failed).into(),
         count(of.refused).into(),
-        count(of.spared_ppm / 1_000_000).into(),
+        avoided(avoided_in(of)).into(),
         mean(of.took_us, of.timed).map_or_else(none, brief_us).into(),
         count(of.trips).into(),
         mean(of.recovering_ms, of.recovered).map_or_else(none, brief).into(),
@@ -75,21 +97,34 @@ pub(super) fn answered(answered: u64, tried: u64) -> String {
     if tried == 0 { "-".to_owned() } else { format!("{} of {} answered", count(answered), count(tried)) }
 }
 
-/// When a service was opened, who noticed, and when it was back.
-fn incident(of: &Incident, now: SystemTime) -> String {
-    let noticed = match (&of.noticed_by, of.noticed_ms) {
-        (Some(by), Some(ms)) => format!(" {} after the first failure on {}", brief(ms), visible(by)),
-        _ => String::new(),
-    };
-    let back = match of.lasted_ms {
+fn incident(summary: &IncidentSummary, now: SystemTime) -> String {
+    let incident = &summary.report.incident;
+    let mut story = story(summary);
+    story.push(match incident.lasted_ms {
         None => "ongoing".to_owned(),
-        Some(ms) if of.recovered => format!("recovered after {}", brief(ms)),
+        Some(ms) if summary.is_override => format!("lasted {}", brief(ms)),
+        Some(ms) if incident.recovered => format!("recovered after {}", brief(ms)),
         Some(ms) => format!("ended by an operator after {}", brief(ms)),
+    });
+    let (at, hosts) = (time_ago(now, incident.ago_ms), plural(incident.hosts, "host"));
+    format!("{at}  {} on {hosts}: {}", visible(&incident.service), story.join("; "))
+}
+
+/// An incident's cause, and how it began.
+pub(super) fn story(summary: &IncidentSummary) -> Vec<String> {
+    let IncidentReport { incident, first_cause, .. } = &summary.report;
+    let cause = summary.cause.clone().or_else(|| first_cause.as_ref().map(|cause| format!("caused by {cause}")));
+    let shadow = match summary.would_reject {
+        0 => None,
+        _ if summary.is_overload => Some("would have limited calls".to_owned()),
+        calls => Some(format!("would have rejected {}", plural(calls, "call"))),
     };
-    let hosts = plural(of.hosts, "host");
-    let at = time_ago(now, of.ago_ms);
-    let verb = if noticed.is_empty() { "was restricted" } else { "tripped" };
-    format!("{at}  {} {verb} on {hosts}{noticed}; {back}", visible(&of.service))
+    let began = match (&incident.noticed_by, incident.noticed_ms) {
+        (Some(by), Some(ms)) => Some(format!("tripped {} after it began on {by}", brief(ms))),
+        (Some(by), None) => Some(format!("began on {by}")),
+        (None, ms) => ms.map(|ms| format!("tripped after {}", brief(ms))),
+    };
+    [cause, shadow, began].into_iter().flatten().collect()
 }
 
 /// What the rows of [`STRETCHES`] cover.

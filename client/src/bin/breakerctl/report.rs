@@ -1,8 +1,7 @@
 //! `breakerctl report`: call outcomes, compared with an estimate without breakers.
 //!
-//! Without breakers every refused call would have been made: the spared ones would have failed, and the others
-//! succeeded. Their load on the service is ignored, so the benefit of a prevented overload is understated. Calls in
-//! shadow mode were really made, so their figures are counted, not estimated.
+//! A rejected call has an estimate only if an open breaker or a confirmed hang rejected it. During an overload, the
+//! allowed calls succeed because others are rejected, so they do not show what those would have done.
 
 mod chart;
 mod page;
@@ -11,17 +10,16 @@ mod shadow;
 use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
+use breaker_client::Client;
 use breaker_client::queries::empty_if_too_old;
 use breaker_client::text::visible;
-use breaker_client::views::{HistoryView, INCIDENTS_LISTED, Impact, Period, Step, ViewRequest};
-use breaker_client::wire::{DrillReport, Figures, HistoryPage};
-use breaker_client::{Client, Reach};
-use futures_util::{StreamExt, TryStreamExt, stream};
+use breaker_client::views::{Avoided, HistoryQuery, HistoryView, INCIDENTS_LISTED, Impact, Period, Step};
+use breaker_client::wire::DrillReport;
 use serde::Serialize;
 
 use super::args::{Money, Worth};
 use super::exit::{CliError, Exit};
-use super::history::answered;
+use super::history::{answered, avoided, avoided_note, scope};
 use super::output::Output;
 use super::screen::Screen;
 use super::table::{Cell, Column, Table};
@@ -39,12 +37,15 @@ struct Document {
     /// Drills that were held, and of these those that were passed.
     drills: u64,
     drills_passed: u64,
-    /// All services together first, then those that were refused, the most spared first.
+    /// All services together first, then those with an incident, the most spared first.
     services: Vec<Row>,
     /// What enforcing would have changed: the total first, then each service. Empty without such calls.
     shadow: Vec<ShadowRow>,
     /// Whether more services may have had incidents than `services` lists.
     is_partial: bool,
+    /// The services and hosts that it covers, in words.
+    #[serde(skip)]
+    scope: String,
     /// The period step by step, for the page.
     #[serde(skip)]
     timeline: Timeline,
@@ -69,10 +70,15 @@ struct Row {
     refused: u64,
     /// Of a million calls, those that went well.
     well_ppm: Option<u32>,
-    /// The same without breakers, estimated.
+    /// The same without breakers, estimated. `None` if over a third of the rejections have no estimate. Up to that,
+    /// they count as successes, as those of the ramp after an outage usually would be.
     well_without_ppm: Option<u32>,
     /// Refused calls that would have failed, estimated.
     spared: u64,
+    /// Rejected calls without an estimate, which `spared` does not cover.
+    unestimated: u64,
+    #[serde(skip)]
+    avoided: Avoided,
     /// How long their callers would have waited, if they had taken as long as the outage's failed calls.
     waiting_spared_ms: u64,
     /// Whether that covers at least nine tenths of them. Not every proxy and library times failed calls.
@@ -94,43 +100,16 @@ pub(crate) async fn worth(
     output: &Output,
 ) -> Result<Exit, CliError> {
     let service = service.or(wanted.only.as_deref());
-    let reach = if wanted.here { Reach::Host } else { Reach::Cluster };
-    let all = client.history(service, reach).await?;
-    let mut names: Vec<&str> = all.incidents.iter().map(|incident| incident.service.as_str()).collect();
-    names.sort_unstable();
-    names.dedup();
-    names.retain(|_| service.is_none());
-    // An agent asks the others a few questions at a time.
-    let asked = stream::iter(&names).map(|name| client.history(Some(name), reach)).buffered(AT_ONCE);
-    let pages: Vec<HistoryPage> = asked.try_collect().await?;
     let since_ms = u64::try_from(wanted.since.unwrap_or(WEEK).as_millis()).unwrap_or(u64::MAX);
-    let request = ViewRequest::History { service: service.map(str::to_owned), since_ms, cluster: !wanted.here };
-    let view: Option<HistoryView> = client.view(&request).await?;
-    let (has_impact, view) = (view.is_some(), view.unwrap_or_default());
-    let (period, cost) = (Period::of(since_ms), wanted.cost_per_failed_call);
-    let total = view.steps.iter().fold(Impact::default(), |sum, step| sum.and(step.impact));
-    let row =
-        |(name, page): (&&str, _)| Row::of(Some(name), page, has_impact.then(|| impact_of(&view, name)), period, cost);
-    let mut services: Vec<Row> = names.iter().zip(&pages).map(row).collect();
-    services.sort_by_key(|row| std::cmp::Reverse((row.spared, row.failed)));
-    services.insert(0, Row::of(service, &all, has_impact.then_some(total), period, cost));
+    let query = HistoryQuery { since_ms, itemize: service.is_none(), ..HistoryQuery::new(service, !wanted.here) };
+    let view = client.history_view(&query).await?;
     let drills = empty_if_too_old(client.drills().await)?;
     let is_wanted =
         |drill: &&DrillReport| drill.ago_ms <= since_ms && service.is_none_or(|service| drill.service == service);
     let held: Vec<bool> = drills.iter().filter(is_wanted).filter_map(DrillReport::has_passed).collect();
     let (drills, drills_passed) = (held.len() as u64, held.iter().filter(|passed| **passed).count() as u64);
-    let timeline = Timeline::of(&all, &view, period, SystemTime::now());
-    let document = Document {
-        since: timeline.time(0),
-        hosts: all.hosts,
-        answered: all.answered,
-        drills,
-        drills_passed,
-        services,
-        shadow: shadow::rows(service, total, &view, cost),
-        is_partial: service.is_none() && all.incidents.len() >= INCIDENTS_LISTED,
-        timeline,
-    };
+    let document = Document::of(service, &view, wanted.cost_per_failed_call, SystemTime::now());
+    let document = Document { drills, drills_passed, ..document };
     if let Some(file) = &wanted.page {
         let failed = |error| CliError::new(Exit::Other, format!("cannot write {}: {error}", file.display()));
         std::fs::write(file, page::page(&document)).map_err(failed)?;
@@ -139,30 +118,15 @@ pub(crate) async fn worth(
     Ok(Exit::Ok)
 }
 
-/// The impact on a service and its instances.
-fn impact_of(view: &HistoryView, service: &str) -> Impact {
-    let is_within =
-        |name: &str| name.strip_prefix(service).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-    view.services.iter().filter(|of| is_within(&of.service)).fold(Impact::default(), |sum, of| sum.and(of.impact))
-}
-
 impl Timeline {
-    /// The figures come from `page`, which also covers hosts of earlier releases.
-    fn of(page: &HistoryPage, view: &HistoryView, period: Period, now: SystemTime) -> Self {
-        let step = |ago: u64| {
-            let stretch = page.stretches.iter().find(|stretch| period.contains(stretch) && stretch.ago == ago);
-            let impact = view.steps.iter().rev().nth(ago as usize).map(|step| step.impact);
-            Step {
-                figures: stretch.map(|stretch| stretch.figures).unwrap_or_default(),
-                impact: impact.unwrap_or_default(),
-            }
-        };
+    fn of(view: &HistoryView, now: SystemTime) -> Self {
+        let period = Period { step_ms: view.step_ms.max(1), steps: view.steps.len() as u64 };
         let now_ms = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs() * 1_000;
-        Self {
-            start_ms: period.start_ms(now_ms),
-            step_ms: period.step_ms,
-            steps: (0..period.steps).rev().map(step).collect(),
+        let mut steps = view.steps.clone();
+        if view.has_shadow_overload(None) {
+            steps.iter_mut().for_each(|step| step.impact = Impact::default());
         }
+        Self { start_ms: period.start_ms(now_ms), step_ms: period.step_ms, steps }
     }
 
     /// When a step began, in RFC 3339.
@@ -172,20 +136,8 @@ impl Timeline {
 }
 
 impl Row {
-    /// An agent of an earlier release has no `impact`.
-    fn of(
-        service: Option<&str>,
-        page: &HistoryPage,
-        impact: Option<Impact>,
-        period: Period,
-        cost: Option<Money>,
-    ) -> Self {
-        let stretches = page.stretches.iter().filter(|stretch| period.contains(stretch));
-        let stretches: Vec<Figures> = stretches.map(|stretch| stretch.figures).collect();
-        let sum = stretches.iter().fold(Figures::default(), |sum, figures| sum.and(*figures));
-        // Without the duration of the failed calls, the mean latency of all calls of each step stands in.
-        let at_mean_us = |of: &Figures| (of.took_us / of.timed.max(1)).saturating_mul(of.spared_ppm / 1_000_000);
-        let waiting_us = impact.map_or_else(|| stretches.iter().map(at_mean_us).sum(), |impact| impact.saved_us);
+    fn of(service: Option<&str>, totals: Step, cost: Option<Money>) -> Self {
+        let (Step { figures: sum, impact, .. }, unestimated) = (totals, totals.unestimated());
         let (calls, spared) = (sum.calls + sum.refused, sum.spared_ppm / 1_000_000);
         let well = sum.calls.saturating_sub(sum.failed);
         let share = |of_them: u64| {
@@ -198,10 +150,13 @@ impl Row {
             failed: sum.failed,
             refused: sum.refused,
             well_ppm: share(well),
-            well_without_ppm: share(well + sum.refused.saturating_sub(spared)),
+            well_without_ppm: share(well + sum.refused.saturating_sub(spared))
+                .filter(|_| unestimated <= sum.refused / 3),
+            unestimated,
+            avoided: totals.avoided(),
             spared,
-            waiting_spared_ms: waiting_us / 1_000,
-            is_waiting_complete: impact.is_none_or(|impact| impact.timed_avoided_ppm >= sum.spared_ppm / 10 * 9),
+            waiting_spared_ms: impact.saved_us / 1_000,
+            is_waiting_complete: impact.timed_avoided_ppm >= sum.spared_ppm / 10 * 9,
             cost_spared_millionths: cost.map(|Money(cost)| cost.saturating_mul(spared)),
             trips: sum.trips,
             recovered_in_ms: sum.recovering_ms.checked_div(sum.recovered),
@@ -212,7 +167,7 @@ impl Row {
 
     /// The waiting time saved; `None` if it is unknown.
     fn waiting(&self) -> Option<String> {
-        match (self.is_waiting_complete, self.waiting_spared_ms) {
+        match (self.is_waiting_complete && matches!(self.avoided, Avoided::About(_)), self.waiting_spared_ms) {
             (true, ms) => Some(brief(ms)),
             (false, 0) => None,
             (false, ms) => Some(format!("at least {}", brief(ms))),
@@ -228,8 +183,12 @@ impl Row {
             count(self.failed),
             count(self.refused),
             nines(self.well_ppm),
-            nines(self.well_without_ppm),
-            count(self.spared),
+            match (self.well_without_ppm, self.avoided) {
+                (ppm, Avoided::About(_)) => nines(ppm),
+                (None, _) => "unknown".to_owned(),
+                (ppm, _) => format!("at most {}", nines(ppm)),
+            },
+            avoided(self.avoided),
             count(self.trips),
             self.recovered_in_ms.map_or("-".to_owned(), brief),
             answered(self.fallbacks_answered, self.fallbacks),
@@ -238,31 +197,56 @@ impl Row {
 }
 
 impl Document {
+    /// The report without drills.
+    fn of(service: Option<&str>, view: &HistoryView, cost: Option<Money>, now: SystemTime) -> Self {
+        let total = view.steps.iter().copied().fold(Step::default(), Step::and);
+        let mut services: Vec<Row> =
+            view.itemized.iter().map(|item| Row::of(Some(&item.service), item.totals, cost)).collect();
+        services.sort_by_key(|row| std::cmp::Reverse((row.spared, row.failed)));
+        services.insert(0, Row::of(service, total, cost));
+        let timeline = Timeline::of(view, now);
+        Self {
+            since: timeline.time(0),
+            hosts: view.coverage.hosts,
+            answered: view.coverage.answered,
+            drills: 0,
+            drills_passed: 0,
+            services,
+            shadow: shadow::rows(service, total.impact, view, cost),
+            is_partial: service.is_none() && view.incidents.len() >= INCIDENTS_LISTED,
+            scope: scope(service, view),
+            timeline,
+        }
+    }
+
     /// What it comes to, in sentences.
     fn sentences(&self) -> Vec<String> {
         let Some(all) = self.services.first().filter(|all| all.calls > 0) else {
-            return vec![format!("No calls recorded since {}.", self.since)];
+            return vec![format!("No calls recorded since {} for {}.", self.since, self.scope)];
         };
         let cost = all.cost_spared_millionths.map(|cost| format!(" (worth {})", money(cost))).unwrap_or_default();
-        let spared = match all.spared {
-            0 => self.shadow.is_empty().then(|| "No failed calls were avoided.".to_owned()),
-            spared => {
-                let waiting = all.waiting().map(|waiting| format!(" and {waiting} of waiting")).unwrap_or_default();
-                Some(format!("Breakers avoided {}{cost}{waiting}.", plural(spared, "failed call")))
-            }
+        let waiting = all.waiting().map(|waiting| format!(" and {waiting} of waiting")).unwrap_or_default();
+        let saved = format!("{}{cost}{waiting}", plural(all.spared, "failed call"));
+        let unknown = format!("The effect of {} is unknown.", plural(all.unestimated, "rejection"));
+        let spared = match all.avoided {
+            Avoided::About(0) => self.shadow.is_empty().then(|| "No failed calls were avoided.".to_owned()),
+            Avoided::About(_) => Some(format!("Breakers avoided {saved}.")),
+            Avoided::AtLeast(_) => Some(format!("Breakers avoided at least {saved}. {unknown}")),
+            Avoided::Unknown => Some(unknown),
         };
+        let note = avoided_note(self.services.iter().map(|row| row.avoided));
         let fallbacks = (all.fallbacks > 0)
             .then(|| format!("Fallbacks answered {} of {}.", all.fallbacks_answered, plural(all.fallbacks, "attempt")));
         let drills = (self.drills > 0).then(|| format!("Drills passed: {} of {}.", self.drills_passed, self.drills));
-        let first = format!("Since {}, on {} of {} hosts.", self.since, self.answered, self.hosts);
+        let first = format!("Since {}, for {}.", self.since, self.scope);
         let shadow = self.shadow.first().map(ShadowRow::sentence);
-        let method = (all.refused > 0).then(|| METHOD.to_owned());
+        let method = (all.refused > all.unestimated).then(|| METHOD.to_owned());
         let partial = self.is_partial.then(|| {
             format!(
                 "The total covers all services, and the other rows those of the latest {INCIDENTS_LISTED} incidents."
             )
         });
-        [Some(first), spared, fallbacks, shadow, drills, partial, method].into_iter().flatten().collect()
+        [Some(first), spared, fallbacks, shadow, drills, partial, method, note].into_iter().flatten().collect()
     }
 }
 
@@ -310,11 +294,8 @@ const TITLES: [&str; 10] = [
     "FALLBACKS",
 ];
 
-const METHOD: &str = "AVOIDED and WITHOUT BREAKERS are estimates. They assume that rejected calls would have failed as \
-                      often as allowed ones, and exclude prevented overloads.";
-
-/// Concurrent requests.
-const AT_ONCE: usize = 8;
+const METHOD: &str = "AVOIDED and WITHOUT BREAKERS are estimates. They assume that the calls rejected by an open \
+                      breaker would have failed as often as allowed ones.";
 
 const WEEK: Duration = Duration::from_secs(7 * 86_400);
 

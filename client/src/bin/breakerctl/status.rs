@@ -4,9 +4,10 @@
 //! column people came for, so it wraps and the others are cut. What peers say follows the table rather than widening
 //! it, for a service may have a hundred of them.
 
-use breaker_client::summary::{Health, drill_notice};
+use breaker_client::summary::drill_notice;
+use breaker_client::views::Verdict;
 use breaker_client::wire::{
-    AgentStatus, Authority, GossipHealth, HostProxy, ProxyKind, ProxyState, Reason, ServiceStatus, WithPeers,
+    AgentStatus, Authority, GossipHealth, HostProxy, ProxyKind, ProxyState, Reason, ServiceStatus, State, WithPeers,
 };
 
 use super::details::{self, StatusView};
@@ -52,7 +53,7 @@ pub(crate) fn agent(seen: &StatusView, screen: Screen) -> String {
         match agent.gossip {
             GossipHealth::Off => "off",
             GossipHealth::Running => "running",
-            GossipHealth::Degraded => "degraded",
+            GossipHealth::Degraded => "restarting",
         },
         plural(agent.services, "service"),
         plural(agent.connections, "connection"),
@@ -92,7 +93,7 @@ fn proxies(proxies: &[HostProxy], screen: Screen) -> String {
 /// Highlights problems of the agent that make its answers less reliable.
 fn alarms(agent: &AgentStatus, notices: &[Reason], screen: Screen) -> String {
     let alarms = [
-        (agent.gossip == GossipHealth::Degraded, "DEGRADED: gossip has failed and is restarting."),
+        (agent.gossip == GossipHealth::Degraded, "GOSSIP RESTARTING: it has failed, so this host decides alone."),
         (agent.deaf, "ISOLATED: fewer than half of the peers are reachable. See `breakerctl members`."),
         (
             agent.sick,
@@ -142,21 +143,25 @@ fn services(seen: &StatusView, listed: &[&ServiceStatus]) -> Table {
 /// The verdict and its progress, then whatever else affects the service's calls, then the agent's reason.
 pub(crate) fn why(seen: &StatusView, service: &ServiceStatus) -> String {
     let summary = seen.summary(service);
+    let is_troubled =
+        summary.verdict().unwrap_or_default() != Verdict::Healthy || summary.open_elsewhere_ms().is_some();
     let reason = match (&service.operator, summary.reason_code()) {
         (Some(operator), _) => operator.reason.clone(),
         (None, Some("operator")) => Some("closed by an operator".to_owned()),
         // The verdict and the progress say these already.
         (None, Some("recovery_timeout_over" | "probing_early" | "probe_failed")) => None,
-        _ if matches!(summary.health(), Health::Degraded | Health::Recovering | Health::DownElsewhere) => None,
+        _ if service.is_degraded() => Some("calls are allowed, retries are not".to_owned()),
+        _ if is_troubled && matches!(service.state, State::Closed | State::Ramping) => None,
         _ => service.reason.as_ref().map(|reason| reason.text.clone()),
     };
     let parts = [
-        summary.is_shadow().then(|| summary.enforcement()).flatten(),
-        summary.verdict(),
+        summary.headline(),
         summary.progress(),
-        (!summary.is_shadow()).then(|| summary.enforcement()).flatten(),
+        summary.enforcement().filter(|_| !summary.is_restricting()),
         summary.drill.map(|_| "drill running".to_owned()),
-        seen.refusing_above(service).map(details::above),
+        seen.refusing_above(service)
+            .filter(|_| summary.health.is_none() || seen.status.verdicts.is_none())
+            .map(details::above),
         seen.warning(&service.service),
         summary.is_hearsay().then(|| "reported by peers".to_owned()),
         reason,

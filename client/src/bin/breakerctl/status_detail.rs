@@ -5,7 +5,8 @@
 //! values into text, and everything that comes from elsewhere is made visible before it is shown.
 
 use breaker_client::accounts::user;
-use breaker_client::summary::{Health, Summary};
+use breaker_client::summary::Summary;
+use breaker_client::views::Verdict;
 use breaker_client::wire::{
     CheckedService, Quantiles, Rejection, ServiceBaseline, ServiceStatus, WindowStatus, WithPeers,
 };
@@ -33,7 +34,7 @@ pub(crate) fn render(seen: &StatusView, service: &ServiceStatus, peers: WithPeer
     let baseline = seen.baseline(&service.service).map(|found| baseline(found, &seen.passwd)).unwrap_or_default();
     // Peers' reports understate the age of the first failure once their breakers are open.
     let kinds =
-        summary.details.filter(|_| summary.health() != Health::DownElsewhere).map(details::facts).unwrap_or_default();
+        summary.details.filter(|_| summary.open_elsewhere_ms().is_none()).map(details::facts).unwrap_or_default();
     let checks = seen.status.mesh.checks.iter().find(|check| check.service == service.service).map(check);
     for (title, content) in unknown
         .into_iter()
@@ -52,7 +53,7 @@ pub(crate) fn render(seen: &StatusView, service: &ServiceStatus, peers: WithPeer
         text.push_str(&screen.fact(title, &content));
     }
     // The peers' reports are all that a host without calls knows.
-    if !service.peers.is_empty() && (peers == WithPeers::Yes || summary.health() == Health::DownElsewhere) {
+    if !service.peers.is_empty() && (peers == WithPeers::Yes || summary.open_elsewhere_ms().is_some()) {
         let title = format!("Peers, last {}:", evidence::span_shown(service));
         text.extend([screen.sentence(&title), evidence::peers(service, screen)]);
     }
@@ -61,7 +62,7 @@ pub(crate) fn render(seen: &StatusView, service: &ServiceStatus, peers: WithPeer
 
 fn headline(summary: &Summary<'_>) -> String {
     let service = summary.status;
-    let verdict = summary.verdict().unwrap_or_else(|| {
+    let verdict = summary.headline().unwrap_or_else(|| {
         if details::is_untracked(service) {
             "no calls from this host".to_owned()
         } else {
@@ -75,7 +76,7 @@ fn headline(summary: &Summary<'_>) -> String {
 /// The breaker's state, unless the headline has it, and the reason or the override.
 fn breaker(summary: &Summary<'_>) -> impl Iterator<Item = (&'static str, String)> {
     let service = summary.status;
-    let is_told = !matches!(summary.health(), Health::Healthy | Health::DownElsewhere);
+    let is_told = summary.health.is_some();
     let source = if summary.is_hearsay() { ", on peer reports alone" } else { "" };
     let state =
         is_told.then(|| ("breaker", format!("{} for {}{source}", state(service.state), brief(service.since_ms))));
@@ -83,7 +84,10 @@ fn breaker(summary: &Summary<'_>) -> impl Iterator<Item = (&'static str, String)
         Some(operator) => Some(operator.reason.clone().unwrap_or_else(|| "no reason given".to_owned())),
         None => service.reason.as_ref().map(|reason| reason.text.clone()),
     };
-    state.into_iter().chain(reason.map(|reason| ("why", reason)))
+    let overridden =
+        summary.overridden().zip(summary.expiry()).filter(|_| summary.verdict() != Some(Verdict::Overridden));
+    let overridden = overridden.map(|(by, expiry)| ("operator", format!("{by}; {expiry}")));
+    state.into_iter().chain(overridden).chain(reason.map(|reason| ("why", reason)))
 }
 
 /// The rates and counts of the window; nothing if it is empty.

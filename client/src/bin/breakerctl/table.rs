@@ -4,8 +4,9 @@
 //! their cells lose the middle; numbers are never cut. The last column takes the rest and wraps, or moves below its row
 //! if too little is left. If the other columns do not fit either, each row becomes a paragraph with the titles in it.
 
-use breaker_client::summary::{Health, Summary};
+use breaker_client::summary::Summary;
 use breaker_client::text::visible;
+use breaker_client::views::Verdict;
 use breaker_client::wire::State;
 
 use super::screen::{Ink, Screen};
@@ -61,12 +62,23 @@ impl Cell {
         Self::inked(state(of), ink)
     }
 
-    /// A service's state. A closed one shows its health instead, unless it is healthy.
+    /// A verdict in its colour.
+    pub(crate) fn of_verdict(verdict: Verdict) -> Self {
+        let ink = match verdict {
+            Verdict::Down => Ink::Bad,
+            Verdict::Degraded | Verdict::Recovering => Ink::Warning,
+            Verdict::Overridden => Ink::Special,
+            Verdict::Healthy => Ink::Good,
+        };
+        Self::inked(verdict.as_str(), ink)
+    }
+
+    /// A breaker's state. A closed one has the colour of the service's verdict.
     pub(crate) fn of_service(service: &Summary<'_>) -> Self {
-        match (service.status.state, service.health()) {
-            (State::Closed, Health::Degraded) => Self::inked("degraded", Ink::Warning),
-            (State::Closed, Health::DownElsewhere) => Self::inked("down", Ink::Bad),
-            (other, _) => Self::of_state(other),
+        let verdict = service.open_elsewhere_ms().map_or(service.verdict().unwrap_or_default(), |_| Verdict::Down);
+        match service.status.state {
+            State::Closed => Self::of_verdict(verdict).with_text(state(State::Closed)),
+            other => Self::of_state(other),
         }
     }
 

@@ -110,13 +110,12 @@ fn peers_needed(requested: WithPeers, output: &Output) -> WithPeers {
 }
 
 async fn explain(client: &Client, service: &str, output: &Output) -> Result<Exit, CliError> {
-    let explanation = client.queries().explanation(service, &access::passwd()).await;
+    let explanation = client.queries().explanation(service).await;
     let mut explanation = or_suggestions(client, service, explanation).await?;
-    if let Some(view) = client.view(&ViewRequest::Service { service: service.to_owned() }).await? {
-        explanation = explanation.with_cluster(view);
-    }
-    let document = explanation.document(SystemTime::now()).ok_or_else(|| never_asked(service))?;
-    output.answer(|screen| explanation.sentences.iter().map(|text| screen.sentence(text)).collect(), &document)?;
+    explanation.cluster = client.view(&ViewRequest::Service { service: service.to_owned() }).await?;
+    let sentences = explanation.sentences(&access::passwd());
+    let document = explanation.document(&sentences, SystemTime::now()).ok_or_else(|| never_asked(service))?;
+    output.answer(|screen| sentences.iter().map(|text| screen.sentence(text)).collect(), &document)?;
     if !explanation.is_known_in_cluster() {
         note_unknown(service, &explanation.status.details, output);
     }

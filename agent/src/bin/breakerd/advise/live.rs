@@ -12,9 +12,9 @@ use breaker_agent::storage::edit::{EditError, edit};
 use breaker_client::queries::empty_if_too_old;
 use breaker_client::socket_path::Environment;
 use breaker_client::text::visible;
-use breaker_client::views::{HistoryView, ViewRequest};
-use breaker_client::wire::{DrillReport, DrillState, HistoryPage, IncidentReport, IncidentsPage};
-use breaker_client::{AskError, Client, Connector, Options, Reach};
+use breaker_client::views::HistoryQuery;
+use breaker_client::wire::{DrillReport, DrillState, HistoryPage, IncidentsPage};
+use breaker_client::{AskError, Client, Connector, Options};
 
 use super::report::Report;
 use super::running;
@@ -130,13 +130,11 @@ fn ask(
     let answers = runtime.block_on(async {
         let options = Options { use_page: false, ..Options::with_deadline(DEADLINE) };
         let (client, service) = (Client::connect_with(connector, &options), Some(service.as_str()));
-        let (history, mut page) =
-            (client.history(service, Reach::Host).await?, client.incidents(service, Reach::Host).await?);
-        let request = ViewRequest::History { service: service.map(str::to_owned), since_ms: 0, cluster: false };
-        let view: HistoryView = client.view(&request).await?.unwrap_or_default();
+        let mut view = client.history_view(&HistoryQuery::new(service, false)).await?;
         // An instance has a breaker of its own, and an override says nothing about the service.
-        let is_override = |report: &IncidentReport| view.find(report).is_some_and(|summary| summary.is_override);
-        page.incidents.retain(|report| Some(report.incident.service.as_str()) == service && !is_override(report));
+        view.incidents.retain(|found| Some(found.report.incident.service.as_str()) == service && !found.is_override);
+        let page = view.incidents_page();
+        let history = HistoryPage { stretches: view.stretches, ..HistoryPage::default() };
         let drills = empty_if_too_old(client.drills().await)?.into_iter();
         let drills = drills.filter(|drill| drill.state == DrillState::Over).collect();
         Ok::<_, AskError>((history, page, drills))

@@ -8,14 +8,15 @@ use crate::text::count;
 /// A layer of the bars: its label, its colour, and its calls in a step.
 type Layer = (&'static str, &'static str, fn(&Step) -> u64);
 
-const LAYERS: [Layer; 5] = [
+const LAYERS: [Layer; 6] = [
     ("failed", "#c8372d", |step| step.figures.failed.saturating_sub(step.impact.would_avoid)),
     ("failed; enforcing would have avoided it", "#e8a09a", |step| step.impact.would_avoid),
     ("succeeded; enforcing would have rejected it", "#9db8d9", |step| {
         step.impact.would_reject.saturating_sub(step.impact.would_avoid)
     }),
     ("rejected; would have failed", "#2f7d5b", avoided),
-    ("rejected; would have succeeded", "#d99a2b", |step| step.figures.refused - avoided(step)),
+    ("rejected; would have succeeded", "#d99a2b", |step| step.figures.refused - avoided(step) - step.unestimated()),
+    ("rejected; effect unknown", "#8c8c8c", Step::unestimated),
 ];
 
 /// Empty if no call failed or was rejected.

@@ -2,6 +2,7 @@
 
 use super::chart::chart;
 use super::{Document, Row, TITLES, shadow};
+use crate::history::avoided;
 use crate::text::count;
 
 /// A page that needs nothing else.
@@ -22,16 +23,16 @@ pub(super) fn page(document: &Document) -> String {
 fn headlines(document: &Document) -> String {
     let enforced = document.services.first().filter(|all| all.refused > 0 || document.shadow.is_empty()).map(|all| {
         [
-            (count(all.spared), "failed calls avoided"),
+            (avoided(all.avoided), "failed calls avoided"),
             (all.waiting().unwrap_or_else(|| "unknown".to_owned()), "waiting time saved"),
             (count(all.fallbacks_answered), "calls answered by fallbacks"),
         ]
     });
     let shadow = document.shadow.first().map(|all| {
         [
-            (count(all.would_avoid), "failed calls that enforcing would have avoided"),
+            (all.figure(all.would_avoid), "failed calls that enforcing would have avoided"),
             (all.waiting().unwrap_or_else(|| "unknown".to_owned()), "waiting time that it would have saved"),
-            (count(all.would_lose), "successful calls that it would have rejected"),
+            (all.figure(all.would_lose), "successful calls that it would have rejected"),
         ]
     });
     let figures = enforced.into_iter().chain(shadow).flatten();

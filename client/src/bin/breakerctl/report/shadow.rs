@@ -25,6 +25,8 @@ pub(super) struct ShadowRow {
     would_save_ms: u64,
     /// What those that failed have cost, in millionths.
     would_save_millionths: Option<u64>,
+    /// Whether the counts include an overload. They then predict nothing, because enforcing would have relieved it.
+    is_overload: bool,
 }
 
 /// The total, then each service or instance with such calls.
@@ -32,8 +34,9 @@ pub(super) fn rows(service: Option<&str>, total: Impact, view: &HistoryView, cos
     let parts =
         view.services.iter().map(|of| (Some(of.service.as_str()), of.impact)).filter(|(name, _)| *name != service);
     let rows = std::iter::once((service, total)).chain(parts).filter(|(_, impact)| impact.would_reject > 0);
-    let row = |(service, impact): (Option<&str>, Impact)| ShadowRow {
-        service: service.map(str::to_owned),
+    let row = |(name, impact): (Option<&str>, Impact)| ShadowRow {
+        service: name.map(str::to_owned),
+        is_overload: view.has_shadow_overload(name.filter(|_| name != service)),
         would_reject: impact.would_reject,
         would_avoid: impact.would_avoid,
         would_lose: impact.would_reject.saturating_sub(impact.would_avoid),
@@ -55,19 +58,28 @@ impl ShadowRow {
         let name = self.service.as_deref().map_or("all".to_owned(), |name| visible(name).into_owned());
         [
             name,
-            count(self.would_reject),
-            count(self.would_avoid),
-            count(self.would_lose),
+            self.figure(self.would_reject),
+            self.figure(self.would_avoid),
+            self.figure(self.would_lose),
             self.waiting().unwrap_or_else(|| "-".to_owned()),
         ]
     }
 
+    pub(super) fn figure(&self, calls: u64) -> String {
+        if self.is_overload { "unknown".to_owned() } else { count(calls) }
+    }
+
     /// The waiting time that enforcing would have saved; `None` if the failed calls were not timed.
     pub(super) fn waiting(&self) -> Option<String> {
-        (self.would_save_ms > 0).then(|| brief(self.would_save_ms))
+        (self.would_save_ms > 0 && !self.is_overload).then(|| brief(self.would_save_ms))
     }
 
     pub(super) fn sentence(&self) -> String {
+        if self.is_overload {
+            return "Shadow mode cannot show the effect of enforcing during an overload or a quota: rejecting some calls \
+                    would have changed the outcome of the others."
+                .to_owned();
+        }
         let worth = self.would_save_millionths.map(|cost| format!(" (worth {})", money(cost))).unwrap_or_default();
         let waiting = self.waiting().map(|waiting| format!(" and {waiting} of waiting")).unwrap_or_default();
         format!(

@@ -1,12 +1,12 @@
 //! What is summed up, and how it reads.
 
-use breaker_client::views::ServiceImpact;
-use breaker_client::wire::{STRETCHES, Stretch};
+use breaker_client::views::{Coverage, IncidentSummary, ServiceImpact};
+use breaker_client::wire::{Cost, Figures, Incident, IncidentReport};
 
 use super::*;
 use crate::screen::Palette;
 
-fn page() -> HistoryPage {
+fn outage() -> Step {
     let figures = Figures {
         calls: 900,
         failed: 9,
@@ -19,36 +19,28 @@ fn page() -> HistoryPage {
         recovering_ms: 50_000,
         ..Figures::default()
     };
-    let stretch = |lasting_ms, ago| Stretch { lasting_ms, ago, figures };
-    let stretches = STRETCHES.iter().flat_map(|(lasting_ms, _)| [stretch(*lasting_ms, 0), stretch(*lasting_ms, 3)]);
-    let stretches = stretches.collect();
-    HistoryPage { hosts: 3, answered: 2, stretches, incidents: Vec::new() }
+    let impact = Impact { timed_avoided_ppm: 90_500_000, saved_us: 1_800_000, ..Impact::default() };
+    Step { figures, impact, estimated: 100 }
 }
 
-fn row(service: Option<&str>, page: &HistoryPage, since_s: u64, cost: Option<Money>) -> Row {
-    Row::of(service, page, None, Period::of(since_s * 1_000), cost)
+fn view(step: Step) -> HistoryView {
+    let coverage = Coverage { hosts: 3, answered: 2, ..Coverage::default() };
+    HistoryView { coverage, step_ms: 300_000, steps: vec![step], ..HistoryView::default() }
+}
+
+fn report(view: &HistoryView) -> Document {
+    Document::of(None, view, Some(Money(20_000)), SystemTime::UNIX_EPOCH + Duration::from_secs(3_600))
 }
 
 fn document(services: Vec<Row>) -> Document {
-    let (since, shadow, timeline) = ("2026-12-17T00:00:00Z".to_owned(), Vec::new(), Timeline::default());
-    Document {
-        since,
-        hosts: 3,
-        answered: 2,
-        drills: 0,
-        drills_passed: 0,
-        services,
-        shadow,
-        is_partial: false,
-        timeline,
-    }
+    Document { services, ..report(&view(outage())) }
 }
 
 #[test]
 fn waiting_time_is_that_of_the_failed_calls_where_it_is_known() {
     let waiting = |timed_avoided_ppm, saved_us| {
         let impact = Impact { timed_avoided_ppm, saved_us, ..Impact::default() };
-        Row::of(None, &page(), Some(impact), Period::of(60_000), None).waiting()
+        Row::of(None, Step { impact, ..outage() }, None).waiting()
     };
     assert_eq!(waiting(90_500_000, 270_000_000).as_deref(), Some("4m 30s"));
     assert_eq!(waiting(45_250_000, 135_000_000).as_deref(), Some("at least 2m 15s"));
@@ -59,19 +51,9 @@ fn waiting_time_is_that_of_the_failed_calls_where_it_is_known() {
 fn shadow_mode_shows_what_enforcing_would_have_avoided_and_cost() {
     let impact = Impact { would_reject: 175, would_avoid: 160, would_save_us: 48_000_000, ..Impact::default() };
     let services = vec![ServiceImpact { service: "pay".into(), impact }];
-    let view = HistoryView { steps: vec![Step { impact, ..Step::default() }], services, ..HistoryView::default() };
     let figures = Figures { calls: 400, failed: 170, ..Figures::default() };
-    let history = HistoryPage { stretches: vec![Stretch { lasting_ms: 300_000, ago: 0, figures }], ..page() };
-    let document = Document {
-        shadow: shadow::rows(None, impact, &view, Some(Money(20_000))),
-        timeline: Timeline::of(
-            &history,
-            &view,
-            Period::of(60_000),
-            SystemTime::UNIX_EPOCH + Duration::from_secs(3_600),
-        ),
-        ..document(vec![row(None, &history, 60, None)])
-    };
+    let mut view = HistoryView { services, ..view(Step { figures, impact, estimated: 0 }) };
+    let document = report(&view);
     let expected = "
 SHADOW MODE  WOULD REJECT  FAILED  SUCCEEDED  WAITING
 all                   175     160         15  48s
@@ -85,27 +67,54 @@ Shadow mode: enforcing would have rejected 175 calls. That would have avoided
     for part in [">10 failed<", ">160 failed; enforcing", ">15 succeeded; enforcing", ">01:00<", "<dd>48s</dd>"] {
         assert!(page.contains(part), "{part} in {page}");
     }
+
+    let service = "pay".into();
+    let incident = Incident {
+        service,
+        ago_ms: 0,
+        noticed_by: None,
+        noticed_ms: None,
+        lasted_ms: None,
+        recovered: false,
+        hosts: 1,
+    };
+    let overload = IncidentReport { incident, first_cause: None, cost: Cost::default() };
+    view.incidents = vec![IncidentSummary {
+        report: overload,
+        cause: None,
+        is_override: false,
+        is_overload: true,
+        would_reject: 175,
+    }];
+    for text in [render(&report(&view), Screen::PIPE), page::page(&report(&view))] {
+        assert!(text.contains("cannot show") && !text.contains("160") && !text.contains("48s"), "{text}");
+    }
 }
 
 #[test]
-fn without_breakers_what_was_spared_would_have_failed_and_the_rest_gone_well() {
-    let row = row(Some("pay"), &page(), 60, Some(Money(20_000)));
-    assert_eq!((row.calls, row.failed, row.spared), (1_000, 9, 90));
-    assert_eq!((row.well_ppm, row.well_without_ppm), (Some(891_000), Some(901_000)));
-    assert_eq!((row.waiting_spared_ms, row.recovered_in_ms), (1_800, Some(25_000)));
-    assert_eq!(row.cost_spared_millionths, Some(1_800_000));
-    let row = self::row(None, &page(), 3_600, None);
-    assert_eq!((row.calls, row.spared, row.cost_spared_millionths), (2_000, 181, None));
-    assert_eq!(self::row(None, &HistoryPage::default(), WEEK.as_secs(), None).well_ppm, None);
+fn rejections_without_an_estimate_give_no_figure() {
+    for (case, estimated, spared, without, avoided) in [
+        ("an outage", 100, 90, "90.10%", "90"),
+        ("an outage and its ramp", 70, 70, "at most 92.10%", "70+"),
+        ("an overload with a short trip", 10, 5, "unknown", "5+"),
+        ("an overload", 0, 0, "unknown", "unknown"),
+        ("an outage in an earlier release", 0, 95, "89.60%", "95"),
+    ] {
+        let figures = Figures { spared_ppm: spared * 1_000_000, ..outage().figures };
+        let document = report(&view(Step { figures, estimated, ..outage() }));
+        assert_eq!(document.services[0].cells()[5..7], [without, avoided], "{case}");
+        assert_eq!(document.services[0].well_without_ppm.is_none(), without == "unknown", "{case}");
+        assert_eq!(page::page(&document).contains("rejected; effect unknown"), estimated < 100, "{case}");
+    }
 }
 
 #[test]
 fn it_reads_as_a_table_with_sentences_and_prints_as_a_page() {
-    let row = |name| row(name, &page(), 60, Some(Money(20_000)));
+    let row = |name| Row::of(name, outage(), Some(Money(20_000)));
     let services = vec![row(None), row(Some("<b>pay</b>"))];
     let document = Document { drills: 3, drills_passed: 2, ..document(services) };
     let expected = "\
-Since 2026-12-17T00:00:00Z, on 2 of 3 hosts.
+Since 1970-01-01T01:00:00Z, for all services on 2 of 3 hosts.
 SERVICE     CALLS  FAILED  REJECTED  SUCCESS  WITHOUT BREAKERS
 all          1000       9       100   89.10%  90.10%
 <b>pay</b>   1000       9       100   89.10%  90.10%
@@ -120,15 +129,15 @@ Drills passed: 2 of 3.
     assert_eq!(text.strip_suffix(&format!("{METHOD}\n")), Some(expected));
     let page = page::page(&document);
     assert!(page.contains("<td>&lt;b&gt;pay&lt;/b&gt;</td>") && !page.contains("<b>"), "{page}");
-    let none = Document { services: vec![self::row(None, &HistoryPage::default(), WEEK.as_secs(), None)], ..document };
+    let none = report(&view(Step::default()));
     let text = render(&none, Screen { palette: Palette::Plain, width: None });
-    assert_eq!(text, "No calls recorded since 2026-12-17T00:00:00Z.\n");
+    assert_eq!(text, "No calls recorded since 1970-01-01T01:00:00Z for all services on 2 of 3 hosts.\n");
 }
 
 #[test]
 fn names_and_numbers_are_whole_in_80_columns() {
     for name in ["payments", "payments/eu-west/10.0.0.5:8080", &"long".repeat(15)] {
-        let row = row(Some(name), &page(), WEEK.as_secs(), None);
+        let row = Row::of(Some(name), outage(), None);
         let row = Row { fallbacks: 31_800, fallbacks_answered: 30_000, well_ppm: Some(1_000_000), ..row };
         let document = document(vec![row]);
         let text = render(&document, Screen { palette: Palette::Plain, width: Some(80) });

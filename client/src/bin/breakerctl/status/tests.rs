@@ -140,6 +140,7 @@ pub(crate) fn page(services: Vec<ServiceStatus>) -> StatusView {
         latency: Vec::new(),
         baselines: Vec::new(),
         drills: Vec::new(),
+        verdicts: None,
         incidents: Vec::new(),
         refusal: None,
     };
@@ -212,7 +213,7 @@ fn the_cluster_s_place_comes_before_the_reason() {
     let text = render(&page(quiet.into()), WithPeers::Yes, PLAIN);
     let expected = "\
 SERVICE   STATE      FAILED  SLOW  CALLS  RETRY  WHY
-payments  degraded      60%  0.5%     20      -  degraded; not tripped
+payments  closed        60%  0.5%     20      -  degraded; not tripped
 payments  open          60%  0.5%     20   1.2s  down for 800ms; next probe in
                                                  1.2s; reported by peers; the
                                                  cluster finds it failing
@@ -384,8 +385,8 @@ fn dead_service_shows_its_cause_and_no_judgement() {
 fn degraded_service_is_degraded_in_table_and_headline() {
     let reason = Some(Reason { code: "degraded".into(), text: "many calls fail".into() });
     let seen = page(vec![ServiceStatus { reason, ..well("search") }]);
-    assert!(render(&seen, WithPeers::No, Screen::PIPE).contains("search   degraded"));
-    assert!(detail(&seen).contains("\nsearch: degraded; calls are allowed, retries are not\n"));
+    assert!(render(&seen, WithPeers::No, Screen::PIPE).contains("degraded; tolerating failures; calls are allowed"));
+    assert!(detail(&seen).contains("\nsearch: degraded; tolerating failures\n"));
 
     let failing = |ppm| WindowStatus { total: 100, failure_rate_ppm: Some(ppm), ..WindowStatus::default() };
     let mut seen = page(vec![ServiceStatus { window: failing(100_000), ..well("search") }]);
@@ -407,7 +408,7 @@ fn idle_host_lists_only_what_is_down_on_healthy_peers() {
     ]);
     let text = render(&seen, WithPeers::No, Screen::PIPE);
     let verdict = "down for at least 900ms on 1 other host; no recent calls from this host\n";
-    assert!(text.ends_with(verdict) && text.contains("\npay      down"), "{text}");
+    assert!(text.ends_with(verdict) && text.contains("\npay      closed"), "{text}");
     assert!(detail(&seen).contains(verdict) && detail(&seen).contains("\nweb-2"), "{}", detail(&seen));
 }
 
@@ -419,7 +420,7 @@ fn what_is_wrong_with_the_agent_is_said_loudly() {
         render(&page, WithPeers::Yes, ANSI)
     };
     assert!(!text(|_| {}).contains("\x1b["));
-    assert!(text(|agent| agent.gossip = GossipHealth::Degraded).contains("\x1b[31mDEGRADED: gossip has failed"));
+    assert!(text(|agent| agent.gossip = GossipHealth::Degraded).contains("\x1b[31mGOSSIP RESTARTING"));
     assert!(text(|agent| agent.deaf = true).contains("\x1b[31mISOLATED: fewer than half"));
     assert!(text(|agent| agent.sick = true).contains("\x1b[31mHOST UNHEALTHY: calls fail here"));
     assert!(text(|agent| agent.authority = Authority::Advisory).contains("gossip running (advisory),"));

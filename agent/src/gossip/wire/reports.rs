@@ -1,0 +1,130 @@
+//! The tagged form of a report's question or answer. A reader skips unknown tags, so a new field needs only a new tag.
+
+use breaker_client::views::{INCIDENTS_LISTED, ServiceTotals, Step};
+use breaker_client::wire::{FIGURES, Figures};
+use prost::Message;
+
+use super::digest::{decode, encode};
+use crate::history::host_report::{Question, ReportMessage, ReportPage, Scope};
+use crate::history::impact;
+
+#[derive(Message)]
+struct TaggedReport {
+    /// The fields that are encoded by position.
+    #[prost(bytes, tag = "1")]
+    positional: Vec<u8>,
+    #[prost(string, repeated, tag = "2")]
+    wanted: Vec<String>,
+    #[prost(btree_map = "uint64, uint64", tag = "3")]
+    estimated: std::collections::BTreeMap<u64, u64>,
+    #[prost(message, repeated, tag = "4")]
+    itemized: Vec<TaggedTotals>,
+    /// In the order of [`undetected`].
+    #[prost(uint64, repeated, tag = "5")]
+    undetected_ms: Vec<u64>,
+}
+
+/// Both lists have the order of the state file. Missing numbers are zero, and further ones are ignored.
+#[derive(Message)]
+struct TaggedTotals {
+    #[prost(string, tag = "1")]
+    service: String,
+    #[prost(uint64, repeated, tag = "2")]
+    figures: Vec<u64>,
+    #[prost(uint64, repeated, tag = "3")]
+    impact: Vec<u64>,
+}
+
+pub(crate) fn to_tagged(message: ReportMessage) -> Vec<u8> {
+    let mut tagged = TaggedReport { positional: encode(&message), ..TaggedReport::default() };
+    match message {
+        ReportMessage::Question { question: Question { scope: Scope::History { itemized, .. }, .. }, .. } => {
+            tagged.wanted = itemized;
+        }
+        ReportMessage::Question { .. } => {}
+        ReportMessage::Answer { mut page, .. } => {
+            tagged.undetected_ms = undetected(&mut page).map(|ms| *ms).collect();
+            let history = page.history.unwrap_or_default();
+            tagged.estimated = history.estimated.into_iter().collect();
+            tagged.itemized = history.itemized.into_iter().map(TaggedTotals::of).collect();
+        }
+    }
+    tagged.encode_to_vec()
+}
+
+/// Returns `None` if the message is malformed.
+pub(crate) fn from_tagged(bytes: &[u8]) -> Option<ReportMessage> {
+    let is_small = |tagged: &TaggedReport| tagged.wanted.len().max(tagged.itemized.len()) <= INCIDENTS_LISTED;
+    let tagged = TaggedReport::decode(bytes).ok().filter(is_small)?;
+    let mut message = decode(&tagged.positional).ok()?;
+    match &mut message {
+        ReportMessage::Question { question: Question { scope: Scope::History { itemized, .. }, .. }, .. } => {
+            *itemized = tagged.wanted;
+        }
+        ReportMessage::Question { .. } => {}
+        ReportMessage::Answer { page, .. } => {
+            undetected(page).zip(tagged.undetected_ms).for_each(|(field, ms)| *field = ms);
+            if let Some(history) = &mut page.history {
+                history.estimated = tagged.estimated.into_iter().collect();
+                history.itemized = tagged.itemized.into_iter().map(TaggedTotals::into_totals).collect();
+            }
+        }
+    }
+    Some(message)
+}
+
+/// The `undetected_ms` of each service's trouble and last incident, and then of each incident of the history.
+fn undetected(page: &mut ReportPage) -> impl Iterator<Item = &mut u64> {
+    let services = page.services.iter_mut().flat_map(|report| {
+        let trouble = report.trouble.iter_mut().map(|trouble| &mut trouble.undetected_ms);
+        trouble.chain(report.recovered.iter_mut().map(|recovered| &mut recovered.undetected_ms))
+    });
+    let incidents = page.history.iter_mut().flat_map(|history| &mut history.incidents);
+    services.chain(incidents.map(|incident| &mut incident.undetected_ms))
+}
+
+impl TaggedTotals {
+    fn of(ServiceTotals { service, totals }: ServiceTotals) -> Self {
+        let impact = impact::pack(totals.impact, totals.estimated);
+        Self { service, figures: totals.figures.numbers().into(), impact: impact.numbers().into() }
+    }
+
+    fn into_totals(self) -> ServiceTotals {
+        let [figures, impact] = [self.figures, self.impact].map(|numbers| {
+            Figures::of(std::array::from_fn::<_, FIGURES, _>(|index| numbers.get(index).copied().unwrap_or(0)))
+        });
+        ServiceTotals { service: self.service, totals: Step { figures, ..impact::unpack(impact) } }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use breaker_client::views::Period;
+
+    use super::*;
+    use crate::history::host_report::{Cursor, HostHistory};
+
+    fn question(services: usize) -> ReportMessage {
+        let scope = Scope::History { service: None, period: Period::of(0), itemized: vec!["pay".into(); services] };
+        ReportMessage::Question { number: 1, question: Question { scope, cursor: Cursor::default() } }
+    }
+
+    #[test]
+    fn unknown_tags_are_skipped() {
+        let figures = Figures::of(std::array::from_fn(|index| index as u64 + 1));
+        let totals = Step { figures, ..impact::unpack(figures) };
+        let itemized = vec![ServiceTotals { service: "pay".into(), totals }];
+        let history = Some(HostHistory { estimated: vec![(2, 9)], itemized, ..HostHistory::default() });
+        let page = Box::new(ReportPage { history, ..ReportPage::default() });
+        for message in [question(INCIDENTS_LISTED), ReportMessage::Answer { number: 1, page }] {
+            let mut bytes = to_tagged(message.clone());
+            prost::encoding::uint64::encode(99, &7, &mut bytes);
+            assert_eq!(from_tagged(&bytes), Some(message));
+        }
+    }
+
+    #[test]
+    fn too_many_services_are_rejected() {
+        assert_eq!(from_tagged(&to_tagged(question(INCIDENTS_LISTED + 1))), None);
+    }
+}
