@@ -34,7 +34,7 @@ pub enum Reason {
     NoFailures,
     #[error("the service asked callers to wait (Retry-After)")]
     RetryAfter,
-    #[error("degraded: about {percent} % of calls fail; calls are allowed, retries are not")]
+    #[error("tolerating failures: about {percent} % of calls fail; calls are allowed, retries are not")]
     Degraded { percent: u32 },
     #[error("a probe failed")]
     ProbeFailed,

@@ -28,6 +28,7 @@ mod proxies;
 mod reload;
 mod status;
 mod totals;
+mod verdicts;
 mod views;
 mod waiting;
 mod watchers;

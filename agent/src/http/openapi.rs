@@ -11,6 +11,7 @@ use schemars::generate::{SchemaGenerator, SchemaSettings};
 use schemars::{JsonSchema, Schema};
 use serde_json::{Map, Value, json};
 
+use super::admission::ENVOY_RUNTIME;
 use super::cluster::{HistoryFilter, OneService, ServicesFilter};
 use super::documents::{Acquire, ChangeKeys, Members, Operate, PastOf, Report, ServicesQuery, Settings, Since};
 use super::overview::Overview;
@@ -47,7 +48,12 @@ pub(super) fn openapi() -> Value {
         )
     });
     path("/v1/services/{service}", "get", {
-        reads::<ExplainedDocument<'_>>(all, "service", "The status of one service, with an explanation.", &[service])
+        reads::<ExplainedDocument<'_>>(
+            all,
+            "service",
+            "The status of one service, with its verdict and an explanation.",
+            &[service],
+        )
     });
     path("/v1/cluster/services", "get", {
         let parameters = parameters::<ServicesFilter>(all);
@@ -76,7 +82,7 @@ pub(super) fn openapi() -> Value {
     });
     path("/v1/incidents", "get", {
         let parameters = parameters::<PastOf>(all);
-        let what = "Periods in which calls were rejected, with their cause and cost.";
+        let what = "The latest incidents, with their cause and cost. An incident need not have a trip.";
         reads::<IncidentsDocument<'_>>(all, "incidents", what, &parameters)
     });
     path("/v1/config", "get", {
@@ -106,6 +112,22 @@ pub(super) fn openapi() -> Value {
             "Changes the gossip keys on all hosts. Operators only.",
         )
     });
+    for (route, id, what) in OTHER_ROUTES {
+        path(route, "get", opaque(id, what));
+    }
+    for (route, method, id, what) in PROXY_ROUTES {
+        let mut operation = opaque(id, what);
+        operation["tags"] = json!(["proxies"]);
+        if method == "get" {
+            operation["parameters"] =
+                json!([{"name": "x-breaker-service", "in": "header", "schema": {"type": "string"}}]);
+        }
+        if let Some(parameters) = operation["parameters"].as_array_mut().filter(|_| route.contains("{proxy}")) {
+            parameters
+                .push(json!({"name": "proxy", "in": "path", "required": true, "schema": {"enum": ["envoy", "nginx"]}}));
+        }
+        path(route, method, operation);
+    }
     let problem = all.subschema_for::<Problem>();
     json!({
         "openapi": "3.1.0",
@@ -115,6 +137,7 @@ pub(super) fn openapi() -> Value {
             "description": "The agent of a decentralized circuit breaker.",
             "license": {"name": "MIT OR Apache-2.0", "identifier": "MIT OR Apache-2.0"},
         },
+        "tags": [{"name": "proxies", "description": "For proxies, which must connect to the Unix socket."}],
         "paths": paths,
         "components": {
             "schemas": schemas.take_definitions(true),
@@ -130,6 +153,15 @@ pub(super) fn openapi() -> Value {
 
 fn reads<T: JsonSchema>(all: &mut SchemaGenerator, id: &str, what: &str, parameters: &[Value]) -> Value {
     json!({ "operationId": id, "summary": what, "parameters": parameters, "responses": responses::<T>(all) })
+}
+
+/// An operation whose bodies have a format that another specification defines.
+fn opaque(id: &str, what: &str) -> Value {
+    let responses = json!({
+        "200": {"description": "The request succeeded."},
+        "default": {"$ref": "#/components/responses/Problem"},
+    });
+    json!({ "operationId": id, "summary": what, "parameters": [], "responses": responses })
 }
 
 fn writes<Q: JsonSchema, T: JsonSchema>(all: &mut SchemaGenerator, id: &str, what: &str) -> Value {
@@ -162,3 +194,23 @@ fn parameters<T: JsonSchema>(all: &mut SchemaGenerator) -> Vec<Value> {
     };
     fields.map(parameter).collect()
 }
+
+const OTHER_ROUTES: [(&str, &str, &str); 4] = [
+    ("/metrics", "metrics", "Metrics for Prometheus, as text."),
+    ("/-/healthy", "healthy", "Succeeds if the agent answers within a second."),
+    ("/-/ready", "ready", "The same as /-/healthy."),
+    ("/v1/openapi.json", "openapi", "This description."),
+];
+
+const PROXY_ROUTES: [(&str, &str, &str, &str); 5] = [
+    (
+        "/v1/proxies/{proxy}/acquire",
+        "get",
+        "proxy_acquire",
+        "Allows a call, or rejects it with 429 (Envoy) or 403 (nginx). Accepts any method.",
+    ),
+    ("/v1/proxies/{proxy}/ask", "get", "proxy_ask", "Like acquire, for a call whose outcome will not be reported."),
+    ("/v1/proxies/envoy/health", "get", "envoy_health", "Answers 503 while an instance's breaker is open."),
+    ("/v1/proxies/envoy/log", "post", "envoy_log", "Receives Envoy's access log."),
+    (ENVOY_RUNTIME, "post", "envoy_runtime", "Envoy's runtime discovery. The request is held until the values change."),
+];

@@ -21,7 +21,7 @@ use crate::history::metrics::Measures;
 pub(super) struct Overview {
     agent: Agent,
     /// How many other agents there are.
-    members: Members,
+    members: MemberCounts,
     /// The agent's own problems.
     notices: Vec<Reason>,
     /// The proxies of all hosts, in order of host.
@@ -43,7 +43,7 @@ struct Agent {
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
-struct Members {
+struct MemberCounts {
     live: usize,
     silent: usize,
     left: usize,
@@ -69,7 +69,7 @@ struct Service {
     calls: u64,
     /// Calls that were rejected.
     refused: u64,
-    /// The estimated number of failures that rejections avoided.
+    /// The estimated number of failures that an open breaker avoided. Other rejections have no estimate.
     spared: f64,
 }
 
@@ -92,7 +92,7 @@ pub(super) async fn overview(
             deaf: agent.deaf,
             sick: agent.sick,
         },
-        members: Members::of(&members),
+        members: MemberCounts::of(&members),
         notices,
         proxies,
         services: services.iter().filter(|service| service.is_used()).map(Service::of).collect(),
@@ -101,7 +101,7 @@ pub(super) async fn overview(
     off_thread(move || json(&overview())).await
 }
 
-impl Members {
+impl MemberCounts {
     fn of(members: &[Member]) -> Self {
         let count = |presence| members.iter().filter(|member| member.presence == presence).count();
         Self { live: count(Presence::Live), silent: count(Presence::Silent), left: count(Presence::Left) }

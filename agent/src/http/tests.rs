@@ -28,3 +28,17 @@ fn every_schema_that_is_referred_to_is_there() {
         assert!(document.pointer(path).is_some(), "{reference} leads nowhere");
     }
 }
+
+#[test]
+fn every_route_is_described_without_internal_names() {
+    let document = openapi();
+    for route in include_str!("routes.rs").split(".route(\"").skip(1) {
+        let path = route.split('"').next().unwrap().replace('*', "");
+        assert!(document["paths"][&path].is_object(), "{path}");
+    }
+    for (name, schema) in document["components"]["schemas"].as_object().unwrap() {
+        assert!(!name.ends_with(char::is_numeric), "two types have the name of {name}");
+        let text = schema.to_string();
+        assert!(!text.contains("protocol version") && !text.contains("ince version"), "{name}: {text}");
+    }
+}

@@ -71,7 +71,7 @@ pub enum Answer<T> {
     Cached(T, Duration),
     /// The default value.
     Default(T),
-    /// From the degraded function.
+    /// From the application's fallback function.
     Degraded(T),
     /// From the alternative service with this path.
     Alternative(T, String),

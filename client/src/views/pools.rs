@@ -28,7 +28,7 @@ pub struct PoolSummary {
 pub struct PoolService {
     /// Its name.
     pub service: String,
-    /// Its condition, by the states of its breakers alone.
+    /// Its condition, by the states of its breakers alone. Here `degraded` means partly open.
     pub verdict: Verdict,
     /// The hosts that call it.
     pub hosts: u64,

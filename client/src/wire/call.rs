@@ -140,7 +140,8 @@ pub struct BatchEntry {
 ///
 /// A throttled call (429) is a soft failure. An ignored call is not counted, and a cancelled call was never made. An
 /// abandoned call is one whose caller stopped waiting: it counts as a timeout if it had run much longer than the
-/// baseline latency, and otherwise is not counted. `abandoned` exists since protocol version 7.
+/// baseline latency, and otherwise is not counted.
+// `abandoned` exists since protocol version 7.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]

@@ -61,7 +61,8 @@ pub enum Event {
         /// The reason for the change.
         why: ShareChange,
     },
-    /// A warning about a service's latency or failure rate began or ended. Since protocol version 10.
+    /// A warning about a service's latency or failure rate began or ended.
+    // Since protocol version 10.
     Warning {
         /// The name of the service.
         service: String,
@@ -72,7 +73,8 @@ pub enum Event {
         /// Whether the warning has ended.
         over: bool,
     },
-    /// A service exceeded a latency limit of its policy. A `warning` event marks the end. Since protocol version 11.
+    /// A service exceeded a latency limit of its policy. A `warning` event marks the end.
+    // Since protocol version 11.
     TooSlow {
         /// The name of the service.
         service: String,
@@ -81,7 +83,8 @@ pub enum Event {
         /// The limit and the measured latency.
         exceeded: LimitExceeded,
     },
-    /// A deploy of a service was announced. Since protocol version 11.
+    /// A deploy of a service was announced.
+    // Since protocol version 11.
     Deploy {
         /// The name of the service.
         service: String,

@@ -22,7 +22,7 @@ pub enum FallbackRule {
         /// As JSON.
         json: String,
     },
-    /// Run the application's degraded function.
+    /// Run the application's fallback function.
     DegradedFunction,
     /// Ask others, in this order.
     AlternativeServices {

@@ -271,7 +271,8 @@ pub enum Action {
     ForceClose,
     /// Like `force_close`, and also reset the backoff.
     Reset,
-    /// Announce a deploy of the service. Since protocol version 11.
+    /// Announce a deploy of the service.
+    // Since protocol version 11.
     Deploy,
 }
 
@@ -392,7 +393,7 @@ pub enum Retry {
     /// The call may be retried, within the caller's retry budget.
     #[default]
     Yes,
-    /// The call must not be retried: the breaker is rejecting calls, or the service is degraded or has a warning.
+    /// The call must not be retried: the breaker rejects calls or tolerates failures, or the service has a warning.
     No,
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use breaker_client::wire::{Request, Response};
 use breaker_tests::harness::{Agent, Cluster, policy, wait_for};
 use rustix::process::Signal;
 use serde_json::Value;
@@ -44,6 +45,11 @@ fn the_history_of_a_cluster_is_the_sum_of_its_hosts_also_after_a_restart() {
         let [refused, spared_ppm] = ["refused", "spared_ppm"].map(|key| cost[key].as_u64().unwrap());
         assert!(refused > 0 && (1..=refused * 1_000_000).contains(&spared_ppm), "{page}");
     }
+    let released = cluster.agents[1].connect().ask(Request::Incidents { service: None, cluster: true });
+    assert!(
+        matches!(&released, Response::Incidents(page) if page.answered == 3 && page.incidents.len() == 1),
+        "{released:?}"
+    );
     assert_eq!(week(&cluster.agents[1], &["fine", "--here"]).0["calls"], 2);
     let file = cluster.agents[0].plan().folder().join("report.html");
     let words = ["report", "--since", "30d", "--cost-per-failed-call", "0.5", "--format", "json", "--page"];

@@ -44,6 +44,9 @@ fn schemathesis_finds_no_answer_that_the_description_does_not_have() {
         "Authorization: Bearer 0123456789abcdef",
         "--exclude-checks",
         "positive_data_acceptance",
+        // These do not work over TCP.
+        "--exclude-tag",
+        "proxies",
     ]);
     let output = command.current_dir(folder.join(".")).stdin(Stdio::null()).output();
     let output = output.expect("schemathesis is missing: `pip install schemathesis`");

@@ -84,6 +84,16 @@ fn trip_and_recover_together(commit: &str, coverage: &str) {
         (view.coverage.describe() == coverage && view.services[0].affected == 4).then_some(())
     });
     assert!(agents[0].ctl(&["top"]).well().out.contains("down"), "an old agent has its own status");
+    // Release 29c3c7d keeps no history.
+    let (askers, answered) = if commit == "29c3c7d" { (&agents[1..2], 2) } else { (&agents[..2], 4) };
+    for agent in askers {
+        let report = wait_for("all that keep a history to answer", || {
+            Some(agent.ctl(&["--format", "json", "report"]).well().json())
+                .filter(|report| report["answered"] == answered)
+        });
+        assert_eq!(report["services"][1]["trips"], answered, "{report}");
+        assert_eq!(report["services"][1]["calls"], report["services"][0]["calls"], "{report}");
+    }
 
     wait_until("all to let calls through again", Duration::from_secs(60), || {
         call(&agents, "true");

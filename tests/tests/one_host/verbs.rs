@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use breaker_tests::harness::{Agent, Ended, Plan, policy};
+use breaker_tests::harness::{Agent, Ended, Plan, policy, wait_for};
 use serde_json::Value;
 
 #[test]
@@ -251,4 +251,33 @@ fn a_deploy_is_told_and_ends() {
     let document = agent.ctl(&["--format", "json", "status", "payments"]).json();
     assert!(document["services"][0]["deploy"]["ends_in_ms"].as_u64().is_some_and(|ms| ms <= 3_600_000), "{document}");
     assert_eq!(agent.ctl(&["deploy", "payments", "--for", "2d"]).code, 2);
+}
+
+#[test]
+fn every_command_prints_the_same_verdict() {
+    let agent = Agent::alone(&policy("recovery_timeout: 10m"));
+    let failure = breaker_client::CallReport::failure("http_503");
+    agent.report(&["fine"], &breaker_client::CallReport::success(), 20);
+    agent.report(&["dead"], &failure, 10);
+    agent.report(&["rare"], &failure, 8);
+    agent.ctl(&["force-open", "ads"]).well();
+    for (service, state, verdict) in [
+        ("fine", "closed", "healthy"),
+        ("dead", "open", "down"),
+        ("rare", "closed", "down"),
+        ("ads", "forced_open", "overridden"),
+    ] {
+        wait_for(verdict, || (agent.service_view(service).summary.verdict.as_str() == verdict).then_some(()));
+        for command in
+            [&["status"][..], &["status", service], &["explain", service], &["status", "--cluster"], &["top"]]
+        {
+            let text = agent.ctl(command).well().out;
+            assert!(
+                text.lines().any(|line| line.starts_with(service) && line.contains(verdict)),
+                "{command:?}: {text}"
+            );
+        }
+        let document = agent.http_socket().get(&format!("/v1/services/{service}")).send().json();
+        assert_eq!([&document["state"], &document["health"]["verdict"]], [state, verdict]);
+    }
 }

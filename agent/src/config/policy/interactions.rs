@@ -67,7 +67,10 @@ impl Interactions<'_> {
                 self.recovery_fixed_by(),
                 "turns off early probes and Retry-After; set recovery_mode to adaptive beside it to keep them",
             ),
-            (self.degraded_mode_off_by(), "turns off degraded mode; set degraded_mode to on beside it to keep it"),
+            (
+                self.degraded_mode_off_by(),
+                "turns off tolerating failures; set degraded_mode to on beside it to keep it",
+            ),
             (
                 written_key(&layer.detection, &["detection"]).filter(|_| layer.is_adaptive()),
                 "replaces failure_threshold and error_rate once a baseline is learned, unless the service has instances",

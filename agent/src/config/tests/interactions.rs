@@ -11,24 +11,31 @@ use crate::core::policy::Authority;
 /// Policies, with the beginning of each of their notes.
 const NOTES: &[(&str, &[&str])] = &[
     ("{}", &[]),
-    ("{failure_threshold: 10}", &["failure_threshold turns off degraded mode"]),
+    ("{failure_threshold: 10}", &["failure_threshold turns off tolerating failures"]),
     ("{failure_threshold: 10, degraded_mode: off}", &[]),
     ("{failure_threshold: 11, degraded_mode: on}", &["failure_threshold does not delay a cluster trip"]),
     ("{failure_threshold: off, degraded_mode: on, failure_criteria: {sustained: 1s}}", &[]),
-    ("{success_threshold: 3}", &["success_threshold turns off degraded mode"]),
-    ("{recovery_mode: fixed}", &["recovery_mode turns off degraded mode"]),
+    ("{success_threshold: 3}", &["success_threshold turns off tolerating failures"]),
+    ("{recovery_mode: fixed}", &["recovery_mode turns off tolerating failures"]),
     (
         "{recovery_timeout: 5s}",
-        &["recovery_timeout does not set", "recovery_timeout turns off degraded", "recovery_timeout turns off early"],
+        &[
+            "recovery_timeout does not set",
+            "recovery_timeout turns off tolerating failures",
+            "recovery_timeout turns off early",
+        ],
     ),
     ("{backoff: {max: 5m}, recovery_mode: adaptive}", &["backoff.max does not set the wait"]),
     ("{backoff: {jitter: none}, recovery_mode: adaptive, cluster: {recovery_timeout: 5s}}", &[]),
     ("{backoff: {multiplier: 3}, recovery_mode: adaptive, cluster: {authority: accelerate}}", &[]),
     ("{cluster: {authority: advisory, recovery_timeout: 5s}}", &["cluster.recovery_timeout has no effect"]),
-    ("{detection: adaptive}", &["detection replaces failure_threshold", "detection turns off degraded"]),
+    ("{detection: adaptive}", &["detection replaces failure_threshold", "detection turns off tolerating failures"]),
     ("{detection: fixed, tune: off, enforce: 0%}", &[]),
-    ("{half_open: {permits: 4}}", &["half_open.permits replaces success", "half_open.permits turns off degraded"]),
-    ("{tune: auto}", &["tune turns off degraded mode"]),
+    (
+        "{half_open: {permits: 4}}",
+        &["half_open.permits replaces success", "half_open.permits turns off tolerating failures"],
+    ),
+    ("{tune: auto}", &["tune turns off tolerating failures"]),
     ("{tune: {recovery_timeout: 1s..5s}, degraded_mode: on}", &["tune does not set", "tune turns off early probes"]),
     (
         "{enforce: 0%, timeout: 1s, max_concurrent: 5}",
@@ -93,7 +100,7 @@ services:
   pay/a: {}
   pay/b: {circuit_breaker: {recovery_timeout: 1s, recovery_mode: adaptive}}",
     );
-    let note = "breakerd.yaml:4:48: note: pay/*: success_threshold turns off degraded mode; \
+    let note = "breakerd.yaml:4:48: note: pay/*: success_threshold turns off tolerating failures; \
                 set degraded_mode to on beside it to keep it";
     assert_eq!(config.notes(), [note]);
     let mode = json!({"value": false, "source": "default", "layer": null, "implied_by": "success_threshold"});

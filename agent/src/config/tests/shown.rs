@@ -55,7 +55,7 @@ circuit_breaker:
     size: 10                                    # breakerd.yaml:12, payments/a
     minimum_throughput: 10                      # implied by sliding_window.size
   half_open:
-    # note: half_open.permits turns off degraded mode; set degraded_mode to on
+    # note: half_open.permits turns off tolerating failures; set degraded_mode to on
     #   beside it to keep it
     # note: half_open.permits replaces success_threshold
     permits: 4                                  # breakerd.yaml:9, payments/*
@@ -110,7 +110,7 @@ gossip:
     circuit_breaker:
       half_open:
         # note: half_open.permits replaces success_threshold
-        # note: half_open.permits turns off degraded mode; set degraded_mode to
+        # note: half_open.permits turns off tolerating failures; set degraded_mode to
         #   on beside it to keep it
         permits: 4                              # breakerd.yaml:9, payments/*
   payments/a:
@@ -262,7 +262,7 @@ services:
     let file = load(yaml);
     let tuned = file.tuned(&name("pay"), "{failure_threshold: 5}").unwrap();
     let threshold = &tuned.show_service(&name("pay")).json()["circuit_breaker"]["failure_threshold"];
-    let note = "failure_threshold turns off degraded mode; set degraded_mode to on beside it to keep it";
+    let note = "failure_threshold turns off tolerating failures; set degraded_mode to on beside it to keep it";
     assert_eq!(*threshold, json!({"value": 5, "source": "tune", "layer": null, "notes": [note]}));
     for (config, service) in [(&file, "pay"), (&file, "plain"), (&tuned, "pay"), (&Config::default(), "pay")] {
         let rebuilt = Config::of_shown_policy(&config.show_service(&name(service)).redacted().json()).unwrap();

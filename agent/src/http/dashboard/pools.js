@@ -24,7 +24,7 @@ function describe({ is_own, unreachable_ms, hosts, services, omitted }) {
     element(
       "div",
       `${service} `,
-      element(`span.badge.${verdict}`, verdict),
+      element(`span.badge.${verdict}`, verdict === "degraded" ? "partly open" : verdict),
       verdict !== "overridden" && ` on ${affected} of ${plural(callers, "host")}`,
       lasted_ms !== null && `, began ${duration(lasted_ms)} ago`,
     ),

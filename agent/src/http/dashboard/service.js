@@ -6,7 +6,7 @@
 import { get, message } from "./api.js";
 import { chart, lane } from "./charts.js";
 import { byId, element, fill, fillTable, serviceLink, timeOf } from "./dom.js";
-import { duration, latency, number, percent, plural, someOf } from "./format.js";
+import { covered, duration, latency, number, percent, plural, someOf } from "./format.js";
 import { offerOverrides } from "./override.js";
 import { drawPools } from "./pools.js";
 import { RATE_TITLES, badges, drawRows, rateCells, since } from "./services.js";
@@ -59,12 +59,12 @@ function draw(view) {
   const callers = view.callers.map(({ service, hosts, last_call_ms }) =>
     element("li", serviceLink(service), ` on ${plural(hosts, "host")}`, last_call_ms >= 2000 && `, last call ${duration(last_call_ms)} ago`),
   );
-  const unnamed = "No caller has named itself. Set OTEL_SERVICE_NAME in the applications.";
+  const unnamed = `No caller has named itself on ${covered(coverage)}. Set OTEL_SERVICE_NAME in the applications.`;
   fill("callers", ...callers, callers.length === 0 && element("li.quiet", unnamed));
   const events = view.events.map(({ ago_ms, text, hosts, nodes }) =>
     element("li", timeOf(coverage.at_ms - ago_ms), element("span", text, " ", element("small", someOf(nodes, hosts)))),
   );
-  fill("events", ...events, events.length === 0 && element("li.quiet", "No events."));
+  fill("events", ...events, events.length === 0 && element("li.quiet", `No events on ${covered(coverage)}.`));
 }
 
 /**

@@ -5,7 +5,7 @@
 import { get } from "./api.js";
 import { sparkline } from "./charts.js";
 import { byId, element, figure, fill, fillTable, serviceLink, timeOf } from "./dom.js";
-import { all, duration, number, percent, plural, someOf } from "./format.js";
+import { all, covered, duration, number, percent, plural, someOf } from "./format.js";
 import { drawPools } from "./pools.js";
 
 /** A shape for each verdict, so that colour is not the only sign. */
@@ -38,7 +38,7 @@ export function servicesPage(refreshSoon) {
  * @param {ServicesView} view
  * @param {string} filter
  */
-function draw({ counts, notices, pools, services, matching }, filter) {
+function draw({ coverage, counts, notices, pools, services, matching }, filter) {
   const verdicts = Object.entries(counts);
   const count = (/** @type {[string, number]} */ [verdict, n]) =>
     element(n > 0 ? `span.${verdict}` : "span.none", element("b", number(n)), ` ${verdict}`);
@@ -49,7 +49,7 @@ function draw({ counts, notices, pools, services, matching }, filter) {
   byId("notices").hidden = notices.length === 0;
   drawPools("pools", pools);
   drawRows("services", "Service", services);
-  const none = filter ? "No service matches." : "No service has been called yet.";
+  const none = `No service ${filter ? "matches" : "has been called yet"} on ${covered(coverage)}.`;
   const more = `The ${LIMIT} most urgent of ${number(matching)} services. Search to find the others.`;
   fill("shown", matching === 0 && none, matching > LIMIT && more);
 }
@@ -92,7 +92,7 @@ export function badges({ verdict, is_shadow, hosts, since }) {
 export function since({ verdict, since: start, lasted_ms, is_since_estimated }) {
   if (start === null || lasted_ms === null) return [];
   const lasted = (is_since_estimated ? "at least " : "") + duration(lasted_ms);
-  return [timeOf(Date.parse(start)), element("small", verdict === "recovering" ? `tripped ${lasted} ago` : `for ${lasted}`)];
+  return [timeOf(Date.parse(start)), element("small", verdict === "recovering" ? `began ${lasted} ago` : `for ${lasted}`)];
 }
 
 /** @param {Calls<number> | null} rates */

@@ -105,11 +105,12 @@ export interface Incident {
   cost: { failed: number; refused: number };
   cause: string | null;
   would_reject: number;
+  is_overload: boolean;
 }
 
 export interface HistoryView {
   coverage: Coverage;
-  steps: { figures: Record<string, number>; impact: Record<string, number> }[];
+  steps: { figures: Record<string, number>; impact: Record<string, number>; estimated: number }[];
   incidents: Incident[];
 }
 

@@ -61,7 +61,7 @@ pub(crate) async fn drill(client: &Client, wanted: &Drill, output: &Output) -> R
 pub(crate) async fn drills(client: &Client, output: &Output) -> Result<Exit, CliError> {
     let drills = client.drills().await?;
     let text = |screen: Screen| {
-        let none = "No drills recorded. Start one with `breakerctl drill SERVICE`.";
+        let none = "No drills recorded on this host. Start one with `breakerctl drill SERVICE`.";
         if drills.is_empty() { screen.sentence(none) } else { table(&drills, screen) }
     };
     output.answer(text, &drills)?;

@@ -53,7 +53,9 @@ fn service(PoolService { service, verdict, hosts, affected, lasted_ms }: &PoolSe
         _ => format!(" on {affected} of {}", plural(*hosts, "host")),
     };
     let since = lasted_ms.map(|ms| format!(" (began {} ago)", brief(ms))).unwrap_or_default();
-    format!("{service} is {}{place}{since}", verdict.as_str())
+    // A pool's summary has only the states of breakers, which do not show whether a service is degraded.
+    let condition = if *verdict == Verdict::Degraded { "partly open," } else { verdict.as_str() };
+    format!("{service} is {condition}{place}{since}")
 }
 
 /// Most services named for one pool.

@@ -145,6 +145,9 @@ async fn events(
     let page = client.events(service, since).await?;
     let now = SystemTime::now();
     output.answer(|_| view::events(now, &page, &access::passwd()), &EventsDocument::new(&page, now))?;
+    if page.events.is_empty() && output.format() == Format::Text {
+        output.note("no events on this host; each host keeps its own");
+    }
     Ok(Exit::Ok)
 }
 
