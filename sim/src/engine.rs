@@ -6,7 +6,9 @@
 //!
 //! The order within a step is fixed: what is due, then all machines, then the world.
 //!
-//! **Invariant:** the engine decides nothing about a breaker and reads nothing from an agent but its counters and status.
+//! **Invariant:** the engine decides nothing about a breaker and reads nothing from an agent but what operators can.
+
+mod viewing;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,6 +23,7 @@ use crate::plan::{Command, Fault, FaultKind, Run, Scenario};
 use crate::scenario::{Broken, Failure};
 use crate::trace::Recorder;
 use crate::world::{FaultEdge, Findings, HostChange, NetworkFacts, REST, World};
+use viewing::Viewing;
 
 /// Executes a run. `progress` gets the simulated time after every step.
 ///
@@ -48,6 +51,7 @@ struct Engine<'a> {
     /// How often each host fault took effect.
     struck: Vec<u64>,
     meter: Meter,
+    viewing: Viewing,
     /// When the run ended, before the final read of the counters.
     ended: Duration,
     progress: &'a mut dyn FnMut(Duration),
@@ -78,6 +82,7 @@ impl<'a> Engine<'a> {
             run,
             cluster,
             world,
+            viewing: Viewing::new(run, timeline.begins()),
             timeline,
             struck: vec![0; run.scenario.faults.len()],
             meter: Meter { rest_ends, ..Meter::default() },
@@ -94,6 +99,7 @@ impl<'a> Engine<'a> {
             while let Some(act) = self.timeline.next(now) {
                 self.act(now, act);
             }
+            self.viewing.step(now, &self.cluster, &self.world);
             // Budgets apply to every second, not just to a whole incarnation.
             if now.as_nanos().is_multiple_of(ASKED_EVERY.as_nanos()) {
                 self.cluster.hosts.iter().for_each(|host| host.ask_counters());
@@ -200,15 +206,16 @@ impl<'a> Engine<'a> {
 
     fn read_meter(&mut self, now: Duration) {
         let others = self.tripped_cluster().len().saturating_sub(1);
-        let Self { meter, cluster, .. } = self;
+        let Self { meter, cluster, viewing, .. } = self;
         if meter.settled.is_none() && now >= SETTLES {
-            meter.settled = Some((now, cluster.traffic()));
+            meter.settled = Some(viewing.undisturbed(now, cluster));
         }
         if meter.rested.is_none() && now >= meter.rest_ends {
-            meter.rested = Some((now, cluster.traffic()));
+            meter.rested = Some(viewing.undisturbed(now, cluster));
         }
         if meter.reported.is_none() && cluster.news.is_out() {
             meter.reported = Some(cluster.traffic());
+            viewing.postpone(now);
         }
         if meter.reported.is_some() && meter.known.is_none() && cluster.news.spread(others).is_some() {
             meter.known = Some(cluster.traffic());
@@ -229,7 +236,8 @@ impl<'a> Engine<'a> {
     /// What the network saw, and what all agents counted, summed.
     fn facts(&self) -> (NetworkFacts, BTreeMap<String, u64>) {
         let hosts = self.run.scenario.hosts().max(1);
-        let (cost, seconds) = self.meter.rest(self.cluster.fabric.elapsed(), self.cluster.traffic());
+        let (elapsed, traffic) = self.viewing.undisturbed(self.cluster.fabric.elapsed(), &self.cluster);
+        let (cost, seconds) = self.meter.rest(elapsed, traffic);
         let per_host_s = |count: u64| count as f64 / hosts as f64 / seconds;
         let lives: Vec<EndedIncarnation> =
             self.cluster.hosts.iter().flat_map(|host| host.ended_incarnations()).collect();
@@ -288,7 +296,7 @@ impl<'a> Engine<'a> {
                     "the scenario allows {planned}, but all faults were over and no breaker had been open or half-open for {rest}"
                 )
             }),
-            summary: findings.summary,
+            summary: findings.summary, warnings: findings.warnings, wrong_views: findings.wrong_views,
             timeline: findings.timeline,
             partitions: findings.partitions,
             faults,

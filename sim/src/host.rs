@@ -10,8 +10,10 @@
 
 mod operator;
 mod poll;
+mod viewer;
 
 pub use operator::Task;
+pub use viewer::ViewKind;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
@@ -62,6 +64,8 @@ pub struct Host {
     ask: Notify,
     /// Signals that an operator has a task here.
     operate: Notify,
+    /// Requests a view.
+    view: Notify,
 }
 
 /// A host's parameters.
@@ -125,6 +129,7 @@ struct HostState {
     keyring: Option<Keyring>,
     /// Operators' tasks that have not begun.
     tasks: Vec<Task>,
+    pending_view: Option<ViewKind>,
     has_started: bool,
     /// Whether the agent stays down when it stops.
     is_leaving: bool,
@@ -161,6 +166,7 @@ impl Host {
             remembered: None,
             keyring: None,
             tasks: Vec::new(),
+            pending_view: None,
             has_started: false,
             is_leaving: false,
         };
@@ -174,6 +180,7 @@ impl Host {
             stop: Notify::new(),
             ask: Notify::new(),
             operate: Notify::new(),
+            view: Notify::new(),
         }
     }
 
@@ -198,6 +205,7 @@ impl Host {
         }
         self.lock().has_started = true;
         self.lock().tasks.clear();
+        self.lock().pending_view = None;
         // Discard signals meant for the previous incarnation.
         let _ = (self.stop.notified().now_or_never(), self.ask.notified().now_or_never());
         let ended = match &self.setup.agent {
@@ -284,6 +292,7 @@ impl Host {
             ended = self.applications(Some(client.clone())) => ended,
             ended = self.count(agent, &client) => ended,
             ended = self.operators(agent) => ended,
+            ended = self.viewer(&client) => ended,
             () = link => Err("the client's task has ended".into()),
         }
     }

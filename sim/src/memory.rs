@@ -54,7 +54,10 @@ fn parts(scenario: &Scenario) -> [(f64, String); 4] {
         scenario.faults.iter().map(|fault| partition::sides(&fault.what, scenario.hosts()).len().min(SIDES_MAX));
     let sides = sides.filter(|sides| *sides > 0).take(MEASURED_MAX).sum::<usize>() as f64;
     let services = scenario.services.len() as f64;
-    let history = seconds * ((services * SERVICE_BIN + sides * SIDE_BIN) / BIN.as_secs_f64() + hosts * HOST_SECOND);
+    let history = seconds
+        * ((services * SERVICE_BIN + sides * SIDE_BIN) / BIN.as_secs_f64()
+            + hosts * HOST_SECOND
+            + breakers * BREAKER_SECOND);
     let size = format!("{} and {}", count(hosts, "host"), count(services, "service"));
     [
         (hosts * (HOST + peers) + breakers * BREAKER, format!("the agents of {size}: use fewer of them")),
@@ -161,6 +164,9 @@ const FAILURE: f64 = 80.0;
 const SERVICE_BIN: f64 = 160.0;
 const SIDE_BIN: f64 = 48.0;
 const HOST_SECOND: f64 = 800.0;
+
+/// Bytes of the calls of one breaker in a second, with room for their vector to grow.
+const BREAKER_SECOND: f64 = 64.0;
 
 #[cfg(test)]
 mod tests {

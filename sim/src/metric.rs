@@ -66,6 +66,15 @@ pub const METRICS: &[Metric] = &[
     Metric { name: "unrelated_served", unit: Unit::Share, better: Better::Higher },
     number("cost"),
     number("spared_calls"),
+    Metric { name: "verdicts_in_trouble", unit: Unit::Number, better: Better::Higher },
+    Metric { name: "right_verdicts", unit: Unit::Share, better: Better::Higher },
+    Metric { name: "verdicts_in_health", unit: Unit::Number, better: Better::Higher },
+    share("false_alarms"),
+    millis("start_error_ms"),
+    millis("end_error_ms"),
+    number("moved_starts"),
+    share("wrong_trends"),
+    share("missing_failures"),
     number("pings_per_interval"),
     number("ping_gap"),
     number("gossip_bytes_per_host_s"),
@@ -138,6 +147,10 @@ pub fn plain(value: f64) -> String {
 
 const fn number(name: &'static str) -> Metric {
     Metric { name, unit: Unit::Number, better: Better::Lower }
+}
+
+const fn share(name: &'static str) -> Metric {
+    Metric { name, unit: Unit::Share, better: Better::Lower }
 }
 
 const fn millis(name: &'static str) -> Metric {

@@ -28,6 +28,12 @@ pub struct Outcome {
     /// How the hosts reacted and the services came back, as part of a sentence.
     #[serde(default)]
     pub summary: String,
+    /// Bad results that do not fail the run.
+    #[serde(default)]
+    pub warnings: Vec<String>,
+    /// The views that differed from the truth.
+    #[serde(skip)]
+    pub wrong_views: Vec<Moment>,
     /// The first notable moments.
     #[serde(default)]
     pub timeline: Vec<Moment>,

@@ -5,3 +5,4 @@ pub mod file;
 pub mod html;
 pub mod report;
 pub mod table;
+pub mod wrong_views;

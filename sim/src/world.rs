@@ -49,6 +49,7 @@ mod state;
 mod timeline;
 mod trace_events;
 pub(crate) mod truth;
+mod views;
 
 pub use facts::{Findings, IncarnationFacts, NetworkFacts, Spent, Status};
 pub use metrics::REST;
@@ -227,12 +228,15 @@ impl World {
         }
         state.judge.finish(&state.facts, at, network);
         let milestones = state.watch.milestones(&state.facts);
+        let views = state.views.judge(&state.facts);
         Findings {
             summary: state.timeline.summary(&state.facts, &milestones),
             timeline: state.timeline.moments(&state.facts, &milestones),
             partitions: state.watch.partitions(&state.facts, state.timeline.names(), at),
-            metrics: state.watch.finish(&state.facts, at, network),
-            invariants: state.judge.verdicts(),
+            metrics: state.watch.finish(&state.facts, at, network).into_iter().chain(views.metrics()).collect(),
+            invariants: state.judge.verdicts().into_iter().chain([views.invariant()]).collect(),
+            warnings: metrics::warnings(&state.facts),
+            wrong_views: views.into_wrong_views(),
             openings: state.openings.outcomes(&state.facts),
             bit: state.bit.clone(),
             series: state.plots.series(&state.facts, at, state.timeline.bands(&state.facts, at)),

@@ -44,6 +44,41 @@ fn the_account_says_which_side_lost_the_service() {
     }
 }
 
+/// Returns the account, on one line, of a run with one fault and one changed key.
+fn account(name: &str, fault: &str, change: &str) -> String {
+    let ran = output(&["run", &scenario(name, fault), "--fabric", "memory", "--set", change]);
+    String::from_utf8_lossy(&[ran.stdout, ran.stderr].concat()).split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn shadow_mode_is_not_told_as_protection() {
+    let account = account("shadow", "service_down: ledger", "agent.defaults.circuit_breaker.enforce=0%");
+    assert!(account.contains("calls to ledger would, with full enforcement, be rejected"), "{account}");
+    assert!(!account.contains("were protected"), "{account}");
+}
+
+#[test]
+fn a_refused_connection_matches_the_usual_exceptions() {
+    let account = account("kinds", "service_down: ledger", "agent.defaults.circuit_breaker.exceptions=[connect]");
+    assert!(account.contains("Passed: callers were protected"), "{account}");
+}
+
+#[test]
+fn a_service_that_never_recovers_gets_a_warning() {
+    let account = account("unrecovered", "service_down: ledger", "faults.0.for=14900ms");
+    assert!(account.contains("Warning: over 25 % of the demand for ledger was unserved at the end"), "{account}");
+    assert!(!account.contains("Passed"), "{account}");
+}
+
+#[test]
+fn the_views_of_real_agents_are_checked() {
+    let path = scenario("viewed", "service_down: ledger");
+    let ran = output(&["run", &path, "--fabric", "memory", "--set", "faults.0.for=14s", "--format", "json"]);
+    let outcome: Value = serde_json::from_slice(&ran.stdout).unwrap();
+    assert_eq!(outcome["metrics"]["right_verdicts"], 1.0);
+    assert!(outcome["metrics"]["start_error_ms"].as_f64().unwrap() < 1_000.0);
+}
+
 #[test]
 fn a_partition_can_cut_only_gossip_or_only_calls() {
     for (only, calls_fail, gossip_is_lost) in [("gossip", false, true), ("calls", true, false)] {

@@ -22,10 +22,11 @@ pub fn title(outcome: &Outcome) -> String {
     format!("{scenario}: {}, mode {mode}, seed {seed}", count(*hosts as f64, "host"))
 }
 
-/// Returns the verdict in one sentence.
+/// Returns the verdict.
 pub fn verdict(outcome: &Outcome) -> String {
     match outcome.complaints().len() {
-        0 => format!("Passed: {}.", outcome.summary),
+        0 if outcome.warnings.is_empty() => format!("Passed: {}.", outcome.summary),
+        0 => format!("Warning: {}. No check failed: {}.", outcome.warnings.join("; "), outcome.summary),
         failed => format!("Failed {}: {}.", count(failed as f64, "check"), outcome.summary),
     }
 }

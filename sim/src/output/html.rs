@@ -68,7 +68,11 @@ pub fn comparison(title: &str, medians: &Medians, runs: &[Outcome]) -> String {
 }
 
 fn verdict(outcome: &Outcome) -> String {
-    let class = if outcome.is_good() { "passed" } else { "failed" };
+    let class = match (outcome.is_good(), outcome.warnings.is_empty()) {
+        (true, true) => "passed",
+        (true, false) => "warned",
+        (false, _) => "failed",
+    };
     format!("<p class=\"verdict {class}\">{}</p>\n{}", escaped(&account::verdict(outcome)), list(&outcome.complaints()))
 }
 

@@ -28,6 +28,9 @@ impl fmt::Display for Report<'_> {
         if let Some(policy) = &self.0.advised {
             writeln!(f, "{}", wrapped(&format!("advised: {policy}"), Indent::LINE))?;
         }
+        for warning in &self.0.warnings {
+            writeln!(f, "{}", wrapped(&format!("warning: {warning}"), Indent::LINE))?;
+        }
         for bound in &self.0.unexpected {
             writeln!(f, "{}", wrapped(&format!("unexpected: {bound}"), Indent::LINE))?;
         }

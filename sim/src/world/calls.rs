@@ -124,6 +124,8 @@ impl World {
         state.facts.ledger.bin(*service, asked.at).refused += 1;
         state.facts.ledger.last_mut(*host, *service).rejected = Some(at);
         state.facts.ledger.needless += needless;
+        state.experience_attempt(at, *host, *service);
+        state.experience_loss(at, *host, *service);
         state.watch.see_call(*host, CallEvent::Rejected { needless });
     }
 
@@ -142,6 +144,7 @@ impl World {
         let mut state = self.lock();
         state.facts.ledger.bin(service, at).granted += 1;
         state.facts.ledger.books(service).in_flight += 1;
+        state.experience_attempt(at, host, service);
         state.watch.see_call(host, CallEvent::Sent { service });
         let is_probe =
             standing == Some(&Standing::Allowed) && state.facts.agents.of(host, service).state == StateKind::HalfOpen;
@@ -191,6 +194,7 @@ impl World {
             );
         if lies {
             *state.lies.entry((host, service)).or_default() += 1;
+            state.experience_loss(at, host, service);
         }
         lies
     }
@@ -200,11 +204,18 @@ impl World {
         let at = self.now();
         let facts = &mut self.lock().facts;
         facts.ledger.reported(at, host, service, reported);
-        let refutes = reported == Reported::KnownFailure
-            || reported == Reported::Failed && !facts.ledger.last(host, service).has_known_failures;
-        if !refutes && facts.roster.levels(service).iter().any(|it| facts.agents.refuses(host, *it)) {
+        if reported != Reported::Failed && facts.roster.levels(service).iter().any(|it| facts.agents.refuses(host, *it))
+        {
             facts.ledger.last_mut(host, service).unrefuted_probes += 1;
         }
+    }
+
+    /// Returns the kind that a library would report for a call that has just failed.
+    pub(crate) fn failure_kind(&self, host: usize, service: PathId) -> &'static str {
+        let at = self.now();
+        let state = self.lock();
+        let is_down = state.queues.get(&service).is_some_and(|queue| queue.condition().down.is_some());
+        if is_down || state.facts.truth.host_failure_rate(host, at) > 0.0 { REFUSED } else { SERVER_ERROR }
     }
 
     /// Records a `Retry-After`.
@@ -226,6 +237,7 @@ impl World {
         let at = self.now();
         let (host, service, from) = (attempt.host, attempt.service, attempt.from);
         let mut state = self.lock();
+        state.experience_outcome(Window { from, to: at }, host, service, fate);
         let ledger = &mut state.facts.ledger;
         match fate {
             AttemptOutcome::Good => ledger.bin(service, at).good += 1,
@@ -266,3 +278,7 @@ impl Drop for Attempt {
         *in_flight = in_flight.saturating_sub(1);
     }
 }
+
+/// The kinds of failure that callers report, besides timeouts and throttling.
+pub(super) const REFUSED: &str = "connection_refused";
+pub(super) const SERVER_ERROR: &str = "http_500";

@@ -72,6 +72,8 @@ pub struct Status {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Findings {
     pub summary: String,
+    pub warnings: Vec<String>,
+    pub wrong_views: Vec<Moment>,
     pub timeline: Vec<Moment>,
     pub partitions: Vec<PartitionOutcome>,
     /// What was measured, by name.

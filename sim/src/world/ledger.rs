@@ -107,8 +107,6 @@ pub(crate) struct LastCalls {
     pub(crate) good: Option<Duration>,
     /// When a call was reported as failed.
     pub(crate) failed: Option<Duration>,
-    /// Whether it has reported a timeout or throttling. A later error of an unknown kind may pass for a rejection.
-    pub(crate) has_known_failures: bool,
     /// How many of its probes succeeded, or may have had no verdict.
     pub(crate) unrefuted_probes: u64,
     pub(crate) rejected: Option<Duration>,
@@ -125,10 +123,8 @@ pub(crate) struct LastCalls {
 pub(crate) enum Reported {
     /// As good.
     Good,
-    /// As an error of a kind that agents do not know.
+    /// As an error, a timeout or throttled.
     Failed,
-    /// As timed out or throttled.
-    KnownFailure,
     /// Given up when a response was due. The agent decides whether that is a failure.
     Abandoned,
     /// Without a verdict.
@@ -195,8 +191,7 @@ impl Ledger {
                 }
                 good.push_back(at);
             }
-            Reported::Failed => last.failed = Some(at),
-            Reported::KnownFailure | Reported::Abandoned => (last.failed, last.has_known_failures) = (Some(at), true),
+            Reported::Failed | Reported::Abandoned => last.failed = Some(at),
             Reported::Cancelled => {}
         }
     }

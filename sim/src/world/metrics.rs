@@ -21,10 +21,12 @@ mod outage;
 mod pings;
 mod recovery;
 mod sides;
+mod warnings;
 
 pub use agreement::REST;
 pub(super) use outage::DownService;
 pub(super) use recovery::FULL_SHARE;
+pub(super) use warnings::warnings;
 
 use agreement::{Agreement, Rest};
 use alert::Alert;
@@ -114,7 +116,7 @@ impl MetricsCollector {
         let measured = [
             ("doomed_calls", self.outage.doomed_calls(facts, at)),
             ("first_trip_ms", ms(self.outage.first_trip())),
-            ("all_protected_ms", ms(self.outage.all_protected())),
+            ("all_protected_ms", ms(self.outage.all_protected(&facts.roster))),
             ("alert_p99_ms", ms(self.alert.p99())),
             ("false_opens", decides.then(|| self.false_opens.count(at))),
             ("converged_within_ms", ms(self.agreement.within().filter(|_| decides))),

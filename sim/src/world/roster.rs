@@ -255,6 +255,11 @@ impl Roster {
             + self.at(service).handling
     }
 
+    /// Whether a tripped breaker rejects all calls, unlike in shadow mode or during a rollout.
+    pub(crate) fn is_enforced(&self, path: PathId) -> bool {
+        self.policy(path).enforce == Rate::ALL
+    }
+
     pub(crate) fn policy(&self, path: PathId) -> &Policy {
         &self.at(path).policy
     }

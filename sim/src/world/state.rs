@@ -32,6 +32,7 @@ use super::roster::{PathId, Roster};
 use super::service::{Answer, Call, Condition, Note, Quota, ServiceQueue};
 use super::timeline::Timeline;
 use super::truth::{Truth, Window};
+use super::views::ViewLog;
 use super::{Clock, trace_events};
 
 /// Everything the world keeps.
@@ -57,6 +58,7 @@ pub(super) struct State {
     pub(super) watch: MetricsCollector,
     pub(super) plots: HostStates,
     pub(super) openings: Openings,
+    pub(super) views: ViewLog,
     pub(super) recorder: Recorder,
     pub(super) clock: Clock,
     pub(super) swept: usize,
@@ -86,6 +88,7 @@ impl State {
             watch: MetricsCollector::new(&run.scenario.faults, &roster),
             plots: HostStates::new(&roster),
             openings: Openings::default(),
+            views: ViewLog::default(),
             recorder: recorder.clone(),
             clock: Arc::new(|| Duration::ZERO),
             swept: 0,

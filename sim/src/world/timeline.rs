@@ -101,7 +101,8 @@ impl Timeline {
     fn limit(&mut self, facts: &Facts, at: Duration, (host, path): (usize, PathId), reason: &str) {
         if self.limited.len() < LIMITS_MAX && self.limited.insert(path) {
             let (host, service) = (self.names.hosts(&[host]), facts.roster.name(path));
-            self.note(at, format!("First limit: {host} limits calls to {service}: {reason}"));
+            let limits = if facts.roster.policy(path).enforce.ppm() > 0 { "limits" } else { "would limit" };
+            self.note(at, format!("First limit: {host} {limits} calls to {service}: {reason}"));
         }
     }
 
@@ -161,18 +162,20 @@ impl Timeline {
             let first = if losses.next().is_some() { "first " } else { "" };
             Some(format!("{} into the {first}{noun}", time(all.into_iter().max()?.saturating_sub(begun))))
         };
+        let is_enforced = milestones.outages.iter().all(|down| facts.roster.is_enforced(down.service));
+        let were = if is_enforced { "were" } else { "would, with full enforcement, have been" };
         let reaction = match (facts.roster.mode, protected(true, "outage"), protected(false, "partition")) {
             (Mode::Oracle, ..) => "the oracle decided on every call".to_owned(),
             (Mode::Unguarded, ..) => "no breaker guarded the calls".to_owned(),
             (mode, ..) if !mode.has_agents() => format!("each host decided by the rule {}", mode.as_str()),
-            (_, Some(outage), None) if !self.limited.is_empty() => format!("callers were protected {outage}"),
+            (_, Some(outage), None) if !self.limited.is_empty() => format!("callers {were} protected {outage}"),
             _ if tripped.is_empty() && facts.ledger.total(|bin| bin.refused) > 0.0 => {
                 "no breaker tripped by itself, but commands or limits rejected calls".to_owned()
             }
             _ if tripped.is_empty() => "no breaker tripped".to_owned(),
-            (_, Some(outage), Some(cut)) => format!("callers were protected {outage} and {cut}"),
-            (_, Some(outage), None) => format!("callers were protected {outage}"),
-            (_, None, Some(cut)) => format!("the callers that were cut off were protected {cut}"),
+            (_, Some(outage), Some(cut)) => format!("callers {were} protected {outage} and {cut}"),
+            (_, Some(outage), None) => format!("callers {were} protected {outage}"),
+            (_, None, Some(cut)) => format!("the callers that were cut off {were} protected {cut}"),
             (_, None, None) => format!("breakers tripped on {}", self.names.hosts(&tripped)),
         };
         let reaction = match self.exhausted.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
@@ -217,12 +220,15 @@ impl Timeline {
         group.losses(outages).for_each(|down| by_hosts.entry(&down.hosts).or_default().push(down));
         let moment = |(hosts, down): (&[usize], Vec<&DownService>)| {
             let at = down.iter().map(|down| down.protected).collect::<Option<Vec<_>>>()?.into_iter().max()?;
+            let is_enforced = down.iter().all(|down| facts.roster.is_enforced(down.service));
+            let (label, are) = if is_enforced {
+                ("All protected", "are")
+            } else {
+                ("All tripped", "would, with full enforcement, be")
+            };
             let services = list(&down.iter().map(|down| facts.roster.name(down.service)).collect::<Vec<_>>());
             let nearly = if hosts.len() >= 100 { "99 % of " } else { "" };
-            Some((
-                at,
-                format!("All protected: calls to {services} are rejected on {nearly}{}", self.names.hosts(hosts)),
-            ))
+            Some((at, format!("{label}: calls to {services} {are} rejected on {nearly}{}", self.names.hosts(hosts))))
         };
         by_hosts.into_iter().filter_map(moment).collect()
     }
@@ -279,6 +285,16 @@ mod tests {
         stand.until(10_000).fault(1, FaultEdge::Begins).until(11_000).changes(0, "a", StateKind::Open);
         assert_eq!(stand.metric("first_trip_ms"), None);
         assert_eq!(told(&stand).iter().filter(|text| text.starts_with("All protected")).count(), 1);
+    }
+
+    #[test]
+    fn time_without_demand_is_no_recovery() {
+        let down = FaultKind::ServiceDown { service: "a".to_owned(), mode: Down::Refuse };
+        let stand = Stand::of(&run(1, &["a"], vec![fault(1, 2, down)]));
+        stand.until(1_000).fault(0, FaultEdge::Begins).until(2_000).fault(0, FaultEdge::Ends);
+        stand.until(10_000).rejects(0, "a").until(30_000);
+        assert_eq!(stand.metric("recovered_ms"), None);
+        assert_eq!(stand.finish().warnings[0], "demand was not fully served again after the last fault");
     }
 
     #[test]

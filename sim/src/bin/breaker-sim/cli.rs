@@ -55,7 +55,7 @@ pub(crate) struct RunArgs {
     /// How hosts decide: as shipped, each alone, in fixed steps of recovery, knowing the capacity, or by a rival rule
     #[arg(long, value_enum, default_value_t = ModeArg::Gossip)]
     mode: ModeArg,
-    /// A readable summary, a table of all metrics, or one JSON document
+    /// A readable summary, a table of all metrics, each wrong view beside the truth, or one JSON document
     #[arg(long, value_enum, default_value_t = RunFormat::Text)]
     pub(crate) format: RunFormat,
     /// Write one line per event: time in us, host, event and details, separated by tabs; FNV-1a of the file is the
@@ -175,6 +175,7 @@ pub(crate) enum Format {
 pub(crate) enum RunFormat {
     Text,
     Table,
+    Views,
     Json,
 }
 

@@ -32,6 +32,7 @@ use breaker_sim::output::account::Account;
 use breaker_sim::output::html;
 use breaker_sim::output::report::Report;
 use breaker_sim::output::table::{Indent, wrapped};
+use breaker_sim::output::wrong_views::WrongViews;
 use breaker_sim::plan::Run;
 use breaker_sim::scenario::Failure;
 use breaker_sim::scenario::builtin::{BUILT_IN, BuiltIn};
@@ -118,6 +119,7 @@ fn run(words: &RunArgs) -> Result<(), CommandError> {
     match words.format {
         RunFormat::Text => print_beside(&files, &Account(&outcome).to_string())?,
         RunFormat::Table => print_beside(&files, &Report(&outcome).to_string())?,
+        RunFormat::Views => print_beside(&files, &WrongViews(&outcome).to_string())?,
         RunFormat::Json => write(&visible_json(&format!("{}\n", serde_json::to_string_pretty(&outcome)?)))?,
     }
     let complaints = outcome.complaints();

@@ -58,6 +58,7 @@ table{border-collapse:collapse}th,td{padding:2px 20px 2px 0;vertical-align:top;t
 th{color:#555;min-width:19em}.timeline th,details th{min-width:0;white-space:nowrap}.timeline th{text-align:right}
 .headed tr:first-child *{font-weight:bold;border-bottom:1px solid #bbb}
 .verdict{font-size:16px;padding:.6em .8em;border-left:4px solid}
+.warned{background:#fff6e0;border-color:#b26a00}
 .passed{background:#eef7ee;border-color:#2e8540}.failed{background:#fdeeee;border-color:#c62828}
 .legend{margin:.2em 0;font-size:12px}.legend span{white-space:nowrap;margin-right:1em}
 .legend i{display:inline-block;width:1.4em;height:1.3em;font-style:normal;text-align:center;vertical-align:middle}

@@ -57,8 +57,8 @@ impl Applications {
         let (reported, ending) = match came {
             CallResult::Well => (Reported::Good, Some(Ending::Success)),
             CallResult::Failed | CallResult::Made => (Reported::Failed, Some(Ending::Failure)),
-            CallResult::Throttled(_) => (Reported::KnownFailure, Some(Ending::Throttled)),
-            CallResult::Late => (Reported::KnownFailure, Some(Ending::Timeout)),
+            CallResult::Throttled(_) => (Reported::Failed, Some(Ending::Throttled)),
+            CallResult::Late => (Reported::Failed, Some(Ending::Timeout)),
             CallResult::Left { is_overdue: true } => (Reported::Abandoned, Some(Ending::Timeout)),
             CallResult::Refused | CallResult::Left { .. } | CallResult::Quiet { .. } => (Reported::Cancelled, None),
         };
@@ -75,7 +75,7 @@ impl Applications {
                     None => rival.cancel(ticket),
                 });
             }
-            Pass::Agent(permit) => report_to_agent(permit, came),
+            Pass::Agent(permit) => report_to_agent(permit, came, || self.world.failure_kind(self.host, service)),
         }
     }
 
@@ -84,10 +84,10 @@ impl Applications {
     }
 }
 
-fn report_to_agent(permit: Permit<'_>, came: CallResult) {
+fn report_to_agent(permit: Permit<'_>, came: CallResult, kind: impl FnOnce() -> &'static str) {
     match came {
         CallResult::Well => permit.success(),
-        CallResult::Failed | CallResult::Made => permit.failure(FAILURE),
+        CallResult::Failed | CallResult::Made => permit.failure(kind()),
         CallResult::Throttled(wait) => {
             permit.report(wait.into_iter().fold(CallReport::of(Outcome::Throttled), CallReport::retry_after));
         }
@@ -97,6 +97,3 @@ fn report_to_agent(permit: Permit<'_>, came: CallResult) {
         CallResult::Left { .. } => drop(permit),
     }
 }
-
-/// The kind of failure that is reported.
-const FAILURE: &str = "simulated";

@@ -91,8 +91,9 @@ impl Outage {
     }
 
     /// Returns the time until nearly all hosts refused the last of the services.
-    pub(super) fn all_protected(&self) -> Option<Duration> {
-        let each = self.first().map(|down| Some(down.protected?.saturating_sub(down.begun?)));
+    pub(super) fn all_protected(&self, roster: &Roster) -> Option<Duration> {
+        let protected = |down: &DownService| down.protected.filter(|_| roster.is_enforced(down.service));
+        let each = self.first().map(|down| Some(protected(down)?.saturating_sub(down.begun?)));
         each.collect::<Option<Vec<_>>>()?.into_iter().max()
     }
 

@@ -250,7 +250,7 @@ pub(super) fn unsettled_bins(roster: &Roster, services: impl Iterator<Item = Pat
 pub(super) fn first_full(wants: &[Want]) -> Option<usize> {
     wants.windows(FULL).position(|window| {
         let (demand, served) = sums(window);
-        served >= demand * FULL_SHARE
+        demand > 0.0 && served >= demand * FULL_SHARE
     })
 }
 

@@ -139,7 +139,7 @@ fn s6_probes_have_a_budget_for_the_minute() {
 
 #[test]
 fn s6_only_a_probe_that_did_not_fail_earns_extra_ones() {
-    for (reported, earned) in [(Reported::Failed, 0), (Reported::KnownFailure, 0), (Reported::Cancelled, 3)] {
+    for (reported, earned) in [(Reported::Failed, 0), (Reported::Cancelled, 3)] {
         let (stand, extra) = (opened(3, vec![]), Notice::Cluster(ClusterNotice::ExtraProbe { number: 1 }));
         stand.until(12_000).half_opens(0, "a").probes(0, "a", 1).world.reported(0, stand.path("a"), reported);
         assert_eq!((0..5).position(|_| breaks(stand.notice(0, "a", &extra), "S6")), Some(earned));

@@ -1,0 +1,172 @@
+//! Compares the agents' views with the truth.
+//!
+//! During a run, `experience` records the real state of the service at each call and what its caller suffered, and the
+//! views are only stored. They are judged at the end, when the outcome of hanging calls is known. `course` derives the
+//! truth, `rows` and `incidents` compare with it, and `score` counts.
+//!
+//! **Invariant:** the truth uses no breaker state and no rule of the agent.
+
+mod course;
+pub(super) mod experience;
+mod incidents;
+mod rows;
+mod score;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use breaker_agent::core::outcome::Kind;
+use breaker_agent::core::policy::Policy;
+use breaker_client::views::{Coverage, HistoryView, INCIDENTS_LISTED, ServicesView};
+
+use super::World;
+use super::calls::{REFUSED, SERVER_ERROR};
+use super::facts::Facts;
+use super::roster::PathId;
+use super::truth::Window;
+use course::Course;
+use experience::Experience;
+use incidents::ShownIncident;
+use rows::{Row, RowCheck};
+use score::Score;
+
+/// The views of a run, and the calls that they describe.
+#[derive(Default)]
+pub(super) struct ViewLog {
+    pub(super) experience: Experience,
+    /// By the hosts of the cluster. A fleet has several.
+    clusters: BTreeMap<Vec<usize>, ClusterViews>,
+}
+
+#[derive(Default)]
+struct ClusterViews {
+    services: Vec<(Context, BTreeMap<PathId, Row>)>,
+    incidents: Vec<(Context, Vec<ShownIncident>)>,
+}
+
+/// The circumstances of a view. Times are in seconds.
+struct Context {
+    at: f64,
+    host: usize,
+    /// The hosts that it covers, if a partition hides others.
+    side: Option<Vec<usize>>,
+    /// It may have forgotten what began earlier, because a host stopped or its list is full.
+    remembers_from: f64,
+}
+
+impl World {
+    /// Whether a host's agent is running.
+    pub fn is_live(&self, host: usize) -> bool {
+        self.lock().facts.truth.is_live(host)
+    }
+
+    /// An agent has answered a request for the view of all services.
+    pub fn viewed_services(&self, host: usize, asked: Duration, view: &ServicesView) {
+        let window = Window { from: asked, to: self.now() };
+        let state = &mut *self.lock();
+        let Some(context) = Context::of(&state.facts, host, window, &view.coverage) else { return };
+        let roster = &state.facts.roster;
+        // A missing service looks healthy to an operator. Instances are often left out by design.
+        let mut rows: BTreeMap<_, _> =
+            roster.paths().filter(|path| roster.is_top(*path)).map(|path| (path, Row::default())).collect();
+        rows.extend(
+            view.services.iter().filter_map(|row| Some((roster.find(&row.service)?, Row::of(row, context.at)))),
+        );
+        state.views.clusters.entry(cluster_of(&state.facts, host)).or_default().services.push((context, rows));
+    }
+
+    /// An agent has answered a request for the cluster's history.
+    pub fn viewed_incidents(&self, host: usize, asked: Duration, view: &HistoryView) {
+        let window = Window { from: asked, to: self.now() };
+        let state = &mut *self.lock();
+        let context = Context::of(&state.facts, host, window, &view.coverage);
+        let Some(mut context) = context.filter(|context| context.side.is_none()) else { return };
+        let shown =
+            view.incidents.iter().filter_map(|it| ShownIncident::of(&it.report, &state.facts.roster, context.at));
+        let shown: Vec<_> = shown.collect();
+        if let Some(oldest) = shown.get(INCIDENTS_LISTED - 1) {
+            context.remembers_from = context.remembers_from.max(oldest.start);
+        }
+        state.views.clusters.entry(cluster_of(&state.facts, host)).or_default().incidents.push((context, shown));
+    }
+}
+
+impl ViewLog {
+    pub(super) fn judge(&self, facts: &Facts) -> Score {
+        let mut score = Score::default();
+        for (hosts, views) in &self.clusters {
+            for path in facts.roster.paths().filter(|path| counts_all_failures(facts.roster.policy(*path))) {
+                let course = Course::of(self.experience.seconds(path, hosts));
+                let subject = Subject { facts, path, course: &course };
+                self.judge_rows(subject, views, &mut score);
+                incidents::check(subject, &views.incidents, &mut score);
+            }
+        }
+        score
+    }
+
+    fn judge_rows(&self, subject: Subject<'_>, views: &ClusterViews, score: &mut Score) {
+        let mut sides = BTreeMap::new();
+        let mut check = RowCheck::new(subject);
+        for (context, rows) in &views.services {
+            let Some(row) = rows.get(&subject.path) else { continue };
+            let side = context.side.as_ref().map(|hosts| {
+                &*sides.entry(hosts).or_insert_with(|| Course::of(self.experience.seconds(subject.path, hosts)))
+            });
+            check.see(context, row, side, score);
+        }
+    }
+}
+
+impl Context {
+    /// Returns `None` if the view says that it lacks hosts or services, and it is unknown which.
+    fn of(facts: &Facts, host: usize, window: Window, coverage: &Coverage) -> Option<Self> {
+        let (truth, cluster) = (&facts.truth, cluster_of(facts, host));
+        let live: Vec<_> = cluster.iter().copied().filter(|peer| truth.is_live(*peer)).collect();
+        let group = truth.group(host, window);
+        let side: Option<Vec<_>> = (coverage.answered < live.len() as u64)
+            .then(|| live.into_iter().filter(|peer| truth.group(*peer, window) == group).collect());
+        let is_known = side.as_ref().is_none_or(|side| side.len() as u64 == coverage.answered);
+        let was_paused = truth.host(host).last_pause.is_some_and(|at| window.has(at));
+        let stopped = cluster.iter().filter(|peer| truth.host(**peer).lives > 1 || !truth.is_live(**peer));
+        let remembers_from = stopped.map(|peer| truth.host(*peer).since).max().unwrap_or_default().as_secs_f64();
+        let context = Self { at: window.to.as_secs_f64(), host, side, remembers_from };
+        (is_known && !was_paused && coverage.truncated == 0).then_some(context)
+    }
+}
+
+/// A service in one cluster, with its truth.
+#[derive(Clone, Copy)]
+struct Subject<'a> {
+    facts: &'a Facts,
+    path: PathId,
+    course: &'a Course,
+}
+
+impl Subject<'_> {
+    /// Whether an operator has given a command for it by then. Commands start and end incidents, and L10 checks them.
+    fn is_operated(self, at: f64) -> bool {
+        let levels = self.facts.roster.levels(self.path).iter();
+        levels.flat_map(|path| self.facts.overrides.on(*path)).any(|(_, command)| command.at.as_secs_f64() <= at)
+    }
+}
+
+/// A policy can declare that some failed calls are no failures. Views then rightly differ from what callers suffered.
+fn counts_all_failures(policy: &Policy) -> bool {
+    [REFUSED, SERVER_ERROR, "timeout"].into_iter().flat_map(Kind::parse).all(|kind| {
+        let is_in = |list: &[Kind]| list.iter().any(|listed| listed.covers(kind.cause()));
+        (policy.exceptions.is_empty() || is_in(&policy.exceptions)) && !is_in(&policy.ignore)
+    })
+}
+
+fn cluster_of(facts: &Facts, host: usize) -> Vec<usize> {
+    let roster = &facts.roster;
+    (0..roster.hosts()).filter(|peer| roster.pool(*peer) == roster.pool(host)).collect()
+}
+
+fn seconds(millis: u64) -> f64 {
+    millis as f64 / 1e3
+}
+
+#[cfg(test)]
+mod tests;
