@@ -58,7 +58,7 @@ pub fn read(datagram: &str, mut on_alias: impl FnMut(&str, &ServiceName)) -> Opt
     let mut calls = std::iter::from_fn(|| parts.next().zip(parts.next())).peekable();
     while let Some((service, detail)) = calls.next() {
         let (Some(service), Some((watch, earlier))) = (service_of(service), detail.split_once('/')) else { continue };
-        if earlier == REFUSED && addresses.contains(REFUSAL_UPSTREAM) {
+        if earlier == REFUSED && addresses.split(GROUPS).any(is_refusal) {
             entries.push(LogEntry::Gated(Some(service)));
             continue;
         }
@@ -79,6 +79,11 @@ pub fn read(datagram: &str, mut on_alias: impl FnMut(&str, &ServiceName)) -> Opt
         }
     }
     Some(entries)
+}
+
+/// A rejected cache miss fails in `bind()`, before nginx has recorded the address.
+fn is_refusal(addresses: &str) -> bool {
+    addresses.is_empty() || addresses.contains(REFUSAL_UPSTREAM)
 }
 
 /// Reads `STATUS/BYTES OF A GRPC REQUEST`, which earlier configurations lack. nginx logs 499 only for a complete request,

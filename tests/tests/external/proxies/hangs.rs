@@ -90,7 +90,7 @@ fn envoy_limits_a_hang() {
 #[test]
 #[ignore = "needs nginx"]
 fn nginx_follows_a_limit_that_other_calls_have_caused() {
-    assert_limited(nginx, 503, |ground| {
+    assert_limited(nginx, 502, |ground| {
         ground.agent.http_socket().post("/v1/acquire", &json!({"service": "payments"})).send();
     });
 }

@@ -11,7 +11,7 @@ use super::ground::{
 };
 
 /// What a refused caller gets.
-const REFUSED: u16 = 503;
+const REFUSED: u16 = 502;
 
 pub(crate) fn nginx(places: &ProxyAddresses) -> Command {
     nginx_with(places, &printed("nginx.md"))

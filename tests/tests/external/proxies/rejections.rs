@@ -60,16 +60,16 @@ fn application(protocol: &str) -> SocketAddr {
 #[test]
 #[ignore = "needs nginx"]
 fn nginx_serves_its_caches_and_stores_no_rejection() {
+    let headers = "add_header X-Site shop always; add_header X-Cache $upstream_cache_status;";
     let locations = CACHING.map(|name| {
-        let cached = format!("{} {name}_cache {name}; {}{};", guard(name), pass(name), application(name));
+        let cached = format!("{} {headers} {name}_cache {name}; {}{};", guard(name), pass(name), application(name));
         format!(
             "{name}_cache_key $uri; {name}_cache_valid any 10m;
             location /{name} {{ {cached} }}
             location /{name}/stale {{ {cached} {name}_cache_valid 1s; {name}_cache_use_stale error; }}"
         )
     });
-    let headers = "add_header X-Site shop always; add_header X-Cache $upstream_cache_status;";
-    let ground = start(&(locations.concat() + headers));
+    let ground = start(&locations.concat());
     let assert_all = |page: &str, status| {
         CACHING.map(|name| {
             let response = exchange(ground.address, &format!("GET /{name}/{page}"), &[], "");
@@ -82,9 +82,9 @@ fn nginx_serves_its_caches_and_stores_no_rejection() {
     };
     assert_all("hit", 200);
     assert_all("stale", 200);
-    force(&ground, "force-open", 503);
+    force(&ground, "force-open", 502);
     assert_all("hit", 200);
-    assert_all("miss", 503);
+    assert_all("miss", 500);
     wait_for("stale pages", || assert_all("stale", 200).iter().all(|page| page.contains("STALE")).then_some(()));
     force(&ground, "force-close", 200);
     assert_all("miss", 200);
@@ -94,15 +94,15 @@ fn nginx_serves_its_caches_and_stores_no_rejection() {
 #[ignore = "needs nginx"]
 fn nginx_rejects_a_grpc_request_before_its_body_ends() {
     let ground = start(&format!("location /chat {{ {} grpc_pass payments; lingering_close off; }}", guard("grpc")));
-    force(&ground, "force-open", 503);
-    assert_eq!(status_of(&exchange(ground.address, "POST /chat", &["Transfer-Encoding: chunked"], "")), Some(503));
+    force(&ground, "force-open", 502);
+    assert_eq!(status_of(&exchange(ground.address, "POST /chat", &["Transfer-Encoding: chunked"], "")), Some(502));
 }
 
 #[test]
 #[ignore = "needs nginx"]
 fn nginx_counts_a_rejection_that_a_guarded_standby_serves() {
     let lines = guard("proxy");
-    let primary = changed(&lines, between(&lines, "error_page", "\n"), "").replace("payments", "primary");
+    let primary = lines.replace("payments", "primary");
     let ground = start(&format!(
         "location /pair {{ {primary} error_page 502 = @standby; proxy_pass http://{}; }}
         location @standby {{ {lines} proxy_pass http://payments; }}",
@@ -114,4 +114,20 @@ fn nginx_counts_a_rejection_that_a_guarded_standby_serves() {
     }
     wait_for("each rejection to count", || (ground.agent.service("primary").rejected == 5).then_some(()));
     ground.wait_told();
+}
+
+#[test]
+#[ignore = "needs nginx"]
+fn nginx_counts_a_rejected_miss_and_can_answer_503() {
+    let lines = changed(&guard("proxy"), "proxy_pass", "error_page 500 502 =503 /50x.html; proxy_pass");
+    let ground = start(&format!(
+        "location /miss {{ {} proxy_cache proxy; proxy_pass http://payments; }}
+        location = /50x.html {{ return 200 sorry; }}",
+        lines.replace("payments", "pages")
+    ));
+    ground.agent.ctl(&["force-open", "pages"]).well();
+    let call = || exchange(ground.address, "GET /miss", &[], "");
+    let response = wait_for("a rejection", || Some(call()).filter(|response| response.ends_with("sorry")));
+    assert!(status_of(&response) == Some(503) && response.contains("Retry-After: 1"), "{response}");
+    wait_for("it to count", || (ground.agent.service("pages").rejected == 1).then_some(()));
 }

@@ -24,9 +24,6 @@ fn an_nginx_site_is_unchanged() {
     folder.write("50x.html", "sorry");
     let page = printed("nginx.md");
     let guard = between(&page, "        set $breaker_service payments;", "\n\n");
-    // The page says to delete this line if the site has error pages.
-    let refusal = between(guard, "            error_page 500 502 =503", "\n");
-    let (page, guard) = (changed(&page, refusal, ""), changed(guard, refusal, ""));
     let proxy = "proxy_pass https://payments;";
     let site = format!(
         "listen 80;
