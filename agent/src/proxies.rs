@@ -16,7 +16,7 @@ pub(crate) mod uploads;
 
 // The parsers, for the fuzz targets.
 pub use envoy::{log::LineReader as EnvoyLines, otlp::bodies as otlp_bodies};
-pub use haproxy::{checked_service, haproxy_statistics};
+pub use haproxy::{HaproxySessions, checked_service, haproxy_statistics};
 pub use nginx::read as nginx_line;
 
 use std::sync::Arc;

@@ -9,14 +9,18 @@
 //! | found no connection | `econ`, or `wredis` if another server was tried then |
 //! | was not answered, or not in time | `eresp`, but no more often than there were calls without an answer |
 //! | was upgraded | `hrsp_1xx`, but no more often than there were calls without a final status |
-//! | was abandoned | `cli_abrt`, likewise. It is a timeout if the server answered nothing and callers waited long, unless `bin` suggests uploads |
+//! | was abandoned | `cli_abrt`, likewise. It is a timeout if the server answered nothing and callers waited long |
 //! | was not read to its end | `srv_abrt`, beyond the responses that may have broken off |
+//!
+//! Uploads that their callers cancel or stop are left out. The list of sessions shows them; for a call that was in no
+//! list, `bin` suggests whether it was one.
 //!
 //! A retried call counts by its last attempt. In TCP mode only connection failures are visible, so a session counts as
 //! a success when it ends or has lasted a few seconds.
 
 use std::time::Duration;
 
+use super::sessions::SessionCounts;
 use crate::core::proxy::WaitingCalls;
 use crate::proxies::uploads::RequestSizes;
 
@@ -39,6 +43,8 @@ pub(super) struct ServerCounters {
     pub(super) answers: Option<ResponseCounts>,
     pub(super) open: OpenSessions,
     pub(super) sizes: RequestSizes,
+    /// `None` without a list of sessions.
+    pub(super) listed: Option<SessionCounts>,
 }
 
 /// What earlier readings say about the sessions in `scur`.
@@ -48,6 +54,8 @@ pub(super) struct OpenSessions {
     counted: u64,
     /// Readings since a TCP connection last failed, or open ones were last counted.
     quiet_readings: u8,
+    /// Silent uploads that ended after the counters were read, but before the sessions were listed.
+    silent: u64,
 }
 
 /// Answers by the class of their status. Those of 1xx are upgrades, or are followed by another.
@@ -71,6 +79,8 @@ pub(super) struct Passed {
     pub(super) server_errors: u64,
     /// Abandoned by their callers while the server hung.
     pub(super) hung: u64,
+    /// Timed out while their callers sent nothing. They are not reported.
+    pub(super) silent: u64,
 }
 
 impl ServerCounters {
@@ -79,7 +89,7 @@ impl ServerCounters {
     pub(super) fn until(self, now: &mut Self, elapsed: Duration) -> Passed {
         let before = if now.is_anew_after(self) { Self::default() } else { self };
         let unconnected = more(before.econ, now.econ) + more(before.wredis, now.wredis);
-        let (begun, waiting) = (more(before.calls(), now.calls()), before.scur.saturating_sub(before.open.counted));
+        let (begun, waiting) = (more(before.calls(), now.calls()), before.uncounted());
         let Some(answers) = now.answers else { return before.of_tcp(now, waiting + begun, unconnected) };
         let known = before.answers.unwrap_or_default();
         let good = more(known.hrsp_2xx, answers.hrsp_2xx) + more(known.hrsp_3xx, answers.hrsp_3xx);
@@ -94,29 +104,36 @@ impl ServerCounters {
         };
         let broken = more(before.srv_abrt, now.srv_abrt);
         let unread = broken.saturating_sub(before.open.counted + more(known.total(), answers.total()));
-        let unanswered = take(more(before.eresp, now.eresp).saturating_sub(broken) + unread);
+        let listed = now.listed.unwrap_or_default();
+        let errors = more(before.eresp, now.eresp).saturating_sub(broken);
+        let silent = take(errors.min(before.open.silent + listed.ended_silent));
+        let unanswered = take(errors - silent + unread);
         // An interim response is followed by a final one, so it is no upgrade if as many final ones were counted.
         let upgraded = take(more(known.hrsp_1xx, answers.hrsp_1xx).min(begun.saturating_sub(responses + unconnected)));
         let abandoned = take(more(before.cli_abrt, now.cli_abrt));
         let still_waiting = left.min(now.scur);
         now.open.counted = now.scur - still_waiting;
+        now.open.silent = listed.ended_silent.saturating_sub(silent).min(still_waiting - now.waiting());
+        let gave_up = abandoned.saturating_sub(listed.ended_uploading.saturating_sub(silent));
         // By Little's law, callers wait as long as it takes for the waiting calls to be abandoned.
-        let waited_ms = (u128::from(waiting + still_waiting) * elapsed.as_millis() / 2).checked_div(abandoned.into());
+        let waited_ms =
+            (u128::from(before.waiting() + now.waiting()) * elapsed.as_millis() / 2).checked_div(gave_up.into());
         let is_hung =
             responses + upgraded == 0 && waited_ms >= Some((PATIENCE * now.rtime).max(PATIENCE_MIN_MS).into());
-        let bytes_each = more(before.bin, now.bin) / (responses + unanswered + abandoned).max(1);
+        let bytes_each = more(before.bin, now.bin) / (responses + unanswered + silent + abandoned).max(1);
         now.sizes = before.sizes;
         if responses > 0 && abandoned == 0 {
             now.sizes.record_answered(bytes_each);
         }
-        let hung = if is_hung && !now.sizes.is_upload(bytes_each) { abandoned } else { 0 };
-        Passed { good: good + upgraded, ignored, unconnected, unanswered, server_errors, hung }
+        let complete = if now.sizes.is_upload(bytes_each) { gave_up.min(listed.ended_waiting) } else { gave_up };
+        let hung = if is_hung { complete } else { 0 };
+        Passed { good: good + upgraded, ignored, unconnected, unanswered, server_errors, hung, silent }
     }
 
     /// Returns the change in the calls without a response, after [`Self::until`]. A TCP session has no response to wait
     /// for, and an idle server has nothing to report.
     pub(super) fn waiting_until(self, now: Self) -> Option<WaitingCalls> {
-        let [waited, waiting] = [self, now].map(|counters| counters.scur.saturating_sub(counters.open.counted));
+        let [waited, waiting] = [self, now].map(Self::waiting);
         let known = if now.is_anew_after(self) { 0 } else { self.answers?.total() };
         let [began, ended, answered] =
             [more(waited, waiting), more(waiting, waited), more(known, now.answers?.total())]
@@ -125,13 +142,28 @@ impl ServerCounters {
         (waited > 0 || waiting > 0 || answered > 0).then_some(WaitingCalls { began, ended, answered, latency })
     }
 
+    /// Whether `now` has HTTP calls without a response.
+    pub(super) fn has_unanswered_at(self, mut now: Self) -> bool {
+        self.until(&mut now, Duration::ZERO);
+        now.answers.is_some() && now.uncounted() > 0
+    }
+
+    fn uncounted(self) -> u64 {
+        self.scur.saturating_sub(self.open.counted)
+    }
+
+    /// The calls that wait for the server.
+    fn waiting(self) -> u64 {
+        self.uncounted().min(self.listed.map_or(u64::MAX, |listed| listed.waiting))
+    }
+
     /// `uncounted` is the number of sessions in this interval that had not been counted before.
     fn of_tcp(self, now: &mut Self, uncounted: u64, unconnected: u64) -> Passed {
         let is_quiet = unconnected == 0 && now.wretr == self.wretr && now.scur > self.open.counted;
         let quiet_readings = if is_quiet { self.open.quiet_readings + 1 } else { 0 };
         now.open = match quiet_readings {
-            ESTABLISHED_AFTER.. => OpenSessions { counted: now.scur, quiet_readings: 0 },
-            _ => OpenSessions { counted: self.open.counted.min(now.scur), quiet_readings },
+            ESTABLISHED_AFTER.. => OpenSessions { counted: now.scur, ..OpenSessions::default() },
+            _ => OpenSessions { counted: self.open.counted.min(now.scur), quiet_readings, silent: 0 },
         };
         let good = uncounted.saturating_sub(now.scur - now.open.counted + unconnected);
         Passed { good, unconnected, ..Passed::default() }
@@ -171,6 +203,7 @@ impl Passed {
             unanswered: self.unanswered.div_ceil(part),
             server_errors: self.server_errors.div_ceil(part),
             hung: self.hung.div_ceil(part),
+            silent: self.silent.div_ceil(part),
         }
     }
 }

@@ -114,7 +114,8 @@ mod tests {
     fn every_call_is_reported_once_with_its_kind() {
         let target = Target::new(&ServiceName::parse("payments").unwrap(), None);
         for good in 0..12 {
-            let passed = Passed { good, ignored: 1, unconnected: 2, unanswered: 3, server_errors: 5, hung: 4 };
+            let passed =
+                Passed { good, ignored: 1, unconnected: 2, unanswered: 3, server_errors: 5, hung: 4, silent: 6 };
             let reports = reports(&[(target.clone(), passed), (target.clone(), Passed { good, ..Passed::default() })]);
             let count =
                 |call: CallReport| reports.iter().filter(|one| one.call == call).map(|one| one.calls).sum::<u32>();

@@ -15,9 +15,11 @@ use breaker_client::wire::BATCH_MAX;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+use tokio_util::either::Either;
 
 use super::counters::{OpenSessions, Passed, ResponseCounts, ServerCounters};
 use super::interleave;
+use super::sessions::{SESSIONS_MAX, Sessions};
 use crate::config::ProxyDoor;
 use crate::core::name::ServiceName;
 use crate::core::proxy::{ProxyId, Target, WaitingCalls};
@@ -34,12 +36,19 @@ pub(crate) async fn learn(door: ProxyDoor, proxy: ProxyId, driver: DriverHandle)
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let read = timeout(ANSWER_TIME_MAX, read(&door)).await.unwrap_or(Err(StatsError::Silent));
+        let read = timeout(ANSWER_TIME_MAX, async { ask(connect(&door).await?).await })
+            .await
+            .unwrap_or(Err(StatsError::Silent));
         let mut waiting = None;
         let calls = match read {
             Ok(mut now) => {
                 if std::mem::take(&mut is_lost) {
                     tracing::info!("HAProxy's statistics are readable again");
+                }
+                if let Some(before) = &before
+                    && let Some(sessions) = before.list_sessions(&now, &door).await
+                {
+                    now.add_sessions(sessions, before);
                 }
                 let calls = before.as_ref().map(|before| before.until(&mut now)).unwrap_or_default();
                 waiting = before.as_ref().map(|before| before.waiting_until(&now));
@@ -71,6 +80,7 @@ pub(crate) async fn learn(door: ProxyDoor, proxy: ProxyId, driver: DriverHandle)
 pub struct StatsSnapshot {
     at: Instant,
     servers: BTreeMap<String, ServerCounters>,
+    sessions: Sessions,
     /// Whether the last agent check of any server succeeded.
     has_applied_replies: bool,
     /// The active servers with a health check of HAProxy's own.
@@ -110,7 +120,9 @@ impl StatsSnapshot {
             backends.iter().map(|(backend, passed)| (backend_of(backend), passed.server_errors)).collect();
         for (server, passed) in &mut passed {
             let backend = backend_of(server);
-            errors.entry(backend).and_modify(|errors| *errors = errors.saturating_sub(passed.failures() - passed.hung));
+            errors
+                .entry(backend)
+                .and_modify(|errors| *errors = errors.saturating_sub(passed.failures() - passed.hung + passed.silent));
             // HAProxy fails over by itself, and a trip would refuse the calls that the standby can serve.
             if now.checked.contains(*server) && now.with_standby.contains(backend) {
                 passed.unconnected = 0;
@@ -136,6 +148,27 @@ impl StatsSnapshot {
         services.values().flat_map(|servers| interleave::reports(servers)).collect()
     }
 
+    /// Returns the unanswered sessions of `now`. HAProxy is asked only if there are any, and its list is short enough.
+    async fn list_sessions(&self, now: &Self, door: &ProxyDoor) -> Option<Sessions> {
+        let (backends, servers): (Vec<_>, Vec<_>) = now.servers.iter().partition(|(name, _)| name.ends_with(BACKEND));
+        let mut known = servers.into_iter().filter_map(|(name, now)| Some((self.servers.get(name)?, now)));
+        if !known.any(|(before, now)| before.has_unanswered_at(*now)) {
+            return Some(Sessions::default());
+        }
+        if backends.iter().map(|(_, counters)| counters.scur).sum::<u64>() >= SESSIONS_MAX as u64 {
+            return None;
+        }
+        timeout(ANSWER_TIME_MAX, async { Sessions::ask(connect(door).await.ok()?).await }).await.ok()?
+    }
+
+    fn add_sessions(&mut self, sessions: Sessions, before: &Self) {
+        self.sessions = sessions;
+        let counts = before.sessions.until(&mut self.sessions, self.at - before.at);
+        for (server, counters) in &mut self.servers {
+            counters.listed = Some(counts.get(server).copied().unwrap_or_default());
+        }
+    }
+
     /// The changes in each service's waiting calls, after [`Self::until`].
     fn waiting_until(&self, now: &Self) -> BTreeMap<ServiceName, WaitingCalls> {
         let mut services: BTreeMap<_, WaitingCalls> = BTreeMap::new();
@@ -153,10 +186,10 @@ impl StatsSnapshot {
     }
 }
 
-async fn read(door: &ProxyDoor) -> Result<StatsSnapshot, StatsError> {
+async fn connect(door: &ProxyDoor) -> io::Result<Either<UnixStream, TcpStream>> {
     match door {
-        ProxyDoor::Socket(path) => ask(UnixStream::connect(path).await?).await,
-        ProxyDoor::Address(address) => ask(TcpStream::connect(address).await?).await,
+        ProxyDoor::Socket(path) => UnixStream::connect(path).await.map(Either::Left),
+        ProxyDoor::Address(address) => TcpStream::connect(address).await.map(Either::Right),
     }
 }
 
@@ -186,6 +219,7 @@ pub async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<Stat
     Ok(StatsSnapshot {
         at: Instant::now(),
         servers,
+        sessions: Sessions::default(),
         has_applied_replies,
         checked,
         with_standby,
@@ -252,6 +286,7 @@ impl StatsColumns {
             answers,
             open,
             sizes,
+            listed: None,
         };
         Some((format!("{backend}/{server}"), counters))
     }

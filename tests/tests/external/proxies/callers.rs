@@ -72,6 +72,26 @@ fn behind_haproxy() {
     );
 }
 
+#[test]
+#[ignore = "needs HAProxy"]
+fn haproxy_does_not_count_slow_silent_or_small_uploads() {
+    let instances = [(); 2].map(|()| instance(Arc::default()));
+    let config = changed(&printed("haproxy.md"), "server 10s", "server 5s");
+    let ground = Ground::start(|places| haproxy_with(&ProxyAddresses { instances, ..places.clone() }, &config));
+    wait_for_baseline(&ground);
+    let names = names(instances);
+    let [silent, cancelled] = [(); 2].map(|()| {
+        let callers = [(); CALLERS].map(|()| send(&ground, ("POST /", "Content-Length: 900\r\n", "part")));
+        assert_stays_healthy(&ground, &names);
+        callers
+    });
+    assert_stays_healthy(&ground, &names);
+    drop(cancelled);
+    assert_eq!(silent.map(|caller| status_of(&response(caller))), [Some(504); CALLERS]);
+    assert_stays_healthy(&ground, &names);
+    assert!(!ground.agent.log().contains("concurrency limit started"));
+}
+
 fn check(proxy: fn(&ProxyAddresses, &str) -> Command, config: &str, unguarded: fn(&str) -> String) {
     let connections = Arc::new(AtomicUsize::new(0));
     let instances = [(); 2].map(|()| instance(Arc::clone(&connections)));
@@ -80,9 +100,7 @@ fn check(proxy: fn(&ProxyAddresses, &str) -> Command, config: &str, unguarded: f
     };
     let start = |config: &str| Ground::start(|places| proxy(&ProxyAddresses { instances, ..places.clone() }, config));
     let (without, with) = (start(&unguarded(config)), start(config));
-    wait_for("a baseline", || {
-        (with.call().status == 200 && with.agent.service("payments").window.total >= 20).then_some(())
-    });
+    wait_for_baseline(&with);
 
     for (request, status) in COMPLETE {
         let [expected, found] = [&without, &with].map(|ground| response(send(ground, request)));
@@ -90,7 +108,7 @@ fn check(proxy: fn(&ProxyAddresses, &str) -> Command, config: &str, unguarded: f
         assert_eq!(status_of(&found), Some(status), "{request:?}");
     }
 
-    let names = [format!("payments/{}", instances[0]), format!("payments/{}", instances[1]), "payments".to_owned()];
+    let names = names(instances);
     for request in UNFINISHED {
         wait_for_connections(0);
         let mut callers = Vec::from([(); CALLERS].map(|()| send(&with, request)));
@@ -110,6 +128,16 @@ fn check(proxy: fn(&ProxyAddresses, &str) -> Command, config: &str, unguarded: f
         callers[0].read_exact(&mut [0]).ok();
         (with.state() != State::Closed).then_some(())
     });
+}
+
+fn wait_for_baseline(ground: &Ground) {
+    wait_for("a baseline", || {
+        (ground.call().status == 200 && ground.agent.service("payments").window.total >= 20).then_some(())
+    });
+}
+
+fn names([one, other]: [SocketAddr; 2]) -> [String; 3] {
+    [format!("payments/{one}"), format!("payments/{other}"), "payments".to_owned()]
 }
 
 fn assert_stays_healthy(ground: &Ground, names: &[String]) {

@@ -15,10 +15,12 @@ const NONE: ServerCounters = ServerCounters {
     sizes: RequestSizes::UNKNOWN,
     rtime: 0,
     answers: Some(NO_ANSWERS),
-    open: OpenSessions { counted: 0, quiet_readings: 0 },
+    open: OpenSessions { counted: 0, quiet_readings: 0, silent: 0 },
+    listed: None,
 };
 const NO_ANSWERS: ResponseCounts = ResponseCounts { hrsp_1xx: 0, hrsp_2xx: 0, hrsp_3xx: 0, hrsp_4xx: 0, hrsp_5xx: 0 };
-const NOTHING: Passed = Passed { good: 0, ignored: 0, unconnected: 0, unanswered: 0, server_errors: 0, hung: 0 };
+const NOTHING: Passed =
+    Passed { good: 0, ignored: 0, unconnected: 0, unanswered: 0, server_errors: 0, hung: 0, silent: 0 };
 
 impl ServerCounters {
     fn to(self, mut now: Self) -> Passed {
@@ -120,8 +122,9 @@ fn a_long_tcp_session_counts_once_while_it_is_open() {
 
 #[test]
 fn a_part_has_the_same_rate_and_forgets_nobody() {
-    let passed = Passed { good: 9_000, ignored: 0, unconnected: 1, unanswered: 0, server_errors: 1_000, hung: 0 };
-    let part = Passed { good: 900, ignored: 0, unconnected: 1, unanswered: 0, server_errors: 100, hung: 0 };
+    let passed =
+        Passed { good: 9_000, ignored: 0, unconnected: 1, unanswered: 0, server_errors: 1_000, hung: 0, silent: 0 };
+    let part = Passed { good: 900, ignored: 0, unconnected: 1, unanswered: 0, server_errors: 100, hung: 0, silent: 0 };
     assert_eq!(passed.one_of(10), part);
     assert_eq!(passed.one_of(1), passed);
 }
@@ -138,4 +141,22 @@ fn only_http_sessions_without_a_response_are_waiting() {
     let none = ResponseCounts::default();
     let (websockets, downloads) = (ResponseCounts { hrsp_1xx: 20, ..none }, ResponseCounts { hrsp_2xx: 20, ..none });
     assert_eq!([Some(none), Some(websockets), Some(downloads), None].map(began), [Some(20), Some(0), Some(0), None]);
+}
+
+#[test]
+fn listed_sessions_decide_whatever_their_size() {
+    let none = SessionCounts::default();
+    let open = |listed| ServerCounters { stot: 20, scur: 20, listed: Some(listed), ..NONE };
+    let ended = |listed| ServerCounters { scur: 0, ..open(listed) };
+    let mixed = open(SessionCounts { waiting: 5, ..none });
+    assert_eq!(NONE.waiting_until(mixed).map(|calls| calls.began), Some(5));
+    let left = SessionCounts { ended_waiting: 5, ended_uploading: 15, ..none };
+    for bin in [2_000, 2_000_000] {
+        assert_eq!(mixed.to(ServerCounters { cli_abrt: 20, bin, ..ended(left) }), Passed { hung: 5, ..NOTHING });
+    }
+    let silent = SessionCounts { ended_silent: 15, ..left };
+    let timed_out = Passed { unanswered: 5, silent: 15, ..NOTHING };
+    assert_eq!(mixed.to(ServerCounters { eresp: 20, ..ended(silent) }), timed_out);
+    let counted_late = [open(silent), ServerCounters { eresp: 20, ..ended(none) }];
+    assert_eq!(series(mixed, counted_late), [NOTHING, timed_out]);
 }
