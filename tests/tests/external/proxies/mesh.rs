@@ -15,9 +15,9 @@ use std::time::{Duration, Instant};
 use breaker_client::blocking::Client;
 use breaker_client::wire::State;
 use breaker_client::{Connector, Options};
-use breaker_tests::harness::{Folder, Hosts, Web, WebHealth, wait_for, wait_until};
+use breaker_tests::harness::{Folder, Hosts, Web, WebHealth, wait_for};
 
-use super::ground::{ProxyAddresses, end, printed, status_of, try_exchange};
+use super::ground::{ProxyAddresses, changed, end, printed, status_of, try_exchange};
 use super::haproxy::haproxy_with;
 use super::{envoy, nginx};
 
@@ -26,8 +26,6 @@ struct Proxy {
     name: &'static str,
     host: usize,
     door: SocketAddr,
-    /// How long it may take until it knows what the agent knows.
-    poll: Duration,
     child: Child,
     failed: AtomicU64,
     /// When a call went well again, and how many did in the second from then on.
@@ -53,15 +51,7 @@ struct Figures {
 }
 
 impl Proxy {
-    fn start(
-        hosts: &Hosts,
-        folder: &Folder,
-        name: &'static str,
-        host: usize,
-        port: u16,
-        poll: Duration,
-        command: &Command,
-    ) -> Self {
+    fn start(hosts: &Hosts, folder: &Folder, name: &'static str, host: usize, port: u16, command: &Command) -> Self {
         let mut all = hosts.command(host, Path::new(command.get_program()));
         let log = std::fs::File::create(folder.join(&format!("{name}.out"))).expect("the folder is the test's own");
         all.args(command.get_args())
@@ -69,8 +59,7 @@ impl Proxy {
             .stdout(log.try_clone().expect("it can be shared"))
             .stderr(log);
         let child = all.spawn().expect("`ip` runs");
-        let proxy =
-            Self { name, host, door: door(port), poll, child, failed: AtomicU64::new(0), back: Mutex::default() };
+        let proxy = Self { name, host, door: door(port), child, failed: AtomicU64::new(0), back: Mutex::default() };
         wait_for(name, || hosts.act(host, || TcpStream::connect(proxy.door).is_ok()).then_some(()));
         proxy
     }
@@ -99,75 +88,97 @@ impl Drop for Proxy {
     }
 }
 
+/// The hosts, and the instances of their service.
+struct Mesh {
+    instances: [Web; 2],
+    addresses: [SocketAddr; 2],
+    hosts: Hosts,
+    folder: Folder,
+}
+
+impl Mesh {
+    fn start(policy: &str) -> Self {
+        let folder = Folder::new();
+        let at = |name: &str| folder.join(name).display().to_string();
+        let haproxy_config =
+            format!("{policy}proxies: {{agent_check: {{listen: 7375}}, haproxy: {{stats: {}}}}}", at("stats.sock"));
+        let nginx_config = format!("{policy}proxies: {{nginx: {{log: {}}}}}", at("nginx.log"));
+        let hosts = Hosts::in_namespaces(&[policy, policy, &haproxy_config, &nginx_config]);
+        let instances = hosts.instances();
+        let addresses = instances
+            .each_ref()
+            .map(|web| web.url().trim_start_matches("http://").trim_end_matches('/').parse().expect("an address"));
+        Self { instances, addresses, hosts, folder }
+    }
+
+    /// Runs `test` with guarded proxies, while both applications call the service.
+    fn guarded<T>(&self, test: impl FnOnce(&[Proxy]) -> T) -> T {
+        let Self { addresses, hosts, folder, .. } = self;
+        let places = |port| ProxyAddresses {
+            address: door(port),
+            instances: *addresses,
+            http: hosts.agents[3].plan().folder().join("a.http.sock"),
+            log: folder.join("nginx.log"),
+            agent_check: door(7_375),
+            folder: folder.join("."),
+        };
+        // Envoy would forward calls while a busy machine delays the agent.
+        let patient = changed(&printed("envoy.md"), "timeout: 0.1s}", "timeout: 10s}");
+        let proxies = [
+            Proxy::start(hosts, folder, "HAProxy", 2, 8_081, &haproxy_with(&places(8_081), &printed("haproxy.md"))),
+            Proxy::start(hosts, folder, "Envoy", 3, 10_000, &envoy::envoy_with(&places(10_000), &patient)),
+            Proxy::start(hosts, folder, "nginx", 3, 8_082, &nginx::nginx(&places(8_082))),
+        ];
+        let stop = &AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            let _until = Until(stop);
+            for host in [0, 1] {
+                scope.spawn(move || application(hosts, host, addresses, stop));
+            }
+            warm_up(&self.instances);
+            test(&proxies)
+        })
+    }
+}
+
+/// The policy allows no probe during the test, so every call must be rejected.
 #[test]
 #[ignore = "needs root, iproute2, HAProxy, Envoy and nginx"]
-fn proxies_leave_a_dead_service_alone_that_they_never_called_and_let_it_come_back() {
-    let folder = Folder::new();
-    let at = |name: &str| folder.join(name).display().to_string();
-    let haproxy_config =
-        format!("{POLICY}proxies: {{agent_check: {{listen: 7375}}, haproxy: {{stats: {}}}}}", at("stats.sock"));
-    let nginx_config = format!("{POLICY}proxies: {{nginx: {{log: {}}}}}", at("nginx.log"));
-    let hosts = Hosts::in_namespaces(&[POLICY, POLICY, &haproxy_config, &nginx_config]);
-    let instances = hosts.instances();
-    let addresses = instances
-        .each_ref()
-        .map(|web| web.url().trim_start_matches("http://").trim_end_matches('/').parse().expect("an address"));
-    let places = |port| ProxyAddresses {
-        address: door(port),
-        instances: addresses,
-        http: hosts.agents[3].plan().folder().join("a.http.sock"),
-        log: folder.join("nginx.log"),
-        agent_check: door(7_375),
-        folder: folder.join("."),
-    };
-    let start = |name, host, port, poll, command| Proxy::start(&hosts, &folder, name, host, port, poll, &command);
-    let guarded = [
-        start("HAProxy", 2, 8_081, Duration::from_secs(2), haproxy_with(&places(8_081), &printed("haproxy.md"))),
-        start("Envoy", 3, 10_000, Duration::from_millis(500), envoy::envoy(&places(10_000))),
-        start("nginx", 3, 8_082, Duration::from_millis(500), nginx::nginx(&places(8_082))),
-    ];
-    let stop = AtomicBool::new(false);
-    let with_agents = std::thread::scope(|scope| {
-        let (all, instances_at, until) = (&hosts, &addresses, &stop);
-        for host in [0, 1] {
-            scope.spawn(move || application(all, host, instances_at, until));
+fn proxies_reject_calls_to_a_dead_service_that_they_never_called() {
+    let mesh = Mesh::start(
+        "circuit_breaker: {failure_threshold: 10, recovery_timeout: 4m, cluster: {recovery_timeout: 4m}}\n",
+    );
+    let hosts = &mesh.hosts;
+    mesh.guarded(|proxies| {
+        mesh.instances.iter().for_each(|web| web.be(WebHealth::Failing));
+        let is_open = |host: usize| hosts.agents[host].service("payments").state == State::Open;
+        wait_for("the proxies' hosts to open without a call", || (is_open(2) && is_open(3)).then_some(()));
+        let call = |proxy: &Proxy| hosts.act(proxy.host, || status(proxy.door));
+        let rejections = || proxies.iter().zip([503, 429, 502].map(Some));
+        for (proxy, rejection) in rejections() {
+            wait_for(&format!("{}'s first rejection", proxy.name), || (call(proxy) == rejection).then_some(()));
         }
-        let _until = Until(&stop);
-        warm_up(&instances);
-        instances.iter().for_each(|web| web.be(WebHealth::Failing));
-        // The first probe follows within 100 ms, and the breaker stays half-open while probes fail.
-        let refuses =
-            |host: usize| matches!(hosts.agents[host].service("payments").state, State::Open | State::HalfOpen);
-        wait_for("the proxies' hosts to refuse without a call", || (refuses(2) && refuses(3)).then_some(()));
-        let tripped = Instant::now();
-        for proxy in &guarded {
-            sleep((tripped + proxy.poll + SLACK).saturating_duration_since(Instant::now()));
-            // Envoy and nginx forward calls while a busy machine delays the agent, so one round of calls may fail.
-            wait_for(&format!("{} to reject all calls but probes", proxy.name), || {
-                let failed = hosts.act(proxy.host, || (0..20).filter(|_| status(proxy.door) == Some(500)).count());
-                (failed <= PROBES_MAX).then_some(())
-            });
-        }
-        instances.iter().for_each(|web| web.be(WebHealth::Well));
-        wait_until("the service to be back", RECOVERY_MAX, || {
-            let is_closed = |agent: &breaker_tests::harness::Agent| agent.service("payments").state == State::Closed;
-            hosts.agents.iter().take(2).all(is_closed).then_some(())
-        });
         // Each host knows of the proxies of all.
         let said = ["HAProxy is enforcing on c", "nginx is enforcing on d"];
         wait_for("the proxies to be known", || {
             let status = hosts.agents[0].ctl(&["status"]).well().out;
             said.iter().all(|said| status.contains(said)).then_some(())
         });
-        dies_and_comes_back(&hosts, &guarded, &instances)
+        for (proxy, rejection) in rejections() {
+            assert_eq!([(); 20].map(|()| call(proxy)), [rejection; 20], "{}", proxy.name);
+        }
     });
-    drop(guarded);
-    let unguarded = [
-        start("HAProxy", 2, 8_081, Duration::ZERO, alone(&folder, "haproxy", &addresses)),
-        start("Envoy", 3, 10_000, Duration::ZERO, alone(&folder, "envoy", &addresses)),
-        start("nginx", 3, 8_082, Duration::ZERO, alone(&folder, "nginx", &addresses)),
-    ];
-    let by_themselves = dies_and_comes_back(&hosts, &unguarded, &instances);
+}
+
+#[test]
+#[ignore = "needs root, iproute2, HAProxy, Envoy and nginx"]
+fn guarded_proxies_fail_fewer_calls_and_return_more_gradually() {
+    let mesh = Mesh::start(POLICY);
+    let Mesh { instances, addresses, hosts, folder } = &mesh;
+    let with_agents = mesh.guarded(|proxies| dies_and_comes_back(hosts, proxies, instances));
+    let unguarded = [("haproxy", 2, 8_081), ("envoy", 3, 10_000), ("nginx", 3, 8_082)]
+        .map(|(name, host, port)| Proxy::start(hosts, folder, name, host, port, &alone(folder, name, addresses)));
+    let by_themselves = dies_and_comes_back(hosts, &unguarded, instances);
     writeln!(stderr(), "HAProxy, Envoy, nginx with agents: {with_agents:?}\nby themselves: {by_themselves:?}")
         .expect("standard error");
     let sum = |calls: &[u64]| calls.iter().sum::<u64>();
@@ -294,12 +305,3 @@ const RATE: u32 = 50;
 const WARM_CALLS: u64 = 300;
 
 const DEAD_FOR: Duration = Duration::from_secs(10);
-
-/// On a busy machine, latency slows the ramp to ten seconds or more, and the breaker closes ten seconds after it.
-const RECOVERY_MAX: Duration = Duration::from_secs(60);
-
-/// A busy machine is that much later.
-const SLACK: Duration = Duration::from_secs(1);
-
-/// The cluster probes the service meanwhile, and the probe may fall to a proxy.
-const PROBES_MAX: usize = 2;
