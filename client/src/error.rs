@@ -77,7 +77,7 @@ impl<E: Into<Box<dyn std::error::Error + Send + Sync>>> CallError<E> {
     /// Returns the call's own error unchanged, or else a `CallError<Infallible>`.
     ///
     /// [`CallError::Failed`] has no `source()`, because `E` need not be an error. Use this for code that searches the
-    /// sources, as tonic does for a status: `layer.layer(channel).map_err(CallError::boxed)`.
+    /// sources.
     #[must_use]
     pub fn boxed(self) -> Box<dyn std::error::Error + Send + Sync> {
         match self {

@@ -44,7 +44,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         }
     }
 
-    // reqwest's client is a service too; hyper's, tonic's and axum's are put behind the layer in the same way.
+    // reqwest's client is a service too.
     let layer =
         BreakerLayer::new(breaker, |request: &reqwest::Request| Cow::Borrowed(&request.url().path()[1..]), judge);
     let mut layered = layer.layer(plain);

@@ -8,15 +8,16 @@
 use std::convert::Infallible;
 use std::error::Error;
 
-use breaker_client::layer::BreakerLayer;
+use breaker_client::layer::ClientLayer;
 use breaker_client::{CallError, Client};
+use tonic::body::Body;
 use tonic::service::InterceptorLayer;
 use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Endpoint, Server};
 use tonic::{Request, Status};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
-use tower::{Layer, ServiceExt};
+use tower::Layer;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -28,10 +29,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     // Requests of such a client name no host: there is a breaker for each gRPC service. `HealthClient::with_origin` names one, for
     // services that several hosts offer.
-    let breaker = BreakerLayer::by_host(Client::connect_default());
+    let breaker = ClientLayer::by_host(Client::connect_default(), Body::new);
     let channel = Endpoint::from_shared(format!("http://{address}"))?.connect_lazy();
-    // tonic derives a status from the channel's own error, so pass that on unwrapped.
-    let mut client = HealthClient::new(breaker.layer(channel).map_err(CallError::boxed));
+    let mut client = HealthClient::new(breaker.layer(channel));
     for call in 1.. {
         let answer = client.check(HealthCheckRequest::default()).await;
         let status = answer.expect_err("nothing is available");

@@ -1,4 +1,5 @@
-//! The breaker as a `tower` layer, for hyper, axum, tonic and reqwest.
+//! The breaker as a `tower` layer: [`ClientLayer`] for the clients of hyper and tonic, and [`BreakerLayer`] for any
+//! other service.
 //!
 //! A key function names a request's service. A call that the page admits costs little more than looking up that name. A
 //! request waits only when the agent has to be asked.
@@ -16,9 +17,9 @@
 //! use tower_service::Service;
 //!
 //! # async fn example(
-//! #     http_client: impl Service<Request<String>, Response = Response<String>, Error = std::io::Error> + Clone,
+//! #     handler: impl Service<Request<String>, Response = Response<String>, Error = std::io::Error> + Clone,
 //! # ) -> Result<(), Box<dyn std::error::Error>> {
-//! let mut guarded = BreakerLayer::by_host(Client::connect_default()).layer(http_client);
+//! let mut guarded = BreakerLayer::by_host(Client::connect_default()).layer(handler);
 //! poll_fn(|context| guarded.poll_ready(context)).await?;
 //! match guarded.call(Request::get("http://payments:8080/charge").body(String::new())?).await {
 //!     Ok(response) => println!("{}", response.status()),
@@ -46,6 +47,7 @@ use tower_service::Service;
 use super::body;
 pub use super::body::GuardedBody;
 use super::classify::{Judged, KeyOf, http_answer, service_of};
+pub use super::client_layer::{ClientLayer, GuardedClient};
 use super::upload::Upload;
 pub use super::upload::UploadBody;
 use super::watch::ExpectedStream;
@@ -60,7 +62,7 @@ use crate::wire::CallReport;
 /// Classifies the result of a call.
 pub type ClassifyBy<T, E> = fn(&Result<T, E>) -> CallReport;
 
-/// Wraps a service in a breaker.
+/// Wraps a service in a breaker. For an HTTP or gRPC client, use [`ClientLayer`].
 pub struct BreakerLayer<R, T, E, O = AnyAnswer> {
     client: Client,
     key: KeyOf<R>,
@@ -70,17 +72,10 @@ pub struct BreakerLayer<R, T, E, O = AnyAnswer> {
 }
 
 /// A request extension that marks a gRPC call as a stream, which the layer cannot see by itself. If such a call is a
-/// probe and gets no response within a second, its permit is returned, so that another call can probe.
+/// probe and gets no response within a second, its permit is returned, so that another call can probe. A pause in its
+/// request is a wait for the service, not a slow upload.
 #[derive(Clone, Copy, Debug)]
 pub struct ExpectStream;
-
-/// Lets the layer follow a streamed request body, whose type it cannot change by itself. Waiting for the body's source
-/// then does not count against the service, nor does cancelling the call while data flows.
-pub fn watch_upload<B>(mut request: Request<B>) -> Request<UploadBody<B>> {
-    let upload = Upload::default();
-    request.extensions_mut().insert(upload.clone());
-    request.map(|body| upload.body(body))
-}
 
 /// Which directions of a call are known to be streamed.
 #[derive(Default)]
@@ -131,8 +126,7 @@ impl<B> Over<Response<B>> for WholeAnswer {
     }
 }
 
-/// A service behind a breaker. Its error is [`CallError`], which carries [`Rejected::retry_after`]. For tonic, map it
-/// with [`CallError::boxed`].
+/// A service behind a breaker. Its error is [`CallError`], which carries [`Rejected::retry_after`].
 pub struct Guarded<S, R, T, E, O = AnyAnswer> {
     inner: S,
     layer: BreakerLayer<R, T, E, O>,

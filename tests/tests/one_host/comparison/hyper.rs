@@ -5,9 +5,8 @@ use std::future::poll_fn;
 use std::pin::Pin;
 
 use axum::http::{Request, Response};
-use breaker_client::CallError;
 use breaker_client::Outcome::{self, Abandoned, Cancelled, Failure, Ignored, Success};
-use breaker_client::layer::{BreakerLayer, watch_upload};
+use breaker_client::layer::ClientLayer;
 use http_body::Body;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
@@ -17,11 +16,10 @@ use tower::{BoxError, Layer, ServiceExt};
 use super::server::{self, MOMENT, Requests};
 use super::{Comparison, Source, describe};
 
-const CASES: [(&str, &str, Outcome); 17] = [
+const CASES: [(&str, &str, Outcome); 16] = [
     ("get", "ok?a=1", Success),
     ("head", "head", Success),
     ("upload", "ok", Success),
-    ("watched upload", "ok", Success),
     ("failing upload", "ok", Cancelled),
     ("short upload", "ok", Cancelled),
     ("cancelled upload", "ok", Cancelled),
@@ -45,12 +43,8 @@ async fn the_layer_changes_nothing() {
     for (case, path, outcome) in CASES {
         let url = format!("http://{address}/{path}");
         let plain = http().map_err(BoxError::from).oneshot(request(case, &url));
-        let request = match case {
-            "watched upload" | "cancelled upload" => watch_upload(request(case, &url)).map(axum::body::Body::new),
-            _ => request(case, &url),
-        };
-        let guarded =
-            BreakerLayer::by_host(comparison.client.clone()).layer(http()).map_err(CallError::boxed).oneshot(request);
+        let layer = ClientLayer::by_host(comparison.client.clone(), axum::body::Body::new);
+        let guarded = layer.layer(http()).oneshot(request(case, &url));
         let requests = &comparison.requests;
         comparison.run((case, outcome), read(plain, case, requests), read(guarded, case, requests)).await;
     }

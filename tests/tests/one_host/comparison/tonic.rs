@@ -6,9 +6,8 @@ use std::time::Duration;
 use axum::body::{Bytes, to_bytes};
 use axum::http;
 use axum::middleware::{Next, from_fn};
-use breaker_client::CallError;
 use breaker_client::Outcome::{self, Abandoned, Cancelled, Failure, Ignored, Success, Timeout};
-use breaker_client::layer::{BreakerLayer, ExpectStream};
+use breaker_client::layer::{ClientLayer, ExpectStream};
 use breaker_tests::harness::free_address;
 use tonic::body::Body;
 use tonic::client::GrpcService;
@@ -45,18 +44,23 @@ async fn the_layer_changes_nothing() {
         let limit = Duration::from_secs(if case.contains("timeout") { 1 } else { 60 });
         Endpoint::from_shared(url).unwrap().timeout(limit).connect_lazy()
     };
-    let guarded =
-        |case| BreakerLayer::by_host(comparison.client.clone()).layer(channel(case)).map_err(CallError::boxed);
+    let guarded = |case| ClientLayer::by_host(comparison.client.clone(), Body::new).layer(channel(case));
     for (case, outcome) in CASES {
         let plain = async { call(channel(case), case, requests).await };
         comparison.run((case, outcome), plain, async { call(guarded(case), case, requests).await }).await;
     }
-    let case = "failing upload";
-    let upload = || http::Request::post("/grpc.health.v1.Health/Check").body(Body::new(Source::of(case))).unwrap();
-    let plain = async { read(channel(case).map_err(BoxError::from).oneshot(upload()), case, requests).await };
-    comparison
-        .run((case, Cancelled), plain, async { read(guarded(case).oneshot(upload()), case, requests).await })
-        .await;
+    for case in ["failing upload", "cancelled upload"] {
+        let upload = || {
+            http::Request::post("/grpc.health.v1.Health/Check")
+                .header("case", case)
+                .body(Body::new(Source::of(case)))
+                .unwrap()
+        };
+        let plain = async { read(channel(case).map_err(BoxError::from).oneshot(upload()), case, requests).await };
+        comparison
+            .run((case, Cancelled), plain, async { read(guarded(case).oneshot(upload()), case, requests).await })
+            .await;
+    }
 }
 
 fn serve(requests: Requests) -> SocketAddr {
@@ -64,6 +68,10 @@ fn serve(requests: Requests) -> SocketAddr {
         let requests = requests.clone();
         async move {
             let (head, body) = request.into_parts();
+            if head.headers.get("case").is_some_and(|case| case == "cancelled upload") {
+                requests.begin();
+                std::future::pending::<()>().await;
+            }
             let body = to_bytes(body, usize::MAX).await.inspect(|body| requests.add(format!("{head:?} {body:?}")));
             requests.begin();
             if head.headers.get("case").is_some_and(|case| case.as_bytes().ends_with(b"hang")) {
