@@ -69,9 +69,9 @@ func guard[T any](ctx context.Context, service *Service, call func(context.Conte
 	}()
 	if result, err = call(ctx); err != nil {
 		if plain != nil {
-			*outcome = service.classifyCall(ctx, err, plain.permit.Load(), &plain.inner)
+			*outcome = service.classifyCall(ctx, err, plain.permit.Load())
 		} else {
-			*outcome = service.classifyCall(ctx, err, permit, &permit.inner)
+			*outcome = service.classifyCall(ctx, err, permit)
 		}
 	} else if response := responseIn(&result); response != nil {
 		outcome.Outcome = OutcomeOfStatus(response.StatusCode, response.Header)
@@ -90,13 +90,11 @@ func responseIn(result any) *http.Response {
 }
 
 // classifyCall is like classify, but also uses what has happened inside the call. The permit may be nil.
-func (s *Service) classifyCall(ctx context.Context, err error, permit *Permit, inner *innerDeadline) ended {
+func (s *Service) classifyCall(ctx context.Context, err error, permit *Permit) ended {
 	outcome := s.classify(ctx, err)
-	switch result := permit.callersResult(err); {
-	case result == Cancelled, result == Abandoned && outcome.Result == Failure && !outcome.isChosen:
+	result := permit.callersResult(err)
+	if result == Cancelled || result == Abandoned && outcome.Result == Failure && !outcome.isChosen {
 		return ended{Outcome: Outcome{Result: result}}
-	case outcome.Result == Abandoned && !outcome.isChosen && ctx.Err() == nil && inner.explains(err):
-		return ended{Outcome: Outcome{Result: Timeout}}
 	}
 	return outcome
 }

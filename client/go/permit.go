@@ -22,7 +22,6 @@ type Permit struct {
 	own       grant
 	terms     *terms
 	began     time.Duration
-	inner     innerDeadline
 	borrows   bool
 	isLate    bool // The context had ended before the call, which therefore says nothing about the service.
 
@@ -292,13 +291,9 @@ type permitKey struct{}
 // permitContext makes a permit its own context, which saves an allocation.
 type permitContext Permit
 
-func (c *permitContext) Deadline() (time.Time, bool) {
-	c.inner.observe()
-	return c.parent.Deadline()
-}
-
-func (c *permitContext) Done() <-chan struct{} { return c.parent.Done() }
-func (c *permitContext) Err() error            { return c.parent.Err() }
+func (c *permitContext) Deadline() (time.Time, bool) { return c.parent.Deadline() }
+func (c *permitContext) Done() <-chan struct{}       { return c.parent.Done() }
+func (c *permitContext) Err() error                  { return c.parent.Err() }
 
 // AfterFunc lets a derived context follow a [timeoutContext] further out without a goroutine.
 func (c *permitContext) AfterFunc(run func()) func() bool { return context.AfterFunc(c.parent, run) }

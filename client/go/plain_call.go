@@ -15,7 +15,6 @@ type plainCall struct {
 	terms   *terms
 	began   time.Duration
 	permit  atomic.Pointer[Permit]
-	inner   innerDeadline
 }
 
 // endedPermit marks a call that has ended.
@@ -32,11 +31,6 @@ func (s *Service) beginPlain(ctx context.Context) *plainCall {
 		return nil
 	}
 	return &plainCall{Context: ctx, service: s, tally: t, terms: &d.terms, began: t.allow(d.timesAll)}
-}
-
-func (c *plainCall) Deadline() (time.Time, bool) {
-	c.inner.observe()
-	return c.Context.Deadline()
 }
 
 func (c *plainCall) Value(key any) any {

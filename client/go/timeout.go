@@ -71,12 +71,10 @@ func (c *timeoutContext) end(err error) {
 }
 
 func (c *timeoutContext) Deadline() (time.Time, bool) {
-	// The parent is always asked, because it observes who derives a deadline.
-	inherited, isInherited := c.parent.Deadline()
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
 	if !c.showsDeadline {
-		return inherited, isInherited
+		return c.parent.Deadline()
 	}
 	return c.deadline, true
 }

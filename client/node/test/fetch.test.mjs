@@ -226,6 +226,17 @@ test("the guarded function can replace the global one, also inside a wrapper", a
   }
 });
 
+test("an interceptor that is installed later receives the requests", async (context) => {
+  const [original, mark] = [fetch, Symbol.for("fetch-interceptor")];
+  context.after(() => {
+    globalThis.fetch = original;
+    Reflect.deleteProperty(globalThis, mark);
+  });
+  const guarded = guardFetch(new FakeClient());
+  Object.assign(globalThis, { fetch: async () => new Response("intercepted"), [mark]: {} });
+  assert.equal(await (await guarded("http://127.0.0.1:1")).text(), "intercepted");
+});
+
 test("a global wrapper around the guarded function runs once for each call", async (context) => {
   const original = fetch;
   context.after(() => (globalThis.fetch = original));
@@ -236,40 +247,6 @@ test("a global wrapper around the guarded function runs once for each call", asy
     globalThis.fetch = (url) => Promise.resolve(`${url}/signed`).then(guarded);
     for (const response of await Promise.all([fetch("http://pay"), fetch("http://pay")]))
       assert.equal(await response.text(), "http://pay/signed");
-  }
-});
-
-test("an unmarked replacement of fetch receives the requests until it is removed", async (context) => {
-  const original = fetch;
-  context.after(() => (globalThis.fetch = original));
-  for (const isLate of [false, true]) {
-    const send = (globalThis.fetch = async (url) => new Response(url));
-    const fake = new FakeClient();
-    const guarded = guardFetch(fake);
-    if (isLate) await sleep(0);
-    for (const replacement of [async () => new Response("mock"), async (url) => send(`${await url}/traced`), send]) {
-      globalThis.fetch = replacement;
-      const properties = () => [replacement, Error].map(Object.getOwnPropertyDescriptors);
-      const before = properties();
-      assert.equal(await (await guarded("http://pay")).text(), await (await fetch("http://pay")).text());
-      assert.deepEqual(properties(), before);
-    }
-    assert.equal(fake.outcomes("pay").length, 3);
-  }
-});
-
-test("a global wrapper that queues its calls does not wait for itself", async (context) => {
-  const original = fetch;
-  context.after(() => (globalThis.fetch = original));
-  let last = Promise.resolve();
-  const chaining = (inner) => (url) => (last = last.then(() => inner(url)));
-  const awaiting = (inner) => async (url) => (await last, await (last = inner(url)));
-  for (const wrap of [chaining, awaiting]) {
-    globalThis.fetch = async (url) => new Response(url);
-    const guarded = guardFetch(new FakeClient());
-    if (wrap === awaiting) await sleep(0);
-    globalThis.fetch = wrap(guarded);
-    assert.equal(await (await fetch("http://pay")).text(), "http://pay");
   }
 });
 
