@@ -5,6 +5,7 @@
 
 mod lines;
 mod proxies;
+mod reports;
 mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +34,7 @@ use crate::storage::saved::Saved;
 
 pub use self::lines::{LineExchange, LineReply, LineRequest, Terms, Ticket, UsedCounts};
 pub use self::proxies::{PermittedCall, ProxiedCalls, ProxyMail};
+pub use self::reports::{ReportFields, ReportedCalls};
 pub use self::views::{HistoryKind, HistoryRequest, Roster, RosterHost, ViewMail};
 
 /// One connection of a client, numbered by the server in order of arrival, never used twice.

@@ -1,12 +1,13 @@
-//! Serves the line protocol: translates its requests into those of the socket protocol, and pushes decisions.
+//! Serves the line protocol: dispatches its requests, and pushes decisions.
 //!
 //! The rules that a client of the page applies by itself are applied here, so that the libraries stay small.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use breaker_client::wire::{
-    BatchEntry, CALLS_IN_FLIGHT_MAX, CallReport, Delayed, FallbackKind, FallbackUse, Hold, Outcome, Pick, Reason,
-    Rejection, Request, RequestFrame, Response, SUCCESSES_MAX, Used, Waiting,
+    CALLS_IN_FLIGHT_MAX, Delayed, FallbackKind, FallbackUse, Hold, Pick, Reason, Rejection, Request, RequestFrame,
+    Response, SUCCESSES_MAX, Used, Waiting,
 };
 
 use super::convert::{answers, encoding};
@@ -14,10 +15,11 @@ use super::decisions::purpose;
 use super::subscriptions::Subscription;
 use super::{Asker, Driver};
 use crate::core::breaker::state::StateKind;
+use crate::core::outcome::{Call, Outcome};
 use crate::core::policy::Rate;
 use crate::core::services::{Located, Outlook};
 use crate::core::time::MonoTime;
-use crate::mail::{ConnectionId, LineExchange, LineReply, LineRequest, Terms, Ticket, UsedCounts};
+use crate::mail::{ConnectionId, LineExchange, LineReply, LineRequest, ReportedCalls, Terms, Ticket, UsedCounts};
 
 /// The connection and the time of an exchange.
 #[derive(Clone, Copy)]
@@ -61,8 +63,8 @@ impl Driver {
                 // Each duration stands for an equal part of the calls.
                 let (calls, parts) = (u64::from(calls), durations_us.len().max(1) as u64);
                 for part in 0..parts {
-                    let call =
-                        CallReport { duration_us: durations_us.get(part as usize).copied(), ..CallReport::success() };
+                    let duration = durations_us.get(part as usize).copied().map(Duration::from_micros);
+                    let call = Call { duration, ..Call::of(Outcome::Success) };
                     let repeat = calls * (part + 1) / parts - calls * part / parts;
                     self.report_line(turn, &service, ticket, call, repeat.min(SUCCESSES_MAX.into()) as u32);
                 }
@@ -144,17 +146,16 @@ impl Driver {
         Located { timeout: service.call_timeout(), slow, ..located }
     }
 
-    fn report_line(&mut self, turn: Turn, service: &str, ticket: Option<Ticket>, mut call: CallReport, repeat: u32) {
+    fn report_line(&mut self, turn: Turn, service: &str, ticket: Option<Ticket>, mut call: Call, repeat: u32) {
         // A library cannot interrupt every call, so it reports a late answer as a success.
         let timeout = self.engine.services().view(service).and_then(|view| view.breaker.policy().timeout);
-        if call.outcome == Outcome::Success
-            && timeout.zip(call.duration_us).is_some_and(|(at, us)| us > encoding::micros(at))
+        if call.outcome == Outcome::Success && timeout.zip(call.duration).is_some_and(|(timeout, took)| took > timeout)
         {
             call.outcome = Outcome::Timeout;
         }
-        let request = match ticket.filter(|ticket| ticket.issuer == turn.issuer) {
-            Some(Ticket { is_permit: true, number, .. }) => Request::Report { permit: number, call },
-            _ if repeat == 0 || call.outcome == Outcome::Cancelled => return,
+        match ticket.filter(|ticket| ticket.issuer == turn.issuer) {
+            Some(Ticket { is_permit: true, number, .. }) => drop(self.report(turn.now, turn.asker, number, &call)),
+            _ if repeat == 0 || call.outcome == Outcome::Cancelled => {}
             ticket => {
                 let sent = self.subscriptions.get(turn.connection, service).and_then(|of| of.sent);
                 // In any other state, the agent knows that an outcome without a permit is late.
@@ -162,12 +163,12 @@ impl Driver {
                     matches!(state, StateKind::Closed | StateKind::MetricsOnly) && ticket.number != generation
                 });
                 // Only successes are applied in bulk.
-                let repeat = if call.outcome == Outcome::Success { repeat } else { repeat.min(TIMEOUTS_MAX) };
-                let call = if is_late { call.late() } else { call };
-                Request::ReportBatch { entries: vec![BatchEntry { service: service.to_owned(), call, repeat }] }
+                let calls = if call.outcome == Outcome::Success { repeat } else { repeat.min(TIMEOUTS_MAX) };
+                // The wait of a late call is out of date.
+                call.retry_after.take_if(|_| is_late);
+                self.report_calls(turn.now, turn.asker, &[ReportedCalls { service, call, calls, is_late }]).ok();
             }
-        };
-        self.request(turn, request);
+        }
     }
 
     fn heartbeat(&mut self, turn: Turn) -> Vec<LineReply> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use breaker_client::wire::{self, Hold, Pick, Receipt, Response};
+use breaker_client::wire::{self, Hold, Pick, Response};
 
 use super::convert::answers;
 use super::{Asker, Driver};
@@ -113,7 +113,7 @@ impl Breakers for Driver {
     }
 
     fn report_unasked(&mut self, now: MonoTime, proxy: ProxyId, service: &str, call: &Call, calls: u32) {
-        self.report_entry(now, as_user(proxy), service, call, calls, &mut Receipt::default()).ok();
+        self.report_entry(now, as_user(proxy), service, call, calls).ok();
     }
 
     fn track_waiting(&mut self, now: MonoTime, proxy: ProxyId, service: &str, before: u32, after: u32) {

@@ -16,11 +16,22 @@ use crate::core::calls::answer_times::BURST;
 use crate::core::outage::HealthBefore;
 use crate::core::outcome::{Call, Outcome};
 use crate::core::registry::{Answer, Ask, ReportFate};
+use crate::core::services::Rejected;
 use crate::core::services::permits::{Holder, PermitId};
 use crate::core::services::users::Caller;
-use crate::core::services::{Rejected, Unserved};
 use crate::core::time::MonoTime;
-use crate::mail::{ConnectionId, HistoryKind};
+use crate::mail::{ConnectionId, HistoryKind, ReportedCalls};
+
+/// How reported calls were admitted.
+#[derive(Clone, Copy)]
+enum Admitted {
+    /// By a permit. `elapsed` is the time since its grant, as a drill has adjusted it.
+    Permitted { permit: PermitId, granted_at: MonoTime, elapsed: Duration, is_unenforced: bool },
+    /// By a client, before the state changed. `is_marked` means that the client has noticed the change.
+    Late { is_marked: bool },
+    /// By a client or a proxy, in the present state.
+    Unpermitted,
+}
 
 impl Driver {
     /// Handles a request. Returns `None` if the answer is deferred.
@@ -142,64 +153,33 @@ impl Driver {
     ) -> Result<Response, Failure> {
         let permit = PermitId::from_u64(permit);
         let theirs = self.engine.registry.permits().peek(permit).is_some_and(|permit| asker.may_use(permit.holder));
-        let fate = if theirs { self.end_call(now, asker, permit, call) } else { None };
-        let Some(fate) = fate else {
-            self.engine.counters.permits_unknown.one();
-            return Err(answers::failure(
-                FailureCode::UnknownPermit,
-                "unknown permit: not granted to this client, already used, or expired".to_owned(),
-            ));
-        };
-        let mut receipt = Receipt::default();
-        self.count(&mut receipt, fate, 1);
-        Ok(Response::Reported(receipt))
+        let ended = if theirs { self.end_call(now, asker, permit, call) } else { Err(unknown_permit()) };
+        let receipt = ended.inspect_err(|_| self.engine.counters.permits_unknown.one())?;
+        Ok(Response::Reported(self.count(receipt)))
     }
 
-    /// Consumes a permit and records its call's outcome. Returns `None` if the permit is not outstanding.
-    fn end_call(&mut self, now: MonoTime, asker: Asker<'_>, permit: PermitId, call: &Call) -> Option<ReportFate> {
-        let service = self.engine.registry.service_of(permit)?.clone();
-        let (since, is_unenforced) =
-            self.engine.registry.permits().peek(permit).map(|of| (of.since, of.is_unenforced))?;
-        let (_, mut context) = self.engine.context_for(now, asker.caller());
-        let ended = self
-            .drills
-            .current_mut()
-            .map(|drill| drill.ended(&mut context, permit, service.as_str(), call, now.since(since)));
-        let (call, out) = ended.as_ref().map_or((call, now.since(since)), |(call, out)| (call, *out));
-        // The registry tells an abandoned call from a cancelled one, so it gets the outcome as it was reported.
-        let abandoned = (call.outcome == Outcome::Abandoned)
-            .then(|| Call { duration: call.duration.or(Some(out)), ..call.clone() });
-        let call = self.engine.services().interpret(now, service.as_str(), call, out);
-        let before = HealthBefore::of(self.engine.services(), now, service.as_str(), &call);
+    /// Consumes a permit and records its call's outcome. Fails if the permit is not outstanding.
+    fn end_call(&mut self, now: MonoTime, asker: Asker<'_>, permit: PermitId, call: &Call) -> Result<Receipt, Failure> {
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
-        let fate = registry.report(&mut context, permit, abandoned.as_ref().unwrap_or(&call)).ok()?;
-        self.watch_latency(now, asker, service.as_str(), &call, 1);
-        if is_unenforced {
-            let took = call.duration.unwrap_or(out);
-            self.ledger.record_unenforced(self.engine.services(), now, service.as_str(), &call, took, 1);
-        }
-        if let Some(before) = before {
-            self.failures.note(self.engine.services(), now, &before, &call, 1);
-            if fate == ReportFate::Dropped {
-                self.ledger.record_stragglers(self.engine.services(), service.as_str(), &call, since, 1);
-            }
-        }
-        Some(fate)
+        let service = registry.service_of(permit).ok_or_else(unknown_permit)?.clone();
+        let held = registry.permits().peek(permit).ok_or_else(unknown_permit)?;
+        let elapsed = now.since(held.since);
+        let drilled =
+            self.drills.current_mut().map(|drill| drill.ended(&mut context, permit, service.as_str(), call, elapsed));
+        let (call, elapsed) = drilled.as_ref().map_or((call, elapsed), |(call, elapsed)| (call, *elapsed));
+        let admitted =
+            Admitted::Permitted { permit, granted_at: held.since, elapsed, is_unenforced: held.is_unenforced };
+        self.record_outcome(now, asker, service.as_str(), call, 1, admitted)
     }
 
     /// Reports the calls for which a closed connection held permits as abandoned.
     pub(super) fn abandon_permitted(&mut self, now: MonoTime, connection: ConnectionId, asker: Asker<'_>) {
         while let Some(permit) = self.engine.registry.permits().any_of(Holder::Connection(connection.0)) {
-            self.end_call(now, asker, permit, &Call::of(Outcome::Abandoned));
+            self.end_call(now, asker, permit, &Call::of(Outcome::Abandoned)).ok();
         }
     }
 
-    pub(super) fn report_batch(
-        &mut self,
-        now: MonoTime,
-        asker: Asker<'_>,
-        entries: &[BatchEntry],
-    ) -> Result<Response, Failure> {
+    fn report_batch(&mut self, now: MonoTime, asker: Asker<'_>, entries: &[BatchEntry]) -> Result<Response, Failure> {
         let (good, others) =
             entries.iter().map(BatchEntry::calls).fold((0, 0), |sum, calls| (sum.0 + calls.0, sum.1 + calls.1));
         if entries.len() > BATCH_MAX || good > u64::from(SUCCESSES_MAX) || others > u64::from(REPEAT_MAX) {
@@ -212,46 +192,38 @@ impl Driver {
                 ),
             ));
         }
-        // Validate all entries first, so that a batch is applied whole or not at all.
-        let read: Result<Vec<Call>, Failure> = entries.iter().map(|entry| self.read_entry(now, entry)).collect();
-        let mut receipt = Receipt::default();
-        let connection = asker.connection.and_then(|connection| self.connections.get(&connection));
-        let reads_page = connection.is_some_and(|connection| connection.reads_page);
-        for (entry, call) in entries.iter().zip(read?) {
-            if (reads_page || entry.call.is_late()) && self.report_if_late(now, asker, entry, &call) {
-                self.count(&mut receipt, ReportFate::Dropped, entry.repeat.into());
-                continue;
-            }
-            self.report_entry(now, asker, &entry.service, &call, entry.repeat, &mut receipt)
-                .map_err(answers::failed)?;
-        }
-        Ok(Response::Reported(receipt))
+        let reports: Result<Vec<_>, _> = entries.iter().map(ReportedCalls::decode).collect();
+        self.report_calls(now, asker, &reports?).map(Response::Reported)
     }
 
-    /// Records identical calls of a client that reads the page, if they were in flight when the state changed. Returns
-    /// whether they were.
-    fn report_if_late(&mut self, now: MonoTime, asker: Asker<'_>, entry: &BatchEntry, call: &Call) -> bool {
-        let (service, calls, is_marked) = (entry.service.as_str(), entry.repeat, entry.call.is_late());
-        // Clients also mark calls when a limit starts or ends, although the state is the same.
-        let began = call.duration.map_or(MonoTime::START, |took| now.before(took + REPORT_DELAY_MAX));
-        let is_marked = is_marked && !self.engine.services().is_closed_since(began, service);
-        if !is_marked && !self.engine.services().is_interrupted(now, service) {
-            return false;
+    /// Records a client's calls that had no permit. If any service is invalid, nothing is recorded.
+    pub(super) fn report_calls(
+        &mut self,
+        now: MonoTime,
+        asker: Asker<'_>,
+        reports: &[ReportedCalls<'_>],
+    ) -> Result<Receipt, Failure> {
+        for report in reports {
+            let verdict = self.engine.registry.query(now, Caller::Nobody, report.service, &*self.engine.config);
+            verdict.map(drop).map_err(answers::failed)?;
         }
-        let call = self.engine.services().interpret(now, service, call, Duration::ZERO);
-        let before = HealthBefore::of(self.engine.services(), now, service, &call);
-        let (registry, mut context) = self.engine.context_for(now, asker.caller());
-        let unenforced = registry.unenforced();
-        registry.report_late(&mut context, service, &call, calls);
-        self.record_if_unenforced(now, unenforced, service, &call, calls);
-        if let Some(before) = before {
-            self.failures.note(self.engine.services(), now, &before, &call, calls);
-            if is_marked {
-                let began = call.duration.map_or(MonoTime::START, |took| now.before(took));
-                self.ledger.record_stragglers(self.engine.services(), service, &call, began, calls);
-            }
+        let connection = asker.connection.and_then(|connection| self.connections.get(&connection));
+        let reads_page = connection.is_some_and(|connection| connection.reads_page);
+        let mut total = Receipt::default();
+        for &ReportedCalls { service, ref call, calls, is_late } in reports {
+            // Clients also mark calls when a limit starts or ends, although the state is the same.
+            let began = call.duration.map_or(MonoTime::START, |took| now.before(took + REPORT_DELAY_MAX));
+            let is_marked = is_late && !self.engine.services().is_closed_since(began, service);
+            let receipt = if is_marked || (reads_page || is_late) && self.engine.services().is_interrupted(now, service)
+            {
+                let receipt = self.record_outcome(now, asker, service, call, calls, Admitted::Late { is_marked })?;
+                self.count(receipt)
+            } else {
+                self.report_entry(now, asker, service, call, calls)?
+            };
+            total = sum(total, receipt);
         }
-        true
+        Ok(total)
     }
 
     /// Records identical calls that had no permit, for the breakers, a drill and the counters.
@@ -262,22 +234,14 @@ impl Driver {
         service: &str,
         call: &Call,
         calls: u32,
-        receipt: &mut Receipt,
-    ) -> Result<(), Unserved> {
+    ) -> Result<Receipt, Failure> {
         if let Some(drill) = self.drills.current_mut() {
             drill.unasked(&mut self.engine.context_for(now, asker.caller()).1, service, call, calls);
         }
-        match self.report_unasked(now, asker, service, call, calls)? {
-            None => self.count(receipt, ReportFate::Untracked, calls.into()),
-            Some(counted) => {
-                self.count(receipt, ReportFate::Counted, counted.into());
-                self.count(receipt, ReportFate::Dropped, (calls - counted).into());
-            }
-        }
-        Ok(())
+        self.report_unasked(now, asker, service, call, calls).map(|receipt| self.count(receipt))
     }
 
-    /// Records identical calls that had no permit. Returns how many counted; `None` if the service is not tracked.
+    /// Records identical calls that had no permit.
     pub(super) fn report_unasked(
         &mut self,
         now: MonoTime,
@@ -285,51 +249,78 @@ impl Driver {
         service: &str,
         call: &Call,
         calls: u32,
-    ) -> Result<Option<u32>, Unserved> {
+    ) -> Result<Receipt, Failure> {
+        let mut record = |calls| self.record_outcome(now, asker, service, call, calls, Admitted::Unpermitted);
         if call.outcome != Outcome::Abandoned || calls <= BURST {
-            return self.report_alike(now, asker, service, call, calls);
+            return record(calls);
         }
         // The first few may count as timeouts, and the rest as a burst.
-        let first = self.report_alike(now, asker, service, call, BURST)?;
-        Ok(self.report_alike(now, asker, service, call, calls - BURST)?.map(|rest| rest + first.unwrap_or_default()))
+        Ok(sum(record(BURST)?, record(calls - BURST)?))
     }
 
-    /// As [`Driver::report_unasked`], for calls that are all interpreted alike.
-    fn report_alike(
+    /// Interprets identical calls, and records them in the breakers, the warnings, the failures and the ledger.
+    fn record_outcome(
         &mut self,
         now: MonoTime,
         asker: Asker<'_>,
         service: &str,
-        call: &Call,
+        reported: &Call,
         calls: u32,
-    ) -> Result<Option<u32>, Unserved> {
-        let abandoned = Some(call).filter(|call| call.outcome == Outcome::Abandoned);
-        let call = self.engine.services().interpret(now, service, call, Duration::ZERO);
+        admitted: Admitted,
+    ) -> Result<Receipt, Failure> {
+        let elapsed = if let Admitted::Permitted { elapsed, .. } = admitted { elapsed } else { Duration::ZERO };
+        let call = self.engine.services().interpret(now, service, reported, elapsed);
+        // The registry tells an abandoned call from a cancelled one, so it gets the outcome as it was reported.
+        let abandoned =
+            (reported.outcome == Outcome::Abandoned).then(|| Call { duration: call.duration, ..reported.clone() });
+        let reported = abandoned.as_ref().unwrap_or(&call);
         let before = HealthBefore::of(self.engine.services(), now, service, &call);
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
         let unenforced = registry.unenforced();
-        let counted = registry.report_unasked(&mut context, service, abandoned.unwrap_or(&call), calls)?;
-        self.record_if_unenforced(now, unenforced, service, &call, calls);
-        self.watch_latency(now, asker, service, &call, calls);
+        let (counted, straggling_since) = match admitted {
+            Admitted::Permitted { permit, granted_at, .. } => {
+                match registry.report(&mut context, permit, reported).map_err(|_expired| unknown_permit())? {
+                    ReportFate::Counted => (Some(calls), None),
+                    ReportFate::Dropped => (Some(0), Some(granted_at)),
+                    ReportFate::Untracked => (None, None),
+                }
+            }
+            Admitted::Late { is_marked } => {
+                registry.report_late(&mut context, service, &call, calls);
+                (Some(0), is_marked.then(|| call.duration.map_or(MonoTime::START, |took| now.before(took))))
+            }
+            Admitted::Unpermitted => {
+                (registry.report_unasked(&mut context, service, reported, calls).map_err(answers::failed)?, None)
+            }
+        };
+        match admitted {
+            Admitted::Permitted { is_unenforced: false, .. } => {}
+            Admitted::Permitted { is_unenforced: true, .. } => {
+                let took = call.duration.unwrap_or(elapsed);
+                self.ledger.record_unenforced(self.engine.services(), now, service, &call, took, calls);
+            }
+            Admitted::Late { .. } | Admitted::Unpermitted => {
+                self.record_if_unenforced(now, unenforced, service, &call, calls);
+            }
+        }
+        if !matches!(admitted, Admitted::Late { .. }) {
+            self.watch_latency(now, asker, service, &call, calls);
+        }
         if let Some(before) = before {
             self.failures.note(self.engine.services(), now, &before, &call, calls);
+            if let Some(began) = straggling_since {
+                self.ledger.record_stragglers(self.engine.services(), service, &call, began, calls);
+            }
         }
-        Ok(counted)
+        Ok(match counted {
+            Some(counted) => Receipt { counted: counted.into(), dropped: (calls - counted).into(), untracked: 0 },
+            None => Receipt { untracked: calls.into(), ..Receipt::default() },
+        })
     }
 
     /// The version of the protocol that the asker's connection speaks.
     pub(super) fn version(&self, asker: Asker<'_>) -> Option<u16> {
         Some(self.connections.get(&asker.connection?)?.version)
-    }
-
-    fn read_entry(&self, now: MonoTime, entry: &BatchEntry) -> Result<Call, Failure> {
-        let BatchEntry { service, call, .. } = entry;
-        self.engine
-            .registry
-            .query(now, Caller::Nobody, service, &*self.engine.config)
-            .map_err(answers::failed)
-            .map(drop)?;
-        answers::call(call)
     }
 
     fn query(&self, now: MonoTime, caller: Caller, service: &str) -> Result<Response, Failure> {
@@ -363,16 +354,10 @@ impl Driver {
         Ok(Response::Fallback(answers::fallback(self.engine.config.fallback_for(&name), version)))
     }
 
-    fn count(&mut self, receipt: &mut Receipt, fate: ReportFate, calls: u64) {
-        self.engine.counters.outcomes_reported.add(calls);
-        match fate {
-            ReportFate::Counted => receipt.counted += calls,
-            ReportFate::Dropped => {
-                receipt.dropped += calls;
-                self.engine.counters.outcomes_dropped.add(calls);
-            }
-            ReportFate::Untracked => receipt.untracked += calls,
-        }
+    fn count(&self, receipt: Receipt) -> Receipt {
+        self.engine.counters.outcomes_reported.add(receipt.counted + receipt.dropped + receipt.untracked);
+        self.engine.counters.outcomes_dropped.add(receipt.dropped);
+        receipt
     }
 }
 
@@ -393,6 +378,15 @@ impl Asker<'_> {
             Holder::User(user) => self.uid.is_some_and(|uid| uid == user || uid == 0),
         }
     }
+}
+
+fn sum(a: Receipt, b: Receipt) -> Receipt {
+    Receipt { counted: a.counted + b.counted, dropped: a.dropped + b.dropped, untracked: a.untracked + b.untracked }
+}
+
+fn unknown_permit() -> Failure {
+    let text = "unknown permit: not granted to this client, already used, or expired".to_owned();
+    answers::failure(FailureCode::UnknownPermit, text)
 }
 
 fn nobody() -> Failure {

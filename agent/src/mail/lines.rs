@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
-use breaker_client::wire::{CallReport, Failure, Purpose, Rejection, Retry};
+use breaker_client::wire::{Failure, Purpose, Rejection, Retry};
 use tokio::sync::{Notify, oneshot};
+
+use crate::core::outcome::Call;
 
 /// One turn of a connection. The replies include every decision that has changed since the last turn.
 #[derive(Debug)]
@@ -28,7 +30,7 @@ pub enum LineRequest {
     Report {
         service: String,
         ticket: Option<Ticket>,
-        call: CallReport,
+        call: Call,
     },
     /// A run of successes, with the durations of some of them.
     Succeeded {

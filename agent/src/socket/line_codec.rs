@@ -4,13 +4,11 @@ use std::fmt::{Display, Write};
 use std::str::{FromStr, Split};
 use std::time::Duration;
 
-use breaker_client::wire::{
-    CLASS_SEPARATOR, CLASSES_MAX, CallReport, Origin, Outcome, Purpose, Rejection, Retry, SUCCESSES_MAX,
-};
+use breaker_client::wire::{CLASSES_MAX, CallReport, Origin, Outcome, Purpose, Rejection, Retry, SUCCESSES_MAX};
 use serde::Serialize;
 use serde::de::value::{Error, StrDeserializer};
 
-use crate::mail::{LineReply, LineRequest, Terms, Ticket, UsedCounts};
+use crate::mail::{LineReply, LineRequest, ReportFields, Terms, Ticket, UsedCounts};
 
 /// Reads a line without its line feed. Returns `None` if it is malformed. Fields after the known ones are ignored.
 pub fn parse(line: &str) -> Option<LineRequest> {
@@ -19,7 +17,7 @@ pub fn parse(line: &str) -> Option<LineRequest> {
     Some(match verb {
         "caller" => LineRequest::Caller { name: service },
         "acquire" => LineRequest::Acquire { service, sampled_ppm: fields.count()? },
-        "report" => LineRequest::Report { service, ticket: fields.ticket(), call: fields.call()? },
+        "report" => fields.report(service)?,
         "succeeded" => {
             let (ticket, calls) = (fields.ticket(), fields.count()?);
             let durations = fields.text().split_terminator(',').take(DURATIONS_MAX);
@@ -66,19 +64,17 @@ impl<'l> Fields<'l> {
         Some(Ticket { issuer: issuer?, is_permit: kind == "p", number: number? })
     }
 
-    fn call(&mut self) -> Option<CallReport> {
+    fn report(&mut self, service: String) -> Option<LineRequest> {
+        let ticket = self.ticket();
         let outcome: Outcome = serde::Deserialize::deserialize(StrDeserializer::<Error>::new(self.text())).ok()?;
-        let (duration_us, kind) = (self.optional().ok()?, Some(self.text().to_owned()));
+        let (duration_us, kind) = (self.optional().ok()?, Some(self.text().replace(char::is_control, "")));
         let origin = if self.text() == "host" { Origin::Host } else { Origin::Service };
-        let (wait_us, classes) = (self.optional::<u64>().ok()?, self.text());
-        let mut call = CallReport { outcome, duration_us, kind, origin }.fitting();
-        if !classes.is_empty() {
-            let kind = call.kind.get_or_insert_with(|| word(outcome));
-            for class in classes.split(',').take(CLASSES_MAX) {
-                kind.extend([CLASS_SEPARATOR].into_iter().chain(class.chars().filter(|letter| !letter.is_control())));
-            }
-        }
-        Some(wait_us.map(Duration::from_micros).into_iter().fold(call, CallReport::retry_after))
+        let retry_after = self.optional().ok()?.map(Duration::from_micros);
+        let classes: Vec<&str> = self.text().split_terminator(',').take(CLASSES_MAX).collect();
+        let CallReport { duration_us, kind, .. } = CallReport { outcome, duration_us, kind, origin }.fitting();
+        let kind = kind.or_else(|| (!classes.is_empty()).then(|| word(outcome)));
+        let fields = ReportFields { outcome, duration_us, kind: kind.as_deref(), classes, origin, retry_after };
+        Some(LineRequest::Report { service, ticket, call: fields.validate().ok()? })
     }
 }
 
@@ -183,12 +179,15 @@ mod tests {
     const TICKET: Ticket = Ticket { issuer: 0xab, is_permit: false, number: 17 };
 
     #[test]
-    fn a_report_has_its_kind_classes_and_wait() {
+    fn report_has_the_same_fields_as_in_the_binary_protocol() {
+        let decoded = |report| ReportFields::decode(&report).validate().unwrap();
         let call = CallReport::failure("http_503\u{1f}A\u{1f}B").took(Duration::from_micros(70)).own_fault();
-        let call = call.retry_after(Duration::from_secs(2));
+        let call = decoded(call.retry_after(Duration::from_secs(2)));
+        assert_eq!(call.retry_after, Some(Duration::from_secs(2)));
         let expected = LineRequest::Report { service: "größe".into(), ticket: Some(TICKET), call };
         assert_eq!(parse("report\tgröße\tdab.11\tfailure\t70\thttp_503\thost\t2000000\tA,B\tlater"), Some(expected));
-        let bare = LineRequest::Report { service: "a".into(), ticket: None, call: CallReport::of(Outcome::Timeout) };
+        let bare =
+            LineRequest::Report { service: "a".into(), ticket: None, call: decoded(CallReport::of(Outcome::Timeout)) };
         assert_eq!(parse("report\ta\t\ttimeout"), Some(bare));
     }
 

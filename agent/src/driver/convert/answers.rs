@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use breaker_client::wire::{
-    CLASS_SEPARATOR, CLASSES_MAX, CallReport, Failure, FailureCode, FallbackRule, Operator, Origin as WireOrigin,
-    Outcome as WireOutcome, Permit, Recovery, Rejection, Response, Retry, ServiceStatus, Standing, WindowStatus,
-    split_retry_after, without_late,
+    CallReport, Failure, FailureCode, FallbackRule, Operator, Permit, Recovery, Rejection, Response, Retry,
+    ServiceStatus, Standing, WindowStatus,
 };
 
 use super::encoding::{micros, millis, millis_up, reason, state};
@@ -15,12 +14,13 @@ use crate::config::Fallback;
 use crate::core::breaker::state::{LocalOverride, State, StateKind};
 use crate::core::breaker::{Admission, Breaker, Refusal};
 use crate::core::name::ServiceName;
-use crate::core::outcome::{Call, Kind, KindError, Origin, Outcome};
+use crate::core::outcome::Call;
 use crate::core::policy::Rate;
 use crate::core::reason::Reason;
 use crate::core::registry::{Granted, ReportFate};
 use crate::core::services::{OpeningView, Rejected, Service, Unserved};
 use crate::core::time::MonoTime;
+use crate::mail::ReportFields;
 
 /// The answer to an acquire that the agent does not keep track of.
 pub const UNTRACKED: Permit =
@@ -139,39 +139,7 @@ pub fn service(now: MonoTime, view: &Service) -> ServiceStatus {
 /// # Errors
 /// If the duration or the kind is invalid.
 pub fn call(report: &CallReport) -> Result<Call, Failure> {
-    let invalid = |text: String| failure(FailureCode::InvalidArgument, text);
-    let duration = match report.duration_us {
-        Some(us) if us > DURATION_MAX.as_micros() as u64 => {
-            return Err(invalid(format!("duration_us is {us}, the maximum is {DURATION_MAX:?}")));
-        }
-        us => us.map(Duration::from_micros),
-    };
-    let (word, retry_after) = match report.kind.as_deref().map(|kind| split_retry_after(without_late(kind))) {
-        Some(("", wait)) if wait.is_some() || report.is_late() => (None, wait),
-        Some((word, wait)) => (Some(word), wait),
-        None => (None, None),
-    };
-    let kind = word.map(kind).transpose().map_err(|error| invalid(format!("kind: {error}")))?;
-    let outcome = match report.outcome {
-        WireOutcome::Success => Outcome::Success,
-        WireOutcome::Failure => Outcome::Failure,
-        WireOutcome::Timeout => Outcome::Timeout,
-        WireOutcome::Throttled => Outcome::Throttled,
-        WireOutcome::Ignored => Outcome::Ignored,
-        WireOutcome::Cancelled => Outcome::Cancelled,
-        WireOutcome::Abandoned => Outcome::Abandoned,
-    };
-    let origin = match report.origin {
-        WireOrigin::Service => Origin::Service,
-        WireOrigin::Host => Origin::Host,
-    };
-    Ok(Call { duration, kind, origin, retry_after, ..Call::of(outcome) })
-}
-
-/// Parses a reported kind, and the class names that may follow it.
-fn kind(text: &str) -> Result<Kind, KindError> {
-    let Some((word, classes)) = text.split_once(CLASS_SEPARATOR) else { return Kind::parse_reported(text) };
-    Ok(Kind::parse_reported(word)?.with_classes(classes.split(CLASS_SEPARATOR).take(CLASSES_MAX)))
+    ReportFields::decode(report).validate()
 }
 
 /// Parses a service name from a client.
@@ -310,9 +278,6 @@ pub(crate) fn window(now: MonoTime, breaker: &Breaker) -> WindowStatus {
 
 /// Largest page size that may be requested. A frame fills up sooner.
 const PAGE_MAX: usize = 10_000;
-
-/// Longest reportable call. More than a day indicates a broken clock.
-const DURATION_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Longest call timeout. The permit's lease is as long, and a lost permit should not linger for over an hour.
 const TIMEOUT_MAX: Duration = Duration::from_secs(60 * 60);
