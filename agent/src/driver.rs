@@ -65,7 +65,7 @@ use crate::mail::{ConnectionId, HistoryRequest, Mail, PingRequest, Published, Ra
 use crate::notices::Notices;
 use crate::observe::Observer;
 use crate::page::Page;
-use acknowledgements::Acknowledgements;
+use acknowledgements::{Acknowledgements, Change};
 use checks::HealthChecks;
 use convert::member_list::MemberList;
 use engine::Engine;
@@ -346,9 +346,8 @@ impl Driver {
                 match request {
                     Request::Reload => self.reload(asker, ReplyTo::Question(answer)),
                     request @ (Request::Operate { .. } | Request::Order { .. } | Request::ChangeKeys { .. }) => {
-                        if let Some((reply_to, response)) = self.command(now, asker, request, ReplyTo::Question(answer))
-                        {
-                            self.reply(reply_to, response);
+                        if let Some(change) = Change::decode(request) {
+                            self.answer_command(now, uid, change, answer);
                         }
                     }
                     request => {
@@ -360,6 +359,13 @@ impl Driver {
                         }
                     }
                 }
+            }
+            Mail::Override { uid, request, answer } => {
+                self.engine.counters.requests.one();
+                self.answer_command(now, uid, Change::Override(request), answer);
+            }
+            Mail::Policy { service, answer } => {
+                drop(answer.send(convert::answers::name(&service).map(|name| self.engine.config.show_service(&name))));
             }
             Mail::Lines { connection, exchange } => self.serve_lines(now, connection, exchange),
             Mail::Reading => self.reload_in_progress.append(&mut self.reload_requested),

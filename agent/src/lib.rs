@@ -7,6 +7,7 @@
 
 pub mod checks;
 pub mod clock;
+mod commands;
 pub mod config;
 pub mod core;
 pub mod counters;

@@ -12,10 +12,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use breaker_client::wire::{GossipHealth, ProxyKind, ProxyState, Request, RequestFrame, Response, ResponseFrame};
+use breaker_client::commands::Override;
+use breaker_client::wire::{
+    Failure, GossipHealth, ProxyKind, ProxyState, Request, RequestFrame, Response, ResponseFrame,
+};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::config::{HealthCheck, Update};
+use crate::config::{HealthCheck, Listing, Update};
 use crate::core::checks::{Mark, Pings};
 use crate::core::cluster::overrides::{ClusterOverride, Replication, Subject};
 use crate::core::cluster::peers::Channel;
@@ -71,6 +74,10 @@ pub enum Mail {
         request: Request,
         answer: oneshot::Sender<Response>,
     },
+    /// An operator's override. The answer lists the members that have not confirmed it, if any.
+    Override { uid: Option<u32>, request: Override, answer: oneshot::Sender<Response> },
+    /// Requests the settings in effect for a service.
+    Policy { service: String, answer: oneshot::Sender<Result<Listing, Failure>> },
     /// Requests state to save.
     Save { part: SavePart, answer: oneshot::Sender<SavedPage> },
     /// A save has ended.

@@ -60,6 +60,19 @@ impl Client {
         crate::connection::view::fetch(self.connector(), request, self.deadline()).await
     }
 
+    /// Sends a command; `None` if the agent's release does not know it.
+    ///
+    /// # Errors
+    /// [`AskError`] if there is no answer, or the agent did not carry it out.
+    #[cfg(feature = "_internal")]
+    #[doc(hidden)]
+    pub async fn command<T: serde::de::DeserializeOwned>(
+        &self,
+        command: &crate::commands::Command,
+    ) -> Result<Option<T>, AskError> {
+        crate::connection::view::fetch(self.connector(), command, self.deadline()).await
+    }
+
     /// Returns whether a call would be allowed, without changing any state.
     ///
     /// # Errors

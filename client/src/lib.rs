@@ -44,6 +44,9 @@ mod agent_loss;
 pub mod blocking;
 mod call;
 mod client;
+#[cfg(feature = "_internal")]
+#[doc(hidden)]
+pub mod commands;
 mod connection;
 mod counters;
 pub mod deadline;

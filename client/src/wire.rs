@@ -8,8 +8,8 @@
 //!
 //! This module is the only place that names bincode, for the socket and for everything else the agent encodes. It
 //! always decodes with a limit, because a length prefix of a few bytes can otherwise ask for gigabytes of memory, and
-//! refuses trailing bytes, so that a message means one thing only. Enums are append-only: a variant's number is its
-//! position, which never changes; the golden files in `client/tests` enforce that.
+//! refuses trailing bytes, so that a message means one thing only. The enums are frozen, because released programs
+//! match them exhaustively. New queries and commands use the JSON connection.
 
 mod baseline;
 mod call;

@@ -5,7 +5,9 @@
 
 use std::time::Duration;
 
-use breaker_client::wire::{FRAME_MAX, Member, Presence, Request, Response};
+use breaker_client::commands::{Override, OverrideScope};
+use breaker_client::wire::{FLEET_SUFFIX, FRAME_MAX, KeyChange, Member, Presence, Request, Response};
+use tokio::sync::oneshot;
 
 use super::convert::encoding::{PAGE_RESERVE, page};
 use super::reload::ReplyTo;
@@ -13,6 +15,32 @@ use super::{Asker, Driver};
 use crate::core::cluster::overrides::{Push, Replication, Subject};
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
+
+/// What a command changes.
+pub(super) enum Change {
+    Override(Override),
+    Keys { change: KeyChange, force: bool },
+}
+
+impl Change {
+    /// Reads a command of the binary protocol, in which a suffix of the reason selects the fleet.
+    pub(super) fn decode(request: Request) -> Option<Self> {
+        Some(match request {
+            Request::ChangeKeys { change, force } => Self::Keys { change, force },
+            Request::Operate { service, action, for_ms, reason } => {
+                Self::Override(Override { service, action, scope: OverrideScope::Host, for_ms, reason })
+            }
+            Request::Order { service, action, for_ms, reason } => {
+                let (scope, reason) = match reason.as_deref().and_then(|reason| reason.strip_suffix(FLEET_SUFFIX)) {
+                    Some(reason) => (OverrideScope::Fleet, (!reason.is_empty()).then(|| reason.to_owned())),
+                    None => (OverrideScope::Cluster, reason),
+                };
+                Self::Override(Override { service, action, scope, for_ms, reason })
+            }
+            _ => return None,
+        })
+    }
+}
 
 /// The commands that are not complete, oldest first.
 #[derive(Debug, Default)]
@@ -47,17 +75,33 @@ impl Acknowledgements {
 }
 
 impl Driver {
+    /// Carries out a command that has no connection.
+    pub(super) fn answer_command(
+        &mut self,
+        now: MonoTime,
+        uid: Option<u32>,
+        change: Change,
+        answer: oneshot::Sender<Response>,
+    ) {
+        let asker = Asker { connection: None, uid, service: None };
+        if let Some((reply_to, response)) = self.command(now, asker, change, ReplyTo::Question(answer)) {
+            self.reply(reply_to, response);
+        }
+    }
+
     /// Carries out an override or a key change. Returns the answer unless it is deferred.
     pub(super) fn command(
         &mut self,
         now: MonoTime,
         asker: Asker<'_>,
-        request: Request,
+        change: Change,
         reply_to: ReplyTo,
     ) -> Option<(ReplyTo, Response)> {
-        let done = match request {
-            Request::ChangeKeys { change, force } => self.change_keys(asker, &change, force).map(|page| (page, None)),
-            request => self.operate(now, asker, request).map(|cluster_override| (Response::Done, cluster_override)),
+        let done = match change {
+            Change::Keys { change, force } => self.change_keys(asker, &change, force).map(|page| (page, None)),
+            Change::Override(request) => {
+                self.operate(now, asker, request).map(|cluster_override| (Response::Done, cluster_override))
+            }
         };
         let (response, cluster_override) = match done {
             Ok(done) => done,

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use breaker_client::wire::{
-    Action as WireAction, Deploy, Event, FLEET_SUFFIX, Failure, FailureCode, Request, Response,
-};
+use breaker_client::commands::{Override, OverrideScope};
+use breaker_client::wire::{Action as WireAction, Deploy, Event, Failure, FailureCode, Response};
 
 use super::convert::answers;
 use super::convert::encoding::millis;
@@ -17,25 +16,15 @@ use crate::notices::{Source, notice};
 use crate::override_wire;
 
 impl Driver {
-    /// Carries out an `Operate` or `Order` request. Returns the override if it is for the whole cluster. If this host
-    /// cannot apply it, nothing is recorded.
+    /// Applies an override, and returns it if it is for other hosts too. On an error, nothing is recorded.
     pub(super) fn operate(
         &mut self,
         now: MonoTime,
         asker: Asker<'_>,
-        request: Request,
+        Override { service, action, scope, for_ms, reason }: Override,
     ) -> Result<Option<ClusterOverride>, Failure> {
-        let is_for_cluster = matches!(request, Request::Order { .. });
-        let (Request::Operate { service, action, for_ms, reason } | Request::Order { service, action, for_ms, reason }) =
-            request
-        else {
-            return Err(answers::failure(FailureCode::InvalidArgument, "the request is not an override".to_owned()));
-        };
-        let fleet_reason =
-            reason.as_deref().and_then(|reason| reason.strip_suffix(FLEET_SUFFIX)).filter(|_| is_for_cluster);
-        let reason = fleet_reason.map_or(reason.as_deref(), |reason| Some(reason).filter(|reason| !reason.is_empty()));
-        let (command, local_override) = command(&self.engine, now, asker, action, for_ms, reason)?;
-        let host = if fleet_reason.is_some() { self.fleet_host()? } else { self.engine.me() };
+        let (command, local_override) = command(&self.engine, now, asker, action, for_ms, reason.as_deref())?;
+        let host = if scope == OverrideScope::Fleet { self.fleet_host()? } else { self.engine.me() };
         let cluster_override = ClusterOverride {
             service: answers::name(&service)?,
             number: 0,
@@ -49,7 +38,7 @@ impl Driver {
             issued_ms: self.confirmed_ms(now),
             is_estimated: false,
         };
-        if !is_for_cluster {
+        if scope == OverrideScope::Host {
             self.act(now, &service, command.action(local_override))?;
             self.save_soon(Some(cluster_override.service.clone()));
             self.overrides.record_local(now, cluster_override);

@@ -7,6 +7,7 @@ use breaker_client::wire::{
     Response, ResponseFrame, SUCCESSES_MAX, VERSIONS, Verdict,
 };
 
+use super::acknowledgements::Change;
 use super::convert::answers;
 use super::events::EventFilter;
 use super::queries::Selection;
@@ -56,7 +57,7 @@ impl Driver {
             Request::Watch => asker.connection().map(|connection| self.watch(now, connection, id)),
             Request::Operate { .. } | Request::Order { .. } | Request::ChangeKeys { .. } => {
                 let reply_to = ReplyTo::Frame { connection: asker.connection?, id };
-                Ok(self.command(now, asker, request, reply_to)?.1)
+                Ok(self.command(now, asker, Change::decode(request)?, reply_to)?.1)
             }
             Request::Locate { service } => self.locate(now, asker, &service),
             Request::TellUsed { services } => {

@@ -12,13 +12,14 @@ use axum::http::StatusCode;
 use axum::response::Response as Answer;
 use axum::routing::{any, get, post};
 use axum::{Json, Router};
+use breaker_client::commands::{Override, OverrideScope};
 use breaker_client::documents::{
-    AnswerDocument, Applied, AppliedDocument, ChangedKeysDocument, HistoryDocument, IncidentsDocument, NameDocument,
+    AnswerDocument, AppliedDocument, ChangedKeysDocument, HistoryDocument, IncidentsDocument, NameDocument,
     OperatedDocument, unsaved,
 };
 use breaker_client::queries::Selection;
 use breaker_client::views::HistoryQuery;
-use breaker_client::wire::{BatchEntry, CallReport, FLEET_SUFFIX, Hold, Pick, Request, Response, WithPeers};
+use breaker_client::wire::{BatchEntry, CallReport, Hold, Pick, Request, Response, WithPeers};
 use tokio::time::timeout;
 
 use super::admission::ENVOY_RUNTIME;
@@ -29,6 +30,7 @@ use super::payload::{body, json, off_thread, query};
 use super::problem::Problem;
 use super::rights::Asker;
 use super::{cluster, dashboard, events, metrics, openapi, overview, proxies};
+use crate::commands::Commands;
 use crate::config::Listing;
 use crate::core::name::ServiceName;
 
@@ -149,23 +151,15 @@ async fn operate(
     wanted: Result<Json<Operate>, JsonRejection>,
 ) -> Result<Answer, Problem> {
     let Operate { service, action, cluster, fleet, for_ms, reason } = body(wanted)?;
-    let cluster = cluster || fleet;
+    let scope = match (fleet, cluster) {
+        (true, _) => OverrideScope::Fleet,
+        (false, true) => OverrideScope::Cluster,
+        (false, false) => OverrideScope::Host,
+    };
     let for_ms = for_ms.map(Millis::whole);
     let details = context.queries(asker).details(Selection::One(&service)).await?;
-    let why = if fleet { Some(reason.clone().unwrap_or_default() + FLEET_SUFFIX) } else { reason.clone() };
-    let named = service.clone();
-    let request = if cluster {
-        Request::Order { service: named, action, for_ms, reason: why }
-    } else {
-        Request::Operate { service: named, action, for_ms, reason: why }
-    };
-    let members = if cluster { context.queries(asker).members().await? } else { Vec::new() };
-    let unconfirmed = match context.ask(asker, request).await? {
-        Response::Done => Vec::new(),
-        Response::Members(unconfirmed) => unconfirmed,
-        _ => return Err(Problem::bug()),
-    };
-    let applied = Applied::new(&members, &unconfirmed, &context.queries(asker).notices_after_command().await);
+    let request = Override { service: service.clone(), action, scope, for_ms, reason: reason.clone() };
+    let applied = Commands { mailbox: &context.mailbox, uid: asker.uid }.apply(request).await?;
     let name = details.services.first().map(NameDocument::of);
     let operated = OperatedDocument { service: &service, action, for_ms, reason: reason.as_deref(), name };
     json(&AppliedDocument { operated, applied: &applied })

@@ -1,8 +1,8 @@
 //! One connection of a client, from its hello to its end.
 //!
 //! A client says hello, the driver is told of the connection, client and driver converse (see `conversation`), and the
-//! driver is told that the connection is gone. The line protocol is spoken by `lines`. A connection for a cluster view is
-//! served by `view` instead, without the driver.
+//! driver is told that the connection is gone. The line protocol is spoken by `lines`. A connection for a view or a
+//! command is served by `view` instead, and the driver is not told of it.
 //!
 //! **Invariant:** after a mail `Connected` exactly one `Gone` follows, after everything else of the connection, however
 //! the conversation ends: it is sent outside of what can panic or be cut short.
@@ -62,7 +62,7 @@ pub async fn serve<S: Stream>(mut stream: S, caller: ClientIdentity, links: Link
     let hello = greet(&mut stream, &links.counters);
     let Some(Some(version)) = links.shutdown.run_until_cancelled(hello).await else { return };
     if version == VIEWS_VERSION {
-        links.shutdown.run_until_cancelled(view::serve(stream, &links.views)).await;
+        cut.run_until_cancelled(view::serve(stream, caller.uid, &links)).await;
         return;
     }
 

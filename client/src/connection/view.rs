@@ -1,39 +1,48 @@
-//! Fetches a cluster view on a connection of its own: one line of JSON each way.
+//! Fetches a view or sends a command, on a connection of its own: one line of JSON each way.
 
 use std::time::Duration;
 
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
 use super::transport::{AgentStream, Connector};
+use crate::commands::UNKNOWN_REQUEST;
 use crate::error::AskError;
-use crate::views::{VIEWS_VERSION, ViewRequest};
-use crate::wire::{Failure, VersionRange};
+use crate::views::{VIEW_REQUEST_MAX, VIEWS_VERSION};
+use crate::wire::{Failure, FailureCode, VersionRange};
 
-/// Returns the view, or `None` if the agent's release has no views.
+/// Returns the answer, or `None` if the agent's release does not know the request.
 pub(crate) async fn fetch<T: DeserializeOwned>(
     connector: &Connector,
-    request: &ViewRequest,
+    request: &impl Serialize,
     deadline: Duration,
 ) -> Result<Option<T>, AskError> {
+    let mut line = serde_json::to_vec(request).map_err(|error| AskError::protocol(error.to_string()))?;
+    line.push(b'\n');
+    if line.len() as u64 > VIEW_REQUEST_MAX {
+        let text = format!("the request is longer than {VIEW_REQUEST_MAX} bytes");
+        return Err(AskError::Failed(Failure { code: FailureCode::InvalidArgument, text }));
+    }
     let opening = connector.open_for(VersionRange { min: VIEWS_VERSION, max: VIEWS_VERSION }, AskError::too_old);
     let stream = match timeout(deadline, opening).await.unwrap_or(Err(AskError::Late(deadline))) {
         Err(error) if error.is_too_old() => return Ok(None),
         opened => opened?.line,
     };
     let deadline = deadline.saturating_add(PEERS_WAIT);
-    let answer = timeout(deadline, exchange(stream, request)).await.map_err(|_late| AskError::Late(deadline))?;
+    let answer = timeout(deadline, exchange(stream, &line)).await.map_err(|_late| AskError::Late(deadline))?;
     let answer = answer.map_err(|error| AskError::no_agent(&error))?;
     let answer: Result<T, Failure> =
-        serde_json::from_slice(&answer).map_err(|error| AskError::protocol(format!("malformed view: {error}")))?;
-    answer.map(Some).map_err(AskError::Failed)
+        serde_json::from_slice(&answer).map_err(|error| AskError::protocol(format!("malformed answer: {error}")))?;
+    match answer {
+        Err(failure) if failure.text.starts_with(UNKNOWN_REQUEST) => Ok(None),
+        answer => answer.map(Some).map_err(AskError::Failed),
+    }
 }
 
-async fn exchange(mut stream: AgentStream, request: &ViewRequest) -> std::io::Result<Vec<u8>> {
-    let mut line = serde_json::to_vec(request)?;
-    line.push(b'\n');
-    stream.write_all(&line).await?;
+async fn exchange(mut stream: AgentStream, line: &[u8]) -> std::io::Result<Vec<u8>> {
+    stream.write_all(line).await?;
     let mut answer = Vec::new();
     stream.take(ANSWER_MAX).read_to_end(&mut answer).await?;
     if answer.is_empty() { Err(std::io::ErrorKind::UnexpectedEof.into()) } else { Ok(answer) }

@@ -135,7 +135,7 @@ pub struct RefusedDocument<'a> {
 }
 
 /// The effect of an operator's action.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Applied {

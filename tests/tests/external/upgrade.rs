@@ -55,6 +55,16 @@ fn agents_of_bae63d9_trip_and_recover_with_current_ones() {
     trip_and_recover_together("bae63d9", "4 of 4 hosts");
 }
 
+#[test]
+#[ignore = "needs the released agents"]
+fn override_falls_back_to_the_binary_protocol() {
+    for commit in ["acdfae3", "bae63d9"] {
+        let agent = member("old", None, &[], "").run_by(&released(commit)).start();
+        agent.ctl(&["force-open", "pay", "--cluster"]).well();
+        assert_eq!(agent.service("pay").state, State::ForcedOpen, "{commit}");
+    }
+}
+
 fn trip_and_recover_together(commit: &str, coverage: &str) {
     let before = released(commit);
     let folder = Folder::new();

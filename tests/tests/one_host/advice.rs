@@ -63,7 +63,7 @@ fn an_override_is_an_incident_but_no_basis_for_advice() {
 
 #[test]
 fn without_a_file_the_running_policy_is_yours() {
-    let (agent, folder) = (Agent::alone(CONFIG), Folder::new());
+    let (agent, folder) = (Agent::alone(&format!("{CONFIG}http: off")), Folder::new());
     incident(&agent);
     let running = agent.ctl(&["--format", "json", "advise", "pay"]).well().json();
     let empty = folder.write("empty.yaml", "");
@@ -71,13 +71,4 @@ fn without_a_file_the_running_policy_is_yours() {
     assert!(verdict(&running, "yours").is_some() && verdict(&running, "running").is_none(), "{running}");
     assert_eq!(verdict(&running, "yours"), verdict(&both, "running"));
     assert_ne!(verdict(&running, "yours"), verdict(&both, "yours"));
-}
-
-#[test]
-fn without_the_http_socket_a_warning_says_what_was_compared() {
-    let agent = Agent::alone("http: off");
-    incident(&agent);
-    let ended = agent.ctl(&["advise", "pay"]);
-    assert!(ended.code == 0 && ended.out.contains("\nbest: "), "{ended:?}");
-    assert!(ended.err.contains("cannot read the running agent's policy"), "{ended:?}");
 }

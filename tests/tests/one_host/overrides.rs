@@ -1,7 +1,25 @@
 //! What an operator can do to a service.
 
+use std::io::{Read, Write};
+use std::os::unix::net::UnixStream;
+
 use breaker_client::wire::State;
 use breaker_tests::harness::{Agent, policy, wait_for};
+
+#[test]
+fn json_command_is_applied_only_if_all_its_fields_are_known() {
+    let agent = Agent::alone("");
+    let send = |fields: &str| {
+        let (mut stream, mut answer) = (UnixStream::connect(agent.socket()).unwrap(), Vec::new());
+        stream.write_all(b"BRKD\x01\x80\x01\x80").unwrap();
+        writeln!(stream, r#"{{"command": "override", "service": "pay", "scope": "host", {fields}}}"#).unwrap();
+        stream.read_to_end(&mut answer).unwrap();
+        serde_json::from_slice::<serde_json::Value>(&answer[8..]).unwrap()
+    };
+    assert_eq!(send(r#""action": "force_open""#)["Ok"]["applied"], 1);
+    assert_eq!(send(r#""action": "force_close", "zone": "a""#)["Err"]["code"], "invalid_argument");
+    assert_eq!(agent.service("pay").state, State::ForcedOpen);
+}
 
 #[test]
 fn forced_open_refuses_says_why_and_ends_in_half_open() {

@@ -4,7 +4,6 @@
 mod live;
 mod logged;
 mod report;
-mod running;
 mod selection;
 
 use std::io::{self, Write};

@@ -4,7 +4,7 @@
 //! is reported before anything is left behind on the host.
 
 mod activation;
-pub(crate) mod http;
+mod http;
 mod open_files;
 mod persistence;
 mod proxies;

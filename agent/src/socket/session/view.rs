@@ -1,22 +1,45 @@
-//! A connection for one cluster view: a line of JSON comes in, a line goes out, and the connection is closed.
+//! A connection for one view or command: a line of JSON comes in, a line goes out, and the connection is closed.
 
 use std::time::Duration;
 
+use breaker_client::commands::{Command, UNKNOWN_REQUEST};
 use breaker_client::views::{VIEW_REQUEST_MAX, VIEWS_VERSION, ViewRequest};
 use breaker_client::wire::{Failure, FailureCode, Greeting};
 use serde::Serialize;
 use tokio::io::{self, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::time::timeout;
 
+use super::Links;
+use crate::commands::Commands;
 use crate::socket::listener::Stream;
 use crate::views::Views;
 
 /// Errors end the connection. There is nobody to report them to.
-pub(super) async fn serve<S: Stream>(mut stream: S, views: &Views) {
-    let Ok(Ok(request)) = timeout(TRANSFER_MAX, read(&mut stream)).await else { return };
+pub(super) async fn serve<S: Stream>(mut stream: S, uid: Option<u32>, links: &Links) {
+    let reading = timeout(TRANSFER_MAX, read(&mut stream));
+    let Some(Ok(Ok(request))) = links.shutdown.run_until_cancelled(reading).await else { return };
+    if serde_json::from_slice(&request).is_ok_and(|request: serde_json::Value| request.get("command").is_some()) {
+        // A command never waits behind views, and is answered during a shutdown too.
+        serve_command(stream, &request, uid, links).await;
+    } else {
+        links.shutdown.run_until_cancelled(serve_view(stream, &request, &links.views)).await;
+    }
+}
+
+async fn serve_command<S: Stream>(stream: S, request: &[u8], uid: Option<u32>, links: &Links) {
+    let (commands, views) = (Commands { mailbox: &links.mailbox, uid }, &links.views);
+    let answer = match serde_json::from_slice(request) {
+        Ok(Command::Override(request)) => line(views, commands.apply(request).await).await,
+        Ok(Command::Policy { service }) => line(views, commands.policy(service).await).await,
+        Err(error) => line(views, unknown(&error)).await,
+    };
+    write(stream, answer).await;
+}
+
+async fn serve_view<S: Stream>(stream: S, request: &[u8], views: &Views) {
     // An answer can take megabytes, so only a few may wait for their readers.
     let _turn = views.turn().await;
-    let answer = match serde_json::from_slice(&request) {
+    let answer = match serde_json::from_slice(request) {
         Ok(ViewRequest::Services { limit }) => line(views, views.services(String::new(), limit).await).await,
         Ok(ViewRequest::Service { service }) => line(views, views.service(&service).await).await,
         Ok(ViewRequest::Verdicts { service }) => line(views, views.verdicts(service.as_deref()).await).await,
@@ -24,11 +47,16 @@ pub(super) async fn serve<S: Stream>(mut stream: S, views: &Views) {
         Ok(ViewRequest::History { service, since_ms, cluster }) => {
             line(views, views.history(service.as_deref(), since_ms, cluster).await).await
         }
-        Err(error) => {
-            let text = format!("invalid request for a view: {error}");
-            line::<()>(views, Err(Failure { code: FailureCode::InvalidArgument, text })).await
-        }
+        Err(error) => line(views, unknown(&error)).await,
     };
+    write(stream, answer).await;
+}
+
+fn unknown(error: &serde_json::Error) -> Result<(), Failure> {
+    Err(Failure { code: FailureCode::InvalidArgument, text: format!("{UNKNOWN_REQUEST} or command: {error}") })
+}
+
+async fn write<S: Stream>(mut stream: S, answer: Option<Vec<u8>>) {
     if let Some(answer) = answer {
         timeout(TRANSFER_MAX, stream.write_all(&answer)).await.ok();
     }

@@ -8,13 +8,14 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
+use breaker_client::commands::{self, Override, OverrideScope};
 use breaker_client::documents::{AnswerDocument, AppliedDocument, EventDocument, EventsDocument};
 use breaker_client::queries::empty_if_too_old;
 use breaker_client::socket_path::Environment;
 use breaker_client::text::{percent, visible};
 use breaker_client::views::ViewRequest;
 use breaker_client::wire::{Action, DetailsPage, Failure, FailureCode, WithPeers};
-use breaker_client::{AskError, Client, Connector, Options};
+use breaker_client::{Applied, AskError, Client, Connector, Operation, Options, Reach};
 use futures_util::StreamExt;
 use futures_util::future::join;
 use serde_json::json;
@@ -193,7 +194,16 @@ async fn with_details<T>(
     request: impl Future<Output = Result<T, AskError>>,
     output: &Output,
 ) -> Result<(DetailsPage, T), CliError> {
-    match join(client.details(Some(service)), request).await {
+    combine(service, join(client.details(Some(service)), request).await, output)
+}
+
+/// The details explain an error. Without them, an answer is still returned.
+fn combine<T>(
+    service: &str,
+    answers: (Result<DetailsPage, AskError>, Result<T, AskError>),
+    output: &Output,
+) -> Result<(DetailsPage, T), CliError> {
+    match answers {
         (Ok(details), Err(error)) => Err(unserved(error, &details)),
         (details, answer) => {
             let answer = answer?;
@@ -234,18 +244,29 @@ async fn report(client: &Client, args: &Report, output: &Output) -> Result<Exit,
     Ok(Exit::Ok)
 }
 
+async fn apply(client: &Client, verb: &Verb, operation: Operation) -> Result<Applied, AskError> {
+    let scope = match verb.reach() {
+        _ if verb.is_for_fleet() => OverrideScope::Fleet,
+        Reach::Cluster => OverrideScope::Cluster,
+        Reach::Host => OverrideScope::Host,
+    };
+    let Operation { service, action, lasting, reason } = operation.clone();
+    let for_ms = lasting.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
+    match client.command(&commands::Command::Override(Override { service, action, scope, for_ms, reason })).await {
+        Ok(Some(applied)) => Ok(applied),
+        // The agent is older, or has no room for a second connection.
+        Ok(None) | Err(AskError::AgentFull) if verb.is_for_fleet() => client.apply_to_fleet(operation).await,
+        Ok(None) | Err(AskError::AgentFull) => client.apply(operation, verb.reach()).await,
+        Err(error) => Err(error),
+    }
+}
+
 async fn operate(client: &Client, verb: &Verb, output: &Output) -> Result<Exit, CliError> {
     let operation = verb.operation().expect("invariant: the verbs that are left are operations");
     let delayed = if verb.is_for_fleet() { pools::out_of_reach(client).await? } else { None };
-    let request = async {
-        let operation = operation.clone();
-        if verb.is_for_fleet() {
-            client.apply_to_fleet(operation).await
-        } else {
-            client.apply(operation, verb.reach()).await
-        }
-    };
-    let (details, applied) = with_details(client, &operation.service, request, output).await?;
+    // The details come first, because the override makes a misspelled name known.
+    let answers = (client.details(Some(&operation.service)).await, apply(client, verb, operation.clone()).await);
+    let (details, applied) = combine(&operation.service, answers, output)?;
     let operated = view::operated_document(&operation, details.services.first());
     let enforced_ppm = details.services.first().map_or(FULLY_ENFORCED_PPM, |details| details.enforced_ppm);
     let text = |screen: Screen| {

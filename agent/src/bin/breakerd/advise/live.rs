@@ -1,14 +1,14 @@
 //! `breakerd advise`: fetches a service's history from the agent and finds the policy that would have done best.
 
 use std::io::Write;
-use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use breaker_agent::config::{Amended, Config, amended_file};
 use breaker_agent::core::name::ServiceName;
 use breaker_agent::replay::advice::{Candidate, ScoredCalls, ServiceCalls};
 use breaker_agent::storage::edit::{EditError, edit};
+use breaker_client::commands::Command;
 use breaker_client::queries::empty_if_too_old;
 use breaker_client::socket_path::Environment;
 use breaker_client::text::visible;
@@ -17,7 +17,6 @@ use breaker_client::wire::{DrillReport, DrillState, HistoryPage, IncidentsPage};
 use breaker_client::{AskError, Client, Connector, Options};
 
 use super::report::Report;
-use super::running;
 use crate::cli::Advise;
 use crate::{BoxError, print, read_config_file};
 
@@ -26,6 +25,14 @@ struct ConfigFile<'a> {
     path: &'a Path,
     bytes: Vec<u8>,
     config: Config,
+}
+
+/// What the agent knows about a service.
+struct Records {
+    history: HistoryPage,
+    page: IncidentsPage,
+    drills: Vec<DrillReport>,
+    running: Result<Config, String>,
 }
 
 /// Prints what each policy would have done. With `--write`, saves a clearly better one in the configuration.
@@ -37,7 +44,7 @@ pub(crate) fn live(asked: &Advise, named: Option<&Path>, socket: Option<&Path>) 
         return Err("--write needs --config FILE".into());
     }
     let (service, socket) = (&asked.service, asked.socket.as_deref().or(socket));
-    let (history, page, drills) = ask(service, socket)?;
+    let Records { history, page, drills, running } = ask(service, socket)?;
     let Some(calls) = ServiceCalls::remembered(service.as_str(), &history, &page.incidents, &drills) else {
         return Report::print_none(service, asked.format);
     };
@@ -45,7 +52,6 @@ pub(crate) fn live(asked: &Advise, named: Option<&Path>, socket: Option<&Path>) 
     // Not every user may read the packaged file.
     let packaged = packaged.filter(|_| file.is_none()).and_then(|path| ConfigFile::read(path).ok());
     let fallback = file.as_ref().or(packaged.as_ref());
-    let running = running::policy(service, &agent_socket(socket), fallback.map(|file| &file.config));
     let running = running.inspect_err(|why| warn_not_running(why, fallback)).ok();
 
     let default = Config::default();
@@ -108,20 +114,15 @@ fn warn_not_running(why: &str, fallback: Option<&ConfigFile<'_>>) {
     writeln!(std::io::stderr(), "breakerd: {}", visible(&text)).ok();
 }
 
-/// The path of the socket on which the agent has answered.
-fn agent_socket(given: Option<&Path>) -> PathBuf {
-    let listening = || {
-        let locations = Environment::of_process().candidates();
-        locations.iter().map(|location| location.path().to_owned()).find(|path| UnixStream::connect(path).is_ok())
-    };
-    given.map(Path::to_owned).or_else(listening).unwrap_or_default()
+/// Returns a configuration whose defaults are the policy that the agent applies to the service.
+async fn running_policy(client: &Client, service: &ServiceName) -> Result<Config, String> {
+    let answer = client.command(&Command::Policy { service: service.to_string() }).await;
+    let listing = answer.map_err(|error| error.to_string())?.ok_or("the agent is from an earlier release")?;
+    Ok(Config::of_shown_policy(&listing).ok_or("the policy has settings that this release does not know")?)
 }
 
 /// Fetches the service's history on this host only, because each host has its own breaker.
-fn ask(
-    service: &ServiceName,
-    socket: Option<&Path>,
-) -> Result<(HistoryPage, IncidentsPage, Vec<DrillReport>), BoxError> {
+fn ask(service: &ServiceName, socket: Option<&Path>) -> Result<Records, BoxError> {
     let connector = match socket {
         Some(path) => Connector::path(path),
         None => Connector::default_locations(&Environment::of_process()),
@@ -129,7 +130,9 @@ fn ask(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let answers = runtime.block_on(async {
         let options = Options { use_page: false, ..Options::with_deadline(DEADLINE) };
-        let (client, service) = (Client::connect_with(connector, &options), Some(service.as_str()));
+        let client = Client::connect_with(connector, &options);
+        let running = running_policy(&client, service).await;
+        let service = Some(service.as_str());
         let mut view = client.history_view(&HistoryQuery::new(service, false)).await?;
         // An instance has a breaker of its own, and an override says nothing about the service.
         view.incidents.retain(|found| Some(found.report.incident.service.as_str()) == service && !found.is_override);
@@ -137,7 +140,7 @@ fn ask(
         let history = HistoryPage { stretches: view.stretches, ..HistoryPage::default() };
         let drills = empty_if_too_old(client.drills().await)?.into_iter();
         let drills = drills.filter(|drill| drill.state == DrillState::Over).collect();
-        Ok::<_, AskError>((history, page, drills))
+        Ok::<_, AskError>(Records { history, page, drills, running })
     });
     Ok(answers?)
 }

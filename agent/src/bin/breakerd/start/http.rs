@@ -57,7 +57,7 @@ pub(super) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
 }
 
 /// `http.sock` beside `agent.sock`, and `a.http.sock` beside `a.sock`, so that several agents can share a directory.
-pub(crate) fn path_beside(socket: &Path) -> PathBuf {
+fn path_beside(socket: &Path) -> PathBuf {
     if socket.file_name() == Some(OsStr::new("agent.sock")) {
         socket.with_file_name("http.sock")
     } else {

@@ -1,0 +1,52 @@
+//! Carries out commands for the socket's JSON connection and for HTTP. The driver checks the user's rights.
+
+use breaker_client::commands::{Override, OverrideScope};
+use breaker_client::queries::{Queries, Source};
+use breaker_client::wire::{Failure, FailureCode, Request, Response};
+use breaker_client::{Applied, AskError};
+use tokio::sync::{mpsc, oneshot};
+
+use crate::mail::Mail;
+
+/// The commands of one user.
+#[derive(Clone, Copy)]
+pub(crate) struct Commands<'a> {
+    pub(crate) mailbox: &'a mpsc::Sender<Mail>,
+    pub(crate) uid: Option<u32>,
+}
+
+impl Commands<'_> {
+    pub(crate) async fn apply(self, request: Override) -> Result<Applied, Failure> {
+        let members = match request.scope {
+            OverrideScope::Host => Vec::new(),
+            OverrideScope::Cluster | OverrideScope::Fleet => Queries(self).members().await.map_err(stopping)?,
+        };
+        let unconfirmed = match self.ask(|answer| Mail::Override { uid: self.uid, request, answer }).await? {
+            Response::Failed(failure) => return Err(failure),
+            Response::Members(unconfirmed) => unconfirmed,
+            _ => Vec::new(),
+        };
+        Ok(Applied::new(&members, &unconfirmed, &Queries(self).notices_after_command().await))
+    }
+
+    pub(crate) async fn policy(self, service: String) -> Result<serde_json::Value, Failure> {
+        Ok(self.ask(|answer| Mail::Policy { service, answer }).await??.redacted().json())
+    }
+
+    async fn ask<T>(self, mail: impl FnOnce(oneshot::Sender<T>) -> Mail) -> Result<T, Failure> {
+        let (answer, answered) = oneshot::channel();
+        self.mailbox.send(mail(answer)).await.map_err(stopping)?;
+        answered.await.map_err(stopping)
+    }
+}
+
+impl Source for Commands<'_> {
+    async fn send(&self, request: Request) -> Result<Response, AskError> {
+        let question = |answer| Mail::Question { uid: self.uid, service: None, request, answer };
+        self.ask(question).await.map_err(AskError::Failed)
+    }
+}
+
+fn stopping<E>(_closed: E) -> Failure {
+    Failure { code: FailureCode::Busy, text: "the agent is stopping".to_owned() }
+}
