@@ -23,6 +23,7 @@ use std::convert::Infallible;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::thread;
+use std::time::Duration;
 use std::time::Instant;
 
 use tokio::runtime::{Builder, Handle};
@@ -117,10 +118,19 @@ impl Client {
     /// # Errors
     /// [`AskError`] if some reports may not have reached the agent.
     pub fn flush(&self) -> Result<(), AskError> {
+        self.flush_timeout(FLUSH_TIMEOUT)
+    }
+
+    /// Like [`Self::flush`], but waits up to `timeout`. Use it in tests and on busy hosts.
+    ///
+    /// # Errors
+    /// [`AskError`] if some reports may not have reached the agent. The wait ends early if there is no agent, or if
+    /// it answers nothing for a second (or for [`Options::deadline`], if that is longer).
+    pub fn flush_timeout(&self, timeout: Duration) -> Result<(), AskError> {
         if self.thread.is_of_another_process() {
             return Err(AskError::NoAgent(FORKED.into()));
         }
-        self.thread.runtime.block_on(self.client.flush())
+        self.thread.runtime.block_on(self.client.flush_timeout(timeout))
     }
 
     /// Returns the async client, for requests outside the call path.

@@ -133,7 +133,16 @@ impl Client {
     /// # Errors
     /// [`AskError`] if some reports may not have reached the agent.
     pub async fn flush(&self) -> Result<(), AskError> {
-        self.exchange(QueuedRequest::flushing(), None, FLUSH_TIMEOUT).await.map(drop)
+        self.flush_timeout(FLUSH_TIMEOUT).await
+    }
+
+    /// Like [`Self::flush`], but waits up to `timeout`. Use it in tests and on busy hosts.
+    ///
+    /// # Errors
+    /// [`AskError`] if some reports may not have reached the agent. The wait ends early if there is no agent, or if
+    /// it answers nothing for a second (or for [`Options::deadline`], if that is longer).
+    pub async fn flush_timeout(&self, timeout: Duration) -> Result<(), AskError> {
+        self.exchange(QueuedRequest::flushing(), None, timeout).await.map(drop)
     }
 
     /// Returns this client's counters.

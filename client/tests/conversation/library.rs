@@ -273,3 +273,11 @@ async fn a_report_can_wait_for_its_receipt() {
     let permit = silent.acquire("a").await.unwrap();
     assert!(permit.report_and_wait(CallReport::success()).await.is_err());
 }
+
+#[tokio::test(start_paused = true)]
+async fn flush_timeout_outlasts_a_slow_agent() {
+    let slow = |_: &Request| Reaction::Later(Duration::from_millis(300), Response::Done);
+    let (client, _requests) = in_memory(&Options::default(), WELCOME, slow);
+    client.flush_timeout(Duration::MAX).await.unwrap();
+    client.flush().await.unwrap_err();
+}

@@ -47,13 +47,12 @@ pub async fn eventually<T, F: Future<Output = Option<T>>>(what: &str, mut look: 
     }
 }
 
-/// Waits until the agent has received all reports of a client. One flush gives up after 100 ms, which a busy machine
-/// exceeds.
+/// Waits until the agent has received all reports of a client.
 ///
 /// # Panics
 /// If [`PATIENCE`] ends first.
 pub async fn flush(client: &Client) {
-    eventually("the agent to receive all reports", || async { client.flush().await.ok() }).await;
+    client.flush_timeout(PATIENCE).await.expect("the agent receives all reports");
 }
 
 /// How long a condition may take that is not about time: many times what it takes on a busy machine with two cores, and

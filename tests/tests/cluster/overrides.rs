@@ -57,21 +57,28 @@ fn a_host_that_only_listens_does_not_follow() {
 }
 
 #[test]
-fn the_answer_counts_the_hosts_and_one_that_was_down_does_not_bring_a_revoked_override_back() {
+fn answer_counts_hosts_and_restarted_host_does_not_restore_revoked_override() {
     let mut cluster = Cluster::start(3, "");
     let mut absent = cluster.agents.pop().expect("there are three");
     let first = &cluster.agents[0];
-    let command = |verb: &str| first.ctl(&["--format", "json", verb, "pay", "--cluster"]).well().json();
-    // On a busy machine a confirmation can come too late.
-    wait_for("all to confirm", || (command("force-open")["applied"] == 3).then_some(()));
+    // On a busy machine a confirmation can be late. Every host that the answer counts must have the new state.
+    let command = |verb: &str, state: State, peers: &[(&str, &Agent)]| {
+        let answer = first.ctl(&["--format", "json", verb, "pay", "--cluster"]).well().json();
+        let unconfirmed = answer["unconfirmed"].as_array().unwrap().clone();
+        assert!(answer["hosts"] == 3 && answer["applied"] == 3 - unconfirmed.len(), "{answer}");
+        for &(name, peer) in peers {
+            assert!(unconfirmed.contains(&name.into()) || is(peer, "pay", state).is_some(), "{answer}");
+            wait_for("the peer to follow", || is(peer, "pay", state));
+        }
+        unconfirmed
+    };
+    command("force-open", State::ForcedOpen, &[("b", &cluster.agents[1]), ("c", &absent)]);
     absent.signal(Signal::STOP);
     wait_for("it to be missed", || {
         first.members().iter().any(|member| member.presence == Presence::Silent).then_some(())
     });
     absent.kill();
-    let answer =
-        wait_for("the others to confirm", || Some(command("force-close")).filter(|answer| answer["applied"] == 2));
-    assert_eq!((&answer["hosts"], &answer["unconfirmed"][0]), (&3.into(), &"c".into()), "{answer}");
+    assert!(command("force-close", State::Closed, &[("b", &cluster.agents[1])]).contains(&"c".into()));
 
     absent.start_again();
     wait_for("it to follow", || is(&absent, "pay", State::Closed));

@@ -282,7 +282,7 @@ fn blocking_calls_nest() {
         std::thread::scope(|threads| threads.spawn(inner).join().expect("no panic"))
     };
     service.call(in_a_thread, classify).expect_err("it fails");
-    breaker_tests::harness::wait_for("a flush", || client.flush().ok());
+    client.flush_timeout(breaker_tests::harness::PATIENCE).unwrap();
     let window = agent.service("payments").window;
     assert_eq!((window.total, window.failed), (4, 2));
 }
