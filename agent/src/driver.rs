@@ -52,7 +52,7 @@ use crate::core::cluster::overrides::{OverrideRegister, Replicator};
 use crate::core::drill::{Drill, Drills, WeeklySchedule};
 use crate::core::guards::Guards;
 use crate::core::name::{HostId, ServiceName};
-use crate::core::outage::{Failures, Ledger};
+use crate::core::outage::{Failures, Ledger, Symptoms};
 use crate::core::proxy::Proxies;
 use crate::core::registry::{PERMITS_MAX, Registry, Settings};
 use crate::core::services::{OpenEnds, SERVICES_MAX};
@@ -157,6 +157,7 @@ pub struct Driver {
     warnings: Warnings,
     events: Events,
     ledger: Ledger,
+    symptoms: Symptoms,
     overrides: OverrideRegister,
     /// When an override was last refused at the limit.
     overrides_refused_at: Option<MonoTime>,
@@ -267,6 +268,7 @@ impl Driver {
             warnings: Warnings::default(),
             events: Events::of(identity.incarnation),
             ledger: Ledger::default(),
+            symptoms: Symptoms::default(),
             overrides: OverrideRegister::default(),
             overrides_refused_at: None,
             replicator: Replicator::default(),
@@ -427,7 +429,7 @@ impl Driver {
 
     fn advance(&mut self, now: MonoTime) {
         if self.activity.is_due(now) {
-            self.finish_bucket(now);
+            self.activity.advance(now, self.engine.registry.services());
         }
         let (registry, mut context) = self.engine.context(now);
         registry.advance(&mut context);

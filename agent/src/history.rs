@@ -7,4 +7,3 @@ pub mod impact;
 pub mod incidents;
 pub mod metrics;
 pub mod series;
-pub mod symptoms;

@@ -14,6 +14,7 @@ mod services;
 mod summary;
 mod survey;
 mod traffic;
+mod trend;
 mod verdict;
 mod wording;
 

@@ -26,6 +26,7 @@ use std::time::Duration;
 
 use self::other_pools::{OtherPools, Outage};
 use super::breaker::notice::HostNotice;
+use super::calls::spans::{Span, Spans, aged_span, span};
 use super::digest::{HostView, PeerReport};
 use super::judgement::Judgement;
 use super::name::ServiceName;
@@ -137,6 +138,19 @@ impl Cluster {
             opening: service.and_then(|service| Some(service.reported_opening()?.view(now, &service.breaker))),
             peers: peers.map(|latest| PeerReport { age: latest.made.age(now), ..latest.peer_report.clone() }).collect(),
         })
+    }
+
+    /// The recent calls of all peers, if any reports failures. A silent caller counts with its published rate.
+    pub fn calls_of_peers(&self, now: MonoTime, name: &ServiceName) -> Option<Spans> {
+        let cutoff = self.peers.of(name)?.numbers.cutoff(now);
+        let (mut reported, mut silent_rate) = (Spans::default(), 0);
+        for caller in self.fit_callers(now, name) {
+            let (spans, age) = caller.spans(cutoff);
+            reported = std::array::from_fn(|index| reported[index] + aged_span(&spans, index, age));
+            silent_rate += if caller.fails(cutoff) { 0 } else { u128::from(caller.rate) };
+        }
+        let silent = |index| u32::try_from(silent_rate * span(index).as_millis() / 1_000_000).unwrap_or(u32::MAX);
+        Some(std::array::from_fn(|index| reported[index] + Span { calls: silent(index), failed: 0 }))
     }
 
     /// The peers that call a service and are neither outliers nor overridden.

@@ -1,12 +1,21 @@
-//! What is recorded about a service's outages: how and where one began (`first_failure`), what it cost (`cost`), and the
-//! totals of all of them (`stats`). Nothing here affects a call.
+//! What callers have suffered: whether a service fails more than usual (`error_rate`), how and where that began
+//! (`first_failure`), whether it is slow or hangs (`symptoms`), its incidents (`ledger`), and their totals (`stats`).
+//! Nothing here affects a call.
 
-mod cost;
+mod error_rate;
 mod exception_lists;
 mod first_failure;
+mod incident;
+mod ledger;
 mod limited;
+mod ramp_progress;
+mod significance;
 mod stats;
+mod symptoms;
 
-pub use cost::{Cost, HostState, Incident, IncidentsOf, Ledger, Trigger};
-pub use first_failure::{Failures, FirstFailure, HealthBefore, KindFailures, OutageFailures};
+pub use first_failure::{Failures, FirstFailure, KindFailures, OutageFailures};
+pub use incident::{Cost, Finding, Incident, Symptom, Trigger};
+pub use ledger::{HostState, IncidentsOf, Ledger};
+pub use significance::CallCount;
 pub use stats::{CAUSES, FALLBACKS, OutageStats, RefusalCause, STATES};
+pub use symptoms::Symptoms;

@@ -156,6 +156,11 @@ impl Warnings {
         Some(if found == service { warning } else { Warning { first_cause: found.into(), ..warning } })
     }
 
+    /// The services that have a warning.
+    pub fn warned(&self) -> impl Iterator<Item = &str> {
+        self.warned.iter().map(|name| &**name)
+    }
+
     /// The slow service that this one waits for in the end, if there is one.
     pub fn cause<'a>(&'a self, now: MonoTime, service: &'a str) -> Option<&'a str> {
         Some(self.first_cause(service, now)).filter(|cause| *cause != service)

@@ -33,7 +33,7 @@ impl Driver {
     /// Samples the next services.
     pub(super) fn sample_history(&mut self, now: MonoTime) {
         let clock = self.engine.unix_ms(now);
-        let Self { engine, ledger, histories, failures, .. } = self;
+        let Self { engine, ledger, histories, .. } = self;
         engine.services().prune(&mut histories.of);
         engine.services().prune(&mut histories.impact);
         let after = histories.last_sampled.take();
@@ -41,7 +41,6 @@ impl Driver {
             if index == SAMPLED_MAX {
                 return;
             }
-            ledger.review(now, view, failures);
             histories.note(clock, view, ledger.outage_stats_of(&view.name));
             histories.last_sampled = Some(view.name.clone());
         }

@@ -1,11 +1,15 @@
-//! Feeds `core/outage` with notices and refusals, and reads its incidents.
+//! Feeds `core/outage` with failures, notices and rejections, and reads its incidents.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::Driver;
 use super::convert::outages as convert;
 use crate::core::breaker::notice::Notice;
-use crate::core::name::ServiceName;
-use crate::core::outage::{HostState, IncidentsOf};
+use crate::core::name::{ServiceName, levels};
+use crate::core::outage::{CallCount, HostState, Incident, IncidentsOf, Ledger};
 use crate::core::outcome::Call;
+use crate::core::services::Service;
 use crate::core::time::MonoTime;
 use crate::history::incidents::{INCIDENTS_MAX, NotedIncident};
 use crate::notices::{Source, notice};
@@ -28,15 +32,74 @@ impl Driver {
         self.engine.notices.update(Source::Policies, raised.into_iter().collect(), now);
     }
 
+    pub(super) fn host_state(&self) -> HostState<'_> {
+        let Self { engine, failures, warnings, symptoms, .. } = self;
+        HostState { services: engine.services(), failures, warnings, symptoms, node: &engine.identity.node }
+    }
+
+    fn ledger_mut(&mut self) -> (&mut Ledger, HostState<'_>) {
+        let Self { engine, failures, warnings, symptoms, ledger, .. } = self;
+        (ledger, HostState { services: engine.services(), failures, warnings, symptoms, node: &engine.identity.node })
+    }
+
+    /// Starts and ends the incidents that no transition announces. Healthy services cost only a sample of their totals.
+    pub(super) fn review_incidents(&mut self, now: MonoTime) {
+        if !self.symptoms.is_due(now) {
+            return;
+        }
+        let (services, without_permit) = (self.engine.services(), self.waiting.by_service());
+        let waiting = |view: &Service| view.in_flight + without_permit.get(&view.name).copied().unwrap_or(0);
+        let warned = self.warnings.warned().filter_map(|name| services.find(name));
+        let suspects = self.symptoms.sample(now, services, waiting).into_iter().chain(warned);
+        let suspects = suspects.map(|slot| services.name_at(slot)).chain(self.failures.watched());
+        let names: BTreeSet<ServiceName> = suspects.chain(self.ledger.ongoing()).cloned().collect();
+        // In reverse order, an instance can take the blame before its service does.
+        for name in names.iter().rev() {
+            let is_explained = self.ledger.explains_failures(self.engine.services(), name);
+            self.failures.review(&self.engine.registry, now, name, is_explained);
+            // The delays and rejections that a drill injects are no incident.
+            if self.ledger.ongoing().contains(name)
+                || !self.drills.current().is_some_and(|drill| drill.asks(name.as_str()))
+            {
+                let (ledger, host) = self.ledger_mut();
+                ledger.review(host, now, name);
+            }
+        }
+    }
+
     pub(super) fn record_notice(&mut self, now: MonoTime, service: &ServiceName, notice: &Notice) {
-        let Self { engine, failures, warnings, ledger, .. } = self;
-        let host = HostState { registry: &engine.registry, failures, warnings, node: &engine.identity.node };
-        ledger.record(host, now, service, notice);
+        let Some(slot) = self.engine.services().find(service.as_str()) else { return };
+        self.failures.follow(now, self.engine.services().at(slot), notice);
+        let (ledger, host) = self.ledger_mut();
+        ledger.record(host, now, host.services.at(slot), notice);
+    }
+
+    /// Records identical errors of calls that began at `began`, at every level of their path.
+    pub(super) fn record_errors(&mut self, now: MonoTime, service: &str, call: &Call, began: MonoTime, calls: u32) {
+        let services = self.engine.services();
+        for view in levels(service).filter_map(|path| services.view(path)) {
+            let are_stragglers = self.ledger.record_failed(now, view, call, began, calls);
+            self.failures.record(services, now, view, call, calls, are_stragglers);
+        }
+    }
+
+    /// Restores a service's incidents, newest first, which were saved `away` before the agent's start.
+    pub(super) fn restore_incidents(&mut self, service: &ServiceName, saved: Vec<NotedIncident>, away: Duration) {
+        let incidents: Vec<Incident> = saved.into_iter().rev().map(|noted| convert::restored(noted, away)).collect();
+        let is_ongoing = incidents.last().is_some_and(|incident| incident.lasted.is_none());
+        if let Some(view) = self.engine.services().view(service.as_str()).filter(|_| is_ongoing) {
+            let ended = view.totals.ended;
+            let failed =
+                incidents.iter().fold(ended.unsuccessful(), |left, incident| left.saturating_sub(incident.cost.failed));
+            self.failures.restore_usual(view, CallCount { calls: ended.all(), failed });
+        }
+        self.ledger.restore_incidents(self.engine.services(), service, away, incidents);
     }
 
     pub(super) fn record_refused(&mut self, now: MonoTime, service: &str, calls: u32) {
-        let spared_ppm = self.ledger.record_refused(self.engine.services(), &self.failures, now, service, calls)
-            + self.ledger.record_limited(self.engine.services(), now, service, calls);
+        let (ledger, host) = self.ledger_mut();
+        let spared_ppm = ledger.record_refused(host, now, service, calls)
+            + ledger.record_limited(host.services, now, service, calls);
         self.engine.counters.failures_spared_ppm.add(spared_ppm);
     }
 
@@ -51,7 +114,7 @@ impl Driver {
 
     /// The recent incidents of these services, newest first.
     pub(super) fn incidents(&self, now: MonoTime, of: IncidentsOf<'_>) -> Vec<NotedIncident> {
-        let incidents = self.ledger.incidents(of, &self.failures, INCIDENTS_MAX);
+        let incidents = self.ledger.incidents(of, INCIDENTS_MAX);
         incidents.into_iter().map(|(service, incident)| convert::noted(now, service, incident)).collect()
     }
 }

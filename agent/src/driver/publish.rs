@@ -19,6 +19,7 @@ impl Driver {
     /// Does the periodic housekeeping and rebuilds the published state. Wakes gossip if it has changed.
     pub(super) fn publish(&mut self, now: MonoTime) {
         self.engine.registry.reclaim(now, RECLAIM_CELLS);
+        self.review_incidents(now);
         self.sample_history(now);
         self.end_warnings(now);
         self.maintain_overrides(now);

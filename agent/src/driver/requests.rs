@@ -14,7 +14,7 @@ use super::queries::Selection;
 use super::reload::ReplyTo;
 use super::{Asker, Driver, Watcher};
 use crate::core::calls::answer_times::BURST;
-use crate::core::outage::HealthBefore;
+use crate::core::outage::Failures;
 use crate::core::outcome::{Call, Outcome};
 use crate::core::registry::{Answer, Ask, ReportFate};
 use crate::core::services::Rejected;
@@ -275,7 +275,6 @@ impl Driver {
         let abandoned =
             (reported.outcome == Outcome::Abandoned).then(|| Call { duration: call.duration, ..reported.clone() });
         let reported = abandoned.as_ref().unwrap_or(&call);
-        let before = HealthBefore::of(self.engine.services(), now, service, &call);
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
         let unenforced = registry.unenforced();
         let (counted, straggling_since) = match admitted {
@@ -307,11 +306,9 @@ impl Driver {
         if !matches!(admitted, Admitted::Late { .. }) {
             self.watch_latency(now, asker, service, &call, calls);
         }
-        if let Some(before) = before {
-            self.failures.note(self.engine.services(), now, &before, &call, calls);
-            if let Some(began) = straggling_since {
-                self.ledger.record_stragglers(self.engine.services(), service, &call, began, calls);
-            }
+        if Failures::is_error(&call) {
+            let began = straggling_since.unwrap_or(now.before(call.duration.unwrap_or(elapsed)));
+            self.record_errors(now, service, &call, began, calls);
         }
         Ok(match counted {
             Some(counted) => Receipt { counted: counted.into(), dropped: (calls - counted).into(), untracked: 0 },

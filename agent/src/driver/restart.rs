@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Driver;
+use super::convert::drills;
 use super::convert::encoding::millis_up;
-use super::convert::{drills, outages};
 use super::keys::Keys;
 use crate::core::breaker::snapshot::{Snapshot, SnapshotState};
 use crate::core::breaker::state::StateKind;
@@ -116,6 +116,7 @@ impl Driver {
         self.update_storage_notices(MonoTime::START);
         if let Some(saved) = saved {
             self.restore(saved, away);
+            self.symptoms.skip_restored(self.engine.registry.services());
             self.activity.skip_restored(self.engine.registry.services());
         }
         self
@@ -132,14 +133,14 @@ impl Driver {
             let (history, impact, incidents) = (service.past.take(), service.impact.take(), service.take_incidents());
             let Some((kept, outage_stats)) = service.kept() else { continue };
             self.histories.restore(&kept.service, history, impact);
-            let incidents = incidents.into_iter().rev().map(|report| outages::restored(report, away));
-            self.ledger.restore_incidents(self.engine.services(), &kept.service, kept.totals.ended.all(), incidents);
+            let name = kept.service.clone();
             if let Some(outage_stats) = outage_stats {
                 self.ledger.restore(self.engine.services(), &kept.service, outage_stats);
             }
             self.adopt_override(&kept, away);
             let (registry, mut context) = self.engine.context(now);
             registry.restore(&mut context, kept, away);
+            self.restore_incidents(&name, incidents, away);
         }
         // A breaker's snapshot has no deploy.
         for subject in self.overrides.deploys() {

@@ -16,6 +16,7 @@ mod drills;
 mod events;
 mod evidence;
 mod failures;
+mod incidents;
 mod keys;
 mod latency;
 mod ledger;

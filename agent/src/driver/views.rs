@@ -14,7 +14,6 @@ use super::convert::encoding::{millis, millis_up};
 use super::convert::member_list::full_name;
 use crate::core::digest::Liveness;
 use crate::core::members::{MemberView, PeerAgent};
-use crate::core::services::Service;
 use crate::core::time::{Moment, MonoTime};
 use crate::history::host_report::{ReportFormat, ReportMessage, ReportPage, ReportPeer, Scope, Timestamp};
 use crate::mail::{Roster, RosterHost, ToPeers, ViewMail};
@@ -65,12 +64,6 @@ impl Driver {
                 }
             }
         }
-    }
-
-    pub(super) fn finish_bucket(&mut self, now: MonoTime) {
-        let without_permit = self.waiting.by_service();
-        let waiting = |view: &Service| view.in_flight + without_permit.get(&view.name).copied().unwrap_or(0);
-        self.activity.advance(now, self.engine.registry.services(), waiting);
     }
 
     /// A message that finds the queue full is lost, and the view asks again.

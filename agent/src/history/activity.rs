@@ -8,7 +8,6 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::host_report::{BUCKET_MS, BUCKETS, Buckets};
-use super::symptoms::Symptoms;
 use crate::core::calls::totals::Totals;
 use crate::core::services::{Service, Services, SlotId};
 use crate::core::time::MonoTime;
@@ -30,7 +29,6 @@ struct Recent {
     before: Counts,
     /// Oldest first.
     finished: VecDeque<Bucket>,
-    symptoms: Symptoms,
 }
 
 /// Succeeded, failed and rejected calls, those that would have been rejected, timed calls, and their microseconds.
@@ -63,21 +61,16 @@ impl Activity {
         now >= self.ends_at
     }
 
-    /// Finishes the current bucket. `waiting` returns a service's calls that are waiting for it.
-    pub fn advance(&mut self, now: MonoTime, services: &Services, waiting: impl Fn(&Service) -> u64) {
-        let (number, began) = (self.current, self.ends_at.before(Duration::from_millis(BUCKET_MS)));
+    /// Finishes the current bucket.
+    pub fn advance(&mut self, now: MonoTime, services: &Services) {
+        let number = self.current;
         for (slot, service) in services.taken() {
             let (recent, counts) = (self.recent(slot, service), counts(&service.totals));
             while recent.finished.front().is_some_and(|oldest| number.wrapping_sub(oldest.number) as usize >= BUCKETS) {
                 recent.finished.pop_front();
             }
-            let bucket = Bucket::between(number, recent.before, counts);
-            match bucket.calls[0].saturating_add(bucket.calls[1]) {
-                0 => recent.symptoms.waited(began, waiting(service)),
-                calls => recent.symptoms.completed(began, calls, bucket.mean_us),
-            }
             if counts != recent.before {
-                recent.finished.push_back(bucket);
+                recent.finished.push_back(Bucket::between(number, recent.before, counts));
                 recent.before = counts;
             } else if recent.finished.is_empty() {
                 recent.finished.shrink_to_fit();
@@ -91,12 +84,6 @@ impl Activity {
     /// How long the current bucket has lasted.
     pub fn elapsed(&self, now: MonoTime) -> Duration {
         Duration::from_millis(BUCKET_MS).saturating_sub(self.ends_at.since(now))
-    }
-
-    /// What the finished buckets show of direct calls to the service at `slot`.
-    pub fn symptoms(&self, services: &Services, slot: SlotId) -> Option<&Symptoms> {
-        let recent = self.services.get(slot.index())?;
-        (recent.serial == services.at(slot).serial).then_some(&recent.symptoms)
     }
 
     /// The last `length` buckets of the service at `slot` and of all below it.

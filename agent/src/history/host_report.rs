@@ -148,7 +148,7 @@ pub struct Trouble {
     pub idle_ms: u64,
     /// Calls of the ongoing incident that a fully enforced policy would have rejected.
     pub unenforced: u64,
-    /// How long its calls had suffered before the start given here. Zero from earlier releases.
+    /// How long after its start the host recognized the incident. Zero from earlier releases.
     #[serde(skip)]
     pub undetected_ms: u64,
 }
@@ -199,7 +199,7 @@ pub struct Timestamp {
 pub struct Recovered {
     pub began_ms: u64,
     pub ended: Timestamp,
-    /// How long its calls had suffered before the start given here. Zero from earlier releases.
+    /// How long after its start the host recognized the incident. Zero from earlier releases.
     #[serde(skip)]
     pub undetected_ms: u64,
     pub origin: Option<Origin>,

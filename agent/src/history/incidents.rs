@@ -1,10 +1,12 @@
-//! Merges the incidents of several hosts: a service that three hosts refused at the same time had one outage.
+//! Merges the incidents of several hosts: a service that failed three hosts at the same time had one incident.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
-use breaker_client::wire::{Incident, IncidentReport};
+use breaker_client::wire::{Cost, Incident, IncidentReport};
 use serde::{Deserialize, Serialize};
 
+use crate::core::outage::Symptom;
 use crate::core::reason::Reason;
 
 /// An incident with what the binary protocol has no fields for.
@@ -12,7 +14,7 @@ use crate::core::reason::Reason;
 pub struct NotedIncident {
     pub report: IncidentReport,
     pub note: IncidentNote,
-    /// How long its calls had suffered before the start given here. Zero from earlier releases.
+    /// How long after its start the host recognized the incident. Zero from earlier releases.
     #[serde(skip)]
     pub undetected_ms: u64,
 }
@@ -44,6 +46,11 @@ impl Origin {
         self.code == "calls_overdue" || self.is_overload()
     }
 
+    /// `None` for a trip or an override.
+    pub fn symptom(&self) -> Option<Symptom> {
+        Symptom::from_code(&self.code)
+    }
+
     pub fn is_overload(&self) -> bool {
         self.code == "overloaded"
     }
@@ -54,85 +61,97 @@ impl Origin {
 }
 
 /// Merges a service's overlapping incidents from different hosts. Returns the newest first, each with the notes of its
-/// hosts in their order.
+/// parts, the earliest first. The parts are timed from their trips, and the results from their starts.
 pub fn merge_noted(hosts: impl Iterator<Item = Vec<NotedIncident>>) -> Vec<(IncidentReport, Vec<IncidentNote>)> {
-    let mut incidents: BTreeMap<String, Vec<Merged>> = BTreeMap::new();
-    for (host, mut reports) in hosts.enumerate() {
-        // An override can follow an outage within moments, so several may overlap. The closest pairs are merged first.
-        reports.sort_by_cached_key(|NotedIncident { report, .. }| {
-            let known = incidents.get(&report.incident.service).into_iter().flatten();
-            known.map(|known| apart(&known.report, report)).min()
-        });
-        for NotedIncident { report, note, .. } in reports {
-            let of_service = incidents.entry(report.incident.service.clone()).or_default();
-            let is_it =
-                |known: &&mut Merged| known.last_host != host && is_same(&known.report.incident, &report.incident);
-            match of_service.iter_mut().filter(is_it).min_by_key(|known| apart(&known.report, &report)) {
-                Some(Merged { last_host, report: known, notes }) => {
-                    *last_host = host;
-                    merge(&mut known.incident, report.incident);
-                    known.first_cause = known.first_cause.take().or(report.first_cause);
-                    known.cost = known.cost.and(report.cost);
-                    notes.push(note);
-                }
-                None => of_service.push(Merged { last_host: host, report, notes: vec![note] }),
-            }
+    let parts = hosts
+        .enumerate()
+        .flat_map(|(host, incidents)| incidents.into_iter().rev().map(move |noted| Part { host, noted }));
+    let mut parts: Vec<Part> = parts.collect();
+    parts.sort_by_key(|part| Reverse(part.began_ms()));
+    let mut services: BTreeMap<String, Vec<Vec<Part>>> = BTreeMap::new();
+    for part in parts {
+        let groups = services.entry(part.incident().service.clone()).or_default();
+        match groups.iter_mut().rfind(|group| part.belongs_to(group)) {
+            Some(group) => group.push(part),
+            None => groups.push(vec![part]),
         }
     }
-    let mut incidents: Vec<_> = incidents.into_values().flatten().map(|merged| (merged.report, merged.notes)).collect();
-    incidents.sort_by(|(IncidentReport { incident: a, .. }, _), (IncidentReport { incident: b, .. }, _)| {
-        a.ago_ms.cmp(&b.ago_ms).then_with(|| a.service.cmp(&b.service))
-    });
+    let mut incidents: Vec<_> =
+        services.into_values().flat_map(|groups| groups.into_iter().rev()).filter_map(merge).collect();
+    incidents.sort_by_key(|(report, _)| report.incident.ago_ms);
     incidents.truncate(INCIDENTS_MAX);
     incidents
 }
 
-struct Merged {
-    /// The last host that reported it, so that one host's separate incidents stay separate.
-    last_host: usize,
-    report: IncidentReport,
-    notes: Vec<IncidentNote>,
+/// The parts that may date an incident: those that were recognized first, or a moment later. So a host that needs
+/// longer to be sure does not move the start. `recognized_ago_ms` returns how long ago a part was recognized.
+pub fn first_recognized<T>(parts: &[T], recognized_ago_ms: impl Fn(&T) -> u64) -> impl Iterator<Item = &T> {
+    let first = parts.iter().map(&recognized_ago_ms).max().unwrap_or(0);
+    parts.iter().filter(move |part| first - recognized_ago_ms(part) <= SLACK_MS)
 }
 
-/// The milliseconds between the first failures of two incidents. Hosts agree on those better than on the trip.
-fn apart(one: &IncidentReport, other: &IncidentReport) -> u64 {
-    began(&one.incident).abs_diff(began(&other.incident))
+/// An incident on one host. All times are milliseconds ago.
+struct Part {
+    host: usize,
+    noted: NotedIncident,
 }
 
-/// How many milliseconds ago its first call failed, or else it was opened.
-fn began(incident: &Incident) -> u64 {
-    incident.ago_ms + incident.noticed_ms.unwrap_or_default()
-}
-
-/// Whether two incidents overlap in time, and so are the same outage.
-fn is_same(known: &Incident, other: &Incident) -> bool {
-    let over = |incident: &Incident| incident.lasted_ms.map_or(0, |took| incident.ago_ms.saturating_sub(took));
-    known.ago_ms + SLACK_MS >= over(other) && other.ago_ms + SLACK_MS >= over(known)
-}
-
-fn merge(known: &mut Incident, other: Incident) {
-    known.hosts += other.hosts;
-    let (first, second) = (began(known).max(began(&other)), known.ago_ms.max(other.ago_ms));
-    if began(&other) > began(known) {
-        known.noticed_by = other.noticed_by;
+impl Part {
+    fn incident(&self) -> &Incident {
+        &self.noted.report.incident
     }
-    known.recovered &= other.recovered;
-    known.lasted_ms = match (known.lasted_ms, other.lasted_ms) {
-        // From the first opening to the end on the last host.
-        (Some(known_took), Some(other_took)) => {
-            let back = (known.ago_ms.saturating_sub(known_took)).min(other.ago_ms.saturating_sub(other_took));
-            Some(second - back)
-        }
-        _ => None,
+
+    fn began_ms(&self) -> u64 {
+        self.incident().ago_ms.saturating_add(self.incident().noticed_ms.unwrap_or_default())
+    }
+
+    fn ended_ms(&self) -> Option<u64> {
+        Some(self.incident().ago_ms.saturating_sub(self.incident().lasted_ms?))
+    }
+
+    /// Earlier releases may not say.
+    fn is_override(&self) -> Option<bool> {
+        self.noted.note.origin.as_ref().map(|origin| origin.code == "operator")
+    }
+
+    /// Whether it continues earlier parts. A host's own incidents stay apart, unless another host's clearly spans both.
+    fn belongs_to(&self, group: &[Self]) -> bool {
+        let ended_ms = group.iter().map(Self::ended_ms).min().flatten();
+        let overlaps = if group.iter().any(|part| part.host == self.host) {
+            ended_ms.is_none_or(|ended_ms| self.began_ms() > ended_ms.saturating_add(SLACK_MS))
+        } else {
+            ended_ms.is_none_or(|ended_ms| self.began_ms().saturating_add(SLACK_MS) >= ended_ms)
+        };
+        overlaps
+            && self
+                .is_override()
+                .zip(group.iter().find_map(Self::is_override))
+                .is_none_or(|(own, theirs)| own == theirs)
+    }
+}
+
+fn merge(parts: Vec<Part>) -> Option<(IncidentReport, Vec<IncidentNote>)> {
+    let first = first_recognized(&parts, |part| part.began_ms().saturating_sub(part.noted.undetected_ms)).next()?;
+    let ago_ms = first.began_ms();
+    let tripped = || parts.iter().map(Part::incident).filter(|incident| incident.noticed_ms.is_some());
+    let incident = Incident {
+        service: first.incident().service.clone(),
+        ago_ms,
+        noticed_by: tripped().find_map(|incident| incident.noticed_by.clone()),
+        noticed_ms: tripped().map(|incident| ago_ms.saturating_sub(incident.ago_ms)).min(),
+        lasted_ms: parts.iter().map(Part::ended_ms).min().flatten().map(|ended_ms| ago_ms.saturating_sub(ended_ms)),
+        recovered: parts.iter().all(|part| part.incident().recovered),
+        hosts: parts.iter().map(|part| part.host).collect::<BTreeSet<_>>().len() as u64,
     };
-    known.ago_ms = second;
-    known.noticed_ms = known.noticed_by.is_some().then_some(first - second);
+    let first_cause = parts.iter().find_map(|part| part.noted.report.first_cause.clone());
+    let cost = parts.iter().map(|part| part.noted.report.cost).fold(Cost::default(), Cost::and);
+    Some((IncidentReport { incident, first_cause, cost }, parts.into_iter().map(|part| part.noted.note).collect()))
 }
 
 /// Most incidents in an answer.
 pub const INCIDENTS_MAX: usize = breaker_client::views::INCIDENTS_LISTED;
 
-/// The largest gap that still counts as overlap. Hosts open a service within moments of each other.
+/// The largest gap that still counts as overlap. Hosts see trouble within moments of each other.
 const SLACK_MS: u64 = 2_000;
 
 #[cfg(test)]

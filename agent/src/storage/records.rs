@@ -49,6 +49,8 @@ struct IncidentRecord {
     report: IncidentReport,
     #[serde(default)]
     note: IncidentNote,
+    #[serde(default)]
+    undetected_ms: u64,
 }
 
 /// Rebuilds the state from records in order of key.
@@ -91,8 +93,9 @@ fn encode_service(mut service: SavedService, at_ms: u64, records: &mut Vec<Recor
         records.extend(parts.map(|(part, bytes)| Record::bytes(format!("{prefix}/{part}/{name}"), bytes.to_vec())));
     }
     let incidents = service.take_incidents().into_iter();
-    let mut incidents: Vec<_> =
-        incidents.map(|NotedIncident { report, note, .. }| IncidentRecord { report, note }).collect();
+    let mut incidents: Vec<_> = incidents
+        .map(|NotedIncident { report, note, undetected_ms }| IncidentRecord { report, note, undetected_ms })
+        .collect();
     if !incidents.is_empty() {
         incidents.iter_mut().for_each(|record| to_time(&mut record.report.incident.ago_ms, at_ms));
         records.push(Record::json(format!("incidents/{name}"), &incidents));
@@ -157,10 +160,8 @@ impl Decoder {
             ("incidents", name) => {
                 let mut records: Vec<IncidentRecord> = from_json(value)?;
                 records.iter_mut().for_each(|record| to_age(&mut record.report.incident.ago_ms, at_ms));
-                let incidents = records.into_iter().map(|IncidentRecord { report, note }| NotedIncident {
-                    undetected_ms: 0,
-                    report,
-                    note,
+                let incidents = records.into_iter().map(|IncidentRecord { report, note, undetected_ms }| {
+                    NotedIncident { report, note, undetected_ms }
                 });
                 let incidents = incidents.collect();
                 let service = self.service(name);

@@ -71,8 +71,9 @@ pub struct SavedService {
     /// The history of its impact.
     #[serde(skip)]
     pub impact: Option<Box<Series>>,
+    /// Each with the milliseconds until its incident was recognized.
     #[serde(skip)]
-    notes: Vec<IncidentNote>,
+    notes: Vec<(IncidentNote, u64)>,
     #[serde(skip_serializing)]
     incidents: Vec<Incident>,
     /// The first cause and the cost of each incident.
@@ -201,8 +202,8 @@ impl SavedService {
     }
 
     pub fn with_incidents(self, noted: Vec<NotedIncident>) -> Self {
-        let split = |NotedIncident { report, note, .. }: NotedIncident| {
-            (report.incident, (report.first_cause, report.cost), note)
+        let split = |NotedIncident { report, note, undetected_ms }: NotedIncident| {
+            (report.incident, (report.first_cause, report.cost), (note, undetected_ms))
         };
         let (incidents, costs, notes) = noted.into_iter().map(split).collect();
         Self { incidents, costs, notes, ..self }
@@ -214,7 +215,10 @@ impl SavedService {
         let notes = std::mem::take(&mut self.notes).into_iter().chain(std::iter::repeat_with(Default::default));
         let incidents = std::mem::take(&mut self.incidents).into_iter().zip(costs);
         let reports = incidents.map(|(incident, (first_cause, cost))| IncidentReport { incident, first_cause, cost });
-        reports.zip(notes).map(|(report, note)| NotedIncident { report, note, undetected_ms: 0 }).collect()
+        reports
+            .zip(notes)
+            .map(|(report, (note, undetected_ms))| NotedIncident { report, note, undetected_ms })
+            .collect()
     }
 
     /// Converts to a snapshot and outage statistics; `None` if the name is invalid.

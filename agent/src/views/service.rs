@@ -27,7 +27,12 @@ pub(super) fn view(reports: &HostReports<'_>, name: &str) -> ServiceView {
     let details: Details<'_> = details.collect();
     let mut hosts: Vec<HostLane> = own.on_hosts.iter().map(|on_host| lane(on_host, &own, &details)).collect();
     hosts.sort_by_key(|lane| !lane.is_affected);
-    let origin = own.judgement.affected.iter().find_map(|of| of.trouble.trigger());
+    let origin = own
+        .judgement
+        .affected
+        .iter()
+        .filter_map(|host| host.trouble.trigger())
+        .find(|origin| origin.symptom().is_none());
     ServiceView {
         coverage: reports.coverage(),
         summary: own.summary(timeline, BUCKETS),

@@ -9,7 +9,8 @@ use breaker_client::views::{ServiceSummary, Verdict};
 use super::reports::{HostReports, ServiceOnHost, Timeline, first_few};
 use super::verdict::{Judgement, judge};
 use super::{traffic, wording};
-use crate::history::host_report::{Buckets, Timestamp};
+use crate::history::host_report::{Buckets, Recovered, Timestamp};
+use crate::history::incidents::first_recognized;
 
 /// A service with its verdict.
 pub(super) struct Row<'a> {
@@ -82,7 +83,7 @@ impl<'a> Row<'a> {
             hosts: on_hosts.iter().filter(is_calling).count() as u64,
             ..ServiceSummary::default()
         };
-        let since = judgement.affected.first().map(|first| aged(first.trouble.since, &first.on_host));
+        let since = start(&judgement, &on_hosts);
         let affected = judgement.affected.iter().map(|of| of.on_host.host.node.as_str()).collect();
         let mut row = Self { on_hosts, judgement, summary, affected, is_listed: true, since };
         if row.summary.verdict == Verdict::Healthy {
@@ -105,7 +106,7 @@ impl<'a> Row<'a> {
         }
     }
 
-    /// The incident lasted from the first host's trip until the last host had recovered.
+    /// The incident lasted from its start until the last host had recovered.
     fn add_last_incident(&mut self) {
         let all = self.on_hosts.iter().filter_map(|of| Some((of, of.report.recovered.as_deref()?)));
         let Some((on_host, last)) = all.clone().max_by_key(|(_, recovered)| recovered.ended.unix_ms) else {
@@ -113,7 +114,8 @@ impl<'a> Row<'a> {
             return;
         };
         let same = all.map(|(_, recovered)| recovered).filter(|recovered| recovered.ended.unix_ms >= last.began_ms);
-        let began_ms = same.clone().map(|recovered| recovered.began_ms).min().unwrap_or(last.began_ms);
+        let began = earliest(vec![(began(last, on_host), last.undetected_ms)], &self.on_hosts);
+        let began_ms = began.map_or(last.began_ms, |began| began.unix_ms);
         let cause = wording::cause_of_incident(same.filter_map(|recovered| recovered.origin.as_ref()));
         let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
         let lasted = brief(last.ended.unix_ms.saturating_sub(began_ms));
@@ -143,11 +145,15 @@ impl<'a> Row<'a> {
         let is_down =
             troubled.len() as u64 == in_use && troubled.iter().all(|row| row.summary.verdict == Verdict::Down);
         let by_time = troubled.iter().map(|row| (row.since.map(|since| since.unix_ms), row));
-        let decisive = if is_down { by_time.max_by_key(|(at, _)| *at) } else { by_time.min_by_key(|(at, _)| *at) };
+        // An instance that has been down for long does not date the outage of the whole service.
+        let latest = by_time.clone().filter_map(|(at, _)| at).max().filter(|_| is_down);
+        let from = latest.map(|at| at.saturating_sub(TOGETHER_MS));
+        let decisive = by_time.filter(|(at, _)| *at >= from).min_by_key(|(at, _)| *at);
         let Some((_, instance)) = decisive else { return };
         let note =
             format!("{} of {} {}", troubled.len(), plural(in_use, "instance"), instance.summary.verdict.as_str());
         if matches!(self.summary.verdict, Verdict::Healthy | Verdict::Degraded) {
+            let own = self.since.filter(|_| self.summary.verdict == Verdict::Degraded);
             self.summary = ServiceSummary {
                 service: std::mem::take(&mut self.summary.service),
                 verdict: if is_down { Verdict::Down } else { Verdict::Degraded },
@@ -155,7 +161,7 @@ impl<'a> Row<'a> {
                 hosts: self.summary.hosts.max(instance.summary.hosts),
                 ..instance.summary.clone()
             };
-            self.since = instance.since;
+            self.since = own.into_iter().chain(instance.since).min();
             self.affected.extend(troubled.iter().flat_map(|row| &row.affected));
         } else {
             let progress = self.summary.progress.take().into_iter().chain([note]);
@@ -164,9 +170,44 @@ impl<'a> Row<'a> {
     }
 }
 
+/// When the trouble began. A host that has recovered since still dates it.
+fn start(judgement: &Judgement<'_>, on_hosts: &[ServiceOnHost<'_>]) -> Option<Timestamp> {
+    let rank = |host: &ServiceOnHost<'_>| (host.report.is_outlier, host.report.buckets.is_none());
+    let best = judgement.affected.iter().map(|host| rank(&host.on_host)).min()?;
+    let current = judgement.affected.iter().filter(|host| rank(&host.on_host) == best);
+    let current = current.map(|host| (aged(host.trouble.since, &host.on_host), host.trouble.undetected_ms)).collect();
+    earliest(current, if judgement.verdict == Verdict::Overridden { &[] } else { on_hosts })
+}
+
+/// The start of an incident, given some of its parts, each with its start and the time until it was recognized. Ended
+/// incidents that overlap them are parts too.
+fn earliest(mut parts: Vec<(Timestamp, u64)>, on_hosts: &[ServiceOnHost<'_>]) -> Option<Timestamp> {
+    let ended = on_hosts.iter().filter_map(|host| Some((host, host.report.recovered.as_deref()?)));
+    let mut ended: Vec<_> = ended.filter(|(_, past)| !past.origin.as_ref().is_some_and(wording::is_override)).collect();
+    ended.sort_by_key(|(host, past)| aged(past.ended, host).ago_ms);
+    let mut began_ago_ms = parts.iter().map(|(since, _)| since.ago_ms).max()?;
+    for (host, past) in ended {
+        if aged(past.ended, host).ago_ms <= began_ago_ms {
+            began_ago_ms = began_ago_ms.max(began(past, host).ago_ms);
+            parts.push((began(past, host), past.undetected_ms));
+        }
+    }
+    first_recognized(&parts, |(since, undetected_ms)| since.ago_ms.saturating_sub(*undetected_ms))
+        .map(|(since, _)| *since)
+        .min()
+}
+
+fn began(past: &Recovered, host: &ServiceOnHost<'_>) -> Timestamp {
+    let lasted_ms = past.ended.unix_ms.saturating_sub(past.began_ms);
+    Timestamp { unix_ms: past.began_ms, ago_ms: aged(past.ended, host).ago_ms.saturating_add(lasted_ms) }
+}
+
 fn aged(time: Timestamp, on_host: &ServiceOnHost<'_>) -> Timestamp {
     Timestamp { ago_ms: time.ago_ms.saturating_add(on_host.age_ms), ..time }
 }
+
+/// Instances that fail within this time have one outage.
+const TOGETHER_MS: u64 = 60_000;
 
 /// The end of the year 9999, after which RFC 3339 has no form.
 const LATEST_MS: u64 = 253_402_300_799_000;

@@ -151,6 +151,15 @@ fn an_unhealthy_host_does_not_date_the_outage_of_the_others() {
 }
 
 #[test]
+fn the_start_stays_when_hosts_join_an_incident_or_recover() {
+    let late = with(open("pay", 60_000), |trouble| trouble.undetected_ms = 50_000);
+    let past = Recovered { began_ms: NOW_MS - 40_000, ended: ago(5_000), undetected_ms: 0, origin: None };
+    let recovered = ServiceReport { recovered: Some(Box::new(past)), ..healthy("pay") };
+    assert_eq!(merged(vec![late, open("pay", 40_000)]).lasted_ms, Some(40_000));
+    assert_eq!(merged(vec![recovered, open("pay", 20_000)]).lasted_ms, Some(40_000));
+}
+
+#[test]
 fn overrides_drills_and_shadow_mode_are_named() {
     let operator = Operator { uid: 0, reason: Some("wrong prices".to_owned()), ends_in_ms: Some(60_000) };
     let forced = merged(vec![troubled("pay", State::ForcedOpen, Condition::Overridden(Some(operator)), 1)]);
@@ -237,9 +246,11 @@ fn a_trend_needs_more_than_noise() {
     let progress = |failed: Vec<u64>| {
         let succeeded = failed.iter().map(|failed| 100 - failed).collect();
         let buckets = Some(Buckets { succeeded, failed, ..Buckets::default() });
-        merged(vec![ServiceReport { buckets, ..failing((100, 30)) }]).progress.unwrap()
+        merged(vec![ServiceReport { buckets, ..with(failing((100, 30)), |trouble| trouble.since = ago(60_000)) }])
+            .progress
+            .unwrap()
     };
-    assert_eq!(progress(vec![30, 30, 24, 24, 24]), "30% of calls fail, steady");
+    assert_eq!(progress(vec![30, 30, 24, 24, 24, 31, 27, 25, 30, 26, 28, 27]), "30% of calls fail, steady");
     assert_eq!(progress(vec![15, 15, 40, 40, 40]), "15% of calls fail, improving");
     assert_eq!(progress(vec![40, 40, 15, 15, 15]), "40% of calls fail, worsening");
 }

@@ -10,9 +10,6 @@ use crate::history::host_report::{BUCKET_MS, Buckets};
 /// The buckets from which current rates are computed: the current one and the one before.
 pub(super) const RECENT: Range<usize> = 0..2;
 
-/// The buckets that a trend compares them with.
-pub(super) const EARLIER: Range<usize> = 2..5;
-
 /// The calls in a range of each host's own buckets.
 pub(super) fn counts(on_hosts: &[ServiceOnHost<'_>], range: &Range<usize>) -> CallCounts {
     let total = |column: fn(&Buckets) -> &Vec<u64>| {
@@ -25,6 +22,10 @@ pub(super) fn counts(on_hosts: &[ServiceOnHost<'_>], range: &Range<usize>) -> Ca
         rejected: total(|of| &of.rejected),
         would_reject: total(|of| &of.would_reject),
     }
+}
+
+pub(super) fn attempted(calls: CallCounts) -> u64 {
+    sum([calls.succeeded, calls.failed, calls.rejected].into_iter())
 }
 
 pub(super) fn rates(on_hosts: &[ServiceOnHost<'_>]) -> Rates {

@@ -1,5 +1,8 @@
 //! Decides a service's verdict from the conditions on its hosts.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
 use breaker_client::views::Verdict;
 use breaker_client::wire::State;
 
@@ -10,7 +13,7 @@ use crate::history::incidents::Origin;
 
 pub(super) struct Judgement<'a> {
     pub(super) verdict: Verdict,
-    /// The hosts that the verdict is about. The first one determines when it began.
+    /// The hosts that the verdict is about. The first one determines its cause.
     pub(super) affected: Vec<Affected<'a>>,
     /// The hosts with an override, if the verdict is about something else.
     pub(super) overridden: u64,
@@ -28,8 +31,10 @@ pub(super) fn judge<'a>(on_hosts: &[ServiceOnHost<'a>]) -> Judgement<'a> {
     let pooled = (sum(closed().map(|of| of.window.0)), sum(closed().map(|of| of.window.1)));
     let troubled =
         on_hosts.iter().filter_map(|of| Some(Affected { on_host: *of, trouble: of.report.trouble.as_deref()? }));
+    // Failure digests and earlier releases name no origin, and have not tested their failures against chance.
     let is_chance = |of: &Affected<'_>| {
         of.trouble.condition == Condition::Failing
+            && of.trouble.origin.is_none()
             && !is_significant(pooled)
             && !is_significant(of.on_host.report.window)
     };
@@ -40,28 +45,43 @@ pub(super) fn judge<'a>(on_hosts: &[ServiceOnHost<'a>]) -> Judgement<'a> {
     let (verdict, mut affected, overridden) = match (failing.is_empty(), overridden.is_empty()) {
         (true, true) => (Verdict::Healthy, failing, 0),
         (true, false) => (Verdict::Overridden, overridden, 0),
-        (false, _) => {
-            (of_failing(on_hosts, &failing, pooled), failing, on_hosts.iter().filter(has_override).count() as u64)
-        }
+        (false, _) => (of_failing(on_hosts, &failing), failing, on_hosts.iter().filter(has_override).count() as u64),
     };
-    let began_it = |of: &Affected<'_>| verdict == Verdict::Degraded || of.is_open() || of.is_ramping();
-    affected.sort_by_key(|of| {
-        let report = of.on_host.report;
-        (!began_it(of), report.is_outlier, report.buckets.is_none(), of.trouble.since.unix_ms)
+    let mut hosts_by_kind: BTreeMap<u8, usize> = BTreeMap::new();
+    affected.iter().for_each(|host| *hosts_by_kind.entry(host.kind()).or_default() += 1);
+    affected.sort_by_key(|host| {
+        let report = host.on_host.report;
+        let fits_verdict = (verdict == Verdict::Recovering) == host.is_ramping();
+        let commonness = Reverse(hosts_by_kind[&host.kind()]);
+        (
+            !fits_verdict,
+            report.is_outlier,
+            report.buckets.is_none(),
+            commonness,
+            host.kind(),
+            host.trouble.since.unix_ms,
+        )
     });
     Judgement { verdict, affected, overridden }
 }
 
-fn of_failing(on_hosts: &[ServiceOnHost<'_>], failing: &[Affected<'_>], (calls, failed): (u64, u64)) -> Verdict {
+fn of_failing(on_hosts: &[ServiceOnHost<'_>], failing: &[Affected<'_>]) -> Verdict {
     let serving = on_hosts.iter().filter(|on_host| is_serving(on_host)).count();
     // An unhealthy host, or one without calls to probe with, says nothing about a service that others reach.
     let counts = |of: &&Affected<'_>| serving == 0 || !of.on_host.report.is_outlier && !of.is_idle();
-    let hangs = |of: &Trouble| matches!(of.condition, Condition::Hanging(_)) && of.since.ago_ms >= HUNG_MS;
-    let is_hanging = failing.iter().any(|of| hangs(of.trouble));
+    let hangs = |trouble: &Trouble| {
+        let least_ms = if trouble.limit().is_some() { LIMITED_HUNG_MS } else { HUNG_MS };
+        matches!(trouble.condition, Condition::Hanging(_)) && trouble.since.ago_ms >= least_ms
+    };
+    let is_hanging = failing.iter().any(|host| hangs(host.trouble));
+    // Hosts that have not called since the first failure say nothing against an outage.
+    let windows = || failing.iter().map(|host| host.on_host.report.window);
+    let (calls, failed) = (sum(windows().map(|window| window.0)), sum(windows().map(|window| window.1)));
+    let ramping = failing.iter().filter(|host| host.is_ramping()).count();
     let fails_untripped = serving == 0 && (is_hanging || is_significant((calls, failed)) && failed >= calls);
     if fails_untripped || failing.iter().filter(|of| of.is_open()).filter(counts).count() > serving {
         Verdict::Down
-    } else if failing.iter().any(Affected::is_ramping) {
+    } else if ramping > failing.iter().filter(|host| !host.is_ramping() && !host.is_open() && counts(host)).count() {
         Verdict::Recovering
     } else {
         Verdict::Degraded
@@ -71,10 +91,13 @@ fn of_failing(on_hosts: &[ServiceOnHost<'_>], failing: &[Affected<'_>], (calls, 
 /// Whether calls from this host currently succeed.
 fn is_serving(on_host: &ServiceOnHost<'_>) -> bool {
     let report = on_host.report;
-    let is_below_open = report.trouble.as_ref().is_some_and(|of| matches!(of.condition, Condition::AncestorOpen(_)));
+    let has = |is_so: fn(&Condition) -> bool| report.trouble.as_ref().is_some_and(|trouble| is_so(&trouble.condition));
+    let is_below_open = has(|condition| matches!(condition, Condition::AncestorOpen(_)));
     let has_successes = report.buckets.is_none() || traffic::counts(&[*on_host], &RECENT).succeeded > 0;
     match report.state {
-        State::Ramping => true,
+        State::Ramping => {
+            report.window.0 > report.window.1 || !has(|condition| matches!(condition, Condition::Hanging(_)))
+        }
         State::Closed | State::MetricsOnly | State::Disabled => {
             report.window.0 > report.window.1 && has_successes && !is_below_open
         }
@@ -89,6 +112,23 @@ impl Affected<'_> {
 
     pub(super) fn is_ramping(&self) -> bool {
         self.trouble.condition == Condition::Ramping
+    }
+
+    /// Groups hosts with the same kind of trouble, the most serious first.
+    fn kind(&self) -> u8 {
+        match self.trouble.condition {
+            Condition::Open | Condition::AncestorOpen(_) => 0,
+            _ if self.is_overloaded() => 1,
+            Condition::Hanging(_) => 2,
+            Condition::Failing | Condition::Tolerated => 3,
+            Condition::Saturated => 4,
+            Condition::Slow => 5,
+            Condition::Ramping | Condition::Overridden(_) | Condition::Drill(_) => 6,
+        }
+    }
+
+    pub(super) fn is_overloaded(&self) -> bool {
+        self.trouble.limit().is_some_and(Origin::is_overload) && !self.is_ramping()
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -124,6 +164,9 @@ impl Judgement<'_> {
 
 /// Until then, calls that seem to hang may only be the first long ones.
 const HUNG_MS: u64 = 30_000;
+
+/// The same for calls that are overdue by their baseline.
+const LIMITED_HUNG_MS: u64 = 4_000;
 
 const IDLE_MS: u64 = 10_000;
 

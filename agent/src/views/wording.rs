@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use breaker_client::text::{brief, brief_us, percent, plural};
-use breaker_client::views::{CallCounts, Verdict};
+use breaker_client::views::Verdict;
 use breaker_client::wire::{Operator, Recovery, State};
 
 use super::reports::{ServiceOnHost, sum};
-use super::traffic::{self, EARLIER, RECENT};
+use super::traffic::{self, RECENT, attempted};
+use super::trend::{self, Trend};
 use super::verdict::{Affected, Judgement};
+use crate::core::outage::Symptom;
 use crate::history::host_report::{Condition, Trouble};
 use crate::history::incidents::Origin;
 
@@ -20,11 +22,13 @@ pub(super) fn cause(affected: &[Affected<'_>]) -> Option<String> {
         Condition::Overridden(operator) => return Some(of_override(first.on_host.report.state, operator.as_ref())),
         Condition::Drill(faults) => return Some(format!("drill: {faults}")),
         Condition::AncestorOpen(ancestor) => return Some(format!("parent {ancestor} is open")),
-        _ if first.trouble.limit().is_some_and(Origin::is_overload) => "overload".to_owned(),
-        Condition::Saturated => "max_concurrent reached".to_owned(),
-        Condition::Slow => "high latency".to_owned(),
-        Condition::Hanging(_) => "hanging calls".to_owned(),
-        Condition::Open | Condition::Ramping | Condition::Failing | Condition::Tolerated => of_outage(origin, kinds),
+        Condition::Tolerated if first.is_overloaded() => THROTTLING.to_owned(),
+        _ if first.is_overloaded() => Symptom::Overloaded.text().to_owned(),
+        Condition::Saturated => Symptom::Saturated.text().to_owned(),
+        Condition::Slow => Symptom::Slow.text().to_owned(),
+        Condition::Hanging(_) => Symptom::Hanging.text().to_owned(),
+        Condition::Failing | Condition::Tolerated => of_outage(None, kinds),
+        Condition::Open | Condition::Ramping => of_outage(first.trouble.limit().or(origin), kinds),
     };
     let dependency = affected.iter().find_map(|of| of.trouble.dependency.as_deref());
     Some(with_dependency(cause, dependency))
@@ -32,7 +36,8 @@ pub(super) fn cause(affected: &[Affected<'_>]) -> Option<String> {
 
 /// The cause of a past incident, given what began it on each host.
 pub(super) fn cause_of_incident<'a>(origins: impl Iterator<Item = &'a Origin> + Clone) -> Option<String> {
-    let first = origins.clone().next()?;
+    // A trip says more than a symptom, except for an overload.
+    let first = origins.clone().min_by_key(|origin| (!origin.is_overload(), origin.symptom()))?;
     if is_override(first) {
         return Some(format!("force-open {}", first.text));
     }
@@ -59,9 +64,15 @@ fn of_outage<'a>(origin: Option<&Origin>, failures: impl Iterator<Item = (&'a st
     let least = (sum(kinds.values().copied()) / 4).min(kinds.values().copied().max().unwrap_or(0));
     let kinds: Vec<String> =
         kinds.into_iter().filter(|(_, calls)| *calls >= least).map(|(name, _)| kind(name)).collect();
+    match origin.and_then(Origin::symptom) {
+        Some(Symptom::Overloaded) if kinds.iter().any(|kind| kind == "HTTP 429" || kind == "throttled calls") => {
+            return THROTTLING.to_owned();
+        }
+        Some(Symptom::Failing) | None => {}
+        Some(symptom) => return symptom.text().to_owned(),
+    }
     match origin.map(|origin| origin.code.as_str()) {
         Some("slow_call_rate" | "average_response_time") => "high latency".to_owned(),
-        Some("overloaded") => "overload".to_owned(),
         Some("health_check") => "failed health checks".to_owned(),
         _ if !kinds.is_empty() => kinds.join(", "),
         _ if origin.is_some_and(Origin::is_override_or_expiry) => "half-open after an override".to_owned(),
@@ -99,7 +110,7 @@ pub(super) fn progress(judgement: &Judgement<'_>, on_hosts: &[ServiceOnHost<'_>]
     let first = affected.first()?;
     let main = match judgement.verdict {
         Verdict::Down if affected.iter().any(Affected::is_open) => of_down(affected),
-        Verdict::Recovering => of_recovering(affected, on_hosts),
+        Verdict::Recovering => of_recovering(affected),
         Verdict::Down | Verdict::Degraded => of_degraded(affected, on_hosts),
         Verdict::Overridden | Verdict::Healthy => of_overridden(first),
     };
@@ -168,22 +179,14 @@ fn of_down(affected: &[Affected<'_>]) -> Option<String> {
     })
 }
 
-fn of_recovering(affected: &[Affected<'_>], on_hosts: &[ServiceOnHost<'_>]) -> Option<String> {
+fn of_recovering(affected: &[Affected<'_>]) -> Option<String> {
     let shares: Vec<u64> = affected.iter().filter_map(|of| ramp_share(of.trouble)).collect();
     let mean = sum(shares.iter().copied()).checked_div(shares.len() as u64)?;
     if mean >= 1_000_000 {
         return Some("all calls allowed, closing soon".to_owned());
     }
-    let lost = |calls: CallCounts| calls.failed.saturating_add(calls.rejected);
-    // A ramp that has just begun hardly shows in the counts yet.
-    let is_new = traffic::counts(on_hosts, &EARLIER).succeeded == 0;
-    let trend = match trend(on_hosts, lost) {
-        _ if is_new => IMPROVING,
-        // The rejections of a short outage do not make its ramp worse.
-        WORSENING if trend(on_hosts, |calls| calls.failed) != WORSENING => "",
-        trend => trend,
-    };
-    Some(format!("{} of calls allowed{trend}", percent(u32::try_from(mean).ok())))
+    // A ramp that stops gaining is an overload.
+    Some(format!("{} of calls allowed{}", percent(u32::try_from(mean).ok()), describe(Some(Trend::Improving))))
 }
 
 fn ramp_share(trouble: &Trouble) -> Option<u64> {
@@ -198,19 +201,28 @@ fn of_degraded(affected: &[Affected<'_>], on_hosts: &[ServiceOnHost<'_>]) -> Opt
     if open > 0 {
         return Some(format!("open on {}, calls from others succeed", plural(open, "host")));
     }
-    let of_calls = |part: fn(CallCounts) -> u64, verb: &str| {
-        let calls = traffic::counts(on_hosts, &RECENT);
-        let ppm = (u128::from(part(calls)) * 1_000_000).checked_div(all(calls).into())?;
-        Some(format!("{} of calls {verb}{}", percent(u32::try_from(ppm).ok()), trend(on_hosts, part)))
+    let lasted_ms = affected.iter().map(|host| host.trouble.since.ago_ms).max()?;
+    let calls = traffic::counts(on_hosts, &RECENT);
+    let of_calls = || {
+        let share =
+            |part: u64| u32::try_from((u128::from(part) * 1_000_000).checked_div(attempted(calls).into())?).ok();
+        let text = match (share(calls.failed)?, share(calls.rejected)?) {
+            (0, 0) => return None,
+            (failed, rejected) if rejected < failed / 10 => format!("{} of calls fail", percent(Some(failed))),
+            (failed, rejected) if failed < rejected / 10 => format!("{} of calls rejected", percent(Some(rejected))),
+            (failed, rejected) => {
+                format!("{} of calls rejected, {} fail", percent(Some(rejected)), percent(Some(failed)))
+            }
+        };
+        Some(text + describe(trend::of_share(on_hosts, lasted_ms, |calls| calls.failed.saturating_add(calls.rejected))))
     };
-    let first = affected.first()?.trouble;
-    match first.condition {
-        _ if first.limit().is_some_and(Origin::is_overload) => of_calls(|calls| calls.rejected, "rejected"),
-        Condition::Saturated => of_calls(|calls| calls.rejected, "rejected"),
+    let first = affected.first()?;
+    match first.trouble.condition {
+        _ if first.is_overloaded() => of_calls(),
+        Condition::Saturated => of_calls(),
         Condition::Slow => {
-            let (recent, earlier) = (traffic::mean_us(on_hosts, &RECENT)?, traffic::mean_us(on_hosts, &EARLIER));
-            let trend = earlier.map_or("", |earlier| direction(recent as f64 - earlier as f64, earlier as f64 / 5.0));
-            Some(format!("mean latency {}{trend}", brief_us(recent)))
+            let mean = brief_us(traffic::mean_us(on_hosts, &RECENT)?);
+            Some(format!("mean latency {mean}{}", describe(trend::of_latency(on_hosts, lasted_ms))))
         }
         Condition::Hanging(_) => {
             let calls =
@@ -218,12 +230,12 @@ fn of_degraded(affected: &[Affected<'_>], on_hosts: &[ServiceOnHost<'_>]) -> Opt
             let calls = sum(affected.iter().map(calls));
             (calls > 0).then(|| format!("{} still waiting", plural(calls, "call")))
         }
-        _ if all(traffic::counts(on_hosts, &RECENT)) < RATE_CALLS_MIN => {
+        _ if attempted(calls) < RATE_CALLS_MIN => {
             let windows = || on_hosts.iter().map(|of| of.report.window);
             let (calls, failed) = (sum(windows().map(|of| of.0)), sum(windows().map(|of| of.1)));
             Some(format!("{failed} of the last {} failed", plural(calls, "call")))
         }
-        _ => of_calls(|calls| calls.failed, "fail"),
+        _ => of_calls(),
     }
 }
 
@@ -246,37 +258,19 @@ fn of_overridden(first: &Affected<'_>) -> Option<String> {
     }
 }
 
-/// Compares the share of bad calls with that of the buckets before. A change counts if it is at least five points and
-/// three standard errors.
-fn trend(on_hosts: &[ServiceOnHost<'_>], bad: fn(CallCounts) -> u64) -> &'static str {
-    let [recent, earlier] = [RECENT, EARLIER].map(|range| traffic::counts(on_hosts, &range));
-    let [(bad_now, now), (bad_before, before)] = [recent, earlier].map(|calls| (bad(calls) as f64, all(calls) as f64));
-    if now == 0.0 || before == 0.0 {
-        return "";
+fn describe(trend: Option<Trend>) -> &'static str {
+    match trend {
+        Some(Trend::Improving) => ", improving",
+        Some(Trend::Steady) => ", steady",
+        Some(Trend::Worsening) => ", worsening",
+        None => "",
     }
-    let pooled = (bad_now + bad_before) / (now + before);
-    let error = (pooled * (1.0 - pooled) * (1.0 / now + 1.0 / before)).sqrt();
-    direction(bad_now / now - bad_before / before, (3.0 * error).max(0.05))
-}
-
-fn direction(increase: f64, noise: f64) -> &'static str {
-    match increase {
-        _ if increase > noise => WORSENING,
-        _ if increase < -noise => IMPROVING,
-        _ => ", steady",
-    }
-}
-
-fn all(calls: CallCounts) -> u64 {
-    sum([calls.succeeded, calls.failed, calls.rejected].into_iter())
 }
 
 /// A failed probe this recent describes the present.
 const RECENT_FAILURE_MS: u64 = 10_000;
 
-const IMPROVING: &str = ", improving";
-const WORSENING: &str = ", worsening";
-
+const THROTTLING: &str = "throttling";
 const CONNECTION_ERRORS: &str = "connection errors";
 
 /// With fewer recent calls, counts say more than a share.

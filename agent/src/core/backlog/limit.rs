@@ -85,6 +85,13 @@ impl Backlog {
         true
     }
 
+    /// When the first call that caused the limit began, and when that cause ended if it has.
+    pub fn hang(&self) -> Option<(MonoTime, Option<MonoTime>)> {
+        let limit = self.limit.as_deref()?;
+        let first = since(self.ages.overdue(), limit.from).first();
+        Some((first.map_or(limit.since, |cohort| cohort.began.min(limit.since)), limit.lifted))
+    }
+
     /// Allows a trial at once.
     pub fn advance_trial(&mut self) {
         if let Some(limit) = self.limit.as_mut().filter(|limit| limit.early_trial == EarlyTrial::Available) {

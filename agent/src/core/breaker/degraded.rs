@@ -60,11 +60,6 @@ impl Breaker {
         Some(Reason::Degraded { percent: (Rate::of(rate.failed, rate.calls)?.ppm() + 5_000) / 10_000 })
     }
 
-    /// Whether failures are tolerated, and the latest call succeeded.
-    pub fn is_between_failures(&self, now: MonoTime) -> bool {
-        self.measured(now).is_some_and(|rate| rate.run == 0 && rate.tolerance().is_some())
-    }
-
     /// When degraded mode ends if no call is reported.
     pub(super) fn degraded_until(&self) -> Option<MonoTime> {
         self.failure_rate.as_ref().filter(|rate| rate.is_degraded).map(|rate| rate.latest + IDLE_MAX)

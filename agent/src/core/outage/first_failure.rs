@@ -3,23 +3,23 @@
 //! All failed calls are counted by kind here; breakers count only the kinds that a condition names. Applications choose
 //! kinds freely, so only the most frequent few are kept per service.
 //!
-//! An outage begins with a failure of a healthy service and lasts until it is healthy again: Closed, its last call not
-//! failed, and under a tenth of its window failed. A steady trickle of errors is therefore not one long outage. Peers
-//! send no kinds or times, only failure counts over trailing spans, which give a lower bound on how long they have been
-//! failing.
-//!
-//! A degraded service is never healthy. If it trips again, that outage began with the run of failures that tripped it.
+//! `error_rate` decides when an outage begins and ends. Peers send no kinds or times, only failure counts over trailing
+//! spans, which give a lower bound on how long they have been failing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::error_rate::{Episode, ErrorRate, Onset, PooledSpan};
 use super::exception_lists::ExceptionLists;
+use super::significance::CallCount;
+use crate::core::breaker::notice::Notice;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{SPANS, Span, span};
 use crate::core::digest::PeerReport;
-use crate::core::name::{SEGMENTS_MAX, ServiceName, levels};
+use crate::core::name::ServiceName;
 use crate::core::outcome::{Call, Cause, Kind, Outcome};
 use crate::core::policy::Policy;
+use crate::core::reason::Reason;
 use crate::core::registry::Registry;
 use crate::core::services::{Service, Services};
 use crate::core::time::MonoTime;
@@ -28,22 +28,19 @@ use crate::core::time::MonoTime;
 #[derive(Clone, Debug, Default)]
 pub struct Failures {
     services: BTreeMap<ServiceName, ServiceFailures>,
+    /// The services with recent failures.
+    watched: BTreeSet<ServiceName>,
     pub lists: ExceptionLists,
 }
 
 #[derive(Clone, Debug, Default)]
 struct ServiceFailures {
     kinds: Vec<KindFailures>,
-    /// Calls of all kinds that the policy counts as failed.
-    failed: u64,
+    rate: ErrorRate,
+    /// The service whose counts `rate` follows. They start again after an eviction.
+    serial: u32,
     /// Indices of the policy's named kinds that have occurred.
     seen: BTreeSet<usize>,
-    /// The first failure of the latest outage.
-    first: Option<OutageStart>,
-    /// The first failure of the latest run since then that began in degraded mode.
-    relapse: Option<OutageStart>,
-    /// When the latest of those calls failed.
-    last: MonoTime,
     /// The failed calls of the latest outage whose duration is known, and their total duration.
     timed: (u64, Duration),
 }
@@ -51,7 +48,6 @@ struct ServiceFailures {
 /// This host's failed calls in a service's current outage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OutageFailures<'a> {
-    pub first: MonoTime,
     pub last: MonoTime,
     /// The number of calls of each kind, most frequent first.
     pub kinds: Vec<(&'a str, u64)>,
@@ -65,7 +61,7 @@ pub struct KindFailures {
     /// The normalised cause, independent of spelling.
     met: Option<Cause>,
     pub calls: u64,
-    /// Those of the latest outage that count.
+    /// The recent ones of the latest outage that count.
     in_outage: u64,
     pub last: MonoTime,
     /// Whether the policy counts them as failures.
@@ -81,82 +77,123 @@ pub struct FirstFailure {
     pub ago: Duration,
 }
 
-#[derive(Clone, Debug)]
-struct OutageStart {
-    at: MonoTime,
-    kind: String,
-    /// How many calls had failed before.
-    before: u64,
-    /// How many had ended before, on this host.
-    ended_before: u64,
-}
-
-/// The health of a service just before a failed call is applied to it.
-#[derive(Clone, Debug)]
-pub struct HealthBefore {
-    service: ServiceName,
-    /// Of each level of the path, deepest first.
-    health: [Health; SEGMENTS_MAX],
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Health {
-    /// A failure starts an outage.
-    Healthy,
-    /// Failures are tolerated, and this one starts a run.
-    Degraded,
-    Failing,
-}
-
-impl HealthBefore {
-    /// Captures the service's health before the registry sees the call. Returns `None` if the call did not fail.
-    pub fn of(services: &Services, now: MonoTime, service: &str, call: &Call) -> Option<Self> {
-        kind_of(call)?;
-        let name = services.view(service).map(|view| view.name.clone());
-        let service = name.or_else(|| ServiceName::parse(service).ok())?;
-        let mut health = [Health::Healthy; SEGMENTS_MAX];
-        for (health, path) in health.iter_mut().zip(levels(service.as_str())) {
-            if let Some(view) = services.view(path).filter(|view| !is_healthy(now, view)) {
-                *health = if view.breaker.is_between_failures(now) { Health::Degraded } else { Health::Failing };
-            }
-        }
-        Some(Self { service, health })
-    }
-}
-
 impl Failures {
-    /// How many calls to a service had failed before its current outage began.
-    pub(super) fn before_outage(&self, view: &Service) -> u64 {
-        self.services.get(&view.name).map_or(0, |of| of.start(view).map_or(of.failed, |start| start.before))
+    /// Whether a call has to be passed to [`Self::record`].
+    #[inline]
+    pub fn is_error(call: &Call) -> bool {
+        kind_of(call).is_some()
     }
 
-    /// How many calls to a service have ever failed.
-    pub(super) fn ever(&self, name: &ServiceName) -> u64 {
-        self.services.get(name).map_or(0, |of| of.failed)
+    pub fn watched(&self) -> impl Iterator<Item = &ServiceName> {
+        self.watched.iter()
     }
 
-    /// Returns the counts of failed and ended calls at the start of the outage that has just opened a service. That is
-    /// its first failure if it was recent, and otherwise now.
-    pub(super) fn before_opening(&self, now: MonoTime, view: &Service) -> (u64, u64) {
-        let (name, ended) = (&view.name, view.totals.ended.all());
-        let first = self.services.get(name).and_then(|of| of.start(view));
-        let first = first.filter(|first| now.since(first.at) <= LATELY);
-        first.map_or((self.ever(name), ended), |first| (first.before, first.ended_before))
+    /// The period in which a service has been failing more calls than usual, if it is.
+    pub fn episode(&self, view: &Service) -> Option<&Episode> {
+        self.rate(view)?.episode()
     }
 
-    /// Records identical failed calls at every level of their path.
-    pub fn note(&mut self, services: &Services, now: MonoTime, before: &HealthBefore, call: &Call, calls: u32) {
+    /// The first failure of that period, or of the recent failures that may become one.
+    pub(super) fn onset(&self, view: &Service) -> Option<&Onset> {
+        self.rate(view)?.onset(view.ended_total)
+    }
+
+    /// The calls to a service and its descendants since it has been tracked.
+    pub fn count(&self, view: &Service) -> CallCount {
+        let calls = view.ended_total;
+        self.rate(view).map_or(CallCount { calls, failed: 0 }, |rate| rate.count(calls))
+    }
+
+    /// The failures since the last success, whatever the breaker's state.
+    pub fn streak(&self, view: &Service) -> u64 {
+        self.rate(view).map_or(0, |rate| rate.streak(view.ended_total))
+    }
+
+    /// Returns the counts at the start of the outage that has just opened a service. That is its first failure if it
+    /// was recent, and otherwise now.
+    pub(super) fn before_opening(&self, now: MonoTime, view: &Service) -> CallCount {
+        self.onset(view).filter(|onset| now.since(onset.at) <= LATELY).map_or(self.count(view), |onset| onset.before)
+    }
+
+    /// Sets the usual calls of a service that was in an incident when the agent stopped.
+    pub fn restore_usual(&mut self, view: &Service, usual: CallCount) {
+        let failures = self.services.entry(view.name.clone()).or_default();
+        failures.rate = ErrorRate::with_usual(usual);
+        failures.serial = view.serial;
+    }
+
+    /// Records identical errors at one level of their path. Stragglers belong to an incident that has ended, and say
+    /// nothing about the present.
+    pub fn record(
+        &mut self,
+        services: &Services,
+        now: MonoTime,
+        view: &Service,
+        call: &Call,
+        calls: u32,
+        are_stragglers: bool,
+    ) {
+        let outcome = view.breaker.policy().classify(call);
+        let Some(kind) = kind_of(call).filter(|_| call.outcome != Outcome::Ignored || outcome != Outcome::Ignored)
+        else {
+            return;
+        };
         services.prune(&mut self.services);
-        for (path, health) in levels(before.service.as_str()).zip(before.health) {
-            // An untracked service has no status to show them in.
-            let Some(view) = services.view(path) else { continue };
-            if call.outcome == Outcome::Ignored && view.breaker.policy().classify(call) == Outcome::Ignored {
-                continue;
-            }
-            self.lists.record(services, now, view, call, calls);
-            let of_service = self.services.entry(view.name.clone()).or_default();
-            of_service.note(now, view, health, call, calls);
+        self.lists.record(services, now, view, call, calls);
+        let failures = self.services.entry(view.name.clone()).or_default();
+        if failures.serial != view.serial {
+            failures.serial = view.serial;
+            failures.rate = ErrorRate::default();
         }
+        let counts = matches!(outcome, Outcome::Failure | Outcome::Timeout | Outcome::Throttled);
+        if counts && !are_stragglers {
+            failures.record_in_outage(now, view, kind, call, calls);
+            self.watched.insert(view.name.clone());
+        }
+        failures.record_kind(now, view.breaker.policy(), kind, call, calls, counts);
+    }
+
+    /// Starts a service's episode when its breaker trips, and ends it when the breaker has seen it recover.
+    pub fn follow(&mut self, now: MonoTime, view: &Service, notice: &Notice) {
+        let Some(rate) = self.rate_mut(view) else { return };
+        let is_recent = now.since(rate.latest_at) <= LATELY;
+        let (is_failing, is_over) = match notice {
+            Notice::Exceeded(_) => (true, false),
+            Notice::Changed(change) => {
+                let is_partial =
+                    change.reason == Reason::RampOver && is_recent || view.breaker.tolerance(now).is_some();
+                let has_recovered = change.to == StateKind::Closed && !is_partial;
+                (change.to == StateKind::Open, has_recovered || change.to.is_overridden())
+            }
+            Notice::Share { .. } | Notice::Cluster(_) => return,
+        };
+        let is_current = is_recent || rate.streak(view.ended_total) > 0 && now.since(rate.latest_at) <= span(SPANS - 1);
+        if is_failing && (is_current || rate.episode().is_some()) {
+            rate.confirm(view.ended_total);
+        } else if is_failing || is_over {
+            rate.end(view.ended_total);
+        }
+    }
+
+    /// Starts or ends a service's episode. If its failures are explained by the incident of another service on its
+    /// path, it has none.
+    pub fn review(&mut self, registry: &Registry, now: MonoTime, name: &ServiceName, is_explained: bool) {
+        let found = registry.services().view(name.as_str()).and_then(|view| Some((view, self.rate_mut(view)?)));
+        match found.filter(|(_, rate)| !rate.is_quiet()) {
+            None => drop(self.watched.remove(name)),
+            Some((view, _)) if is_tripped(view) => {}
+            Some((view, rate)) if is_explained => rate.end(view.ended_total),
+            Some((view, rate)) => rate.review(now, view.ended_total, &pooled(registry, now, view)),
+        }
+    }
+
+    fn rate(&self, view: &Service) -> Option<&ErrorRate> {
+        self.services.get(&view.name).filter(|failures| failures.serial == view.serial).map(|failures| &failures.rate)
+    }
+
+    fn rate_mut(&mut self, view: &Service) -> Option<&mut ErrorRate> {
+        let failures = self.services.get_mut(&view.name)?;
+        (failures.serial == view.serial).then_some(&mut failures.rate)
     }
 
     /// The failures of this host's calls to a service, most frequent first.
@@ -169,36 +206,31 @@ impl Failures {
     /// The failures of the outage that a service is in. For a healthy service, they are those of its last one.
     pub fn of_outage(&self, view: &Service) -> Option<OutageFailures<'_>> {
         let of = self.services.get(&view.name)?;
-        let first = of.start(view)?.at;
         let kinds = of.kinds.iter().filter(|kind| kind.in_outage > 0);
         let mut kinds: Vec<(&str, u64)> = kinds.map(|kind| (kind.kind.as_str(), kind.in_outage)).collect();
         kinds.sort_by_key(|(_, calls)| std::cmp::Reverse(*calls));
-        Some(OutageFailures { first, last: of.last, kinds })
+        Some(OutageFailures { last: of.rate.latest_at, kinds })
     }
 
     /// The mean duration of the failed calls in a service's current outage.
     pub fn mean_duration(&self, view: &Service) -> Option<Duration> {
-        let (calls, took) = self.services.get(&view.name).filter(|of| of.start(view).is_some())?.timed;
+        let (calls, took) = self.services.get(&view.name).filter(|failures| !failures.rate.is_quiet())?.timed;
         took.checked_div(u32::try_from(calls).ok()?)
     }
 
     /// Where the service's current outage began: on `node`, which is this host, or on the peer that has been failing
     /// longest.
     pub fn first(&self, registry: &Registry, now: MonoTime, node: &str, name: &ServiceName) -> Option<FirstFailure> {
-        let unhealthy = registry.services().view(name.as_str()).filter(|view| !is_healthy(now, view));
-        let own = self.services.get(name).zip(unhealthy);
-        // Peers of a degraded service have been failing a part of their calls all along.
-        let is_relapse = own.is_some_and(|(of, view)| of.relapse(view).is_some());
-        let fails = if is_relapse { is_down } else { is_failing };
-        let own = own.and_then(|(of, view)| of.start(view)).map(|first| FirstFailure {
+        let is_unhealthy = |view: &&Service| self.episode(view).is_some() || is_tripped(view) || self.streak(view) > 0;
+        let unhealthy = registry.services().view(name.as_str()).filter(is_unhealthy);
+        let own = unhealthy.and_then(|view| self.onset(view)).map(|first| FirstFailure {
             node: node.to_owned(),
             kind: Some(first.kind.clone()),
             ago: now.since(first.at),
         });
         let view = registry.peers().report_on(name).then(|| registry.cluster_view(now, name.as_str())).flatten();
-        let of_peer = |peer: PeerReport| {
-            Some(FirstFailure { ago: failing_for(&peer, fails)?, node: peer.host.to_string(), kind: None })
-        };
+        let of_peer =
+            |peer: PeerReport| Some(FirstFailure { ago: failing_for(&peer)?, node: peer.host.to_string(), kind: None });
         own.into_iter()
             .chain(view.into_iter().flat_map(|view| view.peers).filter_map(of_peer))
             .max_by_key(|first| first.ago)
@@ -217,38 +249,28 @@ impl Failures {
 }
 
 impl ServiceFailures {
-    /// The start of the current outage on this host. There is none if its calls had stopped failing well before the
-    /// cluster opened the service.
-    fn start(&self, view: &Service) -> Option<&OutageStart> {
-        let is_stale = is_tripped(view) && view.breaker.tripped_at().since(self.last) > LATELY;
-        self.relapse(view).or(self.first.as_ref()).filter(|_| !is_stale)
-    }
-
-    /// The start of the run of failures that has tripped a degraded service.
-    fn relapse(&self, view: &Service) -> Option<&OutageStart> {
-        self.relapse.as_ref().filter(|_| is_tripped(view))
-    }
-
-    fn note(&mut self, now: MonoTime, view: &Service, health: Health, call: &Call, calls: u32) {
-        let Some(label) = kind_of(call) else { return };
-        let policy = view.breaker.policy();
-        let counts = matches!(policy.classify(call), Outcome::Failure | Outcome::Timeout | Outcome::Throttled);
-        if counts {
-            let ended_before = view.totals.ended.all().saturating_sub(calls.into());
-            let start = || Some(OutageStart { at: now, kind: label.to_owned(), before: self.failed, ended_before });
-            // The call that trips the breaker continues an outage, however long ago the previous one failed.
-            let has_tripped = view.breaker.tripped_at() == now;
-            if health == Health::Healthy || self.first.is_none() || !has_tripped && self.start(view).is_none() {
-                (self.first, self.relapse, self.timed) = (start(), None, (0, Duration::ZERO));
-                self.kinds.iter_mut().for_each(|kind| kind.in_outage = 0);
-            } else if health == Health::Degraded {
-                self.relapse = start();
-            }
-            (self.failed, self.last) = (self.failed + u64::from(calls), now);
-            if let Some(took) = call.duration {
-                self.timed = (self.timed.0 + u64::from(calls), self.timed.1.saturating_add(took.saturating_mul(calls)));
+    fn record_in_outage(&mut self, now: MonoTime, view: &Service, kind: &str, call: &Call, calls: u32) {
+        if self.rate.is_quiet() {
+            self.timed = (0, Duration::ZERO);
+            self.kinds.iter_mut().for_each(|kind| kind.in_outage = 0);
+        } else if self.kinds.iter().any(|kind| kind.in_outage > KIND_CALLS_MAX) {
+            self.kinds.iter_mut().for_each(|kind| kind.in_outage /= 2);
+        }
+        if let Some(took) = call.duration {
+            self.timed = (self.timed.0 + u64::from(calls), self.timed.1.saturating_add(took.saturating_mul(calls)));
+        }
+        let waited = call.duration.filter(|took| call.outcome == Outcome::Timeout && *took <= TIMEOUT_MAX);
+        self.rate.record(now, now.before(waited.unwrap_or_default()), kind, view.ended_total, calls.into());
+        // If most calls fail, the order of their reports does not matter, and the verdict need not wait for a review.
+        if self.rate.episode().is_none() && view.children == 0 {
+            let window = *view.breaker.tally(now).counts();
+            if window.failed * 2 > window.total {
+                self.rate.detect(now, view.ended_total);
             }
         }
+    }
+
+    fn record_kind(&mut self, now: MonoTime, policy: &Policy, label: &str, call: &Call, calls: u32, counts: bool) {
         let in_outage = if counts { u64::from(calls) } else { 0 };
         let met = call.cause();
         let seen = named(policy).enumerate().filter(|(_, kind)| call.is_of(kind));
@@ -292,11 +314,14 @@ fn named(policy: &Policy) -> impl Iterator<Item = &Kind> {
     policy.exceptions.iter().chain(&policy.ignore).chain(conditions)
 }
 
-/// Whether the service is healthy, so that a failure now would start a new outage.
-fn is_healthy(now: MonoTime, view: &Service) -> bool {
-    let refuses = matches!(view.state(), StateKind::Open | StateKind::HalfOpen | StateKind::Ramping);
-    let counts = *view.breaker.tally(now).counts();
-    !refuses && view.breaker.streak().failures == 0 && !is_failing(counts.failed, counts.total)
+/// The calls of all hosts in the last 4, 16 and 65 s. It is empty unless a peer reports failures.
+fn pooled(registry: &Registry, now: MonoTime, view: &Service) -> Vec<PooledSpan> {
+    let Some(peers) = registry.cluster().calls_of_peers(now, &view.name) else { return Vec::new() };
+    let own = registry.services().seen(now, view);
+    let count = |Span { calls, failed }| CallCount { calls: calls.into(), failed: failed.into() };
+    let pool =
+        |index| PooledSpan { length: span(index), own: count(own[index]), all: count(own[index] + peers[index]) };
+    (SPANS - 3..SPANS).map(pool).collect()
 }
 
 fn is_tripped(view: &Service) -> bool {
@@ -307,19 +332,14 @@ fn is_failing(failed: u64, calls: u64) -> bool {
     failed > 0 && failed * 10 >= calls
 }
 
-/// Whether more calls fail than degraded mode tolerates.
-fn is_down(failed: u64, calls: u64) -> bool {
-    failed > 0 && failed * 10 >= calls * 9
-}
-
 /// A lower bound on how long a peer's own calls have been failing; `None` if they succeed or the peer is an outlier.
-fn failing_for(peer: &PeerReport, fails: fn(u64, u64) -> bool) -> Option<Duration> {
+fn failing_for(peer: &PeerReport) -> Option<Duration> {
     let digest = &peer.digest;
     if digest.flags.outlier {
         return None;
     }
     let standing = digest.flags.standing.then_some(digest.age);
-    let fails = |index: &usize| fails(digest.spans[*index].failed.into(), digest.spans[*index].calls.into());
+    let fails = |index: &usize| is_failing(digest.spans[*index].failed.into(), digest.spans[*index].calls.into());
     // Take the longest failing span. Its first failure is older than the longest shorter span with fewer failures. Only
     // three quarters of that span are certain, because its oldest quarter is only partly counted.
     let reported = (0..SPANS).rev().find(fails).map(|longest| {
@@ -332,6 +352,12 @@ fn failing_for(peer: &PeerReport, fails: fn(u64, u64) -> bool) -> Option<Duratio
 
 /// A trip within this time of an outage's first failure is attributed to that failure.
 const LATELY: Duration = Duration::from_secs(10);
+
+/// A longer call was probably a stream, which was served for most of that time.
+const TIMEOUT_MAX: Duration = Duration::from_secs(65);
+
+/// Beyond this count the earlier failures of an outage fade, so that its cause follows a change.
+const KIND_CALLS_MAX: u64 = 200;
 
 /// Most kinds kept for a service: what fits on a screen, and 10,000 services with names of the longest kind stay at 10 MB.
 const KINDS_MAX: usize = 8;

@@ -124,6 +124,7 @@ impl Registry {
         let path = self.services.path(slot);
         self.note_unenforced(now, path, call, calls);
         self.end_unpermitted(context, path, call, calls);
+        self.count_ended(path, call, calls);
         for (level, slot) in path.slots().iter().enumerate() {
             let service = self.services.at_mut(*slot);
             if level == 0 {
@@ -184,9 +185,17 @@ impl Registry {
         }
     }
 
+    #[inline]
+    fn count_ended(&mut self, path: Path, call: &Call, calls: u32) {
+        if !matches!(call.outcome, Outcome::Cancelled | Outcome::Abandoned) {
+            path.slots().iter().for_each(|slot| self.services.at_mut(*slot).ended_total += u64::from(calls));
+        }
+    }
+
     /// Records what completed calls show in any state, even if no window counts them.
     #[inline]
     fn note_end(&mut self, context: &mut Context<'_>, path: Path, call: &Call, calls: u32) {
+        self.count_ended(path, call, calls);
         let called = self.services.at_mut(path.slots()[0]);
         called.note_end(context.now, call, calls);
         if let (Outcome::Success | Outcome::Ignored, Some(took)) = (call.outcome, call.duration) {

@@ -57,6 +57,11 @@ impl Backlogs {
         self.all().filter_map(Backlog::limit).map(|(_, since)| since).min()
     }
 
+    /// When the calls that cause a limit began to hang, and when they stopped if they have.
+    pub fn hang(&self) -> Option<(MonoTime, Option<MonoTime>)> {
+        self.all().filter_map(Backlog::hang).min()
+    }
+
     /// Whether this host's own calls are overdue, and no user's calls contradict that.
     pub fn are_overdue(&self, now: MonoTime) -> bool {
         let is_overdue = |backlog: &Backlog| matches!(backlog.limit(), Some((Reason::CallsOverdue { .. }, _)));

@@ -54,6 +54,8 @@ pub struct Service {
     pub in_flight: u64,
     /// Outstanding permits, including those of its descendants.
     pub in_flight_total: u64,
+    /// Completed calls since it has been tracked, including those to its descendants.
+    pub ended_total: u64,
     /// When it was last asked for.
     pub last_asked: Option<MonoTime>,
     /// When its health check was last found failing.
@@ -143,6 +145,7 @@ impl Service {
             latency: Latency::default(),
             in_flight: 0,
             in_flight_total: 0,
+            ended_total: 0,
             last_asked: None,
             check_failed: None,
             unused_before: Duration::ZERO,

@@ -1,4 +1,6 @@
 //! Converts failures and incidents between the core's types and the protocol's. The state file stores the protocol's.
+//!
+//! Between hosts and in the state file, an incident is timed from its trip, if it has one, as all releases expect.
 
 use std::time::Duration;
 
@@ -23,29 +25,36 @@ pub(crate) fn origin(Trigger { code, text, kind }: Trigger) -> Origin {
 }
 
 pub(crate) fn noted(now: MonoTime, service: &ServiceName, incident: Incident) -> NotedIncident {
-    let Incident { at, noticed, lasted, recovered, first_cause, cost, trigger, unenforced } = incident;
+    let Incident { at, undetected, noticed, lasted, recovered, first_cause, cost, trigger, unenforced } = incident;
     let Cost { failed, refused, spared_ppm } = cost;
     let (noticed_by, noticed_before) = noticed.unzip();
+    let to_trip = noticed_before.unwrap_or_default();
     let incident = wire::Incident {
         service: service.to_string(),
-        ago_ms: millis(at.age(now)),
+        ago_ms: millis(at.age(now)).saturating_sub(millis(to_trip)),
         noticed_by,
         noticed_ms: noticed_before.map(millis),
-        lasted_ms: lasted.map(millis),
+        lasted_ms: lasted.map(|lasted| millis(lasted).saturating_sub(millis(to_trip))),
         recovered,
         hosts: 1,
     };
     let report = IncidentReport { incident, first_cause, cost: wire::Cost { failed, refused, spared_ppm } };
-    NotedIncident { report, note: IncidentNote { origin: trigger.map(origin), unenforced }, undetected_ms: 0 }
+    NotedIncident {
+        report,
+        note: IncidentNote { origin: trigger.map(origin), unenforced },
+        undetected_ms: millis(undetected),
+    }
 }
 
 /// Reads a report that was saved `away` before the agent's start.
-pub(crate) fn restored(NotedIncident { report, note, .. }: NotedIncident, away: Duration) -> Incident {
+pub(crate) fn restored(NotedIncident { report, note, undetected_ms }: NotedIncident, away: Duration) -> Incident {
     let IncidentReport { incident, first_cause, cost: wire::Cost { failed, refused, spared_ppm } } = report;
+    let to_trip = Duration::from_millis(incident.noticed_ms.unwrap_or_default());
     Incident {
-        at: Moment::before(MonoTime::START, away + Duration::from_millis(incident.ago_ms)),
+        undetected: Duration::from_millis(undetected_ms),
+        at: Moment::before(MonoTime::START, away + to_trip + Duration::from_millis(incident.ago_ms)),
         noticed: incident.noticed_by.zip(incident.noticed_ms.map(Duration::from_millis)),
-        lasted: incident.lasted_ms.map(Duration::from_millis),
+        lasted: incident.lasted_ms.map(|ms| to_trip + Duration::from_millis(ms)),
         recovered: incident.recovered,
         first_cause,
         cost: Cost { failed, refused, spared_ppm },

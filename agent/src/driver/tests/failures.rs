@@ -210,7 +210,7 @@ fn a_trouble_began_with_the_first_failure_after_all_was_well() {
     };
     well(&mut stand, &mut client, 100);
     fail(&mut stand, &mut client, S, "one of many");
-    well(&mut stand, &mut client, 1);
+    well(&mut stand, &mut client, 3);
     assert_eq!(first(&mut stand, &mut client), None, "a few errors are no trouble");
 
     stand.pass(SECOND);

@@ -76,6 +76,7 @@ fn a_call_that_outlasts_its_incident_still_counts_in_it() {
     stand.recover(&mut client);
     stand.pass(SECOND);
     stand.report(&mut client, permit, CallReport::of(Outcome::Timeout));
+    stand.pass(61 * SECOND);
     stand.trip(&mut client, S);
     let failed: Vec<u64> = stand.incident_reports(&mut client).iter().map(|report| report.cost.failed).collect();
     assert_eq!(failed, [10, 11]);
@@ -133,7 +134,8 @@ fn rejections_by_the_concurrency_limit_are_in_the_metrics() {
     let mut client = stand.connect(Some(USER));
     stand.granted(&mut client, S);
     stand.reject(&mut client, S, 3);
-    assert_eq!((stand.rejections(), stand.incident_reports(&mut client)), ([3, 0, 0, 0], vec![]));
+    stand.pass(2 * SECOND);
+    assert_eq!((stand.rejections(), stand.incident_reports(&mut client)[0].cost.refused), ([3, 0, 0, 0], 3));
 }
 
 #[test]
@@ -150,7 +152,7 @@ fn the_incidents_of_a_service_include_its_instances_and_no_namesake() {
 }
 
 #[test]
-fn the_death_of_a_degraded_service_is_timed_from_its_last_success() {
+fn the_death_of_a_partly_failing_service_continues_its_incident() {
     let mut stand = Stand::with(QUICK);
     let mut client = stand.connect(Some(USER));
     stand.trip(&mut client, S);
@@ -169,6 +171,6 @@ fn the_death_of_a_degraded_service_is_timed_from_its_last_success() {
         stand.batch(&mut client, S, CallReport::failure("connect"), 1);
         failed += 1;
     }
-    let latest = stand.incident_reports(&mut client).remove(0);
-    assert_eq!((latest.cost.failed, latest.incident.noticed_ms), (failed, Some((failed - 1) * 100)));
+    let [report] = &stand.incident_reports(&mut client)[..] else { panic!("not one") };
+    assert_eq!((report.cost.failed, report.incident.ago_ms), (10 + 240 + failed, 70_000 + failed * 100));
 }

@@ -81,7 +81,8 @@ fn rejections_by_max_concurrent_are_trouble_while_they_last() {
     let mut stand = Stand::with("circuit_breaker: {max_concurrent: 1}");
     let mut client = stand.connect(Some(USER));
     stand.granted(&mut client, S);
-    assert!(matches!(stand.acquire(&mut client, S), Response::Rejected(_)));
+    (0..3).for_each(|_| assert!(matches!(stand.acquire(&mut client, S), Response::Rejected(_))));
+    stand.pass(2 * SECOND);
     assert_eq!(stand.reported().trouble.unwrap().condition, Condition::Saturated);
     stand.pass(10 * SECOND);
     assert_eq!(stand.reported().trouble, None);
@@ -132,7 +133,7 @@ fn a_rarely_called_service_is_judged_by_its_last_calls() {
     }
     let report = stand.reported();
     let trouble = report.trouble.unwrap();
-    assert_eq!((report.window, trouble.condition, trouble.since.ago_ms), ((6, 4), Condition::Failing, 48_000));
+    assert_eq!((report.window, trouble.condition, trouble.since.ago_ms), ((4, 4), Condition::Failing, 48_000));
 }
 
 #[test]
@@ -145,6 +146,7 @@ fn an_override_that_allows_all_calls_does_not_hide_their_failures() {
         stand.calls(&mut client, S, CallReport::failure("http_503"), 1);
         assert!(matches!(stand.reported().trouble.unwrap().condition, Condition::Overridden(_)));
         stand.calls(&mut client, S, CallReport::failure("http_503"), 20);
+        stand.pass(2 * SECOND);
         assert_eq!(stand.reported().trouble.unwrap().condition, Condition::Failing, "{action:?}");
     }
 }
@@ -156,7 +158,7 @@ fn hanging_calls_are_trouble_until_one_completes() {
     let permit = stand.granted(&mut client, S);
     let services = vec![breaker_client::wire::Waiting { service: S.into(), calls: 7, for_ms: 1_000 }];
     stand.ask(&mut client, Request::TellWaiting { services });
-    stand.pass(11 * SECOND);
+    stand.pass(31 * SECOND);
     assert_eq!(stand.reported().trouble.unwrap().condition, Condition::Hanging(8));
     stand.report(&mut client, permit, CallReport::success());
     assert_eq!(stand.reported().trouble, None);

@@ -10,7 +10,7 @@ fn merge_overlapping(hosts: Vec<Vec<IncidentReport>>) -> Vec<IncidentReport> {
     merged.into_iter().map(|(report, _)| report).collect()
 }
 
-/// A host's report of an outage that began `ago_ms` ago.
+/// A host's report of an outage that tripped `ago_ms` ago.
 fn report(ago_ms: u64, by: &str, noticed_ms: u64, lasted_ms: Option<u64>) -> IncidentReport {
     let incident = Incident {
         service: "pay".into(),
@@ -32,9 +32,27 @@ fn one_outage_on_three_hosts_is_one_incident_noticed_by_the_first() {
         vec![report(59_900, "c", 100, Some(20_000))],
         vec![report(3_000, "c", 100, None)],
     ]);
-    let mut first = report(60_100, "a", 900, Some(21_000));
+    let mut first = report(61_000, "a", 900, Some(21_900));
     first.incident.hosts = 3;
-    assert_eq!(all, [report(3_000, "c", 100, None), first]);
+    assert_eq!(all, [report(3_100, "c", 100, None), first]);
+}
+
+#[test]
+fn an_incident_that_spans_two_of_another_host_joins_them() {
+    let rare = vec![report(30_000, "a", 0, Some(5_000)), report(90_000, "a", 0, Some(5_000))];
+    let [merged] = &merge_overlapping(vec![rare, vec![report(89_000, "b", 0, Some(80_000))]])[..] else {
+        panic!("not one")
+    };
+    assert_eq!((merged.incident.ago_ms, merged.incident.lasted_ms, merged.incident.hosts), (90_000, Some(81_000), 2));
+}
+
+#[test]
+fn a_host_that_recognizes_an_incident_later_does_not_move_its_start() {
+    let part = |ago_ms, undetected_ms| {
+        vec![NotedIncident { report: report(ago_ms, "a", 0, None), note: IncidentNote::default(), undetected_ms }]
+    };
+    let merged = merge_noted([part(60_000, 40_000), part(50_000, 3_000)].into_iter());
+    assert_eq!(merged[0].0.incident.ago_ms, 50_000);
 }
 
 #[test]

@@ -60,13 +60,17 @@ impl ServiceCalls {
 }
 
 impl TrafficPeriod {
-    /// Estimates the outage behind an incident, as a period in which all calls fail.
+    /// Estimates the outage behind an incident, as a period in which all calls fail, or a part of them if nothing tripped.
     fn of_incident(IncidentReport { incident, cost, .. }: &IncidentReport, history: &HistoryPage) -> Self {
-        let incident_ms = incident.noticed_ms.unwrap_or(0) + incident.lasted_ms.unwrap_or(incident.ago_ms);
+        let incident_ms = incident.lasted_ms.unwrap_or(incident.ago_ms);
         let calls = cost.failed + cost.refused;
         // An incident's successes are not recorded. In shadow mode they can be most of its calls, which the usual rate shows.
         let rate = rate(calls, incident_ms).max(rate_at(history, incident.ago_ms)).max(RATE_MIN);
         let failing = (cost.failed + cost.spared_ppm / MILLION).max(calls * FAILING_MIN / MILLION);
+        if incident.noticed_ms.is_none() && cost.refused == 0 {
+            let share = (self::rate(cost.failed, incident_ms).saturating_mul(MILLION) / rate).min(MILLION);
+            return Self { lasts_ms: incident_ms.min(OUTAGE_MS), rate: rate.min(RATE_MAX), failing: share };
+        }
         // Without any failure, as after slow calls in shadow mode, only the incident's length is known.
         let outage_ms = if failing == 0 { incident_ms } else { failing.saturating_mul(MILLION).div_ceil(rate) };
         // A burst of failures is stretched rather than thinned out, so that it still trips a breaker.
@@ -148,7 +152,7 @@ mod tests {
             ago_ms: 3_600_000,
             noticed_by: None,
             noticed_ms: Some(1_000),
-            lasted_ms: Some(59_000),
+            lasted_ms: Some(60_000),
             recovered: true,
             hosts: 1,
         };

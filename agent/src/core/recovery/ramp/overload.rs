@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::{CallEnd, Drain, OverloadEntry, Ramp, RampStart};
 use crate::core::policy::Rate;
+use crate::core::reason::Overload;
 use crate::core::time::MonoTime;
 
 impl Ramp {
@@ -15,6 +16,11 @@ impl Ramp {
     /// Whether it began without a trip, and still holds calls back.
     pub fn is_overloaded(&self) -> bool {
         self.overload.is_some() && (self.drain.is_some() || self.allowed_share() < Rate::ALL)
+    }
+
+    /// Whether the service answers excess calls by throttling them.
+    pub fn is_throttled(&self) -> bool {
+        self.is_throttled || self.overload.is_some_and(|entry| matches!(entry.cause, Overload::Throttled { .. }))
     }
 
     /// Keeps the target latency below that at which calls are overdue, where the baseline allows it.

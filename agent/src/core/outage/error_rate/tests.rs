@@ -1,0 +1,71 @@
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use super::*;
+
+/// Returns, for each second, the second in which the current episode began.
+fn starts(seed: u64, per_second: u64, seconds: u64, share: impl Fn(u64) -> f64) -> Vec<Option<u64>> {
+    let (mut rate, mut rng, mut ended) = (ErrorRate::default(), StdRng::seed_from_u64(seed), 0);
+    let second = |second: u64| {
+        for call in 0..per_second {
+            let now = MonoTime::from_millis(second * 1_000 + call * 1_000 / per_second);
+            ended += 1;
+            if rng.random_bool(share(second)) {
+                rate.record(now, now, "failure", ended, 1);
+            }
+        }
+        rate.review(MonoTime::from_millis((second + 1) * 1_000), ended, &[]);
+        rate.episode().map(|episode| episode.onset.at.since(MonoTime::START).as_secs())
+    };
+    (0..seconds).map(second).collect()
+}
+
+#[test]
+fn a_constant_error_rate_is_healthy() {
+    for share in [0.01, 0.03, 0.08, 0.12, 0.15] {
+        for per_second in [1, 5, 50] {
+            let seconds: usize =
+                (0..20).map(|seed| starts(seed, per_second, 600, |_| share).iter().flatten().count()).sum();
+            assert!(seconds < 120, "{seconds} of 12,000 s at {share} and {per_second} calls a second");
+        }
+    }
+}
+
+#[test]
+fn a_partial_failure_has_one_start_and_ends() {
+    for (usual, share) in [(0.0, 0.2), (0.03, 0.3), (0.12, 0.5), (0.0, 1.0)] {
+        for seed in 0..10 {
+            let found = starts(seed, 50, 200, |second| if (60..160).contains(&second) { share } else { usual });
+            assert!(found[65].is_some_and(|start| start.abs_diff(60) <= 1), "{share}, seed {seed}: {found:?}");
+            assert!(found[65..160].iter().all(|start| *start == found[65]), "{share}, seed {seed}: {found:?}");
+            assert!(found[165..].iter().all(Option::is_none), "{share}, seed {seed}: {found:?}");
+        }
+    }
+}
+
+#[test]
+fn a_slow_climb_does_not_become_the_usual_rate() {
+    for seconds in [180, 7_200] {
+        let found = starts(1, 15, seconds, |second| 0.4 * second as f64 / seconds as f64);
+        assert!(found[found.len() * 2 / 3..].iter().all(Option::is_some), "over {seconds} s");
+    }
+}
+
+#[test]
+fn only_a_low_rate_becomes_usual_after_an_hour() {
+    for (share, is_failing) in [(0.14, false), (0.4, true)] {
+        let found = starts(1, 50, 4_000, |second| if second < 60 { 0.0 } else { share });
+        assert_eq!((found[3_000].is_some(), found[3_999].is_some()), (true, is_failing), "{share}");
+    }
+}
+
+#[test]
+fn pooled_calls_confirm_an_episode_only_on_a_host_that_shares_it() {
+    for (calls, is_failing) in [(3, true), (100, false)] {
+        let (mut rate, now) = (ErrorRate::default(), MonoTime::from_millis(20_000));
+        rate.record(now, now, "failure", calls, 1);
+        let (own, all) = (CallCount { calls, failed: 1 }, CallCount { calls: 300, failed: 100 });
+        rate.review(now, calls, &[PooledSpan { length: Duration::from_secs(16), own, all }]);
+        assert_eq!(rate.episode().is_some(), is_failing, "{calls} calls");
+    }
+}

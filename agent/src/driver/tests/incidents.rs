@@ -1,0 +1,120 @@
+//! An incident is what callers suffered, whether or not a breaker tripped.
+
+use breaker_client::wire::{IncidentReport, Outcome};
+
+use super::*;
+use crate::core::outage::IncidentsOf;
+use crate::history::incidents::merge_noted;
+
+const STEP: Duration = Duration::from_millis(100);
+
+/// Attempts ten calls a second, spread over `services`. Returns how many failed, and how many were rejected.
+fn call(stand: &mut Stand, services: &[&str], seconds: usize, outcome: impl Fn(usize) -> CallReport) -> (u64, u64) {
+    let (mut client, mut failed, mut rejected) = (stand.connect(Some(USER)), 0, 0);
+    for number in 0..seconds * 10 {
+        if let Response::Granted(permit) = stand.acquire(&mut client, services[number % services.len()]) {
+            failed += u64::from(outcome(number).outcome != Outcome::Success);
+            stand.report(&mut client, permit.id.unwrap(), outcome(number));
+        } else {
+            rejected += 1;
+        }
+        stand.pass(STEP);
+    }
+    (failed, rejected)
+}
+
+/// Fails this many of every seven calls.
+fn failing(of_seven: usize) -> impl Fn(usize) -> CallReport {
+    move |number| {
+        if number % 7 < of_seven { CallReport::failure("http_503") } else { CallReport::success() }.took(STEP / 10)
+    }
+}
+
+/// The only incident, and the code of its origin.
+fn only_incident(stand: &Stand) -> (IncidentReport, String) {
+    let mut all = merge_noted(std::iter::once(stand.driver.incidents(stand.now, IncidentsOf::All)));
+    assert_eq!(all.len(), 1, "{all:#?}");
+    let (report, mut notes) = all.remove(0);
+    (report, notes.remove(0).origin.unwrap().code)
+}
+
+#[test]
+fn an_incident_covers_all_failures_with_or_without_a_trip() {
+    for (policy, of_seven, has_trip) in [("{}", 2, false), ("{}", 5, true), ("{}", 7, true), ("{enforce: 0%}", 5, true)]
+    {
+        let mut stand = Stand::with(&format!("circuit_breaker: {policy}"));
+        call(&mut stand, &[S], 30, failing(0));
+        let (failed, rejected) = call(&mut stand, &[S], 120, failing(of_seven));
+        assert_eq!(stand.reported().trouble.unwrap().since.ago_ms, 120_000, "{policy}, {of_seven}");
+        let (_, rejected_later) = call(&mut stand, &[S], 100, failing(0));
+        let (IncidentReport { incident, cost, .. }, _) = only_incident(&stand);
+        assert_eq!((cost.failed, cost.refused), (failed, rejected + rejected_later), "{policy}, {of_seven}");
+        assert_eq!((incident.ago_ms, incident.noticed_ms.is_some()), (220_000, has_trip), "{policy}, {of_seven}");
+        assert!((119_000..=121_000 + 300 * rejected_later).contains(&incident.lasted_ms.unwrap()), "{incident:?}");
+        assert_eq!(stand.reported().trouble, None);
+    }
+}
+
+#[test]
+fn a_slowdown_is_an_incident() {
+    let mut stand = Stand::with("circuit_breaker: {adaptive_concurrency: false}");
+    call(&mut stand, &[S], 30, failing(0));
+    call(&mut stand, &[S], 60, |_| CallReport::success().took(STEP * 4));
+    call(&mut stand, &[S], 60, failing(0));
+    let (IncidentReport { incident, .. }, code) = only_incident(&stand);
+    assert_eq!(code, "slow");
+    assert!(
+        incident.ago_ms.abs_diff(120_000) <= 2_000 && incident.lasted_ms.unwrap().abs_diff(60_000) <= 3_000,
+        "{incident:?}"
+    );
+}
+
+#[test]
+fn a_hang_is_an_incident_and_its_late_timeouts_start_no_other() {
+    let mut stand = Stand::new();
+    call(&mut stand, &[S], 30, failing(0));
+    let (mut client, mut stuck) = (stand.connect(Some(USER)), Vec::new());
+    for _ in 0..50 {
+        if let Response::Granted(permit) = stand.acquire(&mut client, S) {
+            stuck.extend(permit.id);
+        }
+        stand.pass(STEP);
+    }
+    let (_, rejected_later) = call(&mut stand, &[S], 24, failing(0));
+    for permit in &stuck {
+        stand.report(&mut client, *permit, CallReport::of(Outcome::Timeout).took(27 * SECOND));
+    }
+    call(&mut stand, &[S], 2, failing(0));
+    let (IncidentReport { incident, cost, .. }, code) = only_incident(&stand);
+    assert_eq!(
+        (code.as_str(), cost.failed, cost.failed + cost.refused),
+        ("hanging", stuck.len() as u64, 50 + rejected_later)
+    );
+    assert!(incident.ago_ms.abs_diff(31_000) <= 200 && incident.lasted_ms.is_some(), "{incident:?}");
+}
+
+#[test]
+fn failures_belong_to_one_instance_or_to_their_service() {
+    let names: Vec<String> = (0..50).map(|number| format!("{S}/{number}")).collect();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    for (instances, of_seven, expected) in [(7, 1, names[0]), (50, 2, S)] {
+        let mut stand = Stand::new();
+        call(&mut stand, &names[..instances], 60, failing(0));
+        let (failed, _) = call(&mut stand, &names[..instances], 60, failing(of_seven));
+        let (IncidentReport { incident, cost, .. }, _) = only_incident(&stand);
+        assert_eq!((incident.service.as_str(), cost.failed), (expected, failed));
+    }
+}
+
+#[test]
+fn an_incident_without_a_trip_continues_after_a_restart() {
+    let mut stand = Stand::new();
+    call(&mut stand, &[S], 30, failing(0));
+    let (before, _) = call(&mut stand, &[S], 30, failing(1));
+    let saved = stand.saved();
+    let mut stand = Stand::new();
+    stand.driver = stand.driver.restored(saved, SECOND);
+    let (after, _) = call(&mut stand, &[S], 30, failing(1));
+    let (IncidentReport { incident, cost, .. }, _) = only_incident(&stand);
+    assert_eq!((incident.ago_ms, incident.lasted_ms, cost.failed), (61_000, None, before + after));
+}
