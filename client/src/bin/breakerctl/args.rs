@@ -83,7 +83,7 @@ pub(crate) enum Verb {
         #[arg(long, value_name = "DURATION", value_parser = positive)]
         since: Option<Duration>,
     },
-    /// Show cluster-wide totals for the last hour, day, week and five weeks
+    /// Show cluster-wide totals for up to five weeks
     History {
         service: Option<String>,
         /// Only on this host

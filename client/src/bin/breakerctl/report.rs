@@ -14,7 +14,7 @@ use breaker_client::Client;
 use breaker_client::queries::empty_if_too_old;
 use breaker_client::text::visible;
 use breaker_client::views::{Avoided, HistoryQuery, HistoryView, INCIDENTS_LISTED, Impact, Period, Step};
-use breaker_client::wire::DrillReport;
+use breaker_client::wire::{DrillReport, IncidentReport};
 use serde::Serialize;
 
 use super::args::{Money, Worth};
@@ -70,8 +70,8 @@ struct Row {
     refused: u64,
     /// Of a million calls, those that went well.
     well_ppm: Option<u32>,
-    /// The same without breakers, estimated. `None` if over a third of the rejections have no estimate. Up to that,
-    /// they count as successes, as those of the ramp after an outage usually would be.
+    /// The same without breakers, estimated. `None` after an overload, or if over a third of the rejections have no
+    /// estimate. Up to that, they count as successes, as those of the ramp after an outage usually would be.
     well_without_ppm: Option<u32>,
     /// Refused calls that would have failed, estimated.
     spared: u64,
@@ -116,6 +116,18 @@ pub(crate) async fn worth(
     }
     output.answer(|screen| render(&document, screen), &document)?;
     Ok(Exit::Ok)
+}
+
+/// Whether calls were rejected during an overload. Even if that trips the breaker, the rejections change the outcome of
+/// the other calls. If most of them would have failed anyway, the service was down.
+fn was_overloaded(view: &HistoryView, service: Option<&str>) -> bool {
+    let period_ms = view.step_ms.saturating_mul(view.steps.len() as u64);
+    let mut overloads = view.incidents.iter().filter(|summary| summary.is_overload).map(|summary| &summary.report);
+    overloads.any(|IncidentReport { incident, cost, .. }| {
+        service.is_none_or(|service| service.split('/').zip(incident.service.split('/')).all(|(a, b)| a == b))
+            && incident.lasted_ms.is_none_or(|lasted_ms| incident.ago_ms.saturating_sub(lasted_ms) < period_ms)
+            && cost.spared_ppm / 1_000_000 < cost.refused / 4 * 3
+    })
 }
 
 impl Timeline {
@@ -184,8 +196,8 @@ impl Row {
             count(self.refused),
             nines(self.well_ppm),
             match (self.well_without_ppm, self.avoided) {
+                (None, _) if self.calls > 0 => "unknown".to_owned(),
                 (ppm, Avoided::About(_)) => nines(ppm),
-                (None, _) => "unknown".to_owned(),
                 (ppm, _) => format!("at most {}", nines(ppm)),
             },
             avoided(self.avoided),
@@ -204,6 +216,9 @@ impl Document {
             view.itemized.iter().map(|item| Row::of(Some(&item.service), item.totals, cost)).collect();
         services.sort_by_key(|row| std::cmp::Reverse((row.spared, row.failed)));
         services.insert(0, Row::of(service, total, cost));
+        for row in services.iter_mut().filter(|row| was_overloaded(view, row.service.as_deref())) {
+            row.well_without_ppm = None;
+        }
         let timeline = Timeline::of(view, now);
         Self {
             since: timeline.time(0),

@@ -1,7 +1,7 @@
 //! What is summed up, and how it reads.
 
 use breaker_client::views::{Coverage, IncidentSummary, ServiceImpact};
-use breaker_client::wire::{Cost, Figures, Incident, IncidentReport};
+use breaker_client::wire::{Cost, Figures, Incident};
 
 use super::*;
 use crate::screen::Palette;
@@ -26,6 +26,21 @@ fn outage() -> Step {
 fn view(step: Step) -> HistoryView {
     let coverage = Coverage { hosts: 3, answered: 2, ..Coverage::default() };
     HistoryView { coverage, step_ms: 300_000, steps: vec![step], ..HistoryView::default() }
+}
+
+fn overload(cost: Cost) -> Vec<IncidentSummary> {
+    let service = "pay".into();
+    let incident = Incident {
+        service,
+        ago_ms: 0,
+        noticed_by: None,
+        noticed_ms: None,
+        lasted_ms: None,
+        recovered: false,
+        hosts: 1,
+    };
+    let overload = IncidentReport { incident, first_cause: None, cost };
+    vec![IncidentSummary { report: overload, cause: None, is_override: false, is_overload: true, would_reject: 175 }]
 }
 
 fn report(view: &HistoryView) -> Document {
@@ -68,24 +83,7 @@ Shadow mode: enforcing would have rejected 175 calls. That would have avoided
         assert!(page.contains(part), "{part} in {page}");
     }
 
-    let service = "pay".into();
-    let incident = Incident {
-        service,
-        ago_ms: 0,
-        noticed_by: None,
-        noticed_ms: None,
-        lasted_ms: None,
-        recovered: false,
-        hosts: 1,
-    };
-    let overload = IncidentReport { incident, first_cause: None, cost: Cost::default() };
-    view.incidents = vec![IncidentSummary {
-        report: overload,
-        cause: None,
-        is_override: false,
-        is_overload: true,
-        would_reject: 175,
-    }];
+    view.incidents = overload(Cost::default());
     for text in [render(&report(&view), Screen::PIPE), page::page(&report(&view))] {
         assert!(text.contains("cannot show") && !text.contains("160") && !text.contains("48s"), "{text}");
     }
@@ -143,5 +141,13 @@ fn names_and_numbers_are_whole_in_80_columns() {
         let text = render(&document, Screen { palette: Palette::Plain, width: Some(80) });
         assert!(text.contains(name) && text.contains("100.00%") && !text.contains('…'), "{text}");
         assert!(text.lines().all(|line| line.len() <= 80), "{text}");
+    }
+}
+
+#[test]
+fn overload_with_trips_gives_no_figure_unless_the_service_was_down() {
+    for (spared_ppm, without) in [(50_000_000, "unknown"), (90_000_000, "90.10%")] {
+        let view = HistoryView { incidents: overload(Cost { failed: 9, refused: 100, spared_ppm }), ..view(outage()) };
+        assert_eq!(report(&view).services[0].cells()[5], without);
     }
 }
