@@ -202,7 +202,7 @@ const TURNS_MAX: usize = 8;
 pub const HISTORY_REQUESTS_MAX: usize = 32;
 
 /// How long those wait for peers. Earlier releases of `breakerctl` give up after a second.
-const HISTORY_REQUEST_TIME: Duration = Duration::from_millis(600);
+const HISTORY_REQUEST_TIME: Duration = Duration::from_millis(500);
 
 #[cfg(test)]
 mod tests;

@@ -50,7 +50,7 @@ fn shell(agent: &Agent, command: &str) -> Ended {
 /// A line without its times and the width of its columns.
 fn plain(line: &str) -> String {
     let word = |word: &str| {
-        let bare = word.trim_end_matches([',', ';', ')']);
+        let bare = word.trim_end_matches([',', ';', ':', ')']);
         let digits = bare.trim_end_matches(|c: char| c.is_ascii_lowercase());
         let is_time = digits.len() < bare.len() && digits.parse::<f64>().is_ok();
         if is_time { word.replace(bare, "TIME") } else { word.to_owned() }

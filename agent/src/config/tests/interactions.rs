@@ -21,8 +21,8 @@ const NOTES: &[(&str, &[&str])] = &[
         "{recovery_timeout: 5s}",
         &[
             "recovery_timeout does not set",
-            "recovery_timeout turns off tolerating failures",
             "recovery_timeout turns off early",
+            "recovery_timeout turns off tolerating failures",
         ],
     ),
     ("{backoff: {max: 5m}, recovery_mode: adaptive}", &["backoff.max does not set the wait"]),
