@@ -1,7 +1,5 @@
 //! Fetches the history view, or assembles it from the answers of an agent of an earlier release.
 
-use futures_util::future::try_join_all;
-
 use crate::admin::Reach;
 use crate::client::Client;
 use crate::error::AskError;
@@ -49,8 +47,9 @@ impl Client {
             step.figures = period.total(page.stretches.iter().copied().filter(|stretch| stretch.ago == ago));
         }
         let names = if itemize { view.services_with_incidents() } else { Vec::new() };
-        let pages = try_join_all(names.iter().map(|name| self.history(Some(name), reach))).await?;
-        for (name, page) in names.iter().zip(pages) {
+        // The agent answers these in turn, so requests that were sent together would miss their deadline.
+        for name in &names {
+            let page = self.history(Some(name), reach).await?;
             view.itemized.push(ServiceTotals::of_earlier_release(name, period.total(page.stretches), &view.services));
         }
         Ok(HistoryView { step_ms: period.step_ms, stretches: page.stretches, ..view })
