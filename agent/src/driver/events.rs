@@ -1,9 +1,13 @@
 //! The event log of this host's services.
 //!
-//! It keeps the last [`EVENTS_MAX`] events. Probe events are left out: a service that stays down is probed several
-//! times a second, which would push out the start of its outage.
+//! It keeps [`EVENTS_MAX`] events: the last [`RECENT`] without a gap, and those earlier ones that `retention` prefers.
+//! Probe events are left out, because a service that stays down is probed several times a second.
 
-use std::collections::VecDeque;
+mod retention;
+
+use std::collections::BTreeMap;
+use std::mem::discriminant;
+use std::ops::Bound;
 use std::time::Duration;
 
 use breaker_client::wire::{Event, EventId, EventsPage, FRAME_MAX, Failure, OpeningStep, RecordedEvent, Response};
@@ -11,11 +15,15 @@ use breaker_client::wire::{Event, EventId, EventsPage, FRAME_MAX, Failure, Openi
 use super::convert::answers;
 use super::convert::encoding::{PAGE_RESERVE, encoded_len, millis};
 use crate::core::time::{Moment, MonoTime};
+use retention::{Retention, service_of};
 
-/// The last events, the oldest first, without a gap in their numbers.
 #[derive(Debug, Default)]
 pub(super) struct Events {
-    last: VecDeque<(Moment, Event)>,
+    /// By number.
+    kept: BTreeMap<u64, (Moment, Event)>,
+    retention: Retention,
+    /// No later event has been dropped, apart from ramp steps.
+    dropped_until: Option<Moment>,
     /// The total number of events so far.
     pub(super) total: u64,
     /// The incarnation in the events' ids.
@@ -37,13 +45,12 @@ impl Events {
 
     /// Returns the incarnation in the ids, the total number of events, and the retained events.
     pub(super) fn saved(&self, now: MonoTime) -> (u64, u64, Vec<RecordedEvent>) {
-        let first = self.total + 1 - self.last.len() as u64;
-        let recorded = |(number, (at, event)): (u64, &(Moment, Event))| RecordedEvent {
+        let recorded = |(&number, (at, event)): (&u64, &(Moment, Event))| RecordedEvent {
             id: EventId { life: self.life, number },
             ago_ms: millis(at.age(now)),
             event: event.clone(),
         };
-        (self.life, self.total, (first..).zip(&self.last).map(recorded).collect())
+        (self.life, self.total, self.kept.iter().map(recorded).collect())
     }
 
     /// Restores events that were saved `away` ago, and continues their numbering.
@@ -51,50 +58,93 @@ impl Events {
         if life == 0 || (events.len() as u64) > total {
             return;
         }
-        let recorded = |recorded: RecordedEvent| {
-            (Moment::before(MonoTime::START, away + Duration::from_millis(recorded.ago_ms)), recorded.event)
-        };
-        (self.life, self.total) = (life, total);
-        self.last = events.into_iter().map(recorded).collect();
+        *self = Self { life, total, ..Self::default() };
+        let mut previous = 0;
+        let surplus = events.len().saturating_sub(EVENTS_MAX);
+        for RecordedEvent { id: EventId { number, .. }, ago_ms, event } in events.into_iter().skip(surplus) {
+            if number <= previous || number > total {
+                continue;
+            }
+            let at = Moment::before(MonoTime::START, away + Duration::from_millis(ago_ms));
+            if number - previous > 1 {
+                self.dropped_until = Some(at);
+            }
+            if total - number >= RECENT {
+                self.retention.add(number, &event);
+            }
+            self.kept.insert(number, (at, event));
+            previous = number;
+        }
     }
 
     pub(super) fn keep(&mut self, now: MonoTime, event: &Event) {
         if let Event::Opening { step: OpeningStep::ProbeClaimed { .. } | OpeningStep::ProbeOver { .. }, .. } = event {
             return;
         }
-        if self.last.len() == EVENTS_MAX {
-            self.last.pop_front();
-        }
-        self.last.push_back((Moment::before(now, Duration::ZERO), event.clone()));
         self.total += 1;
+        self.kept.insert(self.total, (Moment::before(now, Duration::ZERO), event.clone()));
+        if let Some((number, (_, aged))) = self.kept.get_key_value(&self.total.saturating_sub(RECENT)) {
+            self.retention.add(*number, aged);
+        }
+        if self.kept.len() > EVENTS_MAX
+            && let Some(number) = self.kept.values().next().and_then(|(_, oldest)| self.retention.evict(oldest))
+            && let Some((at, dropped)) = self.kept.remove(&number)
+            && !matches!(dropped, Event::Share { .. })
+        {
+            self.dropped_until = self.dropped_until.max(Some(at));
+        }
     }
 
-    /// The age of the oldest event, if earlier ones have been dropped.
-    pub(super) fn complete_for(&self, now: MonoTime) -> Option<Duration> {
-        self.last.front().filter(|_| self.total > self.last.len() as u64).map(|(at, _)| at.age(now))
+    /// For how long the log has all transitions of a service, if earlier ones may have been dropped.
+    pub(super) fn complete_for(&self, now: MonoTime, name: &str) -> Option<Duration> {
+        let dropped_until = self.dropped_until?;
+        // A service's events are dropped in order.
+        Some(self.of_service(name).map(|(at, _)| *at).fold(dropped_until, Moment::min).age(now))
     }
 
     /// The events of one service, newest first.
     pub(super) fn of_service<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a (Moment, Event)> {
-        self.last.iter().rev().filter(move |(_, event)| service_of(event) == Some(name))
+        self.kept.values().rev().filter(move |(_, event)| service_of(event) == Some(name))
+    }
+
+    /// Up to `limit` events for a service's view, newest first. The kinds of events share the room, and of the ramp
+    /// steps only the last is included.
+    pub(super) fn highlights<'a>(&'a self, name: &'a str, limit: usize) -> Vec<&'a (Moment, Event)> {
+        let mut chosen: Vec<(usize, usize, &(Moment, Event))> = Vec::new();
+        for (position, recorded @ (_, event)) in self.of_service(name).enumerate() {
+            let room = match event {
+                Event::Opening { .. } => 0,
+                Event::Share { .. } => 1,
+                _ => limit,
+            };
+            let rank = chosen.iter().filter(|(.., (_, newer))| discriminant(newer) == discriminant(event)).count();
+            if rank < room {
+                chosen.push((rank, position, recorded));
+            }
+        }
+        chosen.sort_by_key(|(rank, ..)| *rank);
+        chosen.truncate(limit);
+        chosen.sort_by_key(|(_, position, _)| *position);
+        chosen.into_iter().map(|(.., recorded)| recorded).collect()
     }
 
     pub(super) fn page(&self, now: MonoTime, wanted: EventFilter<'_>) -> Result<Response, Failure> {
         let service = wanted.service.map(answers::name).transpose()?;
         let limit = answers::page_limit(wanted.limit)?;
-        let (life, known) = (self.life, self);
+        let life = self.life;
         // A cursor from another incarnation starts at the beginning.
-        let after = wanted.after.filter(|after| after.life == life).map_or(0, |after| after.number.min(known.total));
-        let oldest = known.total - known.last.len() as u64;
+        let after = wanted.after.filter(|after| after.life == life).map_or(0, |after| after.number.min(self.total));
         let is_wanted = |at: &Moment| wanted.within_ms.is_none_or(|within| millis(at.age(now)) < within);
-        // Evicted events count as missed only if the oldest retained one is within the requested time.
-        let missed =
-            if known.last.front().is_some_and(|(at, _)| is_wanted(at)) { oldest.saturating_sub(after) } else { 0 };
         let mut page =
-            EventsPage { events: Vec::new(), missed, upto: EventId { life, number: known.total }, more: false };
+            EventsPage { events: Vec::new(), missed: 0, upto: EventId { life, number: self.total }, more: false };
         let mut room = FRAME_MAX - PAGE_RESERVE;
-        let skipped = usize::try_from(after.saturating_sub(oldest)).unwrap_or(usize::MAX);
-        for (number, (at, event)) in (after.max(oldest) + 1..).zip(known.last.iter().skip(skipped)) {
+        let mut previous = after;
+        for (&number, (at, event)) in self.kept.range((Bound::Excluded(after), Bound::Unbounded)) {
+            // Dropped events count as missed only if the next retained one is within the requested time.
+            if is_wanted(at) {
+                page.missed += number - previous - 1;
+            }
+            previous = number;
             let is_of_it = service.as_ref().is_none_or(|service| service_of(event) == Some(service.as_str()));
             if !is_of_it || !is_wanted(at) {
                 continue;
@@ -114,18 +164,8 @@ impl Events {
     }
 }
 
-fn service_of(event: &Event) -> Option<&str> {
-    match event {
-        Event::Transition { service, .. }
-        | Event::Exceeded { service, .. }
-        | Event::Opening { service, .. }
-        | Event::Share { service, .. }
-        | Event::Warning { service, .. }
-        | Event::TooSlow { service, .. }
-        | Event::Deploy { service, .. } => Some(service),
-        Event::Missed { .. } => None,
-    }
-}
-
 /// Most events kept: about 1 MB with usual names, and an outage of 400 services with ten events each.
 const EVENTS_MAX: usize = 4_096;
+
+/// The latest events are never dropped, so that a reader who follows the log misses none.
+const RECENT: u64 = 1_024;

@@ -1,6 +1,6 @@
 //! The event log: events are kept, numbered, and read from a cursor.
 
-use breaker_client::wire::{EventId, EventsPage};
+use breaker_client::wire::{EventId, EventsPage, ShareChange};
 
 use super::*;
 
@@ -84,4 +84,71 @@ fn a_single_question_is_answered_and_cannot_hold_what_ends_with_a_connection() {
     for request in [acquire(S, WireHold::Connection), Request::Watch, Request::TellUsed { services: Vec::new() }] {
         assert_eq!(refused(&ask(Some(0), request)), FailureCode::InvalidArgument);
     }
+}
+
+fn ramp_step() -> Event {
+    Event::Share { service: S.into(), share_ppm: 500_000, why: ShareChange::Delay }
+}
+
+fn warning(service: String) -> Event {
+    Event::Warning { first_cause: service.clone(), service, failing: true, over: false }
+}
+
+/// The numbers of all retained events, read page by page, and how many were missed.
+fn read_all(stand: &mut Stand) -> (Vec<u64>, u64) {
+    let mut root = stand.connect(Some(0));
+    let (mut numbers, mut missed, mut after) = (Vec::new(), 0, None);
+    loop {
+        let page = events(stand, &mut root, after, 100);
+        numbers.extend(page.events.iter().map(|recorded| recorded.id.number));
+        missed += page.missed;
+        after = Some(page.upto);
+        if !page.more {
+            return (numbers, missed);
+        }
+    }
+}
+
+#[test]
+fn floods_displace_only_their_own_events_also_after_a_restart() {
+    let floods: [fn(u32) -> Event; 2] = [|_| ramp_step(), |instance| warning(format!("flapping/{instance}"))];
+    for flood in floods {
+        let flood: Vec<Event> = (0..5_000).map(flood).collect();
+        let mut stand = Stand::new();
+        stand.driver.announce(stand.now, &vec![warning(S.into()); 100]);
+        stand.driver.announce(stand.now, &flood);
+        let mut restarted = Stand::new();
+        restarted.driver = restarted.driver.restored(stand.saved(), SECOND);
+        assert_eq!(read_all(&mut restarted), read_all(&mut stand));
+        restarted.driver.announce(restarted.now, &flood);
+        assert_eq!(read_all(&mut restarted), ((1..=100).chain(6_105..=10_100).collect(), 6_004));
+    }
+}
+
+#[test]
+fn oldest_event_is_dropped_if_no_service_has_many() {
+    let mut stand = Stand::new();
+    let events: Vec<Event> = (0..4_097).map(|number| warning(format!("s{number}"))).collect();
+    stand.driver.announce(stand.now, &events);
+    assert_eq!(read_all(&mut stand), ((2..=4_097).collect(), 1));
+}
+
+#[test]
+fn view_keeps_rare_events_beside_transitions_and_ramp_steps() {
+    let mut stand = Stand::new();
+    let mut root = stand.connect(Some(0));
+    stand.driver.announce(stand.now, &[warning(S.into())]);
+    for _ in 0..20 {
+        stand.ask(&mut root, operate(S, WireAction::ForceOpen));
+        stand.ask(&mut root, operate(S, WireAction::ForceClose));
+    }
+    stand.driver.announce(stand.now, &vec![ramp_step(); 50]);
+    let shown: Vec<_> = stand.driver.events.highlights(S, 4).into_iter().map(|(_, event)| event).collect();
+    assert!(
+        matches!(
+            shown[..],
+            [Event::Share { .. }, Event::Transition { .. }, Event::Transition { .. }, Event::Warning { .. }]
+        ),
+        "{shown:?}"
+    );
 }

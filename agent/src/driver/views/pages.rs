@@ -107,13 +107,12 @@ impl Driver {
     fn detail(&self, now: MonoTime, view: &Service) -> ServiceDetail {
         let latency = self.engine.services().latency_of(now, &view.name);
         let callers = self.warnings.callers(view.name.top()).take(CALLERS_MAX);
-        let events =
-            self.events.of_service(view.name.as_str()).filter(|(_, event)| !matches!(event, Event::Opening { .. }));
+        let events = self.events.highlights(view.name.as_str(), EVENTS_MAX);
         ServiceDetail {
             latency: latency.buckets().map(|(took, calls)| (micros(took), calls)).collect(),
             states: self.states(now, view),
             callers: callers.map(|(caller, last)| (caller.to_owned(), millis(now.since(last)))).collect(),
-            events: events.take(EVENTS_MAX).map(|(at, event)| (millis(at.age(now)), event.clone())).collect(),
+            events: events.into_iter().map(|(at, event)| (millis(at.age(now)), event.clone())).collect(),
         }
     }
 
@@ -130,7 +129,10 @@ impl Driver {
             earliest = from;
         }
         if states.len() < STATES_MAX {
-            let known_ms = self.events.complete_for(now).map_or(period_ms, |known| millis(known).min(period_ms));
+            let known_ms = self
+                .events
+                .complete_for(now, view.name.as_str())
+                .map_or(period_ms, |known| millis(known).min(period_ms));
             states.push(StateChange { ago_ms: known_ms, state: earliest });
         }
         states.reverse();
