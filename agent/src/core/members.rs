@@ -1,5 +1,7 @@
 //! The peers of this host, and what their agents publish about themselves.
 
+pub mod missing;
+
 // Addresses are plain values here. `::core::net` has no sockets.
 use ::core::net::SocketAddr;
 use std::sync::Arc;

@@ -12,7 +12,6 @@ use tokio::sync::oneshot;
 use super::Driver;
 use super::convert::encoding::{millis, millis_up};
 use super::convert::member_list::full_name;
-use crate::core::digest::Liveness;
 use crate::core::members::{MemberView, PeerAgent};
 use crate::core::time::{Moment, MonoTime};
 use crate::history::host_report::{ReportFormat, ReportMessage, ReportPage, ReportPeer, Scope, Timestamp};
@@ -87,7 +86,7 @@ impl Driver {
             presence: if member.is_live() { Presence::Live } else { Presence::Silent },
             address: member.is_live().then(|| ReportPeer { address: member.address, format: format(&member.agent) }),
         };
-        let peers = self.engine.members.peers().iter().filter(|member| member.liveness != Liveness::Left);
+        let peers = self.engine.members.expected(now);
         Roster { hosts: std::iter::once(myself).chain(peers.map(peer)).collect(), unix_ms: self.clock(now).unix_ms }
     }
 

@@ -8,6 +8,7 @@ use breaker_client::wire::{GossipHealth, Member, Presence};
 use super::encoding::millis;
 use crate::core::digest::Liveness;
 use crate::core::members::MemberView;
+use crate::core::members::missing::MissingHosts;
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
 
@@ -17,12 +18,13 @@ pub(crate) struct MemberList {
     incarnation: u64,
     /// In order of id.
     members: Vec<MemberView>,
+    missing: MissingHosts,
     updated_at: MonoTime,
 }
 
 impl MemberList {
     pub(crate) fn new(health: GossipHealth, incarnation: u64) -> Self {
-        Self { health, incarnation, members: Vec::new(), updated_at: MonoTime::START }
+        Self { health, incarnation, members: Vec::new(), missing: MissingHosts::default(), updated_at: MonoTime::START }
     }
 
     /// Records gossip's health and this agent's current incarnation.
@@ -33,6 +35,7 @@ impl MemberList {
     /// Replaces the list of peers.
     pub(crate) fn update(&mut self, now: MonoTime, mut members: Vec<MemberView>) {
         members.sort_by(|a, b| a.node.cmp(&b.node));
+        self.missing.update(now, &self.members, &members);
         (self.members, self.updated_at) = (members, now);
     }
 
@@ -67,6 +70,12 @@ impl MemberList {
     /// All peers as gossip knows them, in order of id.
     pub(crate) fn peers(&self) -> &[MemberView] {
         &self.members
+    }
+
+    /// The peers that a complete view covers: all that have not left, even if gossip has forgotten them.
+    pub(crate) fn expected(&self, now: MonoTime) -> impl Iterator<Item = &MemberView> {
+        let listed = self.members.iter().filter(|member| member.liveness != Liveness::Left);
+        listed.chain(self.missing.forgotten(now, &self.members))
     }
 
     pub(crate) fn peer(&self, node: &HostId) -> Option<&MemberView> {
