@@ -5,11 +5,14 @@
 //! At three there is a warning. Calls of one half second count as one piece of evidence, because they are slow
 //! together: a request that waits for a lock makes its ten calls wait.
 //!
-//! `blame` finds the first cause from the surrounding call graph.
+//! `blame` tells a slow service from a slow caller, and `chain` finds the first cause of any trouble.
 
 mod baseline;
 mod blame;
+mod chain;
+mod course;
 mod link;
+mod losses;
 mod observe;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,11 +20,14 @@ use std::time::Duration;
 
 use super::cluster::peers::Peers;
 use super::latency::Exceeded;
-use super::name::HostId;
+use super::name::{HostId, top_of};
 use super::time::MonoTime;
+use chain::Chains;
+use course::Course;
 use link::{CallLink, Score};
 
-/// Maps each caller to the slow service that it waits for. Hosts send this to their peers.
+/// Maps each caller to the dependency that it waits for, or to itself if none explains its trouble. Hosts send this to
+/// their peers.
 pub type Waits = BTreeMap<Box<str>, Box<str>>;
 
 /// The call graph, with baselines and active warnings.
@@ -37,6 +43,9 @@ pub struct Warnings {
     tidied_at: MonoTime,
     /// The waits that each peer has reported.
     of_peers: BTreeMap<HostId, Waits>,
+    chains: Chains,
+    /// When the chains were last updated.
+    traced_at: MonoTime,
 }
 
 /// Completed calls with the same outcome.
@@ -66,6 +75,7 @@ struct WatchedService {
     /// The link from each caller. Boxed, because a map node has room for eleven, and most services have one or two.
     callers: BTreeMap<Box<str>, Box<CallLink>>,
     score: Score,
+    course: Course,
     last_called: MonoTime,
     warning: Option<Warning>,
 }
@@ -86,11 +96,7 @@ impl Warnings {
     /// Records calls that ended at `now`. Returns the warning that begins or ends, if any.
     pub fn ended(&mut self, now: MonoTime, calls: &Observation<'_>) -> Option<WarningChange> {
         let name = calls.service;
-        let is_known = self.services.get(name).is_some_and(|of| of.callers.contains_key(calls.caller));
-        if !is_known && !self.add_link(now, calls) {
-            return None;
-        }
-        let service = self.services.get_mut(name)?;
+        let service = self.linked(now, calls.caller, name)?;
         if now.since(service.last_called) > SILENCE {
             service.score = Score::default();
         }
@@ -152,8 +158,7 @@ impl Warnings {
     /// The warning of a service, if there is one, with the first cause as far as it is known now.
     pub fn warning(&self, now: MonoTime, service: &str) -> Option<Warning> {
         let warning = self.services.get(service)?.warning.clone()?;
-        let found = self.first_cause(service, now);
-        Some(if found == service { warning } else { Warning { first_cause: found.into(), ..warning } })
+        Some(Warning { first_cause: self.first_cause(service, now).into(), ..warning })
     }
 
     /// The services that have a warning.
@@ -161,24 +166,10 @@ impl Warnings {
         self.warned.iter().map(|name| &**name)
     }
 
-    /// The slow service that this one waits for in the end, if there is one.
+    /// The dependency at the root of a service's trouble, if there is one. An instance has the cause of its service.
     pub fn cause<'a>(&'a self, now: MonoTime, service: &'a str) -> Option<&'a str> {
+        let service = top_of(service);
         Some(self.first_cause(service, now)).filter(|cause| *cause != service)
-    }
-
-    /// Returns the local callers that wait for a slow service, as many as fit in one message to peers.
-    pub fn waits(&self, now: MonoTime) -> Waits {
-        let warned = self.warned.iter().filter_map(|name| self.services.get(name));
-        let callers = warned.flat_map(|service| service.callers.keys()).filter(|caller| !caller.is_empty());
-        let mut room = WAITS_MAX;
-        let fits = |(caller, service): &(Box<str>, Box<str>)| {
-            let bytes = caller.len() + service.len();
-            let has_room = bytes <= room;
-            room = room.saturating_sub(bytes);
-            has_room
-        };
-        let waits = callers.filter_map(|caller| Some((caller.clone(), self.waits_here(caller, &[], now)?.into())));
-        waits.take_while(fits).collect()
     }
 
     /// Replaces a peer's reported waits.
@@ -217,21 +208,24 @@ impl Warnings {
         Some(WarningChange { service: name.into(), over: true, warning: service.warning.take()? })
     }
 
-    /// Adds a new pair of caller and service. Returns whether there was room.
-    fn add_link(&mut self, now: MonoTime, calls: &Observation<'_>) -> bool {
+    /// Returns a service after linking it with its caller; `None` if there is no room for a new link.
+    fn linked(&mut self, now: MonoTime, caller: &str, name: &str) -> Option<&mut WatchedService> {
+        if self.services.get(name).is_some_and(|service| service.callers.contains_key(caller)) {
+            return self.services.get_mut(name);
+        }
         // The cleanup scans all links, so a flood of new names must not trigger it each time.
         if self.links >= LINKS_MAX && now.since(self.tidied_at) > SILENCE {
             self.tidied_at = now;
             self.forget_idle(now);
         }
-        let has_room = self.links < LINKS_MAX;
-        if has_room {
-            self.links += 1;
-            let service = self.services.entry(calls.service.into()).or_default();
-            service.callers.insert(calls.caller.into(), Box::default());
-            self.called.entry(calls.caller.into()).or_default().insert(calls.service.into());
+        if self.links >= LINKS_MAX {
+            return None;
         }
-        has_room
+        self.links += 1;
+        self.called.entry(caller.into()).or_default().insert(name.into());
+        let service = self.services.entry(name.into()).or_default();
+        service.callers.insert(caller.into(), Box::default());
+        Some(service)
     }
 
     /// Forgets links that have had no call for an hour.
@@ -253,9 +247,6 @@ const WARN_AT: i32 = 3_000;
 
 /// The score rises no further, so that a warning ends a few seconds after its cause.
 const SCORE_MAX: i32 = WARN_AT * 3 / 2;
-
-/// Most bytes of names in one message to peers.
-const WAITS_MAX: usize = 1_200;
 
 /// Most pairs of a caller and a service: as many as an agent tracks services.
 const LINKS_MAX: usize = 10_000;

@@ -74,6 +74,8 @@ impl Driver {
             }
             if *rejected > 0 {
                 self.record_refused(now, service, *rejected);
+                let asker = Asker { connection: Some(connection), uid: self.uid(connection), service: None };
+                self.watch_rejections(now, asker, service, *rejected);
             }
             if let Some(view) = self.engine.services().view(service) {
                 let change = self.in_flight.report(connection, &view.name, *granted, *in_flight);

@@ -135,6 +135,7 @@ impl Breakers for Driver {
         let is_admitted = registry.used(&mut context, service, 0, refused).is_ok();
         if is_admitted && refused > 0 {
             self.record_refused(now, service, refused);
+            self.warnings.observe_rejections(now, "", service, refused);
             self.engine.counters.calls_rejected.add(refused.into());
         }
         is_admitted

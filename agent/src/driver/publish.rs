@@ -13,6 +13,7 @@ use crate::core::cluster::overrides::{ClusterOverride, Subject};
 use crate::core::members::AgentInfo;
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
+use crate::core::warnings::Waits;
 use crate::mail::Published;
 
 impl Driver {
@@ -41,7 +42,9 @@ impl Driver {
         self.health_checks.update_notice(&self.engine, now);
         self.update_exceptions_notice(now);
         let (pings, checks) = (self.health_checks.checks.published(), self.health_checks.checks.marks());
-        let (proxies, waits) = (self.proxy_states(now), self.warnings.waits(now));
+        let proxies = self.proxy_states(now);
+        // The failures of an unhealthy host say nothing about the services.
+        let waits = if host.outlier { Waits::new() } else { self.warnings.waits(now) };
         let (settings, drill) = (self.settings(), self.drills.status());
         let published = Published {
             digests,

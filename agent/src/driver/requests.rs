@@ -132,6 +132,7 @@ impl Driver {
             Ok(Answer::Rejected(rejected)) => {
                 self.engine.counters.calls_rejected.one();
                 self.record_refused(now, service, 1);
+                self.watch_rejections(now, asker, service, 1);
                 Response::Rejected(self.rejection(now, &rejected))
             }
             Ok(Answer::Untracked) => {

@@ -7,6 +7,7 @@ mod advice;
 mod baseline;
 mod batches;
 mod calls;
+mod chains;
 mod checks;
 mod cluster;
 mod deadlines;

@@ -1,33 +1,38 @@
 //! Connects `core/warnings` to reported calls, and announces its changes.
 
+use std::collections::BTreeMap;
+
 use breaker_client::wire::{Event, Failure, LimitExceeded, Quantile as WireQuantile, Response};
 
 use super::convert::answers;
 use super::convert::encoding::micros;
-use super::{Asker, Driver};
+use super::{Asker, Connection, Driver};
 use crate::core::latency::Exceeded;
 use crate::core::name::top_of;
 use crate::core::outcome::Call;
 use crate::core::policy::{LatencyLimit, Quantile};
 use crate::core::time::MonoTime;
 use crate::core::warnings::{Warning, WarningChange};
+use crate::mail::ConnectionId;
 
 impl Driver {
     /// Feeds identical calls into the baseline, and announces any change of warnings.
     pub(super) fn watch_latency(&mut self, now: MonoTime, asker: Asker<'_>, service: &str, call: &Call, calls: u32) {
-        let Self { connections, warnings, .. } = self;
-        let connection = asker.connection.and_then(|connection| connections.get(&connection));
-        let introduced = connection.and_then(|connection| connection.service.as_deref());
-        let caller = asker.service.or(introduced).unwrap_or_default();
-        let changes = warnings.observe(self.engine.services(), now, caller, service, call, calls);
+        let caller = calling_service(&self.connections, asker);
+        let changes = self.warnings.observe(self.engine.services(), now, caller, service, call, calls);
         if !changes.is_empty() {
             self.announce_warnings(now, &changes);
         }
     }
 
+    /// Records that the asker's service loses calls to a dependency.
+    pub(super) fn watch_rejections(&mut self, now: MonoTime, asker: Asker<'_>, service: &str, calls: u32) {
+        self.warnings.observe_rejections(now, calling_service(&self.connections, asker), service, calls);
+    }
+
     /// Ends the warnings of services that are no longer called or are back within their latency limits.
     pub(super) fn end_warnings(&mut self, now: MonoTime) {
-        let changes = self.warnings.review(self.engine.services(), now);
+        let changes = self.warnings.review(self.engine.services(), self.engine.registry.peers(), now);
         if !changes.is_empty() {
             self.announce_warnings(now, &changes);
         }
@@ -66,6 +71,12 @@ impl Driver {
         }
         Ok(Response::Done)
     }
+}
+
+/// The name that a client has given itself; empty if it has none.
+fn calling_service<'a>(connections: &'a BTreeMap<ConnectionId, Connection>, asker: Asker<'a>) -> &'a str {
+    let introduced = || connections.get(&asker.connection?)?.service.as_deref();
+    asker.service.or_else(introduced).unwrap_or_default()
 }
 
 pub(super) fn limit_exceeded(exceeded: Exceeded) -> LimitExceeded {

@@ -39,6 +39,8 @@ pub struct Measures {
     pub latency: Option<Quantiles>,
     /// Whether it is slower or fails more than its baseline.
     pub warning: Option<WarningStatus>,
+    /// The dependency at the root of its trouble.
+    pub first_cause: Option<String>,
     /// Calls in flight.
     pub in_flight: u64,
     pub totals: Totals,

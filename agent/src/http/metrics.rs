@@ -173,7 +173,8 @@ impl Scrape {
         }
         let help = "Share of calls allowed during recovery or overload, from 0 to 1.";
         self.encode_gauges(to, "ramp_share", help, |service| service.share_ppm.map(ratio))?;
-        let help = "1 while many calls fail but are allowed; absent otherwise.";
+        let help =
+            "1 while the breaker is tolerating failures: many calls fail, but all are allowed; absent otherwise.";
         self.encode_gauges(to, "degraded", help, |service| service.is_degraded.then_some(1.0))?;
         let help = "1 while the breaker is open or half-open and has had no calls recently; absent otherwise.";
         self.encode_gauges(to, "unused", help, |service| service.is_unused.then_some(1.0))?;
@@ -185,6 +186,7 @@ impl Scrape {
         self.encode_gauges(to, "slow_call_rate", help, |service| service.slow_ppm.map(ratio))?;
         self.encode_latency(to)?;
         self.encode_limits(to)?;
+        self.encode_causes(to)?;
         self.encode_gauges(to, "calls_in_flight", "Calls in flight.", |service| Some(service.in_flight as f64))?;
         let help = "1 if the service's policy disables alerts; absent otherwise.";
         self.encode_gauges(to, "alerts_muted", help, |service| (!service.monitoring.alerts_enabled).then_some(1.0))?;
@@ -229,6 +231,15 @@ impl Scrape {
         let mut limited = to.encode_descriptor("limited", help, None, MetricType::Gauge)?;
         for (name, reason) in self.named().filter_map(|(name, service)| Some((name, service.limit?))) {
             limited.encode_family(&[("service", name), ("reason", reason)])?.encode_gauge(&1.0)?;
+        }
+        Ok(())
+    }
+
+    fn encode_causes(&self, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let help = "1 while a failing or slow dependency explains any trouble of the service; absent otherwise.";
+        let mut causes = to.encode_descriptor("caused_by", help, None, MetricType::Gauge)?;
+        for (name, root) in self.named().filter_map(|(name, service)| Some((name, service.first_cause.as_deref()?))) {
+            causes.encode_family(&[("service", name), ("first_cause", root)])?.encode_gauge(&1.0)?;
         }
         Ok(())
     }

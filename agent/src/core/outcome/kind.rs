@@ -145,6 +145,11 @@ impl Cause {
         matches!(self.0, Meaning::Timeout | Meaning::TimeoutOf(_) | Meaning::ConnectTimeout)
     }
 
+    /// Whether no connection to the service could be made.
+    pub fn is_unreachable(self) -> bool {
+        matches!(self.0, Meaning::Connection | Meaning::Refused)
+    }
+
     /// Whether it is a status, a connection error or a timeout, and not a name of the application's own.
     pub fn is_known(self) -> bool {
         !matches!(self.0, Meaning::Other(_))

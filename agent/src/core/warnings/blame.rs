@@ -22,27 +22,15 @@ impl Warnings {
         slow > 0 && slow >= well
     }
 
-    /// Follows the chain of slow dependencies from `service`, and returns the last.
-    pub(super) fn first_cause<'a>(&'a self, service: &'a str, now: MonoTime) -> &'a str {
-        let (mut last, mut passed) = (service, vec![service]);
-        while let Some(next) = self.waits_for(last, &passed, now) {
-            last = next;
-            passed.push(next);
-        }
-        last
+    /// Whether a service is unusual for all its callers together, and on this link.
+    pub(super) fn is_suspect(&self, service: &str, link: &CallLink, now: MonoTime) -> bool {
+        link.unusual(now).is_some_and(|unusual| unusual >= SLOW) && self.score(service) >= SUSPECT_AT
     }
 
-    /// The slow service that another one waits for, as far as this host or a peer sees.
-    fn waits_for<'a>(&'a self, service: &'a str, passed: &[&str], now: MonoTime) -> Option<&'a str> {
-        let of_peers = || self.of_peers.values().find_map(|waits| waits.get(service)).map(|next| &**next);
-        self.waits_here(service, passed, now).or_else(|| of_peers().filter(|next| !passed.contains(next)))
-    }
-
+    /// The slowest dependency of a service on this host, apart from those in `passed`.
     pub(super) fn waits_here<'a>(&'a self, service: &'a str, passed: &[&str], now: MonoTime) -> Option<&'a str> {
         let slow = self.calls_of(service).filter(|(callee, link)| {
-            let is_suspect = self.score(callee) >= SUSPECT_AT;
-            let is_slow = link.unusual(now).is_some_and(|unusual| unusual >= SLOW);
-            is_suspect && is_slow && !passed.contains(callee) && self.is_to_blame(callee, now)
+            self.is_suspect(callee, link, now) && !passed.contains(callee) && self.is_to_blame(callee, now)
         });
         slow.map(|(callee, _)| callee)
             .max_by_key(|callee| self.score(callee))
@@ -50,14 +38,14 @@ impl Warnings {
     }
 
     /// Whether a caller finds at least two, and at least half, of its other services slower than usual.
-    fn is_slow_itself(&self, caller: &str, but: &str, now: MonoTime) -> bool {
+    pub(super) fn is_slow_itself(&self, caller: &str, but: &str, now: MonoTime) -> bool {
         let others = self.calls_of(caller).filter(|(callee, _)| *callee != but);
         let others: Vec<_> = others.filter_map(|(_, link)| link.unusual(now)).collect();
         let slow = others.iter().filter(|unusual| **unusual >= SLOWER).count();
         slow >= 2 && slow * 2 >= others.len()
     }
 
-    fn calls_of<'a>(&'a self, caller: &'a str) -> impl Iterator<Item = (&'a str, &'a CallLink)> {
+    pub(super) fn calls_of<'a>(&'a self, caller: &'a str) -> impl Iterator<Item = (&'a str, &'a CallLink)> {
         let called = self.called.get(caller).into_iter().flatten();
         called.filter_map(move |callee| Some((&**callee, &**self.services.get(callee)?.callers.get(caller)?)))
     }

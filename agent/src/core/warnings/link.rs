@@ -1,8 +1,7 @@
 //! One edge of the call graph: the baseline and the latest calls between a caller and a service.
 
-use std::time::Duration;
-
 use super::baseline::{LEAST, LinkBaseline, per_mille};
+use super::losses::{HALF_SECOND, Losses};
 use super::{Observation, SCORE_MAX};
 use crate::core::time::MonoTime;
 
@@ -12,6 +11,8 @@ pub(super) struct CallLink {
     pub(super) baseline: LinkBaseline,
     current: HalfSecond,
     latest: LatestCalls,
+    pub(super) losses: Losses,
+    /// The last call, even if it was rejected.
     pub(super) last_call: MonoTime,
 }
 
@@ -82,6 +83,10 @@ impl CallLink {
         }
     }
 
+    pub(super) fn was_last_unusual(&self) -> bool {
+        self.latest.unusual & 1 == 1
+    }
+
     /// How many of the last sixteen calls were unusual; `None` without recent calls.
     pub(super) fn unusual(&self, now: MonoTime) -> Option<u32> {
         let is_recent = self.latest.known > 0 && now.since(self.latest.at) <= super::SILENCE;
@@ -116,9 +121,6 @@ impl LatestCalls {
 
 /// The number of calls remembered individually.
 const LATEST: u32 = u16::BITS;
-
-/// Calls that end within this time are one piece of evidence.
-const HALF_SECOND: Duration = Duration::from_millis(500);
 
 /// Unusual calls per thousand that are tolerated: by definition there are a hundred, and they come in clusters.
 const TOLERATED: i32 = 350;

@@ -58,6 +58,7 @@ impl Queries<'_> {
             slow_ppm: window.slow_rate_ppm,
             latency: latency.as_ref().and_then(|latency| latency.quantiles),
             warning: latency.and_then(|latency| latency.warning),
+            first_cause: self.warnings.cause(now, view.name.as_str()).map(str::to_owned),
             in_flight: view.in_flight.saturating_add(self.in_flight.of(&view.name)),
             totals: view.totals,
             outage_stats: self.ledger.outage_stats_of(&view.name).unwrap_or_default(),

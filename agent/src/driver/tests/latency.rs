@@ -85,9 +85,10 @@ fn a_peer_knows_whom_a_service_waits_for() {
         latency.warning.expect("it is slow").first_cause
     };
     assert_eq!(cause(&mut stand, &mut shop), "cart");
-    let waits = [("cart".into(), "stock".into()), ("stock".into(), "cart".into())].into();
+    let waits = [("cart".into(), "stock".into())].into();
     stand.receive(crate::mail::GossipNews::Waits { host: HostId::new("peer"), waits });
-    assert_eq!(cause(&mut stand, &mut shop), "stock", "a circle ends");
+    stand.pass(SECOND);
+    assert_eq!(cause(&mut stand, &mut shop), "stock");
 }
 
 #[test]

@@ -1,0 +1,190 @@
+//! Chains of services, each on its own host and behind real breakers: which root the hosts name.
+
+use super::*;
+use crate::mail::GossipNews;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Fault {
+    Unreachable,
+    Errors,
+    /// Every fourth call fails.
+    SomeErrors,
+    Hangs,
+    Slow,
+}
+
+/// Services that call each other. Requests enter at `w`, four a second.
+struct System {
+    /// Each word is a caller and its dependency, followed by `?` if the caller can do without it.
+    calls: Vec<&'static str>,
+    hosts: BTreeMap<&'static str, (Stand, Client)>,
+    faults: BTreeMap<&'static str, Fault>,
+    requests: u32,
+}
+
+impl System {
+    fn new(calls: &'static str) -> Self {
+        let host = |name: &'static str| {
+            let mut stand = Stand::new();
+            let mut client = stand.connect(Some(USER));
+            stand.ask(&mut client, Request::Introduce { service: name.into() });
+            (name, (stand, client))
+        };
+        let hosts = calls.split(' ').map(|call| host(&call[..1])).collect();
+        let mut system = Self { calls: calls.split(' ').collect(), hosts, faults: BTreeMap::new(), requests: 0 };
+        system.run(30);
+        system
+    }
+
+    fn fail(&mut self, service: &'static str, fault: Fault, seconds: u32) {
+        self.faults.insert(service, fault);
+        self.run(seconds);
+    }
+
+    fn run(&mut self, seconds: u32) {
+        for _ in 0..seconds {
+            for _ in 0..4 {
+                self.requests += 1;
+                self.hosts.values_mut().for_each(|(stand, _)| stand.pass(SECOND / 4));
+                self.serve("w", "");
+            }
+            let published = self.hosts.iter().map(|(name, (stand, _))| (*name, stand.published.borrow().waits.clone()));
+            for (from, waits) in published.collect::<Vec<_>>() {
+                for (_, (stand, _)) in self.hosts.iter_mut().filter(|(name, _)| **name != from) {
+                    stand.receive(GossipNews::Waits { host: HostId::new(from), waits: waits.clone() });
+                }
+            }
+        }
+    }
+
+    /// Returns the milliseconds that a request takes, or its failure; `None` if it hangs. `path` has its callers.
+    fn serve(&mut self, service: &'static str, path: &str) -> Option<Result<u64, &'static str>> {
+        let fault = self.faults.get(service).copied();
+        let mut result = match fault {
+            Some(Fault::Unreachable) => return Some(Err("connect")),
+            Some(Fault::Hangs) => return None,
+            Some(Fault::Errors) => Err("http_500"),
+            Some(Fault::SomeErrors) if self.requests.is_multiple_of(4) => Err("http_500"),
+            Some(Fault::Slow) => Ok(200),
+            Some(Fault::SomeErrors) | None => Ok(5),
+        };
+        let path = format!("{path}{service}");
+        for call in self.calls.clone().into_iter().filter(|call| call.starts_with(service)) {
+            // A request goes round a cycle once.
+            if path.matches(&call[..2]).count() < 2 {
+                let answer = self.call(call, &path)?;
+                if !call.ends_with('?') {
+                    result = result.and_then(|ms| Ok(ms.max(answer.or(Err("http_502"))?)));
+                }
+            }
+        }
+        Some(result)
+    }
+
+    fn call(&mut self, call: &'static str, path: &str) -> Option<Result<u64, &'static str>> {
+        let (stand, client) = self.hosts.get_mut(&call[..1]).unwrap();
+        let Response::Granted(granted) = stand.acquire(client, &call[1..2]) else { return Some(Err("rejected")) };
+        let answer = self.serve(&call[1..2], path)?;
+        let report =
+            answer.map_or_else(CallReport::failure, |ms| CallReport::success().took(Duration::from_millis(ms)));
+        let (stand, client) = self.hosts.get_mut(&call[..1]).unwrap();
+        stand.report(client, granted.id.unwrap(), report);
+        Some(answer)
+    }
+
+    /// The cause that each host names, if they agree.
+    #[track_caller]
+    fn cause(&self, service: &'static str) -> Option<&str> {
+        let causes: Vec<_> =
+            self.hosts.values().map(|(stand, _)| stand.driver.warnings.cause(stand.now, service)).collect();
+        let System { calls, faults, requests, .. } = self;
+        assert!(
+            causes.iter().all(|cause| *cause == causes[0]),
+            "{service}: {causes:?}, {calls:?} {faults:?} {requests}"
+        );
+        causes[0]
+    }
+}
+
+const FAULTS: [Fault; 4] = [Fault::Unreachable, Fault::Slow, Fault::SomeErrors, Fault::Hangs];
+
+fn assert_root_is_c(calls: &'static str, fault: Fault, seconds: u32) {
+    let mut system = System::new(calls);
+    system.fail("c", fault, 15);
+    for second in 0..seconds {
+        system.run(1);
+        let causes = ["a", "b", "c"].map(|service| system.cause(service));
+        assert_eq!(causes, [Some("c"), Some("c"), None], "{fault:?}, second {second}");
+    }
+}
+
+#[test]
+fn root_is_named_for_as_long_as_it_fails() {
+    for fault in [Fault::Unreachable, Fault::Hangs] {
+        assert_root_is_c("wa ab bd dc", fault, 720);
+    }
+}
+
+#[test]
+fn root_of_a_chain_is_named() {
+    FAULTS.into_iter().for_each(|fault| assert_root_is_c("wa ab bd de ec", fault, 45));
+}
+
+#[test]
+fn root_of_a_diamond_is_named() {
+    FAULTS.into_iter().for_each(|fault| assert_root_is_c("wa ab ad ae bc dc ec", fault, 45));
+}
+
+#[test]
+fn root_behind_a_cycle_is_named() {
+    FAULTS.into_iter().for_each(|fault| assert_root_is_c("wa ab ba bc", fault, 45));
+}
+
+#[test]
+fn optional_dependency_is_not_blamed() {
+    let mut system = System::new("wa ab bc bo?");
+    system.fail("o", Fault::Unreachable, 60);
+    system.fail("b", Fault::Errors, 15);
+    assert_eq!([system.cause("a"), system.cause("b")], [Some("b"), None]);
+}
+
+#[test]
+fn optional_dependency_does_not_hide_the_root() {
+    for order in [["o", "c"], ["c", "o"]] {
+        let mut system = System::new("wa ab bc bo?");
+        order.into_iter().for_each(|service| system.fail(service, Fault::Unreachable, 60));
+        assert_eq!([system.cause("a"), system.cause("b")], [Some("c"); 2], "{order:?}");
+    }
+}
+
+#[test]
+fn dependency_that_fails_later_is_not_blamed() {
+    let mut system = System::new("wb bc?");
+    system.fail("b", Fault::SomeErrors, 60);
+    system.fail("c", Fault::Unreachable, 15);
+    assert_eq!(system.cause("b"), None);
+}
+
+#[test]
+fn unreachable_service_is_its_own_root() {
+    let mut system = System::new("wb bc");
+    system.fail("c", Fault::Slow, 15);
+    system.fail("b", Fault::Unreachable, 15);
+    assert_eq!(system.cause("b"), None);
+}
+
+#[test]
+fn recovered_dependency_is_no_longer_blamed() {
+    let mut system = System::new("wb bc");
+    system.fail("c", Fault::SomeErrors, 30);
+    system.faults.clear();
+    system.fail("b", Fault::SomeErrors, 30);
+    assert_eq!(system.cause("b"), None);
+}
+
+#[test]
+fn cycle_without_a_way_out_has_no_root() {
+    let mut system = System::new("wa ab ba");
+    system.fail("b", Fault::Slow, 15);
+    assert_eq!([system.cause("a"), system.cause("b")], [None; 2]);
+}
