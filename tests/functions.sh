@@ -3,6 +3,8 @@
 
 # Cargo's target directory. The scripts also keep their tools and caches there.
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+# Where the cargo tools and the agents of released commits are kept.
+cache=$(realpath -m "${BREAKERD_TEST_CACHE:-$target}")
 
 # Prints a command as a heading, runs it, and prints how long it took.
 step() {
@@ -46,10 +48,10 @@ use_python_environment() {
 use_cargo_tool() {
   local -A versions=([cargo-deb]=3.8.0 [cargo-semver-checks]=0.51.0)
   local name=$1 version=${versions[$1]}
-  export PATH="$target/tools/bin:$PATH"
+  export PATH="$cache/tools/bin:$PATH"
   [[ $("$name" --version 2>/dev/null) == *" $version" ]] ||
     step env -u CARGO_TARGET_DIR CARGO_PROFILE_DEV_DEBUG=false \
-      cargo install --quiet --locked --debug --root "$target/tools" "$name@$version" \
+      cargo install --quiet --locked --debug --root "$cache/tools" "$name@$version" \
       --config 'profile.dev.package."*".opt-level=0'
 }
 

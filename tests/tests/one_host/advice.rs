@@ -1,5 +1,7 @@
 //! `breakerctl advise`: finds the best policy in the agent's records, and writes it to the configuration.
 
+use std::time::Duration;
+
 use breaker_client::wire::{BatchEntry, CallReport, Request};
 use breaker_tests::harness::{Agent, Folder};
 use serde_json::Value;
@@ -16,10 +18,15 @@ const CONFIG: &str = "services:
       ramp: off
 ";
 
-/// Reports enough failures to trip the breaker, and ends the incident.
+/// Reports enough failures to trip the breaker, and ends the incident. They are paced, because advice replays ten
+/// minutes of calls at the incident's rate.
 fn incident(agent: &Agent) {
-    let entries = vec![BatchEntry { service: "pay".to_owned(), call: CallReport::failure("http_503"), repeat: 40 }];
-    agent.connect().ask(Request::ReportBatch { entries });
+    let entries = vec![BatchEntry { service: "pay".to_owned(), call: CallReport::failure("http_503"), repeat: 1 }];
+    let mut connection = agent.connect();
+    for _ in 0..40 {
+        connection.ask(Request::ReportBatch { entries: entries.clone() });
+        std::thread::sleep(Duration::from_millis(75));
+    }
     agent.ctl(&["force-close", "pay"]).well();
 }
 
