@@ -110,6 +110,182 @@ tests:
         exp_samples:
           - {labels: '{alertname="ServiceLimited", service="pay"}', value: 1}
           - {labels: '{alertname="ServiceRefused", service="dead"}', value: 1}
+  - name: failed, throttled, rejected and hanging calls raise one alert for all hosts and instances
+    interval: 1m
+    input_series:
+      - {series: 'breakerd_calls_total{service="pay", outcome="success", instance="a"}', values: '0+75x20'}
+      - {series: 'breakerd_calls_total{service="pay", outcome="failure", instance="a"}', values: '0+25x10 250x9'}
+      - {series: 'breakerd_calls_total{service="pay", outcome="success", instance="b"}', values: '0+75x20'}
+      - {series: 'breakerd_calls_total{service="pay", outcome="failure", instance="b"}', values: '0+25x10 250x9'}
+      - {series: 'breakerd_calls_total{service="quota", outcome="success", instance="a"}', values: '0+50x20'}
+      - {series: 'breakerd_calls_total{service="quota", outcome="throttled", instance="a"}', values: '0+50x20'}
+      - {series: 'breakerd_calls_total{service="full", outcome="success", instance="a"}', values: '0+50x20'}
+      - {series: 'breakerd_calls_total{service="full", outcome="failure", instance="a"}', values: '0x20'}
+      - {series: 'breakerd_not_permitted_calls_total{service="full", evidence="own", instance="a"}', values: '0+50x20'}
+      - {series: 'breakerd_calls_total{service="db/1", outcome="success", instance="a"}', values: '0+50x20'}
+      - {series: 'breakerd_calls_total{service="db/1", outcome="failure", instance="a"}', values: '0+20x20'}
+      - {series: 'breakerd_calls_total{service="db/2", outcome="success", instance="a"}', values: '0+50x20'}
+      - {series: 'breakerd_calls_total{service="db/2", outcome="failure", instance="a"}', values: '0+20x20'}
+      - {series: 'breakerd_calls_total{service="breakerd", outcome="success", exported_service="renamed", instance="a"}', values: '0+50x20'}
+      - {series: 'breakerd_calls_total{service="breakerd", outcome="failure", exported_service="renamed", instance="a"}', values: '0+50x20'}
+      - {series: 'breakerd_calls_total{service="stuck", outcome="success", instance="a"}', values: '0 50x19'}
+      - {series: 'breakerd_calls_total{service="stuck", outcome="failure", instance="a"}', values: '0x20'}
+      - {series: 'breakerd_calls_overdue{service="stuck", instance="a"}', values: '0 0 8x18'}
+    promql_expr_test:
+      - expr: max by (alertname, service) (last_over_time(ALERTS{alertstate="firing", severity="warning"}[3m]))
+        eval_time: 3m
+        exp_samples: []
+      - expr: max by (alertname, service) (ALERTS{alertstate="firing", severity="warning"})
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="ServiceLosesCalls", service="pay"}', value: 1}
+          - {labels: '{alertname="ServiceLosesCalls", service="quota"}', value: 1}
+          - {labels: '{alertname="ServiceLosesCalls", service="full"}', value: 1}
+          - {labels: '{alertname="ServiceLosesCalls", service="db"}', value: 1}
+          - {labels: '{alertname="ServiceLosesCalls", service="renamed"}', value: 1}
+          - {labels: '{alertname="ServiceLosesCalls", service="stuck"}', value: 1}
+      - expr: max by (alertname, service) (ALERTS{alertstate="firing", severity="warning"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="ServiceLosesCalls", service="quota"}', value: 1}
+          - {labels: '{alertname="ServiceLosesCalls", service="full"}', value: 1}
+          - {labels: '{alertname="ServiceLosesCalls", service="db"}', value: 1}
+          - {labels: '{alertname="ServiceLosesCalls", service="renamed"}', value: 1}
+          - {labels: '{alertname="ServiceLosesCalls", service="stuck"}', value: 1}
+  - name: a rarely called service raises an alert for lasting losses only
+    interval: 1m
+    input_series:
+      - {series: 'breakerd_calls_total{service="rare", outcome="success", instance="a"}', values: '0+1x20'}
+      - {series: 'breakerd_calls_total{service="rare", outcome="failure", instance="a"}', values: '0 0 1 1 2 2 3 3 4 4 5 5 6 6 7 7 8 8 9 9 10'}
+      - {series: 'breakerd_calls_total{service="once", outcome="success", instance="a"}', values: '0+1x20'}
+      - {series: 'breakerd_calls_total{service="once", outcome="failure", instance="a"}', values: '0x8 1x11'}
+      - {series: 'breakerd_calls_total{service="burst", outcome="success", instance="a"}', values: '0+2x20'}
+      - {series: 'breakerd_calls_total{service="burst", outcome="failure", instance="a"}', values: '0x8 6x11'}
+    promql_expr_test:
+      - expr: max by (alertname, service) (ALERTS{alertstate="firing", severity="warning"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="ServiceLosesCalls", service="rare"}', value: 1}
+      - expr: max by (alertname, service) (last_over_time(ALERTS{alertstate="firing", severity="warning"}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="ServiceLosesCalls", service="rare"}', value: 1}
+  - name: usual errors, a short outage, an override, long polls and a muted service lose too little
+    interval: 1m
+    input_series:
+      - {series: 'breakerd_calls_total{service="usual", outcome="success", instance="a"}', values: '0+95x20'}
+      - {series: 'breakerd_calls_total{service="usual", outcome="failure", instance="a"}', values: '0+5x20'}
+      - {series: 'breakerd_calls_total{service="short", outcome="success", instance="a"}', values: '0+100x20'}
+      - {series: 'breakerd_calls_total{service="short", outcome="failure", instance="a"}', values: '0x5 100 150x13'}
+      - {series: 'breakerd_calls_total{service="off", outcome="success", instance="a"}', values: '0x20'}
+      - {series: 'breakerd_calls_total{service="off", outcome="failure", instance="a"}', values: '0x20'}
+      - {series: 'breakerd_not_permitted_calls_total{service="off", evidence="operator", instance="a"}', values: '0+100x20'}
+      - {series: 'breakerd_calls_total{service="polls", outcome="success", instance="a"}', values: '0 50x19'}
+      - {series: 'breakerd_calls_total{service="polls", outcome="failure", instance="a"}', values: '0x20'}
+      - {series: 'breakerd_calls_overdue{service="polls", instance="a"}', values: '8x20'}
+      - {series: 'breakerd_calls_total{service="muted", outcome="success", instance="a"}', values: '0+50x20'}
+      - {series: 'breakerd_calls_total{service="muted", outcome="failure", instance="a"}', values: '0+50x20'}
+      - {series: 'breakerd_alerts_muted{service="muted", instance="a"}', values: '1x20'}
+    promql_expr_test:
+      - expr: max by (alertname, service) (last_over_time(ALERTS{alertstate="firing", severity="warning"}[20m]))
+        eval_time: 20m
+        exp_samples: []
+  - name: an open breaker raises no second alert for its lost calls, its recovery or its instances
+    interval: 1m
+    input_series:
+      - {series: 'breakerd_state{service="pay", state="open", instance="a"}', values: '1x10 0x9'}
+      - {series: 'breakerd_calls_total{service="pay", outcome="success", instance="a"}', values: '0x10 50+100x9'}
+      - {series: 'breakerd_calls_total{service="pay", outcome="failure", instance="a"}', values: '0+5x10 50x9'}
+      - {series: 'breakerd_not_permitted_calls_total{service="pay", evidence="own", instance="a"}', values: '0+100x10 1050x9'}
+      - {series: 'breakerd_state{service="pay/1", state="open", instance="a"}', values: '1x10 0x9'}
+      - {series: 'breakerd_state{service="db/1", state="open", instance="a"}', values: '1x20'}
+      - {series: 'breakerd_not_permitted_calls_total{service="db/1", evidence="own", instance="a"}', values: '0+100x20'}
+      - {series: 'breakerd_calls_total{service="db/2", outcome="success", instance="a"}', values: '0+100x20'}
+      - {series: 'breakerd_calls_total{service="db/2", outcome="failure", instance="a"}', values: '0x20'}
+    promql_expr_test:
+      - expr: max by (alertname, service) (last_over_time(ALERTS{alertstate="firing", severity="warning"}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="ServiceRefused", service="pay"}', value: 1}
+          - {labels: '{alertname="ServiceRefused", service="db/1"}', value: 1}
+  - name: a chain raises the alert of its root, also while that is unused and after it has recovered
+    interval: 1m
+    input_series:
+      - {series: 'breakerd_state{service="a", state="open", instance="a"}', values: '1x11 0x8'}
+      - {series: 'breakerd_caused_by{service="a", first_cause="c", instance="a"}', values: '1x10 stale'}
+      - {series: 'breakerd_state{service="b", state="open", instance="b"}', values: '1x11 0x8'}
+      - {series: 'breakerd_caused_by{service="b", first_cause="c", instance="b"}', values: '1x10 stale'}
+      - {series: 'breakerd_state{service="c", state="open", instance="c"}', values: '0 1x9 0x9'}
+      - {series: 'breakerd_unused{service="c", instance="c"}', values: '_ _ 1x8 stale'}
+    promql_expr_test:
+      - expr: max by (alertname, service) (ALERTS{alertstate="firing", severity="warning"})
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{alertname="ServiceRefused", service="c"}', value: 1}
+      - expr: max by (alertname, service) (ALERTS{alertstate="firing", severity="warning"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="ServiceRefused", service="c"}', value: 1}
+      - expr: max by (alertname, service) (last_over_time(ALERTS{alertstate="firing", severity="warning"}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="ServiceRefused", service="c"}', value: 1}
+  - name: a root alerts as soon as its caller would, even if it is only slow
+    interval: 1m
+    input_series:
+      - {series: 'breakerd_state{service="a", state="open", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_caused_by{service="a", first_cause="hangs", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_limited{service="hangs", reason="calls_overdue", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_state{service="b", state="open", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_caused_by{service="b", first_cause="slow", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_state{service="slow", state="open", instance="a"}', values: '0x10'}
+      - {series: 'breakerd_state{service="healthy", state="open", instance="a"}', values: '0x10'}
+      - {series: 'breakerd_caused_by{service="healthy", first_cause="optional", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_state{service="optional", state="open", instance="a"}', values: '0x10'}
+    promql_expr_test:
+      - expr: max by (alertname, service) (ALERTS{alertstate="firing", severity="warning"})
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{alertname="ServiceLimited", service="hangs"}', value: 1}
+          - {labels: '{alertname="ServiceHarmsCallers", service="slow"}', value: 1}
+      - expr: max by (alertname, service) (last_over_time(ALERTS{alertstate="firing", severity="warning"}[10m]))
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="ServiceLimited", service="hangs"}', value: 1}
+          - {labels: '{alertname="ServiceHarmsCallers", service="slow"}', value: 1}
+  - name: a service alerts itself if its root is muted, unknown, in a cycle or has recovered
+    interval: 1m
+    input_series:
+      - {series: 'breakerd_state{service="a", state="open", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_caused_by{service="a", first_cause="muted", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_state{service="muted", state="open", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_alerts_muted{service="muted", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_state{service="b", state="open", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_caused_by{service="b", first_cause="unknown", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_state{service="x", state="open", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_caused_by{service="x", first_cause="y", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_state{service="y", state="open", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_caused_by{service="y", first_cause="x", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_state{service="d", state="open", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_caused_by{service="d", first_cause="back", instance="a"}', values: '1x3 stale'}
+      - {series: 'breakerd_state{service="back", state="open", instance="a"}', values: '1x3 0x6'}
+    promql_expr_test:
+      - expr: max by (alertname, service) (ALERTS{alertstate="firing", severity="warning"})
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{alertname="ServiceRefused", service="a"}', value: 1}
+          - {labels: '{alertname="ServiceRefused", service="b"}', value: 1}
+          - {labels: '{alertname="ServiceRefused", service="x"}', value: 1}
+          - {labels: '{alertname="ServiceRefused", service="y"}', value: 1}
+          - {labels: '{alertname="ServiceRefused", service="back"}', value: 1}
+      - expr: max by (alertname, service) (ALERTS{alertstate="firing", severity="warning"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="ServiceRefused", service="a"}', value: 1}
+          - {labels: '{alertname="ServiceRefused", service="b"}', value: 1}
+          - {labels: '{alertname="ServiceRefused", service="x"}', value: 1}
+          - {labels: '{alertname="ServiceRefused", service="y"}', value: 1}
+          - {labels: '{alertname="ServiceRefused", service="d"}', value: 1}
   - name: a service flaps only if it recovers in between and is still called
     interval: 1m
     input_series:

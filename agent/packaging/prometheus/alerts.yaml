@@ -1,13 +1,15 @@
 # Prometheus rules for breakerd. Scrape the agents at least once a minute.
 #
-# A service raises one alert, however many hosts are affected. Services in shadow mode (`enforce: 0%`) or with
-# `monitoring: {alerts_enabled: false}` raise no Service* alerts.
+# A service raises one alert, however many hosts are affected, and a chain of services raises that of its root. Services
+# in shadow mode (`enforce: 0%`) or with `monitoring: {alerts_enabled: false}` raise no Service* alerts.
+#
+# Keep the rules in one group and in this order: each reads the results of those above it, and some their own last one.
 #
 # The runbook links point to the page that the Debian package installs. To use a copy that you publish, run:
 #   sed -i '/^ *runbook:/s|"file:[^#]*|"https://YOUR-WIKI/runbooks|' alerts.yaml
 #
-# If a target has its own `service` label, Prometheus renames the agent's to `exported_service`. Each label_replace
-# below undoes that.
+# If a target has its own `service` label, Prometheus renames the agent's to `exported_service`. The rules undo
+# that.
 groups:
   - name: breakerd
     rules:
@@ -30,38 +32,223 @@ groups:
             up{job="breakerd"} or last_over_time(breakerd_build_info[1h]) or last_over_time(breakerd:agent_down[1h])
           )
 
-      # The breakers of an unhealthy host say nothing about the services, and HostSick covers them.
-      - alert: ServiceRefused
+      # The breakers that count, one for each host and name. Those of an unhealthy host say nothing about the services,
+      # and HostSick covers them. `path` is the whole name, such as pay/10.0.0.5:80, and `top` its first part.
+      - record: breakerd:breaker
         expr: |
-          count by (service) (label_replace(
-            max without (state) (breakerd_state{state=~"open|half_open"} == 1)
+          label_replace(label_replace(label_replace(
+            group without (state, reason, outcome, to, first_cause) (
+              breakerd_state or breakerd_calls_total or breakerd_limited or breakerd_recoveries_total or breakerd_warning
+            )
               unless breakerd:service_silenced
-              unless breakerd:service_retired
               unless on (job, instance) breakerd_sick == 1,
-            "service", "$1", "exported_service", "(.+)"
+            "path", "$1", "service", "(.+)"), "path", "$1", "exported_service", "(.+)"), "top", "$1", "path", "([^/]+).*"
+          )
+      # Calls a second over all hosts and instances. An operator's rejections are intended, so they are left out.
+      - record: breakerd:calls:rate2m
+        expr: |
+          sum by (top) (
+            sum without (outcome, evidence) (
+              rate(breakerd_calls_total[2m]) or rate(breakerd_not_permitted_calls_total{evidence!="operator"}[2m])
+            )
+            * ignoring (path, top) group_right () breakerd:breaker
+          )
+      # The failed and rejected ones, except those of instances that have an alert of their own.
+      - record: breakerd:lost_calls:rate2m
+        expr: |
+          sum by (top) (
+            sum without (outcome, evidence) (
+              rate(breakerd_calls_total{outcome=~"failure|timeout|throttled"}[2m])
+              or rate(breakerd_not_permitted_calls_total{evidence!="operator"}[2m])
+            )
+            * ignoring (path, top) group_right () breakerd:breaker
+            unless on (path) breakerd:page{path=~".+/.+"}
+          )
+      - record: breakerd:lost_calls:ratio2m
+        expr: breakerd:lost_calls:rate2m / (breakerd:calls:rate2m > 0)
+      - record: breakerd:overdue_calls
+        expr: sum by (top) (breakerd_calls_overdue * ignoring (path, top) group_right () breakerd:breaker)
+      - record: breakerd:caused_by
+        expr: |
+          group by (top, first_cause) (
+            breakerd_caused_by * ignoring (path, top, first_cause) group_left (top) breakerd:breaker
+          )
+
+      # What is wrong with each service now. A root is unused while its callers are rejected, but it is not retired.
+      - record: breakerd:symptom
+        labels: {symptom: refused}
+        expr: |
+          count by (path, top) (
+            breakerd:breaker and ignoring (path, top, state) breakerd_state{state=~"open|half_open"} == 1
+            unless (
+              breakerd:breaker and ignoring (path, top) breakerd:service_retired
+              unless on (path) label_replace(
+                breakerd:caused_by and on (top) breakerd:symptom, "path", "$1", "first_cause", "(.+)"
+              )
+            )
+          )
+      # A limit can lift for a moment, so this bridges gaps of a minute.
+      - record: breakerd:symptom
+        labels: {symptom: limited}
+        expr: |
+          count by (path, top) (breakerd:breaker and ignoring (path, top, reason) max_over_time(breakerd_limited[1m]))
+      # Each failed probe can reopen a breaker, so this counts recoveries, including those that fail during the ramp.
+      # A service whose calls have ended no longer flaps.
+      - record: breakerd:symptom
+        labels: {symptom: flaps}
+        expr: |
+          round(avg by (path, top) (
+            (
+              (
+                sum without (to) (increase(breakerd_transitions_total{to="ramping"}[30m])) > 5
+                or increase(breakerd_recoveries_total[30m]) > 5
+              )
+              and ignoring (to) increase(breakerd_transitions_total{to="open"}[30m]) > 5
+              unless (
+                sum without (outcome) (breakerd_calls_total) > 0
+                and sum without (outcome) (increase(breakerd_calls_total[5m])) == 0
+              )
+              unless breakerd:service_retired
+            )
+            * ignoring (path, top) group_right () breakerd:breaker
           ))
-        for: 1m
+      - record: breakerd:symptom
+        labels: {symptom: losing}
+        expr: |
+          label_replace(
+            # A tenth of the calls, and at least four. Once it alerts, half of it is enough.
+            (breakerd:lost_calls:ratio2m >= 0.1 and breakerd:lost_calls:rate2m * 120 >= 4)
+            or (breakerd:lost_calls:ratio2m >= 0.05 and on (top) breakerd:page{symptom="losing"})
+            # With under 15 calls a minute: a fifth of the calls of ten minutes, at least three, and not in one burst.
+            or (
+              sum_over_time(breakerd:lost_calls:rate2m[10m]) / sum_over_time(breakerd:calls:rate2m[10m]) >= 0.2
+              and avg_over_time(breakerd:calls:rate2m[10m]) < 0.25
+              and avg_over_time(breakerd:lost_calls:rate2m[10m]) * 600 >= 3
+              and max_over_time(breakerd:lost_calls:rate2m[5m] offset 5m) > 0
+              and max_over_time(breakerd:lost_calls:rate2m[3m]) > 0
+            )
+            # All calls hang, with neither a timeout nor a limit. Long polls were also overdue before.
+            or (
+              sgn(breakerd:overdue_calls >= 3) and breakerd:calls:rate2m == 0
+              and on (top) (
+                min_over_time(breakerd:overdue_calls[10m]) == 0 and max_over_time(breakerd:calls:rate2m[10m]) > 0.1
+                or breakerd:symptom{symptom="losing"}
+              )
+            ),
+            "path", "$1", "top", "(.+)"
+          )
+
+      # When each symptom has lasted long enough. This replaces the alerts' `for`, so that a root can alert as soon as
+      # one of its callers would. The wait starts again while a stronger symptom stands for the service.
+      - record: breakerd:symptom_due_at
+        expr: |
+          (
+            breakerd:symptom_due_at and breakerd:symptom
+            unless (breakerd:symptom{symptom="limited"} and on (path) breakerd:trouble{symptom="refused"})
+            unless (breakerd:symptom{symptom="losing"} and on (path) breakerd:trouble{symptom!="losing"})
+          )
+          or 0 * breakerd:symptom{symptom="flaps"} + time()
+          or 0 * breakerd:symptom{symptom="refused"} + time() + 60
+          or 0 * breakerd:symptom{symptom="limited"} + time() + 120
+          or 0 * breakerd:symptom{symptom="losing"} + time() + 180
+      - record: breakerd:symptom_due
+        expr: |
+          breakerd:symptom and breakerd:symptom_due_at <= time()
+          # The losses have ended, and are only leaving the window.
+          unless (
+            breakerd:symptom{symptom="losing"} and on (top) (
+              breakerd:lost_calls:rate2m < 0.7 * breakerd:lost_calls:rate2m offset 1m or breakerd:lost_calls:ratio2m == 0
+            )
+          )
+          # A service stands for its instances.
+          unless (breakerd:symptom{path=~".+/.+"} and on (top, symptom) breakerd:symptom{path!~".+/.+"})
+
+      # The causes that are roots. One that has a cause itself is none, so no two services can silence each other.
+      - record: breakerd:root
+        expr: |
+          last_over_time(breakerd:caused_by[2m])
+          unless on (first_cause) label_replace(
+            group by (top) (last_over_time(breakerd:caused_by[2m])), "first_cause", "$1", "top", "(.+)"
+          )
+      # For each root that may alert, the number of services that would alert because of it.
+      - record: breakerd:harmed_callers
+        labels: {symptom: harms}
+        expr: |
+          sum by (path, top) (label_replace(label_replace(
+            count by (first_cause) (breakerd:caused_by and breakerd:root and on (top) breakerd:symptom_due),
+            "path", "$1", "first_cause", "(.+)"), "top", "$1", "first_cause", "(.+)"
+          ))
+          and on (top) (breakerd:breaker unless ignoring (path, top, state) breakerd_state{state="forced_open"} == 1)
+      # The symptoms that are due or already alert. A root without one gets its strongest symptom early.
+      - record: breakerd:trouble
+        expr: |
+          breakerd:symptom_due
+          or ((breakerd:symptom or breakerd:harmed_callers) and breakerd:page)
+          or on (top) (
+            (
+              breakerd:symptom{symptom="refused", path!~".+/.+"}
+              or on (top) breakerd:symptom{symptom="refused"}
+              or on (top) breakerd:symptom{symptom="limited"}
+              or on (top) breakerd:symptom{symptom="losing"}
+              or on (top) breakerd:harmed_callers
+            )
+            and on (top) breakerd:harmed_callers
+            unless on (top) last_over_time(breakerd:page[2m])
+          )
+      # The services whose root alerts. They get two minutes to recover after it.
+      - record: breakerd:covered
+        expr: |
+          group by (top) (
+            breakerd:root and on (first_cause) label_replace(
+              group by (top) (breakerd:trouble or last_over_time(breakerd:page[2m])), "first_cause", "$1", "top", "(.+)"
+            )
+          )
+      - record: breakerd:page
+        expr: |
+          breakerd:trouble
+          unless on (top) breakerd:covered
+          unless (breakerd:trouble{symptom="flaps"} and on (top) last_over_time(breakerd:covered[30m]))
+          unless (breakerd:trouble{symptom="limited"} and on (path) breakerd:trouble{symptom="refused"})
+          unless (breakerd:trouble{symptom="losing"} and on (path) breakerd:trouble{symptom!~"losing|harms"})
+          unless (breakerd:trouble{symptom="harms"} and on (top) breakerd:trouble{symptom!="harms"})
+      - record: breakerd:service_alert
+        expr: label_replace(breakerd:page, "service", "$1", "path", "(.+)")
+
+      - alert: ServiceRefused
+        expr: max by (service) (breakerd:service_alert{symptom="refused"})
         labels: {severity: warning}
         annotations:
           summary: "Calls to {{ $labels.service }} are rejected on {{ $value }} host{{ if ne $value 1.0 }}s{{ end }}"
           description: "The service is failing. `breakerctl explain {{ $labels.service }}` shows since when and why."
           runbook: "file:///usr/share/doc/breakerd/runbooks.md#servicerefused"
-      # A limit can lift for a moment, so this bridges gaps of a minute.
       - alert: ServiceLimited
-        expr: |
-          count by (service) (label_replace(
-            max without (reason) (max_over_time(breakerd_limited[1m]))
-              unless breakerd:service_silenced
-              unless on (job, instance) breakerd_sick == 1,
-            "service", "$1", "exported_service", "(.+)"
-          ))
-          unless on (service) last_over_time(ALERTS{alertname="ServiceRefused", alertstate="firing"}[2m])
-        for: 2m
+        expr: max by (service) (breakerd:service_alert{symptom="limited"})
         labels: {severity: warning}
         annotations:
           summary: "Calls to {{ $labels.service }} are limited on {{ $value }} host{{ if ne $value 1.0 }}s{{ end }}"
           description: "The service hangs or is overloaded. `breakerctl explain {{ $labels.service }}` shows which."
           runbook: "file:///usr/share/doc/breakerd/runbooks.md#servicelimited"
+      - alert: ServiceLosesCalls
+        expr: max by (service) (breakerd:service_alert{symptom="losing"})
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the calls to {{ $labels.service }} fail, hang or are rejected"
+          description: "`breakerctl explain {{ $labels.service }}` shows since when and why."
+          runbook: "file:///usr/share/doc/breakerd/runbooks.md#servicelosescalls"
+      - alert: ServiceHarmsCallers
+        expr: max by (service) (breakerd:service_alert{symptom="harms"})
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.service }} makes {{ $value }} other service{{ if ne $value 1.0 }}s{{ end }} fail"
+          description: "It is too slow for its callers, or fails their calls. `breakerctl status --cluster` lists them."
+          runbook: "file:///usr/share/doc/breakerd/runbooks.md#serviceharmscallers"
+      - alert: ServiceFlaps
+        expr: max by (service) (breakerd:service_alert{symptom="flaps"})
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.service }} began to recover about {{ $value }} times in 30 minutes, and keeps failing again"
+          description: "`breakerctl events {{ $labels.service }}` shows how much traffic it had when it failed."
+          runbook: "file:///usr/share/doc/breakerd/runbooks.md#serviceflaps"
       # It waits longer than ServiceRefused, which replaces it, and longer than a warning outlasts the last call.
       - alert: ServiceUnusual
         expr: |
@@ -71,37 +258,13 @@ groups:
               unless on (job, instance) breakerd_sick == 1,
             "service", "$1", "exported_service", "(.+)"
           ))
-          unless on (service) last_over_time(ALERTS{alertname=~"ServiceRefused|ServiceLimited", alertstate="firing"}[2m])
+          unless on (service) last_over_time(breakerd:service_alert{symptom!="flaps"}[2m])
         for: 2m
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.service }} is slow or failing more than its baseline; first cause: {{ $labels.first_cause }}"
           description: "`breakerctl status {{ $labels.first_cause }}` shows its latency and failures."
           runbook: "file:///usr/share/doc/breakerd/runbooks.md#serviceunusual"
-      # Each failed probe can reopen a breaker, so this counts recoveries, including those that fail during the ramp.
-      # A service whose calls have ended no longer flaps.
-      - alert: ServiceFlaps
-        expr: |
-          round(avg by (service) (label_replace(
-            (
-              sum without (to) (increase(breakerd_transitions_total{to="ramping"}[30m])) > 5
-              or increase(breakerd_recoveries_total[30m]) > 5
-            )
-              and ignoring (to) increase(breakerd_transitions_total{to="open"}[30m]) > 5
-              unless (
-                sum without (outcome) (breakerd_calls_total) > 0
-                and sum without (outcome) (increase(breakerd_calls_total[5m])) == 0
-              )
-              unless breakerd:service_retired
-              unless breakerd:service_silenced
-              unless on (job, instance) breakerd_sick == 1,
-            "service", "$1", "exported_service", "(.+)"
-          )))
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.service }} began to recover about {{ $value }} times in 30 minutes, and keeps failing again"
-          description: "`breakerctl events {{ $labels.service }}` shows how much traffic it had when it failed."
-          runbook: "file:///usr/share/doc/breakerd/runbooks.md#serviceflaps"
       - alert: OperatorsWordForgotten
         expr: |
           max by (service, instance) (label_replace(
