@@ -37,9 +37,10 @@ impl Warnings {
             .filter(|callee| !self.is_slow_itself(service, callee, now))
     }
 
-    /// Whether a caller finds at least two, and at least half, of its other services slower than usual.
+    /// Whether a caller finds at least two, and at least half, of its other services slower than usual. Those that
+    /// wait for a dependency are not slow because of the caller.
     pub(super) fn is_slow_itself(&self, caller: &str, but: &str, now: MonoTime) -> bool {
-        let others = self.calls_of(caller).filter(|(callee, _)| *callee != but);
+        let others = self.calls_of(caller).filter(|(callee, _)| *callee != but && !self.chains.is_waiting(callee));
         let others: Vec<_> = others.filter_map(|(_, link)| link.unusual(now)).collect();
         let slow = others.iter().filter(|unusual| **unusual >= SLOWER).count();
         slow >= 2 && slow * 2 >= others.len()

@@ -2,7 +2,7 @@
 //!
 //! A caller *waits* for a dependency that is slow, hangs, fails or is rejected. The caller's host sees that and
 //! publishes it. Whether it explains the caller's own trouble is seen one step up, by the hosts that call the caller
-//! (`course`). If it does not, they publish that the caller waits for itself, so that the chain ends there on all hosts.
+//! (`course`). If it does not, they publish that the caller waits for itself, which ends the chain there on all hosts.
 //!
 //! Open breakers leave the services below them nearly idle. So a wait ends when calls succeed, not when they stop.
 //!
@@ -29,6 +29,9 @@ pub(super) struct Chains {
 #[derive(Clone, Debug)]
 struct Wait {
     dependency: Box<str>,
+    /// The root behind the dependency while the wait lasted. A chain recovers from its root, so by the time that the
+    /// caller does, the waits below it may be forgotten.
+    root: Box<str>,
     spell: Spell,
     /// When it was last seen here or published by a peer.
     seen_at: MonoTime,
@@ -62,6 +65,7 @@ impl Warnings {
         }
         self.chains.expire(now);
         self.supersede();
+        self.remember_roots(now);
     }
 
     /// The root of the chain that starts at `service`. A cycle without a way out has no root among its members.
@@ -124,7 +128,7 @@ impl Warnings {
             [] => Vec::from_iter(self.waits_here(service, passed, now).filter(|_| fits(Spell::starting(now)))),
             waits => {
                 let fitting = waits.iter().filter(|wait| !wait.is_superseded && fits(wait.spell));
-                fitting.map(|wait| &*wait.dependency).collect()
+                fitting.map(|wait| if wait.spell.ended.is_some() { &*wait.root } else { &*wait.dependency }).collect()
             }
         }
     }
@@ -154,12 +158,17 @@ impl Warnings {
             is_lost(name, link) || is_still_slow(name, link) || self.is_suspect(name, link, now)
         });
         let awaited = suspects.take(DEPENDENCIES_MAX).filter(|(name, link)| {
-            // A dependency that waits itself is not slow because of its caller.
-            let waits_itself = self.chains.of(name).iter().any(|wait| wait.spell.ended.is_none());
             let is_to_blame = || is_still_slow(name, link) || self.is_to_blame(name, now);
-            is_lost(name, link) || waits_itself || is_to_blame() && !self.is_slow_itself(caller, name, now)
+            is_lost(name, link) || is_to_blame() && !self.is_slow_itself(caller, name, now)
         });
         awaited.map(|(name, _)| name.into()).collect()
+    }
+
+    fn remember_roots(&mut self, now: MonoTime) {
+        let lasting = self.chains.waits.values().flatten().filter(|wait| wait.spell.ended.is_none());
+        let roots: Vec<Box<str>> = lasting.map(|wait| self.first_cause(&wait.dependency, now).into()).collect();
+        let lasting = self.chains.waits.values_mut().flatten().filter(|wait| wait.spell.ended.is_none());
+        lasting.zip(roots).for_each(|(wait, root)| wait.root = root);
     }
 
     /// Sets aside old waits that explain nothing, such as one for an optional dependency, once there is a later one.
@@ -176,6 +185,10 @@ impl Warnings {
 }
 
 impl Chains {
+    pub(super) fn is_waiting(&self, caller: &str) -> bool {
+        self.of(caller).iter().any(|wait| wait.spell.ended.is_none())
+    }
+
     fn of(&self, caller: &str) -> &[Wait] {
         self.waits.get(caller).map_or(&[], Vec::as_slice)
     }
@@ -187,8 +200,8 @@ impl Chains {
         }
         let waits = self.waits.get_mut(caller)?;
         if waits.len() < DEPENDENCIES_MAX && waits.iter().all(|wait| *wait.dependency != *dependency) {
-            let (dependency, spell) = (dependency.into(), Spell::starting(now));
-            waits.push(Wait { dependency, spell, seen_at: now, is_local: false, is_superseded: false });
+            let (dependency, root, spell) = (dependency.into(), dependency.into(), Spell::starting(now));
+            waits.push(Wait { dependency, root, spell, seen_at: now, is_local: false, is_superseded: false });
         }
         let wait = waits.iter_mut().find(|wait| *wait.dependency == *dependency)?;
         wait.seen_at = now;

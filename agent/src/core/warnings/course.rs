@@ -17,10 +17,12 @@ pub(super) struct Course {
     healthy_from: Option<MonoTime>,
     /// When the present trouble had lasted for two periods.
     established_at: Option<MonoTime>,
-    /// The last call that failed or was slow.
+    /// The last call that was slow, or failed soon after another. A lone failure may be a usual one.
     last_unusual: MonoTime,
     /// A bit for each of the last eight completed calls, set if it did not reach the service.
     unreachable: u8,
+    /// The same for all failures.
+    failed: u8,
 }
 
 /// The time in which a caller suffers from one of its dependencies.
@@ -37,9 +39,10 @@ impl Course {
         if attempts.fate != Fate::Rejected {
             for _ in 0..attempts.calls.min(u8::BITS) {
                 self.unreachable = self.unreachable << 1 | u8::from(attempts.fate == Fate::Unreachable);
+                self.failed = self.failed << 1 | u8::from(attempts.fate != Fate::Served);
             }
         }
-        if matches!(attempts.fate, Fate::Failed | Fate::Unreachable) {
+        if matches!(attempts.fate, Fate::Failed | Fate::Unreachable) && self.failed.count_ones() > 1 {
             self.last_unusual = now;
         }
         self.period.add(now, attempts);

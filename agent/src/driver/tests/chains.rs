@@ -141,6 +141,19 @@ fn root_behind_a_cycle_is_named() {
 }
 
 #[test]
+fn recovery_does_not_move_the_blame_up_the_chain() {
+    let mut system = System::new("wa ab bc");
+    system.fail("c", Fault::Unreachable, 20);
+    system.faults.clear();
+    for second in 0..300 {
+        system.run(1);
+        let (stand, _) = &system.hosts["w"];
+        assert_ne!(stand.driver.warnings.cause(stand.now, "a"), Some("b"), "second {second}");
+    }
+    assert_eq!(system.cause("a"), None);
+}
+
+#[test]
 fn optional_dependency_is_not_blamed() {
     let mut system = System::new("wa ab bc bo?");
     system.fail("o", Fault::Unreachable, 60);
