@@ -178,7 +178,7 @@ impl Ledger {
                 }
             }
             Notice::Cluster(ClusterNotice::Entered { judged, .. }) => {
-                account.failed_ppm = share(judged.failed, judged.calls)
+                account.failed_ppm = share(judged.failed, judged.calls);
             }
             Notice::Exceeded(reason) => self.trip(host, now, view, now, reason),
             Notice::Share { why, .. } => {
