@@ -59,10 +59,10 @@ pub enum Reason {
     Operator(Option<Operator>),
     #[error("the override expired")]
     OverrideExpired,
-    /// This host reached the judgement itself.
+    /// This host reached the judgement itself. If open breakers made the quorum, their failures may precede the span.
     #[error(
-        "failing on {failing_hosts} of {callers} hosts: {failed} of {calls} calls failed in the last {span:?} \
-         (opening {number})"
+        "failing on {failing_hosts} of {callers} hosts{} (opening {number})",
+        if *.failed == 0 { String::new() } else { format!(": {} of {} calls failed in the last {:?}", .failed, .calls, .span) }
     )]
     ClusterOpened { number: u64, failed: u64, calls: u64, failing_hosts: u32, callers: u32, span: Duration },
     #[error("open on {hosts} of {callers} hosts (opening {number})")]
