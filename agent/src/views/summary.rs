@@ -79,7 +79,7 @@ impl<'a> Row<'a> {
             cause: wording::cause(&judgement.affected),
             progress: wording::progress(&judgement, &on_hosts),
             is_shadow: judgement.affected.iter().any(|of| of.on_host.report.enforced_ppm == 0),
-            is_since_estimated: judgement.affected.first().is_some_and(|of| of.on_host.report.buckets.is_none()),
+            is_since_estimated: judgement.affected.iter().any(|host| host.on_host.report.buckets.is_none()),
             hosts: on_hosts.iter().filter(is_calling).count() as u64,
             ..ServiceSummary::default()
         };

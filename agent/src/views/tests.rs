@@ -107,6 +107,8 @@ fn every_host_shows_the_same_outage_and_counts_a_missing_host() {
 #[test]
 fn the_verdict_follows_the_hosts_that_have_calls() {
     let ramping = || troubled("pay", State::Ramping, Condition::Ramping, 9_000);
+    let full =
+        || with(ramping(), |trouble| trouble.recovery = Some(Recovery::Ramping { share_ppm: 1_000_000, next_ms: 0 }));
     let idle = || with(open("pay", 90_000), |trouble| trouble.idle_ms = 60_000);
     let quiet = || ServiceReport { window: (0, 0), buckets: Some(Buckets::default()), ..healthy("pay") };
     let hanging = |ms| ServiceReport { window: (0, 0), ..troubled("pay", State::Closed, Condition::Hanging(9), ms) };
@@ -121,6 +123,7 @@ fn the_verdict_follows_the_hosts_that_have_calls() {
         (vec![open("pay", 1), quiet(), quiet()], Verdict::Down, 1),
         (vec![open("pay", 1), open("pay", 1), healthy("pay")], Verdict::Down, 2),
         (vec![open("pay", 1), healthy("pay")], Verdict::Degraded, 1),
+        (vec![open("pay", 1), full(), full()], Verdict::Degraded, 3),
         (vec![idle()], Verdict::Down, 1),
         (vec![idle(), idle(), ramping()], Verdict::Recovering, 3),
         (vec![forced(), healthy("pay")], Verdict::Overridden, 1),
@@ -238,7 +241,7 @@ fn a_failure_digest_stands_in_for_a_host_that_did_not_answer() {
     let alone = seen_from(0, &[page(vec![]), None], &digests).services.remove(0);
     assert!(alone.sentences()[0].starts_with("pay: down for at least 3s"), "{alone:?}");
     let both = seen_from(0, &[page(vec![open("pay", 2_000)]), None], &digests).services.remove(0);
-    assert_eq!((both.affected, both.lasted_ms, both.is_since_estimated), (2, Some(2_000), false));
+    assert_eq!((both.affected, both.lasted_ms, both.is_since_estimated), (2, Some(2_000), true));
 }
 
 #[test]

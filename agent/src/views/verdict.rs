@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use breaker_client::views::Verdict;
-use breaker_client::wire::State;
+use breaker_client::wire::{Recovery, State};
 
 use super::reports::{ServiceOnHost, sum};
 use super::traffic::{self, RECENT};
@@ -78,10 +78,20 @@ fn of_failing(on_hosts: &[ServiceOnHost<'_>], failing: &[Affected<'_>]) -> Verdi
     let windows = || failing.iter().map(|host| host.on_host.report.window);
     let (calls, failed) = (sum(windows().map(|window| window.0)), sum(windows().map(|window| window.1)));
     let ramping = failing.iter().filter(|host| host.is_ramping()).count();
+    // Hosts that are only waiting to close do not outvote one that still loses calls.
+    let is_rising = |host: &Affected<'_>| {
+        host.is_ramping() && !matches!(host.trouble.recovery, Some(Recovery::Ramping { share_ppm: 1_000_000.., .. }))
+    };
+    let suffering = || failing.iter().filter(|host| !host.is_ramping() && !host.is_idle());
+    let is_recovering = if failing.iter().any(is_rising) {
+        ramping > suffering().filter(|host| !host.is_open() && counts(host)).count()
+    } else {
+        ramping > 0 && suffering().next().is_none()
+    };
     let fails_untripped = serving == 0 && (is_hanging || is_significant((calls, failed)) && failed >= calls);
     if fails_untripped || failing.iter().filter(|of| of.is_open()).filter(counts).count() > serving {
         Verdict::Down
-    } else if ramping > failing.iter().filter(|host| !host.is_ramping() && !host.is_open() && counts(host)).count() {
+    } else if is_recovering {
         Verdict::Recovering
     } else {
         Verdict::Degraded

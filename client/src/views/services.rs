@@ -67,7 +67,7 @@ pub struct ServiceSummary {
     pub since: Option<String>,
     /// The milliseconds since then.
     pub lasted_ms: Option<u64>,
-    /// Whether it may have begun earlier, because none of the affected hosts answered.
+    /// Whether it may have begun earlier, because an affected host did not answer.
     pub is_since_estimated: bool,
     /// The cause, such as `HTTP 503`.
     pub cause: Option<String>,

@@ -152,8 +152,13 @@ impl ErrorRate {
         let is_chance =
             episode.is_provisional && episode.calls().may_be_usual() && episode.calls().surprise(usual) < DOUBT;
         let has_become_usual = now.since(episode.onset.at) >= USUAL_AFTER && whole.may_be_usual();
-        let is_over_elsewhere =
-            current.is_some_and(|span| shared.is_none() && span.length <= now.since(episode.last_at));
+        let longest = pooled.last().map(|span| Sample::from(span.all)).unwrap_or_default();
+        let is_later = |span: &&PooledSpan| span.length <= now.since(episode.last_at);
+        let is_over_elsewhere = current.filter(is_later).is_some() && shared.is_none()
+            || pooled
+                .iter()
+                .filter(is_later)
+                .any(|span| Sample::from(span.all).refutes(longest.rate(), longest.failed.sqrt(), usual));
         if is_chance || has_become_usual {
             self.usual = if is_chance { usual.and(whole) } else { whole };
             self.end(ended);

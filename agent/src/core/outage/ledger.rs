@@ -18,7 +18,6 @@ use super::symptoms::Symptoms;
 use crate::core::breaker::notice::{ClusterNotice, Notice, Transition};
 use crate::core::breaker::state::{State, StateKind};
 use crate::core::name::ServiceName;
-use crate::core::policy::Rate;
 use crate::core::reason::Reason;
 use crate::core::recovery::ramp::{Ramp, StepCause};
 use crate::core::services::{Service, Services};
@@ -183,7 +182,6 @@ impl Ledger {
             Notice::Exceeded(reason) => self.trip(host, now, view, now, reason),
             Notice::Share { why, .. } => {
                 account.ramp.iter_mut().for_each(|ramp| ramp.was_cut |= *why != StepCause::Borne);
-                account.incidents.extend_to(now);
             }
             Notice::Cluster(_) => {}
         }
@@ -292,8 +290,7 @@ impl Account {
             progress.was_cut |= allowed < ramp.map(Ramp::share);
             progress.record(now, allowed);
         }
-        let is_withheld = matches!(view.breaker.state(), State::MetricsOnly { is_notified: true, .. });
-        if is_withheld || allowed.is_some_and(|allowed| allowed < Rate::ALL) {
+        if matches!(view.breaker.state(), State::MetricsOnly { is_notified: true, .. }) {
             self.incidents.extend_to(now);
         }
     }

@@ -14,7 +14,7 @@ pub(super) struct RampProgress {
     pub(super) was_cut: bool,
     pub(super) held_since: Option<MonoTime>,
     /// When the ramp last held calls back.
-    pub(super) limited_at: MonoTime,
+    limited_at: MonoTime,
 }
 
 impl RampProgress {
@@ -44,7 +44,7 @@ impl RampProgress {
 const NEARLY_ALL: Rate = Rate::percent(99);
 
 /// An unhindered ramp gains a quarter several times a second.
-const HELD_AFTER: Duration = Duration::from_secs(4);
+const HELD_AFTER: Duration = Duration::from_secs(2);
 
 /// A held ramp tries the full share now and then, for less than this.
 const RELEASE_AFTER: Duration = Duration::from_secs(4);
@@ -62,7 +62,7 @@ mod tests {
             }
             progress.held_since.is_some()
         };
-        assert!(!held(&[10, 20, 18, 25, 30, 28, 40, 55]));
+        assert!(!held(&[10, 20, 18, 27, 25, 40, 55]));
         assert!(held(&[10, 60, 45, 50, 55, 48, 100, 100, 50]));
         assert!(!held(&[10, 60, 45, 50, 55, 48, 100, 100, 100, 100]));
     }

@@ -48,7 +48,8 @@ fn report(clock: ReportClock, made: Moment, digest: &FailureDigest) -> ServiceRe
         StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly => {
             Some((Condition::Overridden(None), in_state))
         }
-        StateKind::Closed => is_failing(window).then_some((Condition::Failing, age)),
+        // Below a quarter, the rate may be the usual one.
+        StateKind::Closed => (is_failing(window) && window.1 * 4 >= window.0).then_some((Condition::Failing, age)),
     };
     let overload = || Origin { code: "overloaded".to_owned(), text: "overloaded".to_owned(), kind: None };
     let trouble = |(condition, lasted)| Trouble {

@@ -67,8 +67,11 @@ impl Ledger {
         let is_its = |incident: &Incident| incident.lasted.is_none_or(|lasted| incident.at.after(lasted) >= began);
         let mut path = levels(service).filter_map(|path| services.view(path));
         let by = path.find(|view| self.latest(&view.name).is_some_and(is_its));
-        if let Some(incident) = by.and_then(|by| self.accounts.get_mut(&by.name)?.incidents.list.back_mut()) {
+        if let Some(account) = by.and_then(|by| self.accounts.get_mut(&by.name))
+            && let Some(incident) = account.incidents.list.back_mut()
+        {
             incident.unenforced += u64::from(calls);
+            account.incidents.extend_to(now.before(took));
         }
     }
 

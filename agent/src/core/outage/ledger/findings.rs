@@ -32,18 +32,28 @@ impl Ledger {
         let warning = warning
             .filter(|warning| warning.exceeded.is_some() || Some(warning.since) >= changed_at.max(symptoms.slow_until));
         let since = warning.map(|warning| symptoms.slow_since().unwrap_or(now).min(warning.since));
-        let warning = since.map(|since| Finding { symptom: Symptom::Slow, since, until: now });
+        let warning = since.map(|since| Finding {
+            symptom: Symptom::Slow,
+            since,
+            until: if view.breaker.ramp().is_some() { since } else { now },
+        });
         let mut findings: Vec<Finding> =
-            sampled.chain([self.overload(view), hang, failing, warning].into_iter().flatten()).collect();
+            sampled.chain([self.overload(now, view), hang, failing, warning].into_iter().flatten()).collect();
         findings.sort_by_key(|finding| finding.symptom);
         findings.dedup_by_key(|finding| finding.symptom);
         findings
     }
 
-    fn overload(&self, view: &Service) -> Option<Finding> {
-        view.breaker.ramp()?;
-        let progress = self.accounts.get(&view.name)?.ramp?;
-        Some(Finding { symptom: Symptom::Overloaded, since: progress.held_since?, until: progress.limited_at })
+    /// A held ramp is an overload, unless the allowed calls keep failing. Its rejections extend the incident.
+    fn overload(&self, now: MonoTime, view: &Service) -> Option<Finding> {
+        let (ramp, since) = (view.breaker.ramp()?, self.accounts.get(&view.name)?.ramp?.held_since?);
+        let window = *view.breaker.tally(now).counts();
+        let keeps_failing = window.failed >= 5 && window.failed * 7 >= window.total;
+        (!keeps_failing || ramp.is_throttled() || ramp.is_overloaded()).then_some(Finding {
+            symptom: Symptom::Overloaded,
+            since,
+            until: since,
+        })
     }
 
     /// Whether a service's failures are those of a descendant's incident, or of an ancestor's trip.
