@@ -166,7 +166,7 @@ const SIDE_BIN: f64 = 48.0;
 const HOST_SECOND: f64 = 800.0;
 
 /// Bytes of the calls of one breaker in a second, with room for their vector to grow.
-const BREAKER_SECOND: f64 = 64.0;
+const BREAKER_SECOND: f64 = 72.0;
 
 #[cfg(test)]
 mod tests {

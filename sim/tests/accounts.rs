@@ -80,6 +80,15 @@ fn the_views_of_real_agents_are_checked() {
 }
 
 #[test]
+fn quiet_streams_are_no_trouble() {
+    let path = scenario("streams", "loss: 10%");
+    let ran =
+        output(&["run", &path, "--fabric", "memory", "--set", "callers.0.quiet_streams=80%", "--format", "views"]);
+    let listed = String::from_utf8(ran.stdout).unwrap();
+    assert!(listed.starts_with("0 differences listed") && !listed.contains(" 0 verdicts"), "{listed}");
+}
+
+#[test]
 fn a_partition_can_cut_only_gossip_or_only_calls() {
     for (only, calls_fail, gossip_is_lost) in [("gossip", false, true), ("calls", true, false)] {
         let path = scenario(only, &format!("partition: [east, west], only: {only}"));

@@ -52,6 +52,8 @@ pub(crate) struct Attempt {
     host: usize,
     service: PathId,
     from: Duration,
+    /// Whether its caller left or held a stream, so that its duration is not the service's latency.
+    pub(super) is_ended_by_caller: bool,
 }
 
 /// What became of a call.
@@ -151,7 +153,7 @@ impl World {
         state.facts.ledger.bin(service, at).probes += u32::from(is_probe);
         drop(state);
         self.permitted(asked, standing);
-        Attempt { world: self.clone(), host, service, from: at }
+        Attempt { world: self.clone(), host, service, from: at, is_ended_by_caller: false }
     }
 
     /// Records a permit. An outer guard has one without making a call.
@@ -237,7 +239,12 @@ impl World {
         let at = self.now();
         let (host, service, from) = (attempt.host, attempt.service, attempt.from);
         let mut state = self.lock();
-        state.experience_outcome(Window { from, to: at }, host, service, fate);
+        let call = Window { from, to: at };
+        if attempt.is_ended_by_caller {
+            state.experience_departure(call, host, service, fate);
+        } else {
+            state.experience_outcome(call, host, service, fate);
+        }
         let ledger = &mut state.facts.ledger;
         match fate {
             AttemptOutcome::Good => ledger.bin(service, at).good += 1,

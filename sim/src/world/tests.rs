@@ -343,7 +343,7 @@ fn a_run_is_over_when_all_faults_are_and_all_was_closed_for_long() {
     assert!(!stand.world.is_over(stand.now()), "the fault goes on");
     stand.fault(0, FaultEdge::Ends).changes(0, "a", StateKind::Open).until(120_000);
     assert!(!stand.world.is_over(stand.now()), "a host refuses");
-    stand.changes(0, "a", StateKind::Closed).until(150_000);
+    stand.changes(0, "a", StateKind::Closed).call(0, "a", AttemptOutcome::Good).until(150_000);
     assert!(!stand.world.is_over(stand.now()), "not yet for long");
     stand.until(150_300);
     assert!(stand.world.is_over(stand.now()));

@@ -24,6 +24,7 @@ use super::calls::{REFUSED, SERVER_ERROR};
 use super::facts::Facts;
 use super::roster::PathId;
 use super::truth::Window;
+use crate::fabric::node_name;
 use course::Course;
 use experience::Experience;
 use incidents::ShownIncident;
@@ -48,7 +49,7 @@ struct ClusterViews {
 struct Context {
     at: f64,
     host: usize,
-    /// The hosts that it covers, if a partition hides others.
+    /// The hosts that it covers, if others did not answer.
     side: Option<Vec<usize>>,
     /// It may have forgotten what began earlier, because a host stopped or its list is full.
     remembers_from: f64,
@@ -124,8 +125,10 @@ impl Context {
         let (truth, cluster) = (&facts.truth, cluster_of(facts, host));
         let live: Vec<_> = cluster.iter().copied().filter(|peer| truth.is_live(*peer)).collect();
         let group = truth.group(host, window);
-        let side: Option<Vec<_>> = (coverage.answered < live.len() as u64)
-            .then(|| live.into_iter().filter(|peer| truth.group(*peer, window) == group).collect());
+        let has_answered =
+            |peer: &usize| truth.group(*peer, window) == group && !coverage.missing.contains(&node_name(*peer));
+        let side: Option<Vec<_>> =
+            (coverage.answered < live.len() as u64).then(|| live.into_iter().filter(has_answered).collect());
         let is_known = side.as_ref().is_none_or(|side| side.len() as u64 == coverage.answered);
         let was_paused = truth.host(host).last_pause.is_some_and(|at| window.has(at));
         let stopped = cluster.iter().filter(|peer| truth.host(**peer).lives > 1 || !truth.is_live(**peer));

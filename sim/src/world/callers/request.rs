@@ -101,9 +101,10 @@ impl Applications {
             return Ok((CallResult::Refused, false));
         };
         let may_retry = pass.permit().is_none_or(Permit::may_retry);
-        let attempt = self.world.grant(&asked, pass.permit().map(Permit::standing));
+        let mut attempt = self.world.grant(&asked, pass.permit().map(Permit::standing));
         let came = self.call(request, rng).await?;
         if let Some(outcome) = came.outcome() {
+            attempt.is_ended_by_caller = matches!(came, CallResult::Quiet { .. } | CallResult::Left { .. });
             self.world.settle(attempt, outcome);
         }
         self.report(request.service, pass, came, rng);

@@ -71,11 +71,16 @@ impl Course {
         begun.chunk_by(|earlier, later| later.start.start - earlier.end.end <= RELAPSE).next_back().unwrap_or_default()
     }
 
-    /// A change is true if it holds against any part of the recent past. `Steady` is true unless the change persists.
+    /// A trend may be that of lost calls, with or without slow ones.
     pub(super) fn has_trend(&self, at: f64, trend: Trend) -> bool {
+        self.has_trend_in(Calls::harm, at, trend) || self.has_trend_in(Calls::loss, at, trend)
+    }
+
+    /// A change is true if it holds against any part of the recent past. `Steady` is true unless the change persists.
+    fn has_trend_in(&self, share: fn(Calls) -> f32, at: f64, trend: Trend) -> bool {
         let harm = |length: f64, back: u32| {
             let until = at - length * f64::from(back);
-            self.calls(until - length..until).harm()
+            share(self.calls(until - length..until))
         };
         let mut changes = (0..2).flat_map(|new| (new + 1..=TREND_STEPS).map(move |old| (new, old)));
         let change = |(new, old)| harm(TREND_STEP, new) - harm(TREND_STEP, old);
@@ -83,9 +88,11 @@ impl Course {
             let steps = [0, 1, 2].map(|back| harm(length, back) - harm(length, back + 1));
             steps.iter().all(|step| *step >= least) || steps.iter().all(|step| *step <= -least)
         };
+        // A ramp changes faster than a step can show.
+        let mut jumps = (1..NOTICE as u32).map(|back| share(self.calls(at..at + 1.0)) - harm(1.0, back));
         match trend {
-            Trend::Worsening => changes.any(|pair| change(pair) >= CHANGE_MIN),
-            Trend::Improving => changes.any(|pair| change(pair) <= -CHANGE_MIN),
+            Trend::Worsening => changes.any(|pair| change(pair) >= CHANGE_MIN) || jumps.any(|jump| jump >= JUMP_MIN),
+            Trend::Improving => changes.any(|pair| change(pair) <= -CHANGE_MIN) || jumps.any(|jump| jump <= -JUMP_MIN),
             Trend::Steady => !PERSISTENT_CHANGES.into_iter().any(persists),
         }
     }
@@ -203,6 +210,9 @@ const RELAPSE: f64 = 30.0;
 const TREND_STEP: f64 = 5.0;
 const TREND_STEPS: u32 = 24;
 const CHANGE_MIN: f32 = 0.01;
+
+/// A single second is noisy, so it needs a larger change.
+const JUMP_MIN: f32 = 0.15;
 
 /// Lengths of a step, each with the change that is not steady if three steps in a row have it: a ramp, and a slow climb.
 const PERSISTENT_CHANGES: [(f64, f32); 2] = [(5.0, 0.1), (20.0, 0.03)];

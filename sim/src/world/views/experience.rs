@@ -29,6 +29,8 @@ pub(super) struct Calls {
     pub(super) injected: f32,
     /// Those that were rejected, were slow, or failed in another way.
     pub(super) suffered: f32,
+    /// Those of them that succeeded slowly.
+    slow: f32,
     /// Failed calls that ended in this second.
     pub(super) failures: f32,
     /// Slow or timed-out calls that were in flight in this second, and began earlier.
@@ -66,6 +68,11 @@ impl Calls {
         self.share(self.doomed.max(self.suffered))
     }
 
+    /// The share that was lost.
+    pub(super) fn loss(self) -> f32 {
+        self.share(self.doomed.max(self.suffered - self.slow))
+    }
+
     pub(super) fn share(self, part: f32) -> f32 {
         (part / self.all.max(1.0)).min(1.0)
     }
@@ -82,6 +89,7 @@ impl Calls {
             succeeded: self.succeeded + other.succeeded,
             injected: self.injected + other.injected,
             suffered: self.suffered + other.suffered,
+            slow: self.slow + other.slow,
             failures: self.failures + other.failures,
             lingering: self.lingering + other.lingering,
         }
@@ -111,6 +119,15 @@ impl State {
         self.experience(at.as_secs(), host, service, |calls| calls.suffered += 1.0);
     }
 
+    /// Records a call that its caller ended. A stream is not slow, and leaving within the usual latency is no failure.
+    pub(crate) fn experience_departure(&mut self, call: Window, host: usize, service: PathId, outcome: AttemptOutcome) {
+        if outcome == AttemptOutcome::Good {
+            self.experience_outcome(Window::moment(call.from), host, service, outcome);
+        } else if call.to - call.from >= self.facts.roster.response_time(service) * SLOW_FACTOR {
+            self.experience_outcome(call, host, service, outcome);
+        }
+    }
+
     pub(crate) fn experience_outcome(&mut self, call: Window, host: usize, service: PathId, outcome: AttemptOutcome) {
         let took = call.to - call.from;
         let is_slow = took >= SLOW_MIN && took >= self.facts.roster.response_time(service) * SLOW_FACTOR;
@@ -119,6 +136,7 @@ impl State {
             AttemptOutcome::Good => {
                 calls.succeeded += 1.0;
                 calls.suffered += f32::from(is_slow);
+                calls.slow += f32::from(is_slow);
             }
             AttemptOutcome::Made => calls.injected += 1.0,
             AttemptOutcome::Failed | AttemptOutcome::TimedOut => calls.suffered += 1.0,

@@ -88,7 +88,8 @@ impl Score {
         shown: f64,
         troubles: impl IntoIterator<Item = &'t Trouble>,
     ) {
-        let distance = |range: &Range<f64>| (range.start - shown).max(shown - range.end).max(0.0);
+        // A view cannot know for how long a trouble will go on.
+        let distance = |range: &Range<f64>| (range.start.min(context.at) - shown).max(shown - range.end).max(0.0);
         let ranges =
             troubles.into_iter().map(|trouble| if edge == Edge::Start { &trouble.start } else { &trouble.end });
         let Some(truth) = ranges.min_by(|one, other| distance(one).total_cmp(&distance(other))) else { return };
