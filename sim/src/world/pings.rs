@@ -22,6 +22,10 @@ impl World {
         let is_made_to_fail = facts.truth.is_made_to_fail(&facts.roster, host, path, window);
         let is_unwell = facts.truth.is_unwell(&facts.roster, path, Viewpoint { by: JudgedBy::Pooled, window });
         state.happened(at, &WorldEvent::Pinged { host, path });
-        if is_cut || is_made_to_fail || is_unwell { Err("no response".to_owned()) } else { Ok(()) }
+        if is_cut || is_made_to_fail || is_unwell {
+            state.experience_failed_check(at, host, path);
+            return Err("no response".to_owned());
+        }
+        Ok(())
     }
 }

@@ -33,7 +33,7 @@ pub(super) struct Calls {
     slow: f32,
     /// Failed calls that ended in this second.
     pub(super) failures: f32,
-    /// Slow or timed-out calls that were in flight in this second, and began earlier.
+    /// Slow or timed-out calls that were in flight in this second, and began earlier. Failed health checks count too.
     pub(super) lingering: f32,
 }
 
@@ -117,6 +117,11 @@ impl State {
     /// Records a rejection, or a success that its caller takes for a failure.
     pub(crate) fn experience_loss(&mut self, at: Duration, host: usize, service: PathId) {
         self.experience(at.as_secs(), host, service, |calls| calls.suffered += 1.0);
+    }
+
+    /// Records a failed health check. It is a sign of trouble, but harms no caller.
+    pub(crate) fn experience_failed_check(&mut self, at: Duration, host: usize, service: PathId) {
+        self.experience(at.as_secs(), host, service, |calls| calls.lingering += 1.0);
     }
 
     /// Records a call that its caller ended. A stream is not slow, and leaving within the usual latency is no failure.
