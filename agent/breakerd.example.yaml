@@ -150,7 +150,7 @@ defaults:
     #   failure_threshold: 10  # default
 
     # adaptive: ten rejected calls trigger an early probe, at most about once a
-    # second, and Retry-After sets the wait. fixed: a local trip always waits for
+    # second, and Retry-After sets the wait. fixed: a local trip waits for
     # recovery_timeout, and degraded_mode defaults to off. A policy that sets
     # recovery_timeout or backoff without this key is fixed.
     #   recovery_mode: adaptive  # default

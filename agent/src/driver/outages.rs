@@ -55,8 +55,7 @@ impl Driver {
         let names: BTreeSet<ServiceName> = suspects.chain(self.ledger.ongoing()).cloned().collect();
         // In reverse order, an instance can take the blame before its service does.
         for name in names.iter().rev() {
-            let is_explained = self.ledger.explains_failures(self.engine.services(), name);
-            self.failures.review(&self.engine.registry, now, name, is_explained);
+            self.failures.review(&self.engine.registry, now, name);
             // The delays and rejections that a drill injects are no incident.
             if self.ledger.ongoing().contains(name)
                 || !self.drills.current().is_some_and(|drill| drill.asks(name.as_str()))

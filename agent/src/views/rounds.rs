@@ -58,7 +58,11 @@ impl Rounds {
         let (rounds, surveyor, scope) = (Arc::clone(self), surveyor.clone(), scope.clone());
         // The round has a task of its own, so that it is paid for and cached even if the request is cancelled.
         let round = tokio::spawn(async move {
-            let round = Arc::new(surveyor.round(&scope, &roster, ROUND_TIME).await);
+            let mut round = surveyor.round(&scope, &roster, ROUND_TIME).await;
+            if let Some(earlier) = rounds.cached(&scope, STALE_MAX) {
+                round.fill_from(&earlier);
+            }
+            let round = Arc::new(round);
             budget.spend(Instant::now(), round.bytes);
             rounds.cache().insert(scope, (Instant::now(), Arc::clone(&round)));
             tokio::spawn(async move {

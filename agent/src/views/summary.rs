@@ -44,7 +44,8 @@ pub(super) fn rows<'a>(reports: &HostReports<'a>) -> Vec<Row<'a>> {
         if let Some(instances) = instances.remove(name) {
             let select = |indices: &[usize]| indices.iter().map(|index| &rows[*index]).collect::<Vec<_>>();
             row.add_instances(instances.in_use, &select(&instances.down));
-            if row.summary.verdict == Verdict::Healthy {
+            let is_partial = instances.down.is_empty() && (instances.degraded.len() as u64) * 2 <= instances.in_use;
+            if row.summary.verdict == Verdict::Healthy || row.summary.verdict == Verdict::Degraded && is_partial {
                 row.add_instances(instances.in_use, &select(&instances.degraded));
             }
             row.add_recovered(&select(&instances.recovered));

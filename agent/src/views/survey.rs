@@ -27,11 +27,21 @@ pub(super) struct Round {
 }
 
 /// The pages of one host, each with the time of its arrival.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Report {
     pages: Vec<(Instant, ReportPage)>,
     pub(super) is_complete: bool,
     bytes: usize,
+}
+
+impl Round {
+    /// Adds the recent reports of peers that have missed this round, so that a short pause does not change a view.
+    pub(super) fn fill_from(&mut self, earlier: &Self) {
+        let is_recent = |report: &Report| report.pages.first().is_some_and(|(at, _)| at.elapsed() < REUSED_FOR);
+        for (host, report) in earlier.reports.iter().filter(|(_, report)| is_recent(report)) {
+            self.reports.entry(host.clone()).or_insert_with(|| report.clone());
+        }
+    }
 }
 
 impl Report {
@@ -152,6 +162,9 @@ const AT_ONCE: usize = 16;
 
 /// How long to wait for a page. The first message to a peer takes three trips.
 const ANSWER_TIME: Duration = Duration::from_millis(400);
+
+/// Two refreshes of the dashboard.
+const REUSED_FOR: Duration = Duration::from_secs(5);
 
 const ATTEMPTS: u32 = 2;
 

@@ -55,8 +55,8 @@ circuit_breaker:
     size: 10                                    # breakerd.yaml:12, payments/a
     minimum_throughput: 10                      # implied by sliding_window.size
   half_open:
-    # note: half_open.permits turns off tolerating failures; set degraded_mode to on
-    #   beside it to keep it
+    # note: half_open.permits turns off tolerating failures; set degraded_mode
+    #   to on beside it to keep it
     # note: half_open.permits replaces success_threshold
     permits: 4                                  # breakerd.yaml:9, payments/*
 "#;
@@ -110,8 +110,8 @@ gossip:
     circuit_breaker:
       half_open:
         # note: half_open.permits replaces success_threshold
-        # note: half_open.permits turns off tolerating failures; set degraded_mode to
-        #   on beside it to keep it
+        # note: half_open.permits turns off tolerating failures; set
+        #   degraded_mode to on beside it to keep it
         permits: 4                              # breakerd.yaml:9, payments/*
   payments/a:
     circuit_breaker:

@@ -16,7 +16,7 @@ use crate::core::breaker::notice::Notice;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{SPANS, Span, span};
 use crate::core::digest::PeerReport;
-use crate::core::name::ServiceName;
+use crate::core::name::{ServiceName, levels};
 use crate::core::outcome::{Call, Cause, Kind, Outcome};
 use crate::core::policy::Policy;
 use crate::core::reason::Reason;
@@ -175,9 +175,10 @@ impl Failures {
         }
     }
 
-    /// Starts or ends a service's episode. If its failures are explained by the incident of another service on its
-    /// path, it has none.
-    pub fn review(&mut self, registry: &Registry, now: MonoTime, name: &ServiceName, is_explained: bool) {
+    /// Starts or ends a service's episode. Below a tripped ancestor it has none, because its calls are that one's probes.
+    pub fn review(&mut self, registry: &Registry, now: MonoTime, name: &ServiceName) {
+        let mut ancestors = levels(name.as_str()).skip(1).filter_map(|path| registry.services().view(path));
+        let is_explained = ancestors.any(is_tripped);
         let found = registry.services().view(name.as_str()).and_then(|view| Some((view, self.rate_mut(view)?)));
         match found.filter(|(_, rate)| !rate.is_quiet()) {
             None => drop(self.watched.remove(name)),

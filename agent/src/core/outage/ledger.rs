@@ -194,7 +194,7 @@ impl Ledger {
         };
         let (view, findings) = (host.services.at(slot), self.findings(host, now, slot));
         let first = findings.iter().min_by_key(|finding| finding.since).filter(|_| !self.ongoing.contains(service));
-        if let Some(first) = first.filter(|first| !self.is_recorded_nearby(host.services, now, slot, first)) {
+        if let Some(first) = first.filter(|first| !self.is_recorded_nearby(host, now, slot, first)) {
             self.begin(host, now, view, first.since, first.symptom.trigger(host.kind(view)));
         }
         let Some(account) = self.accounts.get_mut(service) else { return };
@@ -274,11 +274,15 @@ impl<'a> HostState<'a> {
 
 impl Finding {
     /// Whether it is a better name for an incident: it is more serious, and has made up most of it. Only a lasting
-    /// overload replaces the reason of a trip.
+    /// overload replaces the reason of a trip. Calls that seemed to hang, but were all answered, were slow.
     fn describes(self, now: MonoTime, incident: &Incident) -> bool {
         let lasted = now.since(self.since);
         let is_overload = self.symptom == Symptom::Overloaded && lasted >= LASTING_OVERLOAD;
-        incident.symptom().map_or(is_overload, |known| self.symptom < known) && lasted * 2 >= incident.at.age(now)
+        let was_only_slow = self.symptom == Symptom::Slow
+            && incident.cost.failed == 0
+            && self.until.since(self.since) >= LASTING_SLOWNESS;
+        let replaces = |known| self.symptom < known || known == Symptom::Hanging && was_only_slow;
+        incident.symptom().map_or(is_overload, replaces) && lasted * 2 >= incident.at.age(now)
     }
 }
 
@@ -348,6 +352,8 @@ fn is_by_itself(change: &Transition) -> bool {
 
 /// Unconfirmed failures this shortly before another symptom are a part of its incident.
 const RELATED_WITHIN: Duration = Duration::from_secs(5);
+
+const LASTING_SLOWNESS: Duration = Duration::from_secs(10);
 
 /// A cold service may hold a ramp for less than this.
 const LASTING_OVERLOAD: Duration = Duration::from_secs(30);

@@ -26,6 +26,8 @@ pub struct ServiceSymptoms {
     baseline_us: u64,
     /// The number of samples in it, up to [`WEIGHT`].
     learned: u64,
+    /// The consecutive samples whose latency no caller would notice.
+    quick_samples: u8,
     slow: Option<Run>,
     /// When the last slowdown ended.
     pub(super) slow_until: Option<MonoTime>,
@@ -136,6 +138,10 @@ impl ServiceSymptoms {
         findings.into_iter().flatten()
     }
 
+    pub(super) fn is_quick(&self) -> bool {
+        self.quick_samples >= 3
+    }
+
     /// The start of the current slow calls, even if they are too few for a slowdown.
     pub(super) fn slow_since(&self) -> Option<MonoTime> {
         self.slow.map(|run| run.since)
@@ -156,7 +162,7 @@ impl ServiceSymptoms {
         }
         self.saturated.take_if(|run| now.since(run.last) > PAUSE_MAX);
         // Timeouts and quick errors are not the latency of the service.
-        let is_typical = calls.timed_out.saturating_mul(10) < completed && calls.failed <= calls.succeeded;
+        let is_typical = calls.timed_out.saturating_mul(50) < completed && calls.failed <= calls.succeeded;
         if let Some(mean_us) = calls.took_us.checked_div(calls.timed).filter(|_| is_typical) {
             self.record_latency(now, completed, mean_us.min(u32::MAX.into()));
         }
@@ -171,6 +177,8 @@ impl ServiceSymptoms {
     }
 
     fn record_latency(&mut self, now: MonoTime, calls: u64, mean_us: u64) {
+        let is_quick = mean_us <= (self.baseline_us * 3).min(SLOW_MIN_US / 2);
+        self.quick_samples = if is_quick { self.quick_samples.saturating_add(1) } else { 0 };
         let slowdown = self.slow.filter(Run::is_slowdown);
         let slow_from_us = self.slow_from_us().max(SLOW_MIN_US) / if slowdown.is_some() { 2 } else { 1 };
         if let Some(run) = self.slow.take_if(|run| now.since(run.since) >= NEW_BASELINE) {

@@ -107,6 +107,17 @@ fn failures_belong_to_one_instance_or_to_their_service() {
 }
 
 #[test]
+fn a_service_that_trips_after_its_instance_keeps_the_first_failure_as_its_start() {
+    let mut stand = Stand::new();
+    call(&mut stand, &["payments/a"], 30, failing(0));
+    let (of_instance, _) = call(&mut stand, &["payments/a"], 5, failing(7));
+    let (direct, _) = call(&mut stand, &[S], 5, failing(7));
+    let own = stand.driver.incidents(stand.now, IncidentsOf::Service(&ServiceName::parse(S).unwrap()));
+    let (report, _) = merge_noted(std::iter::once(own)).remove(0);
+    assert_eq!((report.incident.ago_ms, report.cost.failed), (10_000, of_instance + direct));
+}
+
+#[test]
 fn an_incident_without_a_trip_continues_after_a_restart() {
     let mut stand = Stand::new();
     call(&mut stand, &[S], 30, failing(0));

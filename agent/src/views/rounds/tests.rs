@@ -98,6 +98,16 @@ async fn endless_reports_are_cut_short_and_stay_within_the_budget() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_peer_that_misses_one_round_keeps_its_report() {
+    let rounds = Arc::new(Rounds::default());
+    for (lost, answered) in [(5, 8), (1, 8), (1, 0)] {
+        let (mailbox, _) = peers(ReportPage::default(), lost);
+        assert_eq!(rounds.latest(&Surveyor::new(&mailbox), &Scope::Services, &roster(8)).await.reports.len(), answered);
+        sleep(Duration::from_secs(2)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_lost_question_is_repeated_and_a_dead_peer_delays_a_view_by_less_than_a_second() {
     for (lost, answered) in [(5, 8), (1, 0)] {
         let ((mailbox, _), began) = (peers(ReportPage::default(), lost), Instant::now());

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use super::{HostState, Ledger};
 use crate::core::breaker::state::StateKind;
-use crate::core::name::ServiceName;
 use crate::core::outage::incident::{Finding, Symptom};
-use crate::core::services::{Service, Services, SlotId};
+use crate::core::services::{Service, SlotId};
 use crate::core::time::MonoTime;
 
 impl Ledger {
@@ -29,8 +28,10 @@ impl Ledger {
         let sampled = symptoms.findings(now).filter(|finding| Some(finding.until) >= changed_at);
         // A warning lags the calls, so the samples time it where they can.
         let warning = host.warnings.warning(now, view.name.as_str()).filter(|warning| !warning.failing);
-        let warning = warning
-            .filter(|warning| warning.exceeded.is_some() || Some(warning.since) >= changed_at.max(symptoms.slow_until));
+        let warning = warning.filter(|warning| {
+            warning.exceeded.is_some()
+                || Some(warning.since) >= changed_at.max(symptoms.slow_until) && !symptoms.is_quick()
+        });
         let since = warning.map(|warning| symptoms.slow_since().unwrap_or(now).min(warning.since));
         let warning = since.map(|since| Finding {
             symptom: Symptom::Slow,
@@ -56,32 +57,28 @@ impl Ledger {
         })
     }
 
-    /// Whether a service's failures are those of a descendant's incident, or of an ancestor's trip.
-    pub fn explains_failures(&self, services: &Services, service: &ServiceName) -> bool {
-        let Some(slot) = services.find(service.as_str()).filter(|_| !self.ongoing.contains(service)) else {
-            return false;
-        };
-        let is_open = |slot: &SlotId| matches!(services.at(*slot).state(), StateKind::Open | StateKind::HalfOpen);
-        let after = self.ongoing.range::<ServiceName, _>(service..);
-        let mut alike = after.take_while(|name| name.as_str().starts_with(service.as_str()));
-        services.path(slot).slots()[1..].iter().any(is_open) || alike.any(|name| service.is_above(name))
-    }
-
-    /// Whether the incident of an ancestor or a descendant already covers a symptom.
+    /// Whether the incident of an ancestor, or those of descendants, already cover a symptom.
     pub(super) fn is_recorded_nearby(
         &self,
-        services: &Services,
+        host: HostState<'_>,
         now: MonoTime,
         slot: SlotId,
         finding: &Finding,
     ) -> bool {
-        let path = services.path(slot);
-        let nearby = path.slots()[1..].iter().copied().chain(services.below(slot));
-        let covers =
+        let (services, view) = (host.services, host.services.at(slot));
+        let is_recent =
             |ended_ago: Duration| ended_ago <= now.since(finding.since).min(now.since(finding.until) + LAG_MAX);
-        nearby
-            .filter_map(|slot| self.latest(&services.at(slot).name))
-            .any(|incident| incident.ended_ago(now).is_none_or(covers))
+        let covering = |slot: SlotId| {
+            self.latest(&services.at(slot).name).filter(|incident| incident.ended_ago(now).is_none_or(is_recent))
+        };
+        let failed = host
+            .failures
+            .episode(view)
+            .map_or(0, |episode| host.failures.count(view).failed - episode.onset.before.failed);
+        let failed_below =
+            services.below(slot).filter_map(covering).map(|incident| incident.cost.failed).reduce(u64::saturating_add);
+        failed_below.is_some_and(|below| below >= failed / 2)
+            || services.path(slot).slots()[1..].iter().any(|slot| covering(*slot).is_some())
     }
 }
 
