@@ -29,6 +29,8 @@ struct Point {
 struct Slope {
     increase: f64,
     error: f64,
+    /// The variance of one call that explains how the buckets fluctuate.
+    fluctuation: f64,
 }
 
 /// The trend of the share of `bad` calls in the last `lasted_ms`. It is `None` if there are too few calls to tell.
@@ -64,8 +66,9 @@ fn buckets_within(on_hosts: &[ServiceOnHost<'_>], lasted_ms: u64) -> usize {
 /// `points` has the newest first. `variance` returns that of one call, given the mean.
 fn decide(points: &[Point], least_change: f64, variance: fn(f64) -> f64) -> Option<Trend> {
     let mut shorter: Vec<Slope> = Vec::new();
+    let usual_fluctuation = fit(points, variance, 0.0)?.fluctuation;
     for length in PERIODS.map(|length| length.min(points.len())) {
-        let Some(slope) = fit(&points[..length], variance) else { continue };
+        let Some(slope) = fit(&points[..length], variance, usual_fluctuation) else { continue };
         let (sign, size) = (slope.increase.signum(), slope.increase.abs());
         let has_stopped = |recent: &Slope| recent.increase * sign < (size - 2.0 * recent.error).min(size / 3.0);
         if size > 3.0 * slope.error && size * length as f64 >= least_change && !shorter.iter().any(has_stopped) {
@@ -83,7 +86,7 @@ fn decide(points: &[Point], least_change: f64, variance: fn(f64) -> f64) -> Opti
 }
 
 /// Fits a line by weighted least squares. The error is that of independent calls, or more if the buckets fluctuate.
-fn fit(points: &[Point], variance: fn(f64) -> f64) -> Option<Slope> {
+fn fit(points: &[Point], variance: fn(f64) -> f64, least_fluctuation: f64) -> Option<Slope> {
     let used: Vec<(f64, Point)> =
         (0..).map(f64::from).zip(points.iter().copied()).filter(|(_, point)| point.calls > 0.0).collect();
     let total = |term: &dyn Fn(f64, f64) -> f64| {
@@ -103,8 +106,8 @@ fn fit(points: &[Point], variance: fn(f64) -> f64) -> Option<Slope> {
     let mut jumps: Vec<f64> = used.windows(2).map(jump).collect();
     jumps.sort_by(f64::total_cmp);
     let residual = total(&|age, value| (value - mean - increase * (mean_age - age)).powi(2)) / (used.len() - 2) as f64;
-    let fluctuation = residual.min(4.0 * jumps[(jumps.len() - 1) / 2]);
-    Some(Slope { increase, error: (variance(mean).max(fluctuation) / spread).sqrt() })
+    let fluctuation = residual.min(4.0 * jumps[(jumps.len() - 1) / 2]).max(least_fluctuation);
+    Some(Slope { increase, error: (variance(mean).max(fluctuation) / spread).sqrt(), fluctuation })
 }
 
 /// The periods, in buckets, of which the newest is unfinished.

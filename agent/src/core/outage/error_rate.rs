@@ -112,9 +112,15 @@ impl ErrorRate {
         self.episode.as_ref().map(|episode| &episode.onset).or_else(likeliest)
     }
 
-    /// Starts an episode, if any failure is recent, because something else has shown that the service is failing.
-    pub(super) fn confirm(&mut self, ended: u64) {
-        if self.episode.is_none() {
+    /// Starts an episode, because something else has shown that the service fails at `rate`. A start must fit that
+    /// rate, or be nearly proven by itself.
+    pub(super) fn confirm(&mut self, ended: u64, rate: f64) {
+        let fits = |onset: &Onset| {
+            let calls = self.count(ended).since(onset.before);
+            calls.rate() * 2.0 >= rate || calls.surprise(self.usual_before(onset)) >= DOUBT
+        };
+        if let Some(first) = self.candidates.iter().position(fits) {
+            self.candidates.drain(..first);
             self.begin(self.onset(ended).cloned());
         }
         if let Some(episode) = &mut self.episode {
@@ -142,12 +148,13 @@ impl ErrorRate {
             let (own, all) = (Sample::from(span.own), Sample::from(span.all));
             all.surprise(usual) >= POOLED_SURPRISE && own.rate() * 2.0 >= all.rate()
         };
-        let is_shared = shared.is_some() && pooled.iter().any(is_proven);
-        if is_shared {
-            self.confirm(ended);
+        let proven = pooled.iter().filter(|span| shared.is_some() && is_proven(span));
+        let proven = proven.map(|span| Sample::from(span.all).rate()).reduce(f64::max);
+        if let Some(rate) = proven {
+            self.confirm(ended, rate);
         }
         let Some(episode) = &mut self.episode else { return };
-        episode.is_shared |= is_shared;
+        episode.is_shared |= proven.is_some();
         let whole = count.since(episode.onset.before);
         let is_chance =
             episode.is_provisional && episode.calls().may_be_usual() && episode.calls().surprise(usual) < DOUBT;

@@ -169,7 +169,7 @@ impl Failures {
         };
         let is_current = is_recent || rate.streak(view.ended_total) > 0 && now.since(rate.latest_at) <= span(SPANS - 1);
         if is_failing && (is_current || rate.episode().is_some()) {
-            rate.confirm(view.ended_total);
+            rate.confirm(view.ended_total, 1.0);
         } else if is_failing || is_over {
             rate.end(view.ended_total);
         }

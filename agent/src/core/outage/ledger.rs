@@ -351,7 +351,7 @@ fn is_by_itself(change: &Transition) -> bool {
 }
 
 /// Unconfirmed failures this shortly before another symptom are a part of its incident.
-const RELATED_WITHIN: Duration = Duration::from_secs(5);
+const RELATED_WITHIN: Duration = Duration::from_secs(2);
 
 const LASTING_SLOWNESS: Duration = Duration::from_secs(10);
 

@@ -50,9 +50,12 @@ impl Sample {
         self.rate().min(USUAL_MAX) + MARGIN
     }
 
-    /// The evidence that these calls fail more often than the usual ones, if the usual rate were exact.
+    /// The evidence that these calls fail more often than the usual ones, or than any healthy service.
     pub(super) fn excess_over(self, usual: Self) -> f64 {
-        self.excess(usual.rate().clamp(USUAL_MIN, USUAL_MAX))
+        let usual = Self { failed: usual.failed.max(usual.calls * USUAL_MIN), ..usual };
+        let common = self.and(usual).rate();
+        let change = if self.rate() > common { self.divergence(common) + usual.divergence(common) } else { 0.0 };
+        if self.may_be_usual() { change } else { change.max(self.divergence(USUAL_MAX)) }
     }
 
     /// The evidence that these calls are an episode, as a multiple of what it takes to confirm one.
@@ -60,14 +63,11 @@ impl Sample {
         if self.failed < FAILURES_MIN || self.rate() < usual.healthy_below() {
             return 0.0;
         }
-        let usual = Self { failed: usual.failed.max(usual.calls * USUAL_MIN), ..usual };
-        let common = self.and(usual).rate();
-        let change = if self.rate() > common { self.divergence(common) + usual.divergence(common) } else { 0.0 };
         // A short run has had many more opportunities to occur by chance.
         let needed = (EVIDENCE_MIN + 1.4 * (usual.calls / self.calls).ln_1p()).min(EVIDENCE_MAX);
         let lowness = ((0.5 - self.rate()) / (0.5 - USUAL_MAX)).clamp(0.0, 1.0);
         let needed = needed.max(EVIDENCE_MIN + lowness * (EVIDENCE_OF_LOW_RATE - EVIDENCE_MIN));
-        let surprise = change.max(self.excess(USUAL_MAX)) / needed;
+        let surprise = self.excess_over(usual) / needed;
         // A rate close to the threshold keeps an episode, but starts none.
         if self.rate() < usual.healthy_below() + HYSTERESIS { surprise.min(0.9) } else { surprise }
     }
@@ -79,10 +79,6 @@ impl Sample {
         let rate = rate.min(0.6).max(usual.healthy_below() + HYSTERESIS);
         self.divergence(rate) - self.divergence(usual.rate().clamp(USUAL_MIN, USUAL_MAX))
             >= (EVIDENCE_OF_END + failed.ln_1p()).min(EVIDENCE_MAX)
-    }
-
-    fn excess(self, rate: f64) -> f64 {
-        if self.rate() > rate { self.divergence(rate) } else { 0.0 }
     }
 
     /// The evidence that the true rate is not `rate`.
