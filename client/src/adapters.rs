@@ -4,8 +4,6 @@
 pub(crate) mod body;
 #[cfg(feature = "http")]
 pub mod classify;
-#[cfg(feature = "tower")]
-mod client_layer;
 mod database;
 pub(crate) mod fault;
 #[cfg(feature = "tower")]

@@ -40,6 +40,7 @@ pub(crate) mod overrides;
 mod per_host;
 mod pings;
 mod plots;
+mod record_experience;
 mod rejections;
 mod requests;
 pub(crate) mod rivals;

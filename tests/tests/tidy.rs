@@ -55,6 +55,7 @@ const BANS: &[Ban] = &[
 const TESTS_OF_CORE: &[&str] = &[
     "agent/src/core/breaker/backoff/tests.rs",
     "agent/src/core/checks/tests.rs",
+    "agent/src/core/outage/error_rate/tests.rs",
     "agent/src/core/breaker/adaptive/tests.rs",
 ];
 

@@ -30,6 +30,8 @@
 //! # }
 //! ```
 
+mod client_layer;
+
 use std::borrow::Cow;
 use std::future::Future;
 use std::marker::PhantomData;
@@ -44,10 +46,10 @@ use tokio::time::{Sleep, sleep};
 use tower_layer::Layer;
 use tower_service::Service;
 
+pub use self::client_layer::{ClientLayer, GuardedClient};
 use super::body;
 pub use super::body::GuardedBody;
 use super::classify::{Judged, KeyOf, http_answer, service_of};
-pub use super::client_layer::{ClientLayer, GuardedClient};
 use super::upload::Upload;
 pub use super::upload::UploadBody;
 use super::watch::ExpectedStream;

@@ -187,10 +187,9 @@ fn status_says_how_a_service_fails_since_when_and_what_was_misspelt() {
         let shown = agent.ctl(&["status", service]).well().out;
         assert!(shown.contains("  failures 3 connect, last "), "{shown}");
         assert!(!shown.contains("unknown"), "it was reported on: {shown}");
-        // The failures of what opened count for it alone: what is above it is well.
         let first =
             shown.lines().find(|line| line.starts_with("  first    connect, ") && line.ends_with("ago on alone"));
-        assert_eq!(first.is_some(), service == "shop/refunds", "{shown}");
+        assert!(first.is_some(), "{shown}");
     }
 }
 

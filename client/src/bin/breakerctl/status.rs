@@ -161,7 +161,9 @@ pub(crate) fn why(seen: &StatusView, service: &ServiceStatus) -> String {
         summary.enforcement().filter(|_| !summary.is_restricting()),
         summary.drill.map(|_| "drill running".to_owned()),
         seen.refusing_above(service)
-            .filter(|_| summary.health.is_none() || seen.status.verdicts.is_none())
+            .filter(|above| {
+                above.state == State::ForcedOpen || summary.health.is_none() || seen.status.verdicts.is_none()
+            })
             .map(details::above),
         seen.warning(&service.service),
         summary.is_hearsay().then(|| "reported by peers".to_owned()),

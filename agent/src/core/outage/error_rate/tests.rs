@@ -1,3 +1,5 @@
+//! Episodes in random calls with a known failure rate.
+
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 

@@ -14,9 +14,9 @@ use http_body::Body;
 use tower_layer::Layer;
 use tower_service::Service;
 
-use super::classify::Judged;
-use super::layer::{BreakerLayer, ExpectStream, Guarded, WholeAnswer};
-use super::upload::{Upload, UploadBody};
+use super::{BreakerLayer, ExpectStream, Guarded, WholeAnswer};
+use crate::adapters::classify::Judged;
+use crate::adapters::upload::{Upload, UploadBody};
 use crate::client::Client;
 use crate::error::CallError;
 
