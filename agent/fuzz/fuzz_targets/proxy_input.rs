@@ -2,7 +2,9 @@
 
 #![no_main]
 
-use breaker_agent::proxies::{EnvoyLines, HaproxySessions, checked_service, haproxy_statistics, nginx_line, otlp_bodies};
+use breaker_agent::proxies::{
+    EnvoyLines, HaproxySessions, checked_service, haproxy_statistics, nginx_line, otlp_bodies,
+};
 use breaker_fuzz::{block_on, pieces};
 
 /// The first piece is the header, and each other piece a reading.

@@ -132,13 +132,16 @@ impl Part {
 
 fn merge(parts: Vec<Part>) -> Option<(IncidentReport, Vec<IncidentNote>)> {
     let first = first_recognized(&parts, |part| part.began_ms().saturating_sub(part.noted.undetected_ms)).next()?;
-    let ago_ms = first.began_ms();
+    let began_ms = first.began_ms();
+    // An incident that only earlier releases recorded keeps the times that they showed, which count from the trip.
+    let is_older = parts.iter().all(|part| part.noted.undetected_ms == 0);
+    let ago_ms = if is_older { parts.iter().map(|part| part.incident().ago_ms).max()? } else { began_ms };
     let tripped = || parts.iter().map(Part::incident).filter(|incident| incident.noticed_ms.is_some());
     let incident = Incident {
         service: first.incident().service.clone(),
         ago_ms,
         noticed_by: tripped().find_map(|incident| incident.noticed_by.clone()),
-        noticed_ms: tripped().map(|incident| ago_ms.saturating_sub(incident.ago_ms)).min(),
+        noticed_ms: tripped().map(|incident| began_ms.saturating_sub(incident.ago_ms)).min(),
         lasted_ms: parts.iter().map(Part::ended_ms).min().flatten().map(|ended_ms| ago_ms.saturating_sub(ended_ms)),
         recovered: parts.iter().all(|part| part.incident().recovered),
         hosts: parts.iter().map(|part| part.host).collect::<BTreeSet<_>>().len() as u64,

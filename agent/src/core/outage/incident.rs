@@ -10,7 +10,7 @@ use crate::core::time::{Moment, MonoTime};
 pub struct Incident {
     /// The first call that failed, hung, was slow or was rejected.
     pub at: Moment,
-    /// How long after that it was recognized.
+    /// How long after that it was recognized. Zero only if an earlier release recorded it.
     pub undetected: Duration,
     /// The host of the first failure, and how long after the start the breaker tripped.
     pub noticed: Option<(String, Duration)>,
@@ -77,7 +77,7 @@ impl Incident {
     pub(super) fn new(now: MonoTime, since: MonoTime, trigger: Trigger) -> Self {
         Self {
             at: Moment::before(since, Duration::ZERO),
-            undetected: now.since(since),
+            undetected: now.since(since).max(UNDETECTED_MIN),
             noticed: None,
             lasted: None,
             recovered: false,
@@ -162,7 +162,7 @@ impl Incidents {
                 return;
             }
             incident.at = incident.at.max(Moment::before(now, ended_ago));
-            incident.undetected = incident.at.age(now);
+            incident.undetected = incident.at.age(now).max(UNDETECTED_MIN);
         }
         self.push(incident);
     }
@@ -198,6 +198,8 @@ const GAP_MAX: Duration = Duration::from_secs(5);
 /// The same, if fewer than [`PROOF_CALLS`] calls have succeeded since the incident was found to be over.
 const UNPROVEN_GAP_MAX: Duration = Duration::from_secs(60);
 const PROOF_CALLS: u64 = 20;
+
+const UNDETECTED_MIN: Duration = Duration::from_millis(1);
 
 const MINOR_BELOW: Duration = Duration::from_secs(30);
 

@@ -223,7 +223,7 @@ impl Ledger {
         let Some(incident) = self.account(host.services, &view.name).incidents.current() else { return };
         let has_symptom = incident.symptom().is_some();
         let is_first =
-            has_symptom || incident.at.after(incident.undetected) == now && host.failures.onset(view).is_some();
+            has_symptom || incident.at.after(incident.undetected) >= now && host.failures.onset(view).is_some();
         if is_first && incident.noticed.is_none() {
             incident.noticed = Some((host.node.to_owned(), incident.at.age(at)));
             incident.trigger = Some(trigger);

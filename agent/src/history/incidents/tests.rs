@@ -5,7 +5,7 @@ use breaker_client::wire::{Cost, Incident, IncidentReport};
 use super::*;
 
 fn merge_overlapping(hosts: Vec<Vec<IncidentReport>>) -> Vec<IncidentReport> {
-    let bare = |report| NotedIncident { report, note: IncidentNote::default(), undetected_ms: 0 };
+    let bare = |report| NotedIncident { report, note: IncidentNote::default(), undetected_ms: 1 };
     let merged = merge_noted(hosts.into_iter().map(|reports| reports.into_iter().map(bare).collect()));
     merged.into_iter().map(|(report, _)| report).collect()
 }
