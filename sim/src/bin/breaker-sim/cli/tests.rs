@@ -121,7 +121,7 @@ fn what_is_out_of_range_or_unknown_is_refused_with_what_was_expected() {
         ("run outage --seed 18446744073709551616", "too large"),
         ("run outage --mode alone", "possible values: gossip, local, steps, oracle"),
         ("run outage --fabric air", "possible values: turmoil, memory"),
-        ("run outage --format yaml", "possible values: text, table, json"),
+        ("run outage --format yaml", "possible values: text, table, views, json"),
         ("run outage --set capacity", "expected path=value"),
         ("run flood", "expected a file (with a / or .yaml) or one of spread, outage"),
         ("run all", "expected a file"),
