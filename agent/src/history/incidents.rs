@@ -55,6 +55,10 @@ impl Origin {
         self.code == "overloaded"
     }
 
+    pub fn is_override(&self) -> bool {
+        self.code == "operator"
+    }
+
     pub fn is_override_or_expiry(&self) -> bool {
         matches!(self.code.as_str(), "operator" | "operator_hold_over")
     }
@@ -111,7 +115,7 @@ impl Part {
 
     /// Earlier releases may not say.
     fn is_override(&self) -> Option<bool> {
-        self.noted.note.origin.as_ref().map(|origin| origin.code == "operator")
+        self.noted.note.origin.as_ref().map(Origin::is_override)
     }
 
     /// Whether it continues earlier parts. A host's own incidents stay apart, unless another host's clearly spans both.

@@ -6,7 +6,7 @@ use breaker_client::views::{HistoryView, Impact, IncidentSummary, Period, Servic
 use breaker_client::wire::IncidentReport;
 
 use super::reports::{HostReports, sum};
-use super::wording::{cause_of_incident, is_override, with_dependency};
+use super::wording::{cause_of_incident, with_dependency};
 use crate::history::incidents::{IncidentNote, NotedIncident, Origin, merge_noted};
 use crate::history::{impact, series};
 
@@ -60,7 +60,7 @@ fn summary((report, notes): (IncidentReport, Vec<IncidentNote>)) -> IncidentSumm
     let origins = notes.iter().filter_map(|note| note.origin.as_ref());
     IncidentSummary {
         cause: cause_of_incident(origins.clone()).map(|cause| with_dependency(cause, report.first_cause.as_deref())),
-        is_override: origins.clone().next().is_some_and(is_override),
+        is_override: origins.clone().next().is_some_and(Origin::is_override),
         is_overload: origins.clone().any(depends_on_load),
         would_reject: sum(notes.iter().map(|note| note.unenforced)),
         report,

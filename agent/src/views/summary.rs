@@ -10,7 +10,7 @@ use super::reports::{HostReports, ServiceOnHost, Timeline, first_few};
 use super::verdict::{Judgement, judge};
 use super::{traffic, wording};
 use crate::history::host_report::{Buckets, Recovered, Timestamp};
-use crate::history::incidents::first_recognized;
+use crate::history::incidents::{Origin, first_recognized};
 
 /// A service with its verdict.
 pub(super) struct Row<'a> {
@@ -184,7 +184,7 @@ fn start(judgement: &Judgement<'_>, on_hosts: &[ServiceOnHost<'_>]) -> Option<Ti
 /// incidents that overlap them are parts too.
 fn earliest(mut parts: Vec<(Timestamp, u64)>, on_hosts: &[ServiceOnHost<'_>]) -> Option<Timestamp> {
     let ended = on_hosts.iter().filter_map(|host| Some((host, host.report.recovered.as_deref()?)));
-    let mut ended: Vec<_> = ended.filter(|(_, past)| !past.origin.as_ref().is_some_and(wording::is_override)).collect();
+    let mut ended: Vec<_> = ended.filter(|(_, past)| !past.origin.as_ref().is_some_and(Origin::is_override)).collect();
     ended.sort_by_key(|(host, past)| aged(past.ended, host).ago_ms);
     let mut began_ago_ms = parts.iter().map(|(since, _)| since.ago_ms).max()?;
     for (host, past) in ended {

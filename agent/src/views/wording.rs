@@ -38,14 +38,10 @@ pub(super) fn cause(affected: &[Affected<'_>]) -> Option<String> {
 pub(super) fn cause_of_incident<'a>(origins: impl Iterator<Item = &'a Origin> + Clone) -> Option<String> {
     // A trip says more than a symptom, except for an overload.
     let first = origins.clone().min_by_key(|origin| (!origin.is_overload(), origin.symptom()))?;
-    if is_override(first) {
+    if first.is_override() {
         return Some(format!("force-open {}", first.text));
     }
     Some(of_outage(Some(first), origins.filter_map(|origin| Some((origin.kind.as_deref()?, 1)))))
-}
-
-pub(super) fn is_override(origin: &Origin) -> bool {
-    origin.code == "operator"
 }
 
 pub(super) fn with_dependency(cause: String, dependency: Option<&str>) -> String {
