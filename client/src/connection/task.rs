@@ -3,6 +3,8 @@
 //! It connects when a request arrives and the backoff has elapsed (see `reconnect`). Meanwhile requests wait in the
 //! queue, each under its own deadline. If connecting fails, they all fail at once. The task ends when the last client
 //! and permit are dropped.
+//!
+//! A flush ignores the backoff, because it may be the last chance to deliver reports to an agent that has returned.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,7 +66,7 @@ impl ConnectionTask {
             }
             if queued.bound.is_some() {
                 queued.fail(connection_ended(), &self.tally);
-            } else if !self.retry.is_due(Instant::now()) {
+            } else if !self.retry.is_due(Instant::now()) && !queued.is_flushing() {
                 queued.fail(self.last_failure.clone(), &self.tally);
             } else {
                 self.connect_for(queued).await;

@@ -156,7 +156,6 @@ async fn a_blip_while_the_agent_is_away_does_not_trip_it_on_return() {
     assert_eq!(client.counters().reports_lost, 90);
     agent.start_again();
     flush(&client).await;
-    flush(&client).await;
     let status = agent.service("demo");
     assert_eq!((status.state, status.window.total, status.window.failed), (State::Closed, 30, 0));
 }
