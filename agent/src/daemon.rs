@@ -192,7 +192,7 @@ pub async fn run<L: Listener>(
         config: shown.clone(),
         identity: identity.clone(),
         counters: counters.clone(),
-        views,
+        views: views.clone(),
     };
     let mut web = spawn_owned(http::run(http, web, stop.clone()));
     let _pinging = pinger.map(|pinger| spawn_owned(checks::run(pinger, pings, mailbox.clone(), stop.clone())));
@@ -232,8 +232,9 @@ pub async fn run<L: Listener>(
         ended = driver.join_next() => Some(DaemonError::died("driver", ended)),
         ended = server.join_next() => Some(DaemonError::died("server", ended)),
     };
-    stop.cancel();
     let ended = timeout(STOP_MAX, async {
+        views.hand_over().await;
+        stop.cancel();
         tokio::join!(server.join_next(), talk.join_all(), web.join_next(), beside.join_next());
         drained.cancel();
         // The mailbox closes when its last sender is dropped. The driver still applies the remaining mail.

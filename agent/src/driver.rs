@@ -81,7 +81,7 @@ use publish::PUBLISH_EVERY;
 use reload::{ReplyTo, Rollout};
 use restart::Saving;
 use subscriptions::Subscriptions;
-use views::AwaitedPages;
+use views::{AwaitedPages, Copying};
 
 pub use fleet::GatewayOutlets;
 
@@ -171,6 +171,7 @@ pub struct Driver {
     histories: Histories,
     activity: Activity,
     awaited_pages: AwaitedPages,
+    copying: Copying,
     drills: Drills,
     weekly_drills: WeeklySchedule,
     /// Policies chosen by automatic tuning.
@@ -279,6 +280,7 @@ impl Driver {
             histories: Histories::default(),
             activity: Activity::new(identity.born_ms),
             awaited_pages: AwaitedPages::default(),
+            copying: Copying::default(),
             drills: Drills::default(),
             weekly_drills: WeeklySchedule::default(),
             tuned: BTreeMap::new(),

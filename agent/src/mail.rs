@@ -30,6 +30,7 @@ use crate::core::name::{HostId, ServiceName};
 use crate::core::proxy::ProxyId;
 use crate::core::time::MonoTime;
 use crate::core::warnings::Waits;
+use crate::history::copies::CopyMessage;
 use crate::history::host_report::{ReportMessage, ReportPeer};
 use crate::history::metrics::MeasuresPage;
 use crate::seal::keyring::{KeyId, KeyringStatus, Ring};
@@ -120,6 +121,7 @@ pub enum Mail {
 pub enum ToPeers {
     Replication { to: Vec<SocketAddr>, message: Box<Replication> },
     Report { to: ReportPeer, message: Box<ReportMessage> },
+    Copies { to: SocketAddr, message: CopyMessage },
     Pool { to: Vec<SocketAddr>, report: Box<PoolReport> },
     Outages { to: Vec<SocketAddr>, outages: Outages },
 }
@@ -194,6 +196,8 @@ pub enum GossipNews {
     Replication { from: SocketAddr, message: Box<Replication> },
     /// A peer's question for a cluster view, or its answer.
     HostReport { from: ReportPeer, message: Box<ReportMessage> },
+    /// A peer offers or confirms copies of incidents.
+    Copies { from: SocketAddr, message: CopyMessage },
     /// Another gateway's summary of its pool.
     Pool(Box<PoolReport>),
     /// The outages of global services in other pools, from a gateway of this one.

@@ -5,6 +5,7 @@ mod first_format;
 pub mod incarnation;
 mod records;
 pub mod replace;
+mod rollback;
 pub mod saved;
 mod store;
 

@@ -6,11 +6,13 @@
 
 mod history;
 mod hosts;
+mod overrides;
 mod pools;
 mod reports;
 mod rounds;
 mod service;
 mod services;
+mod start;
 mod summary;
 mod survey;
 mod traffic;
@@ -26,7 +28,7 @@ use breaker_client::views::{HistoryQuery, HistoryView, HostVerdict, HostsView, P
 use breaker_client::wire::{Failure, FailureCode, Presence, Response, ResponseFrame};
 use futures_util::{StreamExt, stream};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::core::name::ServiceName;
 use crate::history::host_report::Scope;
@@ -115,6 +117,11 @@ impl Views {
         if needed.iter().all(|service| expected.contains(service)) { Ok(view) } else { build(needed, peers).await }
     }
 
+    /// Waits briefly until peers have this host's recent incidents.
+    pub async fn hand_over(&self) {
+        timeout(HANDOVER_TIME, self.surveyor.ask(|answer| ViewMail::HandOver { answer })).await.ok();
+    }
+
     /// Answers the binary protocol's requests for the cluster's history, until the driver stops.
     pub async fn serve_history(self, mut requests: mpsc::Receiver<HistoryRequest>) {
         let requests = stream::poll_fn(|context| requests.poll_recv(context));
@@ -166,7 +173,10 @@ impl Views {
         } else {
             self.surveyor.ask(|answer| ViewMail::Digests { hosts, service, answer }).await.ok_or_else(stopping)?
         };
-        let own = self.surveyor.own(&scope).await.ok_or_else(stopping)?;
+        let mut own = self.surveyor.own(&scope).await.ok_or_else(stopping)?;
+        if peers == Peers::Excluded {
+            own.drop_copies();
+        }
         let now = Instant::now();
         roster.unix_ms += u64::try_from(now.duration_since(listed_at).as_millis()).unwrap_or_default();
         let merged = self.runner.run(move || {
@@ -203,6 +213,9 @@ pub const HISTORY_REQUESTS_MAX: usize = 32;
 
 /// How long those wait for peers. Earlier releases of `breakerctl` give up after a second.
 const HISTORY_REQUEST_TIME: Duration = Duration::from_millis(500);
+
+/// The most that a handover adds to a stop.
+const HANDOVER_TIME: Duration = Duration::from_millis(400);
 
 #[cfg(test)]
 mod tests;

@@ -30,6 +30,7 @@ impl Client {
                 report,
                 cause: None,
                 is_override: false,
+                is_end_unknown: false,
                 is_overload: false,
                 would_reject: 0,
             };

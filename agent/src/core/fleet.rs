@@ -6,6 +6,7 @@
 //!
 //! **Invariant:** another pool's report never opens a breaker. It only lowers the threshold for this pool's own failures.
 
+mod lifted;
 mod names;
 mod summary;
 
@@ -13,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use lifted::Lifted;
 pub use names::{Misnamed, misnamed};
 pub use summary::{PoolCondition, PoolReport, PoolService, SERVICES_MAX, summarize};
 
@@ -49,7 +51,7 @@ impl Fleet {
     }
 
     /// Replaces the list of gateways. A pool is forgotten once all its gateways have shut down or have returned under
-    /// another name.
+    /// another name, unless it has an override that operators may still want to end.
     pub fn update_members(&mut self, now: MonoTime, members: &[MemberView]) {
         let in_use: BTreeSet<_> = members.iter().filter(|of| of.is_live()).map(|of| of.address).collect();
         let is_replaced = |of: &MemberView| !of.is_live() && in_use.contains(&of.address);
@@ -58,7 +60,8 @@ impl Fleet {
         let mut departed = BTreeSet::new();
         self.reports.retain(|gateway, report| match liveness.get(gateway) {
             Some(Liveness::Left) => {
-                departed.insert(Arc::clone(&report.pool));
+                let has_override = report.services.iter().any(|service| service.condition == PoolCondition::Overridden);
+                departed.extend((!has_override).then(|| Arc::clone(&report.pool)));
                 false
             }
             listed => listed.is_some(),
@@ -89,6 +92,16 @@ impl Fleet {
         let pools = self.pools();
         let lost = self.reached.iter().filter(move |(pool, _)| !pools.contains_key(&***pool));
         lost.map(move |(pool, at)| (&**pool, now.since(*at)))
+    }
+
+    /// Whether it is certain that no pool but `own` has an override of the service.
+    pub fn is_automatic_elsewhere(&self, now: MonoTime, own: &str, service: &ServiceName) -> bool {
+        let is_override =
+            |listed: &PoolService| listed.service == *service && listed.condition == PoolCondition::Overridden;
+        let others: Vec<_> = self.pools().into_values().filter(|report| *report.pool != *own).collect();
+        !others.is_empty()
+            && others.iter().all(|report| report.omitted == 0 && !report.services.iter().any(is_override))
+            && self.unreachable(now).all(|(pool, _)| pool == own)
     }
 
     /// The outages of global services in all pools but `own`.

@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, watch};
 use super::Driver;
 use crate::core::cluster::overrides::{Command, OverrideRegister, Replicator};
 use crate::core::digest::{FailureDigest, Liveness};
-use crate::core::fleet::{Fleet, Outages, PoolCondition, PoolReport, PoolService, SERVICES_MAX, summarize};
+use crate::core::fleet::{Fleet, Lifted, Outages, PoolCondition, PoolReport, PoolService, SERVICES_MAX, summarize};
 use crate::core::members::{AgentInfo, MemberView};
 use crate::core::name::HostId;
 use crate::core::recovery::ramp::Delays;
@@ -50,6 +50,7 @@ pub(super) struct Gateway {
     /// The fleet-wide overrides.
     register: OverrideRegister,
     replicator: Replicator,
+    lifted: Lifted,
     /// The checksums of the pool's register and of this one when they were last merged.
     merged: (u64, u64),
 }
@@ -105,6 +106,7 @@ impl Driver {
             outages: (Outages::new(), MonoTime::START),
             register: OverrideRegister::default(),
             replicator: Replicator::default(),
+            lifted: Lifted::default(),
             merged: (0, 0),
             outlets,
         });
@@ -134,6 +136,7 @@ impl Driver {
     /// The work that follows each publish.
     pub(super) fn maintain_fleet(&mut self, now: MonoTime) {
         self.gateway.iter_mut().for_each(|gateway| gateway.summarize_soon(now));
+        self.end_lifted_overrides(now);
         self.exchange_fleet_overrides(now);
         self.announce_outages(now);
         self.update_fleet_notices(now);

@@ -113,7 +113,8 @@ impl Driver {
         let service = service.map(answers::name).transpose()?;
         let peers = self.engine.members.peers().iter().filter(|peer| cluster && peer.liveness != Liveness::Left);
         let hosts = 1 + peers.count() as u64;
-        if let (2.., Some(connection), Some(views)) = (hosts, asker.connection, &self.history_requests)
+        let has_others = hosts > 1 || cluster && !self.departed_copies(now, None).is_empty();
+        if let (true, Some(connection), Some(views)) = (has_others, asker.connection, &self.history_requests)
             && views.try_send(HistoryRequest { kind, service: service.clone(), connection, id }).is_ok()
         {
             return Ok(None);

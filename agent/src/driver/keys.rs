@@ -35,6 +35,10 @@ impl Keys {
         Self { saving: Arc::clone(&ring), released: Arc::clone(&ring), ring, rotation: Rotation::default() }
     }
 
+    pub(super) fn ids(&self) -> Vec<u32> {
+        self.ring.keyring().keys().map(|key| key.id().0).collect()
+    }
+
     /// The keys to publish.
     pub(super) fn published(
         &mut self,

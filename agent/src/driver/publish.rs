@@ -22,6 +22,7 @@ impl Driver {
         self.engine.registry.reclaim(now, RECLAIM_CELLS);
         self.review_incidents(now);
         self.sample_history(now);
+        self.copy_incidents(now);
         self.end_warnings(now);
         self.maintain_overrides(now);
         self.flush_effects(now);

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use breaker_client::text::plural;
+
 use super::Driver;
 use super::convert::drills;
 use super::convert::encoding::millis_up;
@@ -16,7 +18,7 @@ use crate::core::time::MonoTime;
 use crate::mail::{SavePart, SavedPage};
 use crate::notices::{Source, notice};
 use crate::storage::Loaded;
-use crate::storage::saved::{Saved, SavedService, SavedShard};
+use crate::storage::saved::{Saved, SavedCluster, SavedService, SavedShard};
 
 /// What has yet to be saved at once, and how saving goes.
 #[derive(Debug, Default)]
@@ -33,6 +35,8 @@ pub(super) struct Saving {
     is_late: bool,
     /// Why the state of the previous run was not loaded.
     set_aside: Option<String>,
+    /// Why saved overrides were dropped.
+    moved: Option<String>,
 }
 
 impl Saving {
@@ -77,6 +81,7 @@ impl Driver {
         saved.shards = self.overrides.snapshots(now, *part == SavePart::Commands).iter().map(SavedShard::of).collect();
         if *part == SavePart::Agent {
             saved.node.clone_from(&self.engine.identity.node);
+            saved.cluster = Some(self.saved_cluster());
             saved.drills = self.saved_drills(now);
             (saved.life, saved.told, saved.events) = self.events.saved(now);
         } else {
@@ -113,12 +118,12 @@ impl Driver {
     /// Restores what the previous run saved `away` ago.
     pub fn restored(mut self, Loaded { saved, set_aside }: Loaded, away: Duration) -> Self {
         self.saving.set_aside = set_aside;
-        self.update_storage_notices(MonoTime::START);
         if let Some(saved) = saved {
             self.restore(saved, away);
             self.symptoms.skip_restored(self.engine.registry.services());
             self.activity.skip_restored(self.engine.registry.services());
         }
+        self.update_storage_notices(MonoTime::START);
         self
     }
 
@@ -141,6 +146,14 @@ impl Driver {
             let (registry, mut context) = self.engine.context(now);
             registry.restore(&mut context, kept, away);
             self.restore_incidents(&name, incidents, away);
+        }
+        if let Some(difference) = saved.cluster.and_then(|cluster| cluster.difference(&self.saved_cluster())) {
+            let dropped = self.overrides.leave_cluster(now);
+            self.register_changed(now);
+            self.saving.moved = (dropped > 0).then(|| {
+                let dropped = plural(dropped as u64, "cluster-wide override");
+                format!("{difference}, so this host has dropped {dropped} of its previous cluster")
+            });
         }
         // A breaker's snapshot has no deploy.
         for subject in self.overrides.deploys() {
@@ -185,6 +198,11 @@ impl Driver {
         }
     }
 
+    fn saved_cluster(&self) -> SavedCluster {
+        let key_ids = self.keys.iter().flat_map(Keys::ids).collect();
+        SavedCluster { name: self.started_with.gossip.cluster.value.as_str().to_owned(), key_ids }
+    }
+
     fn saved_service(&self, now: MonoTime, snapshot: &Snapshot) -> SavedService {
         let name = &snapshot.service;
         let mut service = SavedService::of(snapshot, self.ledger.outage_stats_of(name));
@@ -193,7 +211,7 @@ impl Driver {
     }
 
     fn update_storage_notices(&self, now: MonoTime) {
-        let Saving { failure, is_late, set_aside, .. } = &self.saving;
+        let Saving { failure, is_late, set_aside, moved, .. } = &self.saving;
         let failure = failure.as_ref().map(|why| {
             format!(
                 "cannot save to {why}; overrides, key changes and history since the last save are lost at a restart"
@@ -201,9 +219,9 @@ impl Driver {
         });
         let late = is_late.then(|| "the disk is slow: the latest override or key change is not saved yet".to_owned());
         let unsaved = failure.or(late).map(|text| notice("state_unsaved", text));
-        let set_aside = set_aside.as_ref().filter(|_| now.since(MonoTime::START) < SET_ASIDE_SHOWN);
-        let set_aside =
-            set_aside.map(|why| notice("state_set_aside", format!("this agent started without saved state. {why}")));
+        let set_aside = set_aside.as_ref().map(|why| format!("this agent started without saved state. {why}"));
+        let set_aside = set_aside.or_else(|| moved.clone()).filter(|_| now.since(MonoTime::START) < SET_ASIDE_SHOWN);
+        let set_aside = set_aside.map(|text| notice("state_set_aside", text));
         self.engine.notices.update(Source::Storage, unsaved.into_iter().chain(set_aside).collect(), now);
     }
 }

@@ -1,6 +1,8 @@
 //! Supplies the material of cluster views: this host's report, and the way to its peers' reports.
 
+mod copies;
 mod digests;
+mod overrides;
 mod pages;
 mod trouble;
 
@@ -9,6 +11,7 @@ use std::collections::BTreeMap;
 use breaker_client::wire::Presence;
 use tokio::sync::oneshot;
 
+pub(super) use self::copies::Copying;
 use super::Driver;
 use super::convert::encoding::{millis, millis_up};
 use super::convert::member_list::full_name;
@@ -37,6 +40,7 @@ impl Driver {
                 pending.insert(number, (to, answer));
                 self.send_report(to, ReportMessage::Question { number, question });
             }
+            ViewMail::HandOver { answer } => self.hand_over(now, answer),
             ViewMail::Reply { connection, frame } => self.send(connection, vec![*frame]),
             ViewMail::Digests { hosts, service, answer } => {
                 drop(answer.send(self.digest_reports(now, &hosts, service.as_ref())));

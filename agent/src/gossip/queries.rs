@@ -1,5 +1,5 @@
-//! The query plane: direct messages that replicate overrides, and carry the reports of cluster views and the urgent
-//! news of a fleet.
+//! The query plane: direct messages that replicate overrides and incidents, and carry the reports of cluster views and
+//! the urgent news of a fleet.
 //!
 //! It keeps no state. The driver repeats replication messages that get lost, and views repeat their questions.
 //!
@@ -17,6 +17,7 @@ use tokio::sync::mpsc;
 use super::QuestionSource;
 use super::alerts::ClusterTag;
 use super::socket::Inbound;
+use super::wire::copies;
 use super::wire::digest::{decode, encode};
 use super::wire::fleet::{WireOutages, WirePool};
 use super::wire::overrides::WireReplication;
@@ -49,6 +50,7 @@ enum QueryMessage {
     Pool(WirePool),
     Outages(WireOutages),
     TaggedReport(Vec<u8>),
+    Copies(Vec<u8>),
 }
 
 impl QueryTask {
@@ -67,6 +69,9 @@ impl QueryTask {
                     ToPeers::Pool { to, report } => self.send(&to, &QueryMessage::Pool(WirePool::of(&report))).await,
                     ToPeers::Outages { to, outages } => {
                         self.send(&to, &QueryMessage::Outages(WireOutages::of(&outages))).await;
+                    }
+                    ToPeers::Copies { to, message } => {
+                        self.send(&[to], &QueryMessage::Copies(copies::to_bytes(message))).await;
                     }
                     ToPeers::Report { to, message } => {
                         if let Some(message) = QueryMessage::of_report(to.format, *message) {
@@ -142,6 +147,7 @@ impl QueryMessage {
             }
             Self::Report(message) => report(ReportFormat::Positional, message),
             Self::TaggedReport(bytes) => report(ReportFormat::Tagged, from_tagged(&bytes)?.into()),
+            Self::Copies(bytes) => GossipNews::Copies { from, message: copies::from_bytes(&bytes)? },
             Self::Replication(message) => {
                 GossipNews::Replication { from, message: message.into_message().ok()?.into() }
             }

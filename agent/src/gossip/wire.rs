@@ -2,6 +2,7 @@
 
 pub(super) mod agent_info;
 pub(super) mod compact;
+pub(super) mod copies;
 pub(super) mod digest;
 pub(super) mod drill;
 pub(super) mod entry;

@@ -9,6 +9,7 @@ use breaker_client::views::{Impact, Period, PoolSummary, ServiceImpact, ServiceT
 use breaker_client::wire::{Event, Operator, ProxyKind, ProxyState, Recovery, State, Stretch};
 use serde::{Deserialize, Serialize};
 
+use super::copies::IncidentCopy;
 use super::incidents::{NotedIncident, Origin};
 
 /// The other end of a question or an answer.
@@ -92,6 +93,24 @@ pub struct ReportPage {
     /// The pools of the fleet, on a gateway's first page.
     pub pools: Vec<PoolSummary>,
     pub next: Option<Cursor>,
+    /// Incidents of hosts that may not answer.
+    #[serde(skip)]
+    pub copies: Vec<IncidentCopy>,
+    /// The overrides that are in force, although this host does not apply them.
+    #[serde(skip)]
+    pub unapplied: Vec<UnappliedOverride>,
+    /// How many more there are.
+    #[serde(skip)]
+    pub unapplied_omitted: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct UnappliedOverride {
+    pub service: String,
+    /// Whether the whole pool has replaced it, and not only this host.
+    pub is_replaced_in_pool: bool,
+    /// What it is, and how to end it. All hosts use the same words.
+    pub text: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

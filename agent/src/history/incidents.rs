@@ -26,6 +26,9 @@ pub struct IncidentNote {
     pub origin: Option<Origin>,
     /// Completed calls that a fully enforced policy would have rejected.
     pub unenforced: u64,
+    /// Whether its host departed before its end. After a merge, whether no other host saw the end either.
+    #[serde(skip)]
+    pub is_end_unknown: bool,
 }
 
 /// What began an incident: the breaker's reason, and the most frequent kind of failure.
@@ -34,6 +37,16 @@ pub struct Origin {
     pub code: String,
     pub text: String,
     pub kind: Option<String>,
+}
+
+impl NotedIncident {
+    pub fn began_ago_ms(&self) -> u64 {
+        self.report.incident.ago_ms.saturating_add(self.report.incident.noticed_ms.unwrap_or_default())
+    }
+
+    pub fn ended_ago_ms(&self) -> Option<u64> {
+        Some(self.report.incident.ago_ms.saturating_sub(self.report.incident.lasted_ms?))
+    }
 }
 
 impl Origin {
@@ -71,7 +84,7 @@ pub fn merge_noted(hosts: impl Iterator<Item = Vec<NotedIncident>>) -> Vec<(Inci
         .enumerate()
         .flat_map(|(host, incidents)| incidents.into_iter().rev().map(move |noted| Part { host, noted }));
     let mut parts: Vec<Part> = parts.collect();
-    parts.sort_by_key(|part| Reverse(part.began_ms()));
+    parts.sort_by_key(|part| Reverse(part.noted.began_ago_ms()));
     let mut services: BTreeMap<String, Vec<Vec<Part>>> = BTreeMap::new();
     for part in parts {
         let groups = services.entry(part.incident().service.clone()).or_default();
@@ -105,12 +118,8 @@ impl Part {
         &self.noted.report.incident
     }
 
-    fn began_ms(&self) -> u64 {
-        self.incident().ago_ms.saturating_add(self.incident().noticed_ms.unwrap_or_default())
-    }
-
-    fn ended_ms(&self) -> Option<u64> {
-        Some(self.incident().ago_ms.saturating_sub(self.incident().lasted_ms?))
+    fn latest_end_ms(&self) -> Option<u64> {
+        Some(self.noted.ended_ago_ms()?.saturating_sub(if self.noted.note.is_end_unknown { HANDOVER_MS } else { 0 }))
     }
 
     /// Earlier releases may not say.
@@ -120,11 +129,11 @@ impl Part {
 
     /// Whether it continues earlier parts. A host's own incidents stay apart, unless another host's clearly spans both.
     fn belongs_to(&self, group: &[Self]) -> bool {
-        let ended_ms = group.iter().map(Self::ended_ms).min().flatten();
+        let ended_ms = group.iter().map(Self::latest_end_ms).min().flatten();
         let overlaps = if group.iter().any(|part| part.host == self.host) {
-            ended_ms.is_none_or(|ended_ms| self.began_ms() > ended_ms.saturating_add(SLACK_MS))
+            ended_ms.is_none_or(|ended_ms| self.noted.began_ago_ms() > ended_ms.saturating_add(SLACK_MS))
         } else {
-            ended_ms.is_none_or(|ended_ms| self.began_ms().saturating_add(SLACK_MS) >= ended_ms)
+            ended_ms.is_none_or(|ended_ms| self.noted.began_ago_ms().saturating_add(SLACK_MS) >= ended_ms)
         };
         overlaps
             && self
@@ -134,9 +143,21 @@ impl Part {
     }
 }
 
-fn merge(parts: Vec<Part>) -> Option<(IncidentReport, Vec<IncidentNote>)> {
-    let first = first_recognized(&parts, |part| part.began_ms().saturating_sub(part.noted.undetected_ms)).next()?;
-    let began_ms = first.began_ms();
+fn merge(mut parts: Vec<Part>) -> Option<(IncidentReport, Vec<IncidentNote>)> {
+    // A departed host's part ends with those of the others, unless it is known to have outlasted them.
+    let seen_ms =
+        parts.iter().filter(|part| !part.noted.note.is_end_unknown).map(|part| part.noted.ended_ago_ms()).min();
+    for Part { noted, .. } in parts.iter_mut().filter(|part| part.noted.note.is_end_unknown) {
+        let Some(seen_ms) = seen_ms.map(Option::unwrap_or_default) else { break };
+        if noted.ended_ago_ms() >= Some(seen_ms.saturating_sub(END_LAG_MS)) {
+            noted.note.is_end_unknown = false;
+            noted.report.incident.recovered = true;
+            noted.report.incident.lasted_ms = Some(noted.report.incident.ago_ms.saturating_sub(seen_ms));
+        }
+    }
+    let first =
+        first_recognized(&parts, |part| part.noted.began_ago_ms().saturating_sub(part.noted.undetected_ms)).next()?;
+    let began_ms = first.noted.began_ago_ms();
     // An incident that only earlier releases recorded keeps the times that they showed, which count from the trip.
     let is_older = parts.iter().all(|part| part.noted.undetected_ms == 0);
     let ago_ms = if is_older { parts.iter().map(|part| part.incident().ago_ms).max()? } else { began_ms };
@@ -146,7 +167,12 @@ fn merge(parts: Vec<Part>) -> Option<(IncidentReport, Vec<IncidentNote>)> {
         ago_ms,
         noticed_by: tripped().find_map(|incident| incident.noticed_by.clone()),
         noticed_ms: tripped().map(|incident| began_ms.saturating_sub(incident.ago_ms)).min(),
-        lasted_ms: parts.iter().map(Part::ended_ms).min().flatten().map(|ended_ms| ago_ms.saturating_sub(ended_ms)),
+        lasted_ms: parts
+            .iter()
+            .map(|part| part.noted.ended_ago_ms())
+            .min()
+            .flatten()
+            .map(|ended_ms| ago_ms.saturating_sub(ended_ms)),
         recovered: parts.iter().all(|part| part.incident().recovered),
         hosts: parts.iter().map(|part| part.host).collect::<BTreeSet<_>>().len() as u64,
     };
@@ -160,6 +186,12 @@ pub const INCIDENTS_MAX: usize = breaker_client::views::INCIDENTS_LISTED;
 
 /// The largest gap that still counts as overlap. Hosts see trouble within moments of each other.
 const SLACK_MS: u64 = 2_000;
+
+/// Trouble that begins this soon after the last record of a departed host continues that host's incident.
+pub const HANDOVER_MS: u64 = 20_000;
+
+/// A host may need this long to be sure that an incident has ended.
+const END_LAG_MS: u64 = 20_000;
 
 #[cfg(test)]
 mod tests;

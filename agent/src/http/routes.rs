@@ -19,6 +19,7 @@ use breaker_client::documents::{
 };
 use breaker_client::queries::Selection;
 use breaker_client::views::HistoryQuery;
+use breaker_client::views::PoolSummary;
 use breaker_client::wire::{BatchEntry, CallReport, Hold, Pick, Request, Response, WithPeers};
 use tokio::time::timeout;
 
@@ -158,11 +159,13 @@ async fn operate(
     };
     let for_ms = for_ms.map(Millis::whole);
     let details = context.queries(asker).details(Selection::One(&service)).await?;
+    let delayed =
+        if fleet { PoolSummary::out_of_reach(&context.views.services(String::new(), 1).await?.pools) } else { None };
     let request = Override { service: service.clone(), action, scope, for_ms, reason: reason.clone() };
     let applied = Commands { mailbox: &context.mailbox, uid: asker.uid }.apply(request).await?;
     let name = details.services.first().map(NameDocument::of);
     let operated = OperatedDocument { service: &service, action, for_ms, reason: reason.as_deref(), name };
-    json(&AppliedDocument { operated, applied: &applied })
+    json(&AppliedDocument { delayed: delayed.as_deref(), operated, applied: &applied })
 }
 
 async fn reload(State(context): State<ApiContext>, Extension(asker): Extension<Asker>) -> Result<Answer, Problem> {

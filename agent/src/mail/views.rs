@@ -26,6 +26,10 @@ pub enum ViewMail {
         service: Option<ServiceName>,
         answer: oneshot::Sender<Vec<(HostId, ServiceReport)>>,
     },
+    /// Sends this host's incidents to their carriers before it stops. The answer says that they have all of them.
+    HandOver {
+        answer: oneshot::Sender<()>,
+    },
     /// Sends the answer to a [`HistoryRequest`] to its client.
     Reply {
         connection: ConnectionId,

@@ -17,11 +17,16 @@ pub(super) fn is_first_format(file: &mut (impl Read + Seek)) -> io::Result<bool>
 }
 
 pub fn read(file: impl Read + Seek) -> io::Result<Saved> {
+    read_as(file)
+}
+
+/// Reads only the parts that `T` has.
+pub(super) fn read_as<T: serde::de::DeserializeOwned>(file: impl Read + Seek) -> io::Result<T> {
     let mut file = BufReader::new(file);
     let mut head = String::new();
     file.by_ref().take(HEAD_MAX).read_line(&mut head)?;
     let expected = head.strip_prefix(HEAD).and_then(|sum| u64::from_str_radix(sum.trim_end(), 16).ok());
-    if expected != Some(checksum(file.by_ref().take(BYTES_MAX))?) {
+    if expected.is_none() || expected != Some(checksum(file.by_ref().take(BYTES_MAX))?) {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "its checksum does not match"));
     }
     file.seek(SeekFrom::Start(head.len() as u64))?;

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! agent            the node id, the numbering of events, and whether the agent stopped cleanly
+//! cluster          the cluster's name and key ids
 //! drills           the finished drills
 //! events/N         64 events, from number 64 N on
 //! history/P/NAME   a part of a service's history, in the socket protocol's encoding
@@ -67,6 +68,7 @@ pub(super) fn encode(mut page: Saved, has_agent: bool) -> Vec<Record> {
     if has_agent {
         let Saved { ended, life, told, .. } = page;
         records.push(Record::json("agent".to_owned(), &AgentRecord { node: page.node, ended, life, told }));
+        records.extend(page.cluster.iter().map(|cluster| Record::json("cluster".to_owned(), cluster)));
         page.drills.iter_mut().for_each(|drill| to_time(&mut drill.ago_ms, at_ms));
         records.push(Record::json("drills".to_owned(), &page.drills));
         page.events.iter_mut().for_each(|event| to_time(&mut event.ago_ms, at_ms));
@@ -141,6 +143,7 @@ impl Decoder {
                 let AgentRecord { node, ended, life, told } = from_json(value)?;
                 (self.saved.node, self.saved.ended, self.saved.life, self.saved.told) = (node, ended, life, told);
             }
+            ("cluster", _) => self.saved.cluster = Some(from_json(value)?),
             ("drills", _) => {
                 self.saved.drills = from_json::<Vec<DrillReport>>(value)?;
                 self.saved.drills.iter_mut().for_each(|drill| to_age(&mut drill.ago_ms, at_ms));

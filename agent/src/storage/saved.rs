@@ -33,6 +33,8 @@ pub struct Saved {
     /// Whether it was written at shutdown. If not, later changes were lost.
     pub ended: bool,
     pub node: String,
+    /// Unknown if an earlier release saved the state.
+    pub cluster: Option<SavedCluster>,
     pub services: Vec<SavedService>,
     /// Services that have no state to save any more.
     #[serde(skip)]
@@ -56,7 +58,7 @@ pub struct SavedService {
     #[serde(skip_serializing_if = "Option::is_none")]
     away_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    held: Option<SavedOverride>,
+    pub(super) held: Option<SavedOverride>,
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
     openings: u32,
@@ -85,6 +87,15 @@ pub struct SavedService {
     usual: Option<SavedBaseline>,
 }
 
+/// What identifies the cluster in which the state was saved.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SavedCluster {
+    pub name: String,
+    /// Many clusters have the default name, so their keys tell them apart.
+    pub key_ids: Vec<u32>,
+}
+
 /// A service's baseline.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -95,16 +106,16 @@ struct SavedBaseline {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-struct SavedOverride {
-    state: SavedState,
+pub(super) struct SavedOverride {
+    pub(super) state: SavedState,
     uid: u32,
     said: Option<String>,
-    left_ms: Option<u64>,
+    pub(super) left_ms: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum SavedState {
+pub(super) enum SavedState {
     #[default]
     ForcedOpen,
     Disabled,
@@ -138,6 +149,19 @@ struct SavedClusterOverride {
     is_expired: bool,
     #[serde(default)]
     issued_ms: Option<u64>,
+}
+
+impl SavedCluster {
+    /// Says how the current cluster differs, if it is another one. A key rotation always keeps a key.
+    pub fn difference(&self, current: &Self) -> Option<String> {
+        if self.name != current.name {
+            return Some(format!("gossip.cluster has changed from {} to {}", self.name.escape_debug(), current.name));
+        }
+        let is_rekeyed = !self.key_ids.is_empty()
+            && !current.key_ids.is_empty()
+            && !self.key_ids.iter().any(|id| current.key_ids.contains(id));
+        is_rekeyed.then(|| "all gossip keys have changed".to_owned())
+    }
 }
 
 impl SavedService {

@@ -24,6 +24,7 @@ use redb::{
 use super::first_format::{self, BYTES_MAX, is_first_format};
 use super::records::{self, Decoder, Record, SAVED_AT, fingerprint};
 use super::replace::{PRIVATE, create_replacement, install_replacement, replace, with_suffix};
+use super::rollback::RollbackFile;
 use super::saved::Saved;
 use crate::seal::keyring::{Keyring, Ring};
 
@@ -38,6 +39,7 @@ pub struct Store {
     stored: BTreeMap<u64, Stored>,
     /// The key changes that are known to be on disk.
     keys: Option<String>,
+    rollback: Option<RollbackFile>,
 }
 
 /// What the previous run left.
@@ -99,7 +101,13 @@ impl Store {
             Ok(Some(saved)) if saved.node != node => {
                 (".other", format!("it belongs to node {}, and this agent is {node}", saved.node.escape_debug()))
             }
-            Ok(saved) => return (store, Loaded { saved, set_aside: None }),
+            Ok(saved) => {
+                // Until the first save, the file of format 1 has its old name.
+                let kept = with_suffix(&path, ".v1");
+                let read = |file| RollbackFile::read(File::open(file).ok()?, kept.clone()).ok();
+                store.rollback = saved.as_ref().and_then(|_| [&path, &kept].into_iter().find_map(read));
+                return (store, Loaded { saved, set_aside: None });
+            }
             Err(error) => (".damaged", error.to_string()),
         };
         store.abandon();
@@ -130,6 +138,7 @@ impl Store {
 
     /// Adds a page to the save. `has_agent` says that it has the state that belongs to no service.
     pub fn stage(&mut self, page: Saved, has_agent: bool) -> Result<(), String> {
+        self.rollback.iter_mut().for_each(|file| file.follow(&page, has_agent));
         self.attempt(|store| store.write(records::encode(page, has_agent)))
     }
 
@@ -142,7 +151,9 @@ impl Store {
             let Some(transaction) = store.transaction.take() else { return Ok(()) };
             transaction.open_table(RECORDS)?.insert(SAVED_AT, at_ms.to_string().as_bytes())?;
             transaction.commit()?;
-            store.install()
+            store.install()?;
+            store.rollback.iter_mut().for_each(|file| file.update(at_ms));
+            Ok(())
         })
     }
 
@@ -171,7 +182,7 @@ impl Store {
     }
 
     fn on(medium: Medium) -> Self {
-        Self { transaction: None, database: None, medium, stored: BTreeMap::new(), keys: None }
+        Self { transaction: None, database: None, medium, stored: BTreeMap::new(), keys: None, rollback: None }
     }
 
     /// Runs one step of a save. After a failure the database may not be used again.

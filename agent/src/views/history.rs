@@ -7,7 +7,8 @@ use breaker_client::wire::IncidentReport;
 
 use super::reports::{HostReports, sum};
 use super::wording::{cause_of_incident, with_dependency};
-use crate::history::incidents::{IncidentNote, NotedIncident, Origin, merge_noted};
+use crate::history::copies::{IncidentCopy, distinct};
+use crate::history::incidents::{INCIDENTS_MAX, IncidentNote, NotedIncident, Origin, merge_noted};
 use crate::history::{impact, series};
 
 pub(super) fn view(reports: &HostReports<'_>, period: Period) -> HistoryView {
@@ -38,16 +39,43 @@ pub(super) fn view(reports: &HostReports<'_>, period: Period) -> HistoryView {
         }
     }
     let services = services.into_iter().map(|(service, impact)| ServiceImpact { service: service.to_owned(), impact });
-    let incidents = histories().map(|(age_ms, history)| history.incidents.iter().map(|of| aged(of, age_ms)).collect());
+    let (incidents, departed) = incidents_by_host(reports);
     HistoryView {
         coverage: reports.coverage(),
+        departed,
         step_ms: period.step_ms,
         steps: (0..period.steps).rev().map(|ago| steps.get(&ago).copied().unwrap_or_default()).collect(),
         services: impact::largest(services.collect()),
         stretches: series::sum(histories().flat_map(|(_, history)| history.figures.iter().copied())),
         itemized: itemized.into_iter().map(|(name, totals)| ServiceTotals { service: name.into(), totals }).collect(),
-        incidents: merge_noted(incidents).into_iter().map(summary).collect(),
+        incidents: merge_noted(incidents.into_values()).into_iter().map(summary).collect(),
     }
+}
+
+/// Each host's incidents, and the number of hosts that have some only in copies.
+fn incidents_by_host(reports: &HostReports<'_>) -> (BTreeMap<String, Vec<NotedIncident>>, u64) {
+    let mut hosts: BTreeMap<String, Vec<NotedIncident>> = BTreeMap::new();
+    for (host, age_ms, page) in reports.pages() {
+        let incidents = page.history.iter().flat_map(|history| &history.incidents);
+        hosts.entry(host.id.to_string()).or_default().extend(incidents.map(|incident| aged(incident, age_ms)));
+    }
+    let mut departed = 0;
+    for (host, mut copies) in distinct(reports.copies()) {
+        let own = hosts.entry(host).or_default();
+        copies.retain(|copy| !own.iter().any(|own| copy.matches(&own.report.incident.service, own.began_ago_ms())));
+        // A full answer may only have left them out.
+        departed += u64::from(!copies.is_empty() && own.len() < INCIDENTS_MAX);
+        own.extend(copies.iter().map(of_departed));
+    }
+    (hosts, departed)
+}
+
+/// An incident in progress lasted at least until its last record.
+fn of_departed(copy: &IncidentCopy) -> NotedIncident {
+    let mut noted = aged(&copy.incident, copy.age_ms);
+    noted.note.is_end_unknown = copy.is_ongoing();
+    noted.report.incident.lasted_ms.get_or_insert(copy.incident.report.incident.ago_ms);
+    noted
 }
 
 fn aged(incident: &NotedIncident, age_ms: u64) -> NotedIncident {
@@ -62,6 +90,7 @@ fn summary((report, notes): (IncidentReport, Vec<IncidentNote>)) -> IncidentSumm
         cause: cause_of_incident(origins.clone()).map(|cause| with_dependency(cause, report.first_cause.as_deref())),
         is_override: origins.clone().next().is_some_and(Origin::is_override),
         is_overload: origins.clone().any(depends_on_load),
+        is_end_unknown: notes.iter().any(|note| note.is_end_unknown),
         would_reject: sum(notes.iter().map(|note| note.unenforced)),
         report,
     }

@@ -6,6 +6,7 @@ use breaker_client::views::Coverage;
 use breaker_client::wire::Presence;
 
 use crate::core::name::HostId;
+use crate::history::copies::IncidentCopy;
 use crate::history::host_report::{BUCKET_MS, HostFacts, ReportPage, ServiceReport};
 use crate::mail::RosterHost;
 
@@ -74,6 +75,11 @@ impl<'a> HostReports<'a> {
     /// All pages, each with its host and its age.
     pub(super) fn pages(&self) -> impl Iterator<Item = (&'a RosterHost, u64, &'a ReportPage)> {
         self.hosts.iter().flat_map(|of| of.pages.iter().map(|(age_ms, page)| (of.host, *age_ms, *page)))
+    }
+
+    /// The incidents that hosts keep for others. Most appear twice.
+    pub(super) fn copies(&self) -> Vec<IncidentCopy> {
+        self.pages().flat_map(|(_, age_ms, page)| page.copies.iter().map(move |copy| copy.aged(age_ms))).collect()
     }
 
     /// The reports of each service, at most one for each host. A failure digest stands in for a missing report.

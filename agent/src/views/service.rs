@@ -7,6 +7,7 @@ use breaker_client::text::percent;
 use breaker_client::views::{Caller, ClusterEvent, HostLane, ServiceView, StateChange};
 use breaker_client::wire::{Event, Quantiles, ShareChange, State};
 
+use super::overrides::unapplied;
 use super::pools::pools;
 use super::reports::{HostReports, ServiceOnHost, first_few};
 use super::summary::{Row, rows};
@@ -21,7 +22,11 @@ type Details<'a> = BTreeMap<&'a str, (u64, &'a ServiceDetail)>;
 pub(super) fn view(reports: &HostReports<'_>, name: &str) -> ServiceView {
     let (mut rows, timeline) = (rows(reports), reports.timeline());
     let own = rows.iter().position(|row| row.summary.service == name);
-    let own = own.map_or_else(|| Row::of(name, Vec::new()), |index| rows.remove(index));
+    let mut own = own.map_or_else(|| Row::of(name, Vec::new(), &[]), |index| rows.remove(index));
+    let overrides =
+        unapplied(reports).into_iter().filter(|entry| entry.service == name).map(|entry| entry.text.clone());
+    own.summary.progress =
+        own.summary.progress.take().into_iter().chain(overrides).reduce(|text, next| format!("{text}; {next}"));
     let details =
         reports.pages().filter_map(|(host, age_ms, page)| Some((host.node.as_str(), (age_ms, page.detail.as_ref()?))));
     let details: Details<'_> = details.collect();

@@ -2,10 +2,10 @@
 
 use breaker_client::views::{HostVerdict, ServicesView, VerdictCounts};
 
-use super::hosts;
 use super::pools::pools;
 use super::reports::HostReports;
 use super::summary::{Row, rows};
+use super::{hosts, overrides};
 use crate::history::host_report::LISTED_BUCKETS;
 
 pub(super) fn view(reports: &HostReports<'_>, filter: &str, limit: usize) -> ServicesView {
@@ -18,7 +18,7 @@ pub(super) fn view(reports: &HostReports<'_>, filter: &str, limit: usize) -> Ser
     let matching: Vec<&Row<'_>> = rows.iter().filter(matches).collect();
     ServicesView {
         coverage: reports.coverage(),
-        notices: hosts::cluster_notices(reports),
+        notices: [hosts::cluster_notices(reports), overrides::notices(reports)].concat(),
         pools: pools(reports),
         counts,
         matching: matching.len() as u64,

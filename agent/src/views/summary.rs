@@ -8,9 +8,9 @@ use breaker_client::views::{ServiceSummary, Verdict};
 
 use super::reports::{HostReports, ServiceOnHost, Timeline, first_few};
 use super::verdict::{Judgement, judge};
-use super::{traffic, wording};
-use crate::history::host_report::{Buckets, Recovered, Timestamp};
-use crate::history::incidents::{Origin, first_recognized};
+use super::{start, traffic, wording};
+use crate::history::copies::{IncidentCopy, distinct};
+use crate::history::host_report::{Buckets, Timestamp};
 
 /// A service with its verdict.
 pub(super) struct Row<'a> {
@@ -38,9 +38,13 @@ struct Instances {
 /// All services, the most urgent first.
 pub(super) fn rows<'a>(reports: &HostReports<'a>) -> Vec<Row<'a>> {
     let (mut rows, mut instances): (Vec<Row<'_>>, BTreeMap<&str, Instances>) = Default::default();
+    let mut copies: BTreeMap<String, Vec<IncidentCopy>> = BTreeMap::new();
+    for copy in distinct(reports.copies()).into_values().flatten() {
+        copies.entry(copy.service().to_owned()).or_default().push(copy);
+    }
     // In reverse order of name, a service comes after its instances.
     for (name, on_hosts) in reports.by_service().into_iter().rev() {
-        let mut row = Row::of(name, on_hosts);
+        let mut row = Row::of(name, on_hosts, &copies.remove(name).unwrap_or_default());
         if let Some(instances) = instances.remove(name) {
             let select = |indices: &[usize]| indices.iter().map(|index| &rows[*index]).collect::<Vec<_>>();
             row.add_instances(instances.in_use, &select(&instances.down));
@@ -68,7 +72,7 @@ pub(super) fn rows<'a>(reports: &HostReports<'a>) -> Vec<Row<'a>> {
 }
 
 impl<'a> Row<'a> {
-    pub(super) fn of(name: &str, on_hosts: Vec<ServiceOnHost<'a>>) -> Self {
+    pub(super) fn of(name: &str, on_hosts: Vec<ServiceOnHost<'a>>, copies: &[IncidentCopy]) -> Self {
         let judgement = judge(&on_hosts);
         let is_calling = |of: &&ServiceOnHost<'_>| {
             of.report.trouble.is_some()
@@ -84,11 +88,11 @@ impl<'a> Row<'a> {
             hosts: on_hosts.iter().filter(is_calling).count() as u64,
             ..ServiceSummary::default()
         };
-        let since = start(&judgement, &on_hosts);
+        let since = start::of_current(&judgement, &on_hosts, copies);
         let affected = judgement.affected.iter().map(|of| of.on_host.host.node.as_str()).collect();
         let mut row = Self { on_hosts, judgement, summary, affected, is_listed: true, since };
         if row.summary.verdict == Verdict::Healthy {
-            row.add_last_incident();
+            row.add_last_incident(copies);
         }
         row
     }
@@ -108,20 +112,20 @@ impl<'a> Row<'a> {
     }
 
     /// The incident lasted from its start until the last host had recovered.
-    fn add_last_incident(&mut self) {
+    fn add_last_incident(&mut self, copies: &[IncidentCopy]) {
         let all = self.on_hosts.iter().filter_map(|of| Some((of, of.report.recovered.as_deref()?)));
         let Some((on_host, last)) = all.clone().max_by_key(|(_, recovered)| recovered.ended.unix_ms) else {
             self.summary.progress = (self.summary.hosts == 0).then(|| "no recent calls".to_owned());
             return;
         };
         let same = all.map(|(_, recovered)| recovered).filter(|recovered| recovered.ended.unix_ms >= last.began_ms);
-        let began = earliest(vec![(began(last, on_host), last.undetected_ms)], &self.on_hosts);
+        let began = start::of_ended(last, on_host, &self.on_hosts, copies);
         let began_ms = began.map_or(last.began_ms, |began| began.unix_ms);
         let cause = wording::cause_of_incident(same.filter_map(|recovered| recovered.origin.as_ref()));
         let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
         let lasted = brief(last.ended.unix_ms.saturating_sub(began_ms));
         self.summary.progress = Some(format!("recovered from an incident of {lasted}{cause}"));
-        self.since = Some(aged(last.ended, on_host));
+        self.since = Some(start::aged(last.ended, on_host));
     }
 
     /// Healthy instances are not listed, so their service mentions the latest incident.
@@ -169,42 +173,6 @@ impl<'a> Row<'a> {
             self.summary.progress = Some(progress.collect::<Vec<_>>().join("; "));
         }
     }
-}
-
-/// When the trouble began. A host that has recovered since still dates it.
-fn start(judgement: &Judgement<'_>, on_hosts: &[ServiceOnHost<'_>]) -> Option<Timestamp> {
-    let rank = |host: &ServiceOnHost<'_>| (host.report.is_outlier, host.report.buckets.is_none());
-    let best = judgement.affected.iter().map(|host| rank(&host.on_host)).min()?;
-    let current = judgement.affected.iter().filter(|host| rank(&host.on_host) == best);
-    let current = current.map(|host| (aged(host.trouble.since, &host.on_host), host.trouble.undetected_ms)).collect();
-    earliest(current, if judgement.verdict == Verdict::Overridden { &[] } else { on_hosts })
-}
-
-/// The start of an incident, given some of its parts, each with its start and the time until it was recognized. Ended
-/// incidents that overlap them are parts too.
-fn earliest(mut parts: Vec<(Timestamp, u64)>, on_hosts: &[ServiceOnHost<'_>]) -> Option<Timestamp> {
-    let ended = on_hosts.iter().filter_map(|host| Some((host, host.report.recovered.as_deref()?)));
-    let mut ended: Vec<_> = ended.filter(|(_, past)| !past.origin.as_ref().is_some_and(Origin::is_override)).collect();
-    ended.sort_by_key(|(host, past)| aged(past.ended, host).ago_ms);
-    let mut began_ago_ms = parts.iter().map(|(since, _)| since.ago_ms).max()?;
-    for (host, past) in ended {
-        if aged(past.ended, host).ago_ms <= began_ago_ms {
-            began_ago_ms = began_ago_ms.max(began(past, host).ago_ms);
-            parts.push((began(past, host), past.undetected_ms));
-        }
-    }
-    first_recognized(&parts, |(since, undetected_ms)| since.ago_ms.saturating_sub(*undetected_ms))
-        .map(|(since, _)| *since)
-        .min()
-}
-
-fn began(past: &Recovered, host: &ServiceOnHost<'_>) -> Timestamp {
-    let lasted_ms = past.ended.unix_ms.saturating_sub(past.began_ms);
-    Timestamp { unix_ms: past.began_ms, ago_ms: aged(past.ended, host).ago_ms.saturating_add(lasted_ms) }
-}
-
-fn aged(time: Timestamp, on_host: &ServiceOnHost<'_>) -> Timestamp {
-    Timestamp { ago_ms: time.ago_ms.saturating_add(on_host.age_ms), ..time }
 }
 
 /// Instances that fail within this time have one outage.

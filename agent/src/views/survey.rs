@@ -45,6 +45,11 @@ impl Round {
 }
 
 impl Report {
+    /// Leaves out the incidents of other hosts.
+    pub(super) fn drop_copies(&mut self) {
+        self.pages.iter_mut().for_each(|(_, page)| page.copies.clear());
+    }
+
     /// The pages, each after its age in milliseconds.
     pub(super) fn aged(&self, now: Instant) -> Vec<(u64, &ReportPage)> {
         let age = |at| u64::try_from(now.duration_since(at).as_millis()).unwrap_or(u64::MAX);

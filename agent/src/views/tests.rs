@@ -148,9 +148,11 @@ fn the_verdict_follows_the_hosts_that_have_calls() {
 }
 
 #[test]
-fn an_unhealthy_host_does_not_date_the_outage_of_the_others() {
+fn the_start_stays_when_an_outage_follows_an_unhealthy_host() {
     let outlier = ServiceReport { is_outlier: true, ..open("pay", 3_600_000) };
-    assert_eq!(merged(vec![outlier, open("pay", 5_000)]).lasted_ms, Some(5_000));
+    let summary = merged(vec![outlier, open("pay", 5_000)]);
+    assert_eq!(summary.lasted_ms, Some(3_600_000));
+    assert_eq!(summary.progress.unwrap(), "probing; 1 unhealthy host; other hosts affected for 5s");
 }
 
 #[test]

@@ -115,9 +115,20 @@ pub(super) fn progress(judgement: &Judgement<'_>, on_hosts: &[ServiceOnHost<'_>]
         enforcement(affected).filter(|_| judgement.verdict != Verdict::Overridden),
         main,
         (outliers > 0).then(|| plural(outliers, "unhealthy host")),
+        later_hosts(affected),
         (judgement.overridden > 0).then(|| format!("overridden on {}", plural(judgement.overridden, "host"))),
     ];
     Some(parts.into_iter().flatten().collect::<Vec<_>>().join("; ")).filter(|text| !text.is_empty())
+}
+
+/// Says for how long the other hosts have been affected, if an unhealthy host began the incident.
+fn later_hosts(affected: &[Affected<'_>]) -> Option<String> {
+    let longest = |is_outlier| {
+        let hosts = affected.iter().filter(|host| host.on_host.report.is_outlier == is_outlier);
+        hosts.map(|host| host.trouble.since.ago_ms.saturating_add(host.on_host.age_ms)).max()
+    };
+    let others_ms = longest(false)?;
+    (longest(true)? > others_ms).then(|| format!("other hosts affected for {}", brief(others_ms)))
 }
 
 /// Describes shadow mode and partial enforcement.

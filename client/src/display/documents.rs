@@ -183,6 +183,9 @@ pub fn unsaved(notices: &[Reason]) -> Option<&str> {
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct AppliedDocument<'a> {
+    /// For an action on the fleet, why some pools will apply it only later. Otherwise absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub delayed: Option<&'a str>,
     /// The action.
     #[serde(flatten)]
     pub operated: OperatedDocument<'a>,

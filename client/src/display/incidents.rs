@@ -50,6 +50,8 @@ struct ReportDocument<'a> {
     would_reject: u64,
     /// Whether the service was overloaded or throttled calls. `would_reject` then does not predict enforcement.
     is_overload: bool,
+    /// Whether its hosts departed before it ended. `lasted_ms` is then a lower bound.
+    is_end_unknown: bool,
     /// Whether `cost.spared_ppm` covers most of the rejected calls. Otherwise it is a lower bound.
     is_spared_complete: bool,
 }
@@ -75,6 +77,7 @@ impl<'a> IncidentsDocument<'a> {
             cause: summary.cause.as_deref(),
             would_reject: summary.would_reject,
             is_overload: summary.is_overload,
+            is_end_unknown: summary.is_end_unknown,
             is_spared_complete: matches!(Avoided::of(summary.report.cost), Avoided::About(_)),
         };
         Self { hosts: coverage.hosts, answered: coverage.answered, incidents: incidents.iter().map(report).collect() }

@@ -27,6 +27,9 @@ pub struct HistoryQuery {
 pub struct HistoryView {
     /// The hosts that it covers.
     pub coverage: Coverage,
+    /// The number of departed hosts whose incidents it includes. The other figures leave out their calls.
+    #[serde(default)]
+    pub departed: u64,
     /// The length of a step, in milliseconds.
     pub step_ms: u64,
     /// The steps of the period, oldest first. The last one is not over.
@@ -119,6 +122,9 @@ pub struct IncidentSummary {
     /// Whether the service was overloaded or throttled calls. Shadow mode then cannot show the effect of enforcing.
     #[serde(default)]
     pub is_overload: bool,
+    /// Whether its hosts departed before it ended. `lasted_ms` is then a lower bound.
+    #[serde(default)]
+    pub is_end_unknown: bool,
     /// Calls that were made, and that a fully enforced policy would have rejected.
     pub would_reject: u64,
 }

@@ -22,6 +22,20 @@ pub struct PoolSummary {
     pub omitted: u64,
 }
 
+impl PoolSummary {
+    /// Says which of these pools a command for the fleet cannot reach now, if any.
+    #[must_use]
+    pub fn out_of_reach(pools: &[Self]) -> Option<String> {
+        let others = || pools.iter().filter(|pool| !pool.is_own);
+        let lost: Vec<_> = others().filter(|pool| pool.unreachable_ms.is_some()).map(|pool| &*pool.pool).collect();
+        if others().next().is_none() {
+            return Some("no other pool is reachable; each will apply this when it returns".to_owned());
+        }
+        (!lost.is_empty())
+            .then(|| format!("cannot reach {} now; a pool will apply this when it returns", lost.join(", ")))
+    }
+}
+
 /// A service in one pool.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]

@@ -12,6 +12,7 @@ mod outage;
 mod overrides;
 mod recording;
 mod recovery;
+mod replacement;
 mod totals;
 mod views;
 mod warnings;

@@ -119,6 +119,11 @@ impl OverrideRegister {
         let shard = self.shard(&subject);
         let known = shard.entries.get(&subject);
         let previous = known.map_or(shard.horizon, |known| known.cluster_override.number);
+        let is_echo =
+            |known: &ClusterOverride| known.number == cluster_override.number && known.host == cluster_override.host;
+        if known.is_some_and(|known| known.cluster_override.is_expired && is_echo(&known.cluster_override)) {
+            return false;
+        }
         let is_later = |known: &Entry| {
             let is_same = (&known.cluster_override.host, known.cluster_override.command)
                 == (&cluster_override.host, cluster_override.command);
@@ -215,7 +220,8 @@ impl OverrideRegister {
     }
 
     /// The overrides that this host publishes for agents without the register: the latest of those that it issued or is
-    /// a carrier of. Timed overrides that have ended are left out, because such an agent can misjudge their age.
+    /// a carrier of. An expired override becomes a force-close, because such an agent can misjudge its age, and
+    /// would keep the override that it replaced.
     pub fn for_legacy_peers(
         &self,
         now: MonoTime,
@@ -223,18 +229,24 @@ impl OverrideRegister {
         others: &[HostId],
     ) -> BTreeMap<Subject, ClusterOverride> {
         let matters = |entry: &&Entry| {
-            entry.is_in_force(now)
-                || !entry.cluster_override.command.is_lasting() && entry.issued.age(now) < LEGACY_RELEASE_LIFE
+            let is_release = entry.cluster_override.has_ended() && entry.cluster_override.command != Command::Deploy;
+            entry.is_in_force(now) || is_release && entry.issued.age(now) < LEGACY_RELEASE_LIFE
         };
         let mut entries: Vec<&Entry> =
             self.shards.iter().flat_map(|shard| shard.entries.values()).filter(matters).collect();
-        entries.sort_by_key(|entry| std::cmp::Reverse((entry.cluster_override.command.is_lasting(), entry.issued)));
+        entries.sort_by_key(|entry| std::cmp::Reverse((entry.is_in_force(now), entry.issued)));
         let is_ours = |entry: &&Entry| {
             entry.cluster_override.host == *me
                 || is_carrier(CARRIERS, entry.cluster_override.service.as_str(), me, others)
         };
         let ours = entries.into_iter().take(LEGACY_OVERRIDES_MAX).filter(is_ours);
-        ours.map(|entry| (entry.cluster_override.subject(), entry.override_at(now))).collect()
+        let published = |entry: &Entry| match entry.override_at(now) {
+            ended if ended.is_expired => {
+                ClusterOverride { command: Command::ForceClose, lasting: None, is_expired: false, ..ended }
+            }
+            current => current,
+        };
+        ours.map(|entry| (entry.cluster_override.subject(), published(entry))).collect()
     }
 
     /// Returns the shards to save: all of them, or those that changed since the last call.
@@ -261,6 +273,41 @@ impl OverrideRegister {
         pending.into_iter().for_each(|subject| _ = self.shard_mut(&subject).pending.insert(subject));
         local.into_iter().for_each(|cluster_override| self.record_local(now, cluster_override));
         self.shards.iter_mut().for_each(|shard| _ = shard.refresh());
+    }
+
+    /// Drops what a host has brought from another cluster, and returns the number of overrides that end. Local commands
+    /// stay.
+    pub fn leave_cluster(&mut self, now: MonoTime) -> usize {
+        let in_force = self.entries(now).filter(ClusterOverride::is_in_force).count();
+        for shard in &mut self.shards {
+            shard.pending.extend(std::mem::take(&mut shard.entries).into_keys());
+            shard.horizon = 0;
+            shard.refresh();
+        }
+        in_force
+    }
+
+    /// The overrides in force that this host does not apply, without deploys.
+    pub fn unapplied(&self, now: MonoTime) -> impl Iterator<Item = ClusterOverride> {
+        self.states_in_force(now).filter(|entry| self.is_applied(entry) != Some(true))
+    }
+
+    /// The overrides in force that another register has replaced, without deploys.
+    pub fn replaced_in(&self, now: MonoTime, other: &Self) -> impl Iterator<Item = ClusterOverride> {
+        self.states_in_force(now).filter(|entry| {
+            let (subject, shard) = (entry.subject(), other.shard(&entry.subject()));
+            shard
+                .entries
+                .get(&subject)
+                .map_or(entry.number <= shard.horizon, |known| known.cluster_override.rank() > entry.rank())
+        })
+    }
+
+    fn states_in_force(&self, now: MonoTime) -> impl Iterator<Item = ClusterOverride> {
+        let entries = self.shards.iter().flat_map(|shard| &shard.entries);
+        entries
+            .filter(move |(subject, entry)| !subject.is_deploy && entry.is_in_force(now))
+            .map(move |(_, entry)| entry.override_at(now))
     }
 
     /// The command that this host follows for a subject, and whether it is cluster-wide.

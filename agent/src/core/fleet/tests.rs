@@ -89,6 +89,17 @@ fn a_silent_pool_is_unreachable_and_one_that_shut_down_is_gone() {
 }
 
 #[test]
+fn a_pool_that_shuts_down_with_an_override_still_counts() {
+    let mut overridden = report("ap1", 5, &["pay"]);
+    overridden.services[0].condition = PoolCondition::Overridden;
+    let mut fleet = fleet(vec![report("us1", 5, &["db"]), overridden]);
+    assert_eq!(["pay", "db"].map(|service| fleet.is_automatic_elsewhere(at(0), "eu", &name(service))), [false, true]);
+    fleet.update_members(at(9), &members(&[("ap1", Liveness::Left), ("us1", Liveness::Live)]));
+    assert_eq!(Vec::from_iter(fleet.unreachable(at(9))), [("ap", Duration::from_secs(9))]);
+    assert!(!fleet.is_automatic_elsewhere(at(9), "eu", &name("pay")));
+}
+
+#[test]
 fn a_report_keeps_start_times_and_is_urgent_only_for_a_new_condition() {
     let mut own = report("eu1", 5, &[]);
     assert!(own.update(5, vec![down("pay")], Some(10)));

@@ -41,7 +41,7 @@ pub(crate) fn noted(now: MonoTime, service: &ServiceName, incident: Incident) ->
     let report = IncidentReport { incident, first_cause, cost: wire::Cost { failed, refused, spared_ppm } };
     NotedIncident {
         report,
-        note: IncidentNote { origin: trigger.map(origin), unenforced },
+        note: IncidentNote { origin: trigger.map(origin), unenforced, is_end_unknown: false },
         undetected_ms: millis(undetected),
     }
 }

@@ -10,6 +10,7 @@ use breaker_client::wire::{Failure, FailureCode};
 
 use super::{Gateway, live};
 use crate::core::cluster::overrides::{ClusterOverride, Pushed, Replication};
+use crate::core::members::MemberView;
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
 use crate::driver::Driver;
@@ -48,6 +49,26 @@ impl Driver {
             gateway.compare_with(now, from);
         }
         self.exchange_fleet_overrides(now);
+    }
+
+    /// The fleet-wide overrides in force that this pool has replaced. Only a gateway knows them.
+    pub(in crate::driver) fn replaced_fleet_overrides(&self, now: MonoTime) -> Vec<ClusterOverride> {
+        self.gateway.iter().flat_map(|gateway| gateway.register.replaced_in(now, &self.overrides)).collect()
+    }
+
+    pub(super) fn end_lifted_overrides(&mut self, now: MonoTime) {
+        let replaced = self.replaced_fleet_overrides(now);
+        let Some(Gateway { fleet, members, report, register, lifted, .. }) = &mut self.gateway else { return };
+        // A pool that has yet to receive an override does not apply it either.
+        let checksum = register.checksum();
+        let has_all = |peer: &MemberView| peer.agent.info().is_some_and(|info| info.overrides == checksum);
+        let is_replicated = members.iter().filter(|peer| peer.is_live()).all(has_all);
+        let is_unused =
+            |entry: &ClusterOverride| is_replicated && fleet.is_automatic_elsewhere(now, &report.pool, &entry.service);
+        for ended in lifted.update(now, replaced.into_iter().filter(is_unused)) {
+            tracing::info!(service = %ended.service, "fleet-wide override ended, because every pool has lifted it");
+            register.merge_override(now, ended);
+        }
     }
 
     /// Merges the two registers, pushes new commands to the other side, and compares with a gateway that differs.

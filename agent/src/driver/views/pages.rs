@@ -18,21 +18,25 @@ impl Driver {
     /// A question with an invalid name gets an empty page.
     pub(super) fn report_page(&mut self, now: MonoTime, Question { scope, cursor }: &Question) -> ReportPage {
         let clock = self.clock(now);
-        let page = match scope {
+        let mut page = match scope {
             Scope::Services => self.services_page(clock, cursor),
             Scope::Service(service) => self.service_page(clock, service),
             Scope::History { service, period, itemized } => {
+                let copies = self.departed_copies(now, service.as_deref());
                 let service = service.as_deref().map(ServiceName::from_peer).transpose().ok();
                 let history = service.map(|service| self.history_report(now, service.as_ref(), *period, itemized));
-                ReportPage { history, ..ReportPage::default() }
+                ReportPage { history, copies, ..ReportPage::default() }
             }
         };
-        let pools = match scope {
-            Scope::Services if page.host.is_some() => self.pool_summaries(now, None),
-            Scope::Service(service) => self.pool_summaries(now, Some(service)),
-            Scope::Services | Scope::History { .. } => Vec::new(),
+        page.bucket_elapsed_ms = millis(self.activity.elapsed(now));
+        let service = match scope {
+            Scope::Services if page.host.is_some() => None,
+            Scope::Service(service) => Some(service.as_str()),
+            Scope::Services | Scope::History { .. } => return page,
         };
-        ReportPage { bucket_elapsed_ms: millis(self.activity.elapsed(now)), pools, ..page }
+        let (pools, copies) = (self.pool_summaries(now, service), self.recent_copies(now, service));
+        let (unapplied, unapplied_omitted) = self.unapplied_overrides(now, service);
+        ReportPage { pools, copies, unapplied, unapplied_omitted, ..page }
     }
 
     fn services_page(&self, clock: ReportClock, from: &Cursor) -> ReportPage {

@@ -162,7 +162,7 @@ fn window(now: MonoTime, view: &Service) -> (u64, u64) {
 const FULL_SHARE_FOR: Duration = Duration::from_secs(4);
 
 /// How long a healthy service is listed with its last incident: long enough for someone who was paged to look.
-const RECOVERED_FOR_MS: u64 = 15 * 60_000;
+pub(super) const RECOVERED_FOR_MS: u64 = 15 * 60_000;
 
 /// This many consecutive failures show that a partly failing service has died.
 const DEAD_STREAK: u64 = 10;

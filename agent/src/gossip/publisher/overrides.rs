@@ -1,9 +1,9 @@
-//! Tracks which overrides have been written. An override never changes, so each is written once.
+//! Tracks which overrides have been written. Each is written once, and again if it expires.
 
 use std::collections::BTreeMap;
 
 use super::Write;
-use crate::core::cluster::overrides::{ClusterOverride, Subject};
+use crate::core::cluster::overrides::{ClusterOverride, Command, Subject};
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
 
@@ -13,7 +13,7 @@ pub(super) struct OverrideWriting {
     wanted: BTreeMap<Subject, ClusterOverride>,
     /// When `wanted` was set.
     at: MonoTime,
-    written: BTreeMap<Subject, (u64, HostId)>,
+    written: BTreeMap<Subject, (u64, HostId, Command)>,
 }
 
 impl OverrideWriting {
@@ -28,7 +28,8 @@ impl OverrideWriting {
     /// Returns the next write and marks it as done. The latest override goes first.
     pub(super) fn next(&mut self, now: MonoTime) -> Option<Write> {
         let is_written = |(subject, cluster_override): &(&Subject, &ClusterOverride)| {
-            self.written.get(*subject) == Some(&(cluster_override.number, cluster_override.host.clone()))
+            self.written.get(*subject)
+                == Some(&(cluster_override.number, cluster_override.host.clone(), cluster_override.command))
         };
         if let Some((subject, cluster_override)) = self
             .wanted
@@ -36,7 +37,10 @@ impl OverrideWriting {
             .filter(|entry| !is_written(entry))
             .min_by_key(|(_, cluster_override)| cluster_override.age)
         {
-            self.written.insert(subject.clone(), (cluster_override.number, cluster_override.host.clone()));
+            self.written.insert(
+                subject.clone(),
+                (cluster_override.number, cluster_override.host.clone(), cluster_override.command),
+            );
             return Some(Write::ClusterOverride {
                 cluster_override: cluster_override.clone(),
                 held: now.since(self.at) + cluster_override.age,

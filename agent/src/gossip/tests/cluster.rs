@@ -255,6 +255,7 @@ impl Seen {
             | GossipNews::HostReport { .. }
             | GossipNews::Pool(_)
             | GossipNews::Outages { .. }
+            | GossipNews::Copies { .. }
             | GossipNews::Drill { .. } => {}
             GossipNews::Withdrawn { host, service } => drop(self.heard.remove(&(host.as_str().to_owned(), service))),
             GossipNews::Status { host, incarnation, status } => {

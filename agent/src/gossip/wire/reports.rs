@@ -4,8 +4,9 @@ use breaker_client::views::{INCIDENTS_LISTED, ServiceTotals, Step};
 use breaker_client::wire::{FIGURES, Figures};
 use prost::Message;
 
+use super::copies::WireCopy;
 use super::digest::{decode, encode};
-use crate::history::host_report::{Question, ReportMessage, ReportPage, Scope};
+use crate::history::host_report::{Question, ReportMessage, ReportPage, Scope, UnappliedOverride};
 use crate::history::impact;
 
 #[derive(Message)]
@@ -22,6 +23,22 @@ struct TaggedReport {
     /// In the order of [`undetected`].
     #[prost(uint64, repeated, tag = "5")]
     undetected_ms: Vec<u64>,
+    #[prost(message, repeated, tag = "6")]
+    copies: Vec<WireCopy>,
+    #[prost(message, repeated, tag = "7")]
+    unapplied: Vec<TaggedOverride>,
+    #[prost(uint64, tag = "8")]
+    unapplied_omitted: u64,
+}
+
+#[derive(Message)]
+struct TaggedOverride {
+    #[prost(string, tag = "1")]
+    service: String,
+    #[prost(bool, tag = "2")]
+    is_replaced_in_pool: bool,
+    #[prost(string, tag = "3")]
+    text: String,
 }
 
 /// Both lists have the order of the state file. Missing numbers are zero, and further ones are ignored.
@@ -44,6 +61,11 @@ pub(crate) fn to_tagged(message: ReportMessage) -> Vec<u8> {
         ReportMessage::Question { .. } => {}
         ReportMessage::Answer { mut page, .. } => {
             tagged.undetected_ms = undetected(&mut page).map(|ms| *ms).collect();
+            tagged.copies = page.copies.into_iter().map(WireCopy::of).collect();
+            for UnappliedOverride { service, is_replaced_in_pool, text } in page.unapplied {
+                tagged.unapplied.push(TaggedOverride { service, is_replaced_in_pool, text });
+            }
+            tagged.unapplied_omitted = page.unapplied_omitted;
             let history = page.history.unwrap_or_default();
             tagged.estimated = history.estimated.into_iter().collect();
             tagged.itemized = history.itemized.into_iter().map(TaggedTotals::of).collect();
@@ -64,6 +86,11 @@ pub(crate) fn from_tagged(bytes: &[u8]) -> Option<ReportMessage> {
         ReportMessage::Question { .. } => {}
         ReportMessage::Answer { page, .. } => {
             undetected(page).zip(tagged.undetected_ms).for_each(|(field, ms)| *field = ms);
+            page.copies = tagged.copies.into_iter().filter_map(WireCopy::into_copy).collect();
+            for TaggedOverride { service, is_replaced_in_pool, text } in tagged.unapplied {
+                page.unapplied.push(UnappliedOverride { service, is_replaced_in_pool, text });
+            }
+            page.unapplied_omitted = tagged.unapplied_omitted;
             if let Some(history) = &mut page.history {
                 history.estimated = tagged.estimated.into_iter().collect();
                 history.itemized = tagged.itemized.into_iter().map(TaggedTotals::into_totals).collect();

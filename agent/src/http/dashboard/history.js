@@ -18,7 +18,7 @@ export async function drawHistory(service) {
 }
 
 /** @param {HistoryView} view */
-function week({ steps, coverage, incidents }) {
+function week({ steps, coverage, incidents, departed }) {
   const sum = (/** @type {string} */ name) => steps.reduce((all, step) => all + (step.figures[name] ?? step.impact[name]), 0);
   const avoided = Math.floor(sum("spared_ppm") / 1e6);
   const estimated = steps.reduce((all, step) => all + step.estimated, 0);
@@ -34,15 +34,17 @@ function week({ steps, coverage, incidents }) {
     sum("fallbacks") > 0 && `${number(sum("answered"))} of ${plural(sum("fallbacks"), "fallback")} answered`,
     sum("would_reject") > 0 && shadow,
   ];
-  return `Last 7 days, on ${covered({ ...coverage, age_ms: 0 })}: ${parts.filter(Boolean).join(", ")}.`;
+  const without = departed > 0 ? ", without departed hosts" : "";
+  return `Last 7 days, on ${covered({ ...coverage, age_ms: 0 })}${without}: ${parts.filter(Boolean).join(", ")}.`;
 }
 
 /**
  * @param {Incident} report
  * @param {number} nowMs
  */
-function line({ incident, cost, cause, would_reject, is_overload }, nowMs) {
-  const lasted = incident.lasted_ms === null ? "ongoing" : `for ${duration(incident.lasted_ms)}`;
+function line({ incident, cost, cause, would_reject, is_overload, is_end_unknown }, nowMs) {
+  const bound = is_end_unknown ? "at least " : "";
+  const lasted = incident.lasted_ms === null ? "ongoing" : `for ${bound}${duration(incident.lasted_ms)}`;
   const shadow = would_reject === 0 ? "" : is_overload ? ", would have limited calls" : `, would have rejected ${number(would_reject)}`;
   const calls = element("small", `${number(cost.failed)} failed, ${number(cost.refused)} rejected${shadow}`);
   const text = `${cause === null ? "" : `: ${cause},`} on ${plural(incident.hosts, "host")}, ${lasted} `;

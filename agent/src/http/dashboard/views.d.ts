@@ -106,9 +106,11 @@ export interface Incident {
   cause: string | null;
   would_reject: number;
   is_overload: boolean;
+  is_end_unknown: boolean;
 }
 
 export interface HistoryView {
+  departed: number;
   coverage: Coverage;
   steps: { figures: Record<string, number>; impact: Record<string, number>; estimated: number }[];
   incidents: Incident[];

@@ -12,7 +12,7 @@ use crate::core::calls::totals::{OutcomeCounts, Totals};
 use crate::core::fnv::Fnv;
 use crate::core::name::ServiceName;
 use crate::core::outage::OutageStats;
-use crate::storage::saved::SavedService;
+use crate::storage::saved::{SavedService, SavedShard};
 
 /// A directory that is removed with the value.
 struct Folder(TempDir);
@@ -139,6 +139,25 @@ fn a_removed_directory_is_an_error_until_it_is_back() {
     save(&mut store, &saved).unwrap();
     drop(store);
     assert_eq!(folder.open().1.saved, Some(saved));
+}
+
+#[test]
+fn an_ended_override_is_removed_from_the_file_for_a_rollback() {
+    for restarts in [false, true] {
+        let folder = Folder::new();
+        fs::write(folder.state(), first_format_file()).unwrap();
+        let (mut store, loaded) = folder.open();
+        let mut saved = loaded.saved.unwrap();
+        save(&mut store, &saved).unwrap();
+        if restarts {
+            drop(store);
+            store = folder.open().0;
+        }
+        saved.services[1].held = None;
+        saved.shards[0] = SavedShard::default();
+        save(&mut store, &saved).unwrap();
+        assert_eq!(first_format::read(File::open(with_suffix(&folder.state(), ".v1")).unwrap()).unwrap(), saved);
+    }
 }
 
 #[test]

@@ -28,7 +28,11 @@ pub(crate) async fn history(
 
 /// What an answer covers, as in `all services on 3 of 4 hosts (no answer from web-4)`.
 pub(super) fn scope(service: Option<&str>, view: &HistoryView) -> String {
-    format!("{} on {}", service.map_or("all services".into(), visible), view.coverage.describe())
+    let scope = format!("{} on {}", service.map_or("all services".into(), visible), view.coverage.describe());
+    match view.departed {
+        0 => scope,
+        hosts => format!("{scope} (plus the incidents, but not the totals, of {})", plural(hosts, "departed host")),
+    }
 }
 
 fn render(service: Option<&str>, view: &HistoryView, now: SystemTime, screen: Screen) -> String {
@@ -102,6 +106,7 @@ fn incident(summary: &IncidentSummary, now: SystemTime) -> String {
     let mut story = story(summary);
     story.push(match incident.lasted_ms {
         None => "ongoing".to_owned(),
+        Some(ms) if summary.is_end_unknown => format!("lasted at least {}", brief(ms)),
         Some(ms) if summary.is_override => format!("lasted {}", brief(ms)),
         Some(ms) if incident.recovered => format!("recovered after {}", brief(ms)),
         Some(ms) => format!("ended by an operator after {}", brief(ms)),

@@ -65,9 +65,10 @@ fn row(summary: &IncidentSummary, now: SystemTime) -> Vec<Cell> {
 }
 
 /// How an incident ended, unless it did so by itself or was an override.
-fn ending(IncidentSummary { report, is_override, .. }: &IncidentSummary) -> Option<&'static str> {
+fn ending(IncidentSummary { report, is_override, is_end_unknown, .. }: &IncidentSummary) -> Option<&'static str> {
     match report.incident.lasted_ms {
         None => Some("ongoing"),
+        Some(_) if *is_end_unknown => Some("end unknown: its hosts have departed"),
         Some(_) => (!report.incident.recovered && !is_override).then_some("ended by an operator"),
     }
 }
@@ -91,7 +92,14 @@ mod tests {
             let report =
                 IncidentReport { incident, first_cause: None, cost: Cost { failed: 12, refused: 400, spared_ppm } };
             let is_overload = cause == "overload";
-            IncidentSummary { report, cause: Some(cause.into()), is_override: false, is_overload, would_reject: 7 }
+            IncidentSummary {
+                report,
+                cause: Some(cause.into()),
+                is_override: false,
+                is_end_unknown: false,
+                is_overload,
+                would_reject: 7,
+            }
         };
         let coverage = Coverage { hosts: 3, answered: 2, missing: vec!["web-3".into()], ..Coverage::default() };
         let mut view = HistoryView { coverage, ..HistoryView::default() };

@@ -27,14 +27,7 @@ pub(crate) fn lines(pools: &[PoolSummary], subject: &str, screen: Screen) -> Str
 pub(crate) async fn out_of_reach(client: &Client) -> Result<Option<String>, CliError> {
     let too_old = || CliError::new(Exit::Other, "the running agent is too old for --fleet; upgrade and restart it");
     let view: ServicesView = client.view(&ViewRequest::Services { limit: 1 }).await?.ok_or_else(too_old)?;
-    let (reached, lost): (Vec<_>, Vec<_>) =
-        view.pools.iter().filter(|of| !of.is_own).partition(|of| of.unreachable_ms.is_none());
-    let lost: Vec<_> = lost.iter().map(|of| of.pool.as_str()).collect();
-    Ok(if lost.is_empty() {
-        reached.is_empty().then(|| "no other pool is reachable; each will apply this when it returns".to_owned())
-    } else {
-        Some(format!("cannot reach {} now; a pool will apply this when it returns", lost.join(", ")))
-    })
+    Ok(PoolSummary::out_of_reach(&view.pools))
 }
 
 fn trouble(PoolSummary { pool, unreachable_ms, services, omitted, .. }: &PoolSummary) -> Option<String> {

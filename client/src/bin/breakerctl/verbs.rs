@@ -274,7 +274,7 @@ async fn operate(client: &Client, verb: &Verb, output: &Output) -> Result<Exit, 
         let forwarded = if verb.is_for_fleet() { screen.sentence(forwarded) } else { String::new() };
         view::operated(&operation, verb.reach(), &applied, enforced_ppm, screen) + &forwarded
     };
-    output.answer(text, &AppliedDocument { operated, applied: &applied })?;
+    output.answer(text, &AppliedDocument { delayed: delayed.as_deref(), operated, applied: &applied })?;
     if let Some(why) = &applied.isolated {
         output.note(&format!(
             "warning: this agent has no peers, so other hosts will apply this only when it reaches them: {why}"

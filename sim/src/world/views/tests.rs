@@ -82,7 +82,14 @@ fn listing(incidents: &[(u64, Option<u64>, u64)]) -> impl Fn(&Stand, u64) {
             hosts: 2,
         };
         let report = IncidentReport { incident, first_cause: None, cost: Cost { failed, ..Cost::default() } };
-        IncidentSummary { report, cause: None, is_override: false, is_overload: false, would_reject: 0 }
+        IncidentSummary {
+            report,
+            cause: None,
+            is_override: false,
+            is_end_unknown: false,
+            is_overload: false,
+            would_reject: 0,
+        }
     };
     let incidents = incidents.iter().map(summary).collect();
     let view = HistoryView { coverage: coverage(2), incidents, ..Default::default() };

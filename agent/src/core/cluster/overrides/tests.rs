@@ -248,6 +248,16 @@ fn a_new_command_of_a_legacy_agent_wins_and_a_stale_one_does_not() {
 }
 
 #[test]
+fn legacy_agents_receive_an_expired_override_as_a_force_close() {
+    let mut overrides = OverrideRegister::default();
+    let timed = issue(&mut overrides, 1, cluster_override(S, "a", Command::ForceOpen, Some(3)));
+    overrides.expire(at(9));
+    let published = overrides.for_legacy_peers(at(9), &timed.host, &[]).remove(&timed.subject()).unwrap();
+    assert_eq!((published.command, published.number), (Command::ForceClose, timed.number));
+    assert!(!overrides.merge_legacy(at(9), EPOCH_MS, &HostId::new("old"), published));
+}
+
+#[test]
 fn few_hosts_publish_an_order_for_legacy_agents_and_none_after_its_end() {
     let hosts: Vec<HostId> = (0..100).map(|number| HostId::new(&format!("host-{number}"))).collect();
     let mut overrides = OverrideRegister::default();

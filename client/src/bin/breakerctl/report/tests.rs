@@ -40,7 +40,14 @@ fn overload(cost: Cost) -> Vec<IncidentSummary> {
         hosts: 1,
     };
     let overload = IncidentReport { incident, first_cause: None, cost };
-    vec![IncidentSummary { report: overload, cause: None, is_override: false, is_overload: true, would_reject: 175 }]
+    vec![IncidentSummary {
+        report: overload,
+        cause: None,
+        is_override: false,
+        is_end_unknown: false,
+        is_overload: true,
+        would_reject: 175,
+    }]
 }
 
 fn report(view: &HistoryView) -> Document {
