@@ -89,6 +89,15 @@ pub(crate) enum Command {
     Man { folder: PathBuf },
     /// Generate a gossip keyring
     Keygen,
+    /// Give mounted directories and their files to the agent's user (needs root)
+    Prepare {
+        /// The ID of the agent's user and group
+        #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u32).range(..i64::from(u32::MAX)))]
+        owner: u32,
+        /// The directories of the socket and of the state
+        #[arg(value_name = "DIRECTORY", required = true)]
+        directories: Vec<PathBuf>,
+    },
     /// Replay an access log, recorded calls or a trace against a policy, offline
     Replay(Replay),
     /// Recommend a policy for a service, based on its recorded incidents

@@ -8,8 +8,11 @@ mod advise;
 mod cli;
 mod demo;
 mod log;
+mod prepare;
 mod progress;
 mod replay;
+#[cfg(target_env = "gnu")]
+mod resolver;
 mod start;
 
 use std::error::Error;
@@ -34,6 +37,8 @@ use start::LoadedFiles;
 type BoxError = Box<dyn Error>;
 
 fn main() -> ExitCode {
+    #[cfg(target_env = "gnu")]
+    resolver::restrict_if_static();
     let (cli, overrides) = cli::parse();
     let done = match &cli.command {
         None => run_agent(&cli, &overrides),
@@ -51,6 +56,7 @@ fn main() -> ExitCode {
             })
         }
         Some(Command::Keygen) => keygen(),
+        Some(Command::Prepare { owner, directories }) => prepare::run(directories, *owner).map_err(Into::into),
         Some(Command::Completions { shell }) => print(&completion_script(*shell, Cli::command())),
         Some(Command::Man { folder }) => clap_mangen::generate_to(Cli::command(), folder).map_err(Into::into),
         Some(Command::Demo { lasting }) => demo(*lasting, &overrides),

@@ -226,7 +226,13 @@ macro_rules! one_word_of {
             }
 
             fn parse(scalar: &Scalar) -> Result<Self, Wrong> {
-                match scalar.text.as_str() {
+                // Tools that read YAML 1.1, such as Helm, rewrite `on` and `off` as booleans.
+                let word = match scalar.text.as_str() {
+                    "true" => "on",
+                    "false" => "off",
+                    word => word,
+                };
+                match word {
                     $($word => Ok($value),)+
                     _ => Err(Wrong::Else),
                 }

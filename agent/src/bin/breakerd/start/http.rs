@@ -6,13 +6,14 @@
 use std::error::Error;
 use std::ffi::OsStr;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use breaker_agent::config::{Config, HttpSocket, Source};
 use breaker_agent::http::Doors;
 use breaker_agent::socket::listener::{Access, UnixSocket};
 use breaker_agent::socket::path::ListenPath;
+use rustix::io::Errno;
 use tokio::net::{TcpListener, TcpSocket};
 
 use super::activation;
@@ -50,7 +51,13 @@ pub(super) fn doors(config: &Config, main: &UnixSocket, access: Access) -> Resul
 
 /// Listens with a backlog that holds a burst of connections. The default of 128 would drop the rest for a second.
 pub(super) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
+    // `[::]` stands for all addresses of both families, also on a kernel without IPv6.
+    let lacks_family = socket.as_ref().is_err_and(|error| Errno::from_io_error(error) == Some(Errno::AFNOSUPPORT));
+    if lacks_family && address.ip() == Ipv6Addr::UNSPECIFIED {
+        return listen((Ipv4Addr::UNSPECIFIED, address.port()).into());
+    }
+    let socket = socket?;
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)
