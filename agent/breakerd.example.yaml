@@ -38,6 +38,9 @@ socket:
   # The group whose members may override breakers, in addition to root and the
   # agent's own user. It is read at startup.
   #   operators: breaker-admins
+  # Whether a process outside the agent's container (its PID namespace) can be
+  # an operator. Set it to false where applications choose their own user ID.
+  trust_other_containers: true
 
 # The HTTP interface for the dashboard, Prometheus and programs without a client
 # library. "http: off" leaves only the socket above.

@@ -42,6 +42,8 @@ pub struct SocketSettings {
     pub owner: Sourced<Option<Owner>>,
     /// The group whose users may do what an operator does, as root and the agent's own user may.
     pub operators: Sourced<Option<Principal>>,
+    /// Whether a client outside the agent's PID namespace can be an operator; default true.
+    pub trust_other_containers: Sourced<bool>,
 }
 
 /// A name: 1 to `MAX` of `A-Z a-z 0-9 . _ -`.
@@ -109,6 +111,7 @@ impl SocketSettings {
         settings.mode = Sourced::read(&section, "mode", settings.mode.value, findings, |mode| mode);
         settings.owner = Sourced::read(&section, "owner", None, findings, Some);
         settings.operators = Sourced::read(&section, "operators", None, findings, Some);
+        settings.trust_other_containers = Sourced::read(&section, "trust_other_containers", true, findings, |on| on);
         settings
     }
 
@@ -130,6 +133,7 @@ impl Default for SocketSettings {
             mode: Sourced::default(SocketMode(0o660)),
             owner: Sourced::default(None),
             operators: Sourced::default(None),
+            trust_other_containers: Sourced::default(true),
         }
     }
 }
@@ -261,7 +265,7 @@ impl ScalarSetting for SocketPath {
     }
 }
 
-const OF_SOCKET: &[&str] = &["path", "mode", "owner", "operators"];
+const OF_SOCKET: &[&str] = &["path", "mode", "owner", "operators", "trust_other_containers"];
 
 /// Longest zone, cluster, user or group.
 pub(super) const PLAIN_NAME_MAX: usize = 64;

@@ -159,6 +159,8 @@ impl Config {
         page.push_setting(&["socket", "mode"], &file, &self.socket.mode, ScalarSetting::shown);
         page.push_setting(&["socket", "owner"], &file, &self.socket.owner, optional);
         page.push_setting(&["socket", "operators"], &file, &self.socket.operators, optional);
+        let trust = &self.socket.trust_other_containers;
+        page.push_setting(&["socket", "trust_other_containers"], &file, trust, ScalarSetting::shown);
         page.push_setting(&["http", "socket"], &file, &self.http.socket, ScalarSetting::shown);
         page.push_setting(&["http", "listen"], &file, &self.http.listen, ScalarSetting::shown);
         page.push_setting(&["http", "token_file"], &file, &self.http.token_file, path);

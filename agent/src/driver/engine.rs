@@ -68,7 +68,9 @@ impl Engine {
         asker.uid.filter(|uid| self.identity.is_operator(*uid)).ok_or_else(|| {
             let text =
                 "permission denied: only root, the agent's own user and the group in socket.operators are operators";
-            answers::failure(FailureCode::NotPermitted, text.to_owned())
+            let is_trusting = self.config.socket.trust_other_containers.value;
+            let place = if is_trusting { "" } else { ", and only in the agent's own container" };
+            answers::failure(FailureCode::NotPermitted, format!("{text}{place}"))
         })
     }
 

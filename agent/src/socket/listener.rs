@@ -40,6 +40,7 @@ use file::SocketFile;
 pub use claim::SOCKET_PATH_MAX;
 pub use error::BindError;
 pub use file::Access;
+pub use users::FOREIGN_UID_MIN;
 pub(crate) use users::UidMap;
 
 /// A stream of bytes in both directions.
@@ -74,6 +75,11 @@ pub trait Listener: Send + 'static {
     /// # Errors
     /// Any socket error. The listener stays usable.
     fn accept(&mut self) -> impl Future<Output = io::Result<(Self::Stream, Option<u32>)>> + Send;
+
+    /// Whether this user may take the connections that are reserved for operators.
+    fn has_reserve_for(&self, uid: u32) -> bool {
+        uid == 0
+    }
 }
 
 /// A bound Unix socket. Dropping it removes its file, unless the file has been replaced.
@@ -151,6 +157,11 @@ impl UnixSocket {
         &self.path
     }
 
+    /// Keeps clients outside the agent's PID namespace from being root, the agent's user or another operator.
+    pub fn distrust_other_containers(&mut self) {
+        self.users = self.users.separating_containers();
+    }
+
     /// Whether the service manager created the socket.
     pub fn is_inherited(&self) -> bool {
         self.own.is_none()
@@ -209,11 +220,15 @@ impl Listener for UnixSocket {
                 accepted = accept_any(&self.listeners) => {
                     let stream = accepted?;
                     // An unidentified client gets no uid, and may do nothing that needs one.
-                    let uid = stream.peer_cred().ok().and_then(|peer| self.users.name(peer.uid()));
+                    let uid = stream.peer_cred().ok().and_then(|peer| self.users.client(peer.uid(), peer.pid()));
                     return Ok((stream, uid));
                 }
             }
         }
+    }
+
+    fn has_reserve_for(&self, uid: u32) -> bool {
+        uid == 0 || self.users.is_of_own_container(uid)
     }
 }
 

@@ -53,7 +53,8 @@ impl Server {
                 accepted = accept(&mut listener, pause_until) => match accepted {
                     Ok((stream, uid)) => {
                         pause_until = None;
-                        self.admit(stream, uid);
+                        let reserve = uid.filter(|uid| listener.has_reserve_for(*uid)).map_or(0, |_| KEPT_FOR_ROOT);
+                        self.admit(stream, uid, CONNECTIONS_MAX + reserve);
                     }
                     Err(error) => {
                         self.links.counters.server_accept_errors.one();
@@ -67,9 +68,8 @@ impl Server {
         }
     }
 
-    fn admit<S: Stream>(&mut self, stream: S, uid: Option<u32>) {
+    fn admit<S: Stream>(&mut self, stream: S, uid: Option<u32>, places: usize) {
         self.links.counters.connections_accepted.one();
-        let places = if uid == Some(0) { CONNECTIONS_MAX + KEPT_FOR_ROOT } else { CONNECTIONS_MAX };
         if self.sessions.len() >= places {
             self.links.counters.connections_refused_full.one();
             return refuse(stream);

@@ -11,6 +11,7 @@ mod proxies;
 mod systemd;
 mod watch;
 
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::io::{IsTerminal, Write};
 use std::net::SocketAddr;
@@ -30,7 +31,7 @@ use breaker_agent::page::Page;
 use breaker_agent::seal::keyring::{Exposure, Keyring, Ring};
 use breaker_agent::socket::access::who_may_connect;
 use breaker_agent::socket::accounts;
-use breaker_agent::socket::listener::{Access, UnixSocket};
+use breaker_agent::socket::listener::{Access, FOREIGN_UID_MIN, UnixSocket};
 use breaker_agent::socket::path::ListenPath;
 use breaker_agent::storage::incarnation;
 use breaker_client::socket_path::Environment;
@@ -123,10 +124,13 @@ pub(crate) fn run(
     let ended = runtime.block_on(async {
         let uid = rustix::process::geteuid().as_raw();
         let access = access(&config)?;
-        let listener = listener(&config, access)?;
+        let operators = operators(&config, uid)?;
+        let mut listener = listener(&config, access)?;
         let path = listener.path().to_path_buf();
-        let operators = config.socket.operators.value.as_ref().map(accounts::members).transpose();
-        let http = http::doors(&config, &listener, access)?;
+        let mut http = http::doors(&config, &listener, access)?;
+        if !config.socket.trust_other_containers.value {
+            http.socket.iter_mut().chain([&mut listener]).for_each(UnixSocket::distrust_other_containers);
+        }
         let proxies = proxies::doors(&config.proxies)?;
         let gossip = gossip_seam(&config, &path).await?;
         let fleet = fleet_seam(&config, &path).await?;
@@ -141,7 +145,7 @@ pub(crate) fn run(
             born_ms,
             gossip_address: gossip.as_ref().map(|gossip| gossip.advertise),
             uid: Some(uid),
-            operators: operators.map_err(|error| format!("socket.operators: {error}"))?.unwrap_or_default(),
+            operators,
         };
         let memory = persistence::load(&path, &identity.node, born_ms);
         let stopped = systemd::notify_stopping(stop_signal()?);
@@ -210,6 +214,17 @@ fn listener(config: &Config, access: Access) -> Result<UnixSocket, Box<dyn Error
         None => ListenPath::defaults(&Environment { socket: None, ..Environment::of_process() }),
     };
     Ok(UnixSocket::bind_first(&places, access)?)
+}
+
+/// Returns the members of `socket.operators`.
+fn operators(config: &Config, own_uid: u32) -> Result<BTreeSet<u32>, String> {
+    let members = config.socket.operators.value.as_ref().map(accounts::members).transpose();
+    let members = members.map_err(|error| format!("socket.operators: {error}"))?.unwrap_or_default();
+    let highest = members.last().map_or(own_uid, |member| own_uid.max(*member));
+    if !config.socket.trust_other_containers.value && highest >= FOREIGN_UID_MIN {
+        return Err(format!("socket.trust_other_containers: operator {highest} needs a uid below {FOREIGN_UID_MIN}"));
+    }
+    Ok(members)
 }
 
 fn access(config: &Config) -> Result<Access, String> {

@@ -82,6 +82,7 @@ socket:
   mode: "0600"                                  # breakerd.yaml:5
   # owner is not set                            # default
   # operators is not set                        # default
+  trust_other_containers: true                  # default
 http:
   # socket is not set                           # default
   listen: off                                   # default
