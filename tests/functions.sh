@@ -3,7 +3,7 @@
 
 # Cargo's target directory. The scripts also keep their tools and caches there.
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
-# Where the cargo tools and the agents of released commits are kept.
+# Where the cargo tools, Kubernetes and the agents of released commits are kept.
 cache=$(realpath -m "${BREAKERD_TEST_CACHE:-$target}")
 
 # Prints a command as a heading, runs it, and prints how long it took.
@@ -64,6 +64,18 @@ install_conda_programs() {
     cargo-deny=0.19 golangci-lint=2.12 python=3.10 pip
 }
 
+# Puts Kubernetes' control plane, kubectl and helm from conda-forge on the PATH.
+use_kubernetes() {
+  local prefix=$cache/kubernetes-1.34
+  export PATH="$prefix/bin:$PATH"
+  [ ! -e "$prefix/installed" ] || return 0
+  command -v micromamba >/dev/null || fail "micromamba is required, to install Kubernetes, etcd and helm"
+  rm -rf "$prefix"
+  step micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge \
+    etcd=3 kubernetes-client=1.34 kubernetes-helm=4 kubernetes-server=1.34
+  touch "$prefix/installed"
+}
+
 # Extracts the sources of a released commit into $target/releases/COMMIT/source.
 extract_release() {
   local commit=$1 source=$target/releases/$1/source
@@ -73,4 +85,22 @@ extract_release() {
   mkdir -p "$source"
   # Cargo compares modification times. With those of the commit, it would take another release's build for this one.
   git archive "$commit" | tar --extract --touch --directory "$source"
+}
+
+# Builds the agent of a released commit, unless it is there already.
+build_release() {
+  local commit=$1 releases=$target/releases agent=$cache/releases/$1/breakerd
+  [ ! -x "$agent" ] || return 0
+  extract_release "$commit"
+  # Unoptimized, because the tests only make a few calls.
+  step env -C "$releases/$commit/source" CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false \
+    cargo build --quiet --locked --package breaker-agent --bin breakerd --target-dir "$releases/target" \
+    --config 'profile.dev.package."*".opt-level=0' --config 'profile.dev.package.breaker-agent.opt-level=0'
+  install -D "$releases/target/debug/breakerd" "$agent"
+}
+
+build_releases() {
+  build_release 29c3c7d
+  build_release acdfae3
+  build_release bae63d9
 }

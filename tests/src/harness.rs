@@ -35,6 +35,7 @@ pub use hosts::{Ground, Hosts, Impairment};
 pub use http::{HttpClient, HttpRequest, HttpResponse};
 pub use isolation::{require_root, without_system_agent};
 pub use ledger::Ledger;
+pub use namespaces::{Network, Space};
 pub use relay::{Relay, RelayedDatagram};
 pub use wait::{PATIENCE, eventually, flush, wait_for, wait_until};
 pub use web::{Web, WebHealth};

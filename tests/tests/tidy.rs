@@ -169,3 +169,22 @@ fn dependency_versions_are_named_only_in_the_workspace() {
         assert_eq!(versions.count(), 0, "{package}/Cargo.toml names a version of its own");
     }
 }
+
+#[test]
+fn packages_and_the_manual_have_the_workspaces_version() {
+    let version = env!("CARGO_PKG_VERSION");
+    for (path, before) in [
+        ("agent/packaging/debian/changelog", "breakerd ("),
+        ("agent/packaging/chart/Chart.yaml", "\nversion: "),
+        ("agent/packaging/chart/Chart.yaml", "\nappVersion: "),
+        ("client/python/pyproject.toml", "\nversion = \""),
+        ("agent/CHANGELOG.md", "\n## "),
+        ("agent/docs/upgrades.md", "\n### "),
+        ("agent/docs/installation.md", "./breakerd_"),
+        ("agent/docs/kubernetes.md", "/breakerd:"),
+    ] {
+        let text = fs::read_to_string(root().join(path)).unwrap();
+        let first = text.split_once(before).and_then(|(_, rest)| rest.split(['-', '"', ' ', '\n']).next());
+        assert_eq!(first, Some(version), "{path}, after {before:?}");
+    }
+}

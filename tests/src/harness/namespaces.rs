@@ -21,14 +21,14 @@ use super::ctl::program;
 
 /// One namespace: a host with an address on the bridge.
 #[derive(Clone, Debug)]
-pub(super) struct Space {
+pub struct Space {
     name: String,
     address: IpAddr,
 }
 
 /// Namespaces on a bridge; gone on drop.
 #[derive(Debug)]
-pub(super) struct Network {
+pub struct Network {
     /// Where the bridge stands.
     switch: String,
     hosts: Vec<Space>,
@@ -39,7 +39,7 @@ impl Network {
     ///
     /// # Errors
     /// Why that cannot be had here, in words.
-    pub(super) fn new(hosts: u8) -> Result<Self, String> {
+    pub fn new(hosts: u8) -> Result<Self, String> {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         sweep();
         let prefix = format!("{PREFIX}{}-{}", process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
@@ -52,7 +52,7 @@ impl Network {
     }
 
     /// One of them.
-    pub(super) fn host(&self, number: usize) -> &Space {
+    pub fn host(&self, number: usize) -> &Space {
         &self.hosts[number]
     }
 
@@ -126,12 +126,17 @@ impl Drop for Network {
 
 impl Space {
     /// Its address on the bridge.
-    pub(super) fn address(&self) -> IpAddr {
+    pub fn address(&self) -> IpAddr {
         self.address
     }
 
+    /// The file by which another program can enter it.
+    pub fn path(&self) -> PathBuf {
+        path_of(&self.name)
+    }
+
     /// A program that runs there. Its process has the number of the child.
-    pub(super) fn command(&self, path: &Path) -> Command {
+    pub fn command(&self, path: &Path) -> Command {
         let mut command = program("ip");
         command.args(["netns", "exec", &self.name]).arg(path);
         command

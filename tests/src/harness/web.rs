@@ -54,7 +54,7 @@ impl Web {
     }
 
     /// The same on a host of its own.
-    pub(super) fn start_in(space: &Space) -> Self {
+    pub fn start_in(space: &Space) -> Self {
         let address = SocketAddr::new(space.address(), PORT);
         let mut web = Self { space: Some(space.clone()), address, state: Arc::default(), server: None };
         web.start_again();

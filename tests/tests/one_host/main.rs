@@ -10,7 +10,6 @@ mod busy;
 mod checks;
 mod comparison;
 mod configuration;
-mod container;
 mod crowd;
 mod demo;
 mod http;

@@ -1,0 +1,36 @@
+{{- $settings := .Values.monitoring }}
+{{- $served := .Capabilities.APIVersions }}
+{{- if include "breakerd.enabled" (list $settings.podMonitor ($served.Has "monitoring.coreos.com/v1/PodMonitor")) }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata: {{- include "breakerd.metadata" . | nindent 2 }}
+  {{- with $settings.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+spec:
+  selector:
+    matchLabels: {{- include "breakerd.selector" . | nindent 6 }}
+  podMetricsEndpoints:
+    - {port: breakerd-http, interval: {{ quote $settings.interval }}, honorLabels: true}
+{{- end }}
+{{- if include "breakerd.enabled" (list $settings.rules ($served.Has "monitoring.coreos.com/v1/PrometheusRule")) }}
+{{- $rules := .Files.Get "files/alerts.yaml" }}
+{{- with $settings.runbookUrl }}{{ $rules = replace "file:///usr/share/doc/breakerd/runbooks.md" . $rules }}{{ end }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata: {{- include "breakerd.metadata" . | nindent 2 }}
+  {{- with $settings.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+spec: {{- fromYaml $rules | toYaml | nindent 2 }}
+{{- end }}
+{{- if $settings.grafanaDashboard }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "breakerd.name" . }}-grafana
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "breakerd.labels" . | nindent 4 }}
+    grafana_dashboard: "1"
+data:
+  breakerd.json: | {{- .Files.Get "files/dashboard.json" | trim | nindent 4 }}
+{{- end }}
