@@ -111,6 +111,8 @@ fn the_verdict_follows_the_hosts_that_have_calls() {
         || with(ramping(), |trouble| trouble.recovery = Some(Recovery::Ramping { share_ppm: 1_000_000, next_ms: 0 }));
     let idle = || with(open("pay", 90_000), |trouble| trouble.idle_ms = 60_000);
     let quiet = || ServiceReport { window: (0, 0), buckets: Some(Buckets::default()), ..healthy("pay") };
+    let busy =
+        || ServiceReport { buckets: Some(Buckets { rejected: vec![900; 3], ..Buckets::default() }), ..open("pay", 1) };
     let hanging = |ms| ServiceReport { window: (0, 0), ..troubled("pay", State::Closed, Condition::Hanging(9), ms) };
     let forced = || troubled("pay", State::ForcedOpen, Condition::Overridden(None), 1_000);
     let expired = |has_failed: bool| {
@@ -124,6 +126,8 @@ fn the_verdict_follows_the_hosts_that_have_calls() {
         (vec![open("pay", 1), open("pay", 1), healthy("pay")], Verdict::Down, 2),
         (vec![open("pay", 1), healthy("pay")], Verdict::Degraded, 1),
         (vec![open("pay", 1), full(), full()], Verdict::Degraded, 3),
+        (vec![open("pay", 1), ramping(), ramping()], Verdict::Recovering, 3),
+        (vec![busy(), ramping(), ramping()], Verdict::Degraded, 3),
         (vec![idle()], Verdict::Down, 1),
         (vec![idle(), idle(), ramping()], Verdict::Recovering, 3),
         (vec![forced(), healthy("pay")], Verdict::Overridden, 1),
@@ -244,6 +248,12 @@ fn a_failure_digest_stands_in_for_a_host_that_did_not_answer() {
     assert!(alone.sentences()[0].starts_with("pay: down for at least 3s"), "{alone:?}");
     let both = seen_from(0, &[page(vec![open("pay", 2_000)]), None], &digests).services.remove(0);
     assert_eq!((both.affected, both.lasted_ms, both.is_since_estimated), (2, Some(2_000), true));
+}
+
+#[test]
+fn a_row_says_when_failures_have_stopped() {
+    let report = with(failing((20, 10)), |trouble| trouble.last_failure_ms = Some(12_000));
+    assert_eq!(merged(vec![report]).progress.unwrap(), "calls succeed, last failure 12s ago");
 }
 
 #[test]

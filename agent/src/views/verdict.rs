@@ -88,6 +88,10 @@ fn of_failing(on_hosts: &[ServiceOnHost<'_>], failing: &[Affected<'_>]) -> Verdi
     } else {
         ramping > 0 && suffering().next().is_none()
     };
+    // Quiet hosts that ramp up do not outweigh busy ones that stay open.
+    let recent = |host: &ServiceOnHost<'_>| traffic::attempted(traffic::counts(&[*host], &RECENT));
+    let blocked = sum(suffering().filter(|host| host.is_open()).map(|host| recent(&host.on_host)));
+    let is_recovering = is_recovering && blocked <= sum(on_hosts.iter().map(recent)) / 2;
     let fails_untripped = serving == 0 && (is_hanging || is_significant((calls, failed)) && failed >= calls);
     if fails_untripped || failing.iter().filter(|of| of.is_open()).filter(counts).count() > serving {
         Verdict::Down

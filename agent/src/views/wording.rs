@@ -237,6 +237,11 @@ fn of_degraded(affected: &[Affected<'_>], on_hosts: &[ServiceOnHost<'_>]) -> Opt
             let calls = sum(affected.iter().map(calls));
             (calls > 0).then(|| format!("{} still waiting", plural(calls, "call")))
         }
+        // Each host needs enough calls of its own to be sure of the end.
+        _ if calls.failed == 0 && calls.rejected == 0 && calls.succeeded > 0 => {
+            let last = |host: &Affected<'_>| Some(host.trouble.last_failure_ms?.saturating_add(host.on_host.age_ms));
+            affected.iter().filter_map(last).min().map(|ms| format!("calls succeed, last failure {} ago", brief(ms)))
+        }
         _ if attempted(calls) < RATE_CALLS_MIN => {
             let windows = || on_hosts.iter().map(|of| of.report.window);
             let (calls, failed) = (sum(windows().map(|of| of.0)), sum(windows().map(|of| of.1)));
