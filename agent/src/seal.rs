@@ -38,7 +38,7 @@ use std::sync::Arc;
 
 use rand_core::CryptoRng;
 
-use self::contacts::Contacts;
+use self::contacts::{Contact, Contacts};
 use self::envelope::OpenError;
 use self::header::{Body, BodyError, BootId, Header, PartNumber, UnparsedBody};
 use self::parts::{Partials, Rejoined};
@@ -134,7 +134,7 @@ impl Seal {
         Self {
             keyring,
             boot: BootId::draw(rng),
-            counter: 0,
+            counter: header::SMALL_PARTS,
             message: 0,
             senders: BTreeMap::new(),
             strangers: BTreeMap::new(),
@@ -177,6 +177,37 @@ impl Seal {
         now: MonoTime,
         rng: &mut impl CryptoRng,
     ) -> Result<Vec<Outgoing>, SealError> {
+        self.check(to, message)?;
+        let sent = self.seal_parts(plane, to, message, rng);
+        self.contacts.sent(to, self.counter - sent.len() as u64 + 1, plane, message, now);
+        Ok(sent)
+    }
+
+    /// Seals a message for an address that may have no agent. Unless the address was heard recently, only a minimal
+    /// datagram is sent, and the message follows the hello. So a departed host costs the same in a cluster of any size.
+    ///
+    /// # Errors
+    /// As [`Seal::seal`].
+    pub fn offer(
+        &mut self,
+        plane: Plane,
+        to: SocketAddr,
+        message: &[u8],
+        now: MonoTime,
+        rng: &mut impl CryptoRng,
+    ) -> Result<Vec<Outgoing>, SealError> {
+        if self.contacts.is_present(to, now) {
+            return self.seal(plane, to, message, now, rng);
+        }
+        self.check(to, message)?;
+        // It names no receiver, so it is never delivered. The padding makes it longer than the hello.
+        let part_number = PartNumber { message: 0, index: 0, count: 1 };
+        let sent = self.close(to, None, Body::Part { plane, part_number, bytes: &[0; 4] }, rng);
+        self.contacts.await_hello(self.counter, Contact { to, first: Some((plane, message.to_vec())) }, now);
+        Ok(vec![sent])
+    }
+
+    fn check(&self, to: SocketAddr, message: &[u8]) -> Result<(), SealError> {
         if message.len() > MESSAGE_MAX {
             self.counters.seal_oversized_messages.one();
             return Err(SealError::Oversized { bytes: message.len() });
@@ -185,9 +216,7 @@ impl Seal {
             self.counters.seal_non_loopback.one();
             return Err(SealError::NonLoopback { to });
         }
-        let sent = self.seal_parts(plane, to, message, rng);
-        self.contacts.sent(to, self.counter - sent.len() as u64 + 1, plane, message, now);
-        Ok(sent)
+        Ok(())
     }
 
     /// Opens a datagram.
@@ -215,7 +244,7 @@ impl Seal {
             self.refuse(from, key.map_or(Refusal::Unheard, Refusal::OtherChoice), now);
             return if unread.begins() { self.hello(from, header, now, rng) } else { Opened::Nothing };
         }
-        self.contacts.receive(from, header.sender, now);
+        self.contacts.receive(from, header, now);
         self.take(from, header, &unread, now, rng)
     }
 
@@ -279,10 +308,10 @@ impl Seal {
             }
             Ok(Body::Hello { answers }) => {
                 self.counters.seal_accepted.one();
-                self.greeted(header.sender, answers, now, rng)
+                self.greeted(header, answers, now, rng)
             }
             Ok(Body::Part { plane, part_number, bytes }) => {
-                match self.partials.add(header.sender, part_number, bytes, now) {
+                match self.partials.add(header.sender, header.part_size(), part_number, bytes, now) {
                     Rejoined::Malformed => self.refused(|c| &c.seal_malformed),
                     Rejoined::Waiting => self.refused(|c| &c.seal_accepted),
                     Rejoined::Whole(message) => {
@@ -305,17 +334,17 @@ impl Seal {
     }
 
     /// Handles a hello: records the peer's boot id, and resends the message if it was the first to that address.
-    fn greeted(&mut self, sender: BootId, answers: u64, now: MonoTime, rng: &mut impl CryptoRng) -> Opened {
+    fn greeted(&mut self, header: Header, answers: u64, now: MonoTime, rng: &mut impl CryptoRng) -> Opened {
         let Some(contact) = self.contacts.answered(answers) else { return Opened::Nothing };
         // An agent may answer from another address than the one it is reached at; both lead to it.
-        self.contacts.receive(contact.to, sender, now);
+        self.contacts.receive(contact.to, header, now);
         let again = contact.first.map(|(plane, message)| self.seal_parts(plane, contact.to, &message, rng));
         again.map_or(Opened::Nothing, Opened::Send)
     }
 
     fn seal_parts(&mut self, plane: Plane, to: SocketAddr, message: &[u8], rng: &mut impl CryptoRng) -> Vec<Outgoing> {
         let receiver = self.contacts.at(to);
-        let parts = parts::split(message);
+        let parts = parts::split(message, self.contacts.part_size(to));
         let number = self.message.wrapping_add(1);
         self.message = number;
         let count = u8::try_from(parts.len()).expect("invariant: MESSAGE_MAX is at most 64 parts");
@@ -364,7 +393,7 @@ impl Seal {
 /// Bytes added to a message that fits in one datagram.
 pub const OVERHEAD: usize = envelope::OVERHEAD + header::PART_HEADER_LEN;
 
-/// Longest datagram of ours in bytes.
+/// Longest datagram in bytes. Only those to and from earlier releases exceed 1,200.
 pub const DATAGRAM_MAX: usize = OVERHEAD + header::PART_MAX;
 
 /// Most replay windows: four boots for each of 500 hosts, 330 KB. An overflow costs each peer one extra round trip.

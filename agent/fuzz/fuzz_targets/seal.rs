@@ -24,10 +24,11 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
         assert_eq!(keyed.open(PEER, piece, now, rng), Opened::Nothing);
         plain.open(PEER, piece, now, rng);
         let [pause, is_full, plane, sender, counter, body @ ..] = piece else { continue };
-        let [sender, counter] = [sender, counter].map(|byte| u64::from(*byte).to_le_bytes());
+        let (first_counter, full_part) = PART_SIZES[usize::from(is_full / 2 % 2)];
+        let [sender, counter] = [u64::from(*sender), first_counter + u64::from(*counter)].map(u64::to_le_bytes);
         let mut datagram = [&[0xB0, *plane], &sender[..], &counter, boot, body].concat();
         if is_full % 2 == 1 {
-            datagram.resize(FULL_PART, 0);
+            datagram.resize(full_part, 0);
         }
         if let Opened::Message { message, .. } = plain.open(PEER, &datagram, now, rng) {
             assert!(message.len() <= MESSAGE_MAX);
@@ -36,5 +37,5 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
     }
 });
 
-/// The length of an unsealed datagram with a part that is not the last.
-const FULL_PART: usize = 1_232;
+/// For each size of parts: the lowest counter, and the length of an unsealed datagram with a part that is not the last.
+const PART_SIZES: [(u64, usize); 2] = [(0, 1_232), (1 << 62, 1_156)];

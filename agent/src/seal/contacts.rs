@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::Plane;
-use super::header::BootId;
+use super::header::{BootId, Header, PartSize};
 use crate::core::time::MonoTime;
 
 /// The handshake state of all peers.
@@ -22,6 +22,7 @@ pub(super) struct Contacts {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct KnownBoot {
     boot: BootId,
+    part_size: PartSize,
     last_contact: MonoTime,
 }
 
@@ -55,20 +56,35 @@ impl Contacts {
         self.known.get(&address).map(|known| known.boot)
     }
 
-    /// Records the boot id at the address.
-    pub(super) fn receive(&mut self, address: SocketAddr, boot: BootId, now: MonoTime) {
+    /// The size of the parts for the address. A stranger answers either size with a hello.
+    pub(super) fn part_size(&self, address: SocketAddr) -> PartSize {
+        self.known.get(&address).map_or(PartSize::Small, |known| known.part_size)
+    }
+
+    /// Whether the address has been heard within [`ABSENT_AFTER`].
+    pub(super) fn is_present(&self, address: SocketAddr, now: MonoTime) -> bool {
+        self.known.get(&address).is_some_and(|known| now.since(known.last_contact) < ABSENT_AFTER)
+    }
+
+    /// Records the sender of a datagram at the address.
+    pub(super) fn receive(&mut self, address: SocketAddr, header: Header, now: MonoTime) {
         if self.known.len() >= ADDRESSES_MAX && !self.known.contains_key(&address) {
             let oldest = self.known.iter().min_by_key(|(_, known)| known.last_contact).map(|(address, _)| *address);
             oldest.and_then(|address| self.known.remove(&address));
         }
-        self.known.insert(address, KnownBoot { boot, last_contact: now });
+        self.known.insert(address, KnownBoot { boot: header.sender, part_size: header.part_size(), last_contact: now });
     }
 
     /// Records a sent message whose first datagram has the counter `number`.
     pub(super) fn sent(&mut self, to: SocketAddr, number: u64, plane: Plane, message: &[u8], now: MonoTime) {
         let first = self.at(to).is_none().then(|| (plane, message.to_vec()));
-        self.unanswered_bytes += first.as_ref().map_or(0, |(_, message)| message.len());
-        self.unanswered.push_back(SentMessage { number, at: now, contact: Contact { to, first } });
+        self.await_hello(number, Contact { to, first }, now);
+    }
+
+    /// Keeps a contact until a hello answers the datagram with the counter `number`.
+    pub(super) fn await_hello(&mut self, number: u64, contact: Contact, now: MonoTime) {
+        self.unanswered_bytes += contact.len();
+        self.unanswered.push_back(SentMessage { number, at: now, contact });
         while self.has_too_many(now) {
             self.forget_first();
         }
@@ -108,6 +124,10 @@ impl Contact {
     }
 }
 
+/// The silence after which an address may have no agent. It is longer than a refusal is remembered, so that occasional
+/// handshakes do not look like lost answers.
+pub(super) const ABSENT_AFTER: Duration = Duration::from_secs(40);
+
 /// Most addresses with a known boot id: as many as senders.
 pub(super) const ADDRESSES_MAX: usize = super::SENDERS_MAX;
 
@@ -136,6 +156,10 @@ mod tests {
         BootId::draw(&mut StdRng::seed_from_u64(1))
     }
 
+    fn header() -> Header {
+        Header { sender: boot(), counter: 1, receiver: None }
+    }
+
     fn address(number: usize) -> SocketAddr {
         SocketAddr::from(([127, 0, 0, 1], u16::try_from(number).unwrap()))
     }
@@ -144,7 +168,7 @@ mod tests {
     fn as_many_addresses_are_known_as_allowed_and_the_longest_unheard_makes_room() {
         let mut contacts = Contacts::default();
         for number in 0..=ADDRESSES_MAX {
-            contacts.receive(address(number), boot(), MonoTime::from_millis(number as u64));
+            contacts.receive(address(number), header(), MonoTime::from_millis(number as u64));
             assert_eq!(contacts.at(address(0)).is_some(), number < ADDRESSES_MAX);
         }
         assert_eq!(contacts.known.len(), ADDRESSES_MAX);
@@ -179,7 +203,7 @@ mod tests {
     fn only_a_first_message_is_kept_to_be_sent_again() {
         let mut contacts = Contacts::default();
         contacts.sent(address(1), 1, Plane::State, b"first", MonoTime::START);
-        contacts.receive(address(1), boot(), MonoTime::START);
+        contacts.receive(address(1), header(), MonoTime::START);
         contacts.sent(address(1), 2, Plane::State, b"later", MonoTime::START);
         assert_eq!(contacts.answered(1).unwrap().first, Some((Plane::State, b"first".to_vec())));
         assert_eq!(contacts.answered(2).unwrap().first, None);

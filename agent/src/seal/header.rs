@@ -7,6 +7,8 @@
 //! ```
 //! All integers are little endian. A boot id of zero means "unknown". The first four fields keep their positions in all
 //! later versions, so that replays are detected before anything else is parsed.
+//!
+//! Counters start at [`SMALL_PARTS`], which announces the [`PartSize`] in a way that earlier releases accept.
 
 use std::num::NonZeroU64;
 
@@ -48,6 +50,31 @@ pub(super) struct PartNumber {
 pub(super) enum BodyError {
     UnknownPlane,
     Malformed,
+}
+
+/// The length of all parts of a message but the last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PartSize {
+    /// Gives datagrams of 1,200 bytes, which fit an MTU of 1,280 with IPv4 and IPv6.
+    Small,
+    /// The only size that bae63d9 and earlier releases send and accept.
+    Legacy,
+}
+
+impl PartSize {
+    pub(super) const fn bytes(self) -> usize {
+        match self {
+            Self::Small => 1_124,
+            Self::Legacy => PART_MAX,
+        }
+    }
+}
+
+impl Header {
+    /// The size of the parts that are exchanged with its sender, in both directions.
+    pub(super) fn part_size(self) -> PartSize {
+        if self.counter >= SMALL_PARTS { PartSize::Small } else { PartSize::Legacy }
+    }
 }
 
 impl BootId {
@@ -123,8 +150,10 @@ fn take_u64(bytes: &[u8]) -> Option<(u64, &[u8])> {
     Some((u64::from_le_bytes(*number), rest))
 }
 
-/// Most bytes of a message in one datagram. With both headers 1,276 bytes: below an Ethernet frame with room for the
-/// headers of a tunnel or two.
+/// The lowest counter of an agent that uses small parts. Earlier releases count from zero, and never reach it.
+pub(super) const SMALL_PARTS: u64 = 1 << 62;
+
+/// Most bytes of a message in one datagram.
 pub(super) const PART_MAX: usize = 1_200;
 
 /// Bytes before those of the message, in a part.

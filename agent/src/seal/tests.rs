@@ -49,7 +49,7 @@ fn a_restarted_end_is_found_again_by_the_next_message() {
 #[test]
 fn a_message_as_long_as_allowed_arrives_and_one_byte_more_is_refused() {
     let [mut a, mut b] = End::met(Some(&key(1)));
-    for len in [0, 1, header::PART_MAX, header::PART_MAX + 1, MESSAGE_MAX] {
+    for len in [0, 1, 1_124, 1_125, MESSAGE_MAX] {
         let message = vec![7; len];
         assert_eq!(wire::exchange(&mut a, &mut b, &message), [message]);
     }
@@ -79,10 +79,35 @@ fn somebody_is_known_at_an_address_once_heard_there() {
 }
 
 #[test]
-fn the_longest_datagram_is_as_long_as_stated() {
-    let [mut a, b] = End::met(Some(&key(1)));
-    let longest = a.seal_to(b.address, &vec![7; MESSAGE_MAX]).iter().map(|sent| sent.datagram.len()).max();
-    assert_eq!(longest, Some(DATAGRAM_MAX));
+fn datagrams_fit_an_mtu_of_1280_before_and_after_the_handshake() {
+    for [mut a, b] in [End::pair(Some(&key(1))), End::met(Some(&key(1)))] {
+        let longest = a.seal_to(b.address, &vec![7; MESSAGE_MAX]).iter().map(|sent| sent.datagram.len()).max();
+        assert_eq!(longest, Some(1_200));
+    }
+}
+
+#[test]
+fn peers_that_count_from_zero_exchange_legacy_parts() {
+    let [mut a, mut b] = End::pair(Some(&key(1)));
+    (a.seal.counter, b.seal.counter) = (0, 0);
+    let message = vec![7; MESSAGE_MAX];
+    assert_eq!(wire::exchange(&mut a, &mut b, &message), [&message[..]]);
+    assert_eq!(a.seal_to(b.address, &message)[0].datagram.len(), DATAGRAM_MAX);
+}
+
+#[test]
+fn an_offer_to_a_silent_address_is_small_and_its_message_follows_the_hello() {
+    let [mut a, mut b] = End::met(Some(&key(1)));
+    let (message, to) = (vec![7; 3_000], b.address);
+    let offer = |a: &mut End| a.seal.offer(Plane::State, to, &message, a.now, &mut a.rng).unwrap();
+    assert_eq!(offer(&mut a).len(), 3);
+    a.now = MonoTime::START + contacts::ABSENT_AFTER;
+    let sent = offer(&mut a);
+    assert_eq!(Vec::from_iter(sent.iter().map(|sent| sent.datagram.len())), [80]);
+    let hello = b.open_all(&a, &sent);
+    assert!(hello.messages.is_empty());
+    let sent = a.open_all(&b, &hello.sent).sent;
+    assert_eq!(b.open_all(&a, &sent).messages, [message]);
 }
 
 /// Install, use, remove: at every step each side opens what the other seals.

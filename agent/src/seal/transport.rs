@@ -97,6 +97,19 @@ impl SealedTransport {
         Ok(())
     }
 
+    /// Sends a message to an address that may have no agent; see [`Seal::offer`].
+    ///
+    /// # Errors
+    /// As [`SealedTransport::send`].
+    pub async fn offer(&self, plane: Plane, to: SocketAddr, message: &[u8]) -> Result<(), SealError> {
+        let outgoing = {
+            let Inner { seal, rng } = &mut *self.lock();
+            seal.offer(plane, to, message, self.now(), rng)?
+        };
+        self.transmit(&outgoing).await;
+        Ok(())
+    }
+
     /// Waits for a message and handles handshakes meanwhile. Cancelling it may lose a reply, but never a message.
     pub async fn receive(&self) -> Received {
         // One byte more than any datagram of ours, so that a longer one is seen to be longer.
