@@ -83,7 +83,10 @@ impl Datagrams for Udp {
     }
 
     async fn recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
-        self.socket.recv_from(buffer).await
+        let (len, mut from) = self.socket.recv_from(buffer).await?;
+        // A dual-stack socket reports IPv4 senders in mapped form, but peers are known by their advertised addresses.
+        from.set_ip(from.ip().to_canonical());
+        Ok((len, from))
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {

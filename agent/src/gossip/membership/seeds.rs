@@ -68,7 +68,7 @@ pub(crate) async fn resolve(names: Vec<String>, here: SocketAddr, resolved: watc
             let mut addresses = Vec::new();
             match lookup_host(name).await {
                 Ok(found) => {
-                    addresses.extend(found.take(PER_NAME_MAX));
+                    addresses = select(found.collect(), here);
                     unresolved.remove(name);
                 }
                 Err(error) if unresolved.insert(name) => {
@@ -79,7 +79,7 @@ pub(crate) async fn resolve(names: Vec<String>, here: SocketAddr, resolved: watc
             seeds.push(Seed { written: name.clone(), addresses });
         }
         let mut addresses = seeds.iter().flat_map(|seed| &seed.addresses);
-        let is_lost = addresses.clone().next().is_none();
+        let is_lost = addresses.clone().all(|seed| *seed == here);
         // The configuration already rejects such a seed if it is a literal address.
         let beyond = addresses.find(|seed| here.ip().is_loopback() && !seed.ip().is_loopback());
         if let Some(seed) = beyond.filter(|_| !std::mem::replace(&mut is_warned, true)) {
@@ -94,10 +94,20 @@ pub(crate) async fn resolve(names: Vec<String>, here: SocketAddr, resolved: watc
     }
 }
 
+/// Selects the addresses to contact: those of this agent's address family, if the name has any.
+fn select(mut found: Vec<SocketAddr>, here: SocketAddr) -> Vec<SocketAddr> {
+    let is_same_family = |address: &SocketAddr| address.is_ipv4() == here.is_ipv4();
+    if found.iter().any(is_same_family) {
+        found.retain(is_same_family);
+    }
+    found.truncate(PER_NAME_MAX);
+    found
+}
+
 /// Most addresses taken from one name: any of them leads to all the others.
 const PER_NAME_MAX: usize = 16;
 
-/// The retry delay while no name resolves.
+/// The retry delay while no name resolves to another host.
 const RETRY: Duration = Duration::from_secs(5);
 
 /// The refresh interval: a typical DNS TTL for a changing set of hosts.
@@ -124,6 +134,16 @@ mod tests {
         assert!(seed(&["10.0.0.1:7"]).is_only(here) && seed(&["127.0.1.1:7"]).is_only(here));
         assert!(!seed(&["10.0.0.1:7", "10.0.0.2:7"]).is_only(here) && !seed(&[]).is_only(here));
         assert!(!seed(&["127.0.0.2:7"]).is_only("127.0.0.1:7".parse().unwrap()));
+    }
+
+    #[test]
+    fn a_dual_stack_name_gives_addresses_of_the_agents_family() {
+        let family = |ip: &str| Vec::from_iter((1..=20).map(|port| SocketAddr::new(ip.parse().unwrap(), port)));
+        let (v4, v6) = (family("192.0.2.1"), family("2001:db8::1"));
+        for (own, other) in [(&v4, &v6), (&v6, &v4)] {
+            assert_eq!(select([&other[..], own].concat(), own[0]), own[..PER_NAME_MAX]);
+            assert_eq!(select(other.clone(), own[0]), other[..PER_NAME_MAX]);
+        }
     }
 
     #[tokio::test]
