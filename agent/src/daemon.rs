@@ -39,6 +39,7 @@ use crate::seal::keyring::Ring;
 use crate::socket::listener::Listener;
 use crate::socket::server;
 use crate::socket::session::Links;
+use crate::storage::peers::SavedPeers;
 use crate::views::{HISTORY_REQUESTS_MAX, Views};
 use crate::{http, proxies};
 
@@ -92,6 +93,8 @@ pub struct GossipSeam {
     pub keys: Option<Ring>,
     /// Called whenever gossip raises the incarnation, before the new one is used.
     pub on_incarnation: Arc<dyn Fn(u64) + Send + Sync>,
+    /// Holds the peers of the previous run, and receives those to save for the next.
+    pub saved_peers: watch::Sender<SavedPeers>,
     pub membership: Membership,
 }
 

@@ -47,6 +47,7 @@ use self::alerts::ClusterTag;
 use self::driver_news::{DriverNews, Waited};
 use self::membership::chitchat_node::{ChitchatNode, ChitchatSetup};
 use self::membership::lost_peers::LostPeers;
+use self::membership::rejoin::Rejoin;
 use self::membership::restarts::Restarts;
 use self::membership::seeds::Seeds;
 use self::own_pause::{InputAge, OwnPause};
@@ -82,6 +83,10 @@ struct Gossip {
     /// Round-robin counter for contacting seeds.
     greeted: usize,
     lost_peers: LostPeers,
+    rejoin: Rejoin,
+    /// The number of completed exchanges, and for how many rounds of discovery live peers have completed none.
+    exchanges: u64,
+    unanswered_rounds: u32,
     /// When this incarnation last tried a lost peer.
     sought: Option<MonoTime>,
     incarnation: u64,
@@ -130,6 +135,7 @@ impl Gossip {
         let counters = Arc::clone(&setup.counters);
         let transport = SealedTransport::new(datagrams, setup.keyring.clone(), seal_seed, Arc::clone(&setup.counters));
         let seeds = Seeds::of(&setup.seeds);
+        let rejoin = Rejoin::new(&setup.saved_peers.borrow(), &setup.cluster, &setup.seeds, setup.clock.now());
         let me =
             NodeIdentity { node: HostId::new(&setup.node), incarnation: setup.incarnation, address: setup.advertise };
         Self {
@@ -138,6 +144,9 @@ impl Gossip {
             seeds,
             greeted: 0,
             lost_peers: LostPeers::default(),
+            rejoin,
+            exchanges: 0,
+            unanswered_rounds: 0,
             sought: None,
             incarnation: setup.incarnation,
             published,
@@ -253,7 +262,11 @@ impl Gossip {
         self.publish(chitchat, now).await;
         let heartbeat = chitchat.observe(&mut self.peers, now).await;
         self.pace.note(HeartbeatSample { at: now, heartbeat });
+        let listed = self.members.len();
         if self.peers.show(&mut self.members, now) {
+            if self.members.len() > listed {
+                self.save_peers();
+            }
             tasks.update_members(&self.members);
             chitchat.abbreviate_for(self.peers.abbreviating());
             self.driver.members_changed();

@@ -22,6 +22,7 @@ pub enum Source {
     Policies,
     Limits,
     Gossip,
+    Members,
     Fleet,
     Overrides,
     HealthChecks,

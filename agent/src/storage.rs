@@ -3,6 +3,7 @@
 pub mod edit;
 mod first_format;
 pub mod incarnation;
+pub mod peers;
 mod records;
 pub mod replace;
 mod rollback;

@@ -35,12 +35,13 @@ use breaker_agent::mail::PingError;
 use breaker_agent::observe::Observer;
 use breaker_agent::seal::keyring::{Keyring, Ring};
 use breaker_agent::storage::MemoryDisk;
+use breaker_agent::storage::peers::SavedPeers;
 use breaker_client::wire::WithPeers;
 use breaker_client::{Client, Connector, Options, Reach};
 use futures_util::FutureExt;
 use rand::rngs::StdRng;
 use rand::{Rng, RngExt, SeedableRng};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
 
 use crate::fabric::{Clock, Ended, Port, node_name};
@@ -58,6 +59,8 @@ pub struct Host {
     state: Mutex<HostState>,
     /// The highest incarnation gossip took.
     highest: Arc<AtomicU64>,
+    /// The peers on the host's disk, if it has one.
+    saved_peers: Option<watch::Sender<SavedPeers>>,
     /// Signals the agent to restart.
     stop: Notify,
     /// Requests a read of the agent's counters.
@@ -173,6 +176,7 @@ impl Host {
         Self {
             number,
             port,
+            saved_peers: setup.disk.is_some().then(watch::Sender::default),
             setup,
             around,
             state: Mutex::new(state),
@@ -394,6 +398,7 @@ impl Host {
             advertise: self.port.gossip_address(),
             keys: Some(keys),
             on_incarnation: self.incarnation_keeper(),
+            saved_peers: self.saved_peers.clone().unwrap_or_default(),
             membership: agent.membership(&node_name(self.number)),
         })
     }
@@ -404,6 +409,7 @@ impl Host {
             advertise: self.port.fleet_address(),
             keys: agent.fleet_keyring.as_ref().map(Ring::of),
             on_incarnation: self.incarnation_keeper(),
+            saved_peers: watch::Sender::default(),
             membership: Membership::Gossiped,
         })
     }

@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 use breaker_agent::core::fnv::Fnv;
 use breaker_agent::daemon::Persistence;
 use breaker_agent::seal::keyring::{Keyring, Ring};
+use breaker_agent::storage::peers::SavedPeers;
 use breaker_agent::storage::saved::Saved;
 use breaker_agent::storage::{MemoryDisk, RecordDecoder, Scope, Store, incarnation, read_first_format};
 use breaker_fuzz::{Agent, NOW_MS, block_on, pieces};
@@ -53,6 +54,7 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
         [b'1', document @ ..] => first_format(document).into_iter().for_each(start_from),
         [b'2', input @ ..] => records(input).into_iter().for_each(start_from),
         [b'i', text @ ..] => incarnation(text),
+        [b'p', document @ ..] => drop(SavedPeers::read(document)),
         [b'r', text @ ..] => drop(Keyring::parse(&String::from_utf8_lossy(text))),
         [b'k', changes @ ..] => {
             if let Some(mut ring) = Ring::restored(&KEYRING, &String::from_utf8_lossy(changes)) {

@@ -58,6 +58,7 @@ impl Agent {
             advertise: AGENT,
             keys: None,
             on_incarnation: Arc::new(drop),
+            saved_peers: Default::default(),
             membership: Membership::Gossiped,
         };
         let identity = Identity {

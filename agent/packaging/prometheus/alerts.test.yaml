@@ -435,6 +435,28 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="HostCutOff", job="split", instance="a"}', value: 1}
+  - name: running agents that are out of reach raise an alert, but killed ones do not
+    interval: 1m
+    input_series:
+      - {series: 'breakerd_build_info{job="split", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_peers{job="split", presence="live", instance="a"}', values: '0x10'}
+      - {series: 'breakerd_notice{job="split", code="seeds_unreached", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_build_info{job="split", instance="b"}', values: '1x10'}
+      - {series: 'breakerd_peers{job="split", presence="live", instance="b"}', values: '1x10'}
+      - {series: 'breakerd_notice{job="split", code="hosts_missing", instance="b"}', values: '1x10'}
+      - {series: 'breakerd_build_info{job="split", instance="c"}', values: '1x10'}
+      - {series: 'breakerd_peers{job="split", presence="live", instance="c"}', values: '2x10'}
+      - {series: 'breakerd_notice{job="split", code="gossip_unanswered", instance="c"}', values: '1x10'}
+      - {series: 'breakerd_build_info{job="shrunk", instance="d"}', values: '1x10'}
+      - {series: 'breakerd_peers{job="shrunk", presence="live", instance="d"}', values: '0x10'}
+      - {series: 'breakerd_notice{job="shrunk", code="hosts_missing", instance="d"}', values: '1x10'}
+    promql_expr_test:
+      - expr: max without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="ClusterSplit", job="split", instance="a"}', value: 1}
+          - {labels: '{alertname="ClusterSplit", job="split", instance="b"}', value: 1}
+          - {labels: '{alertname="ClusterSplit", job="split", instance="c"}', value: 1}
   - name: lasting key errors and overload raise alerts, but a short burst does not
     interval: 1m
     input_series:

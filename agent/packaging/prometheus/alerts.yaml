@@ -326,6 +326,20 @@ groups:
           summary: "{{ $labels.instance }} is isolated: it reaches fewer than half of the agents"
           description: "It decides from its own calls and its remaining peers. `breakerctl members` there lists them."
           runbook: "file:///usr/share/doc/breakerd/runbooks.md#hostcutoff"
+      # Killed hosts and retired seeds raise these notices too, so the alert needs running agents that are out of reach.
+      - alert: ClusterSplit
+        expr: |
+          max without (code) (
+            breakerd_notice{code="gossip_unanswered"}
+            or breakerd_notice{code=~"hosts_missing|seeds_unreached"}
+            and on (job, instance) (breakerd_peers{presence="live"} + 1 < on (job) group_left () breakerd:agents_up)
+          )
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not reach all running agents"
+          description: "Overrides and trips reach only a part of the cluster. `breakerctl status` there shows the cause."
+          runbook: "file:///usr/share/doc/breakerd/runbooks.md#clustersplit"
       - alert: KeysDiffer
         expr: |
           max without (code) (

@@ -11,6 +11,7 @@ use std::time::Duration;
 use super::cluster::carriers::is_carrier;
 use super::digest::Liveness;
 use super::members::MemberView;
+use super::members::missing::MissingHosts;
 use super::name::HostId;
 use super::time::MonoTime;
 
@@ -35,6 +36,8 @@ pub struct Rotation {
     of_peers: BTreeMap<HostId, HeldKeys>,
     /// Members that gossip has forgotten although they never said goodbye, and since when.
     lost: BTreeMap<HostId, MonoTime>,
+    /// Departed hosts whose place another has taken. They are not expected back.
+    replaced: BTreeSet<HostId>,
     /// Whether a change was made here. If so, this host relays changes even if it is not a carrier.
     has_changed: bool,
 }
@@ -82,20 +85,29 @@ impl Rotation {
     }
 
     /// Follows a change of the member list from `before` to `members`, both in order of id.
-    pub fn update_members(&mut self, now: MonoTime, before: &[MemberView], members: &[MemberView]) {
+    pub fn update_members(
+        &mut self,
+        now: MonoTime,
+        before: &[MemberView],
+        members: &[MemberView],
+        missing: &MissingHosts,
+    ) {
         let is_member = |host: &HostId| members.binary_search_by(|member| member.node.cmp(host)).is_ok();
         let vanished = before.iter().filter(|member| member.liveness != Liveness::Left && !is_member(&member.node));
         let room = LOST_MAX.saturating_sub(self.lost.len());
         self.lost.extend(vanished.take(room).map(|member| (member.node.clone(), now)));
-        self.lost.retain(|host, since| !is_member(host) && now.since(*since) < LOST_FOR);
+        let is_retired = |host: &HostId| self.replaced.contains(host) && !missing.has_departed(host);
+        self.lost.retain(|host, since| !is_member(host) && !is_retired(host) && now.since(*since) < LOST_FOR);
         self.of_peers.retain(|host, _| is_member(host) || self.lost.contains_key(host));
+        self.replaced = missing.replaced();
     }
 
-    /// The members and the lost hosts.
+    /// The members and the lost hosts, except those that were replaced.
     pub fn holders<'a>(&'a self, peers: &'a [MemberView]) -> impl Iterator<Item = Holder<'a>> {
         let is_unsaved = |peer: &MemberView| peer.agent.info().is_some_and(|info| info.is_unsaved);
         let members = peers.iter().map(move |peer| (&peer.node, peer.liveness, is_unsaved(peer)));
         let holders = members.chain(self.lost.keys().map(|node| (node, Liveness::Silent, false)));
+        let holders = holders.filter(|(node, ..)| !self.replaced.contains(node));
         holders.map(|(node, liveness, is_unsaved)| Holder { node, liveness, is_unsaved, keys: self.of_peers.get(node) })
     }
 

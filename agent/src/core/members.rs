@@ -52,6 +52,10 @@ pub struct AgentInfo {
     /// Whether it links its pool with others.
     pub is_gateway: bool,
     pub reads_tagged_reports: bool,
+    /// Whether it knows of [`missing`] hosts. Earlier releases do not say.
+    pub misses_hosts: Option<bool>,
+    /// Whether it lists a silent or stopped host that has no replacement.
+    pub awaits_hosts: bool,
     /// By how many seconds its wall clock is ahead of the cluster time. Zero within the tolerance.
     pub clock_skew_s: i64,
 }
@@ -78,6 +82,14 @@ impl MemberView {
     /// Whether it is live and has the override register.
     pub fn is_replica(&self) -> bool {
         self.is_live() && self.agent.info().is_some()
+    }
+
+    pub fn is_gateway(&self) -> bool {
+        self.agent.info().is_some_and(|info| info.is_gateway)
+    }
+
+    fn misses_hosts(&self) -> Option<bool> {
+        self.agent.info()?.misses_hosts
     }
 
     /// The part that the registry needs.

@@ -87,6 +87,7 @@ impl GossipSupervisor {
             alerts: self.alerts.clone(),
             questions: self.questions.clone(),
             clock: self.clock,
+            saved_peers: self.seam.saved_peers.clone(),
             membership: self.seam.membership.clone(),
         }
     }

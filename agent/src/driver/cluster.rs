@@ -49,10 +49,11 @@ impl Driver {
             GossipNews::Members(members) => {
                 registry.update_members(&mut context, members.iter().map(MemberView::host).collect());
                 let peers = self.engine.registry.peers();
+                let before = self.engine.members.update(now, members);
                 if let Some(keys) = &mut self.keys {
-                    keys.rotation.update_members(now, self.engine.members.peers(), &members);
+                    let members = &self.engine.members;
+                    keys.rotation.update_members(now, &before, members.peers(), members.missing());
                 }
-                self.engine.members.update(now, members);
                 self.health_checks.checks.retain_members(peers);
                 self.peer_proxies.retain(|host, _| peers.is_member(host));
                 self.warnings.retain_members(peers);

@@ -120,6 +120,11 @@ impl Driver {
                 gateway.fleet.update_members(now, &members);
                 gateway.members = members;
             }
+            // Gossip raises an incarnation that is below the previous run's, and the summaries must follow it.
+            GossipNews::Health { incarnation, .. } if incarnation > gateway.report.version.0 => {
+                gateway.report.version.0 = incarnation;
+                gateway.summarize_soon(now);
+            }
             GossipNews::Pool(report) => drop(gateway.fleet.receive(now, *report)),
             GossipNews::Replication { from, message } => return self.receive_fleet_replication(now, from, *message),
             _ => return,
@@ -190,7 +195,7 @@ impl Driver {
     /// The gateways of this pool among the peers, except those that have shut down.
     fn peer_gateways(&self) -> impl Iterator<Item = &MemberView> {
         let peers = self.engine.members.peers().iter().filter(|peer| peer.liveness != Liveness::Left);
-        peers.filter(|peer| peer.agent.info().is_some_and(|info| info.is_gateway))
+        peers.filter(|peer| peer.is_gateway())
     }
 }
 

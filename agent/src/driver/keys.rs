@@ -127,6 +127,15 @@ impl Driver {
                 removed = Some(id);
             }
         }
+        if !force
+            && !matches!(change, KeyChange::Install { .. })
+            && let Some(peer) = self.engine.members.missing().better_informed(members)
+        {
+            return Err(invalid(format!(
+                "this could lock out hosts that departed before this agent started; run the command on {peer}, which \
+                 lists them, or use --force"
+            )));
+        }
         keys.rotation.changed(removed, force);
         if ring != *keys.ring {
             tracing::info!(uid, seals = %ring.seals(), "gossip keys changed by an operator");

@@ -15,6 +15,7 @@ use crate::core::name::HostId;
 use crate::core::time::MonoTime;
 use crate::core::warnings::Waits;
 use crate::mail::Published;
+use crate::notices::Source;
 
 impl Driver {
     /// Does the periodic housekeeping and rebuilds the published state. Wakes gossip if it has changed.
@@ -67,6 +68,7 @@ impl Driver {
             modified
         });
         self.check_limits(now);
+        self.engine.notices.update(Source::Members, Vec::from_iter(self.engine.members.notice(now)), now);
         self.maintain_fleet(now);
         self.engine.published_at = now;
         self.engine.publish_at = now + PUBLISH_EVERY;
@@ -74,6 +76,7 @@ impl Driver {
 
     fn agent_info(&self, now: MonoTime) -> AgentInfo {
         let node = self.engine.identity.node.as_str();
+        let members = &self.engine.members;
         AgentInfo {
             full_name: (self.engine.me().as_str() != node).then(|| node.into()),
             overrides: self.overrides.checksum(),
@@ -81,6 +84,8 @@ impl Driver {
             is_unsaved: self.saving.has_failed(),
             is_gateway: self.gateway.is_some(),
             reads_tagged_reports: true,
+            misses_hosts: Some(members.missing().any(now)),
+            awaits_hosts: members.missing().awaits(members.peers()),
             clock_skew_s: self.clock_skew_s(now),
         }
     }

@@ -17,6 +17,7 @@ mod drills;
 mod events;
 mod evidence;
 mod failures;
+mod gateway;
 mod incidents;
 mod keys;
 mod latency;

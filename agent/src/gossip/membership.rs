@@ -4,6 +4,7 @@ pub(super) mod chitchat_node;
 pub(super) mod discovery;
 pub(super) mod lost_peers;
 pub(super) mod notices;
+pub(super) mod rejoin;
 pub(super) mod restarts;
 pub(super) mod seeds;
 pub(super) mod static_members;

@@ -1,11 +1,12 @@
-//! Decides which incarnations chitchat may know, so that its list of them always fits in a message.
+//! Decides which incarnations chitchat may know, so that departed hosts are forgotten and its list fits in a message.
 //!
 //! Chitchat lists every known incarnation in each exchange, keeps dead ones for minutes, and panics when the list nears
 //! 64 KiB. It learns of incarnations only from the lists of its peers, so each of those passes through [`Roster`] first.
 //!
-//! - An unknown incarnation is admitted while there is room. Otherwise it is *declined*, and its heartbeat is recorded.
-//! - A declined incarnation is admitted only after its heartbeat advances, so peers cannot bring back a dead one.
-//! - If such a running incarnation does not fit, superseded and silent ones are evicted and count as declined.
+//! - An unknown incarnation is *declined*, and its heartbeat is recorded. It is admitted once that advances. So only
+//!   agents that saw a host running list it, and they all forget it [`DEAD_LIFE`] after its last heartbeat.
+//! - The sender of a list and the successor of an admitted incarnation need not wait, which keeps joins fast.
+//! - If a running incarnation does not fit, superseded and silent ones are evicted and count as declined.
 //!
 //! This module does no I/O: `now` is an argument.
 //!
@@ -15,6 +16,7 @@ pub(super) mod gate;
 pub(super) mod listing;
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::ops::Bound;
 use std::time::Duration;
 
@@ -51,8 +53,10 @@ pub(super) struct Listed {
 pub(super) struct Admission {
     /// The list to give to chitchat instead. It names every admitted incarnation, with its highest heartbeat.
     pub(super) list: Vec<Listed>,
-    /// The peer's entries that were left out.
-    pub(super) declined: Vec<Listed>,
+    /// The entries to add to the answer: those that were declined, and silent successors of the peer's entries.
+    pub(super) echoed: Vec<Listed>,
+    /// The silent incarnations that the peer does not list, in order. It would decline them in every answer.
+    pub(super) omitted: Vec<ChitchatId>,
     /// The incarnations that chitchat must forget before it reads the list.
     pub(super) evicted: Vec<ChitchatId>,
 }
@@ -93,7 +97,7 @@ impl Roster {
     }
 
     /// Filters a peer's list.
-    pub(super) fn admit(&mut self, mut list: Vec<Listed>, now: MonoTime) -> Admission {
+    pub(super) fn admit(&mut self, from: SocketAddr, mut list: Vec<Listed>, now: MonoTime) -> Admission {
         // Chitchat sends its lists in this order, without duplicates.
         list.sort_by(|a, b| a.id.cmp(&b.id));
         list.dedup_by(|a, b| a.id == b.id);
@@ -130,14 +134,33 @@ impl Roster {
                 self.decline(entry, now).waiting_since.get_or_insert(now);
             }
         }
+        // A departed host may have had the sender's address.
+        let is_unambiguous = list.iter().filter(|entry| entry.id.gossip_advertise_addr == from).count() == 1;
         for entry in unproven {
-            if !self.try_insert(entry, now) {
+            let is_sender = is_unambiguous && entry.id.gossip_advertise_addr == from;
+            let is_expected = (is_sender || self.is_successor(&entry.id)) && !self.is_superseded(&entry.id);
+            if !is_expected || !self.try_insert(entry, now) {
                 self.decline(entry, now);
             }
         }
         self.trim_declined();
+        let (omitted, successors) = self.unlisted_silent(&list, now);
         let (list, declined) = self.rewrite(list, now);
-        Admission { list, declined, evicted }
+        Admission { list, echoed: [successors, declined].concat(), omitted, evicted }
+    }
+
+    /// Returns the silent incarnations that a sorted list lacks, and entries for those that supersede one of its own. A
+    /// host that restarted with a lower incarnation learns from these that it must raise it.
+    fn unlisted_silent(&self, theirs: &[Listed], now: MonoTime) -> (Vec<ChitchatId>, Vec<Listed>) {
+        let (mut unlisted, mut successors) = (Vec::new(), Vec::new());
+        for (id, pulse) in self.admitted.iter().filter(|(_, pulse)| now.since(pulse.at) >= self.silent_after) {
+            let Err(position) = theirs.binary_search_by(|entry| entry.id.cmp(id)) else { continue };
+            unlisted.push(id.clone());
+            if theirs[..position].last().is_some_and(|entry| entry.id.node_id == id.node_id) {
+                successors.push(Listed { id: id.clone(), heartbeat: pulse.heartbeat, forgotten: 0, newest: 0 });
+            }
+        }
+        (unlisted, successors)
     }
 
     /// The number of running hosts that have found no room for longer than evictions take.
@@ -199,6 +222,11 @@ impl Roster {
     fn is_superseded(&self, id: &ChitchatId) -> bool {
         let next = self.admitted.range((Bound::Excluded(id), Bound::Unbounded)).next().map(|(next, _)| next);
         next.into_iter().chain([&self.me]).any(|other| other.node_id == id.node_id && other > id)
+    }
+
+    /// Whether an older incarnation of the same name is admitted.
+    fn is_successor(&self, id: &ChitchatId) -> bool {
+        self.admitted.range(..id).next_back().is_some_and(|(previous, _)| previous.node_id == id.node_id)
     }
 
     fn try_insert(&mut self, entry: &Listed, now: MonoTime) -> bool {

@@ -4,13 +4,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use crate::clock::Clock;
 use crate::counters::Counters;
 use crate::mail::{RaisedAlert, ToPeers};
 use crate::notices::Notices;
 use crate::seal::keyring::Keyring;
+use crate::storage::peers::SavedPeers;
 
 /// Gossip's settings and its links to the rest of the agent.
 pub struct GossipSetup {
@@ -34,6 +35,8 @@ pub struct GossipSetup {
     pub seed: [u8; 32],
     /// Called with each higher incarnation before it is used, so that it can be persisted.
     pub on_incarnation: Box<dyn Fn(u64) + Send + Sync>,
+    /// Holds the peers of the previous run, and receives those to save for the next.
+    pub saved_peers: watch::Sender<SavedPeers>,
     /// Where everything is counted.
     pub counters: Arc<Counters>,
     /// Receives notices about connectivity problems.

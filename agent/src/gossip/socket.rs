@@ -139,8 +139,8 @@ impl SealedSocket {
     }
 
     /// Passes a message through the gate and parses it. Trailing bytes are rejected.
-    async fn read(&self, message: &[u8]) -> Option<(ChitchatMessage, Echo)> {
-        let (message, echo) = self.gate.filter(message, self.transport.now()).await;
+    async fn read(&self, from: SocketAddr, message: &[u8]) -> Option<(ChitchatMessage, Echo)> {
+        let (message, echo) = self.gate.filter(from, message, self.transport.now()).await;
         let mut bytes = message.as_slice();
         let message = ChitchatMessage::deserialize(&mut bytes).ok()?;
         bytes.is_empty().then_some((message, echo))
@@ -158,11 +158,17 @@ impl Socket for SealedSocket {
             return Ok(());
         }
         let ends_exchange = matches!(message, ChitchatMessage::Ack { .. });
-        let message = echo.add_to(message.serialize_to_vec());
+        let reads_marks = self.abbreviating.borrow().contains(&to);
+        let may_be_absent = !reads_marks && matches!(message, ChitchatMessage::Syn { .. });
+        let message = echo.apply_to(message.serialize_to_vec());
         let encoded = match question {
             Some(question) => question.answer(&message),
-            None => self.abbreviator.encode(&message, self.abbreviating.borrow().contains(&to), now),
+            None => self.abbreviator.encode(&message, reads_marks, now),
         };
+        if may_be_absent {
+            let _ = self.transport.offer(Plane::State, to, &encoded).await;
+            return Ok(());
+        }
         // No peer waits for an ACK, so an empty one is not sent.
         let refused = message != EMPTY_ACK && self.transport.send(Plane::State, to, &encoded).await.is_err();
         if ends_exchange && !refused {
@@ -177,7 +183,7 @@ impl Socket for SealedSocket {
                 self.unread = Some(self.next_expanded().await?);
                 continue;
             };
-            let (from, read) = (*from, self.read(&expanded.message).await);
+            let (from, read) = (*from, self.read(*from, &expanded.message).await);
             let question = self.unread.take().and_then(|(_, expanded)| expanded.question);
             let Some((message, echo)) = read else {
                 self.reject(from);

@@ -147,7 +147,7 @@ pub struct Applied {
     pub unconfirmed: Vec<String>,
     /// Why the action could not be saved to this host's disk; `null` if it was saved.
     pub unsaved: Option<String>,
-    /// Why `hosts` may be too low: the agent expects peers, but knows none. Otherwise `null`.
+    /// Why `hosts` may be too low: the agent expects peers, but knows none, or hosts are missing. Otherwise `null`.
     pub isolated: Option<String>,
 }
 
@@ -162,9 +162,11 @@ impl Applied {
         let (known, unconfirmed) = (peers(members), peers(unconfirmed));
         let isolation =
             notices.iter().find(|notice| ["seeds_unreached", "peers_missing"].contains(&notice.code.as_str()));
+        let isolation = isolation.filter(|_| known.is_empty());
+        let isolation = isolation.or_else(|| notices.iter().find(|notice| notice.code == "hosts_missing"));
         let applied = known.difference(&unconfirmed).count() as u64 + 1;
         Self {
-            isolated: isolation.filter(|_| !members.is_empty() && known.is_empty()).map(|notice| notice.text.clone()),
+            isolated: isolation.filter(|_| !members.is_empty()).map(|notice| notice.text.clone()),
             hosts: applied + unconfirmed.len() as u64,
             applied,
             unconfirmed: unconfirmed.into_iter().collect(),

@@ -26,8 +26,8 @@ pub const ABOUT: &str = "The seed draws services, callers, faults, operators, re
 /// How many hosts unless told otherwise.
 const HOSTS: usize = 10;
 
-/// The same in a long run.
-const HOSTS_LONG: usize = 5;
+/// The same in a long run, where autoscaling keeps about five of them running.
+const HOSTS_LONG: usize = 8;
 
 /// What a drawn scenario depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +52,7 @@ pub fn text(draw: Draw) -> String {
         is_long,
         disturbed: BTreeSet::new(),
         can_pause: draw.fabric == FabricKind::Memory,
+        liars: 0,
         services: 1,
         text: String::new(),
     };
@@ -68,6 +69,8 @@ struct Swarm {
     is_long: bool,
     /// The hosts that a fault names.
     disturbed: BTreeSet<usize>,
+    /// How many of the last hosts may report falsely.
+    liars: usize,
     services: usize,
     text: String,
 }
@@ -169,9 +172,9 @@ impl Swarm {
         format!("s{}", self.rng.random_range(0..self.services))
     }
 
-    /// Any but the first, which may be the sick one and must go on calling.
+    /// Any but the first, which may be the sick one, and the liars. Those must go on calling.
     fn host(&mut self) -> String {
-        let host = self.rng.random_range(1..self.hosts.max(2)).min(self.hosts - 1);
+        let host = self.rng.random_range(1..self.hosts.max(2)).min(self.hosts.saturating_sub(1 + self.liars));
         self.disturbed.insert(host);
         format!("h{host}")
     }
@@ -214,6 +217,7 @@ const OF_CALLS: &[FaultGenerator] = &[
     },
     |swarm, when| {
         let service = swarm.service();
+        swarm.liars = swarm.hosts.div_ceil(4);
         (swarm.hosts >= 4).then(|| format!("for: {}ms, liar: 25%, service: {service}", when.for_ms))
     },
 ];

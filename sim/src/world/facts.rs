@@ -66,6 +66,8 @@ pub struct Status {
     pub deployed: BTreeSet<String>,
     /// The names of the peers that it lists as live.
     pub live_peers: BTreeSet<String>,
+    /// Those that it lists as silent or left.
+    pub departed_peers: BTreeSet<String>,
 }
 
 /// The results of the run.

@@ -77,6 +77,7 @@ impl Judge {
             Box::new(network::Budgets::default()),
             Box::<cause::HasCause>::default(),
             Box::new(limits::LimitsHaveCause),
+            Box::new(membership::DepartedAreForgotten),
             Box::<protection::Protected>::default(),
             Box::new(closing::Closing::of_the_well()),
             Box::<probes::InTime>::default(),

@@ -125,6 +125,12 @@ impl Truth {
         (0..self.hosts.len()).filter(|host| self.is_live(*host))
     }
 
+    /// The hosts whose agent does not run, and since when.
+    pub(crate) fn down(&self) -> impl Iterator<Item = (usize, Duration)> {
+        let down = self.hosts.iter().enumerate().filter(|(_, host)| host.is == HostStatus::Down);
+        down.map(|(number, host)| (number, host.since))
+    }
+
     /// The faults that were in force at some time of the window. At the moment of its end a fault is not.
     pub(crate) fn in_force(&self, window: Window) -> impl Iterator<Item = &FaultKind> {
         self.faults.iter().filter(move |span| span.overlaps(window)).map(|span| &span.fault.what)

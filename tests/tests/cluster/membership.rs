@@ -176,3 +176,15 @@ fn members_show_settings_that_differ() {
     assert!(text.starts_with("a has cluster.sustained 256ms"), "{text}");
     assert!(second.ctl(&["members"]).well().out.contains("use the same settings on all hosts"));
 }
+
+#[test]
+fn an_agent_rejoins_from_saved_peers_at_a_new_address_when_its_seed_is_gone() {
+    let mut seed = of("a", None, &[]).start();
+    let [peer, mut moved] = ["b", "c"].map(|node| of(node, None, &[seed.gossip_address()]).start());
+    let (file, address) = (moved.socket().with_extension("peers"), peer.gossip_address().to_string());
+    wait_for("the peer to be saved", || std::fs::read_to_string(&file).ok().filter(|text| text.contains(&address)));
+    seed.kill();
+    moved.kill();
+    moved.start_again();
+    wait_for("it to rejoin", || (presence(&moved, "b") == Some(Presence::Live)).then_some(()));
+}

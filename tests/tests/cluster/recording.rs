@@ -109,6 +109,8 @@ fn a_recording_said_again_does_nothing_whole_changed_or_to_the_next_life() {
     assert_eq!(Picture::of(&first), before, "nor does it change what the second has said");
 
     first.kill();
+    // Without saved peers, it sends nothing but answers.
+    std::fs::remove_file(first.socket().with_extension("peers")).expect("it has saved its peer");
     first.start_again();
     let grown = say_all(&first, &relay, &recorded);
     assert_eq!((grown("seal_accepted"), grown("gossip_beyond_limits")), (0, 0));

@@ -124,6 +124,7 @@ fn agent(
             advertise,
             keys: None,
             on_incarnation: Arc::new(|_raised| {}),
+            saved_peers: Default::default(),
             membership: Membership::Gossiped,
         }),
         identity: Identity {

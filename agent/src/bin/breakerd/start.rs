@@ -34,6 +34,7 @@ use breaker_agent::socket::accounts;
 use breaker_agent::socket::listener::{Access, FOREIGN_UID_MIN, UnixSocket};
 use breaker_agent::socket::path::ListenPath;
 use breaker_agent::storage::incarnation;
+use breaker_agent::storage::peers::SavedPeers;
 use breaker_client::socket_path::Environment;
 use rand::TryRng;
 use rand::rngs::SysRng;
@@ -250,7 +251,7 @@ async fn gossip_seam(config: &Config, socket: &Path) -> Result<Option<GossipSeam
              --gossip-listen, or run without gossip with --gossip-listen off"
         )
     })?;
-    Ok(Some(seam(&config.gossip, datagrams, keys, socket)?))
+    Ok(Some(seam(&config.gossip, datagrams, keys, socket, "peers")?))
 }
 
 async fn fleet_seam(config: &Config, socket: &Path) -> Result<Option<GossipSeam>, Box<dyn Error>> {
@@ -260,12 +261,18 @@ async fn fleet_seam(config: &Config, socket: &Path) -> Result<Option<GossipSeam>
     let datagrams = Udp::bind(listen)
         .await
         .map_err(|error| format!("cannot listen for gateways on {listen}: {error}; choose another fleet.listen"))?;
-    let seam = seam(gossip, datagrams, keys, socket)?;
+    let seam = seam(gossip, datagrams, keys, socket, "gateways")?;
     tracing::info!(pool = pool.value.as_str(), address = %seam.advertise, "this agent is a gateway");
     Ok(Some(seam))
 }
 
-fn seam(settings: &GossipSettings, datagrams: Udp, keys: Option<Ring>, socket: &Path) -> std::io::Result<GossipSeam> {
+fn seam(
+    settings: &GossipSettings,
+    datagrams: Udp,
+    keys: Option<Ring>,
+    socket: &Path,
+    peers_extension: &str,
+) -> std::io::Result<GossipSeam> {
     let advertise = settings.advertise.value.unwrap_or(datagrams.local_addr()?);
     let path = incarnation_file(socket);
     Ok(GossipSeam {
@@ -277,6 +284,7 @@ fn seam(settings: &GossipSettings, datagrams: Udp, keys: Option<Ring>, socket: &
                 tracing::warn!(%error, file = %path.display(), "cannot save the raised incarnation");
             }
         }),
+        saved_peers: SavedPeers::in_file(persistence::path(socket, peers_extension)),
         membership: Membership::Gossiped,
     })
 }

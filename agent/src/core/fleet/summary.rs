@@ -16,7 +16,7 @@ use crate::core::time::MonoTime;
 pub struct PoolReport {
     pub pool: Arc<str>,
     pub gateway: HostId,
-    /// The incarnation in which the gateway started, and a number that rises with every change.
+    /// The gateway's incarnation among the gateways, and a number that rises with every change.
     pub version: (u64, u64),
     /// The pool's live hosts.
     pub hosts: u32,

@@ -1,105 +1,243 @@
-//! Hosts that vanished without announcing their departure.
+//! Tells hosts that were replaced from hosts that are missing.
 //!
-//! Gossip forgets such a host after ten minutes, but its applications may still run, so views must not look complete.
-//! It counts as missing until it returns, until a new host takes its place, or for a day. Autoscaling therefore never
-//! makes a cluster look larger than it has been.
+//! A killed host and a partitioned one look the same, and gossip forgets both after ten minutes. But autoscaling starts
+//! a host for each one that it kills. So each arrival is paired with the departure nearest in time, and a host that
+//! vanished and has no such replacement is missing until it returns, or for a day. Clean stops take part in the pairing,
+//! so that a rolling replacement does not hide a partition.
+//!
+//! An agent knows only the departures that it saw. Each publishes whether it misses hosts, for those that started later.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::MemberView;
 use crate::core::digest::Liveness;
+use crate::core::name::HostId;
 use crate::core::time::MonoTime;
 
-/// The missing hosts, the longest missing first. They are no more than were once live together.
+/// The arrivals and departures that this agent has seen.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct MissingHosts(Vec<MissingHost>);
+pub struct MissingHosts {
+    live: BTreeMap<HostId, LiveHost>,
+    departures: BTreeMap<HostId, Departure>,
+    /// The new hosts whose pairing may still change, oldest first.
+    arrivals: Vec<(HostId, MonoTime)>,
+    /// The last gateway that vanished, while no other is live.
+    lost_gateway: Option<HostId>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct LiveHost {
+    since: MonoTime,
+    /// Since when it has reported missing hosts.
+    reports_since: Option<MonoTime>,
+    /// Whether it has awaited hosts ever since this agent started.
+    awaits_earlier: bool,
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct MissingHost {
+struct Departure {
+    /// Its liveness is `Left` after a clean stop, and otherwise `Silent`.
     member: MemberView,
-    since: MonoTime,
-    /// The number of live and missing peers when it vanished.
-    peers: usize,
+    live_since: MonoTime,
+    at: MonoTime,
+    replacement: Replacement,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Replacement {
+    None,
+    /// This host may yet turn out to replace another.
+    Provisional(HostId),
+    Final,
 }
 
 impl MissingHosts {
     /// Records a change of the member list. Both lists are in order of id.
     pub fn update(&mut self, now: MonoTime, before: &[MemberView], after: &[MemberView]) {
-        let live = |members: &[MemberView]| members.iter().filter(|member| member.is_live()).count();
-        let is_absent = |member: &MemberView| {
-            MemberView::find(after, &member.node).is_none_or(|member| member.liveness == Liveness::Silent)
-        };
-        let peers = live(before) + self.0.len();
-        self.0.retain(|host| is_absent(&host.member) && now.since(host.since) < MISSING_FOR);
-        for member in before.iter().filter(|member| member.is_live() && is_absent(member)) {
-            let member = MemberView { liveness: Liveness::Silent, ..member.clone() };
-            self.0.push(MissingHost { member, since: now, peers });
+        self.expire(now, after);
+        let has_departures = self.record_departures(now, before, after);
+        let has_arrivals = self.record_live(now, after);
+        self.settle_arrivals(now);
+        if has_departures || has_arrivals {
+            self.pair(after);
         }
-        let live = live(after);
-        while let Some(replaced) = self.0.iter().position(|host| live + self.0.len() > host.peers) {
-            self.0.remove(replaced);
-        }
+        self.defer_to_witnesses(now, after);
+        self.lost_gateway.take_if(|lost| {
+            let is_back = MemberView::find(after, lost).is_some_and(|member| member.liveness != Liveness::Silent);
+            is_back || after.iter().any(|member| member.is_live() && member.is_gateway())
+        });
+    }
+
+    /// Whether any host is missing, listed or not.
+    pub fn any(&self, now: MonoTime) -> bool {
+        self.departures.values().any(|departure| departure.is_missing(now))
     }
 
     /// The missing hosts that `members` no longer lists.
     pub fn forgotten<'a>(&'a self, now: MonoTime, members: &'a [MemberView]) -> impl Iterator<Item = &'a MemberView> {
-        let missing = self.0.iter().filter(move |host| now.since(host.since) < MISSING_FOR);
+        let missing = self.departures.values().filter(move |departure| departure.is_missing(now));
         missing.map(|host| &host.member).filter(|member| MemberView::find(members, &member.node).is_none())
+    }
+
+    /// Whether a host departed too long ago for a restart of gossip to explain it.
+    pub fn is_lasting(&self, now: MonoTime, host: &HostId) -> bool {
+        self.departures.get(host).is_some_and(|departure| now.since(departure.at) >= LASTING)
+    }
+
+    /// A peer that has been missing hosts for a while, if this agent knows of none.
+    pub fn reporter(&self, now: MonoTime) -> Option<&HostId> {
+        let is_lasting = |host: &LiveHost| host.reports_since.is_some_and(|since| now.since(since) >= LASTING);
+        self.live.iter().find(|(_, host)| is_lasting(host)).map(|(node, _)| node)
+    }
+
+    /// Whether `members` has a departed host without a replacement.
+    pub fn awaits(&self, members: &[MemberView]) -> bool {
+        let mut awaited = self.departures.iter().filter(|(_, departure)| departure.replacement == Replacement::None);
+        awaited.any(|(node, _)| MemberView::find(members, node).is_some())
+    }
+
+    /// A peer that awaits hosts which departed before this agent started.
+    pub fn better_informed(&self, members: &[MemberView]) -> Option<&HostId> {
+        self.live.iter().find(|(_, host)| host.awaits_earlier).map(|(node, _)| node).filter(|_| !self.awaits(members))
+    }
+
+    /// The departed hosts whose place another has taken.
+    pub fn replaced(&self) -> BTreeSet<HostId> {
+        let replaced = self.departures.iter().filter(|(_, departure)| departure.replacement != Replacement::None);
+        replaced.map(|(node, _)| node.clone()).collect()
+    }
+
+    /// Whether a host's departure is still recorded. That ends once it is unlisted and its replacement is final.
+    pub fn has_departed(&self, host: &HostId) -> bool {
+        self.departures.contains_key(host)
+    }
+
+    /// Whether a gateway has vanished, and none has been live since.
+    pub fn has_lost_gateway(&self) -> bool {
+        self.lost_gateway.is_some()
+    }
+
+    fn expire(&mut self, now: MonoTime, members: &[MemberView]) {
+        self.departures.retain(|node, departure| {
+            let is_open = departure.member.liveness == Liveness::Silent && departure.replacement != Replacement::Final;
+            is_open && now.since(departure.at) < MISSING_FOR || MemberView::find(members, node).is_some()
+        });
+    }
+
+    /// Returns whether a host has departed.
+    fn record_departures(&mut self, now: MonoTime, before: &[MemberView], after: &[MemberView]) -> bool {
+        let live = self.live.len();
+        for member in before.iter().filter(|member| member.is_live()) {
+            if MemberView::find(after, &member.node).is_some_and(MemberView::is_live) {
+                continue;
+            }
+            if member.is_gateway() {
+                self.lost_gateway = Some(member.node.clone());
+            }
+            if let Some(host) = self.live.remove(&member.node).filter(|_| self.departures.len() < DEPARTURES_MAX) {
+                let member = MemberView { liveness: Liveness::Silent, ..member.clone() };
+                let departure = Departure { member, live_since: host.since, at: now, replacement: Replacement::None };
+                self.departures.insert(departure.member.node.clone(), departure);
+            }
+        }
+        for member in after.iter().filter(|member| member.liveness == Liveness::Left) {
+            if let Some(departure) = self.departures.get_mut(&member.node) {
+                departure.member.liveness = Liveness::Left;
+            }
+        }
+        self.live.len() < live
+    }
+
+    /// Returns whether a host has arrived or returned.
+    fn record_live(&mut self, now: MonoTime, members: &[MemberView]) -> bool {
+        let (live, knows_of_none) = (self.live.len(), !self.any(now));
+        for member in members.iter().filter(|member| member.is_live()) {
+            let host = self.live.entry(member.node.clone()).or_insert_with(|| {
+                if self.departures.remove(&member.node).is_none() {
+                    self.arrivals.push((member.node.clone(), now));
+                }
+                LiveHost { since: now, reports_since: None, awaits_earlier: false }
+            });
+            let awaits = member.agent.info().is_some_and(|info| info.awaits_hosts);
+            host.awaits_earlier = awaits && (host.awaits_earlier || now.since(MonoTime::START) < WITNESS_DELAY);
+            let is_news = knows_of_none && member.misses_hosts() == Some(true);
+            host.reports_since = is_news.then(|| host.reports_since.unwrap_or(now));
+        }
+        self.live.len() > live
+    }
+
+    /// Makes the pairing final for the arrivals that are no longer new, or have departed themselves.
+    fn settle_arrivals(&mut self, now: MonoTime) {
+        self.arrivals.retain(|(node, at)| now.since(*at) < OVERLAP_MAX && self.live.contains_key(node));
+        for departure in self.departures.values_mut() {
+            if let Replacement::Provisional(by) = &departure.replacement
+                && self.arrivals.iter().all(|(node, _)| node != by)
+            {
+                departure.replacement = Replacement::Final;
+            }
+        }
+    }
+
+    /// Pairs each arrival with the previous owner of its address, or else with the nearest departure.
+    fn pair(&mut self, members: &[MemberView]) {
+        let mut open: Vec<_> = self.departures.values_mut().filter(|of| of.replacement != Replacement::Final).collect();
+        open.iter_mut().for_each(|departure| departure.replacement = Replacement::None);
+        for (node, at) in &self.arrivals {
+            let address = MemberView::find(members, node).map(|member| member.address);
+            let is_reused = |of: &Departure| Some(of.member.address) == address;
+            let nearest = open
+                .iter_mut()
+                .filter(|of| of.replacement == Replacement::None)
+                .filter(|of| is_reused(of) || of.at <= *at || at.since(of.live_since) >= SENIORITY_MIN)
+                .min_by_key(|of| (!is_reused(of), of.at.max(*at).since(of.at.min(*at))));
+            if let Some(departure) = nearest {
+                departure.replacement = Replacement::Provisional(node.clone());
+            }
+        }
+    }
+
+    /// An agent that has just started may itself be a replacement, which only its peers can know. So a host that vanishes
+    /// then is not missing if a peer that also saw it vanish misses nobody.
+    fn defer_to_witnesses(&mut self, now: MonoTime, members: &[MemberView]) {
+        for departure in self.departures.values_mut().filter(|departure| departure.is_missing(now)) {
+            let is_early = departure.at.since(MonoTime::START) < OVERLAP_MAX + SENIORITY_MIN;
+            let is_witness = |peer: &&MemberView| self.live.get(&peer.node).is_some_and(|of| of.since < departure.at);
+            if is_early
+                && (WITNESS_DELAY..LASTING).contains(&now.since(departure.at))
+                && members.iter().filter(is_witness).any(|peer| peer.misses_hosts() == Some(false))
+            {
+                departure.replacement = Replacement::Final;
+            }
+        }
+    }
+}
+
+impl Departure {
+    fn is_missing(&self, now: MonoTime) -> bool {
+        self.member.liveness == Liveness::Silent
+            && self.replacement == Replacement::None
+            && now.since(self.at) < MISSING_FOR
     }
 }
 
 /// Long enough that a host that died at night is still shown in the morning.
 const MISSING_FOR: Duration = Duration::from_secs(24 * 3_600);
 
+/// How long before a departure its replacement may arrive: the notice that a spot instance gets.
+const OVERLAP_MAX: Duration = Duration::from_secs(120);
+
+/// Hosts that arrive closer together than this are a forming cluster, and do not replace each other. Chosen by feel.
+const SENIORITY_MIN: Duration = Duration::from_secs(20);
+
+/// The time in which all peers notice a departure and publish it, with a wide margin.
+const WITNESS_DELAY: Duration = Duration::from_secs(20);
+
+/// How long an absence must last to be reported. Witnesses have been heard by then.
+const LASTING: Duration = Duration::from_secs(40);
+
+/// Most departures kept: twice the largest member list.
+const DEPARTURES_MAX: usize = 2_048;
+
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::core::name::HostId;
-
-    /// The forgotten hosts some time after these member lists. `a?` is silent, and `a!` has left.
-    fn forgotten(lists: &[&str], after: Duration) -> String {
-        let member = |word: &str| MemberView {
-            node: HostId::new(&word[..1]),
-            zone: None,
-            address: ([127, 0, 0, 1], 1).into(),
-            incarnation: 1,
-            liveness: match &word[1..] {
-                "?" => Liveness::Silent,
-                "!" => Liveness::Left,
-                _ => Liveness::Live,
-            },
-            last_contact: Duration::ZERO,
-            digests: 0,
-            agent: Default::default(),
-        };
-        let (mut missing, mut members) = (MissingHosts::default(), Vec::new());
-        for list in lists {
-            let before = std::mem::replace(&mut members, list.split(' ').map(member).collect());
-            missing.update(MonoTime::START, &before, &members);
-        }
-        missing.forgotten(MonoTime::START + after, &members).map(|member| member.node.as_str()).collect()
-    }
-
-    #[test]
-    fn killed_host_is_missing_for_a_day() {
-        let lists = ["a b", "a b?", "a"];
-        assert_eq!(forgotten(&lists, MISSING_FOR - Duration::from_secs(1)), "b");
-        assert_eq!(forgotten(&lists, MISSING_FOR), "");
-    }
-
-    #[test]
-    fn only_hosts_that_vanished_and_were_not_replaced_are_missing() {
-        let cases: [(&[&str], &str); 7] = [
-            (&["a b", "a b?"], ""),
-            (&["a b", "a b!", "a"], ""),
-            (&["a b?", "a"], ""),
-            (&["a b", "a", "a b", "a b!", "a"], ""),
-            (&["a b", "a b?", "a b? c", "a c"], ""),
-            (&["a b c", "a", "a d"], "c"),
-            (&["a b", "a", "a!", "a", "a?", "a"], "b"),
-        ];
-        for (lists, expected) in cases {
-            assert_eq!(forgotten(lists, Duration::ZERO), expected, "{lists:?}");
-        }
-    }
-}
+mod tests;

@@ -3,7 +3,7 @@
 //! Peers' evidence about services lives in the registry; nothing here decides anything. Each update from gossip
 //! replaces the whole list, so gossip's limit bounds its size.
 
-use breaker_client::wire::{GossipHealth, Member, Presence};
+use breaker_client::wire::{GossipHealth, Member, Presence, Reason};
 
 use super::encoding::millis;
 use crate::core::digest::Liveness;
@@ -11,6 +11,7 @@ use crate::core::members::MemberView;
 use crate::core::members::missing::MissingHosts;
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
+use crate::notices::notice;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct MemberList {
@@ -32,11 +33,32 @@ impl MemberList {
         (self.health, self.incarnation) = (health, incarnation);
     }
 
-    /// Replaces the list of peers.
-    pub(crate) fn update(&mut self, now: MonoTime, mut members: Vec<MemberView>) {
+    /// Replaces the list of peers, and returns the previous one.
+    pub(crate) fn update(&mut self, now: MonoTime, mut members: Vec<MemberView>) -> Vec<MemberView> {
         members.sort_by(|a, b| a.node.cmp(&b.node));
         self.missing.update(now, &self.members, &members);
-        (self.members, self.updated_at) = (members, now);
+        self.updated_at = now;
+        std::mem::replace(&mut self.members, members)
+    }
+
+    pub(crate) fn missing(&self) -> &MissingHosts {
+        &self.missing
+    }
+
+    /// The notice about missing hosts that the list does not show.
+    pub(crate) fn notice(&self, now: MonoTime) -> Option<Reason> {
+        let forgotten = self.missing.forgotten(now, &self.members).map(|member| &member.node);
+        let names: Vec<_> = forgotten.filter(|node| self.missing.is_lasting(now, node)).map(HostId::as_str).collect();
+        let hosts = match names.len() {
+            0 => format!("hosts known to {}", self.missing.reporter(now)?),
+            1..=NAMED_MAX => names.join(", "),
+            all => format!("{} and {} more", names[..NAMED_MAX].join(", "), all - NAMED_MAX),
+        };
+        let text = format!(
+            "{hosts} vanished without a clean stop or a replacement: if still running, they are partitioned and get no \
+             overrides from here"
+        );
+        Some(notice("hosts_missing", text))
     }
 
     pub(crate) fn health(&self) -> GossipHealth {
@@ -92,6 +114,9 @@ impl MemberList {
 pub(crate) fn full_name(member: &MemberView) -> Option<&str> {
     member.agent.info()?.full_name.as_deref().filter(|name| HostId::new(name) == member.node)
 }
+
+/// Most hosts named in a notice.
+const NAMED_MAX: usize = 3;
 
 /// Most members that are listed under their full node ids. That many of the longest fit in one answer.
 const FULL_NAMES_MAX: usize = 150;

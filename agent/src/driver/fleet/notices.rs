@@ -4,7 +4,6 @@ use breaker_client::wire::Reason;
 
 use super::{CATCHING_UP, Gateway};
 use crate::core::fleet::{Misnamed, misnamed};
-use crate::core::members::MemberView;
 use crate::core::time::MonoTime;
 use crate::driver::Driver;
 use crate::notices::{Source, notice};
@@ -15,7 +14,7 @@ impl Driver {
             let names = (now.since(MonoTime::START) >= CATCHING_UP).then(|| self.pool_names(gateway)).flatten();
             [gossip(gateway), names, lost_pools(now, gateway)].into_iter().flatten().collect()
         } else {
-            let is_cut_off = self.peer_gateways().next().is_some() && !self.peer_gateways().any(MemberView::is_live);
+            let is_cut_off = self.engine.members.missing().has_lost_gateway();
             let text = "no gateway of this pool is reachable, so it works without the other pools";
             Vec::from_iter(is_cut_off.then(|| notice("gateways_unreachable", text.to_owned())))
         };

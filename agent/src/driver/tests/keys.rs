@@ -102,3 +102,31 @@ fn a_change_is_published_only_after_its_save() {
     pair.stand.driver.apply(pair.stand.now, Mail::Saved { revision: page.revision, result: Ok(()) });
     assert_eq!(pair.accepted(), 3);
 }
+
+#[test]
+fn a_killed_host_raises_a_notice_and_blocks_a_removal_until_it_is_replaced() {
+    let mut pair = Pair::new();
+    let successor = MemberView { node: HostId::new("c"), ..pair.stand.driver.engine.members.peers()[0].clone() };
+    let remove = KeyChange::Remove { id: pair.id() };
+    for (members, is_missing) in [(vec![], true), (vec![successor], false)] {
+        for _ in 0..4 {
+            pair.stand.receive(GossipNews::Members(members.clone()));
+            pair.stand.pass(SECOND * 60);
+        }
+        pair.stand.receive(GossipNews::Keys { host: HostId::new("c"), status: pair.peer.status(true) });
+        let notices = pair.stand.driver.engine.notices.list();
+        assert_eq!(notices.iter().any(|notice| notice.code == "hosts_missing"), is_missing);
+        assert_eq!(pair.change(remove.clone(), false).is_some(), is_missing);
+    }
+}
+
+#[test]
+fn a_new_agent_changes_no_key_while_a_peer_awaits_hosts_that_it_never_saw() {
+    let mut pair = Pair::new();
+    let agent = PeerAgent::Current(AgentInfo { awaits_hosts: true, ..AgentInfo::default() });
+    let peer = MemberView { agent, ..pair.stand.driver.engine.members.peers()[0].clone() };
+    pair.stand.receive(GossipNews::Members(vec![peer]));
+    assert!(pair.change(KeyChange::Use { id: pair.id() }, false).unwrap().contains("run the command on b"));
+    pair.see_peer(Liveness::Live, false);
+    assert_eq!(pair.change(KeyChange::Use { id: pair.id() }, false), None);
+}

@@ -112,6 +112,11 @@ impl ChitchatNode {
         self.gate.excluded(now)
     }
 
+    /// The number of this agent's exchanges that a peer has answered.
+    pub(crate) fn exchanges(&self) -> u64 {
+        *self.exchanges.borrow()
+    }
+
     /// Sets the peers that get abbreviated messages.
     pub(crate) fn abbreviate_for(&self, peers: BTreeSet<SocketAddr>) {
         self.abbreviating.send_replace(peers);

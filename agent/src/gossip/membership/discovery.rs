@@ -1,7 +1,8 @@
 //! Contacts peers that chitchat does not know, and updates the notices about unreachable ones.
 //!
-//! Chitchat contacts its own peers and the literal seeds. This file covers named seeds and lost peers.
+//! Chitchat contacts its own peers and the literal seeds. This file covers named seeds, and lost and saved peers.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,9 +10,11 @@ use std::time::Duration;
 use super::chitchat_node::ChitchatNode;
 use super::notices::Connectivity;
 use super::seeds::Seed;
+use crate::core::digest::Liveness;
 use crate::core::time::MonoTime;
 use crate::gossip::{Gossip, URGENT_FAN_OUT};
 use crate::notices::Source;
+use crate::storage::peers::{SAVED_PEERS_MAX, SavedPeers};
 
 impl Gossip {
     /// Contacts the next named seed that is not a live peer. Chitchat does the same for literal seeds.
@@ -25,7 +28,7 @@ impl Gossip {
         }
     }
 
-    /// Tries one lost peer and updates the notices, once a second.
+    /// Tries lost and saved peers and updates the notices, once a second.
     pub(crate) fn seek(&mut self, chitchat: &ChitchatNode, now: MonoTime) {
         match self.sought {
             // A new incarnation knows no peers and must not depend on a seed being up.
@@ -35,14 +38,38 @@ impl Gossip {
         }
         self.sought = Some(now);
         self.lost_peers.note(&self.members, now);
-        if let Some(peer) = self.lost_peers.next(&self.members) {
-            chitchat.gossip_with(peer);
-        }
+        let lost = (0..self.lost_peers.per_round(&self.members)).filter_map(|_| self.lost_peers.next(&self.members));
+        lost.chain(self.rejoin.next(&self.members, now)).for_each(|peer| chitchat.gossip_with(peer));
+        self.save_peers();
+        let before = std::mem::replace(&mut self.exchanges, chitchat.exchanges());
+        let has_peers = self.members.iter().any(|member| member.liveness != Liveness::Left);
+        self.unanswered_rounds = if has_peers && before == self.exchanges {
+            self.unanswered_rounds.saturating_add(self.peers.live().next().is_some().into())
+        } else {
+            0
+        };
         let connectivity = self.connectivity(chitchat, now);
         let is_full = connectivity.excluded > 0;
         self.setup.notices.update(Source::Gossip, connectivity.notices(), now);
         self.setup.counters.gossip_size_alarms.add(u64::from(is_full && !self.is_full));
         self.is_full = is_full;
+    }
+
+    /// Updates the saved peers, preferring those that most probably run.
+    pub(crate) fn save_peers(&self) {
+        let listed = self.members.iter().map(|member| member.address);
+        let mut addresses = BTreeSet::new();
+        for address in self.peers.live().chain(self.lost_peers.latest()).chain(listed).chain(self.rejoin.pending()) {
+            if addresses.len() < SAVED_PEERS_MAX && address != self.setup.advertise {
+                addresses.insert(address);
+            }
+        }
+        let seeds = self.setup.seeds.iter().cloned().collect();
+        let peers = SavedPeers { cluster: self.setup.cluster.clone(), seeds, addresses };
+        // An agent that has found nobody knows no better than the file.
+        if !self.members.is_empty() {
+            self.setup.saved_peers.send_if_modified(|saved| std::mem::replace(saved, peers) != *saved);
+        }
     }
 
     fn connectivity(&self, chitchat: &ChitchatNode, now: MonoTime) -> Connectivity<'_> {
@@ -60,6 +87,7 @@ impl Gossip {
             answered: addresses.filter(|at| self.transport.knows(*at) || live.contains(at)).collect(),
             seeds,
             missing: self.lost_peers.all_missing(now),
+            is_unanswered: SEEK_EVERY * self.unanswered_rounds >= UNANSWERED_AFTER.max(self.interval * 20),
             live,
             refused: self.transport.refused_lately(),
             settings: Arc::clone(&settings),
@@ -77,3 +105,6 @@ const SEEK_EVERY: Duration = Duration::from_secs(1);
 
 /// Time after startup during which silent seeds are not reported, because hosts start one after another.
 const STARTUP_GRACE: Duration = Duration::from_secs(10);
+
+/// How long all exchanges must fail before that is reported. It covers about sixty, which random loss does not explain.
+const UNANSWERED_AFTER: Duration = Duration::from_secs(10);

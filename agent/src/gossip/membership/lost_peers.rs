@@ -1,14 +1,12 @@
 //! The last addresses of lost peers, so that a cluster heals even after a long partition.
 //!
 //! Chitchat retries dead peers for ten minutes, and after that only seeds. If the seeds are gone too, a longer
-//! partition would never heal. So the peers that chitchat has forgotten are tried from here in turn, one a second, for
-//! a few hundred bytes a second. With one host on each side, they meet within a second of the partition's end; with
-//! more, sooner. A peer that said goodbye is forgotten at once, others after a week, when the address is probably
-//! reused.
+//! partition would never heal. So the peers that chitchat has forgotten are tried from here in turn, at 80 bytes
+//! each. A peer is forgotten when it says goodbye, when another host takes its address, or after a week.
 //!
 //! This module does no I/O: `now` is an argument.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -57,11 +55,19 @@ impl LostPeers {
                 Liveness::Silent => {}
             }
         }
-        self.peers.retain(|_, last| now.since(last.last_contact) < KEPT_FOR);
+        let in_use: BTreeSet<_> =
+            members.iter().filter(|member| member.is_live()).map(|member| member.address).collect();
+        let is_reused = |last: &LastContact| last.last_contact < now && in_use.contains(&last.address);
+        self.peers.retain(|_, last| now.since(last.last_contact) < KEPT_FOR && !is_reused(last));
         while self.peers.len() > LOST_PEERS_MAX {
             let oldest = self.peers.iter().min_by_key(|(_, last)| last.last_contact).map(|(node, _)| node.clone());
             oldest.and_then(|node| self.peers.remove(&node));
         }
+    }
+
+    /// How many peers to try at once, so that hosts that were killed do not delay the search for the others.
+    pub(crate) fn per_round(&self, members: &[MemberView]) -> usize {
+        self.peers.keys().filter(|node| MemberView::find(members, node).is_none()).count().div_ceil(ROUNDS_MAX)
     }
 
     /// Returns the next peer to try among those that are not in `members`.
@@ -93,6 +99,9 @@ impl LostPeers {
 
 /// Most peers kept: a whole pool.
 pub(crate) const LOST_PEERS_MAX: usize = 512;
+
+/// Most rounds between two attempts at one peer. A full table then costs 320 bytes a round.
+const ROUNDS_MAX: usize = 128;
 
 /// How long a running agent must be alone before it reports so. Restarting hosts are back by then.
 const MISSED_AFTER: Duration = Duration::from_secs(15);

@@ -33,6 +33,8 @@ pub(crate) struct Connectivity<'a> {
     pub(crate) live: Vec<SocketAddr>,
     /// Set if all known peers have been silent for a while.
     pub(crate) missing: Option<Missing>,
+    /// Whether no peer has answered this agent's exchanges for a while.
+    pub(crate) is_unanswered: bool,
     /// Senders of unusable datagrams.
     pub(crate) refused: Vec<(SocketAddr, Refusal)>,
     /// Our values of the settings that should match on all hosts.
@@ -56,7 +58,14 @@ impl Connectivity<'_> {
                 notices.push(notice);
             }
         }
-        let others = [self.namesake(), self.excluded(), self.silent_seeds(), self.missing(), self.settings_differ()];
+        let others = [
+            self.namesake(),
+            self.excluded(),
+            self.silent_seeds(),
+            self.missing(),
+            self.unanswered(),
+            self.settings_differ(),
+        ];
         notices.extend(others.into_iter().flatten());
         notices
     }
@@ -170,6 +179,15 @@ impl Connectivity<'_> {
             self.settings
         );
         Some(notice("settings_differ", text))
+    }
+
+    fn unanswered(&self) -> Option<Reason> {
+        let text = format!(
+            "peers were heard, but none answers this agent, so it misses overrides and failures: allow outgoing \
+             UDP from {}",
+            self.here
+        );
+        (self.is_unanswered && self.missing.is_none()).then(|| notice("gossip_unanswered", text))
     }
 
     fn missing(&self) -> Option<Reason> {

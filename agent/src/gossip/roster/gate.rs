@@ -28,12 +28,15 @@ pub(crate) struct Gate {
     counters: Arc<Counters>,
 }
 
-/// The entries of a peer's SYN that were declined.
+/// The corrections to the answer to a peer's SYN.
 ///
-/// The answer repeats them, so that the peer takes this agent to be up to date. An agent of acdfae3 would otherwise
-/// fill its reply with their state, ahead of all updates.
+/// The answer repeats declined entries, so that the peer takes this agent to be up to date. An agent of acdfae3 would
+/// otherwise fill its reply with their state, ahead of all updates.
 #[derive(Debug, Default)]
-pub(crate) struct Echo(Vec<Listed>);
+pub(crate) struct Echo {
+    echoed: Vec<Listed>,
+    omitted: Vec<ChitchatId>,
+}
 
 impl Gate {
     pub(crate) fn new(me: ChitchatId, cluster: String, interval: Duration, counters: Arc<Counters>) -> Self {
@@ -75,20 +78,20 @@ impl Gate {
     }
 
     /// Returns the message for chitchat to read instead of `message`. It is cancel-safe.
-    pub(crate) async fn filter(&self, message: &[u8], now: MonoTime) -> (Vec<u8>, Echo) {
+    pub(crate) async fn filter(&self, from: SocketAddr, message: &[u8], now: MonoTime) -> (Vec<u8>, Echo) {
         let Some(mut listing) = Listing::read(message).filter(|listing| !listing.is_foreign(&self.cluster)) else {
             return (message.to_vec(), Echo::default());
         };
         let mut chitchat = self.chitchat.wait().await.lock().await;
         let mut roster = self.roster();
         roster.reconcile(chitchat.node_states());
-        let Admission { list, declined, evicted } = roster.admit(std::mem::take(&mut listing.list), now);
+        let Admission { list, echoed, omitted, evicted } = roster.admit(from, std::mem::take(&mut listing.list), now);
         if !evicted.is_empty() {
             self.counters.gossip_members_evicted.add(evicted.len() as u64);
             self.forget(&mut chitchat, &evicted.into_iter().collect());
         }
         listing.list = list;
-        (listing.to_bytes(), if listing.is_syn() { Echo(declined) } else { Echo::default() })
+        (listing.to_bytes(), if listing.is_syn() { Echo { echoed, omitted } } else { Echo::default() })
     }
 
     /// Replaces chitchat's state with a copy that lacks `evicted`, because chitchat cannot remove a node. The copy has
@@ -116,14 +119,15 @@ impl Gate {
 }
 
 impl Echo {
-    /// Adds as many of the entries to the answer's list as the message has room for.
-    pub(crate) fn add_to(self, answer: Vec<u8>) -> Vec<u8> {
-        if self.0.is_empty() {
+    /// Removes the omitted entries from the answer's list, and adds as many echoed ones as the message has room for.
+    pub(crate) fn apply_to(self, answer: Vec<u8>) -> Vec<u8> {
+        if self.echoed.is_empty() && self.omitted.is_empty() {
             return answer;
         }
         let Some(mut listing) = Listing::read(&answer) else { return answer };
         let mut bytes = answer.len();
-        listing.list.extend(self.0.into_iter().take_while(|entry| {
+        listing.list.retain(|entry| self.omitted.binary_search(&entry.id).is_err());
+        listing.list.extend(self.echoed.into_iter().take_while(|entry| {
             bytes += Listed::bytes(&entry.id);
             bytes < MESSAGE_MAX
         }));

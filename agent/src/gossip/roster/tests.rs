@@ -13,6 +13,11 @@ fn id(host: u32, incarnation: u64) -> ChitchatId {
     ChitchatId::new(format!("{host:064}"), incarnation, SocketAddr::from((Ipv6Addr::from_bits(host.into()), 7_373)))
 }
 
+/// The address of host 1, which sends all lists.
+fn sender() -> SocketAddr {
+    id(1, 1).gossip_advertise_addr
+}
+
 fn listed(id: ChitchatId, heartbeat: u64) -> Listed {
     Listed { id, heartbeat, forgotten: 0, newest: 5 }
 }
@@ -38,7 +43,8 @@ impl Cluster {
         let (heartbeats, known) = (BTreeMap::new(), BTreeSet::from([id(0, 1)]));
         let mut cluster =
             Self { roster: Roster::new(id(0, 1), SILENT), running, heartbeats, known, second: 0, evictions: 0 };
-        cluster.run(1);
+        cluster.run(2);
+
         cluster
     }
 
@@ -53,7 +59,7 @@ impl Cluster {
             self.second += 1;
             self.heartbeats.extend(self.running.iter().map(|id| (id.clone(), self.second)));
             let list = self.heartbeats.iter().map(|(id, heartbeat)| listed(id.clone(), *heartbeat)).collect();
-            let Admission { list, evicted, .. } = self.roster.admit(list, at(self.second));
+            let Admission { list, evicted, .. } = self.roster.admit(sender(), list, at(self.second));
             assert!(evicted.iter().all(|id| self.known.remove(id) && !self.running.contains(id)));
             self.evictions += usize::from(!evicted.is_empty());
             self.known.extend(list.into_iter().map(|entry| entry.id));
@@ -140,27 +146,39 @@ fn a_higher_incarnation_of_our_own_name_needs_no_heartbeat() {
 #[test]
 fn what_chitchat_has_forgotten_returns_only_with_a_new_heartbeat() {
     let mut roster = Roster::new(id(0, 1), SILENT);
-    roster.admit(vec![listed(id(1, 1), 7)], at(0));
+    roster.admit(sender(), vec![listed(id(1, 1), 7)], at(0));
     roster.reconcile(&BTreeMap::from([(id(0, 1), ())]));
-    assert_eq!(roster.admit(vec![listed(id(1, 1), 7)], at(1)).list, []);
-    assert_eq!(roster.admit(vec![listed(id(1, 1), 8)], at(2)).list, [listed(id(1, 1), 8)]);
+    assert_eq!(roster.admit(sender(), vec![listed(id(1, 1), 7)], at(1)).list, []);
+    assert_eq!(roster.admit(sender(), vec![listed(id(1, 1), 8)], at(2)).list, [listed(id(1, 1), 8)]);
 }
 
 #[test]
 fn a_peer_is_not_sent_the_state_of_dead_incarnations_that_it_does_not_list() {
     let mut roster = Roster::new(id(0, 1), SILENT);
-    roster.admit(vec![listed(id(1, 1), 7)], at(0));
-    roster.admit(vec![listed(id(2, 1), 8), listed(id(2, 2), 9)], at(2));
-    let list = roster.admit(Vec::new(), at(3)).list;
+    roster.admit(sender(), vec![listed(id(1, 1), 7)], at(0));
+    roster.admit(sender(), vec![listed(id(2, 1), 7)], at(1));
+    roster.admit(sender(), vec![listed(id(2, 1), 8), listed(id(2, 2), 9)], at(2));
+    let list = roster.admit(sender(), Vec::new(), at(3)).list;
     let claimed: Vec<_> = list.iter().map(|entry| (entry.heartbeat, entry.newest)).collect();
     assert_eq!(claimed, [(7, u64::MAX), (8, u64::MAX), (9, 0)]);
+}
+
+#[test]
+fn departed_hosts_are_not_adopted_from_a_peer_that_keeps_listing_them() {
+    let mut roster = Roster::new(id(0, 1), SILENT);
+    let previous_owner = ChitchatId { gossip_advertise_addr: sender(), ..id(3, 1) };
+    for second in 0..700 {
+        let list = vec![listed(id(1, 1), second), listed(id(2, 1), 7), listed(previous_owner.clone(), 7)];
+        roster.admit(sender(), list, at(second));
+    }
+    assert!(roster.admitted.keys().eq([&id(1, 1)]));
 }
 
 #[test]
 fn declined_incarnations_take_bounded_memory() {
     let mut roster = Roster::new(id(0, 1), SILENT);
     for round in 0..12 {
-        roster.admit((1..500).map(|host| listed(id(round * 500 + host, 1), 1)).collect(), at(round.into()));
+        roster.admit(sender(), (1..500).map(|host| listed(id(round * 500 + host, 1), 1)).collect(), at(round.into()));
         assert!(roster.declined.len() <= DECLINED_MAX);
     }
 }
@@ -178,7 +196,7 @@ proptest! {
         let mut known = BTreeSet::from([named(0, 1)]);
         for (second, list) in (0..).zip(lists) {
             let list = list.into_iter().map(|(host, incarnation, beat)| listed(named(host, incarnation), beat));
-            let Admission { list, evicted, .. } = roster.admit(list.collect(), at(second * 2));
+            let Admission { list, evicted, .. } = roster.admit(sender(), list.collect(), at(second * 2));
             known.retain(|id| !evicted.contains(id));
             known.extend(list.into_iter().map(|entry| entry.id));
             let size = known.iter().fold(Size::default(), Size::with);

@@ -10,6 +10,7 @@ use tokio::time::{Instant, advance, sleep};
 use super::cluster::{Agent, INTERVAL, key};
 use super::fabric::Fabric;
 use crate::clock::Clock;
+use crate::storage::peers::SavedPeers;
 
 /// Datagrams all of them send in the next second.
 async fn sent_in_a_second(agents: &[Agent]) -> u64 {
@@ -30,7 +31,9 @@ async fn a_pause_of_any_length_is_followed_by_no_flood() {
         let baseline = sent_in_a_second(&agents).await;
         advance(Duration::from_secs(away)).await;
         let after = sent_in_a_second(&agents).await;
-        assert!(after <= baseline * 2, "{after} datagrams after {away} s away, {baseline} before");
+        // After a long silence, a handshake doubles the datagrams of each first exchange.
+        let factor = if away < 40 { 2 } else { 4 };
+        assert!(after <= baseline * factor, "{after} datagrams after {away} s away, {baseline} before");
         agents[0].until(|seen| seen.member("b").filter(|b| b.incarnation == lives)).await;
         agents[0].until(|seen| seen.live(["b", "c"])).await;
         for agent in &agents {
@@ -121,4 +124,48 @@ async fn two_that_never_meet_say_why_and_one_alone_says_nothing() {
         sleep(INTERVAL * 30).await;
         assert_eq!((a.amiss(), b.amiss()), (vec![first.to_owned()], vec![second.to_owned()]));
     }
+}
+
+/// Agents a and b are separate clusters. The previous run knew a, through a seed on port 7 that is gone.
+#[tokio::test(start_paused = true)]
+async fn saved_peers_are_used_unless_the_host_has_moved() {
+    for (cluster, seed, expected) in [("test", 7, "a"), ("test", 8, "a"), ("test", 2, "b"), ("other", 7, "")] {
+        let fabric = Fabric::default();
+        let [a, _b] = [("a", 1), ("b", 2)].map(|(node, port)| Agent::start_at(&fabric, node, port, 1, None, &[]));
+        let saved =
+            SavedPeers { cluster: cluster.into(), seeds: ["127.0.0.1:7".into()].into(), addresses: [a.address].into() };
+        let mut z = Agent::with_saved(&fabric, &format!("127.0.0.1:{seed}"), saved);
+        sleep(Duration::from_secs(20)).await;
+        assert_eq!(String::from_iter(z.now().members.iter().map(|member| member.node.as_str())), expected);
+        assert_eq!(a.counted("seal_received") > 0, expected == "a");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_host_that_cannot_send_has_a_notice_until_it_can() {
+    let fabric = Fabric::default();
+    let [a, _b, mut c] = Agent::three(&fabric, None);
+    c.until(|seen| seen.live(["a", "b"])).await;
+    fabric.mute(Some(c.address));
+    sleep(Duration::from_secs(15)).await;
+    assert_eq!((a.amiss(), c.amiss()), (vec![], vec!["gossip_unanswered".to_owned()]));
+    for second in 15..90 {
+        sleep(Duration::from_secs(1)).await;
+        assert!(!c.amiss().is_empty(), "after {second} s");
+    }
+    fabric.mute(None);
+    sleep(Duration::from_secs(45)).await;
+    assert_eq!(c.amiss(), [""; 0]);
+}
+
+/// Chitchat no longer lists the earlier run then, but it still hides the new one.
+#[tokio::test(start_paused = true)]
+async fn a_name_that_returns_after_six_minutes_with_a_lower_incarnation_is_seen() {
+    let fabric = Fabric::default();
+    let (mut a, b) = (Agent::start(&fabric, "a", 1, None), Agent::start(&fabric, "b", 9, None));
+    a.until(|seen| seen.live(["b"])).await;
+    b.kill().await;
+    sleep(Duration::from_secs(360)).await;
+    let _b = Agent::start_at(&fabric, "b", 5, 1, None, &["127.0.0.1:1"]);
+    a.until(|seen| seen.member("b").filter(|b| b.is_live() && b.incarnation == 10)).await;
 }

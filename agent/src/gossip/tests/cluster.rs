@@ -24,6 +24,7 @@ use crate::gossip::{GivenPeer, GossipSetup, Membership, run};
 use crate::mail::{ALERTS_MAX, GossipNews, Mail, Published, RaisedAlert};
 use crate::notices::Notices;
 use crate::seal::keyring::Keyring;
+use crate::storage::peers::SavedPeers;
 
 pub(super) struct Agent {
     pub(super) address: SocketAddr,
@@ -77,6 +78,14 @@ impl Agent {
     ) -> Self {
         let address = SocketAddr::from(([127, 0, 0, 1], port));
         let setup = setup(node, address, incarnation, keyring, seeds);
+        Self::run(setup, fabric.bind(address))
+    }
+
+    /// Agent z on port 9, with the peers of a previous run.
+    pub(super) fn with_saved(fabric: &Fabric, seed: &str, saved: SavedPeers) -> Self {
+        let address = SocketAddr::from(([127, 0, 0, 1], 9));
+        let setup = setup("z", address, 1, None, &[seed]);
+        setup.saved_peers.send_replace(saved);
         Self::run(setup, fabric.bind(address))
     }
 
@@ -280,6 +289,7 @@ fn setup(node: &str, advertise: SocketAddr, incarnation: u64, keyring: Option<Ke
         incarnation,
         seed,
         on_incarnation: Box::new(drop),
+        saved_peers: Default::default(),
         counters: Arc::default(),
         notices: Arc::default(),
         alerts: Arc::new(tokio::sync::Mutex::new(mpsc::channel(1).1)),

@@ -26,6 +26,7 @@ struct Wires {
     loss: Option<(u32, StdRng)>,
     lost: u64,
     is_frozen: bool,
+    muted: Option<SocketAddr>,
     is_recording: bool,
     /// Datagrams for these wait.
     held: BTreeMap<SocketAddr, Vec<(Vec<u8>, SocketAddr)>>,
@@ -80,6 +81,11 @@ impl Fabric {
         self.0.lock().unwrap().is_frozen = is_frozen;
     }
 
+    /// Drops everything that this address sends.
+    pub(super) fn mute(&self, address: Option<SocketAddr>) {
+        self.0.lock().unwrap().muted = address;
+    }
+
     /// Keeps what comes for an address, as the socket of a paused host does.
     pub(super) fn local_override(&self, address: SocketAddr) {
         self.0.lock().unwrap().held.insert(address, Vec::new());
@@ -97,7 +103,7 @@ impl Fabric {
         let mut wires = self.0.lock().unwrap();
         let is_lost = wires.loss.as_mut().is_some_and(|(one_in, rng)| rng.random_range(0..*one_in) == 0);
         wires.lost += u64::from(is_lost);
-        if is_lost || wires.is_frozen && from.port() < 10 && to.port() < 10 {
+        if is_lost || wires.muted == Some(from) || wires.is_frozen && from.port() < 10 && to.port() < 10 {
             return;
         }
         if wires.is_recording {

@@ -14,7 +14,7 @@ pub(crate) struct WireAgent {
     full_name: Option<String>,
     overrides: u64,
     /// Bit 0: drills are allowed; bit 1: the last save failed; bit 2: it is a gateway; bit 3: it reads tagged reports.
-    /// Other bits are ignored.
+    /// Bit 5: it awaits hosts; bit 6: it misses no hosts; bit 7: it misses some. Other bits are ignored.
     flags: u8,
     clock_skew_s: i64,
 }
@@ -27,7 +27,9 @@ impl WireAgent {
             flags: u8::from(info.allows_drills)
                 | u8::from(info.is_unsaved) << 1
                 | u8::from(info.is_gateway) << 2
-                | u8::from(info.reads_tagged_reports) << 3,
+                | u8::from(info.reads_tagged_reports) << 3
+                | u8::from(info.awaits_hosts) << 5
+                | info.misses_hosts.map_or(0, |misses| if misses { 128 } else { 64 }),
             clock_skew_s: info.clock_skew_s,
         }
     }
@@ -45,6 +47,8 @@ impl WireAgent {
             is_unsaved,
             is_gateway,
             reads_tagged_reports: flags & 8 != 0,
+            awaits_hosts: flags & 32 != 0,
+            misses_hosts: (flags & (64 | 128) != 0).then_some(flags & 128 != 0),
             clock_skew_s,
         })
     }

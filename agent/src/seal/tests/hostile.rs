@@ -123,7 +123,7 @@ fn a_datagram_led_to_another_receiver_or_back_to_its_sender_is_refused() {
 #[test]
 fn a_plane_not_known_yet_is_refused_and_counted() {
     let [a, mut b] = End::met(Some(&key(1)));
-    let header = Header { sender: a.seal.boot, counter: 1_000, receiver: Some(b.seal.boot) };
+    let header = Header { sender: a.seal.boot, counter: a.seal.counter + 1, receiver: Some(b.seal.boot) };
     let part_number = PartNumber { message: 1, index: 0, count: 1 };
     let mut text = header::write(header, Body::Part { plane: Plane::State, part_number, bytes: b"alert" });
     text[0] = 3;

@@ -276,8 +276,9 @@ async fn operate(client: &Client, verb: &Verb, output: &Output) -> Result<Exit, 
     };
     output.answer(text, &AppliedDocument { delayed: delayed.as_deref(), operated, applied: &applied })?;
     if let Some(why) = &applied.isolated {
+        let lacks = if applied.hosts == 1 { "has no peers" } else { "may not know all hosts" };
         output.note(&format!(
-            "warning: this agent has no peers, so other hosts will apply this only when it reaches them: {why}"
+            "warning: this agent {lacks}, so other hosts will apply this only when it reaches them: {why}"
         ));
     }
     for why in [&delayed, &applied.unsaved].into_iter().flatten() {

@@ -1,4 +1,4 @@
-//! The swarm's operations: operators, hosts that join and leave, restarts from saved state, and skewed clocks.
+//! The swarm's operations: operators, autoscaling, restarts from saved state, and skewed clocks.
 //!
 //! They have a random stream of their own, so they do not change the other draws of a seed. Orders go to a service of
 //! their own, because an override would keep the other faults from taking effect. Some hosts never call that service.
@@ -70,6 +70,9 @@ impl Operations {
             let at = self.time(OVERRIDES_BEGIN_MS..late.start);
             self.fault(at, "operator: {run: rotate-keys}");
         }
+        if self.is_long() || self.rng.random_bool(0.5) {
+            self.autoscale(&mut free);
+        }
         free.extend([0, hosts - 1].into_iter().filter(|host| !disturbed.contains(host)));
         self.commands(&free);
         self.clocks(hosts);
@@ -84,6 +87,20 @@ impl Operations {
         }
         self.lines.push("saved_state: on".to_owned());
         self.lines
+    }
+
+    /// Replaces hosts at even intervals. Each stops cleanly or is killed, shortly before or after its successor starts.
+    fn autoscale(&mut self, free: &mut Vec<usize>) {
+        let (late, replacements) = (self.late(), (free.len() / 2).min(REPLACEMENTS_MAX));
+        let every = ((late.end - late.start - OVERLAP_MS) / replacements.max(1) as u64).min(REPLACE_EVERY_MAX_MS);
+        for (turn, pair) in (0..).zip(free.split_off(free.len() - 2 * replacements).chunks(2)) {
+            let begins = late.start + turn * every;
+            let departure = if self.rng.random() { "leave" } else { "crash" };
+            for (what, host) in [departure, "join"].into_iter().zip(pair) {
+                let at = self.time(begins..begins + OVERLAP_MS);
+                self.fault(at, &format!("{what}: h{host}"));
+            }
+        }
     }
 
     /// Draws orders and reloads on hosts that stay up.
@@ -151,6 +168,15 @@ const OVERRIDES: [(&str, bool); 9] = [
 const SHORT_S: u64 = 100;
 
 const OVERRIDES_BEGIN_MS: u64 = 7_000;
+
+/// Successors are absent at first, and enough hosts must remain for the other faults.
+const REPLACEMENTS_MAX: usize = 2;
+
+/// The longest time between a departure and its successor's start.
+const OVERLAP_MS: u64 = 8_000;
+
+/// A successor starts while gossip still passes on the previous departure.
+const REPLACE_EVERY_MAX_MS: u64 = 120_000;
 
 /// Nothing begins in this last part of a run.
 const AFTERMATH_MS: u64 = 40_000;

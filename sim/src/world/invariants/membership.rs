@@ -1,4 +1,4 @@
-//! L11: hosts that can reach each other list each other as live.
+//! L11 and S16: hosts that can reach each other list each other as live, and forget those that have departed.
 //!
 //! No key rotation, restart or change of membership may split the cluster for good.
 
@@ -40,6 +40,37 @@ impl Invariant for AllReachEachOther {
     }
 }
 
+/// S16.
+pub(super) struct DepartedAreForgotten;
+
+impl Invariant for DepartedAreForgotten {
+    fn name(&self) -> &'static str {
+        "S16"
+    }
+
+    fn description(&self) -> &'static str {
+        "a departed host is not listed as live, by agents that started later, or after ten minutes"
+    }
+
+    fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
+        let WorldEvent::Polled { host, status } = what else { return None };
+        let (truth, observer) = (&facts.truth, facts.truth.host(*host));
+        if !facts.roster.follows_overrides || observer.last_pause.is_some() {
+            return None;
+        }
+        truth.down().find_map(|(peer, since)| {
+            let is_live = status.live_peers.contains(&node_name(peer));
+            let is_listed = is_live || status.departed_peers.contains(&node_name(peer));
+            let known = since + SETTLING;
+            let is_wrong = is_live && at > known || is_listed && (observer.since > known || at > known + LISTED_FOR);
+            // A fault of the network can delay a host's last heartbeat for as long as it lasts.
+            (is_wrong && !truth.is_network_troubled(Window { from: since, to: known })).then(|| {
+                format!("{} lists {}, which departed at {} s", host_name(*host), host_name(peer), since.as_secs())
+            })
+        })
+    }
+}
+
 /// Whether an agent was told to stop a moment ago. It announces that it leaves, and runs a little longer.
 fn is_stopping(truth: &Truth, host: usize, at: Duration) -> bool {
     let told_at = |fault: &Fault| match &fault.what {
@@ -52,3 +83,6 @@ fn is_stopping(truth: &Truth, host: usize, at: Duration) -> bool {
 
 /// The time for the failure detector to trust a peer again after a long silence.
 const SETTLING: Duration = Duration::from_secs(30);
+
+/// How long the manual says that a departed host is listed.
+const LISTED_FOR: Duration = Duration::from_secs(600);

@@ -58,7 +58,7 @@ fn set_aside(path: &Path, why: &str) {
     tracing::warn!("{}", storage::set_aside(path, ".damaged", why));
 }
 
-fn path(socket: &Path, kind: &str) -> PathBuf {
+pub(super) fn path(socket: &Path, kind: &str) -> PathBuf {
     let directory = std::env::var_os("STATE_DIRECTORY").filter(|directory| !directory.is_empty());
     let beside = socket.with_extension(kind);
     match (directory, beside.file_name()) {

@@ -22,6 +22,7 @@ fn alone() -> Connectivity<'static> {
         answered: Vec::new(),
         live: Vec::new(),
         missing: None,
+        is_unanswered: false,
         refused: Vec::new(),
         settings: "sustained 64ms".into(),
         differing_settings: Vec::new(),

@@ -221,4 +221,6 @@ fn an_agent_that_knows_no_peer_says_that_its_count_may_be_too_low() {
     assert_eq!(confirmations(&applied), "Applied on 1 of 2 hosts; not confirmed by b.");
     assert_eq!(applied.isolated, None);
     assert_eq!(Applied::new(&members[..1], &[], &notices).isolated.as_deref(), Some("0 of 2 seeds"));
+    let notices = [Reason { code: "hosts_missing".into(), text: "d vanished".into() }];
+    assert_eq!(Applied::new(&members, &[], &notices).isolated.as_deref(), Some("d vanished"));
 }

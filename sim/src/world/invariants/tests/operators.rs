@@ -1,4 +1,4 @@
-//! S14, L10 and L11.
+//! S14, S16, L10 and L11.
 
 use std::time::Duration;
 
@@ -119,5 +119,20 @@ fn a_peer_that_is_shutting_down_need_not_be_listed() {
         let without_h2 = Status { live_peers: [crate::fabric::node_name(1)].into(), ..Status::default() };
         stand.until(ms).world.polled(0, &without_h2);
         assert_eq!(breaks(&stand, "L11"), is_broken, "{what:?} at {ms}");
+    }
+}
+
+#[test]
+fn a_departed_host_is_listed_only_by_its_witnesses_and_for_ten_minutes() {
+    use crate::world::HostChange;
+    for (ms, has_restarted, is_broken) in [(50_000, false, false), (50_000, true, true), (640_000, false, true)] {
+        let stand = operated(vec![]);
+        stand.world.host_changed(2, Duration::ZERO, HostChange::Crashed);
+        if has_restarted {
+            stand.until(40_000).world.host_changed(0, Duration::from_secs(40), HostChange::Started);
+        }
+        let status = Status { departed_peers: [crate::fabric::node_name(2)].into(), ..Status::default() };
+        stand.until(ms).world.polled(0, &status);
+        assert_eq!(breaks(&stand, "S16"), is_broken, "{ms}");
     }
 }
