@@ -1,6 +1,6 @@
 {{- $settings := .Values.monitoring }}
 {{- $served := .Capabilities.APIVersions }}
-{{- if include "breakerd.enabled" (list $settings.podMonitor ($served.Has "monitoring.coreos.com/v1/PodMonitor")) }}
+{{- if include "breakerd.hasPodMonitor" . }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor

@@ -2,7 +2,10 @@
 apiVersion: v1
 kind: Service
 metadata: {{- include "breakerd.metadata" . | nindent 2 }}
+  {{- /* With both, Prometheus could scrape an agent twice. */}}
+  {{- if not (include "breakerd.hasPodMonitor" .) }}
   annotations: {prometheus.io/scrape: "true", prometheus.io/port: "7374"}
+  {{- end }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true

@@ -30,3 +30,8 @@ labels: {{- include "breakerd.labels" . | nindent 2 }}
 {{- define "breakerd.enabled" -}}
 {{ if kindIs "bool" (first .) | ternary (first .) (last .) }}true{{ end }}
 {{- end }}
+
+{{- define "breakerd.hasPodMonitor" -}}
+{{- $isServed := .Capabilities.APIVersions.Has "monitoring.coreos.com/v1/PodMonitor" -}}
+{{ include "breakerd.enabled" (list .Values.monitoring.podMonitor $isServed) }}
+{{- end }}
