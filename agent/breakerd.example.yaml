@@ -16,6 +16,9 @@ node:
   #   id: web-07
   # The host's failure domain, such as a rack or an availability zone.
   #   zone: eu-1a
+  # The namespace of callers that state none, such as proxies: 1 to 63 of
+  # A-Z a-z 0-9 . _ - for an agent that serves one application. Default: none.
+  #   namespace: staging
 
 # The socket that applications connect to. A path alone is also accepted:
 # "socket: /run/breakerd/agent.sock".
@@ -211,6 +214,10 @@ defaults:
     # provider. After it trips in one pool, the others trip at their first
     # failures, and their ramps allow for each other. Set it on gateways too.
     global: false
+
+    # Whether callers in all namespaces mean the same service by this name, and
+    # so use one breaker. Set it alike on all hosts.
+    shared: false
 
     # How failures are detected: fixed (by failure_threshold and error_rate) or
     # adaptive (by a rise above the service's learned baseline; the fixed limits

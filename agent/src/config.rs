@@ -31,6 +31,7 @@ pub use self::host::proxies::{ProxyDoor, ProxySettings};
 pub use self::host::source::{Flag, Given, GivenBy, Overrides, Source, Sourced};
 pub use self::host::token::Token;
 pub use self::host::{NodeSettings, Owner, PlainName, Principal, SocketMode, SocketSettings};
+pub use self::naming::Naming;
 pub use self::policy::fallback::{Fallback, Monitoring};
 pub use self::policy::health_check::{HealthCheck, Ping, RequestHead, Server, Statuses, Tls};
 pub use self::policy::keywords::{RECOVERY_MAX, RECOVERY_MIN};
@@ -40,9 +41,11 @@ pub use self::secrets::redact_errors;
 pub use self::show::Listing;
 pub use self::update::Update;
 pub use self::yaml::error::{ConfigError, ConfigErrors, Position};
+pub use crate::core::name::Namespace;
 
 mod amend;
 mod host;
+mod naming;
 mod policy;
 mod schema;
 mod secrets;
@@ -75,6 +78,7 @@ pub struct Config {
     pub unknown_services: Sourced<UnknownServices>,
     file: String,
     services: Services,
+    naming: Naming,
     health_checks: Arc<BTreeMap<ServiceName, HealthCheck>>,
     health_checks_skipped: usize,
 }
@@ -146,6 +150,9 @@ impl Config {
     pub fn apply(mut self, overrides: &Overrides) -> Result<Self, ConfigErrors> {
         let mut findings = Findings::default();
         self.node.apply(overrides, &mut findings);
+        if overrides.namespace.is_some() {
+            self = self.with_health_checks();
+        }
         self.socket.apply(overrides, &mut findings);
         self.http.apply(overrides, &mut findings);
         self.gossip.apply(overrides, &mut findings);
@@ -158,6 +165,11 @@ impl Config {
     /// The policy of a service, admitted or not: the breakers of an admitted service's ancestors need one.
     pub fn policy_of(&self, service: &ServiceName) -> Arc<Policy> {
         Arc::clone(&self.services.effective(service).policy)
+    }
+
+    /// How the names of callers in a namespace are resolved. Those that state none are in the agent's, if it has one.
+    pub fn naming(&self, stated: Option<&Namespace>) -> Naming {
+        self.naming.within(stated.or(self.node.namespace.value.as_ref()))
     }
 
     /// Whether any policy sets `max_concurrent`.
@@ -180,7 +192,7 @@ impl Config {
 
     /// The services that the file names, in the order of the file.
     pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.services.layers().iter().skip(1).map(|entry| entry.name.as_str()).filter(|name| !name.contains('*'))
+        self.services.layers().iter().skip(1).map(|entry| entry.name.as_str()).filter(|name| !name.ends_with('*'))
     }
 
     /// How far the agent may change a service's policy by what it has learned; `None` if not at all.
@@ -239,6 +251,8 @@ impl Config {
             );
         }
         let listed = top.found("services").map(|found| Listed::read(&found, findings)).unwrap_or_default();
+        let services = Services::build(outer.or(inner).as_ref(), listed, findings);
+        let (shared, is_shared_by_default) = services.sharing();
         let config = Self {
             node: NodeSettings::read(top.found("node").as_ref(), findings),
             socket: SocketSettings::read(top.found("socket").as_ref(), findings),
@@ -250,7 +264,8 @@ impl Config {
             drills: Sourced::read(&top, "drills", Drills::Off, findings, |word| word),
             unknown_services: Sourced::read(&top, "unknown_services", UnknownServices::Admit, findings, |word| word),
             file: file.to_owned(),
-            services: Services::build(outer.or(inner).as_ref(), listed, findings),
+            services,
+            naming: Naming::new(shared, is_shared_by_default),
             health_checks: Arc::default(),
             health_checks_skipped: 0,
         };
@@ -258,9 +273,17 @@ impl Config {
     }
 
     /// Resolves the health checks once, because merging the layers of every service is too slow for the driver.
+    ///
+    /// A check has the address of one backend, so that of a plain name applies only in the agent's own namespace.
     fn with_health_checks(self) -> Self {
         let named = self.names().filter_map(|name| ServiceName::parse(name).ok());
-        let mut checks = named.filter_map(|service| Some((service.clone(), self.services.health_check(&service)?)));
+        let naming = self.naming(None);
+        let mut checks = named.filter_map(|named| {
+            let (check, service) = (self.services.health_check(&named)?, naming.service(named.clone())?);
+            let written = |service| self.services.merged(service).health_check;
+            // A key of the namespace may replace the check, or turn it off.
+            (service == named || written(&service) == written(&named)).then_some((service, check))
+        });
         let health_checks = Arc::new(checks.by_ref().take(CHECKS_MAX).collect());
         Self { health_checks, health_checks_skipped: checks.count(), ..self }
     }

@@ -185,6 +185,7 @@ pub async fn run<L: Listener>(
         counters: counters.clone(),
         shutdown: stop.clone(),
         page: shared,
+        config: shown.clone(),
         views: views.clone(),
     };
     let mut server = spawn_owned(server::run(listener, links));

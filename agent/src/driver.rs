@@ -53,6 +53,7 @@ use crate::core::drill::{Drill, Drills, WeeklySchedule};
 use crate::core::guards::Guards;
 use crate::core::name::{HostId, ServiceName};
 use crate::core::outage::{Failures, Ledger, Symptoms};
+use crate::core::outcome::Outcome;
 use crate::core::proxy::Proxies;
 use crate::core::registry::{PERMITS_MAX, Registry, Settings};
 use crate::core::services::{OpenEnds, SERVICES_MAX};
@@ -385,9 +386,12 @@ impl Driver {
                 if let Some(gone) = self.connections.get_mut(&connection) {
                     gone.watch = None;
                 }
-                if !by_shutdown {
+                if by_shutdown {
+                    self.waiting.forget(connection);
+                    self.end_permitted(now, connection, asker, Outcome::Cancelled);
+                } else {
                     self.abandon_waiting(now, connection, asker);
-                    self.abandon_permitted(now, connection, asker);
+                    self.end_permitted(now, connection, asker, Outcome::Abandoned);
                 }
                 self.connections.remove(&connection);
             }

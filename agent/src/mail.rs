@@ -64,7 +64,7 @@ pub enum Mail {
     /// Requests of a connection that speaks the line protocol.
     Lines { connection: ConnectionId, exchange: LineExchange },
     /// A connection ended. This is its last mail. Its unfinished calls count as abandoned, unless the agent's shutdown
-    /// ended it: they then continue.
+    /// or a reload ended it: they then continue.
     Gone { connection: ConnectionId, by_shutdown: bool },
     /// A one-off request without a connection.
     Question {

@@ -23,6 +23,9 @@ type Options struct {
 	ServiceName string
 	// Logger receives the loss and the return of the agent, and invalid names and outcomes. The default is [slog.Default].
 	Logger *slog.Logger
+	// Namespace separates this client's services from those of the same name elsewhere. The default is $BREAKERD_NAMESPACE.
+	// With an invalid one, the client logs the reason and allows all calls.
+	Namespace string
 }
 
 // Client is a connection to the host's agent. Share one between all goroutines, and close it before the program exits.
@@ -53,6 +56,7 @@ type agent interface {
 func New(options Options) *Client {
 	options.Socket = cmp.Or(options.Socket, os.Getenv("BREAKERD_SOCKET"))
 	options.ServiceName = cmp.Or(options.ServiceName, os.Getenv("OTEL_SERVICE_NAME"))
+	options.Namespace = cmp.Or(options.Namespace, os.Getenv("BREAKERD_NAMESPACE"))
 	options.Deadline = cmp.Or(max(options.Deadline, 0), 250*time.Millisecond)
 	return &Client{agent: newLink(options)}
 }

@@ -48,6 +48,10 @@ func (l *link) run(ctx context.Context) {
 
 // connect serves one connection, and returns why it ended.
 func (l *link) connect(ctx context.Context) error {
+	opening, err := helloIn(l.options.Namespace)
+	if err != nil {
+		return err
+	}
 	socket, err := dial(l.options.Socket)
 	if err != nil {
 		return fmt.Errorf("%w; start breakerd, or set BREAKERD_SOCKET", err)
@@ -56,7 +60,7 @@ func (l *link) connect(ctx context.Context) error {
 	greeted := make(chan struct{})
 	var tasks sync.WaitGroup
 	tasks.Add(2)
-	go func() { defer tasks.Done(); end(l.read(socket, greeted)) }()
+	go func() { defer tasks.Done(); end(l.read(socket, opening, greeted)) }()
 	go func() { defer tasks.Done(); end(l.write(ctx, socket, greeted)) }()
 	for seen, silent := l.linesReceived.Load(), 0; ctx.Err() == nil; {
 		sleep(ctx, checkInterval)
@@ -71,9 +75,9 @@ func (l *link) connect(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-func (l *link) read(socket net.Conn, greeted chan<- struct{}) error {
+func (l *link) read(socket net.Conn, opening string, greeted chan<- struct{}) error {
 	// A full agent greets and disconnects without reading, so its greeting says more than this error.
-	_, _ = io.WriteString(socket, hello)
+	_, _ = io.WriteString(socket, opening)
 	var greeting [8]byte
 	if _, err := io.ReadFull(socket, greeting[:]); err != nil {
 		return fmt.Errorf("the agent closed the connection: %w", err)

@@ -5,6 +5,7 @@ package breakerd
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -76,12 +77,25 @@ func (d *decision) reject() *RejectedError {
 	return &rejection
 }
 
+var validNamespace = regexp.MustCompile(`^[\w.-]{1,63}$`)
+
+// helloIn returns the first bytes of a connection in a namespace, which may be empty.
+func helloIn(namespace string) (string, error) {
+	if namespace == "" {
+		return hello, nil
+	}
+	if !validNamespace.MatchString(namespace) {
+		return "", fmt.Errorf("invalid namespace %q: expected 1 to 63 of A-Z a-z 0-9 . _ -", namespace)
+	}
+	return fmt.Sprintf("BRKD\x03\x80\x03\x80%c%s%s", len(namespace), namespace, hello), nil
+}
+
 func checkGreeting(greeting [8]byte) error {
 	switch string(greeting[:4]) + string(greeting[6:]) {
 	case "BRKD\x00\x00":
 		return nil
 	case "BRKD\x01\x00":
-		return errors.New("the agent is too old for this library; upgrade it")
+		return errors.New("the agent is too old for this library, or for namespaces; upgrade it")
 	case "BRKD\x02\x00":
 		return errors.New("the agent has reached its limit of connections; use one client per process")
 	default:

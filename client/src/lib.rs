@@ -59,6 +59,8 @@ mod fast_path;
 #[cfg(feature = "_internal")]
 mod history;
 mod name;
+#[doc(hidden)]
+pub mod namespace;
 mod options;
 #[doc(hidden)]
 pub mod queries;

@@ -119,6 +119,7 @@ fn config_of(host: usize, scenario: &Scenario, mode: Mode, fabric: &Fabric) -> R
     Ok(config.apply(&Overrides {
         socket: None,
         node_id: Some(given(node_name(host))),
+        namespace: None,
         gossip_listen: Some(given(if is_on { address(host) } else { "off".to_owned() })),
         seeds: seeds.map(|host| given(address(host))).collect(),
         http_listen: None,

@@ -2,6 +2,7 @@
 
 #![no_main]
 
+use breaker_client::namespace::NAMESPACE_HELLO;
 use breaker_client::wire::{
     AgentCodec, ClientCodec, Greeting, RequestFrame, ResponseFrame, VersionRange, from_bytes, to_bytes,
 };
@@ -25,6 +26,8 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
         block_on(async {
             let agent = Agent::start();
             agent.request(&frames).await;
+            agent.request_after(&[&NAMESPACE_HELLO[..], b"\x04test"].concat(), &frames).await;
+            agent.request_after(&[&NAMESPACE_HELLO, &input[..input.len().min(300)]].concat(), &[]).await;
             agent.request_everything().await;
         });
     }

@@ -103,8 +103,13 @@ impl Agent {
 
     /// Sends frames on a new connection, and reads the answers for a moment.
     pub async fn request(&self, frames: &[u8]) {
+        self.request_after(&[], frames).await;
+    }
+
+    /// Like `request`, with bytes before the hello.
+    pub async fn request_after(&self, preface: &[u8], frames: &[u8]) {
         let mut client = self.connect();
-        client.write_all(&[&VERSIONS.to_hello(), frames].concat()).await.unwrap();
+        client.write_all(&[preface, &VERSIONS.to_hello(), frames].concat()).await.unwrap();
         let _ = timeout(STEP, client.read_to_end(&mut Vec::new())).await;
     }
 

@@ -25,6 +25,20 @@ tests:
               summary: "Calls to pay are rejected on 2 hosts"
               description: "The service is failing. `breakerctl explain pay` shows since when and why."
               runbook: "file:///usr/share/doc/breakerd/runbooks.md#servicerefused"
+  - name: each namespace has its own alert, whatever the namespace of the target
+    interval: 1m
+    input_series:
+      - {series: 'breakerd_state{service="test*api", service_namespace="test", namespace="ops", state="open"}', values: '1x9'}
+      - {series: 'breakerd_state{service="live*api", service_namespace="live", namespace="ops", state="open"}', values: '0x9'}
+      - {series: 'breakerd_warning{service="live*api", service_namespace="live", namespace="ops", first_cause="db"}', values: '1x9'}
+      - {series: 'breakerd_state{service="api", namespace="ops", state="open"}', values: '1x9'}
+    promql_expr_test:
+      - expr: max without (alertstate, severity, first_cause) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="ServiceRefused", service="test*api", service_namespace="test"}', value: 1}
+          - {labels: '{alertname="ServiceUnusual", service="live*api", service_namespace="live"}', value: 1}
+          - {labels: '{alertname="ServiceRefused", service="api"}', value: 1}
   - name: a retired instance never raises an alert, but a service whose rare calls are rejected does
     interval: 1m
     input_series:

@@ -212,38 +212,41 @@ groups:
           unless (breakerd:trouble{symptom="losing"} and on (path) breakerd:trouble{symptom!~"losing|harms"})
           unless (breakerd:trouble{symptom="harms"} and on (top) breakerd:trouble{symptom!="harms"})
       - record: breakerd:service_alert
-        expr: label_replace(breakerd:page, "service", "$1", "path", "(.+)")
+        expr: |
+          label_replace(
+            label_replace(breakerd:page, "service", "$1", "path", "(.+)"), "service_namespace", "$1", "path", "(.+)[*].+"
+          )
 
       - alert: ServiceRefused
-        expr: max by (service) (breakerd:service_alert{symptom="refused"})
+        expr: max by (service, service_namespace) (breakerd:service_alert{symptom="refused"})
         labels: {severity: warning}
         annotations:
           summary: "Calls to {{ $labels.service }} are rejected on {{ $value }} host{{ if ne $value 1.0 }}s{{ end }}"
           description: "The service is failing. `breakerctl explain {{ $labels.service }}` shows since when and why."
           runbook: "file:///usr/share/doc/breakerd/runbooks.md#servicerefused"
       - alert: ServiceLimited
-        expr: max by (service) (breakerd:service_alert{symptom="limited"})
+        expr: max by (service, service_namespace) (breakerd:service_alert{symptom="limited"})
         labels: {severity: warning}
         annotations:
           summary: "Calls to {{ $labels.service }} are limited on {{ $value }} host{{ if ne $value 1.0 }}s{{ end }}"
           description: "The service hangs or is overloaded. `breakerctl explain {{ $labels.service }}` shows which."
           runbook: "file:///usr/share/doc/breakerd/runbooks.md#servicelimited"
       - alert: ServiceLosesCalls
-        expr: max by (service) (breakerd:service_alert{symptom="losing"})
+        expr: max by (service, service_namespace) (breakerd:service_alert{symptom="losing"})
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the calls to {{ $labels.service }} fail, hang or are rejected"
           description: "`breakerctl explain {{ $labels.service }}` shows since when and why."
           runbook: "file:///usr/share/doc/breakerd/runbooks.md#servicelosescalls"
       - alert: ServiceHarmsCallers
-        expr: max by (service) (breakerd:service_alert{symptom="harms"})
+        expr: max by (service, service_namespace) (breakerd:service_alert{symptom="harms"})
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.service }} makes {{ $value }} other service{{ if ne $value 1.0 }}s{{ end }} fail"
           description: "It is too slow for its callers, or fails their calls. `breakerctl status --cluster` lists them."
           runbook: "file:///usr/share/doc/breakerd/runbooks.md#serviceharmscallers"
       - alert: ServiceFlaps
-        expr: max by (service) (breakerd:service_alert{symptom="flaps"})
+        expr: max by (service, service_namespace) (breakerd:service_alert{symptom="flaps"})
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.service }} began to recover about {{ $value }} times in 30 minutes, and keeps failing again"
@@ -252,7 +255,7 @@ groups:
       # It waits longer than ServiceRefused, which replaces it, and longer than a warning outlasts the last call.
       - alert: ServiceUnusual
         expr: |
-          count by (service, first_cause) (label_replace(
+          count by (service, service_namespace, first_cause) (label_replace(
             breakerd_warning
               unless ignoring (first_cause) breakerd:service_silenced
               unless on (job, instance) breakerd_sick == 1,
@@ -267,7 +270,7 @@ groups:
           runbook: "file:///usr/share/doc/breakerd/runbooks.md#serviceunusual"
       - alert: OperatorsWordForgotten
         expr: |
-          max by (service, instance) (label_replace(
+          max by (service, service_namespace, instance) (label_replace(
             breakerd_state{state=~"forced_open|disabled|metrics_only"} == 1,
             "service", "$1", "exported_service", "(.+)"
           ))

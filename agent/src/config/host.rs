@@ -19,7 +19,7 @@ use super::yaml::lookalike::is_key_of;
 use super::yaml::section::Found;
 use super::yaml::setting::{ScalarSetting, Shown, Wrong};
 use super::yaml::tree::{Scalar, ScalarKind, Value};
-use crate::core::name::HOST_NAME_MAX;
+use crate::core::name::{HOST_NAME_MAX, NAMESPACE_MAX, Namespace};
 use source::{Flag, Overrides, Sourced};
 
 /// This agent's identity.
@@ -29,6 +29,8 @@ pub struct NodeSettings {
     pub id: Sourced<Option<PlainName<HOST_NAME_MAX>>>,
     /// The failure domain it is in.
     pub zone: Sourced<Option<PlainName>>,
+    /// The namespace of callers that state none.
+    pub namespace: Sourced<Option<Namespace>>,
 }
 
 /// The socket it answers on.
@@ -75,15 +77,17 @@ pub enum Principal {
 impl NodeSettings {
     pub(super) fn read(found: Option<&Found<'_>>, findings: &mut Findings) -> Self {
         let Some(found) = found else { return Self::default() };
-        let section = found.section(&["id", "zone"], findings);
+        let section = found.section(&["id", "zone", "namespace"], findings);
         Self {
             id: Sourced::read(&section, "id", None, findings, Some),
             zone: Sourced::read(&section, "zone", None, findings, Some),
+            namespace: Sourced::read(&section, "namespace", None, findings, Some),
         }
     }
 
     pub(super) fn apply(&mut self, overrides: &Overrides, findings: &mut Findings) {
         self.id.replace(Flag::NodeId, overrides.node_id.as_ref(), findings, Some);
+        self.namespace.replace(Flag::Namespace, overrides.namespace.as_ref(), findings, Some);
     }
 }
 
@@ -122,7 +126,7 @@ impl SocketSettings {
 
 impl Default for NodeSettings {
     fn default() -> Self {
-        Self { id: Sourced::default(None), zone: Sourced::default(None) }
+        Self { id: Sourced::default(None), zone: Sourced::default(None), namespace: Sourced::default(None) }
     }
 }
 
@@ -162,6 +166,20 @@ impl<const MAX: usize> ScalarSetting for PlainName<MAX> {
 
     fn shown(&self) -> Shown {
         Shown::Text(self.0.clone())
+    }
+}
+
+impl ScalarSetting for Namespace {
+    fn expected() -> String {
+        PlainName::<NAMESPACE_MAX>::expected()
+    }
+
+    fn parse(scalar: &Scalar) -> Result<Self, Wrong> {
+        Self::parse(&scalar.text).or(Err(Wrong::Else))
+    }
+
+    fn shown(&self) -> Shown {
+        Shown::Text(self.as_str().to_owned())
     }
 }
 

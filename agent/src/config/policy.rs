@@ -15,4 +15,5 @@ pub(super) mod layer;
 pub(super) mod normalization;
 pub(super) mod ramp;
 pub(super) mod services;
+pub(super) mod targets;
 pub(super) mod tuning;

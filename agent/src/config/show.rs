@@ -152,6 +152,7 @@ impl Config {
         let file = self.file_name();
         page.push_setting(&["node", "id"], &file, &self.node.id, optional);
         page.push_setting(&["node", "zone"], &file, &self.node.zone, optional);
+        page.push_setting(&["node", "namespace"], &file, &self.node.namespace, optional);
         let path = |path: &Option<std::path::PathBuf>| {
             path.as_ref().map_or(Shown::Nothing, |path| Shown::Text(path.display().to_string()))
         };

@@ -9,6 +9,7 @@ mod faults;
 mod interactions;
 mod limits;
 mod merging;
+mod namespaces;
 mod shown;
 
 use std::sync::Arc;

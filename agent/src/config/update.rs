@@ -46,7 +46,8 @@ fn shortened(mut changes: Vec<String>) -> Vec<String> {
 }
 
 /// Settings that are read only at startup.
-const RESTART: &[&str] = &["node.", "socket.", "http.socket", "http.listen", "proxies.", "gossip", "fleet."];
+const RESTART: &[&str] =
+    &["node.id", "node.zone", "socket.", "http.socket", "http.listen", "proxies.", "gossip", "fleet."];
 
 /// Most changes listed individually.
 const LISTED_MAX: usize = 100;

@@ -3,16 +3,20 @@
 //! A name is shared, not copied: the store, its index and every event hold the same text.
 
 mod invisible;
+mod namespace;
 
-use std::borrow::Borrow;
+use std::borrow::{Borrow, Cow};
 use std::fmt;
 use std::sync::Arc;
 
 pub use invisible::invisible_in;
+pub use namespace::{InvalidNamespace, NAMESPACE_MAX, Namespace, namespace_of, plain_of};
 
 use super::fnv::Fnv;
+use namespace::{PEER_SEPARATOR, SEPARATOR};
 
-/// The path of a service: one to [`SEGMENTS_MAX`] segments joined by `/`, at most [`NAME_MAX`] bytes.
+/// The path of a service: one to [`SEGMENTS_MAX`] segments joined by `/`, at most [`NAME_MAX`] bytes. It may begin
+/// with a [`Namespace`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ServiceName(Arc<str>);
 
@@ -22,11 +26,13 @@ pub enum NameError {
     Empty,
     #[error("a service name is limited to {NAME_MAX} bytes; this one has {bytes}")]
     TooLong { bytes: usize },
+    #[error("a service name and its namespace are limited to {NAMESPACED_MAX} bytes together; these have {bytes}")]
+    TooLongForNamespace { bytes: usize },
     #[error("a service name is limited to {SEGMENTS_MAX} segments; this one has {segments}")]
     TooDeep { segments: usize },
     #[error("a service name cannot have an empty segment (a leading or trailing '/', or '//')")]
     EmptySegment,
-    /// Only patterns may have `*`.
+    /// `*` may only follow a namespace, or end a pattern.
     #[error("a service name cannot contain spaces, control characters or '*'; this one has {character:?}")]
     BadCharacter { character: char },
     /// The name would look like another one.
@@ -36,18 +42,26 @@ pub enum NameError {
 
 impl ServiceName {
     pub fn parse(text: &str) -> Result<Self, NameError> {
-        let name = Self::from_peer(text)?;
-        match invisible_in(text) {
+        if namespace_of(text).is_some_and(|namespace| Namespace::parse(namespace).is_err()) {
+            return Err(STRAY_SEPARATOR);
+        }
+        let name = Self::well_formed(text)?;
+        match invisible_in(text).or_else(|| text.matches(PEER_SEPARATOR).next()?.chars().next()) {
             Some(character) => Err(NameError::Invisible { character }),
             None => Ok(name),
         }
+    }
+
+    /// Parses a name that cannot have a namespace.
+    pub fn parse_plain(text: &str) -> Result<Self, NameError> {
+        if text.contains(SEPARATOR) { Err(STRAY_SEPARATOR) } else { Self::parse(text) }
     }
 
     /// Returns the service for a name that a proxy produces, or `None` if it is empty. A valid name is unchanged. Any
     /// other becomes one segment, with `_` for each slash and each character that is not allowed. A long one ends with
     /// `~` and a hash of the whole name, and leaves room for an instance.
     pub fn fitted(text: &str) -> Option<Self> {
-        Self::parse(text).ok().or_else(|| {
+        Self::parse_plain(text).ok().or_else(|| {
             let is_allowed = |c: char| Self::parse(c.encode_utf8(&mut [0; 4])).is_ok();
             let mut name: String = text.chars().map(|c| if is_allowed(c) { c } else { '_' }).collect();
             if name.len() > FITTED_MAX {
@@ -62,6 +76,30 @@ impl ServiceName {
     /// Parses a name from a peer, allowing invisible characters. The peer's release may accept them, and its reports on
     /// other services must still get through.
     pub fn from_peer(text: &str) -> Result<Self, NameError> {
+        let full = text.contains(PEER_SEPARATOR).then(|| text.replacen(PEER_SEPARATOR, SEPARATOR, 1));
+        full.and_then(|full| Self::well_formed(&full).ok()).map_or_else(|| Self::well_formed(text), Ok)
+    }
+
+    /// The name as every release can read it. Hashes that hosts compare use this form too.
+    pub fn for_peers(&self) -> Cow<'_, str> {
+        for_peers(&self.0)
+    }
+
+    fn well_formed(full: &str) -> Result<Self, NameError> {
+        if let Some((namespace, plain)) = full.split_once(SEPARATOR) {
+            if namespace.is_empty() || namespace.contains('/') || plain.is_empty() {
+                return Err(STRAY_SEPARATOR);
+            }
+            let bytes = namespace.len() + plain.len();
+            if bytes > NAMESPACED_MAX {
+                return Err(NameError::TooLongForNamespace { bytes });
+            }
+        }
+        full.splitn(2, SEPARATOR).try_for_each(Self::check_path)?;
+        Ok(Self(full.into()))
+    }
+
+    fn check_path(text: &str) -> Result<(), NameError> {
         if text.is_empty() {
             return Err(NameError::Empty);
         }
@@ -79,7 +117,7 @@ impl ServiceName {
         if segments > SEGMENTS_MAX {
             return Err(NameError::TooDeep { segments });
         }
-        Ok(Self(text.into()))
+        Ok(())
     }
 
     pub fn as_str(&self) -> &str {
@@ -100,6 +138,16 @@ impl ServiceName {
     pub fn is_above(&self, other: &Self) -> bool {
         other.as_str().strip_prefix(self.as_str()).is_some_and(|rest| rest.starts_with('/'))
     }
+}
+
+/// As [`ServiceName::for_peers`].
+pub fn for_peers(name: &str) -> Cow<'_, str> {
+    if name.contains(SEPARATOR) { name.replacen(SEPARATOR, PEER_SEPARATOR, 1).into() } else { name.into() }
+}
+
+/// Whether a name is a full one in its form for peers.
+pub fn is_for_peers(name: &str) -> bool {
+    name.contains(PEER_SEPARATOR)
 }
 
 pub fn top_of(path: &str) -> &str {
@@ -170,6 +218,11 @@ pub const HOST_NAME_MAX: usize = 253;
 
 /// Longest name in bytes: a digest that carries the name must stay within 300 bytes.
 pub const NAME_MAX: usize = 200;
+
+/// Most bytes of a namespace and a plain name, so that the form for peers is within [`NAME_MAX`].
+const NAMESPACED_MAX: usize = NAME_MAX - PEER_SEPARATOR.len();
+
+const STRAY_SEPARATOR: NameError = NameError::BadCharacter { character: '*' };
 
 /// Longest fitted name in bytes. A slash, an IPv6 address and a port take 48 more.
 const FITTED_MAX: usize = NAME_MAX - 48;

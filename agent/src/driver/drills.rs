@@ -60,7 +60,8 @@ impl Driver {
             return;
         }
         let (config, unix_ms) = (self.engine.config.clone(), self.engine.unix_ms(now));
-        let services = config.names().filter_map(|name| ServiceName::parse(name).ok());
+        let naming = config.naming(None);
+        let services = config.names().filter_map(|name| naming.service(ServiceName::parse(name).ok()?));
         let recent_calls = |service: &ServiceName| self.histories.recent_calls(unix_ms, service);
         let (host, mut context) = local_host(&mut self.engine, now);
         let Some(request) = self.weekly_drills.due(now, &host, &self.drills, services, recent_calls) else { return };

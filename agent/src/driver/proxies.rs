@@ -1,4 +1,6 @@
 //! Connects `core/proxy` to the proxies' mail and to the requests of a client.
+//!
+//! Proxies use plain names in the agent's namespace. A service whose name is too long for that is not guarded.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,12 +9,14 @@ use breaker_client::wire::{self, Hold, Pick, Response};
 
 use super::convert::answers;
 use super::{Asker, Driver};
+use crate::config::Naming;
 use crate::core::backlog::InFlightChange;
 use crate::core::name::ServiceName;
 use crate::core::outcome::Call;
 use crate::core::policy::PolicyResolver;
 use crate::core::proxy::{
-    Breakers, ObservedCalls, ProxyHandler, ProxyId, ProxyKind, ProxyState, ProxyVerdict, ShareApplied,
+    Breakers, Gates, ObservedCalls, ProxyHandler, ProxyId, ProxyKind, ProxyState, ProxyVerdict, ShareApplied, Target,
+    WatchedCall,
 };
 use crate::core::registry::Registry;
 use crate::core::time::MonoTime;
@@ -24,31 +28,45 @@ pub(super) type ProxyStates = BTreeMap<wire::ProxyKind, wire::ProxyState>;
 impl Driver {
     pub(super) fn serve_proxy(&mut self, now: MonoTime, proxy: ProxyId, mail: ProxyMail) {
         let events = self.events.total;
+        let naming = &self.engine.config.naming(None);
+        let observed = |calls| observed(naming, calls);
+        let watched = |call: WatchedCall| Some(WatchedCall { service: naming.service(call.service)?, ..call });
         let all = |calls: Vec<ProxiedCalls>| calls.into_iter().filter_map(observed).collect();
         self.with_proxies(|handler| match mail {
-            ProxyMail::Guide { service, answer } => drop(answer.send(handler.guide(now, proxy, &service))),
+            ProxyMail::Guide { service, answer } => {
+                drop(answer.send(naming.service(service).and_then(|service| handler.guide(now, proxy, &service))));
+            }
             ProxyMail::Admit { service, is_logged, answer } => {
-                let verdict = handler.admit(now, proxy, &service, is_logged);
+                let verdict = naming.service(service).map(|service| handler.admit(now, proxy, &service, is_logged));
+                let verdict = verdict.unwrap_or(ProxyVerdict::Allowed { permit: None });
                 if let Err(ProxyVerdict::Allowed { permit: Some(permit) }) = answer.send(verdict) {
                     handler.release(now, proxy, permit);
                 }
             }
-            ProxyMail::Gates { answer } => drop(answer.send(handler.gates(now, proxy, events))),
+            ProxyMail::Gates { answer } => drop(answer.send(local(naming, &handler.gates(now, proxy, events)))),
             ProxyMail::Calls(calls) => handler.take_proxied(now, proxy, all(calls)),
-            ProxyMail::Gated(refused) => handler.take_gated(now, proxy, &refused),
-            ProxyMail::Refused(errors) => handler.take_backend_errors(now, proxy, &errors),
+            ProxyMail::Gated(refused) => handler.take_gated(now, proxy, &resolved(naming, refused)),
+            ProxyMail::Refused(errors) => handler.take_backend_errors(now, proxy, &resolved(naming, errors)),
             ProxyMail::Permitted(PermittedCall { permit, call, is_repeat }) => match observed(call) {
                 Some(call) if is_repeat => _ = handler.take_permitted(now, proxy, permit, &call),
                 Some(call) => handler.take_once(now, proxy, permit, call),
                 None => {}
             },
             ProxyMail::Waiting(services) => {
-                for (service, calls) in services {
+                for (service, calls) in resolved(naming, services) {
                     handler.take_waiting(now, proxy, &service, calls);
                 }
             }
-            ProxyMail::Started(call) => handler.start_watched(now, proxy, call),
-            ProxyMail::Ended(call, attempts) => handler.end_watched(now, proxy, call, all(attempts)),
+            ProxyMail::Started(call) => {
+                if let Some(call) = watched(call) {
+                    handler.start_watched(now, proxy, call);
+                }
+            }
+            ProxyMail::Ended(call, attempts) => {
+                if let Some(call) = watched(call) {
+                    handler.end_watched(now, proxy, call, all(attempts));
+                }
+            }
             ProxyMail::Applied => handler.proxies.obeyed(proxy),
         });
     }
@@ -146,7 +164,21 @@ fn as_user(proxy: ProxyId) -> Asker<'static> {
     Asker { connection: None, uid: proxy.uid, service: None }
 }
 
+fn resolved<T>(naming: &Naming, services: BTreeMap<ServiceName, T>) -> BTreeMap<ServiceName, T> {
+    services.into_iter().filter_map(|(service, value)| Some((naming.service(service)?, value))).collect()
+}
+
+/// The gates of the services that proxies can call, under their names.
+fn local(naming: &Naming, gates: &Gates) -> Gates {
+    let name = |service: &ServiceName| ServiceName::from_peer(naming.local(service.as_str())?).ok();
+    gates.iter().filter_map(|(service, share)| Some((name(service)?, *share))).collect()
+}
+
 /// Returns `None` for a report that a client could not send either.
-fn observed(ProxiedCalls { target, call, calls, sequence, is_stream }: ProxiedCalls) -> Option<ObservedCalls> {
+fn observed(naming: &Naming, proxied: ProxiedCalls) -> Option<ObservedCalls> {
+    let ProxiedCalls { target, call, calls, sequence, is_stream } = proxied;
+    let service = naming.service(target.service)?;
+    let instance = target.instance.and_then(|instance| naming.service(instance));
+    let target = Target { instance: instance.filter(|instance| service.is_above(instance)), service };
     Some(ObservedCalls { target, call: Call { sequence, ..answers::call(&call).ok()? }, calls, is_stream })
 }

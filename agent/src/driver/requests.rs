@@ -174,10 +174,16 @@ impl Driver {
         self.record_outcome(now, asker, service.as_str(), call, 1, admitted)
     }
 
-    /// Reports the calls for which a closed connection held permits as abandoned.
-    pub(super) fn abandon_permitted(&mut self, now: MonoTime, connection: ConnectionId, asker: Asker<'_>) {
+    /// Ends the calls for which a closed connection held permits.
+    pub(super) fn end_permitted(
+        &mut self,
+        now: MonoTime,
+        connection: ConnectionId,
+        asker: Asker<'_>,
+        outcome: Outcome,
+    ) {
         while let Some(permit) = self.engine.registry.permits().any_of(Holder::Connection(connection.0)) {
-            self.end_call(now, asker, permit, &Call::of(Outcome::Abandoned)).ok();
+            self.end_call(now, asker, permit, &Call::of(outcome)).ok();
         }
     }
 

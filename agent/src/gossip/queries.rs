@@ -21,6 +21,7 @@ use super::wire::copies;
 use super::wire::digest::{decode, encode};
 use super::wire::fleet::{WireOutages, WirePool};
 use super::wire::overrides::WireReplication;
+use super::wire::report_names;
 use super::wire::reports::{from_tagged, to_tagged};
 use crate::history::host_report::{
     Cursor, HostHistory, Question, ReportFormat, ReportMessage, ReportPage, ReportPeer, Scope,
@@ -74,7 +75,7 @@ impl QueryTask {
                         self.send(&[to], &QueryMessage::Copies(copies::to_bytes(message))).await;
                     }
                     ToPeers::Report { to, message } => {
-                        if let Some(message) = QueryMessage::of_report(to.format, *message) {
+                        if let Some(message) = QueryMessage::of_report(to.format, report_names::outgoing(*message)) {
                             self.send(&[to.address], &message).await;
                         }
                     }
@@ -125,7 +126,10 @@ impl QueryMessage {
     }
 
     fn into_news(self, from: SocketAddr) -> Option<GossipNews> {
-        let report = |format, message| GossipNews::HostReport { from: ReportPeer { address: from, format }, message };
+        let report = |format, message| GossipNews::HostReport {
+            from: ReportPeer { address: from, format },
+            message: report_names::incoming(message),
+        };
         let question = |number, service| {
             let question = Question { scope: Scope::history_of(service), cursor: Cursor::default() };
             Box::new(ReportMessage::Question { number, question })

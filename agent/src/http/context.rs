@@ -13,8 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::problem::{Problem, stopping};
 use super::rights::Asker;
-use crate::config::Config;
-use crate::core::name::ServiceName;
+use crate::config::{Config, Naming};
+use crate::core::name::{Namespace, ServiceName};
 use crate::counters::Counters;
 use crate::history::metrics::Measures;
 use crate::mail::Mail;
@@ -73,6 +73,10 @@ impl ApiContext {
         let (answer, answered) = oneshot::channel();
         self.mailbox.send(mail(answer)).await.map_err(|_stopped| stopping())?;
         answered.await.map_err(|_stopped| stopping())
+    }
+
+    pub(super) fn naming(&self, stated: Option<&Namespace>) -> Naming {
+        self.config.borrow().naming(stated)
     }
 
     /// The driver, for questions of proxies.

@@ -63,6 +63,9 @@ pub(super) struct Acquire {
     /// The service to be called.
     #[schemars(length(min = 1, max = 200))]
     pub(super) service: String,
+    /// The caller's namespace. Default: the agent's, if it has one.
+    #[schemars(length(max = 63))]
+    pub(super) namespace: Option<String>,
     /// The call's timeout in milliseconds, if known.
     #[schemars(with = "Option<f64>", range(min = 0.001, max = 86400000))]
     pub(super) timeout_ms: Option<Millis>,
@@ -79,6 +82,9 @@ pub(super) struct Report {
     /// The service that made the call, used to find the first cause of a slowdown.
     #[schemars(length(min = 1, max = 200))]
     pub(super) caller: Option<String>,
+    /// The caller's namespace. Default: the agent's, if it has one.
+    #[schemars(length(max = 63))]
+    pub(super) namespace: Option<String>,
     /// The outcome.
     pub(super) outcome: Outcome,
     /// How long it took, in milliseconds.
@@ -102,6 +108,9 @@ pub(super) struct Operate {
     /// The service.
     #[schemars(length(min = 1, max = 200))]
     pub(super) service: String,
+    /// The namespace in which to resolve `service`. Without one, `service` is a full name.
+    #[schemars(length(max = 63))]
+    pub(super) namespace: Option<String>,
     /// The action.
     pub(super) action: Action,
     /// Whether it applies to all hosts, including those that start later, instead of this one alone.

@@ -29,6 +29,7 @@ use super::context::ApiContext;
 use super::problem::Problem;
 use super::rights::Asker;
 use crate::core::breaker::state::StateKind;
+use crate::core::name::namespace_of;
 use crate::core::outage::{CAUSES, FALLBACKS, STATES};
 use crate::counters;
 use crate::history::metrics::Measures;
@@ -167,7 +168,7 @@ impl Scrape {
         )?;
         for (name, service) in self.named() {
             for state in STATES {
-                let labels = [("service", name), ("state", state.as_str())];
+                let labels = service_labels(name, Some(("state", state.as_str())));
                 states.encode_family(&labels)?.encode_gauge(&truth(service.state == state))?;
             }
         }
@@ -230,7 +231,7 @@ impl Scrape {
         let help = "1 while calls are limited without a trip, by reason; absent otherwise.";
         let mut limited = to.encode_descriptor("limited", help, None, MetricType::Gauge)?;
         for (name, reason) in self.named().filter_map(|(name, service)| Some((name, service.limit?))) {
-            limited.encode_family(&[("service", name), ("reason", reason)])?.encode_gauge(&1.0)?;
+            limited.encode_family(&service_labels(name, Some(("reason", reason))))?.encode_gauge(&1.0)?;
         }
         Ok(())
     }
@@ -239,7 +240,7 @@ impl Scrape {
         let help = "1 while a failing or slow dependency explains any trouble of the service; absent otherwise.";
         let mut causes = to.encode_descriptor("caused_by", help, None, MetricType::Gauge)?;
         for (name, root) in self.named().filter_map(|(name, service)| Some((name, service.first_cause.as_deref()?))) {
-            causes.encode_family(&[("service", name), ("first_cause", root)])?.encode_gauge(&1.0)?;
+            causes.encode_family(&service_labels(name, Some(("first_cause", root))))?.encode_gauge(&1.0)?;
         }
         Ok(())
     }
@@ -251,14 +252,14 @@ impl Scrape {
             let Some(Quantiles { p50_us, p95_us, p99_us }) = service.latency else { continue };
             for (quantile, us) in [("0.5", p50_us), ("0.95", p95_us), ("0.99", p99_us)] {
                 let seconds = Duration::from_micros(us).as_secs_f64();
-                took.encode_family(&[("service", name), ("quantile", quantile)])?.encode_gauge(&seconds)?;
+                took.encode_family(&service_labels(name, Some(("quantile", quantile))))?.encode_gauge(&seconds)?;
             }
         }
         let help = "1 while the service is slower or fails more than its baseline, or exceeds a latency limit.";
         let mut warnings = to.encode_descriptor("warning", help, None, MetricType::Gauge)?;
         for (name, service) in self.named() {
             if let Some(warning) = &service.warning {
-                let labels = [("service", name), ("first_cause", warning.first_cause.as_str())];
+                let labels = service_labels(name, Some(("first_cause", warning.first_cause.as_str())));
                 warnings.encode_family(&labels)?.encode_gauge(&1.0)?;
             }
         }
@@ -283,7 +284,7 @@ impl Scrape {
         let mut encoder = to.encode_descriptor(name, help, None, MetricType::Gauge)?;
         for (name, service) in self.named() {
             if let Some(value) = value(service) {
-                encoder.encode_family(&[("service", name)])?.encode_gauge(&value)?;
+                encoder.encode_family(&service_labels(name, None))?.encode_gauge(&value)?;
             }
         }
         Ok(())
@@ -297,7 +298,7 @@ impl Scrape {
         value: impl Fn(&Measures) -> f64,
     ) -> fmt::Result {
         let mut encoder = to.encode_descriptor(name, help, None, MetricType::Counter)?;
-        self.named().try_for_each(|(name, service)| count(&mut encoder, &[("service", name)], value(service)))
+        self.named().try_for_each(|(name, service)| count(&mut encoder, &service_labels(name, None), value(service)))
     }
 
     fn encode_counters(
@@ -311,11 +312,18 @@ impl Scrape {
         let mut encoder = to.encode_descriptor(name, help, None, MetricType::Counter)?;
         for (name, service) in self.named() {
             for (word, value) in values(service) {
-                count(&mut encoder, &[("service", name), (label, word)], value as f64)?;
+                count(&mut encoder, &service_labels(name, Some((label, word))), value as f64)?;
             }
         }
         Ok(())
     }
+}
+
+/// `service` is the full name, so that no query merges namespaces by accident. The label `namespace` is avoided, because
+/// Prometheus on Kubernetes gives it to each target.
+fn service_labels<'a>(name: &'a str, other: Option<(&'a str, &'a str)>) -> Vec<(&'a str, &'a str)> {
+    let namespace = namespace_of(name).map(|namespace| ("service_namespace", namespace));
+    [Some(("service", name)), namespace, other].into_iter().flatten().collect()
 }
 
 fn gauge(to: &mut DescriptorEncoder<'_>, name: &str, help: &str, value: f64) -> fmt::Result {

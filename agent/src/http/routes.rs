@@ -33,7 +33,7 @@ use super::rights::Asker;
 use super::{cluster, dashboard, events, metrics, openapi, overview, proxies};
 use crate::commands::Commands;
 use crate::config::Listing;
-use crate::core::name::ServiceName;
+use crate::core::name::{Namespace, ServiceName};
 
 pub(super) fn router(context: ApiContext) -> Router {
     Router::new()
@@ -103,15 +103,21 @@ async fn acquire(
     Extension(asker): Extension<Asker>,
     asked: Result<Json<Acquire>, JsonRejection>,
 ) -> Result<Answer, Problem> {
-    let Acquire { service, timeout_ms } = body(asked)?;
-    let details = context.queries(asker).details(Selection::One(&service)).await?;
+    let Acquire { service, namespace, timeout_ms } = body(asked)?;
+    let naming = context.naming(stated(namespace)?.as_ref());
+    let mut full = service.clone();
+    naming.resolve(&mut full);
+    let details = context.queries(asker).details(Selection::One(&full)).await?;
     let details = details.services.first();
     let timeout_us = timeout_ms.map(Millis::micros);
     // A request has no connection of its own that could hold the permit.
     let (hold, pick) = (Hold::Detached, Pick::Agent);
-    match context.ask(asker, Request::Acquire { service: service.clone(), timeout_us, hold, pick }).await? {
+    match context.ask(asker, Request::Acquire { service: full, timeout_us, hold, pick }).await? {
         Response::Granted(permit) => json(&AnswerDocument::granted(&service, &permit, details)),
-        Response::Rejected(rejection) => json(&AnswerDocument::refused(&service, &rejection, details)),
+        Response::Rejected(mut rejection) => {
+            rejection.service = naming.shorten(&rejection.service).to_owned();
+            json(&AnswerDocument::refused(&service, &rejection, details))
+        }
         _ => Err(Problem::bug()),
     }
 }
@@ -121,7 +127,10 @@ async fn report(
     Extension(asker): Extension<Asker>,
     report: Result<Json<Report>, JsonRejection>,
 ) -> Result<Answer, Problem> {
-    let Report { permit, service, caller, outcome, duration_ms, kind, retry_after_ms, origin } = body(report)?;
+    let Report { permit, mut service, mut caller, namespace, outcome, duration_ms, kind, retry_after_ms, origin } =
+        body(report)?;
+    let naming = context.naming(stated(namespace)?.as_ref());
+    service.iter_mut().chain(&mut caller).for_each(|name| naming.resolve(name));
     let caller =
         caller.as_deref().map(ServiceName::parse).transpose().map_err(|wrong| Problem::invalid(wrong.to_string()))?;
     let duration_us = duration_ms.map(Millis::micros);
@@ -151,7 +160,10 @@ async fn operate(
     Extension(asker): Extension<Asker>,
     wanted: Result<Json<Operate>, JsonRejection>,
 ) -> Result<Answer, Problem> {
-    let Operate { service, action, cluster, fleet, for_ms, reason } = body(wanted)?;
+    let Operate { mut service, namespace, action, cluster, fleet, for_ms, reason } = body(wanted)?;
+    if let Some(namespace) = stated(namespace)? {
+        context.naming(Some(&namespace)).resolve(&mut service);
+    }
     let scope = match (fleet, cluster) {
         (true, _) => OverrideScope::Fleet,
         (false, true) => OverrideScope::Cluster,
@@ -166,6 +178,12 @@ async fn operate(
     let name = details.services.first().map(NameDocument::of);
     let operated = OperatedDocument { service: &service, action, for_ms, reason: reason.as_deref(), name };
     json(&AppliedDocument { delayed: delayed.as_deref(), operated, applied: &applied })
+}
+
+/// Parses the namespace of a request. An empty one is none.
+fn stated(namespace: Option<String>) -> Result<Option<Namespace>, Problem> {
+    let namespace = namespace.filter(|text| !text.is_empty()).map(|text| Namespace::parse(&text));
+    namespace.transpose().map_err(|wrong| Problem::invalid(wrong.to_string()))
 }
 
 async fn reload(State(context): State<ApiContext>, Extension(asker): Extension<Asker>) -> Result<Answer, Problem> {

@@ -82,7 +82,7 @@ pub(super) fn encode(mut page: Saved, has_agent: bool) -> Vec<Record> {
         let key = format!("overrides/{:02}", shard.index);
         records.push(if shard.is_empty() { Record::deletion(key) } else { Record::json(key, &shard) });
     }
-    records.extend(page.removed.iter().map(|name| Record::deletion(format!("service/{name}"))));
+    records.extend(page.removed.iter().map(|name| Record::deletion(format!("service/{}", name.for_peers()))));
     page.services.into_iter().for_each(|service| encode_service(service, at_ms, &mut records));
     records
 }

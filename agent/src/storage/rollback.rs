@@ -58,7 +58,7 @@ impl RollbackFile {
 
     /// Takes note of a page of a save. `is_first` says that it begins a complete one.
     pub(super) fn follow(&mut self, page: &Saved, is_first: bool) {
-        self.current.retain(|name| !is_first && !page.removed.iter().any(|removed| removed.as_str() == name));
+        self.current.retain(|name| !is_first && !page.removed.iter().any(|removed| removed.for_peers() == *name));
         for service in &page.services {
             let Some((state, end_ms)) = self.overrides.get(&service.name) else { continue };
             let current = service.held.as_ref().map(|held| with_end(held, page.at_ms));

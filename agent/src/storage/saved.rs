@@ -185,7 +185,7 @@ impl SavedService {
         let Totals { granted, rejected, would_refuse, dropped, unasked, ended, timed: known, took_us } = *totals;
         let OutcomeCounts { succeeded, failed: failures, timed_out, throttled, ignored } = ended;
         Self {
-            name: service.to_string(),
+            name: service.for_peers().into_owned(),
             away_ms,
             held,
             reason: reason.as_deref().map(str::to_owned),
@@ -267,7 +267,7 @@ impl SavedService {
         let ended = OutcomeCounts { succeeded, failed: failures, timed_out, throttled, ignored };
         let [known, took_us] = self.took;
         let kept = Snapshot {
-            service: ServiceName::parse(&self.name).ok()?,
+            service: ServiceName::parse(ServiceName::from_peer(&self.name).ok()?.as_str()).ok()?,
             state,
             reason: self.reason.map(Arc::from),
             openings: self.openings,
@@ -305,7 +305,10 @@ impl SavedShard {
             index: state.index,
             horizon: state.horizon,
             orders: state.overrides.iter().map(SavedClusterOverride::of).collect(),
-            pending: pending.iter().map(|subject| (subject.service.to_string(), subject.is_deploy)).collect(),
+            pending: pending
+                .iter()
+                .map(|subject| (subject.service.for_peers().into_owned(), subject.is_deploy))
+                .collect(),
             local: local.iter().map(SavedClusterOverride::of).collect(),
         }
     }
@@ -342,7 +345,7 @@ fn overrides_of_first_format<'de, D: serde::Deserializer<'de>>(input: D) -> Resu
 impl SavedClusterOverride {
     fn of(cluster_override: &ClusterOverride) -> Self {
         Self {
-            service: cluster_override.service.to_string(),
+            service: cluster_override.service.for_peers().into_owned(),
             number: cluster_override.number,
             host: cluster_override.host.to_string(),
             uid: cluster_override.uid,

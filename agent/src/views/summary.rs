@@ -9,6 +9,7 @@ use breaker_client::views::{ServiceSummary, Verdict};
 use super::reports::{HostReports, ServiceOnHost, Timeline, first_few};
 use super::verdict::{Judgement, judge};
 use super::{start, traffic, wording};
+use crate::core::name::namespace_of;
 use crate::history::copies::{IncidentCopy, distinct};
 use crate::history::host_report::{Buckets, Timestamp};
 
@@ -80,6 +81,7 @@ impl<'a> Row<'a> {
         };
         let summary = ServiceSummary {
             service: name.to_owned(),
+            namespace: namespace_of(name).map(str::to_owned),
             verdict: judgement.verdict,
             cause: wording::cause(&judgement.affected),
             progress: wording::progress(&judgement, &on_hosts),

@@ -27,6 +27,7 @@ pub(crate) const OUTSIDE_THE_CORE: &[(&str, &str)] = &[
     ("health_check", "tests/tests/cluster/checks.rs"),
     ("monitoring.alerts_enabled", "tests/tests/external/prometheus.rs"),
     ("monitoring.metrics_enabled", "tests/tests/external/prometheus.rs"),
+    ("shared", "tests/tests/cluster/namespaces.rs"),
     ("tune", "agent/src/driver/tests/reload.rs"),
 ];
 

@@ -11,6 +11,11 @@ export interface ClientOptions {
   readonly deadlineMs?: number;
   /** The name under which others call this process. The default is `$OTEL_SERVICE_NAME`. */
   readonly serviceName?: string;
+  /**
+   * Separates this client's services from those of the same name elsewhere. The default is `$BREAKERD_NAMESPACE`, and an
+   * empty one is none. With an invalid one, the client logs the reason and allows all calls.
+   */
+  readonly namespace?: string | undefined;
   /** The default is `console`. */
   readonly logger?: Logger;
 }
@@ -31,13 +36,16 @@ export class Client {
   constructor(options?: ClientOptions);
   /** @internal */
   constructor(options: undefined, agent: Agent);
-  constructor({ socket, deadlineMs = 250, serviceName, logger = console }: ClientOptions = {}, agent?: Agent) {
+  constructor(
+    { socket, deadlineMs = 250, serviceName, namespace, logger = console }: ClientOptions = {},
+    agent?: Agent,
+  ) {
     if (!(deadlineMs > 0 && deadlineMs <= 3_600_000)) {
       throw new RangeError(`deadlineMs must be above 0 and at most 3600000, not ${deadlineMs}`);
     }
-    const { BREAKERD_SOCKET, OTEL_SERVICE_NAME = "" } = process.env;
-    this.agent =
-      agent ?? new Link(socket ?? BREAKERD_SOCKET, serviceName ?? OTEL_SERVICE_NAME, deadlineMs, new Log(logger));
+    const { BREAKERD_SOCKET, BREAKERD_NAMESPACE = "", OTEL_SERVICE_NAME = "" } = process.env;
+    const caller = { serviceName: serviceName ?? OTEL_SERVICE_NAME, namespace: namespace ?? BREAKERD_NAMESPACE };
+    this.agent = agent ?? new Link(socket ?? BREAKERD_SOCKET, caller, deadlineMs, new Log(logger));
   }
 
   /**

@@ -6,7 +6,7 @@ import { isAbsolute, join } from "node:path";
 import { performance } from "node:perf_hooks";
 import { StringDecoder } from "node:string_decoder";
 
-import { type Fields, HELLO, refusalIn } from "./protocol";
+import { type Fields, HELLO, helloIn, namespaceProblem, refusalIn } from "./protocol";
 import { clearInterval, clearTimeout, setInterval, setTimeout } from "./timers";
 
 export const NOT_RESPONDING = "the agent does not respond; check it with `breakerctl status`";
@@ -34,10 +34,13 @@ export class Connection {
 
   constructor(
     private readonly path: string | undefined,
+    private readonly namespace: string,
     private readonly introduction: string,
     private readonly listener: Listener,
   ) {
-    this.connect();
+    const problem = namespaceProblem(namespace);
+    if (problem) listener.lose(problem);
+    else this.connect();
   }
 
   get isWritable(): boolean {
@@ -74,7 +77,7 @@ export class Connection {
     }, CHECK_MS).unref();
     socket.on("connect", () => {
       [isConnected, isHelloLate] = [true, performance.now() - began > HELLO_MS];
-      socket.write(HELLO);
+      socket.write(helloIn(this.namespace));
     });
     socket.on("data", (data: Buffer) => {
       if (!this.isGreeted) {

@@ -57,11 +57,11 @@ export class Link implements Agent, Listener, Outbox {
 
   constructor(
     socket: string | undefined,
-    serviceName: string,
+    { serviceName, namespace }: { serviceName: string; namespace: string },
     private readonly deadlineMs: number,
     readonly log: Log,
   ) {
-    this.connection = new Connection(socket, `caller\t${wireText(serviceName)}\n`, this);
+    this.connection = new Connection(socket, namespace, `caller\t${wireText(serviceName)}\n`, this);
     if (links.size === 0) process.on("exit", sendAll);
     links.add(this);
   }

@@ -73,9 +73,21 @@ export function parseDecision(fields: Fields): Decision {
 /** Returns why a greeting is no welcome. */
 export function refusalIn(greeting: Buffer): string | undefined {
   const code = greeting.toString("latin1", 0, 4) === "BRKD" ? greeting.readUInt16LE(6) : -1;
-  if (code === 1) return "the agent is too old for this library; upgrade it";
+  if (code === 1) return "the agent is too old for this library, or for namespaces; upgrade it";
   if (code === 2) return "the agent has reached its limit of connections; use one client per process";
   return code === 0 ? undefined : "the socket does not belong to a breakerd agent";
+}
+
+/** Returns why the agent rejects a namespace, if it does. An empty one is none. */
+export function namespaceProblem(namespace: unknown): string | undefined {
+  if (typeof namespace === "string" && /^[\w.-]{0,63}$/.test(namespace)) return undefined;
+  return `invalid namespace ${JSON.stringify(namespace)}: expected 1 to 63 of A-Z a-z 0-9 . _ -`;
+}
+
+/** The first bytes of a connection. */
+export function helloIn(namespace: string): Buffer {
+  const preface = namespace && `BRKD\x03\x80\x03\x80${String.fromCharCode(namespace.length)}${namespace}`;
+  return Buffer.concat([Buffer.from(preface, "latin1"), HELLO]);
 }
 
 export function reportLine(service: string, ticket: string, outcome: Outcome, tookMs: number): string {

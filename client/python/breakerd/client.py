@@ -26,7 +26,7 @@ from .rejected import EVIDENCE, STATES, Rejected
 from .results import SUCCESS
 from .service import Service
 from .session import DEADLINE_MAX, GRACE, PATIENCE, TROUBLE, Session
-from .wire import BUSY, DELAYED, FAILED, GRANTED, REJECTED, AgentFullError, Answer
+from .wire import BUSY, DELAYED, FAILED, GRANTED, REJECTED, AgentFullError, Answer, NamespaceError, hello_in
 
 
 @dataclass
@@ -51,12 +51,20 @@ class Client:
     in seconds; a call that the agent may reject waits until it has been silent for 250 ms more. `service_name` is the name
     that callers use for this process, so that agents can name the service where an outage began; it defaults to
     `OTEL_SERVICE_NAME`.
+
+    `namespace` separates this client's services from those of the same name elsewhere. It defaults to `BREAKERD_NAMESPACE`,
+    and an empty one is none. With an invalid one, the client logs the reason and allows all calls.
     """
 
     _raises_mistakes = False  # A test double raises the error of an adapter's `key`.
 
     def __init__(
-        self, path: str | os.PathLike[str] | None = None, deadline: float = 0.005, service_name: str | None = None
+        self,
+        path: str | os.PathLike[str] | None = None,
+        deadline: float = 0.005,
+        service_name: str | None = None,
+        *,
+        namespace: str | None = None,
     ) -> None:
         if not 0 < deadline <= DEADLINE_MAX:
             raise ValueError(f"the deadline must be above 0 and at most {DEADLINE_MAX} seconds, not {deadline}")
@@ -64,6 +72,7 @@ class Client:
         self._places = [(named, False)] if named else _default_places()
         self._is_named = bool(named)
         self._deadline = deadline
+        self._namespace = os.environ.get("BREAKERD_NAMESPACE", "") if namespace is None else namespace
         self._service_name = service_name or os.environ.get("OTEL_SERVICE_NAME")
         if self._service_name and not is_well_formed(self._service_name):
             mistakes.warn("name of this service", self._service_name, "its calls are reported without it")
@@ -79,7 +88,7 @@ class Client:
 
     def __reduce__(self) -> tuple[object, ...]:
         """A session of `requests` can be pickled with its adapters. The copies in a process share one client."""
-        return _unpickled, (self._places[0][0] if self._is_named else None, self._deadline, self._service_name)
+        return _unpickled, (self._places[0][0] if self._is_named else None, self._deadline, self._service_name, self._namespace)
 
     def _begin(self) -> None:
         """Resets the state. Also runs in a forked child, which cannot use its parent's threads or connection."""
@@ -139,7 +148,7 @@ class Client:
             try:
                 kind, *fields = session.ask(service, pick, self._wait(service, session))
             except ConnectionError as error:
-                if isinstance(error, AgentFullError):
+                if isinstance(error, AgentFullError | NamespaceError):
                     raise
                 # If the agent exits while the connection is idle, only the next request notices.
                 session = self._connected()
@@ -235,7 +244,8 @@ class Client:
             self._not_before = monotonic() + pause * random.SystemRandom().uniform(0.5, 1)
             self._attempts += 1
             self._count(connects=1)
-            self._session = Session(_connect(self._places), self._count, self._service_name, self._backlog, self._slots)
+            hello = hello_in(self._namespace)
+            self._session = Session(_connect(self._places), self._count, self._service_name, self._backlog, self._slots, hello)
             _speak_at_the_end_of_jobs()
             return self._session
 
@@ -251,7 +261,7 @@ class Client:
         self._unguarded_in_a_row += 1
         is_barred = isinstance(trouble, PermissionError)
         is_full = isinstance(trouble, AgentFullError)
-        is_missed = is_full or (self._is_named and isinstance(trouble, ConnectionError))
+        is_missed = is_full or isinstance(trouble, NamespaceError) or (self._is_named and isinstance(trouble, ConnectionError))
         place = self._places[0][0]
         if place in _warned or not (is_barred or is_missed or self._unguarded_in_a_row >= UNGUARDED_MAX):
             return
@@ -260,6 +270,8 @@ class Client:
             advice = "grant access with a group in `socket.owner`, or `socket.mode`, in the agent's configuration"
         elif is_full:
             advice = "use one client per process, and look for a program that leaks connections"
+        elif isinstance(trouble, NamespaceError):
+            advice = "check the namespace, from the program or BREAKERD_NAMESPACE, and the agent's version"
         elif isinstance(trouble, TimeoutError):
             advice = "check the agent with `breakerctl status`"
         else:
@@ -269,8 +281,8 @@ class Client:
 
 
 @functools.cache
-def _unpickled(path: str | None, deadline: float, service_name: str | None) -> Client:
-    return Client(path, deadline, service_name)
+def _unpickled(path: str | None, deadline: float, service_name: str | None, namespace: str | None = None) -> Client:
+    return Client(path, deadline, service_name, namespace=namespace)
 
 
 def _report(session: Session, service: Service, permit: int, call: Call) -> None:

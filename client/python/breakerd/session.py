@@ -97,6 +97,7 @@ class Session:
         service_name: str | None = None,
         backlog: Backlog | None = None,
         slots: dict[str, Slot] | None = None,
+        hello: bytes = HELLO,
     ) -> None:
         self.is_over = False
         self.has_served = False
@@ -125,7 +126,8 @@ class Session:
         self._version = 0
         self._next_id = 0
         self._owed: dict[int, Callable[[Answer], None]] = {}
-        self._out = bytearray(HELLO)
+        self._out = bytearray(hello)
+        self._has_namespace = hello != HELLO
         self._heard = bytearray()
         self._silent_since: float | None = None  # When a request was written that nothing has arrived after.
 
@@ -373,7 +375,7 @@ class Session:
         if self._version:
             self._take_answers()
         elif len(self._heard) == HELLO_LEN:
-            self._version = version_of(bytes(self._heard))
+            self._version = version_of(bytes(self._heard), has_namespace=self._has_namespace)
             self._heard.clear()
             self.count(connections=1)
             if self._service_name and self._version > 9:

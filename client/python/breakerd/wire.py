@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import re
 import struct
 from typing import Any
 
@@ -62,11 +63,24 @@ def _exactly(count: int, rest: io.BytesIO) -> bytes:
     return taken
 
 
-def version_of(welcome: bytes) -> int:
+class NamespaceError(ConnectionError):
+    """The namespace is invalid, or the agent does not know namespaces."""
+
+
+def hello_in(namespace: str) -> bytes:
+    """Returns the first bytes of a connection in a namespace, which may be empty."""
+    if not (isinstance(namespace, str) and re.fullmatch(r"[\w.-]{0,63}", namespace, re.ASCII)):
+        raise NamespaceError(f"invalid namespace {namespace!r}: expected 1 to 63 of A-Z a-z 0-9 . _ -")
+    return NAMESPACE_HELLO + bytes([len(namespace)]) + namespace.encode() + HELLO if namespace else HELLO
+
+
+def version_of(welcome: bytes, *, has_namespace: bool = False) -> int:
     """Returns the version that the agent chose. Raises `ConnectionError` if the handshake failed."""
     magic, version, code = struct.unpack("<4sHH", welcome)
     if magic == MAGIC and code == FULL:
         raise AgentFullError("the agent has reached its connection limit")
+    if magic == MAGIC and code == NO_COMMON_VERSION and has_namespace:
+        raise NamespaceError("the agent is too old for namespaces")
     if magic == MAGIC and code == NO_COMMON_VERSION:
         raise ConnectionError(f"the agent supports protocol versions up to {version}; {VERSION_MIN} is required")
     if magic != MAGIC or code != 0 or not VERSION_MIN <= version <= VERSION_MAX:
@@ -83,6 +97,7 @@ RETRY_AFTER_SINCE, RETRY_AFTER_PREFIX = 16, "retry_after_ms="
 LATE_SINCE, LATE = 17, ("late=1",)  # Replaces the class names of a call that counts only in totals.
 MAGIC, HELLO_LEN = b"BRKD", 8
 HELLO = struct.pack("<4sHH", MAGIC, VERSION_MIN, VERSION_MAX)
+NAMESPACE_HELLO = b"BRKD\x03\x80\x03\x80"
 NO_COMMON_VERSION, FULL = 1, 2  # Codes of the agent's hello.
 FRAME_MAX = 65_536
 WIDTHS = {251: 2, 252: 4, 253: 8}  # First bytes of longer integers, and how many follow.

@@ -20,6 +20,7 @@ use tokio::net::UnixStream;
 
 use super::socket_path::{Environment, SocketLocation, is_ours};
 use crate::error::AskError;
+use crate::namespace;
 use crate::wire::{Greeting, HELLO_LEN, VERSIONS, VersionRange};
 
 /// A byte stream to an agent. What is written to it must go out without a flush.
@@ -52,6 +53,8 @@ pub struct Connector {
     open: Arc<dyn Fn() -> Connecting + Send + Sync>,
     /// Which service this process is.
     service: Option<Arc<str>>,
+    /// Empty for none.
+    namespace: Arc<str>,
     /// Whether it opens Unix sockets, over which a page can be passed.
     is_unix: bool,
 }
@@ -74,7 +77,7 @@ impl Connector {
             let opening = open();
             Box::pin(async move { opening.await.map(|stream| AgentStream::Other(Box::new(stream))) })
         });
-        Self { open, service: None, is_unix: false }
+        Self { open, service: None, namespace: Arc::default(), is_unix: false }
     }
 
     /// Sets the service name by which this process's callers know it. Agents use it to learn the call graph and name
@@ -82,6 +85,16 @@ impl Connector {
     #[must_use]
     pub fn as_service(self, name: &str) -> Self {
         Self { service: Some(name.into()), ..self }
+    }
+
+    /// Sets the namespace, which separates this client's services from those of the same name elsewhere. An empty one is
+    /// none. On a Unix socket the default is `BREAKERD_NAMESPACE`.
+    ///
+    /// A namespace has 1 to 63 of `A-Z a-z 0-9 . _ -`. With any other, or with an agent that is too old for namespaces,
+    /// the client logs the reason and behaves as without an agent.
+    #[must_use]
+    pub fn in_namespace(self, namespace: &str) -> Self {
+        Self { namespace: namespace.into(), ..self }
     }
 
     pub(crate) fn service(&self) -> Option<&str> {
@@ -120,7 +133,8 @@ impl Connector {
             Box::pin(async move { answering.await.map(AgentStream::Unix) })
         });
         let service = std::env::var("OTEL_SERVICE_NAME").ok().filter(|name| !name.is_empty());
-        Self { open, service: service.map(Into::into), is_unix: true }
+        let namespace = std::env::var_os("BREAKERD_NAMESPACE").unwrap_or_default().to_string_lossy().into();
+        Self { open, service: service.map(Into::into), namespace, is_unix: true }
     }
 
     /// Opens a stream for the binary protocol.
@@ -140,14 +154,19 @@ impl Connector {
         versions: VersionRange,
         unsupported: fn(u16) -> AskError,
     ) -> Result<Welcomed, AskError> {
+        let mut hello = namespace::preface(&self.namespace).map_err(AskError::protocol)?;
+        hello.extend(versions.to_hello());
         let mut line = (self.open)().await.map_err(|error| AskError::no_agent(&error))?;
-        let (answer, page) = exchange_hellos(&mut line, versions).await.map_err(|error| AskError::no_agent(&error))?;
+        let (answer, page) = exchange_hellos(&mut line, &hello).await.map_err(|error| AskError::no_agent(&error))?;
         match Greeting::from_hello(answer) {
             Ok(Greeting::Welcome { version }) if (versions.min..=versions.max).contains(&version) => {
                 Ok(Welcomed { line, version, page })
             }
             Ok(Greeting::Welcome { version }) => {
                 Err(AskError::protocol(format!("the agent chose version {version}, which was not offered")))
+            }
+            Ok(Greeting::NoCommonVersion { .. }) if !self.namespace.is_empty() => {
+                Err(AskError::protocol("the agent is too old for namespaces; upgrade it".to_owned()))
             }
             Ok(Greeting::NoCommonVersion { agent_max }) => Err(unsupported(agent_max)),
             Ok(Greeting::Full) => Err(AskError::AgentFull),
@@ -157,11 +176,8 @@ impl Connector {
 }
 
 /// A full agent may reply and close before our hello arrives, so this reads even if the write failed.
-async fn exchange_hellos(
-    line: &mut AgentStream,
-    versions: VersionRange,
-) -> io::Result<([u8; HELLO_LEN], Option<OwnedFd>)> {
-    let written = line.write_all(&versions.to_hello()).await;
+async fn exchange_hellos(line: &mut AgentStream, hello: &[u8]) -> io::Result<([u8; HELLO_LEN], Option<OwnedFd>)> {
+    let written = line.write_all(hello).await;
     let mut answer = [0; HELLO_LEN];
     let read = match line {
         AgentStream::Unix(stream) => read_with_page(stream, &mut answer).await,

@@ -8,6 +8,7 @@ use std::time::SystemTime;
 use serde::Serialize;
 
 use super::summary::drill_of;
+use crate::namespace::namespace_of;
 use crate::views::{HostVerdict, ServiceSummary};
 use crate::wire::{
     Action, AgentStatus, CheckedService, Deploy, DetailsPage, DrillReport, Event, EventsPage, FirstFailure, HostProxy,
@@ -45,6 +46,9 @@ pub struct StatusDocument<'a> {
 pub struct ServiceDocument<'a> {
     #[serde(flatten)]
     status: &'a ServiceStatus,
+    /// The service's namespace, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    namespace: Option<&'a str>,
     #[serde(flatten)]
     beside: Option<BesideDocument<'a>>,
     /// This host's verdict; `null` if the host has no calls to judge by.
@@ -228,6 +232,9 @@ pub struct OperatedDocument<'a> {
 #[derive(Clone, Copy, Debug, Serialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct NameDocument<'a> {
+    /// The service's namespace, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    namespace: Option<&'a str>,
     known: Known,
     similar: &'a [String],
 }
@@ -263,6 +270,7 @@ impl<'a> StatusDocument<'a> {
     pub fn new(page: &'a StatusPage, details: &'a DetailsPage, refusal: Option<&'a Rejection>) -> Self {
         let of = |status: &'a ServiceStatus| ServiceDocument {
             status,
+            namespace: namespace_of(&status.service),
             beside: details_of(details, &status.service).map(BesideDocument::of),
             health: None,
             latency: None,
@@ -414,7 +422,7 @@ impl<'a> NameDocument<'a> {
     /// Extracts how the name is known, and similar names.
     #[must_use]
     pub fn of(details: &'a ServiceDetails) -> Self {
-        Self { known: details.known, similar: &details.similar }
+        Self { namespace: namespace_of(&details.service), known: details.known, similar: &details.similar }
     }
 }
 

@@ -6,6 +6,7 @@
 use super::accounts::user;
 use super::legacy;
 use super::summary::{Summary, drill_notice, kind};
+use crate::namespace::plain_of;
 use crate::text::{brief, percent, plural};
 use crate::views::{ServiceView, Verdict};
 use crate::wire::{
@@ -43,7 +44,7 @@ impl Summary<'_> {
         let uses_digests = cluster.is_none_or(|view| view.summary.hosts == 0);
         let headline = self.headline().filter(|_| uses_digests || self.open_elsewhere_ms().is_none());
         let is_untripped = matches!(self.verdict(), Some(Verdict::Down | Verdict::Degraded)) && !is_open(service);
-        let ancestor = refusal.filter(|refusal| refusal.service != service.service);
+        let ancestor = refusal.filter(|refusal| plain_of(&refusal.service) != plain_of(&service.service));
         let sentences = [
             cluster
                 .map(|view| format!("This covers {}. On this host, {}:", view.coverage.describe(), view.coverage.node)),

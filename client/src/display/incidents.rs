@@ -4,6 +4,7 @@ use std::time::SystemTime;
 
 use serde::Serialize;
 
+use crate::namespace::namespace_of;
 use crate::text::time_ago;
 use crate::views::{Avoided, HistoryView, IncidentSummary};
 use crate::wire::{Cost, Incident, Stretch};
@@ -62,6 +63,9 @@ struct ReportDocument<'a> {
 struct IncidentDocument<'a> {
     #[serde(flatten)]
     incident: &'a Incident,
+    /// The service's namespace, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    namespace: Option<&'a str>,
     /// When it began, in RFC 3339.
     started_at: String,
 }
@@ -95,6 +99,6 @@ impl<'a> HistoryDocument<'a> {
 
 impl<'a> IncidentDocument<'a> {
     fn new(incident: &'a Incident, now: SystemTime) -> Self {
-        Self { incident, started_at: time_ago(now, incident.ago_ms) }
+        Self { incident, namespace: namespace_of(&incident.service), started_at: time_ago(now, incident.ago_ms) }
     }
 }

@@ -59,8 +59,11 @@ pub struct VerdictCounts {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct ServiceSummary {
-    /// Its name.
+    /// Its full name.
     pub service: String,
+    /// Its namespace, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub namespace: Option<String>,
     /// Its condition.
     pub verdict: Verdict,
     /// When that began, in RFC 3339. For a healthy service, the end of a recent incident.

@@ -8,6 +8,7 @@ mod history;
 mod host_keys;
 mod keys;
 mod membership;
+mod namespaces;
 mod outage;
 mod overrides;
 mod recording;

@@ -9,6 +9,7 @@ mod application;
 mod calls;
 mod http;
 mod in_flight;
+mod namespaces;
 mod nesting;
 mod recovery;
 mod service;
@@ -40,6 +41,8 @@ macro_rules! suite {
                 http::retry_after_sets_the_time_of_the_probe,
                 in_flight::a_hang_is_limited_before_any_call_fails,
                 in_flight::only_calls_that_wait_for_the_service_are_in_flight,
+                namespaces::a_namespace_separates_services_unless_they_are_shared,
+                namespaces::an_unusable_namespace_is_logged_and_shares_nothing,
                 nesting::nested_guards_count_once,
                 nesting::nested_guards_share_a_slot,
                 nesting::nested_guards_share_a_probe,

@@ -95,6 +95,7 @@ fn prometheus_reads_what_the_dashboard_and_the_alerts_ask_for() {
     let queries = dashboard();
     assert!(queries.len() >= 12, "{queries:?}");
     for query in queries {
+        let query = query.replace("$namespace", ".*");
         let query = query.replace("$service", ".*").replace("$__range", "1m").replace("$__rate_interval", "10s");
         prometheus.query(&query).unwrap_or_else(|error| panic!("{query}: {error}"));
     }

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use breaker_client::wire::State;
+use breaker_client::wire::{CallReport, State};
 use breaker_tests::harness::{Agent, Folder, keyring, member, wait_for, wait_until};
 
 /// No host makes enough calls in this window to trip by itself, so only the cluster opens the service.
@@ -30,7 +30,7 @@ fn openings(agents: &[Agent]) -> Vec<Option<u64>> {
 }
 
 /// The agent of a released commit.
-fn released(commit: &str) -> PathBuf {
+pub(crate) fn released(commit: &str) -> PathBuf {
     let releases = std::env::var_os("BREAKERD_RELEASES").expect("BREAKERD_RELEASES is not set: run tests/second-tier");
     let breakerd = PathBuf::from(releases).join(commit).join("breakerd");
     assert!(breakerd.is_file(), "{} is missing: run tests/second-tier", breakerd.display());
@@ -122,6 +122,28 @@ fn overrides_pass_between_agents_of_acdfae3_and_current_ones() {
 #[ignore = "needs the agent of release bae63d9"]
 fn overrides_pass_between_agents_of_bae63d9_and_current_ones() {
     exchange_overrides("bae63d9");
+}
+
+#[test]
+#[ignore = "needs the agent of release bae63d9"]
+fn an_agent_of_bae63d9_carries_namespaces_apart_from_its_own_services() {
+    let old = member("old", None, &[], "").run_by(&released("bae63d9")).start();
+    let mut new = member("new", None, &[old.gossip_address()], "").start();
+    wait_for("both to see each other", || (old.members().len() == 2 && new.members().len() == 2).then_some(()));
+    new.ctl(&["force-open", "test*pay", "--cluster"]).well();
+    new.report(&["test*mail", "mail"], &CallReport::failure("connect"), 10);
+    wait_for("the old agent to have the override and both reports", || {
+        (old.status_with_peers().services.len() == 3).then_some(())
+    });
+    old.ctl(&["run", "pay", "--", "true"]).well();
+    let view = wait_for("both to answer", || Some(new.cluster_view()).filter(|view| view.coverage.answered == 2));
+    assert!(view.services.iter().all(|of| of.service.is_ascii()), "{view:?}");
+    wait_for("both histories", || {
+        (new.ctl(&["--format", "json", "incidents", "test*pay"]).well().json()["answered"] == 2).then_some(())
+    });
+    new.kill();
+    let late = member("late", None, &[old.gossip_address()], "").start();
+    wait_for("the override to arrive", || (late.service("test*pay").state == State::ForcedOpen).then_some(()));
 }
 
 fn exchange_overrides(commit: &str) {

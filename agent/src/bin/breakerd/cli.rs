@@ -51,6 +51,9 @@ pub(crate) struct Flags {
     /// This agent's ID in the cluster; defaults to the host name
     #[arg(long, value_name = "ID", env = "BREAKERD_NODE_ID")]
     node_id: Option<String>,
+    /// The namespace of callers that state none, such as proxies
+    #[arg(long, value_name = "NAME", env = "BREAKERD_NAMESPACE")]
+    namespace: Option<String>,
     /// The address to gossip on, or off
     #[arg(long, value_name = "ADDRESS|off", env = "BREAKERD_GOSSIP_LISTEN")]
     gossip_listen: Option<String>,
@@ -194,6 +197,7 @@ pub(crate) fn parse() -> (Cli, Overrides) {
         overrides = Overrides {
             socket: behind.socket.or(overrides.socket),
             node_id: behind.node_id.or(overrides.node_id),
+            namespace: behind.namespace.or(overrides.namespace),
             gossip_listen: behind.gossip_listen.or(overrides.gossip_listen),
             seeds: if behind.seeds.is_empty() { overrides.seeds } else { behind.seeds },
             http_listen: behind.http_listen.or(overrides.http_listen),
@@ -234,6 +238,7 @@ impl Flags {
         Overrides {
             socket: self.socket.as_ref().map(|text| given("socket", text)),
             node_id: self.node_id.as_ref().map(|text| given("node_id", text)),
+            namespace: self.namespace.as_ref().map(|text| given("namespace", text)),
             gossip_listen: self.gossip_listen.as_ref().map(|text| given("gossip_listen", text)),
             http_listen: self.http_listen.as_ref().map(|text| given("http_listen", text)),
             // Allow a trailing comma in the environment variable.

@@ -38,6 +38,8 @@ pub enum Flag {
     Socket,
     /// `--node-id`, `BREAKERD_NODE_ID`.
     NodeId,
+    /// `--namespace`, `BREAKERD_NAMESPACE`.
+    Namespace,
     /// `--gossip-listen`, `BREAKERD_GOSSIP_LISTEN`.
     GossipListen,
     /// `--seed`, `BREAKERD_SEED`.
@@ -53,6 +55,8 @@ pub struct Overrides {
     pub socket: Option<Given>,
     /// The id of this agent.
     pub node_id: Option<Given>,
+    /// The namespace of callers that state none.
+    pub namespace: Option<Given>,
     /// An address, or `off`.
     pub gossip_listen: Option<Given>,
     /// Hosts with ports; replace the file's.
@@ -135,6 +139,7 @@ impl Flag {
         let (flag, variable, key) = match self {
             Self::Socket => ("--socket", "BREAKERD_SOCKET", "socket"),
             Self::NodeId => ("--node-id", "BREAKERD_NODE_ID", "node.id"),
+            Self::Namespace => ("--namespace", "BREAKERD_NAMESPACE", "node.namespace"),
             Self::GossipListen => ("--gossip-listen", "BREAKERD_GOSSIP_LISTEN", "gossip.listen"),
             Self::Seed => ("--seed", "BREAKERD_SEED", "gossip.seeds"),
             Self::HttpListen => ("--http-listen", "BREAKERD_HTTP_LISTEN", "http.listen"),

@@ -69,6 +69,8 @@ impl Effective {
         layer.adaptive_concurrency = unwritten(policy.adaptive_concurrency);
         layer.enforce = unwritten(policy.enforce);
         layer.global = unwritten(policy.is_global);
+        // `Naming` decides which services are shared.
+        layer.shared = unwritten(false);
         layer.detection = unwritten(policy.detection);
         layer.ramp = unwritten(policy.ramp.clone());
         layer.latency_warn = unwritten(policy.latency_warn);

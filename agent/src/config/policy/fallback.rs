@@ -171,7 +171,7 @@ fn others(found: &Found<'_>, section: &Section<'_>, findings: &mut Findings) -> 
     };
     let mut services = Vec::new();
     for (item, text) in texts(&listed, ALTERNATIVES_MAX, "a list of services", findings)? {
-        match ServiceName::parse(text) {
+        match ServiceName::parse_plain(text) {
             Err(error) => item.complain(findings, error),
             Ok(name) if services.contains(&name) => item.complain(findings, format!("{name} is listed twice")),
             Ok(name) => services.push(name),

@@ -128,6 +128,7 @@ layer! {
     adaptive_concurrency: bool = ["adaptive_concurrency"];
     enforce: Rate = ["enforce"];
     global: bool = ["global"];
+    shared: bool = ["shared"];
     detection: Option<Sensitivity> = ["detection"];
     ramp: RampPlan = ["ramp"];
     tune: Option<Tuning> = ["tune"];

@@ -5,12 +5,13 @@
 //!
 //! Everything is computed at load time. Patterns can only end in `/*`, so an unlisted service's layers depend only on
 //! its nearest listed ancestor, and there are no more results than lines in the file. Equal results are shared, so ten
-//! thousand services with one policy store it once. A query takes at most five lookups, with no lock or growing cache.
+//! thousand services with one policy store it once. A query takes a few lookups, with no lock or growing cache.
+//! A namespace that has keys of its own also gets its own results for all plain keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::core::name::{SEGMENTS_MAX, ServiceName, levels};
+use crate::core::name::{ServiceName, levels, namespace_of, plain_of};
 use crate::core::policy::Policy;
 
 use super::contradiction::Check;
@@ -19,10 +20,11 @@ use super::health_check::HealthCheck;
 use super::interactions::Interactions;
 use super::layer::{IN_A_POLICY, Layer, Origin, Written};
 use super::normalization::find;
+use super::targets::{Targets, root_of};
 use crate::config::yaml::error::{Findings, Position};
 use crate::config::yaml::lookalike::misquoted;
 use crate::config::yaml::section::Found;
-use crate::config::yaml::tree::{Value, quoted};
+use crate::config::yaml::tree::Value;
 
 /// All layers, and what holds for which service. The large tables are shared, because the driver makes a copy for each
 /// tuned service.
@@ -30,11 +32,10 @@ use crate::config::yaml::tree::{Value, quoted};
 pub(crate) struct Services {
     /// The layer of `defaults` first, then those of `services` in the order of the file.
     layers: Arc<[NamedLayer]>,
-    /// Layers of single services.
-    names: Arc<BTreeMap<Box<str>, u32>>,
-    /// Layers of patterns, keyed by the prefix before `/*`. The key for `*` is empty.
-    patterns: Arc<BTreeMap<Box<str>, u32>>,
+    /// The number of each key's layer.
+    targets: Arc<Targets<u32>>,
     exact: Arc<BTreeMap<Box<str>, Arc<Effective>>>,
+    /// It includes the root of each namespace that has keys of its own.
     below: Arc<BTreeMap<Box<str>, Arc<Effective>>>,
     top: Arc<Effective>,
     tuned: BTreeMap<Box<str>, Arc<Tuned>>,
@@ -107,22 +108,26 @@ impl Services {
         let written = defaults.map(|found| Layer::read(found, 0, findings)).unwrap_or_default();
         let mut keys = vec![key];
         let mut layers = vec![NamedLayer { name: "defaults".to_owned(), written }];
-        let (mut names, mut patterns) = (BTreeMap::new(), BTreeMap::new());
+        let mut targets = Targets::default();
+        let position = listed.first().map(|first| first.position);
         for (number, listed) in (1..).zip(listed) {
             let read = listed.circuit_breaker.as_ref().map(|found| Layer::read(found, number, findings));
-            match Target::parse(&listed.name) {
-                Err(wrong) => findings.add(listed.position, &format!("services.{}", listed.name), wrong),
-                Ok(Target::One(name)) => drop(names.insert(Box::from(name.as_str()), number)),
-                Ok(Target::AllBelow(base)) => drop(patterns.insert(base, number)),
+            if let Err(wrong) = targets.insert(&listed.name, number) {
+                findings.add(listed.position, &format!("services.{}", listed.name), wrong);
             }
             keys.push(listed.key);
             layers.push(NamedLayer { name: listed.name, written: read.unwrap_or_default() });
         }
+        let (namespaces, plain) = (targets.roots().len(), targets.keys().filter(|key| root_of(key).is_empty()).count());
+        if let Some(position) = position.filter(|_| namespaces * plain > COMBINATIONS_MAX) {
+            let limit = format!("at most {COMBINATIONS_MAX} combinations of a namespace and a key without one");
+            findings.add(position, "services", format!("{limit}, got {namespaces} namespaces and {plain} keys"));
+            targets = Targets::default();
+        }
         let top = Arc::new(Effective::of(&Layer::default()));
         let mut services = Self {
             layers: layers.into(),
-            names: Arc::new(names),
-            patterns: Arc::new(patterns),
+            targets: Arc::new(targets),
             exact: Arc::default(),
             below: Arc::default(),
             top,
@@ -137,8 +142,24 @@ impl Services {
         if let Some(tuned) = find(&self.tuned, service.as_str()) {
             return &tuned.effective;
         }
-        let own = find(&self.exact, service.as_str());
-        own.or_else(|| levels(service.as_str()).skip(1).find_map(|path| find(&self.below, path))).unwrap_or(&self.top)
+        let name = self.key_of(service);
+        self.listed(name).or_else(|| self.below.get(root_of(name))).unwrap_or(&self.top)
+    }
+
+    /// The name under which a service's settings are stored.
+    fn key_of<'s>(&self, service: &'s ServiceName) -> &'s str {
+        let name = service.as_str();
+        if self.below.contains_key(root_of(name)) { name } else { plain_of(name) }
+    }
+
+    fn listed(&self, name: &str) -> Option<&Arc<Effective>> {
+        find(&self.exact, name).or_else(|| levels(name).skip(1).find_map(|path| find(&self.below, path)))
+    }
+
+    /// The keys that set `shared`, and its value for all other services.
+    pub(crate) fn sharing(&self) -> (Targets<bool>, bool) {
+        let of = |number: u32| Some(self.layers.get(usize::try_from(number).ok()?)?.written.shared.as_ref()?.value);
+        (self.targets.filter_map(|_, number| of(number)), of(0).unwrap_or(false))
     }
 
     /// Whether any policy may be changed by what the agent has learned.
@@ -165,10 +186,8 @@ impl Services {
 
     /// Whether a service is listed, matches a pattern, or is below one that is listed.
     pub(crate) fn lists(&self, service: &ServiceName) -> bool {
-        let name = service.as_str();
-        self.patterns.contains_key("")
-            || find(&self.exact, name).is_some()
-            || levels(name).skip(1).any(|path| find(&self.below, path).is_some())
+        let name = self.key_of(service);
+        ["", root_of(name)].iter().any(|root| self.targets.patterns.contains_key(*root)) || self.listed(name).is_some()
     }
 
     /// The merged policy of a service, including automatic tuning.
@@ -203,7 +222,7 @@ impl Services {
     /// Returns the health check, or why it is invalid, with its origin.
     fn written_check(&self, service: &ServiceName) -> Option<(Result<HealthCheck, String>, Origin)> {
         let Written { value, origin } = self.merged(service).health_check?;
-        let own = find(&self.names, service.as_str());
+        let own = find(&self.targets.names, service.as_str());
         let origin = origin?;
         Some((value?.of(service, own == Some(&origin.layer))?, origin))
     }
@@ -233,12 +252,16 @@ impl Services {
         let top = share(self, self.layers_of(None, std::iter::empty()));
         let mut exact = BTreeMap::new();
         let mut below = BTreeMap::new();
-        for name in self.names.keys() {
-            exact.insert(name.clone(), share(self, self.layers_of(Some(name), levels(name).skip(1))));
+        let roots = self.targets.roots();
+        let in_all_namespaces = |key: &str| -> Vec<Box<str>> {
+            let roots = namespace_of(key).is_none().then_some(&roots).into_iter().flatten().copied();
+            [""].into_iter().chain(roots).map(|root| [root, key].concat().into()).collect()
+        };
+        for name in self.targets.names.keys().flat_map(|name| in_all_namespaces(name)) {
+            exact.insert(name.clone(), share(self, self.layers_of(Some(&name), levels(&name).skip(1))));
         }
-        for base in self.names.keys().chain(self.patterns.keys()).filter(|base| !base.is_empty()) {
-            let from_base = std::iter::once(&**base).chain(levels(base).skip(1));
-            below.insert(base.clone(), share(self, self.layers_of(None, from_base)));
+        for base in self.targets.keys().chain([""]).flat_map(in_all_namespaces).filter(|base| !base.is_empty()) {
+            below.insert(base.clone(), share(self, self.layers_of(None, levels(&base))));
         }
         (self.top, self.exact, self.below) = (top, Arc::new(exact), Arc::new(below));
         self.complain_of_checks(keys, findings);
@@ -247,7 +270,7 @@ impl Services {
     /// Reports invalid health checks, once each however many instances inherit them.
     fn complain_of_checks(&self, keys: &[String], findings: &mut Findings) {
         let mut complained_of = BTreeSet::new();
-        for service in self.names.keys().filter_map(|name| ServiceName::parse(name).ok()) {
+        for service in self.targets.names.keys().filter_map(|name| ServiceName::parse(name).ok()) {
             let Some((Err(fault), origin)) = self.written_check(&service) else { continue };
             if complained_of.insert(origin) {
                 let above = usize::try_from(origin.layer).ok().and_then(|layer| keys.get(layer));
@@ -257,44 +280,13 @@ impl Services {
     }
 
     /// The numbers of the layers that hold, the most specific first.
-    fn layers_of<'a>(&self, own: Option<&str>, above: impl Iterator<Item = &'a str>) -> Vec<u32> {
-        let above: Vec<&str> = above.collect();
-        let own = own.and_then(|name| find(&self.names, name));
-        let patterns = above.iter().copied().chain([""]).filter_map(|base| find(&self.patterns, base));
-        let ancestors = above.iter().filter_map(|&name| find(&self.names, name));
-        own.into_iter().chain(patterns).chain(ancestors).copied().chain([0]).collect()
+    fn layers_of<'a>(&self, own: Option<&'a str>, above: impl Iterator<Item = &'a str>) -> Vec<u32> {
+        self.targets.matching(own, above).into_iter().chain([0]).collect()
     }
 
     fn merge(&self, layers: Vec<u32>) -> Layer {
         let written = layers.into_iter().rev().filter_map(|number| self.layers.get(usize::try_from(number).ok()?));
         written.fold(Layer::default(), |below, entry| entry.written.clone().over(below))
-    }
-}
-
-/// What a key of `services` speaks of.
-enum Target {
-    One(ServiceName),
-    AllBelow(Box<str>),
-}
-
-impl Target {
-    fn parse(text: &str) -> Result<Self, String> {
-        if text == "*" {
-            return Ok(Self::AllBelow(Box::from("")));
-        }
-        let (base, pattern) = text.strip_suffix("/*").map_or((text, false), |base| (base, true));
-        if base.contains('*') {
-            return Err(format!(
-                "a pattern is a path with /* at its end such as payments/*, or * alone, got {}",
-                quoted(text)
-            ));
-        }
-        let name = ServiceName::parse(base).map_err(|error| error.to_string())?;
-        match pattern {
-            false => Ok(Self::One(name)),
-            true if base.split('/').count() < SEGMENTS_MAX => Ok(Self::AllBelow(Box::from(base))),
-            true => Err(format!("can never match: a service name is limited to {SEGMENTS_MAX} segments")),
-        }
     }
 }
 
@@ -321,6 +313,9 @@ pub(crate) const TUNED_LAYER: u32 = u32::MAX;
 
 /// Most keys and values of all services: forty for each of ten thousand, of which a page of `config show` has as many.
 pub(crate) const VALUES_MAX: usize = 400_000;
+
+/// Most plain keys times namespaces with keys of their own. Loading merges each combination, as it does each service.
+const COMBINATIONS_MAX: usize = 5 * SERVICES_MAX;
 
 /// Most services and patterns listed: as many as the registry holds.
 pub(crate) const SERVICES_MAX: usize = 10_000;

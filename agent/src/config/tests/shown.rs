@@ -43,6 +43,7 @@ circuit_breaker:
   adaptive_concurrency: true                    # default
   enforce: 100%                                 # default
   global: false                                 # default
+  shared: false                                 # default
   detection: fixed                              # default
   ramp: adaptive                                # default
   tune: off                                     # default
@@ -70,6 +71,7 @@ fn the_whole_page_shows_the_host_the_defaults_and_what_each_layer_writes() {
         http_listen: None,
         socket: given("/tmp/b.sock", GivenBy::Environment),
         node_id: given("web-07", GivenBy::Default),
+        namespace: None,
         gossip_listen: given("127.0.0.1:9", GivenBy::CommandLine),
         seeds: Vec::new(),
     };
@@ -77,6 +79,7 @@ fn the_whole_page_shows_the_host_the_defaults_and_what_each_layer_writes() {
     let host = r#"node:
   id: web-07                                    # default
   zone: eu-1                                    # breakerd.yaml:4
+  # namespace is not set                        # default
 socket:
   path: /tmp/b.sock                             # environment BREAKERD_SOCKET
   mode: "0600"                                  # breakerd.yaml:5

@@ -237,7 +237,7 @@ impl OverrideRegister {
         entries.sort_by_key(|entry| std::cmp::Reverse((entry.is_in_force(now), entry.issued)));
         let is_ours = |entry: &&Entry| {
             entry.cluster_override.host == *me
-                || is_carrier(CARRIERS, entry.cluster_override.service.as_str(), me, others)
+                || is_carrier(CARRIERS, &entry.cluster_override.service.for_peers(), me, others)
         };
         let ours = entries.into_iter().take(LEGACY_OVERRIDES_MAX).filter(is_ours);
         let published = |entry: &Entry| match entry.override_at(now) {
@@ -352,7 +352,7 @@ impl OverrideRegister {
 }
 
 fn index_of(subject: &Subject) -> usize {
-    (Fnv::of(subject.service.as_str().as_bytes()).mixed() % SHARDS as u64) as usize
+    (Fnv::of(subject.service.for_peers().as_bytes()).mixed() % SHARDS as u64) as usize
 }
 
 /// The number of shards. It is part of the gossip protocol and of the state file.

@@ -96,7 +96,7 @@ impl DrillRequest {
         if delay > DELAY_MAX || lasting.is_zero() || lasting > LASTING_MAX {
             return Err(PlanError::TooLong);
         }
-        if service.as_str().len() > DRILLED_NAME_MAX {
+        if service.for_peers().len() > DRILLED_NAME_MAX {
             return Err(PlanError::NameTooLong);
         }
         if let Some(running) = running {

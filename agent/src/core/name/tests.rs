@@ -1,6 +1,8 @@
 //! Names at their limits: standing on each, and one step past it.
 
-use super::{HOST_ID_MAX, HOST_NAME_MAX, HostId, NAME_MAX, NameError, SEGMENTS_MAX, ServiceName};
+use super::{
+    HOST_ID_MAX, HOST_NAME_MAX, HostId, NAME_MAX, NAMESPACE_MAX, NAMESPACED_MAX, NameError, SEGMENTS_MAX, ServiceName,
+};
 
 fn error(text: &str) -> Option<NameError> {
     ServiceName::parse(text).err()
@@ -110,4 +112,20 @@ fn every_name_of_a_proxy_is_fitted_to_a_service() {
     let [one, other] = ["a", "b"].map(|end| fitted(&("ö".repeat(150) + end)).unwrap());
     assert_ne!(one, other);
     assert!(ServiceName::parse(&format!("{one}/[2001:0db8:1111:2222:3333:4444:5555:6666]:65535")).is_ok());
+}
+
+#[test]
+fn a_full_name_reaches_peers_in_a_form_that_no_application_can_use() {
+    let longest = format!("{}*{}", "n".repeat(NAMESPACE_MAX), "s".repeat(NAMESPACED_MAX - NAMESPACE_MAX));
+    for text in ["test*a/b/c/d", &longest] {
+        let name = ServiceName::parse(text).unwrap();
+        assert_eq!(ServiceName::check_path(&name.for_peers()), Ok(()), "the rule of earlier releases");
+        assert!(ServiceName::parse(&name.for_peers()).is_err());
+        assert_eq!(ServiceName::from_peer(&name.for_peers()), Ok(name));
+    }
+    let long_namespace = format!("{}*a", "n".repeat(NAMESPACE_MAX + 1));
+    for text in ["*a", "a*", "a*/b", "a/b*c", "a*b*c", "a:1*b", &long_namespace, &format!("{longest}s")] {
+        assert!(ServiceName::parse(text).is_err(), "{text}");
+    }
+    assert_eq!(ServiceName::fitted("test*api").unwrap().as_str(), "test_api");
 }

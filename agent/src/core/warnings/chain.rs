@@ -15,6 +15,7 @@ use super::course::{PERIOD, Spell};
 use super::link::CallLink;
 use super::{LINKS_MAX, SILENCE, Waits, Warnings};
 use crate::core::cluster::peers::Peers;
+use crate::core::name::for_peers;
 use crate::core::time::MonoTime;
 
 /// The present and recent waits that this host and its peers have seen.
@@ -80,7 +81,7 @@ impl Warnings {
     pub fn waits(&self, now: MonoTime) -> Waits {
         let mut room = WAITS_MAX;
         let fits = |(caller, dependency): &(Box<str>, Box<str>)| {
-            let bytes = caller.len() + dependency.len();
+            let bytes = for_peers(caller).len() + for_peers(dependency).len();
             let has_room = bytes <= room;
             room = room.saturating_sub(bytes);
             has_room

@@ -85,6 +85,11 @@ impl WaitingCalls {
         theirs.into_iter().filter_map(|key| self.reported.remove(&key).map(|since| (key.1, since))).collect()
     }
 
+    /// Drops the calls of a closed connection, without an outcome.
+    pub(in crate::driver) fn forget(&mut self, connection: ConnectionId) {
+        self.end(connection);
+    }
+
     /// Records a client's report of its unfinished calls.
     pub(crate) fn update(
         &mut self,

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use breaker_client::wire::{DetailsPage, FRAME_MAX, Failure, Known, Reason, Response, ServiceDetails};
 
 use super::Queries;
-use crate::core::name::ServiceName;
+use crate::core::name::{ServiceName, plain_of};
 use crate::core::time::MonoTime;
 use crate::driver::convert::encoding::{PAGE_RESERVE, encoded_len, page};
 use crate::driver::convert::{answers, outages};
@@ -25,7 +25,10 @@ impl Queries<'_> {
             let name = answers::name(service)?;
             let mut details = self.details_of(now, &name);
             // Suggest names only for a single service, because it compares many names.
-            if details.known == Known::Unknown {
+            if details.known != Known::Called {
+                details.similar = self.in_other_namespaces(&name);
+            }
+            if details.known == Known::Unknown && details.similar.is_empty() {
                 details.similar = self.similar(&name);
             }
             let services = vec![details];
@@ -67,6 +70,17 @@ impl Queries<'_> {
         }
     }
 
+    /// The first few called or peer-reported services that differ from `name` only in their namespace.
+    fn in_other_namespaces(&self, name: &ServiceName) -> Vec<String> {
+        let views = self.engine.services().views_after(None).take(COMPARED_MAX);
+        let called = views.filter(|view| view.was_called()).map(|view| &view.name);
+        let heard = self.engine.registry.peers().services_after(None).take(COMPARED_MAX);
+        let plain = plain_of(name.as_str());
+        let others: BTreeSet<_> =
+            called.chain(heard).filter(|other| *other != name && plain_of(other.as_str()) == plain).collect();
+        others.into_iter().take(SIMILAR_MAX).map(ServiceName::to_string).collect()
+    }
+
     /// Similar names among the called, peer-reported and configured services, closest first. A long list
     /// contributes only its first names and those that start like `to`, because every new name in `/v1/acquire` asks.
     fn similar(&self, to: &ServiceName) -> Vec<String> {
@@ -79,10 +93,10 @@ impl Queries<'_> {
         let listed =
             listed().take(COMPARED_MAX).chain(listed().filter(|name| name.starts_with(start)).take(COMPARED_MAX));
         let names: BTreeSet<&str> = called.chain(heard).chain(listed).collect();
-        let wanted = to.as_str().to_lowercase();
+        let wanted = plain_of(to.as_str()).to_lowercase();
         let mut near: Vec<(f64, &str)> = names
             .into_iter()
-            .map(|name| (strsim::jaro_winkler(&wanted, &name.to_lowercase()), name))
+            .map(|name| (strsim::jaro_winkler(&wanted, &plain_of(name).to_lowercase()), name))
             .filter(|(likeness, _)| *likeness >= SIMILAR_MIN)
             .collect();
         near.sort_by(|(a, _), (b, _)| b.total_cmp(a));

@@ -97,7 +97,7 @@ pub(super) fn entry(to: Audience, peer_report: &PeerReport, held: Duration) -> O
         host: Cow::Borrowed(host.as_str()),
         incarnation: *incarnation,
         age_us: u64::try_from(age.as_micros()).unwrap_or(u64::MAX),
-        service: Cow::Borrowed(digest.service.as_str()),
+        service: digest.service.for_peers(),
         content: WireDigest::of(digest),
     });
     (bytes.len() <= ENTRY_MAX).then_some(bytes)

@@ -43,7 +43,7 @@ impl WireDrill {
     pub(crate) fn of(status: &DrillStatus) -> Self {
         let DrillCounts { calls, failed, refused, opened, back } = status.seen;
         let plan = |(plan, uid): &(DrillPlan, Option<u32>)| WirePlan {
-            service: plan.service.to_string(),
+            service: plan.service.for_peers().into_owned(),
             uid: *uid,
             fail_ppm: plan.fail.ppm(),
             delay_ms: millis(plan.delay),
@@ -71,7 +71,7 @@ impl WireDrill {
         let read = |WirePlan { service, uid, fail_ppm, delay_ms, lasting_ms, hosts }| {
             let (delay, lasting) = (Duration::from_millis(delay_ms), Duration::from_millis(lasting_ms));
             let fits = hosts.len() <= DRILLED_MAX && delay <= DELAY_MAX && lasting <= LASTING_MAX;
-            let (service, fail) = (ServiceName::parse(&service).ok(), Rate::from_ppm(fail_ppm));
+            let (service, fail) = (ServiceName::from_peer(&service).ok(), Rate::from_ppm(fail_ppm));
             let (service, fail) = service.zip(fail).filter(|_| fits).ok_or(Malformed)?;
             Ok((DrillPlan { number, service, fail, delay, lasting, hosts: hosts.into_iter().collect() }, uid))
         };

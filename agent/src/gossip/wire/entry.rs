@@ -44,7 +44,7 @@ use crate::core::digest::{FailureDigest, HostStatus};
 use crate::core::drill::DrillStatus;
 use crate::core::fleet::PoolReport;
 use crate::core::members::AgentInfo;
-use crate::core::name::ServiceName;
+use crate::core::name::{ServiceName, for_peers};
 use crate::core::warnings::Waits;
 use crate::seal::keyring::KeyringStatus;
 
@@ -104,9 +104,9 @@ impl KeyValue {
             PROXIES => Ok(Self::Proxies(read(value, PROXIES_VALUE_MAX)?)),
             WAITS => {
                 let waits: Waits = read(value, WAITS_VALUE_MAX)?;
-                let is_name = |name: &str| ServiceName::from_peer(name).is_ok();
-                let are_names = waits.iter().all(|(caller, service)| is_name(caller) && is_name(service));
-                are_names.then_some(Self::Waits(waits)).ok_or(Malformed)
+                let name = |name: &str| ServiceName::from_peer(name).ok().map(|name| Box::from(name.as_str()));
+                let waits = waits.iter().map(|(caller, service)| name(caller).zip(name(service)));
+                waits.collect::<Option<_>>().map(Self::Waits).ok_or(Malformed)
             }
             DRILL if value.is_empty() => Ok(Self::Drill(None)),
             DRILL => Ok(Self::Drill(Some(Box::new(read::<WireDrill>(value, DRILL_VALUE_MAX)?.into_status()?)))),
@@ -163,7 +163,7 @@ pub(crate) fn pinged_of(key: &str) -> Option<ServiceName> {
 }
 
 pub(crate) fn pings_key(service: &ServiceName) -> String {
-    format!("{PINGS_PREFIX}{service}")
+    format!("{PINGS_PREFIX}{}", service.for_peers())
 }
 
 pub(crate) fn pings_value(pings: Pings) -> String {
@@ -179,7 +179,9 @@ pub(crate) fn pool_value(report: &PoolReport) -> String {
 }
 
 pub(crate) fn waits_value(waits: &Waits) -> String {
-    write(waits)
+    write(
+        &waits.iter().map(|(caller, service)| (for_peers(caller).into(), for_peers(service).into())).collect::<Waits>(),
+    )
 }
 
 /// Encodes a drill status; `None` becomes the empty string.
@@ -198,7 +200,7 @@ pub(crate) fn checks_value(list: &[u8]) -> String {
 }
 
 pub(crate) fn override_key(Subject { service, is_deploy }: &Subject) -> String {
-    format!("{}{service}", if *is_deploy { DEPLOY_PREFIX } else { OVERRIDE_PREFIX })
+    format!("{}{}", if *is_deploy { DEPLOY_PREFIX } else { OVERRIDE_PREFIX }, service.for_peers())
 }
 
 pub(crate) fn override_value(cluster_override: &ClusterOverride, stamp: Stamp) -> String {
@@ -214,7 +216,7 @@ pub(crate) fn keys_value(content: &KeyringStatus) -> String {
 }
 
 pub(crate) fn digest_key(service: &ServiceName) -> String {
-    format!("{DIGEST_PREFIX}{service}")
+    format!("{DIGEST_PREFIX}{}", service.for_peers())
 }
 
 pub(crate) fn digest_value(digest: &FailureDigest, stamp: Stamp) -> String {

@@ -40,7 +40,7 @@ pub(crate) struct WireOutages(Vec<(String, u32, u64, WireDelays)>);
 impl WirePool {
     pub(crate) fn of(report: &PoolReport) -> Self {
         let service = |of: &PoolService| WireService {
-            service: of.service.to_string(),
+            service: of.service.for_peers().into_owned(),
             condition: (0..)
                 .zip(CONDITIONS)
                 .find(|(_, known)| *known == of.condition)
@@ -104,7 +104,12 @@ impl WireOutages {
             outages
                 .iter()
                 .map(|(service, of)| {
-                    (service.to_string(), of.tripped_pools, of.demand, (of.delays.delayed, of.delays.failed))
+                    (
+                        service.for_peers().into_owned(),
+                        of.tripped_pools,
+                        of.demand,
+                        (of.delays.delayed, of.delays.failed),
+                    )
                 })
                 .collect(),
         )

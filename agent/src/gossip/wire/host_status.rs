@@ -73,11 +73,10 @@ impl RoundedStatus {
     }
 
     fn with(&self, rates: &[(&ServiceName, &Octaves)]) -> Vec<u8> {
-        let sorted: BTreeMap<_, _> = rates.iter().copied().collect();
+        let sorted: BTreeMap<_, _> = rates.iter().map(|(name, rate)| (name.for_peers(), *rate)).collect();
         let mut before = "";
         let mut wire = Vec::with_capacity(sorted.len());
-        for (name, rate) in sorted {
-            let name = name.as_str();
+        for (name, &rate) in &sorted {
             let letters = name.char_indices().zip(before.chars()).take_while(|((_, a), b)| a == b);
             let shared = letters.last().map_or(0, |((at, letter), _)| at + letter.len_utf8());
             let rest = name[shared..].to_owned();

@@ -98,7 +98,8 @@ impl OverrideFields {
 
 impl WireEntry {
     fn of(cluster_override: &ClusterOverride) -> Self {
-        let (service, fields) = (cluster_override.service.to_string(), OverrideFields::of(cluster_override));
+        let (service, fields) =
+            (cluster_override.service.for_peers().into_owned(), OverrideFields::of(cluster_override));
         let ClusterOverride { is_expired, issued_ms, is_estimated, .. } = *cluster_override;
         Self { service, fields, age_ms: millis(cluster_override.age), is_expired, issued_ms, is_estimated }
     }
@@ -124,7 +125,13 @@ impl WireReplication {
                 Self::Push { cluster_override: WireEntry::of(&cluster_override), cluster_ms }
             }
             Replication::Confirm { host, subject: Subject { service, is_deploy }, number, is_applied } => {
-                Self::Confirm { host: host.to_string(), service: service.to_string(), is_deploy, number, is_applied }
+                Self::Confirm {
+                    host: host.to_string(),
+                    service: service.for_peers().into_owned(),
+                    is_deploy,
+                    number,
+                    is_applied,
+                }
             }
             Replication::Compare { sent, checksums } => Self::Compare { sent_ns: sent.as_nanos(), checksums },
             Replication::Differences { host, sent, clock_ms, shards } => Self::Differences {

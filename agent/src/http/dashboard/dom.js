@@ -70,9 +70,21 @@ export function figure(label, value) {
 
 /** @param {string} service */
 export function serviceLink(service) {
-  const link = element("a", service);
+  const link = element("a", ...serviceName(service));
   link.setAttribute("href", `./?${new URLSearchParams({ service })}`);
   return link;
+}
+
+/**
+ * Sets the namespace of a full name apart. Copied text is still the full name.
+ * @param {string} service
+ */
+export function serviceName(service) {
+  const plainAt = service.indexOf("*") + 1;
+  if (plainAt === 0) return [service];
+  const namespace = element("span.namespace", service.slice(0, plainAt));
+  namespace.title = `Namespace ${service.slice(0, plainAt - 1)}`;
+  return [namespace, service.slice(plainAt)];
 }
 
 /** @param {number} unixMs */

@@ -5,7 +5,7 @@
 
 import { get, message } from "./api.js";
 import { chart, lane } from "./charts.js";
-import { byId, element, fill, fillTable, serviceLink, timeOf } from "./dom.js";
+import { byId, element, fill, fillTable, serviceLink, serviceName, timeOf } from "./dom.js";
 import { covered, duration, latency, number, percent, plural, someOf } from "./format.js";
 import { offerOverrides } from "./override.js";
 import { drawPools } from "./pools.js";
@@ -47,7 +47,7 @@ export function servicePage(service, refreshSoon) {
 /** @param {ServiceView} view */
 function draw(view) {
   const { summary, coverage, instances, latency: quantiles } = view;
-  fill("title", summary.service, " ", ...badges(summary));
+  fill("title", ...serviceName(summary.service), " ", ...badges(summary));
   fill("facts", ...facts(view).map(([title, ...value]) => element("div", element("dt", title), element("dd", ...value))));
   drawPools("service-pools", view.pools);
   const percentiles = Object.entries(quantiles ?? {}).map(([name, us]) => `${name.slice(0, 3)} ${latency(us)}`);

@@ -160,7 +160,7 @@ pub fn service(asked: &[u8]) -> Result<(ServiceName, CheckMode), CheckError> {
     if line.len() > NAME_MAX {
         return Err(CheckError::TooLong);
     }
-    Ok((ServiceName::parse(std::str::from_utf8(line)?)?, mode))
+    Ok((ServiceName::parse_plain(std::str::from_utf8(line)?)?, mode))
 }
 
 const SOFT: &[u8] = b" soft";

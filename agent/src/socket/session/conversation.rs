@@ -26,7 +26,8 @@ use tokio::time::{Instant, Sleep, sleep_until, timeout};
 use tokio_util::codec::{Decoder, Encoder};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
-use super::Links;
+use super::{Links, names};
+use crate::config::Naming;
 use crate::mail::{ConnectionId, IN_FLIGHT_MAX, Mail};
 use crate::socket::listener::Stream;
 
@@ -34,6 +35,7 @@ use crate::socket::listener::Stream;
 pub(super) struct Conversation<S> {
     stream: S,
     connection: ConnectionId,
+    naming: Naming,
     links: Links,
     outbox: mpsc::Receiver<Vec<ResponseFrame>>,
     /// Bytes read but not yet decoded.
@@ -82,6 +84,7 @@ impl<S: Stream> Conversation<S> {
     pub(super) fn new(
         mut stream: S,
         connection: ConnectionId,
+        naming: Naming,
         links: Links,
         outbox: mpsc::Receiver<Vec<ResponseFrame>>,
         welcome: Greeting,
@@ -95,6 +98,7 @@ impl<S: Stream> Conversation<S> {
         Self {
             stream,
             connection,
+            naming,
             links,
             outbox,
             incoming: BytesMut::new(),
@@ -148,7 +152,8 @@ impl<S: Stream> Conversation<S> {
         let mut frames = Vec::new();
         while frames.len() < IN_FLIGHT_MAX {
             match AgentCodec::default().decode(&mut self.incoming) {
-                Ok(Some(frame)) => {
+                Ok(Some(mut frame)) => {
+                    names::resolve_request(&self.naming, &mut frame.request);
                     let is_expensive = is_expensive(&frame.request);
                     frames.push(frame);
                     if is_expensive {
@@ -241,8 +246,9 @@ impl<S: Stream> Conversation<S> {
     fn take_answers(&mut self, first: Vec<ResponseFrame>) {
         let mut next = Some(first);
         while let Some(batch) = next {
-            for frame in &batch {
-                self.take_answer(frame);
+            for mut frame in batch {
+                names::shorten_response(&self.naming, &mut frame.response);
+                self.take_answer(&frame);
             }
             next = if self.outgoing.len() < WRITE_CHUNK { self.outbox.try_recv().ok() } else { None };
         }

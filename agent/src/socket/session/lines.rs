@@ -12,7 +12,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{Links, WRITE_STALL_MAX};
+use super::{Links, WRITE_STALL_MAX, names};
+use crate::config::Naming;
 use crate::mail::{ConnectionId, LineExchange, LineRequest, Mail};
 use crate::socket::line_codec;
 use crate::socket::listener::Stream;
@@ -21,12 +22,17 @@ use crate::socket::listener::Stream;
 pub(super) const LINES_VERSION: u16 = 0x8002;
 
 /// Serves the connection until it ends. Returns `None` if it was cut short.
-pub(super) async fn serve<S: Stream>(mut stream: S, connection: ConnectionId, links: Links) -> Option<()> {
+pub(super) async fn serve<S: Stream>(
+    mut stream: S,
+    connection: ConnectionId,
+    naming: &Naming,
+    links: Links,
+) -> Option<()> {
     send(&mut stream, &Greeting::Welcome { version: LINES_VERSION }.to_hello(), &links).await?;
     let (mut incoming, changed) = (BytesMut::new(), Arc::new(Notify::new()));
     let mut next_heartbeat = Instant::now();
     loop {
-        let Some(requests) = next_batch(&mut incoming) else {
+        let Some(mut requests) = next_batch(&mut incoming) else {
             links.counters.connections_malformed.one();
             return None;
         };
@@ -47,11 +53,15 @@ pub(super) async fn serve<S: Stream>(mut stream: S, connection: ConnectionId, li
         if is_heartbeat_due {
             next_heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
         }
+        requests.iter_mut().for_each(|request| names::resolve_line(naming, request));
         let (replies, replied) = oneshot::channel();
         let exchange = LineExchange { requests, is_heartbeat_due, changed: Arc::clone(&changed), replies };
         links.mailbox.send(Mail::Lines { connection, exchange }).await.ok()?;
         let mut outgoing = String::new();
-        replied.await.ok()?.iter().for_each(|reply| line_codec::write(reply, &mut outgoing));
+        for mut reply in replied.await.ok()? {
+            names::shorten_line(naming, &mut reply);
+            line_codec::write(&reply, &mut outgoing);
+        }
         send(&mut stream, outgoing.as_bytes(), &links).await?;
     }
 }

@@ -46,7 +46,7 @@ fn serve_with_links(room: usize, links: Links) -> (End, Served) {
     let cut = CancellationToken::new();
     let caller = ClientIdentity { connection: ConnectionId(1), uid: Some(1_000) };
     let session = tokio::spawn(serve(ours, caller, links.clone(), cut.clone()));
-    let (_, diary) = tokio::sync::watch::channel(Vec::new());
+    let (_, diary) = watch::channel(Vec::new());
     (theirs, Served { links, diary, cut, session })
 }
 

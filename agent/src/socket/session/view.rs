@@ -9,26 +9,27 @@ use serde::Serialize;
 use tokio::io::{self, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::time::timeout;
 
-use super::Links;
+use super::{Links, names};
 use crate::commands::Commands;
+use crate::config::Naming;
 use crate::socket::listener::Stream;
 use crate::views::Views;
 
 /// Errors end the connection. There is nobody to report them to.
-pub(super) async fn serve<S: Stream>(mut stream: S, uid: Option<u32>, links: &Links) {
+pub(super) async fn serve<S: Stream>(mut stream: S, uid: Option<u32>, naming: &Naming, links: &Links) {
     let reading = timeout(TRANSFER_MAX, read(&mut stream));
     let Some(Ok(Ok(request))) = links.shutdown.run_until_cancelled(reading).await else { return };
     if serde_json::from_slice(&request).is_ok_and(|request: serde_json::Value| request.get("command").is_some()) {
         // A command never waits behind views, and is answered during a shutdown too.
-        serve_command(stream, &request, uid, links).await;
+        serve_command(stream, &request, uid, naming, links).await;
     } else {
-        links.shutdown.run_until_cancelled(serve_view(stream, &request, &links.views)).await;
+        links.shutdown.run_until_cancelled(serve_view(stream, &request, naming, &links.views)).await;
     }
 }
 
-async fn serve_command<S: Stream>(stream: S, request: &[u8], uid: Option<u32>, links: &Links) {
+async fn serve_command<S: Stream>(stream: S, request: &[u8], uid: Option<u32>, naming: &Naming, links: &Links) {
     let (commands, views) = (Commands { mailbox: &links.mailbox, uid }, &links.views);
-    let answer = match serde_json::from_slice(request) {
+    let answer = match serde_json::from_slice(request).map(|command| names::resolved_command(naming, command)) {
         Ok(Command::Override(request)) => line(views, commands.apply(request).await).await,
         Ok(Command::Policy { service }) => line(views, commands.policy(service).await).await,
         Err(error) => line(views, unknown(&error)).await,
@@ -36,10 +37,10 @@ async fn serve_command<S: Stream>(stream: S, request: &[u8], uid: Option<u32>, l
     write(stream, answer).await;
 }
 
-async fn serve_view<S: Stream>(stream: S, request: &[u8], views: &Views) {
+async fn serve_view<S: Stream>(stream: S, request: &[u8], naming: &Naming, views: &Views) {
     // An answer can take megabytes, so only a few may wait for their readers.
     let _turn = views.turn().await;
-    let answer = match serde_json::from_slice(request) {
+    let answer = match serde_json::from_slice(request).map(|request| names::resolved_view(naming, request)) {
         Ok(ViewRequest::Services { limit }) => line(views, views.services(String::new(), limit).await).await,
         Ok(ViewRequest::Service { service }) => line(views, views.service(&service).await).await,
         Ok(ViewRequest::Verdicts { service }) => line(views, views.verdicts(service.as_deref()).await).await,

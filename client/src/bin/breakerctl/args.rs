@@ -26,6 +26,12 @@ pub(crate) struct Cli {
     /// the temporary directory.
     #[arg(long, global = true, value_name = "PATH", verbatim_doc_comment)]
     pub(crate) socket: Option<PathBuf>,
+    /// Namespace of the named service
+    ///
+    /// The default is $BREAKERD_NAMESPACE. A full name, such as staging*api,
+    /// needs none. Lists always show all namespaces.
+    #[arg(long, short, global = true, value_name = "NAME", verbatim_doc_comment, value_parser = namespace)]
+    pub(crate) namespace: Option<String>,
     /// Output format
     ///
     /// JSON is one document. `watch` prints one per line, and `run` prints
@@ -414,6 +420,10 @@ impl Report {
 /// The flag as the protocol has it.
 pub(crate) fn with_peers(flag: bool) -> WithPeers {
     if flag { WithPeers::Yes } else { WithPeers::No }
+}
+
+fn namespace(text: &str) -> Result<String, String> {
+    breaker_client::namespace::fault(text).map_or_else(|| Ok(text.to_owned()), Err)
 }
 
 fn deadline(text: &str) -> Result<Duration, String> {

@@ -99,7 +99,6 @@ pub(crate) async fn worth(
     wanted: &Worth,
     output: &Output,
 ) -> Result<Exit, CliError> {
-    let service = service.or(wanted.only.as_deref());
     let since_ms = u64::try_from(wanted.since.unwrap_or(WEEK).as_millis()).unwrap_or(u64::MAX);
     let query = HistoryQuery { since_ms, itemize: service.is_none(), ..HistoryQuery::new(service, !wanted.here) };
     let view = client.history_view(&query).await?;

@@ -5,6 +5,7 @@
 //! values into text, and everything that comes from elsewhere is made visible before it is shown.
 
 use breaker_client::accounts::user;
+use breaker_client::namespace::plain_of;
 use breaker_client::summary::Summary;
 use breaker_client::views::Verdict;
 use breaker_client::wire::{
@@ -24,8 +25,9 @@ pub(crate) fn render(seen: &StatusView, service: &ServiceStatus, peers: WithPeer
     let mut text = agent(seen, screen);
     text.push_str(&screen.sentence(&headline(&summary)));
     let unknown = summary.details.and_then(details::unknown).map(|unknown| ("unknown", unknown));
-    let says_more =
-        |refusal: &&Rejection| refusal.service != service.service || Some(&refusal.reason) != service.reason.as_ref();
+    let says_more = |refusal: &&Rejection| {
+        plain_of(&refusal.service) != plain_of(&service.service) || Some(&refusal.reason) != service.reason.as_ref()
+    };
     let refusal = seen.status.refusal.as_ref().filter(says_more);
     let rejected = refusal.map(|refusal| ("rejected", rejection_sentence(&service.service, refusal)));
     let enforcement = summary.enforcement().map(|enforcement| ("enforce", enforcement));

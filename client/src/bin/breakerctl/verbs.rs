@@ -14,7 +14,7 @@ use breaker_client::queries::empty_if_too_old;
 use breaker_client::socket_path::Environment;
 use breaker_client::text::{percent, visible};
 use breaker_client::views::ViewRequest;
-use breaker_client::wire::{Action, DetailsPage, Failure, FailureCode, WithPeers};
+use breaker_client::wire::{Action, DetailsPage, Failure, FailureCode, Known, WithPeers};
 use breaker_client::{Applied, AskError, Client, Connector, Operation, Options, Reach};
 use futures_util::StreamExt;
 use futures_util::future::join;
@@ -36,6 +36,7 @@ pub(crate) fn client(cli: &Cli) -> Client {
         Some(path) => Connector::path(path),
         None => Connector::default_locations(&Environment::of_process()),
     };
+    let connector = cli.namespace.as_deref().into_iter().fold(connector, Connector::in_namespace);
     // Skip the page: there is only one call, and it needs the full reasons.
     let options = Options { use_page: false, ..Options::with_deadline(cli.deadline) };
     Client::connect_with(connector, &options)
@@ -133,6 +134,12 @@ async fn or_suggestions<T>(client: &Client, service: &str, answer: Result<T, Ask
     }
 }
 
+/// Asks the agent which service a name means in this client's namespace.
+async fn full_name(client: &Client, service: &str) -> Result<String, AskError> {
+    let details = empty_if_too_old(client.details(Some(service)).await)?;
+    Ok(details.services.into_iter().next().map_or_else(|| service.to_owned(), |details| details.service))
+}
+
 fn never_asked(service: &str) -> CliError {
     CliError::new(Exit::UnknownService, format!("{service} has not been called through this agent yet"))
 }
@@ -162,6 +169,7 @@ fn advise(cli: &Cli, service: &str, flags: &[OsString]) -> CliError {
     if let Some(socket) = &cli.socket {
         command.arg("--socket").arg(socket);
     }
+    command.envs(cli.namespace.iter().map(|namespace| ("BREAKERD_NAMESPACE", namespace)));
     if cli.format == Format::Json {
         command.args(["--format", "json"]);
     }
@@ -234,7 +242,11 @@ fn unserved(error: AskError, details: &DetailsPage) -> CliError {
 
 async fn report(client: &Client, args: &Report, output: &Output) -> Result<Exit, CliError> {
     let (Some(service), Some(ended)) = (&args.service, args.outcome) else {
-        return report::worth(client, args.service.as_deref(), &args.worth, output).await;
+        let service = match args.service.as_ref().or(args.worth.only.as_ref()) {
+            Some(service) => Some(full_name(client, service).await?),
+            None => None,
+        };
+        return report::worth(client, service.as_deref(), &args.worth, output).await;
     };
     let receipt = match args.permit {
         Some(permit) => client.report_detached(permit, args.call(ended)).await?,
@@ -262,11 +274,14 @@ async fn apply(client: &Client, verb: &Verb, operation: Operation) -> Result<App
 }
 
 async fn operate(client: &Client, verb: &Verb, output: &Output) -> Result<Exit, CliError> {
-    let operation = verb.operation().expect("invariant: the verbs that are left are operations");
+    let mut operation = verb.operation().expect("invariant: the verbs that are left are operations");
     let delayed = if verb.is_for_fleet() { pools::out_of_reach(client).await? } else { None };
     // The details come first, because the override makes a misspelled name known.
     let answers = (client.details(Some(&operation.service)).await, apply(client, verb, operation.clone()).await);
     let (details, applied) = combine(&operation.service, answers, output)?;
+    if let Some(details) = details.services.first() {
+        operation.service.clone_from(&details.service);
+    }
     let operated = view::operated_document(&operation, details.services.first());
     let enforced_ppm = details.services.first().map_or(FULLY_ENFORCED_PPM, |details| details.enforced_ppm);
     let text = |screen: Screen| {
@@ -285,6 +300,9 @@ async fn operate(client: &Client, verb: &Verb, output: &Output) -> Result<Exit, 
         output.note(&format!("warning: {why}"));
     }
     note_unknown(&operation.service, &details, output);
+    if let Some(of) = details.services.first().filter(|of| of.known != Known::Unknown && !of.similar.is_empty()) {
+        output.note(&format!("warning: this does not affect other namespaces: {}", of.similar.join(", ")));
+    }
     if operation.action == Action::ForceOpen && enforced_ppm < FULLY_ENFORCED_PPM {
         output.note(&format!(
             "warning: this host's policy for {} has enforce: {}, which also applies to force-open",

@@ -4,6 +4,7 @@ use std::time::SystemTime;
 
 use breaker_client::accounts::user;
 use breaker_client::documents::{Applied, NameDocument, OperatedDocument};
+use breaker_client::namespace::plain_of;
 use breaker_client::text::visible;
 use breaker_client::wire::{
     Action, Deploy, Event, EventsPage, LimitExceeded, Permit, Receipt, Rejection, Reloaded, ServiceDetails,
@@ -41,7 +42,7 @@ pub(crate) fn refused(service: &str, rejection: &Rejection, screen: Screen) -> S
 
 /// Which breaker refuses, why, and when to ask again.
 pub(crate) fn rejection_sentence(service: &str, rejection: &Rejection) -> String {
-    let ancestor = if rejection.service == service { "" } else { "parent " };
+    let ancestor = if plain_of(&rejection.service) == plain_of(service) { "" } else { "parent " };
     let retry = rejection.retry_after_ms.map(|ms| format!("; retry after {}", brief(ms))).unwrap_or_default();
     format!("{ancestor}{} is {}: {}{retry}", rejection.service, state(rejection.state), rejection.reason.text)
 }

@@ -52,6 +52,10 @@ pub(crate) fn start(language: Language, keys: &str) -> (Agent, Application) {
 
 impl Application {
     pub(crate) fn start(language: Language, socket: &Path) -> Self {
+        Self::in_namespace(language, socket, "")
+    }
+
+    pub(crate) fn in_namespace(language: Language, socket: &Path, namespace: &str) -> Self {
         let mut command = match language {
             Language::Rust => Command::new(&binaries().conformance),
             Language::Go => Command::new(library_program("conformance-go")),
@@ -68,6 +72,7 @@ impl Application {
             Language::Rust | Language::Go => &mut command,
         };
         let folder = Folder::new();
+        command.env("BREAKERD_NAMESPACE", namespace);
         command.env("BREAKERD_SOCKET", socket).stderr(File::create(folder.join("log")).unwrap());
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the application starts");
         Self { answers: BufReader::new(child.stdout.take().unwrap()), child, folder }

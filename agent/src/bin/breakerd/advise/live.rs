@@ -29,6 +29,8 @@ struct ConfigFile<'a> {
 
 /// What the agent knows about a service.
 struct Records {
+    /// Its full name.
+    service: ServiceName,
     history: HistoryPage,
     page: IncidentsPage,
     drills: Vec<DrillReport>,
@@ -43,8 +45,8 @@ pub(crate) fn live(asked: &Advise, named: Option<&Path>, socket: Option<&Path>) 
     if asked.write && named.or(packaged).is_none() {
         return Err("--write needs --config FILE".into());
     }
-    let (service, socket) = (&asked.service, asked.socket.as_deref().or(socket));
-    let Records { history, page, drills, running } = ask(service, socket)?;
+    let Records { service, history, page, drills, running } = ask(&asked.service, asked.socket.as_deref().or(socket))?;
+    let service = &service;
     let Some(calls) = ServiceCalls::remembered(service.as_str(), &history, &page.incidents, &drills) else {
         return Report::print_none(service, asked.format);
     };
@@ -131,8 +133,11 @@ fn ask(service: &ServiceName, socket: Option<&Path>) -> Result<Records, BoxError
     let answers = runtime.block_on(async {
         let options = Options { use_page: false, ..Options::with_deadline(DEADLINE) };
         let client = Client::connect_with(connector, &options);
-        let running = running_policy(&client, service).await;
-        let service = Some(service.as_str());
+        let details = empty_if_too_old(client.details(Some(service.as_str())).await)?;
+        let full = details.services.first().and_then(|details| ServiceName::parse(&details.service).ok());
+        let full = full.unwrap_or_else(|| service.clone());
+        let running = running_policy(&client, &full).await;
+        let service = Some(full.as_str());
         let mut view = client.history_view(&HistoryQuery::new(service, false)).await?;
         // An instance has a breaker of its own, and an override says nothing about the service.
         view.incidents.retain(|found| Some(found.report.incident.service.as_str()) == service && !found.is_override);
@@ -140,7 +145,7 @@ fn ask(service: &ServiceName, socket: Option<&Path>) -> Result<Records, BoxError
         let history = HistoryPage { stretches: view.stretches, ..HistoryPage::default() };
         let drills = empty_if_too_old(client.drills().await)?.into_iter();
         let drills = drills.filter(|drill| drill.state == DrillState::Over).collect();
-        Ok::<_, AskError>(Records { history, page, drills, running })
+        Ok::<_, AskError>(Records { service: full, history, page, drills, running })
     });
     Ok(answers?)
 }

@@ -160,7 +160,7 @@ impl Shard {
         let unmarked = self.entries.values().filter(|entry| !entry.cluster_override.is_expired);
         self.next_expiry = unmarked.filter_map(|entry| entry.expires).min();
         let hash = |Entry { cluster_override, .. }: &Entry| {
-            let names = Fnv::of(cluster_override.service.as_str().as_bytes())
+            let names = Fnv::of(cluster_override.service.for_peers().as_bytes())
                 .with(b" ")
                 .with(cluster_override.host.as_str().as_bytes());
             names

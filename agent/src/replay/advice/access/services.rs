@@ -38,7 +38,7 @@ impl Services {
         if let (Some(Role::Upstream), Some(router)) = (entry.named_by, entry.router)
             && !self.by_router.contains_key(router)
             && self.by_router.len() < SERVICES_MAX
-            && ServiceName::parse(router).and(ServiceName::parse(&entry.service)).is_ok()
+            && ServiceName::parse_plain(router).and(ServiceName::parse_plain(&entry.service)).is_ok()
         {
             self.by_router.insert(router.to_owned(), entry.service.to_string());
         }
@@ -118,7 +118,7 @@ impl Collected {
             return Some(*index);
         }
         let index = u16::try_from(self.instances.len()).ok().filter(|index| *index < INSTANCES_MAX)?;
-        ServiceName::parse(name).ok()?;
+        ServiceName::parse_plain(name).ok()?;
         self.instances.insert(name.to_owned(), index);
         self.calls.instances.push(name.to_owned());
         Some(index)

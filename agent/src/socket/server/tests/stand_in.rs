@@ -43,7 +43,14 @@ pub(crate) fn stand_in() -> (Links, Diary) {
 
 pub(crate) fn links(mailbox: mpsc::Sender<Mail>) -> Links {
     let views = crate::views::Views::new(&mailbox, crate::runner::Runner::Blocking);
-    Links { mailbox, counters: Arc::default(), shutdown: CancellationToken::new(), page: None, views }
+    Links {
+        mailbox,
+        counters: Arc::default(),
+        shutdown: CancellationToken::new(),
+        page: None,
+        views,
+        config: watch::channel(Arc::default()).1,
+    }
 }
 
 async fn drive(mut mails: mpsc::Receiver<Mail>, diary: watch::Sender<Vec<Seen>>) {

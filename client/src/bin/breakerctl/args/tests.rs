@@ -23,7 +23,13 @@ fn the_parser_is_well_formed() {
 #[test]
 fn the_common_flags_have_useful_defaults_and_may_stand_anywhere() {
     let plain = parsed("members").unwrap();
-    let expected = Cli { socket: None, format: Format::Text, deadline: Duration::from_secs(1), verb: Verb::Members };
+    let expected = Cli {
+        socket: None,
+        namespace: None,
+        format: Format::Text,
+        deadline: Duration::from_secs(1),
+        verb: Verb::Members,
+    };
     assert_eq!(plain, expected);
     let before = parsed("--socket /s --format json --deadline 250ms members").unwrap();
     let after = parsed("members --socket /s --format json --deadline 250ms").unwrap();

@@ -52,14 +52,22 @@ public class BreakerClient implements AutoCloseable {
    * @param socket the agent's socket; by default {@code $BREAKERD_SOCKET}, or else the standard locations
    * @param deadline how long the agent may be silent while a call waits for its answer; by default 250 ms
    * @param serviceName the name under which others call this process; by default {@code $OTEL_SERVICE_NAME}
+   * @param namespace separates this client's services from those of the same name elsewhere; by default
+   *     {@code $BREAKERD_NAMESPACE}. An empty one is none. With an invalid one, the client logs the reason and allows all calls
    */
-  public record Options(Path socket, Duration deadline, String serviceName) {
+  public record Options(Path socket, Duration deadline, String serviceName, String namespace) {
+    /** Uses the default namespace. */
+    public Options(Path socket, Duration deadline, String serviceName) {
+      this(socket, deadline, serviceName, null);
+    }
+
     /** Applies the defaults. */
     public Options {
       String named = System.getenv().getOrDefault("BREAKERD_SOCKET", "");
       socket = socket != null || named.isEmpty() ? socket : Path.of(named);
       deadline = Objects.requireNonNullElse(deadline, Duration.ofMillis(250));
       serviceName = Objects.requireNonNullElse(serviceName, System.getenv().getOrDefault("OTEL_SERVICE_NAME", ""));
+      namespace = Objects.requireNonNullElse(namespace, System.getenv().getOrDefault("BREAKERD_NAMESPACE", ""));
       if (deadline.isNegative() || deadline.isZero() || deadline.compareTo(Duration.ofHours(1)) > 0) {
         throw new IllegalArgumentException("the deadline must be above 0 and at most an hour, not " + deadline);
       }

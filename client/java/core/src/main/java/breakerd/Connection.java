@@ -90,7 +90,7 @@ final class Connection implements Runnable {
 
   private void serve(SocketChannel channel, Selector selector) throws IOException {
     SelectionKey key = channel.register(selector, SelectionKey.OP_READ);
-    ByteBuffer outgoing = ByteBuffer.wrap(Protocol.HELLO);
+    ByteBuffer outgoing = ByteBuffer.wrap(Protocol.helloIn(options.namespace()));
     String introduction = Protocol.line("caller", Protocol.text(options.serviceName(), 256));
     incoming.clear();
     long checked = System.nanoTime();
@@ -133,12 +133,12 @@ final class Connection implements Runnable {
     reads++;
     byte[] bytes = incoming.array();
     int start = 0;
-    if (!isGreeted && incoming.position() >= Protocol.HELLO.length) {
+    if (!isGreeted && incoming.position() >= Protocol.HELLO.length()) {
       if (Protocol.refusalIn(bytes) != null) {
         throw new IOException(Protocol.refusalIn(bytes));
       }
       isGreeted = true;
-      start = Protocol.HELLO.length;
+      start = Protocol.HELLO.length();
     }
     for (int end = start; isGreeted && end < incoming.position(); end++) {
       if (bytes[end] == '\n') {

@@ -1,5 +1,6 @@
 package breakerd;
 
+import java.io.IOException;
 import java.io.Serializable;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
@@ -9,7 +10,7 @@ import java.util.concurrent.TimeUnit;
 
 /** The line protocol, as agent/docs/lines.md specifies it. */
 final class Protocol {
-  static final byte[] HELLO = "BRKD\2\200\2\200".getBytes(StandardCharsets.ISO_8859_1);
+  static final String HELLO = "BRKD\2\200\2\200";
 
   /** Shares are in parts per million. */
   static final long ALL_CALLS = 1_000_000;
@@ -64,11 +65,20 @@ final class Protocol {
     }
   }
 
+  /** Returns the first bytes of a connection in a namespace, which may be empty. */
+  static byte[] helloIn(String namespace) throws IOException {
+    if (!namespace.matches("[\\w.-]{0,63}")) {
+      throw new IOException("invalid namespace \"" + namespace + "\": expected 1 to 63 of A-Z a-z 0-9 . _ -");
+    }
+    String preface = namespace.isEmpty() ? "" : "BRKD\3\200\3\200" + (char) namespace.length() + namespace;
+    return (preface + HELLO).getBytes(StandardCharsets.ISO_8859_1);
+  }
+
   /** Returns why a greeting is no welcome, or null. */
   static String refusalIn(byte[] greeting) {
     return switch (new String(greeting, 0, 4, StandardCharsets.ISO_8859_1).equals("BRKD") ? greeting[6] : -1) {
       case 0 -> null;
-      case 1 -> "the agent is too old for this library; upgrade it";
+      case 1 -> "the agent is too old for this library, or for namespaces; upgrade it";
       case 2 -> "the agent has reached its limit of connections; use one client per process";
       default -> "the socket does not belong to a breakerd agent";
     };

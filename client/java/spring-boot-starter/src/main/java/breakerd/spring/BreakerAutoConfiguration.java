@@ -24,7 +24,8 @@ public class BreakerAutoConfiguration {
     return BreakerClient.create(new BreakerClient.Options(
         socket.isEmpty() ? null : Path.of(socket),
         properties.bind("breakerd.deadline", Duration.class).orElse(null),
-        properties.bind("breakerd.service-name", String.class).orElse(null)));
+        properties.bind("breakerd.service-name", String.class).orElse(null),
+        properties.bind("breakerd.namespace", String.class).orElse(null)));
   }
 
   @Bean

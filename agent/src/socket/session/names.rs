@@ -1,0 +1,99 @@
+//! Resolves the names in a connection's requests, so that the driver sees only full names.
+//!
+//! Decisions and rejections go back under the caller's own names. Everything that operators read keeps the full ones.
+
+use breaker_client::commands::{Command, Override};
+use breaker_client::views::{HistoryQuery, ViewRequest};
+use breaker_client::wire::{Delayed, Rejection, Request, Response, Verdict};
+
+use crate::config::Naming;
+use crate::mail::{LineReply, LineRequest};
+
+pub(super) fn resolve_request(naming: &Naming, request: &mut Request) {
+    let resolve = |name: &mut String| naming.resolve(name);
+    match request {
+        Request::Acquire { service, .. }
+        | Request::Query { service }
+        | Request::Operate { service, .. }
+        | Request::Locate { service }
+        | Request::Fallback { service }
+        | Request::Hosts { service }
+        | Request::Order { service, .. }
+        | Request::Introduce { service }
+        | Request::Drill { service, .. } => resolve(service),
+        Request::Status { service, .. }
+        | Request::Details { service, .. }
+        | Request::Events { service, .. }
+        | Request::Past { service, .. }
+        | Request::Mesh { service }
+        | Request::Latency { service, .. }
+        | Request::Usual { service, .. }
+        | Request::Incidents { service, .. } => service.iter_mut().for_each(resolve),
+        Request::ReportBatch { entries } => entries.iter_mut().for_each(|of| resolve(&mut of.service)),
+        Request::TellUsed { services } => services.iter_mut().for_each(|of| resolve(&mut of.service)),
+        Request::TellWaiting { services } => services.iter_mut().for_each(|of| resolve(&mut of.service)),
+        Request::TellFallbacks { uses } => uses.iter_mut().for_each(|of| resolve(&mut of.service)),
+        Request::Report { .. }
+        | Request::Cancel { .. }
+        | Request::Members
+        | Request::Watch
+        | Request::Reload
+        | Request::Log { .. }
+        | Request::Keys
+        | Request::ChangeKeys { .. }
+        | Request::EndDrill
+        | Request::Drills => {}
+    }
+}
+
+pub(super) fn resolve_line(naming: &Naming, request: &mut LineRequest) {
+    match request {
+        LineRequest::Caller { name: service }
+        | LineRequest::Acquire { service, .. }
+        | LineRequest::Report { service, .. }
+        | LineRequest::Succeeded { service, .. }
+        | LineRequest::Used { service, .. } => naming.resolve(service),
+        LineRequest::Sync => {}
+    }
+}
+
+pub(super) fn resolved_view(naming: &Naming, mut request: ViewRequest) -> ViewRequest {
+    match &mut request {
+        ViewRequest::Service { service } => naming.resolve(service),
+        ViewRequest::History { service, .. }
+        | ViewRequest::FullHistory(HistoryQuery { service, .. })
+        | ViewRequest::Verdicts { service } => service.iter_mut().for_each(|name| naming.resolve(name)),
+        ViewRequest::Services { .. } => {}
+    }
+    request
+}
+
+pub(super) fn resolved_command(naming: &Naming, mut command: Command) -> Command {
+    let (Command::Override(Override { service, .. }) | Command::Policy { service }) = &mut command;
+    naming.resolve(service);
+    command
+}
+
+pub(super) fn shorten_response(naming: &Naming, response: &mut Response) {
+    if let Response::Rejected(rejection)
+    | Response::Verdict(Verdict::Refused(rejection))
+    | Response::Delayed(Delayed { answer: Err(rejection), .. }) = response
+    {
+        shorten_rejection(naming, rejection);
+    }
+}
+
+pub(super) fn shorten_line(naming: &Naming, reply: &mut LineReply) {
+    if let LineReply::Decision { service, .. } | LineReply::Forget { service } = reply
+        && naming.has_namespace()
+    {
+        *service = naming.shorten(service).into();
+    }
+    if let LineReply::Decision { rejection, .. } | LineReply::Rejected { rejection, .. } = reply {
+        shorten_rejection(naming, rejection);
+    }
+}
+
+fn shorten_rejection(naming: &Naming, Rejection { service, .. }: &mut Rejection) {
+    service.drain(..service.len() - naming.shorten(service).len());
+}

@@ -1,0 +1,109 @@
+//! Services of the same name in several namespaces, called through the command line, HTTP, a proxy's route and a library.
+
+use std::time::Duration;
+
+use breaker_client::wire::{CallReport, Faults, State};
+use breaker_client::{Client, Connector, Options, Permit};
+use breaker_tests::harness::{Agent, Cluster, eventually, member, policy, wait_for};
+use serde_json::json;
+
+fn run(agent: &Agent, namespace: &str, service: &str, command: &str) -> i32 {
+    agent.ctl(&["run", "--namespace", namespace, service, "--", command]).code
+}
+
+#[test]
+fn a_cluster_opens_a_service_only_in_its_namespace() {
+    // No host makes enough calls in this window to trip by itself.
+    let cluster = Cluster::start(3, "circuit_breaker: {failure_threshold: off, sliding_window: {size: 1ms}}");
+    wait_for("an opening on all hosts", || {
+        for agent in &cluster.agents {
+            run(agent, "test", "api", "false");
+        }
+        let is_open = |agent: &Agent| agent.service("test*api").cluster.is_some_and(|of| of.opening.is_some());
+        cluster.agents.iter().all(is_open).then_some(())
+    });
+    let agent = &cluster.agents[0];
+    assert_eq!(["live", ""].map(|namespace| run(agent, namespace, "api", "true")), [0, 0]);
+    let worst = &agent.cluster_view().services[0];
+    assert_eq!((&*worst.service, worst.namespace.as_deref()), ("test*api", Some("test")));
+    let status = agent.ctl(&["-n", "test", "--format", "json", "status", "api"]).well().json();
+    assert_eq!(status["services"][0]["namespace"], "test");
+    let metrics = agent.http_socket().get("/metrics").send().body;
+    for labels in [r#"{service="live*api",service_namespace="live"}"#, r#"{service="api"}"#] {
+        assert!(metrics.contains(labels), "{metrics}");
+    }
+}
+
+#[test]
+fn an_override_stays_in_its_namespace_unless_the_service_is_shared() {
+    let mut cluster = Cluster::start(2, "services: {db: {circuit_breaker: {shared: true}}, mail: {}}");
+    for (service, full) in [("api", "test*api"), ("db", "db")] {
+        let words = ["-n", "test", "--format", "json", "force-open", service, "--cluster"];
+        assert_eq!(cluster.agents[0].ctl(&words).well().json()["service"], full);
+        wait_for("the peer", || (cluster.agents[1].service(full).state == State::ForcedOpen).then_some(()));
+    }
+    cluster.agents.iter_mut().for_each(Agent::kill);
+    let agent = &mut cluster.agents[0];
+    agent.start_again();
+    let calls = [("test", "api/a"), ("live", "api/a"), ("live", "db/a"), ("live", "mail")];
+    assert_eq!(calls.map(|(namespace, service)| run(agent, namespace, service, "true")), [75, 0, 75, 0]);
+    let warning = agent.ctl(&["force-open", "mail"]).well().err;
+    assert!(warning.contains("other namespaces: live*mail"), "{warning}");
+}
+
+#[test]
+fn callers_that_state_no_namespace_are_in_that_of_the_agent() {
+    let plan = member("pod", None, &[], &policy("failure_threshold: 1, recovery_timeout: 10m"));
+    let agent = plan.variable("BREAKERD_NAMESPACE", "test").start();
+    let http = agent.http_socket();
+    http.post("/v1/report", &json!({"service": "api", "outcome": "failure"})).send();
+    http.post("/v1/report", &json!({"service": "db", "outcome": "failure", "namespace": "live"})).send();
+    assert_eq!(["test*api", "live*db"].map(|full| agent.service(full).state), [State::Open; 2]);
+    let acquire = |namespace| http.post("/v1/acquire", &json!({"service": "api", "namespace": namespace})).send();
+    assert_eq!(acquire("").json()["rejection"]["service"], "api");
+    assert_eq!(acquire("live").json()["allowed"], true);
+    assert_eq!(acquire("a b").status, 400);
+    let ask = |service| http.get("/v1/proxies/envoy/ask").header("x-breaker-service", service).send().status;
+    assert_eq!(["api", "db", "live*db"].map(ask), [429, 200, 200]);
+    assert_eq!(run(&agent, "", "api", "true"), 75);
+}
+
+fn client(agent: &Agent, namespace: &str, service: &str) -> Client {
+    let connector = Connector::path(&agent.socket()).in_namespace(namespace).as_service(service);
+    Client::connect_with(connector, &Options::with_deadline(Duration::from_secs(5)))
+}
+
+#[tokio::test]
+async fn a_chain_is_followed_within_its_namespace() {
+    let cluster = Cluster::start(2, "");
+    let (shop, cart) = (client(&cluster.agents[0], "test", "shop"), client(&cluster.agents[1], "test", "cart"));
+    let call = |ms: u64| {
+        let took = |ms| CallReport::success().took(Duration::from_millis(ms));
+        cart.report_unasked("stock", took(ms));
+        shop.report_unasked("cart", took(ms + 10));
+    };
+    (0..10).for_each(|_| call(5));
+    eventually("the first cause", || async {
+        call(500);
+        cluster.agents[0].ctl(&["status", "test*cart"]).out.contains("caused by test*stock").then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_drill_fails_calls_only_in_its_namespace() {
+    let cluster = Cluster::start(2, "drills: on");
+    let [peer, test, live] =
+        [(0, "test"), (1, "test"), (1, "live")].map(|(host, name)| client(&cluster.agents[host], name, "shop"));
+    let call = async |client: &Client| client.service("api").acquire().await.map(Permit::success);
+    let faults = Faults { fail_ppm: 1_000_000, delay_ms: 0, hosts_ppm: 1_000_000, for_ms: 60_000 };
+    eventually("the drill to begin", || async {
+        call(&test).await.ok();
+        test.drill("api", faults).await.ok()
+    })
+    .await;
+    eventually("a drilled call", || async { call(&test).await.err() }).await;
+    let heard = eventually("the peer to hear of it", || async { peer.drills().await.ok()?.pop() }).await;
+    assert_eq!(heard.service, "test*api");
+    assert_eq!(call(&live).await, Ok(()));
+}
