@@ -136,7 +136,7 @@ pub(crate) fn run(
         let gossip = gossip_seam(&config, &path).await?;
         let fleet = fleet_seam(&config, &path).await?;
         let mut seed = [0; 32];
-        SysRng.try_fill_bytes(&mut seed)?;
+        SysRng.try_fill_bytes(&mut seed).map_err(|error| format!("cannot get random bytes (/dev/random): {error}"))?;
         let born_ms = clock::wall_ms();
         let identity = Identity {
             node: config.node.id.value.as_ref().map(|id| id.as_str().to_owned()).unwrap_or_default(),

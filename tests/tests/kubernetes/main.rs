@@ -1,0 +1,145 @@
+//! The Helm chart and the image, with a real control plane and runc. `kubelet.rs` stands in for the kubelet.
+//!
+//! A control plane is slow to start, so each mode of the chart has one test, which follows an installation through its
+//! life. `BREAKERD_IMAGE` names an image to test; by default, one is built from the programs under test.
+
+#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
+
+mod container;
+mod control_plane;
+mod image;
+mod kubelet;
+mod process;
+mod scenario;
+
+use std::fs;
+
+use breaker_tests::harness::{Network, Web, require_root};
+use breaker_tests::tidy::root;
+use serde_json::{Value, json};
+
+use control_plane::ControlPlane;
+use kubelet::{Kubelet, Pod};
+use process::{eventually, items, text};
+
+#[test]
+#[ignore = "needs root, Kubernetes, helm, buildah, runc and dnsmasq"]
+fn a_daemon_set_serves_restricted_pods_through_an_outage_and_a_replacement() {
+    require_root();
+    let network = Network::new(10).unwrap();
+    let cluster = ControlPlane::start(network.host(0));
+    cluster.create_namespace("breakerd", "privileged");
+    cluster.create_namespace("shop", "restricted");
+    cluster.helm("breakerd", &["install", "--set", "applicationNamespaces={shop}"]).well();
+    let application = connect_example(&cluster, "breakerd");
+    the_claim_is_bound_and_read_only(&cluster, &application);
+
+    let template = || cluster.get("breakerd", "daemonset/breakerd")["spec"]["template"].take();
+    let agent = template();
+    let mut kubelet = Kubelet::start(&network, &cluster, "breakerd");
+    let applications = [0, 1, 2].map(|node| kubelet.run("shop", &application, node));
+    let mut agents = Vec::from([0, 1, 2].map(|node| kubelet.run("breakerd", &agent, node)));
+    assert_eq!(agents[0].object["spec"]["priority"], 1_000_000);
+    scenario::wait_for_members(&agents);
+    scenario::only_the_agents_container_operates(&agents[0], &applications[0]);
+    scenario::an_upgrade_reloads_the_policy(&cluster, &kubelet, &agents);
+    assert_eq!(template(), agent, "a new policy restarts no agent");
+
+    let mut web = Web::start_in(network.host(0));
+    let incident = scenario::outage(&mut web, &agents, &applications);
+    // The first agent returns to its node and its files. The other two nodes are replaced.
+    for node in [0, 3, 4] {
+        kubelet.delete(agents.remove(0));
+        agents.push(kubelet.run("breakerd", &agent, node));
+        scenario::wait_for_members(&agents);
+    }
+    scenario::all_remember(&agents, &incident);
+    applications[0].application().ctl(&["check", "pay"]).well();
+
+    optional_values_are_admitted(&cluster);
+    assert_ne!(template()["metadata"], agent["metadata"], "a new gossip setting restarts the agents");
+}
+
+#[test]
+#[ignore = "needs root, Kubernetes, helm, buildah, runc and dnsmasq"]
+fn sidecars_serve_restricted_pods_through_an_outage_and_a_replacement() {
+    require_root();
+    let network = Network::new(7).unwrap();
+    let cluster = ControlPlane::start(network.host(0));
+    cluster.create_namespace("shop", "restricted");
+    cluster
+        .kubectl(&["-n", "shop", "create", "secret", "generic", "token", "--from-literal=token=0123456789abcdef"])
+        .well();
+    // Helm reads YAML 1.1, in which `off` is false. The example has every setting.
+    let example = format!("config={}", root().join("agent/breakerd.example.yaml").display());
+    cluster.helm("shop", &["install", "--set", "mode=sidecar,tokenSecret=token", "--set-file", &example]).well();
+    assert_eq!(cluster.get("shop", "networkpolicies")["items"], json!([]), "the application is not isolated");
+    let application = connect_example(&cluster, "shop");
+
+    let mut kubelet = Kubelet::start(&network, &cluster, "shop");
+    let mut pods: Vec<Pod> = (0..3).map(|node| kubelet.run("shop", &application, node)).collect();
+    scenario::wait_for_members(&pods);
+    scenario::only_the_agents_container_operates(&pods[0], &pods[0]);
+    pods[0].loopback("/v1/keys", &["--oauth2-bearer", "0123456789abcdef"]).well();
+    scenario::an_upgrade_reloads_the_policy(&cluster, &kubelet, &pods);
+
+    let mut web = Web::start_in(network.host(0));
+    let incident = scenario::outage(&mut web, &pods, &pods);
+    // A Deployment starts the new pod first. No file survives.
+    for node in 0..3 {
+        pods.push(kubelet.run("shop", &application, node));
+        scenario::wait_for_members(&pods);
+        kubelet.delete(pods.remove(0));
+    }
+    scenario::wait_for_members(&pods);
+    scenario::all_remember(&pods, &incident);
+}
+
+/// Creates the example application, patches it as the manual says, and returns its pod template.
+fn connect_example(cluster: &ControlPlane, release_namespace: &str) -> Value {
+    let example = fs::read_to_string(root().join("agent/packaging/example-application.yaml")).unwrap();
+    cluster.create("shop", &example, &[]).well();
+    let patch = cluster.get(release_namespace, "configmap/breakerd-patch");
+    let patch = text(&patch["data"]["patch"]).replace("APPLICATION", "web");
+    let patched = cluster.kubectl(&["-n", "shop", "patch", "deployment/web", "--patch", &patch, "-o", "json"]);
+    patched.well().json()["spec"]["template"].take()
+}
+
+fn the_claim_is_bound_and_read_only(cluster: &ControlPlane, application: &Value) {
+    eventually("the claim to be bound", || cluster.get("shop", "pvc/breakerd")["status"]["phase"] == "Bound");
+    let rejection = |volume: Value| {
+        let mut spec = application["spec"].clone();
+        spec["volumes"] = json!([volume]);
+        let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "trial"}, "spec": spec});
+        cluster.create("shop", &pod.to_string(), &["--dry-run=server"]).err
+    };
+    let host_path = rejection(json!({"name": "breakerd", "hostPath": {"path": "/run/breakerd"}}));
+    assert!(host_path.contains("violates PodSecurity"), "{host_path}");
+    eventually("the API server to load the admission policy", || {
+        rejection(json!({"name": "breakerd", "persistentVolumeClaim": {"claimName": "breakerd"}}))
+            .contains("needs persistentVolumeClaim.readOnly")
+    });
+}
+
+fn optional_values_are_admitted(cluster: &ControlPlane) {
+    for kind in ["PodMonitor", "PrometheusRule"] {
+        cluster.define("monitoring.coreos.com", kind);
+    }
+    let values = "networkPolicy.restrictEgress=true,networkPolicy.httpFrom=null,daemonset.priority=5000000,\
+        daemonset.maxUnavailable=10%,config.gossip.interval=1s,monitoring.runbookUrl=https://wiki.example/runbooks";
+    cluster.helm("breakerd", &["upgrade", "--set", values]).well();
+
+    let pod = cluster.get("breakerd", "daemonset/breakerd")["spec"]["template"].take();
+    let monitor = cluster.get("breakerd", "podmonitor/breakerd")["spec"].take();
+    assert!(kubelet::selects(&monitor["selector"]["matchLabels"], &pod));
+    let scraped = &monitor["podMetricsEndpoints"][0]["port"];
+    assert!(items(&pod["spec"]["containers"][0]["ports"]).any(|port| port["name"] == *scraped));
+    let rules = cluster.get("breakerd", "prometheusrule/breakerd")["spec"]["groups"].to_string();
+    assert!(rules.contains("https://wiki.example/runbooks#agentdown"), "{rules}");
+    let policy = cluster.get("breakerd", "networkpolicy/breakerd")["spec"].take();
+    assert!(kubelet::selects(&policy["podSelector"]["matchLabels"], &pod));
+    assert_eq!((items(&policy["ingress"]).count(), items(&policy["egress"]).count()), (1, 2), "{policy}");
+
+    let misspelt = cluster.helm("breakerd", &["upgrade", "--set", "applicationNamespace=shop"]);
+    assert!(misspelt.code != 0 && misspelt.err.contains("applicationNamespace"), "{misspelt:?}");
+}
