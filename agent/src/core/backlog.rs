@@ -42,6 +42,7 @@ pub struct Backlog {
     children: Option<[u32; 3]>,
     /// Until when permits may be held by open streams.
     streams_until: MonoTime,
+    last_stream_at: Option<MonoTime>,
     pile: Option<Pile>,
     /// Since when there has been a stall or a full pile.
     holds_since: Option<MonoTime>,
@@ -162,7 +163,10 @@ impl Backlog {
             return;
         }
         if STREAM_RELEASE.contains(&held) && (outcome == Outcome::Cancelled || is_open_body) {
-            self.streams_until = now + STREAMS_FOR;
+            // The rarer streams are, the longer the next one is expected.
+            let gap = self.last_stream_at.replace(now).map(|at| now.since(at)).filter(|gap| *gap <= STREAMS_FOR_MAX);
+            let expected = (gap.unwrap_or_default() * 4).clamp(STREAMS_FOR, STREAMS_FOR_MAX);
+            self.streams_until = self.streams_until.max(now + expected);
         }
         self.record_outcome(now, outcome, Some(took), 1, around);
     }
@@ -294,3 +298,4 @@ impl Backlog {
 /// The ages at which the release of a stream's permit arrives.
 const STREAM_RELEASE: std::ops::Range<Duration> = Duration::from_millis(900)..Duration::from_millis(1_250);
 const STREAMS_FOR: Duration = Duration::from_secs(5);
+const STREAMS_FOR_MAX: Duration = Duration::from_secs(60);

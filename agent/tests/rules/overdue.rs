@@ -50,6 +50,18 @@ fn overdue_calls_limit_new_ones_and_keep_their_permits() {
 }
 
 #[test]
+fn rare_streams_are_not_overdue_before_their_release() {
+    let mut stand = warmed_up(Policy::default());
+    for _ in 0..2 {
+        let stream = stand.permit(S);
+        stand.wait_ms(1_000).report(stream, Outcome::Cancelled).unwrap();
+        warm_up(stand.wait_ms(7_000), S);
+    }
+    assert_eq!(hang(&mut stand, S, 20).len(), 20);
+    assert!(hang(&mut stand, S, 20).len() < 20, "a hang is still limited");
+}
+
+#[test]
 fn a_pause_of_the_caller_is_no_evidence() {
     let mut stand = warmed_up(Policy::default());
     let permits = hang(&mut stand, S, 6);
