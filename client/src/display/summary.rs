@@ -62,7 +62,9 @@ impl<'a> Summary<'a> {
     #[must_use]
     pub fn overridden(&self) -> Option<String> {
         let by = user(self.passwd, self.status.operator.as_ref()?.uid);
-        Some(format!("overridden by {by} {} ago", brief(self.status.since_ms)))
+        let health = self.health.as_ref().filter(|health| health.verdict == Verdict::Overridden);
+        let ago_ms = health.and_then(|health| health.lasted_ms).unwrap_or(0).max(self.status.since_ms);
+        Some(format!("overridden by {by} {} ago", brief(ago_ms)))
     }
 
     /// When the override ends.

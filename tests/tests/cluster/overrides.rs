@@ -34,6 +34,12 @@ fn a_word_for_all_reaches_who_starts_later_and_outlives_the_host_where_it_was_sa
     let late = member("late", Some(&cluster.ring), &[seed], &policy("failure_threshold: 5")).start();
     wait_for("the newcomer to refuse it", || is(&late, "pay", State::ForcedOpen));
     assert!(is(&cluster.agents[2], "pay", State::Closed).is_some(), "it was followed once");
+    let up_ms = late.status().agent.up_ms;
+    let status = late.ctl(&["status", "pay", "--format", "json"]).well().json();
+    assert!(
+        status["services"][0]["health"]["lasted_ms"].as_u64() > Some(up_ms),
+        "it is older than the agent: {status}"
+    );
 
     late.ctl(&["force-close", "pay", "--cluster"]).well();
     for agent in [&cluster.agents[1], &cluster.agents[2], &late] {

@@ -14,7 +14,7 @@ fn stop(agent: &mut Agent) {
 
 fn incidents(agent: &Agent, flags: &[&str]) -> Vec<Value> {
     let page = agent.ctl(&[&["incidents", "--format", "json"], flags].concat()).well().json();
-    page["incidents"].as_array().unwrap().clone()
+    page["incidents"].as_array().expect("a list").clone()
 }
 
 /// Waits until the agents have exchanged their state.

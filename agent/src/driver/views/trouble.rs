@@ -6,6 +6,7 @@ use breaker_client::summary::drill_faults;
 
 use super::ReportClock;
 use crate::core::breaker::state::StateKind;
+use crate::core::cluster::overrides::Subject;
 use crate::core::outage::{Finding, Incident, Symptom};
 use crate::core::reason::Reason;
 use crate::core::recovery::ramp::Ramp;
@@ -110,7 +111,11 @@ impl Driver {
             (condition, self.started_at(clock, view, finding.since))
         });
         let overridden = view.breaker.state().local_override().map(|local_override| {
-            (Condition::Overridden(Some(answers::operator(now, local_override))), clock.stamp_of(view.breaker.since()))
+            // The command may be older than this agent.
+            let command = self.overrides.followed(now, &Subject { service: view.name.clone(), is_deploy: false });
+            let age = command.filter(|(command, _)| command.is_in_force()).map(|(command, _)| command.age);
+            let since = clock.ago(millis(age.unwrap_or_default().max(now.since(view.breaker.since()))));
+            (Condition::Overridden(Some(answers::operator(now, local_override))), since)
         });
         let tripped = |condition| Some((condition, self.started_at(clock, view, view.breaker.tripped_at())));
         match view.state() {

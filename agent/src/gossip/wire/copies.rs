@@ -40,7 +40,7 @@ pub(crate) fn to_bytes(message: CopyMessage) -> Vec<u8> {
     let mut wire = WireCopies::default();
     match message {
         CopyMessage::Offer(copies) => {
-            wire.offered.extend(copies.into_iter().map(|(number, copy)| (number, WireCopy::of(copy))))
+            wire.offered.extend(copies.into_iter().map(|(number, copy)| (number, WireCopy::of(copy))));
         }
         CopyMessage::Confirm(numbers) => wire.confirmed = numbers,
     }
