@@ -56,9 +56,9 @@ async fn replacing_a_host_every_30_s_bounds_the_member_list_and_the_traffic() {
         assert_eq!(agents[3].now().members.len(), 3, "the newest host lists only those that run");
         let oldest = agents.remove(1);
         if port % 2 == 0 {
-            oldest.kill().await
+            oldest.kill().await;
         } else {
-            oldest.shut_down().await
+            oldest.shut_down().await;
         }
         tokio::time::sleep(Duration::from_secs(2)).await;
         agents.push(start(port));
