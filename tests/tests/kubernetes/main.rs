@@ -70,9 +70,10 @@ fn sidecars_serve_restricted_pods_through_an_outage_and_a_replacement() {
     cluster
         .kubectl(&["-n", "shop", "create", "secret", "generic", "token", "--from-literal=token=0123456789abcdef"])
         .well();
-    // Helm reads YAML 1.1, in which `off` is false. The example has every setting.
     let example = format!("config={}", root().join("agent/breakerd.example.yaml").display());
     cluster.helm("shop", &["install", "--set", "mode=sidecar,tokenSecret=token", "--set-file", &example]).well();
+    let config = cluster.get("shop", "configmap/breakerd");
+    assert!(text(&config["data"]["breakerd.yaml"]).contains("\ndrills: off\n"), "the file stays as written: {config}");
     assert_eq!(cluster.get("shop", "networkpolicies")["items"], json!([]), "the application is not isolated");
     let application = connect_example(&cluster, "shop");
 

@@ -18,7 +18,25 @@
 {{- /* Probes and Prometheus connect to the pod's address, and `kubectl port-forward` to loopback. */}}
 {{- $_ = set $config.http "listen" "[::]:7374" }}
 {{- if .Values.tokenSecret }}{{ $_ = set $config.http "token_file" "/etc/breakerd/secrets/token" }}{{ end }}
-{{- toYaml $config }}
+{{- if kindIs "string" .Values.config }}
+  {{- include "breakerd.splice" (dict "text" .Values.config "merged" $config) }}
+{{- else }}
+  {{- toYaml $config }}
+{{- end }}
+{{- end }}
+
+{{/*
+Replaces the chart's sections in the user's text, and keeps the rest as written. Helm's parser would turn NO into false,
+and round large integers.
+*/}}
+{{- define "breakerd.splice" -}}
+{{- $section := `(?m)^["']?(gossip|http|socket)["']? *:.*\n(([ \t\r#}].*)?\n)*` }}
+{{- $kept := regexReplaceAll $section (print (trimPrefix "\ufeff" .text) "\n") "" | trimSuffix "\n" }}
+{{- $spliced := print "# The chart sets gossip, http and socket.\n" (trimSuffix "\n" $kept) "\n" (pick .merged "gossip" "http" "socket" | toYaml) }}
+{{- if ne (fromYaml $spliced | toJson) (toJson .merged) }}
+  {{- fail "config: write one YAML document, with each top-level key at the start of a line" }}
+{{- end }}
+{{- $spliced }}
 {{- end }}
 
 {{/* A pod annotation that changes with the settings that a reload cannot apply. */}}
