@@ -200,7 +200,9 @@ impl Driver {
 
     fn saved_cluster(&self) -> SavedCluster {
         let key_ids = self.keys.iter().flat_map(Keys::ids).collect();
-        SavedCluster { name: self.started_with.gossip.cluster.value.as_str().to_owned(), key_ids }
+        let gossip = &self.started_with.gossip;
+        let seeds = gossip.seeds.value.iter().map(ToString::to_string).collect();
+        SavedCluster { name: gossip.cluster.value.as_str().to_owned(), key_ids, seeds }
     }
 
     fn saved_service(&self, now: MonoTime, snapshot: &Snapshot) -> SavedService {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! agent            the node id, the numbering of events, and whether the agent stopped cleanly
-//! cluster          the cluster's name and key ids
+//! cluster          the cluster's name, key ids and seeds
 //! drills           the finished drills
 //! events/N         64 events, from number 64 N on
 //! history/P/NAME   a part of a service's history, in the socket protocol's encoding

@@ -92,8 +92,9 @@ pub struct SavedService {
 #[serde(default)]
 pub struct SavedCluster {
     pub name: String,
-    /// Many clusters have the default name, so their keys tell them apart.
+    /// Many clusters have the default name, so their keys and seeds tell them apart.
     pub key_ids: Vec<u32>,
+    pub seeds: Vec<String>,
 }
 
 /// A service's baseline.
@@ -152,7 +153,7 @@ struct SavedClusterOverride {
 }
 
 impl SavedCluster {
-    /// Says how the current cluster differs, if it is another one. A key rotation always keeps a key.
+    /// Says how the current cluster differs, if it is another one. Replacing a stolen key keeps the seeds.
     pub fn difference(&self, current: &Self) -> Option<String> {
         if self.name != current.name {
             return Some(format!("gossip.cluster has changed from {} to {}", self.name.escape_debug(), current.name));
@@ -160,7 +161,7 @@ impl SavedCluster {
         let is_rekeyed = !self.key_ids.is_empty()
             && !current.key_ids.is_empty()
             && !self.key_ids.iter().any(|id| current.key_ids.contains(id));
-        is_rekeyed.then(|| "all gossip keys have changed".to_owned())
+        (is_rekeyed && self.seeds != current.seeds).then(|| "the seeds and all gossip keys have changed".to_owned())
     }
 }
 

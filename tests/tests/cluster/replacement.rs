@@ -82,15 +82,27 @@ fn a_moved_host_keeps_only_its_local_overrides() {
     let folder = Folder::new();
     let [old, new] = ["old", "new"].map(|name| keyring(&folder, name));
     let rotated = folder.write("rotated", fs::read_to_string(&new).unwrap() + &fs::read_to_string(&old).unwrap());
-    let plan = |name: &str, ring: &std::path::Path| {
-        Plan::new("a", &format!("gossip: {{listen: '127.0.0.1:0', cluster: {name}, keyring: {}}}", ring.display()))
+    let plan = |name: &str, ring: &std::path::Path, seed| {
+        Plan::new(
+            "a",
+            &format!(
+                "gossip: {{listen: '127.0.0.1:0', cluster: {name}, seeds: ['{seed}'], keyring: {}}}",
+                ring.display()
+            ),
+        )
     };
-    let mut before = plan("staging", &old).start();
+    let [same, other] = ["127.0.0.3:1", "127.0.0.3:2"];
+    let mut before = plan("staging", &old, same).start();
     before.ctl(&["force-open", "pay", "--cluster"]).well();
     before.ctl(&["force-open", "mail"]).well();
     stop(&mut before);
-    for (name, ring, has_moved) in [("production", &old, true), ("staging", &new, true), ("staging", &rotated, false)] {
-        let plan = plan(name, ring);
+    for (name, ring, seed, has_moved) in [
+        ("production", &old, same, true),
+        ("staging", &new, other, true),
+        ("staging", &new, same, false),
+        ("staging", &rotated, other, false),
+    ] {
+        let plan = plan(name, ring, seed);
         fs::copy(before.plan().folder().join("a.state"), plan.folder().join("a.state")).unwrap();
         let mut agent = plan.start();
         assert_eq!(agent.notices().iter().any(|notice| notice.text.contains("previous cluster")), has_moved);
