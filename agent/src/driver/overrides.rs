@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use breaker_client::commands::{Override, OverrideScope};
-use breaker_client::wire::{Action as WireAction, Deploy, Event, Failure, FailureCode, Response};
+use breaker_client::wire::{Action as WireAction, Deploy, Event, Failure, FailureCode, Reason, Response};
 
 use super::convert::answers;
 use super::convert::encoding::millis;
@@ -11,6 +11,7 @@ use super::engine::Engine;
 use super::{Asker, Driver};
 use crate::core::breaker::state::{Action, LocalOverride};
 use crate::core::cluster::overrides::{ClusterOverride, Command, Effect, OVERRIDES_MAX, TooMany};
+use crate::core::name::{Namespace, ServiceName, namespace_of, plain_of};
 use crate::core::time::MonoTime;
 use crate::notices::{Source, notice};
 use crate::override_wire;
@@ -74,8 +75,23 @@ impl Driver {
         self.reconcile(now);
         let is_limited = self.overrides_refused_at.is_some_and(|at| now.since(at) < REFUSAL_SHOWN);
         let limit = unapplied.or_else(|| is_limited.then(too_many)).map(|text| notice("limit_overrides", text));
-        let notices = limit.into_iter().chain(self.clock_notice(now)).collect();
+        let notices = limit.into_iter().chain(self.clock_notice(now)).chain(self.bypassed_notice(now)).collect();
         self.engine.notices.update(Source::Overrides, notices, now);
+    }
+
+    /// A notice about an override that its namespace's callers bypass, because the policy shares the service.
+    fn bypassed_notice(&self, now: MonoTime) -> Option<Reason> {
+        let is_bypassed = |name: &&str| {
+            let namespace = namespace_of(name).and_then(|namespace| Namespace::parse(namespace).ok());
+            namespace.is_some_and(|namespace| self.engine.config.naming(Some(&namespace)).local(name).is_none())
+        };
+        let full = self.overrides.overridden(now).map(ServiceName::as_str).find(is_bypassed)?;
+        let plain = plain_of(full);
+        let text = format!(
+            "the override of {full} has no effect, because {plain} is shared: override {plain} instead, and run \
+             `force-close '{full}'`"
+        );
+        Some(notice("override_bypassed", text))
     }
 
     /// Applies the register's pending changes, if the cluster is authoritative here. Returns a description of one that

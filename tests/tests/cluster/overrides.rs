@@ -48,6 +48,18 @@ fn a_word_for_all_reaches_who_starts_later_and_outlives_the_host_where_it_was_sa
 }
 
 #[test]
+fn an_override_that_callers_bypass_raises_a_notice() {
+    let agent = Agent::alone("services: {pay: {circuit_breaker: {shared: true}}}");
+    let is_raised = || agent.notices().iter().any(|notice| notice.code == "override_bypassed");
+    for service in ["pay", "shop*mail", "shop*pay"] {
+        agent.ctl(&["force-open", service]).well();
+    }
+    wait_for("the notice", || is_raised().then_some(()));
+    agent.ctl(&["force-close", "shop*pay"]).well();
+    wait_for("its end", || (!is_raised()).then_some(()));
+}
+
+#[test]
 fn a_host_that_only_listens_does_not_follow() {
     let first = member("a", None, &[], "").start();
     let second = member("b", None, &[first.gossip_address()], "cluster: {authority: advisory}").start();

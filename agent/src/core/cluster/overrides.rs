@@ -31,7 +31,7 @@ use self::shard::Shard;
 pub use self::shard::{SHARD_MAX, ShardSnapshot, ShardState};
 use super::carriers::is_carrier;
 use crate::core::fnv::Fnv;
-use crate::core::name::HostId;
+use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
 
 /// The register, and the commands for this host alone.
@@ -301,6 +301,16 @@ impl OverrideRegister {
                 .get(&subject)
                 .map_or(entry.number <= shard.horizon, |known| known.cluster_override.rank() > entry.rank())
         })
+    }
+
+    /// The services that have an override on this host.
+    pub fn overridden(&self, now: MonoTime) -> impl Iterator<Item = &ServiceName> {
+        let followed = self.shards.iter().flat_map(|shard| {
+            shard.entries.iter().filter(|(subject, _)| !shard.local.contains_key(subject)).chain(&shard.local)
+        });
+        followed
+            .filter(move |(subject, entry)| !subject.is_deploy && entry.is_in_force(now))
+            .map(|(subject, _)| &subject.service)
     }
 
     fn states_in_force(&self, now: MonoTime) -> impl Iterator<Item = ClusterOverride> {

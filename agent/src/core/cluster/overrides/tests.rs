@@ -3,7 +3,6 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::core::name::ServiceName;
 
 const S: &str = "payments";
 
