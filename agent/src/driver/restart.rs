@@ -201,7 +201,7 @@ impl Driver {
     fn saved_cluster(&self) -> SavedCluster {
         let key_ids = self.keys.iter().flat_map(Keys::ids).collect();
         let gossip = &self.started_with.gossip;
-        let seeds = gossip.seeds.value.iter().map(ToString::to_string).collect();
+        let seeds = gossip.seeds.value.iter().map(|seed| seed.as_str().to_owned()).collect();
         SavedCluster { name: gossip.cluster.value.as_str().to_owned(), key_ids, seeds }
     }
 

@@ -165,13 +165,14 @@ impl Ledger {
                 if change.to == StateKind::Open && account.tripped.is_none() {
                     account.before = host.failures.before_opening(change.at, view);
                 }
+                let has_recovered = account.has_recovered_before(change);
                 account.changed(change);
                 if change.to == StateKind::Open {
                     self.trip(host, now, view, change.at, &change.reason);
                 } else if matches!(change.reason, Reason::Overloaded(_)) {
                     self.begin(host, now, view, change.at, Trigger::new(&change.reason, host.kind(view)));
                 } else if change.to.is_overridden() || change.to == StateKind::Closed && !is_by_itself(change) {
-                    self.end(now, &view.name, false, host.failures.count(view));
+                    self.end(now, &view.name, has_recovered, host.failures.count(view));
                 } else if change.to == StateKind::Closed {
                     self.review(host, now, &view.name);
                 }
@@ -299,6 +300,12 @@ impl Account {
         }
     }
 
+    /// Whether an operator has only cut short a ramp that no longer affected callers.
+    fn has_recovered_before(&self, change: &Transition) -> bool {
+        let is_quiet = self.incidents.affected_at.is_some_and(|at| at.age(change.at) >= QUIET_RAMP);
+        is_quiet && change.from == StateKind::Ramping && matches!(change.reason, Reason::Operator(_))
+    }
+
     fn changed(&mut self, change: &Transition) {
         if let Some(index) = STATES.iter().position(|state| *state == change.to) {
             self.outage_stats.entered[index] += 1;
@@ -312,7 +319,9 @@ impl Account {
             self.ended = Some(change.at);
         }
         // A ramp ends well after its last rejection, and an unused breaker closes long after its last call.
-        if !matches!(change.reason, Reason::RampOver | Reason::Unused | Reason::RecoveredElsewhere) {
+        if !matches!(change.reason, Reason::RampOver | Reason::Unused | Reason::RecoveredElsewhere)
+            && !self.has_recovered_before(change)
+        {
             self.incidents.extend_to(change.at);
         }
         match change.to {
@@ -352,6 +361,9 @@ fn is_by_itself(change: &Transition) -> bool {
 
 /// Unconfirmed failures this shortly before another symptom are a part of its incident.
 const RELATED_WITHIN: Duration = Duration::from_secs(2);
+
+/// Rejections and symptoms extend an incident every second.
+const QUIET_RAMP: Duration = Duration::from_secs(2);
 
 const LASTING_SLOWNESS: Duration = Duration::from_secs(10);
 
