@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use breaker_client::wire::Reason;
+
 use super::engine::Engine;
 use crate::config::HealthCheck;
 use crate::core::checks::{Checks, Pings};
-use crate::core::name::{HostId, ServiceName};
+use crate::core::name::{HostId, ServiceName, namespace_of, plain_of};
 use crate::core::time::MonoTime;
 use crate::mail::{PingError, PingRequest};
 use crate::notices::{Source, notice};
@@ -115,7 +117,24 @@ impl HealthChecks {
             );
             notice("health_check_cannot_start", text)
         });
-        engine.notices.update(Source::HealthChecks, raised.into_iter().collect(), now);
+        engine.notices.update(Source::HealthChecks, raised.into_iter().chain(self.bypassed(engine)).collect(), now);
+    }
+
+    /// A notice about a check under a plain name, if that name is called only in a namespace.
+    fn bypassed(&self, engine: &Engine) -> Option<Reason> {
+        self.written.first_key_value()?;
+        let services = engine.services();
+        let is_unused = |plain: &str| {
+            self.written.contains_key(plain) && !services.view(plain).is_some_and(|view| view.was_called())
+        };
+        let mut called = services.views_after(None).filter(|view| view.was_called()).map(|view| view.name.as_str());
+        let full = called.find(|full| {
+            namespace_of(full).is_some() && !self.written.contains_key(*full) && is_unused(plain_of(full))
+        })?;
+        let plain = plain_of(full);
+        let text =
+            format!("the health check of {plain} does not cover {full}: put it under that name, or share {plain}");
+        Some(notice("health_check_bypassed", text))
     }
 
     /// Records a peer's ping results for a service.

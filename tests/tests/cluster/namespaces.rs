@@ -35,10 +35,22 @@ fn a_cluster_opens_a_service_only_in_its_namespace() {
 }
 
 #[test]
+fn a_health_check_that_covers_no_caller_raises_a_notice() {
+    let agent = Agent::alone("services: {api: {circuit_breaker: {health_check: {command: ['true']}}}}");
+    let is_raised = || agent.notices().iter().any(|notice| notice.code == "health_check_bypassed");
+    run(&agent, "test", "api", "true");
+    wait_for("the notice", || is_raised().then_some(()));
+    run(&agent, "", "api", "true");
+    wait_for("its end", || (!is_raised()).then_some(()));
+}
+
+#[test]
 fn an_override_stays_in_its_namespace_unless_the_service_is_shared() {
     let mut cluster = Cluster::start(2, "services: {db: {circuit_breaker: {shared: true}}, mail: {}}");
-    for (service, full) in [("api", "test*api"), ("db", "db")] {
-        let words = ["-n", "test", "--format", "json", "force-open", service, "--cluster"];
+    assert_eq!(cluster.agents[0].ctl(&["-n", "test", "force-open", "db"]).code, 2);
+    assert_eq!(cluster.agents[0].service("db").state, State::Closed);
+    for (namespace, service, full) in [("test", "api", "test*api"), ("", "db", "db")] {
+        let words = ["-n", namespace, "--format", "json", "force-open", service, "--cluster"];
         assert_eq!(cluster.agents[0].ctl(&words).well().json()["service"], full);
         wait_for("the peer", || (cluster.agents[1].service(full).state == State::ForcedOpen).then_some(()));
     }

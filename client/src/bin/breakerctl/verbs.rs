@@ -84,7 +84,10 @@ pub(crate) async fn carry_out(cli: &Cli, verb: &Verb, output: &Output) -> Result
             output.answer(|_| format!("Log filter set to {}.\n", visible(filter)), &json!({ "filter": filter }))?;
             Ok(Exit::Ok)
         }
-        operation => operate(&client, operation, output).await,
+        operation => {
+            check_namespace(cli, &client, operation).await?;
+            operate(&client, operation, output).await
+        }
     }
 }
 
@@ -271,6 +274,23 @@ async fn apply(client: &Client, verb: &Verb, operation: Operation) -> Result<App
         Ok(None) | Err(AskError::AgentFull) => client.apply(operation, verb.reach()).await,
         Err(error) => Err(error),
     }
+}
+
+/// Refuses an override for one namespace that would affect all of them.
+async fn check_namespace(cli: &Cli, client: &Client, verb: &Verb) -> Result<(), CliError> {
+    let stated = cli.namespace.clone().or_else(|| std::env::var("BREAKERD_NAMESPACE").ok());
+    if let Some(namespace) = stated.filter(|namespace| !namespace.is_empty())
+        && let Some(Operation { service, action: Action::ForceOpen | Action::Disable | Action::MetricsOnly, .. }) =
+            verb.operation()
+        && full_name(client, &service).await? == breaker_client::namespace::plain_of(&service)
+    {
+        let text = format!(
+            "{service} is shared, so this would not affect {namespace} alone; \
+             to override it for all namespaces, pass --namespace="
+        );
+        return Err(CliError::new(Exit::Usage, text));
+    }
+    Ok(())
 }
 
 async fn operate(client: &Client, verb: &Verb, output: &Output) -> Result<Exit, CliError> {
