@@ -2,8 +2,8 @@
 
 use axum::response::Response as Answer;
 use breaker_client::documents::{
-    AnswerDocument, AppliedDocument, ChangedKeysDocument, EventsDocument, ExplainedDocument, HistoryDocument,
-    IncidentsDocument, StatusDocument,
+    AnswerDocument, ChangedKeysDocument, EventsDocument, ExplainedDocument, HistoryDocument, IncidentsDocument,
+    OverrideDocument, StatusDocument,
 };
 use breaker_client::views::{HistoryView, HostsView, ServiceView, ServicesView};
 use breaker_client::wire::{KeysPage, Receipt, Reloaded};
@@ -96,7 +96,7 @@ pub(super) fn openapi() -> Value {
     path("/v1/report", "post", writes::<Report, Receipt>(all, "report", "Reports the outcome of a call."));
     path("/v1/operate", "post", {
         let what = "Sets or removes an override of a service's breaker. Operators only.";
-        writes::<Operate, AppliedDocument<'_>>(all, "operate", what)
+        writes::<Operate, OverrideDocument<'_>>(all, "operate", what)
     });
     path("/v1/reload", "post", {
         let what = "Reloads the configuration. An invalid one changes nothing. Operators only.";

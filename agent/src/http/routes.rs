@@ -15,7 +15,7 @@ use axum::{Json, Router};
 use breaker_client::commands::{Override, OverrideScope};
 use breaker_client::documents::{
     AnswerDocument, AppliedDocument, ChangedKeysDocument, HistoryDocument, IncidentsDocument, NameDocument,
-    OperatedDocument, unsaved,
+    OperatedDocument, OverrideDocument, unsaved,
 };
 use breaker_client::queries::Selection;
 use breaker_client::views::HistoryQuery;
@@ -177,7 +177,7 @@ async fn operate(
     let applied = Commands { mailbox: &context.mailbox, uid: asker.uid }.apply(request).await?;
     let name = details.services.first().map(NameDocument::of);
     let operated = OperatedDocument { service: &service, action, for_ms, reason: reason.as_deref(), name };
-    json(&AppliedDocument { delayed: delayed.as_deref(), operated, applied: &applied })
+    json(&OverrideDocument { in_pool: AppliedDocument { operated, applied: &applied }, delayed: delayed.as_deref() })
 }
 
 /// Parses the namespace of a request. An empty one is none.

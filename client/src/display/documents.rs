@@ -185,13 +185,23 @@ pub fn unsaved(notices: &[Reason]) -> Option<&str> {
     notices.iter().find(|notice| notice.code == "state_unsaved").map(|notice| notice.text.as_str())
 }
 
+/// An operator's action and its effect, including that on other pools.
+#[cfg(feature = "_internal")]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "_schema", derive(schemars::JsonSchema), schemars(rename = "AppliedDocument"))]
+pub struct OverrideDocument<'a> {
+    /// The effect on this pool.
+    #[serde(flatten)]
+    pub in_pool: AppliedDocument<'a>,
+    /// For an action on the fleet, why some pools will apply it only later. Otherwise absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub delayed: Option<&'a str>,
+}
+
 /// An operator's action and its effect.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct AppliedDocument<'a> {
-    /// For an action on the fleet, why some pools will apply it only later. Otherwise absent.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub delayed: Option<&'a str>,
     /// The action.
     #[serde(flatten)]
     pub operated: OperatedDocument<'a>,

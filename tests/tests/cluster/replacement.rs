@@ -122,7 +122,10 @@ fn an_override_is_shown_until_no_newcomer_would_apply_it() {
             format!("fleet: {{pool: {name}, listen: '{listen}', seeds: ['{seed}'], keyring: {}}}", ring.display());
         member(name, None, &[], &fleet).start()
     };
-    let (eu, us) = (pool("eu", seed), pool("us", free_address()));
+    let eu = pool("eu", seed);
+    let answer = eu.ctl(&["--format", "json", "reset", "cart", "--fleet"]).well().json();
+    assert!(answer["applied"] == 1 && answer["delayed"].is_string(), "{answer}");
+    let us = pool("us", free_address());
     let is_shown =
         |text: &str| eu.cluster_view().notices.iter().any(|notice| notice.contains(text) && notice.contains("audit"));
     eu.ctl(&["force-open", "pay", "--fleet", "--reason", "audit"]).well();

@@ -9,7 +9,7 @@ use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use breaker_client::commands::{self, Override, OverrideScope};
-use breaker_client::documents::{AnswerDocument, AppliedDocument, EventDocument, EventsDocument};
+use breaker_client::documents::{AnswerDocument, AppliedDocument, EventDocument, EventsDocument, OverrideDocument};
 use breaker_client::queries::empty_if_too_old;
 use breaker_client::socket_path::Environment;
 use breaker_client::text::{percent, visible};
@@ -309,7 +309,10 @@ async fn operate(client: &Client, verb: &Verb, output: &Output) -> Result<Exit, 
         let forwarded = if verb.is_for_fleet() { screen.sentence(forwarded) } else { String::new() };
         view::operated(&operation, verb.reach(), &applied, enforced_ppm, screen) + &forwarded
     };
-    output.answer(text, &AppliedDocument { delayed: delayed.as_deref(), operated, applied: &applied })?;
+    output.answer(
+        text,
+        &OverrideDocument { in_pool: AppliedDocument { operated, applied: &applied }, delayed: delayed.as_deref() },
+    )?;
     if let Some(why) = &applied.isolated {
         let lacks = if applied.hosts == 1 { "has no peers" } else { "may not know all hosts" };
         output.note(&format!(
