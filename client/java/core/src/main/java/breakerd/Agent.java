@@ -1,11 +1,39 @@
 package breakerd;
 
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+
 /** The source of decisions: the link to the real agent, or a fake. */
 interface Agent {
+  /** Who provides a fallback. */
+  enum Fallback {
+    POLICY,
+    FUNCTION
+  }
+
   /** Grants a call or throws {@link RejectedException}. {@code sampled} is the share that has selected it, or zero. */
   Grant acquire(Service service, long sampled);
 
-  void fellBack(String service, boolean answered);
+  /** Like {@link #acquire}, but never waits. It may also throw a rejection at once. */
+  default CompletableFuture<Grant> acquireAsync(Service service, long sampled) {
+    return CompletableFuture.completedFuture(acquire(service, sampled));
+  }
+
+  boolean isAvailable();
+
+  /** Never waits. It requests a state that it does not know. */
+  State knownState(Service service);
+
+  Map<String, State> states();
+
+  Listeners listeners();
+
+  /** Takes a retry from the service's budget, if its breaker allows retries. */
+  boolean spendRetry(Service service);
+
+  FallbackStore fallbacks(Service service);
+
+  void fellBack(String service, Fallback kind, boolean answered);
 
   boolean flush();
 

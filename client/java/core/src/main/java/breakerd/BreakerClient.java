@@ -2,7 +2,9 @@ package breakerd;
 
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.Map;
 import java.util.Objects;
+import java.util.function.Consumer;
 
 /** A connection to the host's agent. Share one between all threads. It needs no running agent. */
 public class BreakerClient implements AutoCloseable {
@@ -14,12 +16,17 @@ public class BreakerClient implements AutoCloseable {
 
   /** Creates a client with the default options. It connects in the background. */
   public static BreakerClient create() {
-    return create(new Options(null, null, null));
+    return create(Options.defaults());
   }
 
   /** Creates a client. It connects in the background. */
   public static BreakerClient create(Options options) {
-    return new BreakerClient(Link.start(options));
+    return create(options, null);
+  }
+
+  /** Creates a client whose local breakers decide calls while no agent answers. With null, those calls are allowed. */
+  public static BreakerClient create(Options options, LocalBreaker localBreaker) {
+    return new BreakerClient(Link.start(options, localBreaker));
   }
 
   /**
@@ -35,6 +42,21 @@ public class BreakerClient implements AutoCloseable {
     return agent.flush();
   }
 
+  /** Returns whether the agent answers. It never blocks, so it is false until a new client has connected. */
+  public boolean isAgentAvailable() {
+    return agent.isAvailable();
+  }
+
+  /** Returns the {@linkplain Service#knownState known states} of the services in use, by name. */
+  public Map<String, State> states() {
+    return agent.states();
+  }
+
+  /** Adds a listener for rejections, and for changes of the services in use. Its exceptions are only logged. */
+  public Registration listen(Consumer<? super BreakerEvent> listener) {
+    return agent.listeners().add(Objects.requireNonNull(listener));
+  }
+
   /** Returns the client's counters. */
   public Counters counters() {
     return agent.counters();
@@ -44,6 +66,13 @@ public class BreakerClient implements AutoCloseable {
   @Override
   public void close() {
     agent.close();
+  }
+
+  /** A listener that has been added. */
+  public interface Registration extends AutoCloseable {
+    /** Removes the listener. */
+    @Override
+    void close();
   }
 
   /**
@@ -71,6 +100,11 @@ public class BreakerClient implements AutoCloseable {
       if (deadline.isNegative() || deadline.isZero() || deadline.compareTo(Duration.ofHours(1)) > 0) {
         throw new IllegalArgumentException("the deadline must be above 0 and at most an hour, not " + deadline);
       }
+    }
+
+    /** Returns the default settings. */
+    public static Options defaults() {
+      return new Options(null, null, null);
     }
   }
 

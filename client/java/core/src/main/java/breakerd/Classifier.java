@@ -88,7 +88,11 @@ final class Classifier {
 
   /** Classifies a result by its HTTP status, if it is a response. Anything else is a success. */
   static Outcome ofValue(Object value) {
-    return value != null && IS_RESPONSE.get(value.getClass()) ? ofStatusIn(value, 0).orElse(Outcome.SUCCESS) : Outcome.SUCCESS;
+    return isResponse(value) ? ofStatusIn(value, 0).orElse(Outcome.SUCCESS) : Outcome.SUCCESS;
+  }
+
+  static boolean isResponse(Object value) {
+    return value != null && IS_RESPONSE.get(value.getClass());
   }
 
   /** Classifies the exception of a call. {@code tookNanos} is zero if the duration is unknown. */

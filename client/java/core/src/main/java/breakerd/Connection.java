@@ -60,6 +60,10 @@ final class Connection implements Runnable {
 
   void close() {
     isClosed = true;
+    wake();
+  }
+
+  void wake() {
     outbox.wake.run();
   }
 

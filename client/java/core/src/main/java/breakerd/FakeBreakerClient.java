@@ -5,8 +5,10 @@ import breakerd.Protocol.Terms;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
+import java.util.TreeMap;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 
 /** A test double: a client without an agent, whose breakers the test controls. Every change applies to the next call. */
@@ -27,17 +29,36 @@ public final class FakeBreakerClient extends BreakerClient {
   /** Rejects all calls to a service and its instances, with a {@code retryAfter} of 30 seconds. */
   public void openBreaker(String service) {
     fake.breaker(service).isOpen = true;
+    fake.announce();
   }
 
   /** Allows the calls to a service again. */
   public void closeBreaker(String service) {
     fake.breaker(service).failures.set(0);
     fake.breaker(service).isOpen = false;
+    fake.announce();
   }
 
   /** Opens a service's breaker after this many failures or timeouts in a row. */
   public void openAfter(String service, int failures) {
     fake.breaker(service).threshold = failures;
+  }
+
+  /** Gives a service the fallback strategy {@code cached_response}. */
+  public void cacheResponses(String service, Duration maxAge) {
+    long nanos = TimeUnit.NANOSECONDS.convert(maxAge);
+    fake.breaker(service).fallback.follow(new FallbackStore.Rule("cached_response", nanos, 0, 0, ""));
+  }
+
+  /** Gives a service the fallback strategy {@code default_value}. */
+  public void defaultValue(String service, String json) {
+    fake.breaker(service).fallback.follow(new FallbackStore.Rule("default_value", 0, 0, 0, json));
+  }
+
+  /** Simulates the loss or the return of the agent. Without it, all calls are allowed and all states are unknown. */
+  public void setAgentAvailable(boolean isAvailable) {
+    fake.isAvailable = isAvailable;
+    fake.announce();
   }
 
   /** Returns the outcomes of the calls to a service, in order. */
@@ -52,34 +73,91 @@ public final class FakeBreakerClient extends BreakerClient {
 
   /** Forgets all breakers and calls, for tests that share one fake. */
   public void reset() {
+    fake.isAvailable = true;
+    fake.breakers.values().forEach(breaker -> breaker.isOpen = false);
+    fake.announce();
     fake.breakers.clear();
   }
 
   private static final class FakeAgent implements Agent {
     private final Map<String, FakeBreaker> breakers = new ConcurrentHashMap<>();
+    private final Listeners listeners = new Listeners(() -> Runnable::run);
+    private volatile boolean isAvailable = true;
 
     FakeBreaker breaker(String service) {
-      return breakers.computeIfAbsent(service, FakeBreaker::new);
+      return breakers.computeIfAbsent(service, name -> new FakeBreaker(name, this));
+    }
+
+    State stateOf(String service) {
+      return isAvailable ? stateWithAgent(service) : State.UNKNOWN;
+    }
+
+    State stateWithAgent(String service) {
+      boolean isOpen = breakers.values().stream().anyMatch(breaker -> breaker.isOpen && Permit.isBelow(service, breaker.name));
+      return isOpen ? State.OPEN : State.CLOSED;
+    }
+
+    synchronized void announce() {
+      for (FakeBreaker breaker : breakers.values()) {
+        State before = breaker.announced;
+        breaker.announced = isAvailable ? stateWithAgent(breaker.name) : before;
+        if (breaker.announced != before) {
+          listeners.changed(breaker.name, before, breaker.announced);
+        }
+      }
     }
 
     @Override
     public Grant acquire(Service service, long sampled) {
       for (FakeBreaker breaker : breakers.values()) {
-        if (breaker.isOpen && Permit.isBelow(service.name, breaker.name)) {
+        if (isAvailable && breaker.isOpen && Permit.isBelow(service.name, breaker.name)) {
           breaker(service.name).rejections.incrementAndGet();
           Duration wait = Duration.ofSeconds(30);
           throw new RejectedException(new Rejection(breaker.name, "open", "test", "own", wait, "opened by the test"), 0);
         }
       }
-      return new Grant(breaker(service.name), Terms.unguarded(0), System.nanoTime(), 0);
+      return new Grant(breaker(service.name), new Terms(isAvailable ? "test" : "", 0, 0, true, false), System.nanoTime(), 0);
     }
 
     @Override
-    public void fellBack(String service, boolean answered) {}
+    public boolean isAvailable() {
+      return isAvailable;
+    }
+
+    @Override
+    public State knownState(Service service) {
+      return stateOf(breaker(service.name).name);
+    }
+
+    @Override
+    public Map<String, State> states() {
+      Map<String, State> states = new TreeMap<>();
+      breakers.keySet().forEach(name -> states.put(name, stateOf(name)));
+      return states;
+    }
+
+    @Override
+    public Listeners listeners() {
+      return listeners;
+    }
+
+    @Override
+    public boolean spendRetry(Service service) {
+      FakeBreaker breaker = breaker(service.name);
+      return stateOf(service.name) != State.OPEN && breaker.budget.spend(breaker.outcomes.size());
+    }
+
+    @Override
+    public FallbackStore fallbacks(Service service) {
+      return breaker(service.name).fallback;
+    }
+
+    @Override
+    public void fellBack(String service, Fallback kind, boolean answered) {}
 
     @Override
     public boolean flush() {
-      return true;
+      return isAvailable;
     }
 
     @Override
@@ -97,11 +175,17 @@ public final class FakeBreakerClient extends BreakerClient {
     private final AtomicInteger failures = new AtomicInteger();
     private final AtomicInteger rejections = new AtomicInteger();
     private final StreamHistory streams = new StreamHistory();
+    private final FallbackStore fallback = new FallbackStore();
+    private final RetryBudget budget = new RetryBudget();
+    private final FakeAgent agent;
+    private State announced;
     private volatile boolean isOpen;
     private volatile int threshold;
 
-    FakeBreaker(String name) {
+    FakeBreaker(String name, FakeAgent agent) {
       this.name = ServiceNames.require(name);
+      this.agent = agent;
+      announced = agent.stateWithAgent(name);
     }
 
     @Override
@@ -120,7 +204,14 @@ public final class FakeBreakerClient extends BreakerClient {
     }
 
     @Override
-    public synchronized void report(Terms terms, Outcome outcome, long tookNanos) {
+    public void report(Terms terms, Outcome outcome, long tookNanos) {
+      record(outcome);
+      if (isOpen) {
+        agent.announce();
+      }
+    }
+
+    private synchronized void record(Outcome outcome) {
       switch (outcome.result()) {
         case SUCCESS -> failures.set(0);
         case FAILURE, TIMEOUT -> isOpen |= failures.incrementAndGet() == threshold;

@@ -56,10 +56,11 @@ final class Grant {
    * because a second one might be rejected halfway through the outer call.
    */
   boolean covers(String service, Ended earlier) {
-    if (earlier != null && (!terms.isPermit() || terms.mayRetry() || earlier.outcome().result() == Outcome.Result.ABANDONED)) {
+    if (earlier != null && (!terms.isProbe() || earlier.outcome().result() == Outcome.Result.ABANDONED)) {
       return false;
     }
-    return ledger.name().equals(service) && !isUsed() && ledger.isCurrent(terms);
+    // Local breakers have no hierarchy, so only the probe's own outcome closes its breaker.
+    return (ledger.name().equals(service) || terms.isLocal() && terms.isProbe()) && !isUsed() && ledger.isCurrent(terms);
   }
 
   boolean isUsed() {
@@ -68,7 +69,7 @@ final class Grant {
 
   /** Returns whether it is for a probe or for a call in a ramp. */
   boolean isRecovering() {
-    return terms.isPermit() && (!terms.mayRetry() || ledger.isRecovering());
+    return terms.isProbe() || terms.isPermit() && ledger.isRecovering();
   }
 
   /** Sets whether the call is open without waiting for the service. The agent would take it for a hang. */

@@ -2,36 +2,35 @@ package breakerd;
 
 import breakerd.Protocol.Decision;
 import breakerd.Protocol.Line;
-import breakerd.Protocol.Terms;
 import java.lang.System.Logger.Level;
 import java.util.ArrayDeque;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Queue;
+import java.util.TreeMap;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.ExecutionException;
-import java.util.concurrent.TimeUnit;
-import java.util.concurrent.TimeoutException;
+import java.util.concurrent.Executor;
+import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicLong;
 
 /** Decides calls by its copies of the agent's decisions, and asks the agent for permits. */
 final class Link implements Agent, Connection.Listener {
   private static final System.Logger LOG = System.getLogger("breakerd");
-  private static final int SERVICES_MAX = 16_384;
   private static final int QUESTIONS_MAX = 65_536;
 
-  /** The deadline is measured in turns, so that a pause of this process does not count as the agent's silence. */
-  private static final int SILENT_TURNS = 10;
+  /** The call needs no answer from the agent. Any other selection is a share. */
+  private static final long NO_PERMIT = -1;
 
-  /** How long a call waits behind others while the agent answers them. */
-  private static final int TURNS_MAX = 80;
+  /** Runs the continuations of asynchronous callers, which must not stall the connection. */
+  private static final Executor CONTINUATIONS = Threads.pool("breakerd-permits",
+      Math.max(Runtime.getRuntime().availableProcessors(), 4), QUESTIONS_MAX, new ThreadPoolExecutor.CallerRunsPolicy());
 
-  private final Outbox outbox = new Outbox();
+  private final Tallies tallies;
+  private final Outbox outbox;
   private final Connection connection;
   private final Thread atExit = new Thread(null, this::flush, "breakerd-flush", 0, false);
-  private final long turnNanos;
-  private final Map<String, Tally> tallies = new ConcurrentHashMap<>();
+  private final long deadlineNanos;
 
   /** Unanswered, in order. */
   private final Queue<Question> questions = new ArrayDeque<>();
@@ -40,47 +39,67 @@ final class Link implements Agent, Connection.Listener {
   private final Warning refusal = new Warning();
   private final AtomicBoolean hasWarned = new AtomicBoolean();
 
-  /** Why calls do not wait for the agent. Null if they do. */
-  private volatile String problem;
+  /** The revision of the agent's protocol. Negative until a connection's first heartbeat. */
+  private volatile long revision = -1;
 
-  private record Question(Tally tally, CompletableFuture<Line> answer) {}
-
-  private Link(BreakerClient.Options options) {
+  private Link(BreakerClient.Options options, LocalBreaker localBreaker) {
+    tallies = new Tallies(localBreaker);
+    outbox = tallies.outbox;
     connection = new Connection(options, outbox, this);
-    turnNanos = options.deadline().toNanos() / SILENT_TURNS;
+    deadlineNanos = options.deadline().toNanos();
   }
 
-  static Link start(BreakerClient.Options options) {
-    Link link = new Link(options);
-    Thread thread = new Thread(null, link.connection, "breakerd", 0, false);
-    thread.setDaemon(true);
-    thread.start();
+  static Link start(BreakerClient.Options options, LocalBreaker localBreaker) {
+    Link link = new Link(options, localBreaker);
+    Threads.daemon("breakerd", link.connection).start();
     unlessExiting(() -> Runtime.getRuntime().addShutdownHook(link.atExit));
     return link;
   }
 
   @Override
   public Grant acquire(Service service, long sampled) {
-    Tally tally = service.tally;
-    if (tally == null || tally.decision == null) {
-      tally = tally(service.name);
-      service.tally = tally;
-    }
+    Tally tally = tallies.of(service);
     Decision decision = tally.decision;
+    long share = select(tally, decision, sampled);
+    if (share == NO_PERMIT) {
+      return tally.allow(decision.terms(), decision.timesAll());
+    }
+    return grant(tally, tallies.problem == null ? askForPermit(tally, share).await() : Line.NONE);
+  }
+
+  @Override
+  public CompletableFuture<Grant> acquireAsync(Service service, long sampled) {
+    Tally tally = tallies.of(service);
+    Decision decision = tally.decision;
+    long share = select(tally, decision, sampled);
+    if (share == NO_PERMIT) {
+      return CompletableFuture.completedFuture(tally.allow(decision.terms(), decision.timesAll()));
+    } else if (tallies.problem != null) {
+      return CompletableFuture.completedFuture(withoutAnswer(tally));
+    }
+    Question question = askForPermit(tally, share);
+    question.startTimer();
+    return question.answer.thenApplyAsync(answer -> grant(tally, answer), CONTINUATIONS);
+  }
+
+  /** Returns the share with which the call asks for a permit, or rejects it. */
+  private static long select(Tally tally, Decision decision, long sampled) {
     if (decision == null || sampled != 0) {
-      return askForPermit(tally, sampled);
+      return sampled;
     }
     long share = decision.terms().share();
     if (share < Protocol.ALL_CALLS && !tally.selects(share)) {
       tally.countRejection();
       throw decision.reject(decision.rejection().code(), decision.rejection().reason());
     }
-    boolean needsPermit = share == 0 || !decision.permits().equals("none");
-    return needsPermit ? askForPermit(tally, share) : tally.allow(decision.terms(), decision.timesAll());
+    return share == 0 || !decision.permits().equals("none") ? share : NO_PERMIT;
   }
 
-  private Grant askForPermit(Tally tally, long sampled) {
-    Line answer = problem == null ? ask(tally, Protocol.line("acquire", tally.name(), sampled)) : Line.NONE;
+  private Question askForPermit(Tally tally, long sampled) {
+    return ask(tally, Protocol.line("acquire", tally.name(), sampled));
+  }
+
+  private Grant grant(Tally tally, Line answer) {
     switch (answer.text(0)) {
       case "granted":
         return new Grant(tally, answer.terms(), System.nanoTime(), 1000 * answer.number(1));
@@ -94,76 +113,69 @@ final class Link implements Agent, Connection.Listener {
     }
   }
 
-  /** Rejects a call that needs a permit while the copy of the decision is valid. Any other call is allowed. */
+  /** Rejects a call that needs a permit while the copy of the decision is valid. */
   private Grant withoutAnswer(Tally tally) {
     Decision decision = tally.decision;
     if (decision != null && (decision.permits().equals("required") || decision.terms().share() == 0)) {
       tally.countRejection();
       throw decision.reject("unconfirmed", "the agent did not grant a permit in time");
     }
-    String why = problem;
+    String why = tallies.problem;
     if (why != null && !hasWarned.getAndSet(true)) {
-      LOG.log(Level.WARNING, "the breakerd agent is unavailable, so calls are allowed unguarded: " + why);
+      String effect = tallies.localBreaker == null ? "calls are allowed unguarded" : "local breakers decide";
+      LOG.log(Level.WARNING, "the breakerd agent is unavailable, so " + effect + ": " + why);
     }
+    Grant grant = tally.allowUndecided();
     unguarded.incrementAndGet();
-    return tally.allow(Terms.unguarded(tally.timeoutNanos), false);
+    return grant;
   }
 
-  /** Sends a line and waits for its answer. */
-  private Line ask(Tally tally, String line) {
-    CompletableFuture<Line> answer = new CompletableFuture<>();
-    synchronized (this) {
-      if (problem != null || questions.size() >= QUESTIONS_MAX) {
-        return Line.NONE;
-      }
-      questions.add(new Question(tally, answer));
+  private synchronized Question ask(Tally tally, String line) {
+    Question question = new Question(tally, connection, deadlineNanos, this::noteSilence);
+    if (tallies.problem != null || questions.size() >= QUESTIONS_MAX) {
+      question.answer.complete(Line.NONE);
+    } else {
+      questions.add(question);
       outbox.ask(line);
     }
-    // An interrupted thread must not get past a rejection, and the wait is short.
-    boolean wasInterrupted = false;
-    int silent = 0;
-    for (int turns = 0; turns < TURNS_MAX && silent < SILENT_TURNS && !answer.isDone(); turns++) {
-      long reads = connection.reads;
-      long emptyReads = connection.emptyReads;
-      try {
-        answer.get(turnNanos, TimeUnit.NANOSECONDS);
-      } catch (InterruptedException interrupted) {
-        wasInterrupted = true;
-      } catch (TimeoutException | ExecutionException late) {
-        // A turn counts only if the connection's thread has had the CPU.
-        silent = connection.reads != reads ? 0 : silent + (connection.emptyReads != emptyReads ? 1 : 0);
-        outbox.wake.run();
-      }
+    return question;
+  }
+
+  private void noteSilence() {
+    if (tallies.problem == null) {
+      tallies.problem = Connection.NOT_RESPONDING;
     }
-    if (answer.complete(Line.NONE) && silent >= SILENT_TURNS && problem == null) {
-      problem = Connection.NOT_RESPONDING;
+  }
+
+  /** An older agent would end the connection for this verb. */
+  private synchronized void watch(Tally tally) {
+    if (revision >= 1 && tally.needsWatch()) {
+      outbox.ask(Protocol.line("watch", tally.name()));
     }
-    if (wasInterrupted) {
-      Thread.currentThread().interrupt();
-    }
-    return answer.join();
   }
 
   @Override
   public void receive(Line line) {
-    problem = null;
-    Tally tally = tallies.get(line.text(1));
+    if (tallies.problem != null) {
+      tallies.problem = null;
+      tallies.all().forEach(Tally::discardLocalState);
+    }
+    Optional<Tally> tally = Optional.ofNullable(tallies.find(line.text(1)));
     switch (line.text(0)) {
-      case "decision", "forget" -> {
-        if (tally != null && line.text(0).equals("decision")) {
-          tally.decision = line.decision();
-          tally.timeoutNanos = line.terms().timeoutNanos();
-        } else if (tally != null) {
-          tally.decision = null;
-        }
-      }
+      case "decision" -> tally.ifPresent(found -> found.follow(line.decision()));
+      case "fallback" -> tally.ifPresent(found -> found.fallback.follow(line.fallback()));
+      case "forget" -> tally.ifPresent(Tally::forget);
       case "granted", "rejected", "error", "synced" -> {
         Question question = nextQuestion();
-        if (question != null && !question.answer().complete(line) && line.text(0).equals("granted")) {
-          question.tally().report(line.terms(), Outcome.CANCELLED, 0);
+        if (question != null && !question.answer.complete(line) && line.text(0).equals("granted")) {
+          question.tally.report(line.terms(), Outcome.CANCELLED, 0);
         }
       }
-      case "heartbeat" -> tallies.values().forEach(Tally::confirmInFlight);
+      case "heartbeat" -> {
+        revision = line.number(1);
+        tallies.all().forEach(Tally::confirmInFlight);
+        tallies.all().forEach(this::watch);
+      }
       default -> {}
     }
     if (hasWarned.get() && hasWarned.getAndSet(false)) {
@@ -177,33 +189,71 @@ final class Link implements Agent, Connection.Listener {
 
   @Override
   public synchronized void lose(String why) {
-    problem = why;
-    tallies.values().forEach(tally -> tally.decision = null);
-    questions.forEach(question -> question.answer().complete(Line.NONE));
+    tallies.problem = why;
+    revision = -1;
+    tallies.all().forEach(Tally::forget);
+    tallies.all().forEach(Tally::announce);
+    questions.forEach(question -> question.answer.complete(Line.NONE));
     questions.clear();
     outbox.dropQuestions();
   }
 
-  private Tally tally(String name) {
-    if (tallies.size() >= SERVICES_MAX && !tallies.containsKey(name)) {
-      tallies.keySet().stream().findAny().map(tallies::remove).ifPresent(evicted -> evicted.decision = null);
-    }
-    return tallies.computeIfAbsent(name, absent -> new Tally(name, outbox));
+  @Override
+  public boolean isAvailable() {
+    return revision >= 0 && tallies.problem == null;
   }
 
   @Override
-  public void fellBack(String service, boolean answered) {
-    tally(service).countFallback(answered);
+  public State knownState(Service service) {
+    Tally tally = tallies.of(service);
+    tally.noteUse();
+    return stateOf(tally);
+  }
+
+  @Override
+  public Map<String, State> states() {
+    Map<String, State> states = new TreeMap<>();
+    tallies.all().stream().filter(Tally::isInUse).forEach(tally -> states.put(tally.name(), stateOf(tally)));
+    return states;
+  }
+
+  private State stateOf(Tally tally) {
+    State state = tally.readState();
+    if (state == State.UNKNOWN) {
+      watch(tally);
+    }
+    return state;
+  }
+
+  @Override
+  public Listeners listeners() {
+    return tallies.listeners;
+  }
+
+  @Override
+  public boolean spendRetry(Service service) {
+    return tallies.of(service).spendRetry();
+  }
+
+  @Override
+  public FallbackStore fallbacks(Service service) {
+    return tallies.of(service).fallback;
+  }
+
+  @Override
+  public void fellBack(String service, Fallback kind, boolean answered) {
+    tallies.named(service).countFallback(kind, answered);
   }
 
   @Override
   public boolean flush() {
-    return ask(null, "sync\n") != Line.NONE;
+    return ask(null, "sync\n").await() != Line.NONE;
   }
 
   @Override
   public void close() {
     flush();
+    tallies.listeners.clear();
     connection.close();
     unlessExiting(() -> Runtime.getRuntime().removeShutdownHook(atExit));
   }

@@ -6,6 +6,7 @@ import java.time.Duration;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
 import java.util.concurrent.TimeUnit;
 
 /**
@@ -56,17 +57,47 @@ public final class Permit {
   /** The outcome so far of a call that may stay open. */
   private record Provisional(Ended call, long since) {}
 
-  Permit(Service service) {
+  /** Borrows a grant if it can. Otherwise the permit needs one from {@link #adopt}. */
+  private Permit(Service service) {
     this.service = service;
     enclosing = EnclosingGuards.innermost();
     borrow();
     if (grant != null && grant.covers(this.service.name, pending)) {
       began = grant.began == 0 ? 0 : System.nanoTime();
-    } else {
-      replaceGrant();
+      terms = grant.terms;
+      pending = null;
+    } else if (grant != null) {
+      long share = grant.terms.isPermit() && !grant.isUsed() && pending == null ? grant.terms.share() : 0;
+      grant.settle(Objects.requireNonNullElse(pending, Ended.UNUSED));
+      hold(null, null, share);
     }
-    pending = null;
-    terms = grant.terms;
+  }
+
+  static Permit acquire(Service service) {
+    Permit permit = new Permit(service);
+    try {
+      return permit.grant != null ? permit : permit.adopt(service.agent.acquire(permit.service, permit.sampled));
+    } catch (RejectedException rejected) {
+      permit.refuse(service, rejected);
+      throw rejected;
+    }
+  }
+
+  static CompletionStage<Permit> acquireAsync(Service service) {
+    Permit permit = new Permit(service);
+    if (permit.grant != null) {
+      return CompletableFuture.completedFuture(permit);
+    }
+    return Futures.start(() -> service.agent.acquireAsync(permit.service, permit.sampled)).whenComplete((grant, error) -> {
+      if (Futures.unwrap(error) instanceof RejectedException rejected) {
+        permit.refuse(service, rejected);
+      }
+    }).thenApply(permit::adopt);
+  }
+
+  /** Returns false if the call is unguarded, or if the local breaker has allowed it. */
+  public boolean isDecidedByAgent() {
+    return terms.isPermit() || !terms.ticket().isEmpty();
   }
 
   /** Runs the call on this thread. Guards inside it share this permit. */
@@ -270,19 +301,15 @@ public final class Permit {
     }
   }
 
-  private void replaceGrant() {
-    if (grant != null) {
-      long share = grant.terms.isPermit() && !grant.isUsed() && pending == null ? grant.terms.share() : 0;
-      grant.settle(Objects.requireNonNullElse(pending, Ended.UNUSED));
-      hold(null, null, share);
-    }
-    try {
-      hold(service.agent.acquire(service, sampled), null, 0);
-    } catch (RejectedException rejected) {
-      hasInnerFailure = true;
-      report(Outcome.CANCELLED);
-      throw rejected;
-    }
+  private void refuse(Service called, RejectedException rejected) {
+    hasInnerFailure = true;
+    report(Outcome.CANCELLED);
+    service.agent.listeners().rejected(called.name, rejected);
+  }
+
+  private Permit adopt(Grant granted) {
+    hold(granted, null, 0);
+    terms = grant.terms;
     began = grant.began;
     waitNanos = grant.waitNanos;
     if (borrows) {
@@ -290,6 +317,7 @@ public final class Permit {
         outer.hold(grant, null, 0);
       }
     }
+    return this;
   }
 
   /** Records the end of an inner call, and returns whether this permit will report it. */

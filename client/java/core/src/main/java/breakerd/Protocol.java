@@ -17,8 +17,21 @@ final class Protocol {
 
   private Protocol() {}
 
-  /** How a call is made and reported. The terms come from a decision or from a permit. */
-  record Terms(String ticket, long share, long timeoutNanos, boolean mayRetry, boolean isPermit) {
+  /** How a call is made and reported. The terms come from a decision, from a permit, or from the local breaker. */
+  record Terms(String ticket, long share, long timeoutNanos, boolean mayRetry, boolean isPermit, long localGeneration) {
+    Terms(String ticket, long share, long timeoutNanos, boolean mayRetry, boolean isPermit) {
+      this(ticket, share, timeoutNanos, mayRetry, isPermit, 0);
+    }
+
+    boolean isLocal() {
+      return localGeneration != 0;
+    }
+
+    /** Returns whether the call is one of the few that a recovering service gets. */
+    boolean isProbe() {
+      return !mayRetry && (isPermit || isLocal());
+    }
+
     static Terms unguarded(long timeoutNanos) {
       return new Terms("", 0, timeoutNanos, true, false);
     }
@@ -29,7 +42,7 @@ final class Protocol {
       implements Serializable {}
 
   /** The copy of the agent's decision for one service. {@code permits} is none, tracking or required. */
-  record Decision(Terms terms, String permits, boolean timesAll, Rejection rejection, long received) {
+  record Decision(Terms terms, String permits, boolean timesAll, Rejection rejection, State state, long received) {
     RejectedException reject(String code, String reason) {
       Duration wait = rejection.retryAfter();
       wait = wait == null ? null : Duration.ofNanos(Math.max(wait.toNanos() - (System.nanoTime() - received), 0));
@@ -61,7 +74,11 @@ final class Protocol {
     }
 
     Decision decision() {
-      return new Decision(terms(), text(6), number(7) == 1, rejection(8), System.nanoTime());
+      return new Decision(terms(), text(6), number(7) == 1, rejection(8), State.named(text(9)), System.nanoTime());
+    }
+
+    FallbackStore.Rule fallback() {
+      return new FallbackStore.Rule(text(2), TimeUnit.MICROSECONDS.toNanos(number(3)), number(4), number(5), text(6));
     }
   }
 

@@ -1,5 +1,6 @@
 package breakerd;
 
+import java.time.Duration;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
@@ -58,20 +59,14 @@ public final class Service {
 
   /** Applies a fallback to code that guards its calls itself, such as a cache that must not store the fallback's result. */
   public <T, E extends Throwable> T recover(Action<T, E> guarded, Function<Throwable, ? extends T> fallback) throws E {
+    agent.fallbacks(this).noteFunction();
     try {
       return guarded.run();
     } catch (Throwable error) {
       if (!needsFallback(error)) {
         throw error;
       }
-      boolean answered = false;
-      try {
-        T result = fallback.apply(error);
-        answered = true;
-        return result;
-      } finally {
-        fellBack(error, answered);
-      }
+      return fallBack(error, fallback);
     }
   }
 
@@ -82,7 +77,7 @@ public final class Service {
   public <T> CompletableFuture<T> callAsync(Supplier<? extends CompletionStage<T>> call) {
     Permit permit;
     try {
-      permit = new Permit(this);
+      permit = Permit.acquire(this);
     } catch (RejectedException rejected) {
       CompletableFuture<T> result = new CompletableFuture<>();
       after(rejected.waitNanos).execute(() -> result.completeExceptionally(rejected));
@@ -128,6 +123,7 @@ public final class Service {
   /** Like {@link #recover}, for a result that completes later. */
   public <T> CompletableFuture<T> recoverAsync(
       CompletableFuture<T> guarded, Function<Throwable, ? extends CompletionStage<T>> fallback) {
+    agent.fallbacks(this).noteFunction();
     CompletableFuture<T> result = Futures.like(guarded);
     guarded.whenComplete((value, error) -> {
       Throwable cause = Futures.unwrap(error);
@@ -136,7 +132,7 @@ public final class Service {
         return;
       }
       Futures.start(() -> fallback.apply(cause)).whenComplete((answer, failed) -> {
-        fellBack(cause, failed == null);
+        fellBack(cause, Agent.Fallback.FUNCTION, failed == null);
         boolean isBare = failed != null && !(failed instanceof CompletionException);
         Futures.complete(result, answer, failed == cause ? error : isBare ? new CompletionException(failed) : failed);
       });
@@ -152,7 +148,7 @@ public final class Service {
   /** Returns a permit for one call, or throws {@link RejectedException}. */
   public Permit acquire() {
     try {
-      Permit permit = new Permit(this);
+      Permit permit = Permit.acquire(this);
       sleep(permit.waitNanos);
       return permit;
     } catch (RejectedException rejected) {
@@ -161,15 +157,78 @@ public final class Service {
     }
   }
 
-  private static boolean needsFallback(Throwable error) {
+  /**
+   * Like {@link #acquire}, but never blocks. The result is usually complete already. Otherwise a thread of the library
+   * completes it, so its continuations should not block. Cancelling it before that returns the permit.
+   */
+  public CompletableFuture<Permit> acquireAsync() {
+    CompletableFuture<Permit> result = new CompletableFuture<>();
+    Permit.acquireAsync(this).whenComplete((permit, error) -> {
+      Throwable cause = Futures.unwrap(error);
+      long waitNanos = permit != null ? permit.waitNanos : cause instanceof RejectedException rejected ? rejected.waitNanos : 0;
+      after(waitNanos).execute(() -> {
+        if (!Futures.complete(result, permit, cause) && permit != null) {
+          permit.report(Outcome.CANCELLED);
+        }
+      });
+    });
+    return result;
+  }
+
+  /** Returns the service's name. */
+  public String name() {
+    return name;
+  }
+
+  /** Returns the state of the breaker, without taking a permit. If this process does not know it, it waits for the agent. */
+  public State state() {
+    // On a new connection, the first answer only shows whether the agent can be asked for a state.
+    for (int asked = 0; asked < 2 && knownState() == State.UNKNOWN; asked++) {
+      agent.flush();
+    }
+    return knownState();
+  }
+
+  /** Like {@link #state}, but never blocks. It returns {@link State#UNKNOWN} until the agent has answered. */
+  public State knownState() {
+    return agent.knownState(this);
+  }
+
+  /** Returns a way to call with the policy's fallback. The decoder reads the JSON of a {@code default_value}. */
+  public <T> PolicyFallback<T> policyFallback(Class<? super T> type, Function<String, ? extends T> decoder) {
+    return new PolicyFallback<>(this, type, decoder);
+  }
+
+  /** Returns the rules for a retry library, with waits from 100 ms to 10 s. */
+  public Retries retries() {
+    return retries(Duration.ofMillis(100), Duration.ofSeconds(10));
+  }
+
+  /** Returns the rules for a retry library. A {@code Retry-After} beyond the longest wait ends the retries. */
+  public Retries retries(Duration firstWait, Duration longestWait) {
+    return new Retries(this, firstWait, longestWait);
+  }
+
+  <T> T fallBack(Throwable error, Function<Throwable, ? extends T> fallback) {
+    boolean answered = false;
+    try {
+      T result = fallback.apply(error);
+      answered = true;
+      return result;
+    } finally {
+      fellBack(error, Agent.Fallback.FUNCTION, answered);
+    }
+  }
+
+  static boolean needsFallback(Throwable error) {
     Outcome outcome = Outcome.ofException(error);
     boolean gaveUp = outcome.result() == Outcome.Result.ABANDONED && Classifier.isClosedStall(error);
     return error instanceof Exception && (outcome.isFailure() || gaveUp || outcome.result() == Outcome.Result.CANCELLED);
   }
 
-  private void fellBack(Throwable error, boolean answered) {
+  void fellBack(Throwable error, Agent.Fallback kind, boolean answered) {
     if (!(error instanceof RejectedException rejected && rejected.code().equals("drill"))) {
-      agent.fellBack(name, answered);
+      agent.fellBack(name, kind, answered);
     }
   }
 

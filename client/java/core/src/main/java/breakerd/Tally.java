@@ -12,12 +12,18 @@ final class Tally implements Grant.Ledger {
 
   private static final long MILLISECOND = 1_000_000;
 
+  /** How long the state of an unused, closed service stays subscribed. Addresses come and go. */
+  private static final long WATCH_NANOS = 3_600_000 * MILLISECOND;
+
+  final FallbackStore fallback = new FallbackStore();
+
   volatile Decision decision;
 
   /** The last known timeout, which still applies without an agent. */
   volatile long timeoutNanos;
 
   private final String name;
+  private final Tallies owner;
   private final Outbox outbox;
   private final AtomicLong allowed = new AtomicLong();
   private boolean isListed;
@@ -29,6 +35,8 @@ final class Tally implements Grant.Ledger {
   private long rejected;
   private long fallbacks;
   private long answered;
+  private long policyFallbacks;
+  private long policyAnswered;
   private long inFlight;
 
   // The last timed success.
@@ -43,9 +51,28 @@ final class Tally implements Grant.Ledger {
 
   private final StreamHistory streams = new StreamHistory();
 
-  Tally(String name, Outbox outbox) {
+  private final RetryBudget budget = new RetryBudget();
+
+  /** The calls of earlier batches, and those with a permit. */
+  private long earlierCalls;
+
+  private boolean lastPermitMayRetry = true;
+
+  /** Null without a local breaker. */
+  private final LocalCircuit circuit;
+
+  /** The state in the last event. Null before the first state. */
+  private State announced;
+
+  private long lastUsed = System.nanoTime();
+  private boolean isStateRead;
+  private boolean isWatchSent;
+
+  Tally(String name, Tallies owner) {
     this.name = name;
-    this.outbox = outbox;
+    this.owner = owner;
+    outbox = owner.outbox;
+    circuit = owner.localBreaker == null ? null : new LocalCircuit(name, owner.localBreaker);
   }
 
   @Override
@@ -62,6 +89,100 @@ final class Tally implements Grant.Ledger {
     return new Grant(this, terms, calls <= TIMED_MAX || timesAll ? System.nanoTime() : 0, 0);
   }
 
+  /** Allows a call that the agent has not decided, unless the local breaker rejects it. */
+  Grant allowUndecided() {
+    return isDecidedLocally() ? allow(admitLocally(), true) : allow(Terms.unguarded(timeoutNanos), false);
+  }
+
+  private boolean isDecidedLocally() {
+    return circuit != null && owner.problem != null && decision == null;
+  }
+
+  private synchronized Terms admitLocally() {
+    try {
+      return circuit.admit(System.nanoTime(), timeoutNanos);
+    } finally {
+      announce();
+    }
+  }
+
+  private void recordLocally(Terms terms, Result result, long tookNanos) {
+    circuit.record(System.nanoTime(), terms, result, tookNanos);
+    if (isDecidedLocally()) {
+      announce();
+    }
+    // Nested guards count for the deeper name, so an ancestor would otherwise see only its failures.
+    for (int end = name.lastIndexOf('/'); end > 0 && result == Result.SUCCESS; end = name.lastIndexOf('/', end - 1)) {
+      Tally ancestor = owner.find(name.substring(0, end));
+      if (ancestor != null) {
+        synchronized (ancestor) {
+          ancestor.circuit.resetFailures();
+        }
+      }
+    }
+  }
+
+  synchronized void discardLocalState() {
+    if (circuit != null) {
+      circuit.close();
+    }
+  }
+
+  synchronized void follow(Decision next) {
+    decision = next;
+    timeoutNanos = next.terms().timeoutNanos();
+    announce();
+  }
+
+  synchronized void forget() {
+    decision = null;
+    isWatchSent = false;
+    lastPermitMayRetry = true;
+  }
+
+  /** Returns the state, and keeps it subscribed while the service is in use. */
+  synchronized State readState() {
+    isStateRead = true;
+    return state();
+  }
+
+  synchronized void noteUse() {
+    lastUsed = System.nanoTime();
+  }
+
+  synchronized boolean isInUse() {
+    return System.nanoTime() - lastUsed < WATCH_NANOS || announced == State.OPEN || announced == State.FORCED_OPEN;
+  }
+
+  /** Returns true once for each missing decision whose state somebody wants. */
+  synchronized boolean needsWatch() {
+    boolean isDue = decision == null && !isWatchSent && (isStateRead || !owner.listeners.isEmpty()) && isInUse();
+    isWatchSent |= isDue;
+    return isDue;
+  }
+
+  /** Tells the listeners if the state has changed. The first state and an unknown one are no change. */
+  synchronized void announce() {
+    State state = state();
+    if (state == State.UNKNOWN) {
+      return;
+    }
+    if (announced != null && state != announced) {
+      owner.listeners.changed(name, announced, state);
+    }
+    announced = state;
+  }
+
+  private State state() {
+    return isDecidedLocally() ? circuit.state() : decision == null ? State.UNKNOWN : decision.state();
+  }
+
+  synchronized boolean spendRetry() {
+    boolean mayRetry = decision != null ? decision.terms().mayRetry() && decision.terms().share() > 0
+        : isDecidedLocally() ? circuit.state() == State.CLOSED : lastPermitMayRetry;
+    return mayRetry && budget.spend(earlierCalls + allowed.get());
+  }
+
   /** Returns whether a call is within the share, or must ask the agent although the share is zero. */
   synchronized boolean selects(long share) {
     boolean mustAsk = share == 0 && hasEndedPermit;
@@ -75,7 +196,11 @@ final class Tally implements Grant.Ledger {
     list();
   }
 
-  synchronized void countFallback(boolean hasAnswered) {
+  synchronized void countFallback(Agent.Fallback kind, boolean hasAnswered) {
+    if (kind == Agent.Fallback.POLICY) {
+      policyFallbacks++;
+      policyAnswered += hasAnswered ? 1 : 0;
+    }
     fallbacks++;
     answered += hasAnswered ? 1 : 0;
     list();
@@ -96,6 +221,11 @@ final class Tally implements Grant.Ledger {
 
   @Override
   public boolean isCurrent(Terms terms) {
+    if (terms.isLocal()) {
+      synchronized (this) {
+        return circuit.isCurrent(terms);
+      }
+    }
     Decision current = decision;
     if (current == null || !terms.isPermit()) {
       return current == null || current.terms().ticket().equals(terms.ticket());
@@ -123,6 +253,12 @@ final class Tally implements Grant.Ledger {
     hasEndedPermit |= terms.isPermit();
     inFlight -= terms.isPermit() ? 0 : 1;
     Result result = outcome.result();
+    if (terms.isPermit()) {
+      earlierCalls += result == Result.CANCELLED ? 0 : 1;
+      lastPermitMayRetry = terms.mayRetry();
+    } else if (terms.isLocal()) {
+      recordLocally(terms, result, tookNanos);
+    }
     if (result == Result.FAILURE || terms.isPermit() && result == Result.SUCCESS) {
       streams.forgetHang();
     }
@@ -149,10 +285,15 @@ final class Tally implements Grant.Ledger {
     endRun();
     long calls = allowed.getAndSet(0);
     inFlight += calls;
-    final String line = Protocol.line("used", name, calls, rejected, Math.max(inFlight, 0), fallbacks, answered);
+    earlierCalls += calls;
+    noteUse();
+    final String line = Protocol.line("used", name, calls, rejected, Math.max(inFlight, 0), fallbacks, answered,
+        fallback.isUsed() ? 1 : 0, policyFallbacks, policyAnswered);
     rejected = 0;
     fallbacks = 0;
     answered = 0;
+    policyFallbacks = 0;
+    policyAnswered = 0;
     isListed = false;
     return line;
   }

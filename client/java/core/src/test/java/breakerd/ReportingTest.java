@@ -9,6 +9,7 @@ import breakerd.Grant.Ended;
 import breakerd.Outcome.Result;
 import breakerd.Protocol.Line;
 import breakerd.Protocol.Terms;
+import java.lang.reflect.Proxy;
 import java.nio.charset.StandardCharsets;
 import java.sql.SQLException;
 import java.time.Duration;
@@ -22,32 +23,17 @@ import org.junit.jupiter.api.Test;
 
 /** The lines that calls produce for the agent. */
 class ReportingTest {
-  private final Outbox outbox = new Outbox();
-  private final Tally tally = new Tally("pay", outbox);
-  private final Service pay = new Service(new Granting(), "pay");
+  private final Tallies tallies = new Tallies(null);
+  private final Outbox outbox = tallies.outbox;
+  private final Tally tally = tallies.named("pay");
+  private final Service pay = new Service(granting(), "pay");
   private Terms terms = Terms.unguarded(0);
 
-  private final class Granting implements Agent {
-    @Override
-    public Grant acquire(Service service, long sampled) {
-      return tally.allow(terms, true);
-    }
-
-    @Override
-    public void fellBack(String service, boolean answered) {}
-
-    @Override
-    public boolean flush() {
-      return true;
-    }
-
-    @Override
-    public void close() {}
-
-    @Override
-    public BreakerClient.Counters counters() {
-      return new BreakerClient.Counters(0, outbox.outcomesLost());
-    }
+  /** Returns a fake agent whose grants come from the real tally. */
+  private Agent granting() {
+    Agent fake = new FakeBreakerClient().agent;
+    return (Agent) Proxy.newProxyInstance(Agent.class.getClassLoader(), new Class<?>[] {Agent.class},
+        (self, method, values) -> method.getName().equals("acquire") ? tally.allow(terms, true) : method.invoke(fake, values));
   }
 
   private long inFlight() {
@@ -60,7 +46,7 @@ class ReportingTest {
 
   @Test
   void failuresThatSuccessHasFollowedAreNotSentAfterAnAbsence() {
-    new Tally("search", outbox).report(terms, Outcome.TIMEOUT, 0);
+    tallies.named("search").report(terms, Outcome.TIMEOUT, 0);
     List.of(Outcome.TIMEOUT, Outcome.TIMEOUT, Outcome.SUCCESS, Outcome.TIMEOUT).forEach(outcome -> pay.acquire().report(outcome));
     assertEquals(List.of("report search", "succeeded pay", "report pay"),
         outcomes(Outbox.Discard.OUTDATED).stream().map(line -> line.text(0) + " " + line.text(1)).toList());

@@ -1,0 +1,104 @@
+package breakerd;
+
+import java.util.LinkedHashMap;
+import java.util.Map;
+
+/** One service's fallback rule and cached results. Both outlive the connection to the agent. */
+final class FallbackStore {
+  /** The defaults of all libraries. */
+  private static final long ENTRIES = 1_000;
+
+  private static final long BYTES = 16 << 20;
+
+  private final Map<Object, Entry> entries = new LinkedHashMap<>(16, 0.75f, true);
+  private long bytes;
+  private volatile Rule rule = new Rule("off", 0, 0, 0, "");
+
+  // What the application's calls offer.
+  private volatile boolean hasKeys;
+  private volatile boolean hasFunction;
+  private volatile boolean hasWarned;
+
+  /** A policy's {@code fallback}. Zero selects a limit's default. */
+  record Rule(String strategy, long ageMaxNanos, long entriesMax, long bytesMax, String json) {
+    Rule {
+      entriesMax = entriesMax > 0 ? entriesMax : ENTRIES;
+      bytesMax = bytesMax > 0 ? bytesMax : BYTES;
+    }
+
+    boolean caches() {
+      return strategy.equals("cached_response");
+    }
+
+    boolean hasDefault() {
+      return strategy.equals("default_value");
+    }
+  }
+
+  record Entry(Object value, long bytes, long stored) {}
+
+  Rule rule() {
+    return rule;
+  }
+
+  synchronized void follow(Rule next) {
+    hasWarned &= next.strategy().equals(rule.strategy());
+    rule = next;
+    evict();
+  }
+
+  void noteKey() {
+    if (!hasKeys) {
+      hasKeys = true;
+    }
+  }
+
+  void noteFunction() {
+    if (!hasFunction) {
+      hasFunction = true;
+    }
+  }
+
+  /** Returns whether the application's calls follow the rule. */
+  boolean isUsed() {
+    Rule current = rule;
+    return current.caches() || current.hasDefault() ? hasKeys : hasFunction && current.strategy().equals("degraded_function");
+  }
+
+  /** Returns true once for a strategy that the calls cannot follow. */
+  synchronized boolean needsWarning() {
+    boolean isDue = !hasWarned && !isUsed() && !rule.strategy().equals("off");
+    hasWarned |= isDue;
+    return isDue;
+  }
+
+  synchronized void put(Object key, Entry entry) {
+    remove(key);
+    if (entry.bytes() <= rule.bytesMax()) {
+      entries.put(key, entry);
+      bytes += entry.bytes();
+      evict();
+    }
+  }
+
+  /** Returns null unless the key has a recent result. */
+  synchronized Entry find(Object key, long now) {
+    Entry entry = entries.get(key);
+    if (entry != null && now - entry.stored() > rule.ageMaxNanos()) {
+      remove(key);
+      return null;
+    }
+    return entry;
+  }
+
+  synchronized void remove(Object key) {
+    Entry removed = entries.remove(key);
+    bytes -= removed == null ? 0 : removed.bytes();
+  }
+
+  private void evict() {
+    while (entries.size() > (rule.caches() ? rule.entriesMax() : 0) || bytes > rule.bytesMax()) {
+      remove(entries.keySet().iterator().next());
+    }
+  }
+}

@@ -1,0 +1,104 @@
+package breakerd;
+
+import breakerd.Outcome.Result;
+import breakerd.Protocol.Rejection;
+import breakerd.Protocol.Terms;
+import java.time.Duration;
+
+/** The state machine of one service's {@link LocalBreaker}. Its owner provides the lock and the time. */
+final class LocalCircuit {
+  /** An abandoned call is a timeout after three times the last latency, within these bounds. The upper one is the agent's. */
+  private static final long HANG_MIN_NANOS = 40_000_000;
+
+  private static final long HANG_MAX_NANOS = 450_000_000;
+
+  private final String service;
+  private final LocalBreaker settings;
+  private State state = State.CLOSED;
+  private int failures;
+  private long nextProbe;
+
+  // Each transition and each probe begins a generation. An overdue probe stays valid, so that a slow service recovers.
+  private long generation = 1;
+  private long oldestValid = 1;
+
+  // The last answer.
+  private long latency;
+  private long answered;
+
+  LocalCircuit(String service, LocalBreaker settings) {
+    this.service = service;
+    this.settings = settings;
+  }
+
+  State state() {
+    return state;
+  }
+
+  /** Allows a call, or throws {@link RejectedException}. */
+  Terms admit(long now, long timeoutNanos) {
+    if (state != State.CLOSED) {
+      if (nextProbe - now > 0) {
+        String reason = "no agent answers, and the local breaker opened after " + settings.failures() + " consecutive failures";
+        Duration wait = Duration.ofNanos(nextProbe - now);
+        throw new RejectedException(new Rejection(service, "open", "local_breaker", "own", wait, reason), 0);
+      }
+      state = State.HALF_OPEN;
+      nextProbe = now + settings.waitTime().toNanos();
+      generation++;
+    }
+    return new Terms("", 0, timeoutNanos, state == State.CLOSED, false, generation);
+  }
+
+  boolean isCurrent(Terms terms) {
+    return terms.localGeneration() >= oldestValid;
+  }
+
+  void record(long now, Terms terms, Result result, long tookNanos) {
+    if (!isCurrent(terms)) {
+      return;
+    }
+    boolean isProbe = state == State.HALF_OPEN;
+    boolean hasFailed = switch (result) {
+      case FAILURE, TIMEOUT -> true;
+      case SUCCESS -> terms.timeoutNanos() > 0 && tookNanos > terms.timeoutNanos();
+      case ABANDONED -> isHang(now, tookNanos);
+      case THROTTLED -> isProbe;
+      case IGNORED, CANCELLED -> false;
+    };
+    if (hasFailed) {
+      if (isProbe || ++failures >= settings.failures()) {
+        enter(State.OPEN);
+        nextProbe = now + settings.waitTime().toNanos();
+      }
+    } else if (result == Result.SUCCESS || result == Result.IGNORED) {
+      latency = tookNanos;
+      answered = now;
+      resetFailures();
+      if (isProbe) {
+        close();
+      }
+    } else if (isProbe && terms.localGeneration() == generation) {
+      nextProbe = now;
+    }
+  }
+
+  void resetFailures() {
+    failures = 0;
+  }
+
+  void close() {
+    enter(State.CLOSED);
+  }
+
+  private boolean isHang(long now, long tookNanos) {
+    boolean hasAnsweredMeanwhile = latency != 0 && now - answered < tookNanos;
+    return !hasAnsweredMeanwhile && tookNanos >= Math.min(Math.max(3 * latency, HANG_MIN_NANOS), HANG_MAX_NANOS);
+  }
+
+  private void enter(State next) {
+    state = next;
+    failures = 0;
+    oldestValid = ++generation;
+  }
+}

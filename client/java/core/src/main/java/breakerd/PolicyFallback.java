@@ -1,0 +1,204 @@
+package breakerd;
+
+import breakerd.Answer.Source;
+import breakerd.FallbackStore.Entry;
+import breakerd.FallbackStore.Rule;
+import java.lang.System.Logger.Level;
+import java.time.Duration;
+import java.util.Objects;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
+import java.util.function.Function;
+import java.util.function.Supplier;
+import java.util.function.ToLongFunction;
+import java.util.function.UnaryOperator;
+
+/**
+ * Makes calls that the policy's {@code fallback} answers if they are rejected or fail. It is immutable.
+ *
+ * <p>The client caches results by service, type and key. A key must contain all that the result depends on, such as the user.
+ *
+ * @param <T> the result of the calls
+ */
+public final class PolicyFallback<T> {
+  private static final Warning NOT_CACHED = new Warning();
+  private static final Warning UNREADABLE = new Warning();
+
+  private final Service service;
+  private final Class<?> type;
+  private final Function<String, ? extends T> decoder;
+  private final ToLongFunction<? super T> sizer;
+  private final UnaryOperator<T> copier;
+
+  private record Key(Class<?> type, String key) {}
+
+  PolicyFallback(Service service, Class<?> type, Function<String, ? extends T> decoder) {
+    this(service, type, decoder, CachedValues::size, value -> cast(CachedValues.copy(value)));
+  }
+
+  private PolicyFallback(Service service, Class<?> type, Function<String, ? extends T> decoder,
+      ToLongFunction<? super T> sizer, UnaryOperator<T> copier) {
+    this.service = service;
+    this.type = Objects.requireNonNull(type);
+    this.decoder = Objects.requireNonNull(decoder);
+    this.sizer = Objects.requireNonNull(sizer);
+    this.copier = Objects.requireNonNull(copier);
+  }
+
+  /** Returns one that measures results itself. By default, text and bytes count by length, and an object or element as 256. */
+  public PolicyFallback<T> sizedBy(ToLongFunction<? super T> bytes) {
+    return new PolicyFallback<>(service, type, decoder, bytes, copier);
+  }
+
+  /** Returns one that copies results into and out of the cache. By default, arrays and collections get a shallow copy. */
+  public PolicyFallback<T> copiedBy(UnaryOperator<T> copy) {
+    return new PolicyFallback<>(service, type, decoder, sizer, copy);
+  }
+
+  /** Makes a call. If it fails and the policy has no answer, it ends as {@link Service#execute(Action)} does. */
+  public <E extends Throwable> Answer<T> execute(String key, Action<T, E> call) throws E {
+    return execute(key, call, null);
+  }
+
+  /** Makes a call. The function runs if the policy has no answer, and may be null. */
+  public <E extends Throwable> Answer<T> execute(String key, Action<T, E> call, Function<Throwable, ? extends T> fallback)
+      throws E {
+    return recover(key, () -> service.execute(call), fallback);
+  }
+
+  /** Like {@link #execute(String, Action, Function)}, for code that guards its calls itself. */
+  public <E extends Throwable> Answer<T> recover(String key, Action<T, E> guarded, Function<Throwable, ? extends T> fallback)
+      throws E {
+    FallbackStore store = open(fallback);
+    T value;
+    try {
+      value = guarded.run();
+    } catch (Throwable error) {
+      if (!Service.needsFallback(error)) {
+        throw error;
+      }
+      Answer<T> answer = substitute(store, key, error);
+      if (answer == null && fallback == null) {
+        throw error;
+      }
+      return answer != null ? answer : new Answer<>(service.fallBack(error, fallback), Source.FUNCTION, Duration.ZERO);
+    }
+    return accept(store, key, value);
+  }
+
+  /** Like {@link Service#callAsync(Supplier)}, with the policy's fallback. */
+  public CompletableFuture<Answer<T>> callAsync(String key, Supplier<? extends CompletionStage<T>> call) {
+    // The call may be reported before it returns.
+    open(null);
+    return recoverAsync(key, service.callAsync(call), null);
+  }
+
+  /** Like {@link #recover}, for a result that completes later. */
+  public CompletableFuture<Answer<T>> recoverAsync(
+      String key, CompletableFuture<T> guarded, Function<Throwable, ? extends CompletionStage<T>> fallback) {
+    FallbackStore store = open(fallback);
+    CompletableFuture<Answer<T>> result = guarded.newIncompleteFuture();
+    guarded.handle((value, error) -> {
+      if (error == null) {
+        return CompletableFuture.completedFuture(accept(store, key, value));
+      }
+      Throwable cause = Futures.unwrap(error);
+      boolean isNeeded = !result.isDone() && Service.needsFallback(cause);
+      Answer<T> answer = isNeeded ? substitute(store, key, cause) : null;
+      if (answer != null) {
+        return CompletableFuture.completedFuture(answer);
+      }
+      return (isNeeded && fallback != null ? service.recoverAsync(guarded, fallback) : guarded)
+          .thenApply(own -> new Answer<>(own, Source.FUNCTION, Duration.ZERO));
+    }).thenCompose(answer -> answer).whenComplete((answer, error) -> Futures.complete(result, answer, Futures.unwrap(error)));
+    result.whenComplete((answer, error) -> {
+      if (guarded.isDone()) {
+        return;
+      }
+      // A value that the caller has supplied must not reach the cache.
+      if (error == null) {
+        Futures.cancel(guarded);
+      } else {
+        Futures.passBack(guarded, null, error);
+      }
+    });
+    return result;
+  }
+
+  private FallbackStore open(Function<?, ?> fallback) {
+    FallbackStore store = service.agent.fallbacks(service);
+    store.noteKey();
+    if (fallback != null) {
+      store.noteFunction();
+    }
+    return store;
+  }
+
+  /** Caches a success, and replaces a failed response if the policy can. */
+  private Answer<T> accept(FallbackStore store, String key, T value) {
+    Outcome outcome = Classifier.ofValue(value);
+    Answer<T> answer = outcome.isFailure() ? substitute(store, key, null) : null;
+    if (answer != null) {
+      CachedValues.discard(value);
+      return answer;
+    }
+    if (ruleOf(store).caches() && outcome.result() == Outcome.Result.SUCCESS) {
+      remember(store, key, value);
+    }
+    return new Answer<>(value, Source.FRESH, Duration.ZERO);
+  }
+
+  private void remember(FallbackStore store, String key, T value) {
+    String problem;
+    try {
+      if (key == null) {
+        problem = "its key is null";
+      } else if (CachedValues.isOneShot(value)) {
+        problem = "it can be read only once; return its content instead";
+      } else {
+        long bytes = key.length() + Math.min(Math.max(sizer.applyAsLong(value), 0), Long.MAX_VALUE / 2);
+        store.put(new Key(type, key), new Entry(copier.apply(value), bytes, System.nanoTime()));
+        return;
+      }
+    } catch (RuntimeException error) {
+      problem = error.toString();
+    }
+    store.remove(new Key(type, key));
+    NOT_CACHED.log("breakerd does not cache a result of \"" + service.name + "\": " + problem);
+  }
+
+  /** Returns the policy's answer or null, and counts the attempt. */
+  private Answer<T> substitute(FallbackStore store, String key, Throwable cause) {
+    Rule rule = ruleOf(store);
+    Answer<T> answer = null;
+    try {
+      Entry entry = store.find(new Key(type, key), System.nanoTime());
+      if (entry != null) {
+        Duration age = Duration.ofNanos(System.nanoTime() - entry.stored());
+        answer = new Answer<>(copier.apply(cast(entry.value())), Source.CACHED, age);
+      } else if (rule.hasDefault()) {
+        answer = new Answer<>(decoder.apply(rule.json()), Source.DEFAULT, Duration.ZERO);
+      }
+    } catch (RuntimeException error) {
+      UNREADABLE.log("breakerd cannot read the fallback value of \"" + service.name + "\": " + error);
+    }
+    if (rule.caches() || rule.hasDefault()) {
+      service.fellBack(cause, Agent.Fallback.POLICY, answer != null);
+    }
+    return answer;
+  }
+
+  private Rule ruleOf(FallbackStore store) {
+    if (store.needsWarning()) {
+      System.getLogger("breakerd").log(Level.WARNING,
+          "breakerd cannot follow the fallback strategy " + store.rule().strategy() + " in calls to \"" + service.name + "\"");
+    }
+    return store.rule();
+  }
+
+  // The cache's keys contain the type, and a copy has the class of its original.
+  @SuppressWarnings("unchecked")
+  private static <T> T cast(Object value) {
+    return (T) value;
+  }
+}

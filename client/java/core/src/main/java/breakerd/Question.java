@@ -1,0 +1,78 @@
+package breakerd;
+
+import breakerd.Protocol.Line;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
+
+/** A request to the agent, and the bounded wait for its answer. Without one, the answer is {@link Line#NONE}. */
+final class Question {
+  /** The deadline is measured in turns, so that a pause of this process does not count as the agent's silence. */
+  private static final int SILENT_TURNS = 10;
+
+  /** How long a call waits behind others while the agent answers them. */
+  private static final int TURNS_MAX = 80;
+
+  final Tally tally;
+  final CompletableFuture<Line> answer = new CompletableFuture<>();
+
+  private final Connection connection;
+  private final long turnNanos;
+  private final Runnable onSilence;
+  private int turns;
+  private int silent;
+  private long reads;
+  private long emptyReads;
+
+  Question(Tally tally, Connection connection, long deadlineNanos, Runnable onSilence) {
+    this.tally = tally;
+    this.connection = connection;
+    this.onSilence = onSilence;
+    turnNanos = deadlineNanos / SILENT_TURNS;
+    reads = connection.reads;
+    emptyReads = connection.emptyReads;
+  }
+
+  Line await() {
+    // An interrupted thread must not get past a rejection, and the wait is short.
+    boolean wasInterrupted = false;
+    while (!answer.isDone()) {
+      try {
+        answer.get(turnNanos, TimeUnit.NANOSECONDS);
+      } catch (InterruptedException interrupted) {
+        wasInterrupted = true;
+      } catch (TimeoutException | ExecutionException late) {
+        endTurn();
+      }
+    }
+    if (wasInterrupted) {
+      Thread.currentThread().interrupt();
+    }
+    return answer.join();
+  }
+
+  /** Lets a timer count the turns, instead of a waiting thread. */
+  void startTimer() {
+    CompletableFuture.delayedExecutor(turnNanos, TimeUnit.NANOSECONDS, Runnable::run).execute(() -> {
+      if (!answer.isDone()) {
+        endTurn();
+        startTimer();
+      }
+    });
+  }
+
+  private void endTurn() {
+    // A turn counts only if the connection's thread has had the CPU.
+    silent = connection.reads != reads ? 0 : silent + (connection.emptyReads != emptyReads ? 1 : 0);
+    reads = connection.reads;
+    emptyReads = connection.emptyReads;
+    connection.wake();
+    if (silent >= SILENT_TURNS && !answer.isDone()) {
+      onSilence.run();
+    }
+    if (silent >= SILENT_TURNS || ++turns >= TURNS_MAX) {
+      answer.complete(Line.NONE);
+    }
+  }
+}

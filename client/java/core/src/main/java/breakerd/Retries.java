@@ -1,0 +1,46 @@
+package breakerd;
+
+import java.time.Duration;
+import java.util.concurrent.ThreadLocalRandom;
+
+/**
+ * The predicates and the wait function for a retry library. Put the retry around the guard, and use {@link #waitBefore}
+ * with the predicates, because it applies {@code Retry-After}.
+ */
+public final class Retries {
+  private final Service service;
+  private final Duration firstWait;
+  private final Duration longestWait;
+
+  Retries(Service service, Duration firstWait, Duration longestWait) {
+    if (firstWait.isNegative() || firstWait.compareTo(longestWait) > 0 || longestWait.compareTo(Duration.ofDays(1)) > 0) {
+      throw new IllegalArgumentException("expected 0 <= first wait <= longest wait <= a day: " + firstWait + ", " + longestWait);
+    }
+    this.service = service;
+    this.firstWait = firstWait;
+    this.longestWait = longestWait;
+  }
+
+  /** Returns whether to retry after this exception. If so, it takes a retry from the service's budget. */
+  public boolean allows(Throwable error) {
+    return Futures.unwrap(error) instanceof Exception && spendOn(Outcome.ofException(error));
+  }
+
+  /** Like {@link #allows}, for a result that may be an HTTP response. */
+  public boolean allowsResult(Object result) {
+    return spendOn(Classifier.ofValue(result));
+  }
+
+  /** Returns an exponential backoff with jitter, or {@code Retry-After} if that is longer. The first retry is number 1. */
+  public Duration waitBefore(int retry, Object errorOrResult) {
+    Outcome outcome = errorOrResult instanceof Throwable error ? Outcome.ofException(error) : Classifier.ofValue(errorOrResult);
+    double backoff = Math.min(Math.scalb((double) firstWait.toMillis(), Math.max(retry, 1) - 1), longestWait.toMillis());
+    // Retry libraries count whole milliseconds, and take zero to mean that they should stop.
+    long jittered = Math.max((long) (backoff * ThreadLocalRandom.current().nextDouble(0.5, 1)), 1);
+    return Duration.ofMillis(Math.max(jittered, outcome.retryAfter().plusNanos(999_999).toMillis()));
+  }
+
+  private boolean spendOn(Outcome outcome) {
+    return outcome.isFailure() && outcome.retryAfter().compareTo(longestWait) <= 0 && service.agent.spendRetry(service);
+  }
+}

@@ -1,0 +1,50 @@
+package breakerd;
+
+import java.util.Collection;
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
+
+/** The services of one client, and what they share. */
+final class Tallies {
+  static final int SERVICES_MAX = 16_384;
+
+  final Outbox outbox = new Outbox();
+  final Listeners listeners = Listeners.withThreads();
+
+  /** Null if it is off. */
+  final LocalBreaker localBreaker;
+
+  /** Why calls do not wait for the agent. Null if they do. */
+  volatile String problem;
+
+  private final Map<String, Tally> byName = new ConcurrentHashMap<>();
+
+  Tallies(LocalBreaker localBreaker) {
+    this.localBreaker = localBreaker;
+  }
+
+  Tally of(Service service) {
+    Tally tally = service.tally;
+    if (tally == null || tally.decision == null) {
+      tally = named(service.name);
+      service.tally = tally;
+    }
+    return tally;
+  }
+
+  Tally named(String name) {
+    if (byName.size() >= SERVICES_MAX && !byName.containsKey(name)) {
+      byName.keySet().stream().findAny().map(byName::remove).ifPresent(Tally::forget);
+    }
+    return byName.computeIfAbsent(name, absent -> new Tally(name, this));
+  }
+
+  /** Returns null for a service that is not in use. */
+  Tally find(String name) {
+    return byName.get(name);
+  }
+
+  Collection<Tally> all() {
+    return byName.values();
+  }
+}
