@@ -177,6 +177,11 @@ impl Config {
         self.services.has_caps()
     }
 
+    /// Whether any policy sets `fallback`.
+    pub fn has_fallbacks(&self) -> bool {
+        self.services.has_fallbacks()
+    }
+
     /// Whether calls to a service are judged at all.
     pub fn admits(&self, service: &ServiceName) -> bool {
         match self.unknown_services.value {

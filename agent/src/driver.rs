@@ -19,6 +19,7 @@ mod drills;
 mod effects;
 mod engine;
 mod events;
+mod fallbacks;
 mod fleet;
 mod history;
 mod in_flight;
@@ -71,6 +72,7 @@ use checks::HealthChecks;
 use convert::member_list::MemberList;
 use engine::Engine;
 use events::Events;
+use fallbacks::FallbackUsage;
 use fleet::Gateway;
 use history::Histories;
 use in_flight::InFlight;
@@ -155,6 +157,7 @@ pub struct Driver {
     health_checks: HealthChecks,
     datagrams: Option<Arc<dyn Datagrams>>,
     failures: Failures,
+    fallback_usage: FallbackUsage,
     warnings: Warnings,
     events: Events,
     ledger: Ledger,
@@ -267,6 +270,7 @@ impl Driver {
             health_checks: HealthChecks::new(&identity.node, engine::seed(&config)),
             datagrams: None,
             failures: Failures::default(),
+            fallback_usage: FallbackUsage::default(),
             warnings: Warnings::default(),
             events: Events::of(identity.incarnation),
             ledger: Ledger::default(),

@@ -20,6 +20,7 @@ pub enum Source {
     Storage,
     Configuration,
     Policies,
+    Fallbacks,
     Limits,
     Gossip,
     Members,

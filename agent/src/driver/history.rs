@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use breaker_client::views::{Period, ServiceImpact, ServiceTotals, Step};
-use breaker_client::wire::{Failure, FallbackUse, Figures, Incident, IncidentsPage, Response, STRETCHES, Stretch};
+use breaker_client::wire::{Failure, Figures, Incident, IncidentsPage, Response, STRETCHES, Stretch};
 
 use super::convert::{answers, encoding};
 use super::{Asker, Driver};
@@ -124,24 +124,6 @@ impl Driver {
         let incidents = merged.into_iter().map(|(report, _)| report).collect();
         Ok(Some(kind.response(IncidentsPage { hosts, answered: 1, incidents }, own.figures)))
     }
-
-    /// Records which fallbacks a client has tried.
-    pub(super) fn take_fallbacks(&mut self, uses: &[FallbackUse]) -> Result<Response, Failure> {
-        for FallbackUse { service, kind, tried, answered } in uses.iter().take(FALLBACKS_MAX) {
-            let service = answers::name(service)?;
-            // An untracked service has no history.
-            if self.engine.services().view(service.as_str()).is_some() {
-                self.ledger.fell_back(
-                    self.engine.services(),
-                    &service,
-                    *kind as usize,
-                    *tried,
-                    (*answered).min(*tried),
-                );
-            }
-        }
-        Ok(Response::Done)
-    }
 }
 
 impl Histories {
@@ -217,6 +199,3 @@ fn figures(view: &Service, outage_stats: OutageStats) -> Figures {
 
 /// Services sampled each second. That takes a tenth of a millisecond and covers 10,000 in forty seconds.
 const SAMPLED_MAX: usize = 256;
-
-/// Most entries read from one request. A client sends those of one service.
-const FALLBACKS_MAX: usize = 1_000;

@@ -6,14 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use breaker_client::wire::{
-    CALLS_IN_FLIGHT_MAX, Delayed, FallbackKind, FallbackUse, Hold, Pick, Reason, Rejection, Request, RequestFrame,
-    Response, SUCCESSES_MAX, Used, Waiting,
+    CALLS_IN_FLIGHT_MAX, Delayed, FallbackKind, Hold, Pick, Reason, Rejection, Request, RequestFrame, Response,
+    SUCCESSES_MAX, Used, VERSIONS, Waiting,
 };
 
 use super::convert::{answers, encoding};
 use super::decisions::purpose;
 use super::subscriptions::Subscription;
 use super::{Asker, Driver};
+use crate::config::Fallback;
 use crate::core::breaker::state::StateKind;
 use crate::core::outcome::{Call, Outcome};
 use crate::core::policy::Rate;
@@ -38,9 +39,12 @@ impl Driver {
         let turn = Turn { now, connection, asker, issuer: u64::from(self.tenant(0)) << 40 ^ connection.0 };
         self.subscriptions.connect(connection, changed);
         self.engine.counters.requests.add(requests.len() as u64);
+        let mut replies = self.fallback_lines(turn, &requests);
         let answers: Vec<LineReply> =
             requests.into_iter().filter_map(|request| self.answer_line(turn, request)).collect();
-        let mut replies = if is_heartbeat_due { self.heartbeat(turn) } else { Vec::new() };
+        if is_heartbeat_due {
+            replies.splice(..0, self.heartbeat(turn));
+        }
         self.write_decisions(now);
         for service in self.subscriptions.take_changed(connection) {
             replies.push(self.decision_line(turn, &service).unwrap_or_else(|| self.forget(turn, service)));
@@ -50,14 +54,40 @@ impl Driver {
         reply_to.send(replies).ok();
     }
 
-    fn answer_line(&mut self, turn: Turn, request: LineRequest) -> Option<LineReply> {
+    /// The fallbacks that have changed, and those of the services that these requests subscribe to.
+    fn fallback_lines(&mut self, turn: Turn, requests: &[LineRequest]) -> Vec<LineReply> {
+        let mut services = self.subscriptions.take_changed_fallbacks(turn.connection);
+        services.extend(requests.iter().filter_map(|request| self.subscribes_to(turn, request)).map(Arc::from));
+        let line = |service: Arc<str>| {
+            let fallback = self.engine.config.fallback_for(&answers::name(&service).ok()?);
+            Some(LineReply::Fallback { service, rule: answers::fallback(fallback, VERSIONS.max) })
+        };
+        services.into_iter().filter_map(line).collect()
+    }
+
+    /// The service whose subscription a request begins or renews.
+    fn subscribes_to<'r>(&self, turn: Turn, request: &'r LineRequest) -> Option<&'r str> {
         match request {
+            LineRequest::Watch { service } | LineRequest::Acquire { service, sampled_ppm: 0 } => Some(service),
+            LineRequest::Acquire { service, .. } if self.subscriptions.get(turn.connection, service).is_none() => {
+                Some(service)
+            }
+            _ => None,
+        }
+    }
+
+    fn answer_line(&mut self, turn: Turn, request: LineRequest) -> Option<LineReply> {
+        if let Some(service) = self.subscribes_to(turn, &request) {
+            self.subscribe(turn, service);
+        }
+        match request {
+            LineRequest::Watch { .. } => {}
             LineRequest::Acquire { service, sampled_ppm } => {
                 return Some(self.acquire_line(turn, service, sampled_ppm));
             }
             LineRequest::Sync => return Some(LineReply::Synced),
             LineRequest::Caller { name } => drop(self.request(turn, Request::Introduce { service: name })),
-            LineRequest::Used { service, counts } => self.used_line(turn, service, counts),
+            LineRequest::Used { service, counts } => self.used_line(turn, &service, counts),
             LineRequest::Report { service, ticket, call } => self.report_line(turn, &service, ticket, call, 1),
             LineRequest::Succeeded { service, ticket, calls, durations_us } => {
                 // Each duration stands for an equal part of the calls.
@@ -79,9 +109,6 @@ impl Driver {
     }
 
     fn acquire_line(&mut self, turn: Turn, service: String, sampled_ppm: u32) -> LineReply {
-        if sampled_ppm == 0 || self.subscriptions.get(turn.connection, &service).is_none() {
-            self.subscribe(turn, &service);
-        }
         let services = self.engine.services();
         let share = services.find(&service).and_then(|slot| services.outlook(turn.now, slot)).map(|of| of.share.ppm());
         let share_ppm = share.filter(|ppm| *ppm > 0).unwrap_or(Rate::ALL.ppm());
@@ -116,25 +143,37 @@ impl Driver {
         }
     }
 
-    fn used_line(&mut self, turn: Turn, service: String, counts: UsedCounts) {
-        self.subscriptions.record_use(turn.now, turn.connection, &service, counts);
+    fn used_line(&mut self, turn: Turn, service: &str, counts: UsedCounts) {
+        self.subscriptions.record_use(turn.now, turn.connection, service, counts);
         // A reload may have changed the policy.
-        let located = self.subscriptions.get(turn.connection, &service).map(|of| of.located);
+        let located = self.subscriptions.get(turn.connection, service).map(|of| of.located);
         if located.is_some_and(|located| self.limits_of(located) != located) {
-            self.subscribe(turn, &service);
+            self.subscribe(turn, service);
         }
-        let UsedCounts { allowed: granted, rejected, in_flight, fallbacks, answered } = counts;
-        let used = Used { service: service.clone(), granted, rejected, under_way: in_flight.min(CALLS_IN_FLIGHT_MAX) };
+        let UsedCounts { allowed: granted, rejected, in_flight, .. } = counts;
+        let used =
+            Used { service: service.to_owned(), granted, rejected, under_way: in_flight.min(CALLS_IN_FLIGHT_MAX) };
         self.request(turn, Request::TellUsed { services: vec![used] });
-        if fallbacks > 0 {
-            let used = FallbackUse {
-                service,
-                kind: FallbackKind::Degraded,
-                tried: fallbacks.into(),
-                answered: answered.into(),
-            };
-            self.request(turn, Request::TellFallbacks { uses: vec![used] });
+        if counts.uses_policy || counts.fallbacks > 0 {
+            self.used_fallbacks(service, counts);
         }
+    }
+
+    fn used_fallbacks(&mut self, service: &str, counts: UsedCounts) {
+        let Ok(service) = answers::name(service) else { return };
+        if counts.uses_policy {
+            self.mark_fallback_used(&service);
+        }
+        let kind = match self.engine.config.fallback_for(&service) {
+            Some(Fallback::CachedResponse { .. }) => FallbackKind::Cached,
+            Some(Fallback::DefaultValue { .. }) => FallbackKind::Default,
+            _ => FallbackKind::Degraded,
+        };
+        let (tried, answered) =
+            (counts.policy_tried.min(counts.fallbacks), counts.policy_answered.min(counts.answered));
+        self.count_fallbacks(&service, kind, tried.into(), answered.into());
+        let (tried, answered) = (counts.fallbacks - tried, counts.answered - answered);
+        self.count_fallbacks(&service, FallbackKind::Degraded, tried.into(), answered.into());
     }
 
     /// The current limits of a service that was located earlier.

@@ -43,6 +43,7 @@ impl Driver {
         self.health_checks.judge(&mut self.engine, now);
         self.health_checks.update_notice(&self.engine, now);
         self.update_exceptions_notice(now);
+        self.update_fallback_notice(now);
         let (pings, checks) = (self.health_checks.checks.published(), self.health_checks.checks.marks());
         let proxies = self.proxy_states(now);
         // The failures of an unhealthy host say nothing about the services.

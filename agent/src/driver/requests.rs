@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use breaker_client::wire::{
     BATCH_MAX, BatchEntry, Failure, FailureCode, Hold, Pick, REPEAT_MAX, Receipt, Rejection, Request, RequestFrame,
-    Response, ResponseFrame, SUCCESSES_MAX, VERSIONS, Verdict,
+    Response, ResponseFrame, SUCCESSES_MAX, Verdict,
 };
 
 use super::acknowledgements::Change;
@@ -350,13 +350,6 @@ impl Driver {
             connection.watch = Some(Watcher { id, missed: 0 });
         }
         Response::Watching
-    }
-
-    /// Returns the service's configured fallback.
-    fn fallback(&self, asker: Asker<'_>, service: &str) -> Result<Response, Failure> {
-        let name = answers::name(service)?;
-        let version = self.version(asker).unwrap_or(VERSIONS.max);
-        Ok(Response::Fallback(answers::fallback(self.engine.config.fallback_for(&name), version)))
     }
 
     fn count(&self, receipt: Receipt) -> Receipt {

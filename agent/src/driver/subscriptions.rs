@@ -22,6 +22,8 @@ struct Subscriber {
     services: BTreeMap<Arc<str>, Subscription>,
     /// The services whose decision the client has yet to receive.
     changed: BTreeSet<Arc<str>>,
+    /// The services whose fallback a reload has changed.
+    changed_fallbacks: BTreeSet<Arc<str>>,
     wake: Arc<Notify>,
     last_generation: u64,
 }
@@ -104,13 +106,21 @@ impl Subscriptions {
 
     /// Wakes the connections that follow the service in a slot.
     pub(super) fn mark_changed(&mut self, slot: SlotId) {
+        self.mark(slot, |subscriber| &mut subscriber.changed);
+    }
+
+    pub(super) fn mark_fallback_changed(&mut self, slot: SlotId) {
+        self.mark(slot, |subscriber| &mut subscriber.changed_fallbacks);
+    }
+
+    fn mark(&mut self, slot: SlotId, pending: fn(&mut Subscriber) -> &mut BTreeSet<Arc<str>>) {
         if self.by_slot.is_empty() {
             return;
         }
         let followers = self.by_slot.range((slot, ConnectionId(0), Arc::default())..).take_while(|of| of.0 == slot);
         for (_, connection, service) in followers {
             if let Some(subscriber) = self.connections.get_mut(connection) {
-                subscriber.changed.insert(Arc::clone(service));
+                pending(subscriber).insert(Arc::clone(service));
                 subscriber.wake.notify_one();
             }
         }
@@ -118,6 +128,16 @@ impl Subscriptions {
 
     pub(super) fn take_changed(&mut self, connection: ConnectionId) -> BTreeSet<Arc<str>> {
         self.connections.get_mut(&connection).map(|of| std::mem::take(&mut of.changed)).unwrap_or_default()
+    }
+
+    /// Takes one batch of the services with a changed fallback, and wakes the connection again for the rest.
+    pub(super) fn take_changed_fallbacks(&mut self, connection: ConnectionId) -> BTreeSet<Arc<str>> {
+        let Some(subscriber) = self.connections.get_mut(&connection) else { return BTreeSet::new() };
+        let batch = std::iter::from_fn(|| subscriber.changed_fallbacks.pop_first()).take(FALLBACKS_MAX).collect();
+        if !subscriber.changed_fallbacks.is_empty() {
+            subscriber.wake.notify_one();
+        }
+        batch
     }
 
     /// Records that a state is being sent, and returns its generation.
@@ -162,6 +182,9 @@ impl Subscriptions {
 
 /// Of all connections together, about 25 MB. A client asks for each call to a further service.
 const SUBSCRIPTIONS_MAX: usize = 100_000;
+
+/// In one turn. With the largest default value, that is a megabyte.
+const FALLBACKS_MAX: usize = 64;
 
 /// Addresses come and go, and renewing a subscription costs one request.
 const IDLE_AFTER: Duration = Duration::from_secs(60);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use breaker_client::wire::{Failure, Purpose, Rejection, Retry};
+use breaker_client::wire::{Failure, FallbackRule, Purpose, Rejection, Retry};
 use tokio::sync::{Notify, oneshot};
 
 use crate::core::outcome::Call;
@@ -26,6 +26,10 @@ pub enum LineRequest {
     Acquire {
         service: String,
         sampled_ppm: u32,
+    },
+    /// Subscribes without a call.
+    Watch {
+        service: String,
     },
     Report {
         service: String,
@@ -54,6 +58,10 @@ pub struct UsedCounts {
     pub in_flight: u32,
     pub fallbacks: u32,
     pub answered: u32,
+    pub uses_policy: bool,
+    /// The parts of `fallbacks` and `answered` that were the policy's.
+    pub policy_tried: u32,
+    pub policy_answered: u32,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -65,6 +73,10 @@ pub enum LineReply {
         permit: Option<Purpose>,
         times_all: bool,
         rejection: Box<Rejection>,
+    },
+    Fallback {
+        service: Arc<str>,
+        rule: FallbackRule,
     },
     Forget {
         service: Arc<str>,

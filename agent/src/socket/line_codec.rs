@@ -4,7 +4,9 @@ use std::fmt::{Display, Write};
 use std::str::{FromStr, Split};
 use std::time::Duration;
 
-use breaker_client::wire::{CLASSES_MAX, CallReport, Origin, Outcome, Purpose, Rejection, Retry, SUCCESSES_MAX};
+use breaker_client::wire::{
+    CLASSES_MAX, CallReport, FallbackRule, Origin, Outcome, Purpose, Rejection, Retry, SUCCESSES_MAX,
+};
 use serde::Serialize;
 use serde::de::value::{Error, StrDeserializer};
 
@@ -17,6 +19,7 @@ pub fn parse(line: &str) -> Option<LineRequest> {
     Some(match verb {
         "caller" => LineRequest::Caller { name: service },
         "acquire" => LineRequest::Acquire { service, sampled_ppm: fields.count()? },
+        "watch" => LineRequest::Watch { service },
         "report" => fields.report(service)?,
         "succeeded" => {
             let (ticket, calls) = (fields.ticket(), fields.count()?);
@@ -25,13 +28,16 @@ pub fn parse(line: &str) -> Option<LineRequest> {
             LineRequest::Succeeded { service, ticket, calls, durations_us }
         }
         "used" => {
-            let [allowed, rejected, in_flight, fallbacks, answered] = [(); 5].map(|()| fields.count());
             let counts = UsedCounts {
-                allowed: allowed?,
-                rejected: rejected?,
-                in_flight: in_flight?,
-                fallbacks: fallbacks?,
-                answered: answered?,
+                allowed: fields.count()?,
+                rejected: fields.count()?,
+                in_flight: fields.count()?,
+                fallbacks: fields.count()?,
+                answered: fields.count()?,
+                // Revision 0 allows any text in these fields.
+                uses_policy: fields.text() == "1",
+                policy_tried: fields.count().unwrap_or(0),
+                policy_answered: fields.count().unwrap_or(0),
             };
             LineRequest::Used { service, counts }
         }
@@ -95,12 +101,13 @@ pub fn write(reply: &LineReply, out: &mut String) {
                 .field(u8::from(*times_all))
                 .rejection(rejection)
         }
+        LineReply::Fallback { service, rule } => line.verb("fallback").field(service).fallback(rule),
         LineReply::Forget { service } => line.verb("forget").field(service),
         LineReply::Granted { wait_us, terms } => line.verb("granted").field(wait_us).terms(terms),
         LineReply::Rejected { wait_us, rejection } => line.verb("rejected").field(wait_us).rejection(rejection),
         LineReply::Error(failure) => line.verb("error").text(&failure.text),
         LineReply::Synced => line.verb("synced"),
-        LineReply::Heartbeat => line.verb("heartbeat"),
+        LineReply::Heartbeat => line.verb("heartbeat").field(REVISION),
     };
     out.push('\n');
 }
@@ -140,6 +147,24 @@ impl Line<'_> {
             .field(u8::from(terms.retry == Retry::Yes))
     }
 
+    fn fallback(&mut self, rule: &FallbackRule) -> &mut Self {
+        let (strategy, value) = match rule {
+            FallbackRule::CachedResponse { max_age_ms, max_entries, max_bytes } => {
+                self.field("cached_response").field(YEAR_MS.min(*max_age_ms) * 1_000);
+                self.field(max_entries.unwrap_or(FallbackRule::DEFAULT_ENTRIES));
+                return self.field(max_bytes.unwrap_or(FallbackRule::DEFAULT_BYTES)).field("");
+            }
+            // Compact JSON has neither tabs nor line feeds.
+            FallbackRule::DefaultValue { json } => ("default_value", json.as_str()),
+            FallbackRule::Off => ("off", ""),
+            FallbackRule::DegradedFunction => ("degraded_function", ""),
+            FallbackRule::AlternativeServices { .. } => ("alternative_services", ""),
+            FallbackRule::BestService { .. } => ("best_service", ""),
+            FallbackRule::FeatureOff => ("feature_off", ""),
+        };
+        self.field(strategy).field("").field("").field("").field(value)
+    }
+
     fn rejection(&mut self, rejection: &Rejection) -> &mut Self {
         let Rejection { service, state, reason, evidence, retry_after_ms, .. } = rejection;
         let retry_after_us = retry_after_ms.map(|ms| ms.min(YEAR_MS) * 1_000);
@@ -152,6 +177,9 @@ impl Line<'_> {
 fn word(variant: impl Serialize) -> String {
     serde_json::to_value(variant).ok().and_then(|value| value.as_str().map(str::to_owned)).unwrap_or_default()
 }
+
+/// Tells clients which verbs they may send.
+const REVISION: u32 = 1;
 
 /// The most durations of one run of successes.
 const DURATIONS_MAX: usize = 32;
@@ -227,7 +255,7 @@ mod tests {
         }
 
         #[test]
-        fn no_line_panics(line in "(acquire|report|succeeded|used)(\t(failure|[0-9]{0,22}|.{0,9})){0,10}") {
+        fn no_line_panics(line in "(acquire|watch|report|succeeded|used)(\t(failure|[0-9]{0,22}|.{0,9})){0,10}") {
             parse(&line);
         }
     }

@@ -37,3 +37,11 @@ pub enum FallbackRule {
         services: Vec<String>,
     },
 }
+
+impl FallbackRule {
+    /// The most cached answers, if a rule has no `max_entries`.
+    pub const DEFAULT_ENTRIES: u64 = 1_000;
+
+    /// The most cached bytes, if a rule has no `max_bytes`.
+    pub const DEFAULT_BYTES: u64 = 16 << 20;
+}

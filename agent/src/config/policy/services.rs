@@ -232,8 +232,15 @@ impl Services {
     }
 
     pub(crate) fn has_caps(&self) -> bool {
-        let mut all = self.exact.values().chain(self.below.values()).chain([&self.top]);
-        all.any(|effective| effective.policy.max_concurrent.is_some())
+        self.any(|effective| effective.policy.max_concurrent.is_some())
+    }
+
+    pub(crate) fn has_fallbacks(&self) -> bool {
+        self.any(|effective| effective.fallback.is_some())
+    }
+
+    fn any(&self, test: impl Fn(&Effective) -> bool) -> bool {
+        self.exact.values().chain(self.below.values()).chain([&self.top]).any(|effective| test(effective))
     }
 
     /// The effective settings of `defaults` alone.

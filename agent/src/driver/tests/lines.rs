@@ -2,6 +2,7 @@
 
 use tokio::sync::oneshot;
 
+use super::reload::configure;
 use super::*;
 use crate::mail::LineExchange;
 use crate::socket::line_codec;
@@ -27,7 +28,7 @@ impl Stand {
 fn changes_between_two_turns_are_one_decision_before_the_answers() {
     let mut stand = Stand::new();
     let (client, mut operator) = (stand.connect(Some(USER)), stand.connect(Some(OPERATOR)));
-    assert_eq!(stand.verbs(&client, &["acquire payments/a 0"], false), ["decision", "granted"]);
+    assert_eq!(stand.verbs(&client, &["acquire payments/a 0"], false), ["fallback", "decision", "granted"]);
     for action in [WireAction::ForceOpen, WireAction::ForceClose, WireAction::ForceOpen] {
         stand.ask(&mut operator, operate(S, action));
     }
@@ -45,14 +46,14 @@ fn an_idle_service_is_forgotten_unless_calls_are_in_flight() {
     stand.pass(59 * SECOND);
     assert_eq!(stand.verbs(&client, &[], true), ["heartbeat"]);
     stand.pass(SECOND);
-    assert_eq!(stand.lines(&client, &[], true), [&["forget", "idle"][..], &["heartbeat"]]);
+    assert_eq!(stand.lines(&client, &[], true), [["forget", "idle"], ["heartbeat", "1"]]);
 }
 
 #[test]
 fn a_ticket_of_another_connection_uses_no_permit() {
     let mut stand = Stand::new();
     let (first, second) = (stand.connect(Some(USER)), stand.connect(Some(USER)));
-    let ticket = stand.lines(&first, &["acquire payments 0"], false)[1][2].clone();
+    let ticket = stand.lines(&first, &["acquire payments 0"], false)[2][2].clone();
     stand.lines(&second, &[&format!("report payments {ticket} failure")], false);
     let service = stand.driver.engine.services().view(S).unwrap();
     assert_eq!((service.in_flight, service.breaker.tally(stand.now).counts().failed), (1, 1));
@@ -65,4 +66,62 @@ fn an_invalid_name_costs_only_its_own_lines() {
     let lines = ["used * 1", "succeeded *  1", "acquire * 0", "succeeded payments  7 10,20,30", "sync"];
     assert_eq!(stand.verbs(&client, &lines, false), ["error", "synced"]);
     assert_eq!(stand.driver.engine.services().view(S).unwrap().breaker.tally(stand.now).counts().total, 7);
+}
+
+const CACHED: &str = "services: {payments: {circuit_breaker: {fallback: {strategy: cached_response, max_age: 2s}}}}";
+
+#[test]
+fn watch_brings_the_fallback_and_the_state_without_a_call() {
+    let mut stand = Stand::with(CACHED);
+    let client = stand.connect(Some(USER));
+    let replies = stand.lines(&client, &["watch payments", "watch payments", "watch *"], false);
+    let [fallback, decision] = &replies[..] else { panic!("{replies:?}") };
+    assert_eq!(fallback, &["fallback", S, "cached_response", "2000000", "1000", "16777216", ""]);
+    assert_eq!(decision[9], "closed");
+    assert!(!stand.driver.engine.services().view(S).unwrap().was_called());
+    assert!(!stand.verbs(&client, &["acquire payments 1000000"], false).contains(&"fallback".to_owned()));
+}
+
+#[test]
+fn a_reload_pushes_the_changed_fallbacks_in_batches() {
+    let mut stand = Stand::with(CACHED);
+    let client = stand.connect(Some(USER));
+    for name in (0..65).map(|number| format!("s{number}")).chain([S.to_owned()]) {
+        stand.lines(&client, &[&format!("watch {name}")], false);
+    }
+    let default = r#"circuit_breaker: {fallback: {strategy: default_value, value: ["a\tb\n"]}}"#;
+    configure(&mut stand, &format!("{CACHED}\n{default}"));
+    let [first, second] = [(); 2].map(|()| stand.lines(&client, &[], false));
+    assert_eq!(first.iter().filter(|line| line[0] == "fallback").count(), 64);
+    assert_eq!(second, [["fallback", "s9", "default_value", "", "", "", r#"["a\tb\n"]"#]]);
+}
+
+#[test]
+fn a_fallback_that_no_caller_uses_raises_a_notice() {
+    let mut stand = Stand::with(CACHED);
+    let mut client = stand.connect(Some(USER));
+    let is_raised_after = |stand: &mut Stand, client: &Client, line, seconds: u32| {
+        stand.lines(client, &[line], false);
+        stand.pass(seconds * SECOND);
+        stand.notices() == ["fallback_unused"]
+    };
+    for (line, seconds, is_raised) in [
+        ("watch payments", 15, false),
+        ("used search 1", 15, false),
+        ("used payments/a 1", 9, false),
+        ("sync", 6, true),
+        ("sync", 600, false),
+        ("used payments/a 1 0 0 1 1", 15, true),
+        ("used payments 0 0 0 0 0 1", 3, false),
+        ("used payments/a 1", 15, false),
+    ] {
+        assert_eq!(is_raised_after(&mut stand, &client, line, seconds), is_raised, "{seconds} s after {line}");
+    }
+    configure(&mut stand, "circuit_breaker: {fallback: {strategy: feature_off}}");
+    assert!(is_raised_after(&mut stand, &client, "used payments 1", 15), "the new one is not used");
+    stand.ask(&mut client, Request::Fallback { service: S.into() });
+    assert!(!is_raised_after(&mut stand, &client, "used payments 1", 3));
+    assert!(is_raised_after(&mut stand, &client, "used search 1", 15));
+    configure(&mut stand, "{}");
+    assert!(!is_raised_after(&mut stand, &client, "used search 1", 3));
 }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::config::Update;
 
-fn configure(stand: &mut Stand, yaml: &str) {
+pub(super) fn configure(stand: &mut Stand, yaml: &str) {
     let config = Config::load(yaml, "test.yaml").map_err(|errors| errors.to_string());
     let config = config.map(|config| Update::new(config, &stand.driver.engine.config));
     stand.driver.apply(stand.now, Mail::Reading);

@@ -1,7 +1,8 @@
 //! A connection that speaks the line protocol. It turns lines into mail and replies into lines, and decides nothing.
 //!
 //! One exchange with the driver is in flight at a time, and its replies are written before the next one begins. So what
-//! a client can make the agent keep is bounded by one read and one decision for each of its services.
+//! a client can make the agent keep is bounded by one read, one decision for each of its services, and two batches of
+//! fallbacks.
 
 use std::sync::Arc;
 use std::time::Duration;

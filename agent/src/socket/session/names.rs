@@ -50,6 +50,7 @@ pub(super) fn resolve_line(naming: &Naming, request: &mut LineRequest) {
     match request {
         LineRequest::Caller { name: service }
         | LineRequest::Acquire { service, .. }
+        | LineRequest::Watch { service }
         | LineRequest::Report { service, .. }
         | LineRequest::Succeeded { service, .. }
         | LineRequest::Used { service, .. } => naming.resolve(service),
@@ -84,7 +85,8 @@ pub(super) fn shorten_response(naming: &Naming, response: &mut Response) {
 }
 
 pub(super) fn shorten_line(naming: &Naming, reply: &mut LineReply) {
-    if let LineReply::Decision { service, .. } | LineReply::Forget { service } = reply
+    if let LineReply::Decision { service, .. } | LineReply::Fallback { service, .. } | LineReply::Forget { service } =
+        reply
         && naming.has_namespace()
     {
         *service = naming.shorten(service).into();
