@@ -7,7 +7,7 @@
 //! fails, the result is [`PingError::CannotStart`], which says nothing about the service.
 
 mod algorithms;
-mod children;
+pub(crate) mod children;
 mod command;
 mod connection;
 mod grpc;

@@ -31,7 +31,7 @@ use crate::counters::Counters;
 use crate::mail::Mail;
 
 pub(crate) use driver_handle::DriverHandle;
-pub use nginx::NginxEndpoints;
+pub use nginx::{NginxEndpoints, responder as nginx_responder};
 
 /// The sockets shared with proxies.
 #[derive(Debug, Default)]

@@ -1,4 +1,4 @@
-//! Starts the processes of command checks, and reaps every child of the agent.
+//! Starts and reaps every child of the agent: command checks, and the responder for nginx.
 //!
 //! When a shell is killed, its children become orphans. They would stay zombies if the agent is process 1 of a
 //! container, or shares a PID namespace whose process 1 does not reap. So the agent adopts them as a subreaper, and waits
@@ -15,13 +15,13 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 
 /// A process that leads its own group. If it is dropped while it runs, the whole group is killed.
-pub(super) struct Child {
+pub(crate) struct Child {
     pid: Pid,
     exit: oneshot::Receiver<ExitStatus>,
 }
 
 impl Child {
-    pub(super) fn spawn(command: &mut Command) -> io::Result<Self> {
+    pub(crate) fn spawn(command: &mut Command) -> io::Result<Self> {
         // The lock keeps the reaper from collecting the child before it is registered.
         let mut running = running();
         let pid = Pid::from_child(&command.process_group(0).spawn()?);
@@ -30,7 +30,7 @@ impl Child {
         Ok(Self { pid, exit })
     }
 
-    pub(super) async fn wait(mut self) -> ExitStatus {
+    pub(crate) async fn wait(mut self) -> ExitStatus {
         (&mut self.exit).await.expect("the reaper sends a status before it drops a sender")
     }
 }

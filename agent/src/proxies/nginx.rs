@@ -1,10 +1,11 @@
 //! nginx: reads its log, and publishes the gates that it tests before each call.
 //!
 //! nginx sends each log line as a syslog datagram and never waits for the agent. `line` parses them. `gates` writes the
-//! files whose presence makes nginx refuse calls.
+//! files whose presence makes nginx refuse calls, and `responder` answers those.
 
 mod gates;
 mod line;
+pub mod responder;
 
 use std::io::{self, ErrorKind, IoSliceMut};
 use std::os::fd::AsRawFd;
@@ -40,7 +41,11 @@ pub struct NginxEndpoints {
 /// Serves nginx until it is dropped. `happened` changes with every event of a service.
 pub(super) async fn serve(endpoints: NginxEndpoints, happened: watch::Receiver<u64>, driver: DriverHandle) {
     let gates = GatePublisher::new(endpoints.gates.clone());
-    tokio::join!(gates.run(happened, driver.clone()), read_log(&endpoints, &gates, driver));
+    tokio::join!(
+        responder::supervise(&endpoints.gates),
+        gates.run(happened, driver.clone()),
+        read_log(&endpoints, &gates, driver)
+    );
 }
 
 async fn read_log(endpoints: &NginxEndpoints, gates: &GatePublisher, driver: DriverHandle) {

@@ -105,6 +105,9 @@ pub(crate) enum Command {
     Replay(Replay),
     /// Recommend a policy for a service, based on its recorded incidents
     Advise(Advise),
+    /// Answer the calls that nginx rejects; the agent starts this itself
+    #[command(name = breaker_agent::proxies::nginx_responder::SUBCOMMAND, hide = true)]
+    RespondToNginx,
 }
 
 /// What to do with a configuration.

@@ -55,6 +55,7 @@ fn main() -> ExitCode {
                 }
             })
         }
+        Some(Command::RespondToNginx) => breaker_agent::proxies::nginx_responder::run().map_err(Into::into),
         Some(Command::Keygen) => keygen(),
         Some(Command::Prepare { owner, directories }) => prepare::run(directories, *owner).map_err(Into::into),
         Some(Command::Completions { shell }) => print(&completion_script(*shell, Cli::command())),

@@ -27,7 +27,6 @@ use crate::core::policy::Rate;
 use crate::core::proxy::{Gates, ProxyId, ProxyKind};
 use crate::core::services::SERVICES_MAX;
 use crate::proxies::driver_handle::DriverHandle;
-use crate::proxies::log_batch::REFUSAL_UPSTREAM;
 
 /// Keeps the directory in step with the driver's decisions.
 pub(super) struct GatePublisher {
@@ -117,6 +116,15 @@ impl GatePublisher {
     }
 }
 
+impl Drop for GatePublisher {
+    /// The responder stops with the agent, so rejections end at once. If this fails, the gates still expire.
+    fn drop(&mut self) {
+        if !self.is_empty() {
+            set_active(&self.directory, false).ok();
+        }
+    }
+}
+
 impl Contents {
     /// Changes the directory from `before` to these contents. Without `before` it is created anew.
     fn write(&self, directory: &Path, before: Option<&Self>) -> io::Result<()> {
@@ -131,8 +139,6 @@ impl Contents {
             }
             unless(ErrorKind::NotFound, fs::remove_dir_all(&services))?;
             create_directory(&services)?;
-            // nginx logs a refused connection as an error, but a missing socket as critical.
-            unless(ErrorKind::AlreadyExists, os::unix::fs::symlink("/dev/null", directory.join(REFUSAL_UPSTREAM)))?;
             set_active(directory, false)?;
             return self.write(directory, Some(&Self::default()));
         };
@@ -166,7 +172,7 @@ fn set_active(directory: &Path, is_active: bool) -> io::Result<()> {
 }
 
 /// Creates a directory that nginx's workers can enter, whatever the umask.
-fn create_directory(path: &Path) -> io::Result<()> {
+pub(super) fn create_directory(path: &Path) -> io::Result<()> {
     unless(ErrorKind::AlreadyExists, fs::create_dir(path))?;
     if fs::symlink_metadata(path)?.is_symlink() {
         return Err(io::Error::other(format!("{} is a symbolic link", path.display())));
@@ -174,7 +180,7 @@ fn create_directory(path: &Path) -> io::Result<()> {
     fs::set_permissions(path, os::unix::fs::PermissionsExt::from_mode(0o755))
 }
 
-fn unless(harmless: ErrorKind, result: io::Result<()>) -> io::Result<()> {
+pub(super) fn unless(harmless: ErrorKind, result: io::Result<()>) -> io::Result<()> {
     result.or_else(|error| if error.kind() == harmless { Ok(()) } else { Err(error) })
 }
 

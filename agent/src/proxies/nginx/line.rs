@@ -81,7 +81,7 @@ pub fn read(datagram: &str, mut on_alias: impl FnMut(&str, &ServiceName)) -> Opt
     Some(entries)
 }
 
-/// A rejected cache miss fails in `bind()`, before nginx has recorded the address.
+/// With a `proxy_bind` of the site's own, a rejected call fails in `bind()`, before nginx has recorded the address.
 fn is_refusal(addresses: &str) -> bool {
     addresses.is_empty() || addresses.contains(REFUSAL_UPSTREAM)
 }

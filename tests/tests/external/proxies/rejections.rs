@@ -66,6 +66,8 @@ fn nginx_serves_its_caches_and_stores_no_rejection() {
         format!(
             "{name}_cache_key $uri; {name}_cache_valid any 10m;
             location /{name} {{ {cached} }}
+            location /{name}/expired {{ {cached} {name}_cache_valid 1s; {name}_cache_valid any 10m; }}
+            location /{name}/ignoring {{ {cached} {name}_ignore_headers X-Accel-Expires Cache-Control Set-Cookie; }}
             location /{name}/stale {{ {cached} {name}_cache_valid 1s; {name}_cache_use_stale error; }}"
         )
     });
@@ -81,13 +83,17 @@ fn nginx_serves_its_caches_and_stores_no_rejection() {
         })
     };
     assert_all("hit", 200);
+    assert_all("expired", 200);
     assert_all("stale", 200);
     force(&ground, "force-open", 502);
     assert_all("hit", 200);
-    assert_all("miss", 500);
     wait_for("stale pages", || assert_all("stale", 200).iter().all(|page| page.contains("STALE")).then_some(()));
-    force(&ground, "force-close", 200);
-    assert_all("miss", 200);
+    for (verb, status) in [("force-open", 502), ("force-close", 200)] {
+        force(&ground, verb, status);
+        for page in ["miss", "expired", "ignoring"] {
+            assert_all(page, status);
+        }
+    }
 }
 
 #[test]
@@ -119,7 +125,7 @@ fn nginx_counts_a_rejection_that_a_guarded_standby_serves() {
 #[test]
 #[ignore = "needs nginx"]
 fn nginx_counts_a_rejected_miss_and_can_answer_503() {
-    let lines = changed(&guard("proxy"), "proxy_pass", "error_page 500 502 =503 /50x.html; proxy_pass");
+    let lines = changed(&guard("proxy"), "proxy_pass", "error_page 502 =503 /50x.html; proxy_pass");
     let ground = start(&format!(
         "location /miss {{ {} proxy_cache proxy; proxy_pass http://payments; }}
         location = /50x.html {{ return 200 sorry; }}",

@@ -37,7 +37,7 @@ fn each_attempt_counts_against_its_instance() {
     assert!(summary(&end("~pay~/", "-|-|-|-|--|-")).is_empty(), "a cache hit");
     assert_eq!(summary(&end(r"~gr\xC3\xB6\xC3\x9Fe~/refused", "breakerd_refused|502|-|0.000|--|-")), ["größe refused"]);
     assert!(summary(&end("~pay~/refused", "-|-|-|-|--|-")).is_empty(), "a cache hit behind a closed gate");
-    assert_eq!(summary(&end("~pay~/refused", "|-|-|0.000|--|-")), ["pay refused"], "a cache miss");
+    assert_eq!(summary(&end("~pay~/refused", "|-|-|0.000|--|-")), ["pay refused"], "with proxy_bind");
 }
 
 #[test]
