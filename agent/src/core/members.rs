@@ -56,6 +56,8 @@ pub struct AgentInfo {
     pub misses_hosts: Option<bool>,
     /// Whether it lists a silent or stopped host that has no replacement.
     pub awaits_hosts: bool,
+    /// How many hosts it expects once the replacements in progress have ended. A forming cluster has no size yet.
+    pub cluster_size: Option<usize>,
     /// By how many seconds its wall clock is ahead of the cluster time. Zero within the tolerance.
     pub clock_skew_s: i64,
 }

@@ -87,6 +87,7 @@ impl Driver {
             reads_tagged_reports: true,
             misses_hosts: Some(members.missing().any(now)),
             awaits_hosts: members.missing().awaits(members.peers()),
+            cluster_size: members.missing().cluster_size(now),
             clock_skew_s: self.clock_skew_s(now),
         }
     }

@@ -6,6 +6,8 @@
 //! so that a rolling replacement does not hide a partition.
 //!
 //! An agent knows only the departures that it saw. Each publishes whether it misses hosts, for those that started later.
+//! Nor can a new agent tell which of the hosts that it finds are replacements, itself included. So each also publishes the
+//! size of the cluster. The hosts beyond that size are a surplus, which covers the first departures.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,6 +26,10 @@ pub struct MissingHosts {
     arrivals: Vec<(HostId, MonoTime)>,
     /// The last gateway that vanished, while no other is live.
     lost_gateway: Option<HostId>,
+    /// How many peers this agent found when it started.
+    initial_peers: usize,
+    /// The size that the peers reported for the cluster that this agent joined. `None` if it was still forming.
+    joined_size: Option<usize>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +48,8 @@ struct Departure {
     live_since: MonoTime,
     at: MonoTime,
     replacement: Replacement,
+    /// Whether its replacement is this host or one of the initial peers.
+    uses_surplus: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +57,8 @@ enum Replacement {
     None,
     /// This host may yet turn out to replace another.
     Provisional(HostId),
+    /// Some host of the surplus, unless a peer reports a larger cluster in time.
+    Surplus,
     Final,
 }
 
@@ -59,7 +69,7 @@ impl MissingHosts {
         let has_departures = self.record_departures(now, before, after);
         let has_arrivals = self.record_live(now, after);
         self.settle_arrivals(now);
-        if has_departures || has_arrivals {
+        if self.record_size(now, after) || has_departures || has_arrivals {
             self.pair(after);
         }
         self.defer_to_witnesses(now, after);
@@ -102,6 +112,23 @@ impl MissingHosts {
         self.live.iter().find(|(_, host)| host.awaits_earlier).map(|(node, _)| node).filter(|_| !self.awaits(members))
     }
 
+    /// The live and the awaited hosts, without the new ones that may yet replace others.
+    pub fn cluster_size(&self, now: MonoTime) -> Option<usize> {
+        if is_initial(now) && self.joined_size.is_none() {
+            return None;
+        }
+        let awaited = self.departures.values().filter(|of| of.replacement == Replacement::None).count();
+        let paired = self
+            .departures
+            .values()
+            .filter(|of| !of.uses_surplus && matches!(of.replacement, Replacement::Provisional(_)))
+            .count();
+        let unpaired = self.arrivals.iter().filter(|(_, at)| !is_initial(*at)).count().saturating_sub(paired);
+        // These hosts have not replaced the missing ones, and new agents must not assume so.
+        let spare = if self.any(now) { 0 } else { unpaired + self.surplus(now) };
+        Some((1 + self.live.len() + awaited).saturating_sub(spare))
+    }
+
     /// The departed hosts whose place another has taken.
     pub fn replaced(&self) -> BTreeSet<HostId> {
         let replaced = self.departures.iter().filter(|(_, departure)| departure.replacement != Replacement::None);
@@ -137,7 +164,13 @@ impl MissingHosts {
             }
             if let Some(host) = self.live.remove(&member.node).filter(|_| self.departures.len() < DEPARTURES_MAX) {
                 let member = MemberView { liveness: Liveness::Silent, ..member.clone() };
-                let departure = Departure { member, live_since: host.since, at: now, replacement: Replacement::None };
+                let departure = Departure {
+                    member,
+                    live_since: host.since,
+                    at: now,
+                    replacement: Replacement::None,
+                    uses_surplus: false,
+                };
                 self.departures.insert(departure.member.node.clone(), departure);
             }
         }
@@ -156,6 +189,7 @@ impl MissingHosts {
             let host = self.live.entry(member.node.clone()).or_insert_with(|| {
                 if self.departures.remove(&member.node).is_none() {
                     self.arrivals.push((member.node.clone(), now));
+                    self.initial_peers += usize::from(is_initial(now));
                 }
                 LiveHost { since: now, reports_since: None, awaits_earlier: false }
             });
@@ -167,23 +201,60 @@ impl MissingHosts {
         self.live.len() > live
     }
 
+    /// Returns whether the size of the joined cluster has changed.
+    fn record_size(&mut self, now: MonoTime, members: &[MemberView]) -> bool {
+        let sizes = members.iter().filter(|peer| peer.is_live()).filter_map(|peer| peer.agent.info()?.cluster_size);
+        let size = sizes.max();
+        let is_news = size > self.joined_size && (is_initial(now) || self.joined_size.is_some());
+        if is_news {
+            self.joined_size = size;
+        }
+        is_news
+    }
+
+    /// How many more departures the hosts that were there at the start can replace.
+    fn surplus(&self, at: MonoTime) -> usize {
+        let Some(size) = self.joined_size.filter(|_| at.since(MonoTime::START) < OVERLAP_MAX) else { return 0 };
+        let used = self.departures.values().filter(|departure| departure.uses_surplus).count();
+        (1 + self.initial_peers).saturating_sub(size + used)
+    }
+
     /// Makes the pairing final for the arrivals that are no longer new, or have departed themselves.
     fn settle_arrivals(&mut self, now: MonoTime) {
         self.arrivals.retain(|(node, at)| now.since(*at) < OVERLAP_MAX && self.live.contains_key(node));
         for departure in self.departures.values_mut() {
-            if let Replacement::Provisional(by) = &departure.replacement
-                && self.arrivals.iter().all(|(node, _)| node != by)
-            {
+            let is_settled = match &departure.replacement {
+                Replacement::Provisional(by) => self.arrivals.iter().all(|(node, _)| node != by),
+                Replacement::Surplus => now.since(departure.at) >= WITNESS_DELAY,
+                Replacement::None | Replacement::Final => false,
+            };
+            if is_settled {
                 departure.replacement = Replacement::Final;
             }
         }
     }
 
-    /// Pairs each arrival with the previous owner of its address, or else with the nearest departure.
+    /// Finds a replacement for each departure that has no final one.
     fn pair(&mut self, members: &[MemberView]) {
-        let mut open: Vec<_> = self.departures.values_mut().filter(|of| of.replacement != Replacement::Final).collect();
-        open.iter_mut().for_each(|departure| departure.replacement = Replacement::None);
-        for (node, at) in &self.arrivals {
+        for departure in self.departures.values_mut().filter(|of| of.replacement != Replacement::Final) {
+            (departure.replacement, departure.uses_surplus) = (Replacement::None, false);
+        }
+        self.pair_arrivals(members, is_initial);
+        let surplus = self.surplus(MonoTime::START);
+        let is_covered =
+            |of: &&mut Departure| of.replacement == Replacement::None && of.at.since(MonoTime::START) < OVERLAP_MAX;
+        let mut covered: Vec<_> = self.departures.values_mut().filter(is_covered).collect();
+        covered.sort_by_key(|departure| departure.at);
+        for departure in covered.into_iter().take(surplus) {
+            (departure.replacement, departure.uses_surplus) = (Replacement::Surplus, true);
+        }
+        self.pair_arrivals(members, |at| !is_initial(at));
+    }
+
+    /// Pairs each selected arrival with the previous owner of its address, or else with the nearest departure.
+    fn pair_arrivals(&mut self, members: &[MemberView], is_selected: fn(MonoTime) -> bool) {
+        let mut open: Vec<_> = self.departures.values_mut().filter(|of| of.replacement == Replacement::None).collect();
+        for (node, at) in self.arrivals.iter().filter(|(_, at)| is_selected(*at)) {
             let address = MemberView::find(members, node).map(|member| member.address);
             let is_reused = |of: &Departure| Some(of.member.address) == address;
             let nearest = open
@@ -193,12 +264,13 @@ impl MissingHosts {
                 .min_by_key(|of| (!is_reused(of), of.at.max(*at).since(of.at.min(*at))));
             if let Some(departure) = nearest {
                 departure.replacement = Replacement::Provisional(node.clone());
+                departure.uses_surplus = is_initial(*at);
             }
         }
     }
 
-    /// An agent that has just started may itself be a replacement, which only its peers can know. So a host that vanishes
-    /// then is not missing if a peer that also saw it vanish misses nobody.
+    /// The size overstates a cluster that has recently shrunk. So a host that vanishes soon after this agent's start is
+    /// not missing either if a peer that also saw it vanish misses nobody.
     fn defer_to_witnesses(&mut self, now: MonoTime, members: &[MemberView]) {
         for departure in self.departures.values_mut().filter(|departure| departure.is_missing(now)) {
             let is_early = departure.at.since(MonoTime::START) < OVERLAP_MAX + SENIORITY_MIN;
@@ -219,6 +291,11 @@ impl Departure {
             && self.replacement == Replacement::None
             && now.since(self.at) < MISSING_FOR
     }
+}
+
+/// Whether a host that appears at this time may have been there before this agent.
+fn is_initial(at: MonoTime) -> bool {
+    at.since(MonoTime::START) < SENIORITY_MIN
 }
 
 /// Long enough that a host that died at night is still shown in the morning.

@@ -26,7 +26,7 @@ use crate::gossip::publisher::Write;
 use crate::gossip::roster::gate::{Echo, Gate};
 use crate::gossip::socket::{ChitchatTransport, SealedSocket};
 use crate::gossip::wire::entry::{
-    AGENT, BYE, DRILL, HOST, KEYS, MARKS, POOL, PROXIES, SETTINGS, WAITS, agent_value, checks_key, checks_value,
+    AGENT, BYE, DRILL, HOST, KEYS, MARKS, POOL, PROXIES, SETTINGS, SIZE, WAITS, agent_value, checks_key, checks_value,
     digest_key, digest_value, drill_value, host_value, keys_value, override_key, override_value, pings_key,
     pings_value, pool_value, proxies_value, value_bytes, waits_value,
 };
@@ -145,7 +145,12 @@ impl ChitchatNode {
                                 override_value(cluster_override, pace.stamp(sample, *held)),
                             );
                         }
-                        Write::Agent(info) => state.set(AGENT, agent_value(info)),
+                        Write::Agent(info) => {
+                            state.set(AGENT, agent_value(info));
+                            if let Some(size) = info.cluster_size {
+                                state.set(SIZE, size);
+                            }
+                        }
                         Write::Keys(status) => state.set(KEYS, keys_value(status)),
                         Write::Settings(statuses) => state.set(SETTINGS, statuses),
                         Write::Pings(service, Some(pings)) => state.set(pings_key(service), pings_value(*pings)),

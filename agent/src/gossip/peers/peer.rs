@@ -16,7 +16,7 @@ use crate::core::cluster::peers::Channel;
 use crate::core::digest::{FailureDigest, HostStatus, Liveness, PeerReport};
 use crate::core::drill::DrillStatus;
 use crate::core::fleet::PoolReport;
-use crate::core::members::{MemberView, PeerAgent};
+use crate::core::members::{AgentInfo, MemberView, PeerAgent};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
 use crate::core::warnings::Waits;
@@ -38,6 +38,7 @@ pub(super) struct Peer {
     pub(super) liveness: Liveness,
     pub(super) status: Option<HostStatus>,
     agent: PeerAgent,
+    cluster_size: Option<usize>,
     /// The services that it publishes failure digests for. The driver keeps their contents.
     pub(super) digests: BTreeMap<ServiceName, LatestDigest>,
     /// Overrides not yet delivered to the driver, and when they were read.
@@ -122,6 +123,7 @@ impl Peer {
             liveness: Liveness::Silent,
             status: None,
             agent: PeerAgent::Unknown,
+            cluster_size: None,
             digests: BTreeMap::new(),
             overrides: BTreeMap::new(),
             settings: None,
@@ -171,6 +173,7 @@ impl Peer {
                 }
                 Ok(KeyValue::ClusterOverride { .. }) => counters.gossip_beyond_limits.one(),
                 Ok(KeyValue::Agent(info)) => self.agent = PeerAgent::Current(info),
+                Ok(KeyValue::ClusterSize(size)) => self.cluster_size = Some(size),
                 Ok(KeyValue::Host(status)) => {
                     if self.agent == PeerAgent::Unknown {
                         self.agent = PeerAgent::Legacy;
@@ -254,7 +257,10 @@ impl Peer {
             liveness: self.liveness,
             last_contact: self.silence(now),
             digests: self.digests.len(),
-            agent: self.agent.clone(),
+            agent: match self.agent.clone() {
+                PeerAgent::Current(info) => PeerAgent::Current(AgentInfo { cluster_size: self.cluster_size, ..info }),
+                other => other,
+            },
         }
     }
 

@@ -49,6 +49,7 @@ impl WireAgent {
             reads_tagged_reports: flags & 8 != 0,
             awaits_hosts: flags & 32 != 0,
             misses_hosts: (flags & (64 | 128) != 0).then_some(flags & 128 != 0),
+            cluster_size: None,
             clock_skew_s,
         })
     }

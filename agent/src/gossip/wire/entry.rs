@@ -3,6 +3,7 @@
 //! ```text
 //! d/SERVICE        a failure digest: base64 of bincode, at most DIGEST_VALUE_MAX characters
 //! agent            the checksum of its override register, and its own condition
+//! size             the size of the cluster that it expects, in decimal; `agent` cannot gain a field
 //! o/SERVICE        a cluster-wide override, for agents without the register
 //! deploy/SERVICE   the service is being deployed, likewise
 //! host             the host's status: base64 of bincode, at most HOST_VALUE_MAX characters
@@ -62,6 +63,7 @@ pub enum KeyValue {
         stamp: Stamp,
     },
     Agent(AgentInfo),
+    ClusterSize(usize),
     Host(HostStatus),
     /// Its settings that should be the same on all hosts.
     Settings(Arc<str>),
@@ -95,6 +97,7 @@ impl KeyValue {
         match key {
             HOST => Ok(Self::Host(read::<WireHost>(value, HOST_VALUE_MAX)?.into_status()?)),
             AGENT => Ok(Self::Agent(read::<WireAgent>(value, AGENT_VALUE_MAX)?.into_info()?)),
+            SIZE => value.parse::<u16>().map(|size| Self::ClusterSize(size.into())).or(Err(Malformed)),
             POOL => Ok(Self::Pool(Box::new(read::<WirePool>(value, POOL_VALUE_MAX)?.into_report()?))),
             MARKS => Ok(Self::Marks),
             BYE => Ok(Self::Bye),
@@ -254,6 +257,8 @@ pub(crate) const AGENT: &str = "agent";
 
 /// Longest `agent` value in base64: the longest node id, and three numbers.
 const AGENT_VALUE_MAX: usize = 400;
+
+pub(crate) const SIZE: &str = "size";
 
 pub(crate) const HOST: &str = "host";
 

@@ -1,6 +1,8 @@
 //! Sequences of member lists. `a?` is silent, `a!` has left, `a*` is a gateway, `a-` misses hosts and `a+` misses none.
 //! `A` is another host at the address of `a`.
 
+use std::ops::Range;
+
 use super::*;
 use crate::core::members::{AgentInfo, PeerAgent};
 
@@ -75,6 +77,72 @@ fn a_new_agent_learns_of_lasting_absences_from_its_peers() {
         let (missing, _, now) = after(lists);
         assert_eq!(missing.reporter(now).is_some(), expected, "{lists}");
     }
+}
+
+/// Runs agents from their start until they are killed, in seconds. Values arrive after a second, and a kill is noticed after
+/// four. Returns how many hosts each survivor misses in the end.
+fn missed_by_survivors(lives: &[Range<u64>]) -> Vec<usize> {
+    let mut agents = vec![(MissingHosts::default(), Vec::new(), AgentInfo::default()); lives.len()];
+    let uptime = |life: &Range<u64>, second: u64| MonoTime::from_millis((second - life.start) * 1_000);
+    for second in 0..END {
+        let published: Vec<_> = agents.iter().map(|(.., info)| info.clone()).collect();
+        for (me, life) in lives.iter().enumerate().filter(|(_, life)| life.contains(&second)) {
+            let is_known = |peer: &usize| *peer != me && lives[*peer].start < second && lives[*peer].end > life.start;
+            let view = |peer: usize| MemberView {
+                liveness: if second < lives[peer].end + 4 { Liveness::Live } else { Liveness::Silent },
+                agent: PeerAgent::Current(published[peer].clone()),
+                ..member(&char::from(b'a' + peer as u8).to_string())
+            };
+            let ((missing, members, info), now) = (&mut agents[me], uptime(life, second));
+            let before = std::mem::replace(members, (0..lives.len()).filter(is_known).map(view).collect());
+            missing.update(now, &before, members);
+            (info.misses_hosts, info.cluster_size) = (Some(missing.any(now)), missing.cluster_size(now));
+        }
+    }
+    let survivors = agents.iter().zip(lives).filter(|(_, life)| life.end == END);
+    survivors.map(|((missing, ..), life)| missing.forgotten(uptime(life, END), &[]).count()).collect()
+}
+
+const END: u64 = 900;
+
+/// Kills all hosts in turn, `pace` seconds apart. Each replacement starts `lead` seconds before the kill.
+fn waves(hosts: usize, waves: usize, pace: u64, lead: i64) -> Vec<Range<u64>> {
+    let mut lives = vec![0..END; hosts];
+    for host in 0..hosts * waves {
+        let killed = 200 + pace * host as u64;
+        lives[host].end = killed;
+        lives.push(killed.saturating_add_signed(-lead)..END);
+    }
+    lives
+}
+
+#[test]
+fn a_wave_of_replacements_leaves_no_host_missing_and_hides_no_later_kill() {
+    for hosts in [2, 3, 6] {
+        for (rounds, pace, lead) in [
+            (1, 0, 10),
+            (1, 0, 90),
+            (1, 3, 30),
+            (2, 3, 3),
+            (2, 8, 8),
+            (3, 8, 8),
+            (2, 8, -3),
+            (2, 15, 8),
+            (2, 30, 8),
+            (2, 30, -10),
+        ] {
+            let (mut lives, case) = (waves(hosts, rounds, pace, lead), (hosts, rounds, pace, lead));
+            assert_eq!(missed_by_survivors(&lives), vec![0; hosts], "{case:?}");
+            lives[hosts * rounds].end = lives[hosts * rounds - 1].end + 25;
+            assert_eq!(missed_by_survivors(&lives), vec![1; hosts - 1], "{case:?}");
+        }
+    }
+}
+
+#[test]
+fn hosts_that_start_together_do_not_replace_each_other() {
+    assert_eq!(missed_by_survivors(&[0..END, 5..END, 10..40]), [1, 1]);
+    assert_eq!(missed_by_survivors(&[0..END, 200..END, 200..END, 200..240]), [1, 1, 1]);
 }
 
 #[test]
