@@ -14,7 +14,6 @@ pub fn fault(namespace: &str) -> Option<String> {
 pub(crate) fn preface(namespace: &str) -> Result<Vec<u8>, String> {
     match fault(namespace) {
         Some(fault) => Err(fault),
-        None if namespace.is_empty() => Ok(Vec::new()),
         None => Ok([&NAMESPACE_HELLO[..], &[namespace.len() as u8], namespace.as_bytes()].concat()),
     }
 }

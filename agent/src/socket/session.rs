@@ -61,6 +61,24 @@ pub struct ClientIdentity {
     pub uid: Option<u32>,
 }
 
+/// What a client has said about its namespace.
+enum StatedNamespace {
+    /// Nothing, so it is in the agent's.
+    Default,
+    None,
+    Named(Namespace),
+}
+
+impl StatedNamespace {
+    fn naming(&self, config: &Config) -> Naming {
+        match self {
+            Self::Default => config.naming(None),
+            Self::None => Naming::default(),
+            Self::Named(namespace) => config.naming(Some(namespace)),
+        }
+    }
+}
+
 /// Serves one connection until it ends or `cut` is cancelled.
 ///
 /// # Panics
@@ -68,7 +86,7 @@ pub struct ClientIdentity {
 pub async fn serve<S: Stream>(mut stream: S, caller: ClientIdentity, links: Links, cut: CancellationToken) {
     let hello = greet(&mut stream, &links.counters);
     let Some(Some((version, namespace))) = links.shutdown.run_until_cancelled(hello).await else { return };
-    let naming = links.config.borrow().naming(namespace.as_ref());
+    let naming = namespace.naming(&links.config.borrow());
     if version == VIEWS_VERSION {
         cut.run_until_cancelled(view::serve(stream, caller.uid, &naming, &links)).await;
         return;
@@ -109,11 +127,11 @@ pub async fn serve<S: Stream>(mut stream: S, caller: ClientIdentity, links: Link
 /// Cancels `shutdown` once the configuration resolves names differently. It never returns.
 async fn end_when_renamed(
     mut config: watch::Receiver<Arc<Config>>,
-    stated: Option<Namespace>,
+    stated: StatedNamespace,
     naming: Naming,
     shutdown: &CancellationToken,
 ) {
-    if config.wait_for(|config| !config.naming(stated.as_ref()).agrees_with(&naming)).await.is_ok() {
+    if config.wait_for(|config| !stated.naming(config).agrees_with(&naming)).await.is_ok() {
         shutdown.cancel();
     }
     std::future::pending::<()>().await;
@@ -121,7 +139,7 @@ async fn end_when_renamed(
 
 /// Reads the client's hello. Returns the negotiated version and the stated namespace, or `None` if the connection
 /// should be closed.
-async fn greet<S: Stream>(stream: &mut S, counters: &Counters) -> Option<(u16, Option<Namespace>)> {
+async fn greet<S: Stream>(stream: &mut S, counters: &Counters) -> Option<(u16, StatedNamespace)> {
     let hello = match timeout(HELLO_MAX, read_hello(stream)).await {
         Ok(Ok(hello)) => hello,
         // A client that closes without a hello was only checking whether an agent is live.
@@ -152,16 +170,20 @@ async fn greet<S: Stream>(stream: &mut S, counters: &Counters) -> Option<(u16, O
 }
 
 /// Reads a hello, and the namespace that may precede it. Returns `None` if either is malformed.
-async fn read_hello<S: Stream>(stream: &mut S) -> std::io::Result<Option<(VersionRange, Option<Namespace>)>> {
-    let (mut hello, mut namespace) = ([0; HELLO_LEN], None);
+async fn read_hello<S: Stream>(stream: &mut S) -> std::io::Result<Option<(VersionRange, StatedNamespace)>> {
+    let (mut hello, mut namespace) = ([0; HELLO_LEN], Some(StatedNamespace::Default));
     stream.read_exact(&mut hello).await?;
     if hello == NAMESPACE_HELLO {
         let mut text = vec![0; stream.read_u8().await?.into()];
         stream.read_exact(&mut text).await?;
-        namespace = Some(Namespace::parse(&String::from_utf8_lossy(&text)));
+        namespace = if text.is_empty() {
+            Some(StatedNamespace::None)
+        } else {
+            Namespace::parse(&String::from_utf8_lossy(&text)).ok().map(StatedNamespace::Named)
+        };
         stream.read_exact(&mut hello).await?;
     }
-    Ok(VersionRange::from_hello(hello).ok().zip(namespace.transpose().ok()))
+    Ok(VersionRange::from_hello(hello).ok().zip(namespace))
 }
 
 /// The hello timeout. Clients send it right after connecting; the extra second allows for a paused process.

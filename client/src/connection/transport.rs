@@ -53,8 +53,8 @@ pub struct Connector {
     open: Arc<dyn Fn() -> Connecting + Send + Sync>,
     /// Which service this process is.
     service: Option<Arc<str>>,
-    /// Empty for none.
-    namespace: Arc<str>,
+    /// `None` for that of the agent, and empty for none.
+    namespace: Option<Arc<str>>,
     /// Whether it opens Unix sockets, over which a page can be passed.
     is_unix: bool,
 }
@@ -77,7 +77,7 @@ impl Connector {
             let opening = open();
             Box::pin(async move { opening.await.map(|stream| AgentStream::Other(Box::new(stream))) })
         });
-        Self { open, service: None, namespace: Arc::default(), is_unix: false }
+        Self { open, service: None, namespace: None, is_unix: false }
     }
 
     /// Sets the service name by which this process's callers know it. Agents use it to learn the call graph and name
@@ -94,7 +94,14 @@ impl Connector {
     /// the client logs the reason and behaves as without an agent.
     #[must_use]
     pub fn in_namespace(self, namespace: &str) -> Self {
-        Self { namespace: namespace.into(), ..self }
+        Self { namespace: (!namespace.is_empty()).then(|| namespace.into()), ..self }
+    }
+
+    /// Addresses the services without a namespace, even if the agent has one.
+    #[cfg(feature = "_internal")]
+    #[must_use]
+    pub fn without_namespace(self) -> Self {
+        Self { namespace: Some(Arc::default()), ..self }
     }
 
     pub(crate) fn service(&self) -> Option<&str> {
@@ -133,8 +140,9 @@ impl Connector {
             Box::pin(async move { answering.await.map(AgentStream::Unix) })
         });
         let service = std::env::var("OTEL_SERVICE_NAME").ok().filter(|name| !name.is_empty());
-        let namespace = std::env::var_os("BREAKERD_NAMESPACE").unwrap_or_default().to_string_lossy().into();
-        Self { open, service: service.map(Into::into), namespace, is_unix: true }
+        let namespace = std::env::var_os("BREAKERD_NAMESPACE").unwrap_or_default();
+        Self { open, service: service.map(Into::into), namespace: None, is_unix: true }
+            .in_namespace(&namespace.to_string_lossy())
     }
 
     /// Opens a stream for the binary protocol.
@@ -154,7 +162,8 @@ impl Connector {
         versions: VersionRange,
         unsupported: fn(u16) -> AskError,
     ) -> Result<Welcomed, AskError> {
-        let mut hello = namespace::preface(&self.namespace).map_err(AskError::protocol)?;
+        let mut hello =
+            self.namespace.as_deref().map_or(Ok(Vec::new()), namespace::preface).map_err(AskError::protocol)?;
         hello.extend(versions.to_hello());
         let mut line = (self.open)().await.map_err(|error| AskError::no_agent(&error))?;
         let (answer, page) = exchange_hellos(&mut line, &hello).await.map_err(|error| AskError::no_agent(&error))?;
@@ -165,7 +174,7 @@ impl Connector {
             Ok(Greeting::Welcome { version }) => {
                 Err(AskError::protocol(format!("the agent chose version {version}, which was not offered")))
             }
-            Ok(Greeting::NoCommonVersion { .. }) if !self.namespace.is_empty() => {
+            Ok(Greeting::NoCommonVersion { .. }) if self.namespace.is_some() => {
                 Err(AskError::protocol("the agent is too old for namespaces; upgrade it".to_owned()))
             }
             Ok(Greeting::NoCommonVersion { agent_max }) => Err(unsupported(agent_max)),

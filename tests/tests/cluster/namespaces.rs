@@ -77,7 +77,12 @@ fn callers_that_state_no_namespace_are_in_that_of_the_agent() {
     assert_eq!(acquire("a b").status, 400);
     let ask = |service| http.get("/v1/proxies/envoy/ask").header("x-breaker-service", service).send().status;
     assert_eq!(["api", "db", "live*db"].map(ask), [429, 200, 200]);
-    assert_eq!(run(&agent, "", "api", "true"), 75);
+    assert_eq!(agent.ctl(&["run", "api", "--", "true"]).code, 75);
+    assert_eq!(run(&agent, "", "api", "true"), 0);
+    assert_eq!(agent.ctl(&["--namespace=", "--format", "json", "force-open", "mail"]).well().json()["service"], "mail");
+    assert_eq!(["", "test"].map(|namespace| run(&agent, namespace, "mail", "true")), [75, 0]);
+    let hint = agent.ctl(&["incidents", "db"]).well().err;
+    assert!(hint.contains("live*db"), "{hint}");
 }
 
 fn client(agent: &Agent, namespace: &str, service: &str) -> Client {

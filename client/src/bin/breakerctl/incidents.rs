@@ -23,6 +23,12 @@ pub(crate) async fn incidents(
     let view = client.history_view(&HistoryQuery::new(service, !here)).await?;
     let now = SystemTime::now();
     output.answer(|screen| render(service, &view, now, screen), &IncidentsDocument::new(&view, now))?;
+    if let Some(service) = service.filter(|_| view.incidents.is_empty())
+        && let Ok(details) = client.details(Some(service)).await
+        && let Some(of) = details.services.first().filter(|of| !of.similar.is_empty())
+    {
+        output.note(&format!("services with similar names: {}", of.similar.join(", ")));
+    }
     Ok(Exit::Ok)
 }
 

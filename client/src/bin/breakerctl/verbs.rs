@@ -36,7 +36,11 @@ pub(crate) fn client(cli: &Cli) -> Client {
         Some(path) => Connector::path(path),
         None => Connector::default_locations(&Environment::of_process()),
     };
-    let connector = cli.namespace.as_deref().into_iter().fold(connector, Connector::in_namespace);
+    let connector = match cli.namespace.as_deref() {
+        None => connector,
+        Some("") => connector.without_namespace(),
+        Some(namespace) => connector.in_namespace(namespace),
+    };
     // Skip the page: there is only one call, and it needs the full reasons.
     let options = Options { use_page: false, ..Options::with_deadline(cli.deadline) };
     Client::connect_with(connector, &options)
