@@ -45,6 +45,7 @@ pub use crate::core::name::Namespace;
 
 mod amend;
 mod host;
+pub mod import;
 mod naming;
 mod policy;
 mod schema;

@@ -77,7 +77,7 @@ pub(crate) enum LogFormat {
 /// What to do instead of running the agent.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Check or show a configuration
+    /// Check, show or import a configuration
     #[command(subcommand)]
     Config(ConfigCommand),
     /// Run a local demo: three agents, failing services, callers and a dashboard
@@ -117,6 +117,20 @@ pub(crate) enum ConfigCommand {
     Check {
         /// The YAML configuration file
         file: PathBuf,
+    },
+    /// Convert the resilience4j settings of a Spring application
+    ///
+    /// Prints a configuration. Standard error lists the settings that it lacks.
+    Import {
+        /// YAML or .properties files; later ones take precedence
+        #[arg(value_name = "FILE", required = true)]
+        files: Vec<PathBuf>,
+        /// The active Spring profiles; defaults to spring.profiles.active
+        #[arg(long, value_name = "NAME", value_delimiter = ',')]
+        profile: Vec<String>,
+        /// The output format
+        #[arg(long, value_enum, default_value = "text")]
+        format: LogFormat,
     },
     /// Print the configuration's JSON schema, for editors
     Schema,

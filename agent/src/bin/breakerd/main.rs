@@ -7,6 +7,7 @@
 mod advise;
 mod cli;
 mod demo;
+mod import;
 mod log;
 mod prepare;
 mod progress;
@@ -43,6 +44,7 @@ fn main() -> ExitCode {
     let done = match &cli.command {
         None => run_agent(&cli, &overrides),
         Some(Command::Config(ConfigCommand::Check { file })) => check(file),
+        Some(Command::Config(ConfigCommand::Import { files, profile, format })) => import::run(files, profile, *format),
         Some(Command::Config(ConfigCommand::Schema)) => print(&format!("{:#}\n", config::schema())),
         Some(Command::Config(ConfigCommand::Show { service, format, .. })) => {
             load_config(cli.flags.config.as_deref(), &overrides).and_then(|config| {

@@ -23,7 +23,7 @@ pub(crate) struct Elsewhere<'p> {
 
 /// Returns our equivalent of another breaker's key, if it is known.
 pub(crate) fn counterpart(key: &str, node: &Node, elsewhere: Elsewhere<'_>) -> Option<String> {
-    let letters = letters(key);
+    let (letters, last) = (letters(key), letters(key.rsplit('.').next().unwrap_or(key)));
     let exact = KEYS.iter().find(|(spelling, ..)| *spelling == letters);
     // Match the longest suffix, because Hystrix's keys are whole paths.
     let ending = KEYS.iter().filter(|(spelling, ..)| spelling.len() >= ENDING_MIN && letters.ends_with(spelling));
@@ -34,7 +34,7 @@ pub(crate) fn counterpart(key: &str, node: &Node, elsewhere: Elsewhere<'_>) -> O
         };
         return Some(format!("{key} is {}{path} here{}", elsewhere.above, value.unwrap_or_default()));
     }
-    let (_, instead) = WITHOUT.iter().find(|(spelling, _)| *spelling == letters)?;
+    let (_, instead) = WITHOUT.iter().find(|(spelling, _)| *spelling == letters || *spelling == last)?;
     Some(format!("{key} is not supported: {instead}"))
 }
 
@@ -164,7 +164,6 @@ const KEYS: &[(&str, &str, ForeignUnit)] = &[
     ("resettimeout", "recovery_timeout", ForeignUnit::Span),
     ("opentimeout", "recovery_timeout", ForeignUnit::Span),
     ("openduration", "recovery_timeout", ForeignUnit::Span),
-    ("waitduration", "recovery_timeout", ForeignUnit::Span),
     ("cooldown", "recovery_timeout", ForeignUnit::Span),
     ("cooldownperiod", "recovery_timeout", ForeignUnit::Span),
     ("calltimeout", "timeout", ForeignUnit::Span),
@@ -186,6 +185,9 @@ const WITHOUT: &[(&str, &str)] = &[
     ("maxejectionpercent", "a breaker covers a whole service, and the cluster opens it when enough hosts see failures"),
     ("minhealthpercent", "a breaker covers a whole service, and the cluster opens it when enough hosts see failures"),
     ("shouldhandle", "exceptions lists the failure kinds that count, and ignore lists those that do not"),
+    ("maxwaitduration", "max_concurrent rejects a call at once, without waiting for a free slot"),
+    ("waitduration", "the wait between retries is set in the application"),
+    ("exponentialmaxwaitduration", "the wait between retries is set in the application"),
     ("maxretries", "the client libraries retry, with their own budget"),
     ("maxattempts", "the client libraries retry, with their own budget"),
 ];

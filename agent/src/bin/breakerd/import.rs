@@ -1,0 +1,38 @@
+//! `breakerd config import`: prints the configuration, and lists on standard error what it lacks.
+
+use std::io::Write;
+use std::path::PathBuf;
+
+use breaker_agent::config::import::import;
+use breaker_client::text::{visible, visible_json};
+
+use super::cli::LogFormat;
+use super::{BoxError, print, read_config_file};
+
+pub(crate) fn run(files: &[PathBuf], profiles: &[String], format: LogFormat) -> Result<(), BoxError> {
+    let read = |file: &PathBuf| Ok((file.display().to_string(), read_config_file(file)?));
+    let imported = import(&files.iter().map(read).collect::<Result<Vec<_>, BoxError>>()?, profiles)?;
+    if format == LogFormat::Json {
+        return print(&visible_json(&format!("{:#}\n", serde_json::to_value(imported)?)));
+    }
+    print(&imported.config)?;
+    let mut errors = std::io::stderr().lock();
+    for (heading, notes) in
+        [("Not imported", imported.not_imported), ("Imported with a difference", imported.differences)]
+    {
+        if !notes.is_empty() {
+            writeln!(errors, "\n{heading}:")?;
+        }
+        for note in notes {
+            writeln!(
+                errors,
+                "  {}:{}: {}\n    {}",
+                visible(&note.file),
+                note.line,
+                visible(&note.key),
+                visible(&note.reason)
+            )?;
+        }
+    }
+    Ok(())
+}
