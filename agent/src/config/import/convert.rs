@@ -146,6 +146,9 @@ impl<'a> Converter<'a, '_> {
                 .omit(list, "left out where a predicate applies too, because it would hide that predicate's failures");
             recorded.clear();
         }
+        if let Some(list) = source.take_if(|_| !recorded.is_empty() && recorded.is_subset(&ignored)) {
+            self.notes.omit(list, "left out where all of these classes are also ignored, because nothing would count");
+        }
         let list =
             |classes: &BTreeSet<&str>| format!("[{}]", Vec::from_iter(classes.iter().copied().map(quoted)).join(", "));
         self.set_if_needed("exceptions", list(&(&recorded - &ignored)), source);
@@ -226,6 +229,7 @@ pub(super) fn why_unused(property: &Property) -> &'static str {
         }
         (_, "") => "this is not a setting of an instance",
         (_, key) if IN_PROCESS.contains(&key) => "this concerns only the application",
+        _ if parts[2] == "configs" => "no listed instance uses this configuration, or resilience4j has no such key",
         _ => "resilience4j has no such key; a name with dots needs brackets, as in instances[a.b]",
     }
 }

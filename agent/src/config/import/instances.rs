@@ -56,7 +56,11 @@ impl<'a> Instances<'a> {
 
     /// The instances, and the breakers' configurations that are nobody's base: those apply to the instance of their name.
     pub(super) fn names(&self) -> BTreeMap<&'a Element, &'a Property> {
-        let bases = self.instances.values().chain(self.configs.values()).filter_map(|layer| layer.get(BASE));
+        let bases = self
+            .instances
+            .iter()
+            .chain(&self.configs)
+            .filter_map(|((module, _), layer)| layer.get(BASE).filter(|_| *module == Module::CircuitBreaker));
         let bases: BTreeSet<&str> = bases.map(|base| base.value.as_str()).chain([DEFAULT]).collect();
         let direct = self.breaker_config_names.iter().filter(|(name, _)| !bases.contains(name.text.as_str()));
         direct.chain(&self.instance_names).map(|(name, first)| (*name, *first)).collect()
