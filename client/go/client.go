@@ -1,7 +1,7 @@
 // Package breakerd guards calls with the circuit breakers of the host's breakerd agent.
 //
 // The agent pushes its decisions over a Unix socket, so most calls are decided in this process. If the agent is
-// unavailable, calls are allowed.
+// unavailable, calls are allowed, or decided by a [LocalBreaker].
 package breakerd
 
 import (
@@ -26,6 +26,8 @@ type Options struct {
 	// Namespace separates this client's services from those of the same name elsewhere. The default is $BREAKERD_NAMESPACE.
 	// With an invalid one, the client logs the reason and allows all calls.
 	Namespace string
+	// LocalBreaker decides calls while no agent answers. With nil, those calls are allowed.
+	LocalBreaker *LocalBreaker
 }
 
 // Client is a connection to the host's agent. Share one between all goroutines, and close it before the program exits.
@@ -45,7 +47,13 @@ type Counters struct {
 type agent interface {
 	// acquire fills in a grant, or returns a *RejectedError. sampled is the share that has already selected the call.
 	acquire(ctx context.Context, service *Service, sampled int64, into *grant) error
-	fellBack(service string, answered bool)
+	state(ctx context.Context, service *Service) State
+	events() *listeners
+	// spendRetry takes a retry from the service's budget, if its breaker allows retries.
+	spendRetry(service *Service) bool
+	fallbacks(service *Service) *fallbackStore
+	fellBack(service string, kind fallbackKind, answered bool)
+	log() *slog.Logger
 	warn(message string, attributes ...any)
 	flush() bool
 	close()
@@ -58,6 +66,9 @@ func New(options Options) *Client {
 	options.ServiceName = cmp.Or(options.ServiceName, os.Getenv("OTEL_SERVICE_NAME"))
 	options.Namespace = cmp.Or(options.Namespace, os.Getenv("BREAKERD_NAMESPACE"))
 	options.Deadline = cmp.Or(max(options.Deadline, 0), 250*time.Millisecond)
+	if options.LocalBreaker != nil {
+		options.LocalBreaker = options.LocalBreaker.withDefaults()
+	}
 	return &Client{agent: newLink(options)}
 }
 
@@ -85,7 +96,7 @@ func (c *Client) Flush() bool {
 	return c.agent.flush()
 }
 
-// Close sends the remaining outcomes and disconnects. Later calls are allowed unguarded.
+// Close sends the remaining outcomes and disconnects. Later calls are made as without an agent.
 func (c *Client) Close() {
 	c.agent.close()
 }

@@ -2,7 +2,6 @@ package breakerd
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"reflect"
 	"time"
@@ -24,23 +23,13 @@ func DoWithFallback[T any](
 	ctx context.Context, service *Service, call func(context.Context) (T, error), fallback func(error) (T, error),
 ) (T, error) {
 	var outcome ended
+	setOnce(&service.agent.fallbacks(service).hasFunction)
 	began := now()
 	result, err := guard(ctx, service, call, &outcome)
-	if err == nil {
-		return result, nil
-	}
-	// The call has given up on the service, but its caller still waits for a result.
-	gaveUp := outcome.Result == Abandoned &&
-		(ctx.Err() == nil && now()-began >= stallMin || context.Cause(ctx) == context.DeadlineExceeded)
-	var rejected *RejectedError
-	if !errors.As(err, &rejected) && !outcome.isFailure() && !gaveUp {
+	if err == nil || !needsFallback(ctx, err, outcome, began) {
 		return result, err
 	}
-	result, err = fallback(err)
-	if rejected == nil || rejected.Code != "drill" {
-		service.agent.fellBack(service.name, err == nil)
-	}
-	return result, err
+	return fallBack(service, err, fallback)
 }
 
 // guard implements [Do], and stores the call's outcome.

@@ -1,6 +1,7 @@
 package breakerd
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -37,6 +38,17 @@ func (f *Fake) OpenAfter(service string, failures int) {
 	f.change(service, func(b *fakeBreaker) { b.threshold = failures })
 }
 
+// CacheResponses gives a service the fallback strategy cached_response.
+func (f *Fake) CacheResponses(service string, maxAge time.Duration) {
+	rule := fallbackRule{strategy: cachedResponse, ageMax: maxAge, entriesMax: cachedEntries, bytesMax: cachedBytes}
+	f.change(service, func(b *fakeBreaker) { b.fallback.follow(rule) })
+}
+
+// DefaultValue gives a service the fallback strategy default_value.
+func (f *Fake) DefaultValue(service, json string) {
+	f.change(service, func(b *fakeBreaker) { b.fallback.follow(fallbackRule{strategy: defaultValue, json: json}) })
+}
+
 // Outcomes returns the outcomes of the calls to a service, in order.
 func (f *Fake) Outcomes(service string) (outcomes []Outcome) {
 	f.agent.with(service, func(b *fakeBreaker) { outcomes = slices.Clone(b.outcomes) })
@@ -54,12 +66,14 @@ func (f *Fake) change(service string, change func(*fakeBreaker)) {
 		panic(err)
 	}
 	f.agent.with(service, change)
+	f.agent.announce()
 }
 
 type fakeAgent struct {
 	warnings
-	mutex    sync.Mutex
-	breakers map[string]*fakeBreaker
+	listeners listeners
+	mutex     sync.Mutex
+	breakers  map[string]*fakeBreaker
 }
 
 type fakeBreaker struct {
@@ -67,13 +81,16 @@ type fakeBreaker struct {
 	isOpen                          bool
 	threshold, failures, rejections int
 	outcomes                        []Outcome
+	announced                       State
+	budget                          retryBudget
+	fallback                        fallbackStore
 }
 
 func (a *fakeAgent) with(service string, use func(*fakeBreaker)) {
 	a.mutex.Lock()
 	defer a.mutex.Unlock()
 	if a.breakers[service] == nil {
-		a.breakers[service] = &fakeBreaker{agent: a}
+		a.breakers[service] = &fakeBreaker{agent: a, announced: a.stateOf(service)}
 	}
 	use(a.breakers[service])
 }
@@ -102,10 +119,54 @@ func (a *fakeAgent) openBreaker(service string) string {
 	return ""
 }
 
-func (*fakeAgent) fellBack(string, bool) {}
-func (*fakeAgent) flush() bool           { return true }
-func (*fakeAgent) close()                {}
-func (*fakeAgent) counters() Counters    { return Counters{} }
+// stateOf needs the mutex.
+func (a *fakeAgent) stateOf(service string) State {
+	if a.openBreaker(service) != "" {
+		return StateOpen
+	}
+	return StateClosed
+}
+
+// announce delivers changes at once, so that a test need not wait for them.
+func (a *fakeAgent) announce() {
+	var changes []Event
+	a.mutex.Lock()
+	for name, b := range a.breakers {
+		if state := a.stateOf(name); state != b.announced {
+			changes, b.announced = append(changes, Event{Service: name, From: b.announced, To: state}), state
+		}
+	}
+	a.mutex.Unlock()
+	slices.SortFunc(changes, func(one, other Event) int { return cmp.Compare(one.Service, other.Service) })
+	for _, change := range changes {
+		for _, l := range a.listeners.current() {
+			l.deliver(context.Background(), change)
+		}
+	}
+}
+
+func (a *fakeAgent) state(_ context.Context, service *Service) (state State) {
+	a.with(service.name, func(*fakeBreaker) { state = a.stateOf(service.name) })
+	return state
+}
+
+func (a *fakeAgent) spendRetry(service *Service) (isAllowed bool) {
+	a.with(service.name, func(b *fakeBreaker) {
+		isAllowed = a.stateOf(service.name) == StateClosed && b.budget.spend(int64(len(b.outcomes)))
+	})
+	return isAllowed
+}
+
+func (a *fakeAgent) fallbacks(service *Service) (store *fallbackStore) {
+	a.with(service.name, func(b *fakeBreaker) { store = &b.fallback })
+	return store
+}
+
+func (a *fakeAgent) events() *listeners                { return &a.listeners }
+func (*fakeAgent) fellBack(string, fallbackKind, bool) {}
+func (*fakeAgent) flush() bool                         { return true }
+func (*fakeAgent) close()                              {}
+func (*fakeAgent) counters() Counters                  { return Counters{} }
 
 func (b *fakeBreaker) isCurrent(g *grant) bool {
 	b.agent.mutex.Lock()
@@ -114,6 +175,9 @@ func (b *fakeBreaker) isCurrent(g *grant) bool {
 }
 
 func (b *fakeBreaker) report(_ *terms, call ended) {
+	if call.isFailure() {
+		defer b.agent.announce()
+	}
 	b.agent.mutex.Lock()
 	defer b.agent.mutex.Unlock()
 	switch call.Result {

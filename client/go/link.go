@@ -23,6 +23,9 @@ type link struct {
 	options     Options
 	due, urgent chan struct{} // They wake the writer: after the batch interval, or at once.
 	stop        context.CancelFunc
+	listeners   listeners
+	revision    atomic.Int64 // Of the agent's protocol. Zero until a connection's first heartbeat.
+	isAway      atomic.Bool  // Whether there is a problem, for readers without the mutex.
 
 	linesReceived, unsentLines, unguarded, outcomesLost atomic.Int64
 	hasWarned                                           atomic.Bool
@@ -55,11 +58,7 @@ func newLink(options Options) *link {
 }
 
 func (l *link) acquire(ctx context.Context, service *Service, sampled int64, into *grant) error {
-	t := service.tally.Load()
-	if t == nil || t.decision.Load() == nil {
-		t = l.tally(service.name)
-		service.tally.Store(t)
-	}
+	t := l.tallyOf(service)
 	if d := t.decision.Load(); d != nil && sampled == 0 {
 		isSelected, mustAsk := d.share == allCalls, false
 		if !isSelected {
@@ -97,12 +96,16 @@ func (l *link) acquire(ctx context.Context, service *Service, sampled int64, int
 			return err
 		}
 	}
+	undecided, err := t.undecidedTerms()
+	if err != nil {
+		return err
+	}
 	l.unguarded.Add(1)
-	into.terms, into.ledger, into.began = &terms{timeout: time.Duration(t.timeout.Load()), mayRetry: true}, t, t.allow(false)
+	into.terms, into.ledger, into.began = undecided, t, t.allow(undecided.localGeneration != 0)
 	return nil
 }
 
-// unanswered rejects a call that needs a permit while the copy of the decision is valid. Any other call is allowed.
+// unanswered rejects a call that needs a permit while the copy of the decision is valid.
 func (l *link) unanswered(t *tally) error {
 	if d := t.decision.Load(); d != nil && (d.permits == "required" || d.share == 0) {
 		t.update(func() { t.rejected++ })
@@ -114,7 +117,11 @@ func (l *link) unanswered(t *tally) error {
 	problem := l.problem
 	l.mutex.Unlock()
 	if problem != "" && !l.hasWarned.Swap(true) {
-		l.log().Warn("the breakerd agent is unavailable, so calls are allowed unguarded", "reason", problem)
+		effect := "calls are allowed unguarded"
+		if l.options.LocalBreaker != nil {
+			effect = "local breakers decide"
+		}
+		l.log().Warn("the breakerd agent is unavailable, so "+effect, "reason", problem)
 	}
 	return nil
 }
@@ -155,7 +162,7 @@ func (l *link) watch() {
 			seen, silent = l.linesReceived.Load(), 0
 		}
 		if silent >= silentTurns && len(l.questions) > 0 && l.problem == "" {
-			l.problem = notResponding
+			l.setProblem(notResponding)
 		}
 		for _, q := range l.questions {
 			if q.turns++; q.turns >= turnsMax || l.problem != "" {
@@ -181,20 +188,28 @@ func (l *link) receive(line fields) {
 	var toConfirm []*tally
 	l.mutex.Lock()
 	l.linesReceived.Add(1)
-	l.problem = ""
+	l.setProblem("")
 	switch t := l.tallies[line.text(1)]; line.text(0) {
 	case "decision":
 		if t != nil {
-			t.decision.Store(line.decision())
+			t.follow(line.decision(t))
 			t.timeout.Store(int64(line.terms().timeout))
 		}
+	case "fallback":
+		if t != nil {
+			t.fallback.follow(line.fallback())
+		}
 	case "heartbeat":
+		l.revision.Store(line.number(1))
 		for _, each := range l.tallies {
 			toConfirm = append(toConfirm, each)
+			if len(l.listeners.current()) > 0 {
+				l.subscribe(each)
+			}
 		}
 	case "forget":
 		if t != nil {
-			t.decision.Store(nil)
+			t.follow(nil)
 		}
 	case "granted", "rejected", "error", "synced":
 		if len(l.questions) > 0 {
@@ -219,13 +234,34 @@ func (l *link) receive(line fields) {
 func (l *link) lose(problem string) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
+	l.setProblem(problem)
+	l.revision.Store(0)
 	for _, t := range l.tallies {
-		t.decision.Store(nil)
+		t.follow(nil)
 	}
 	for _, q := range l.questions {
 		q.giveUp()
 	}
-	l.problem, l.unsent, l.questions = problem, nil, nil
+	l.unsent, l.questions = nil, nil
+}
+
+// setProblem discards the state of the local breakers when the agent returns. The caller holds the mutex.
+func (l *link) setProblem(problem string) {
+	l.problem = problem
+	if wasAway := l.isAway.Swap(problem != ""); wasAway && problem == "" && l.options.LocalBreaker != nil {
+		for _, t := range l.tallies {
+			t.changeStatus(func() { t.status.circuit.enter(StateClosed) })
+		}
+	}
+}
+
+func (l *link) tallyOf(service *Service) *tally {
+	t := service.tally.Load()
+	if t == nil || t.decision.Load() == nil {
+		t = l.tally(service.name)
+		service.tally.Store(t)
+	}
+	return t
 }
 
 func (l *link) tally(name string) *tally {
@@ -239,7 +275,10 @@ func (l *link) tally(name string) *tally {
 			t.decision.Store(nil)
 			delete(l.tallies, other)
 		}
-		l.tallies[name] = &tally{link: l, name: name}
+		l.tallies[name] = &tally{link: l, name: name, status: status{lastUsed: now()}}
+		if settings := l.options.LocalBreaker; settings != nil {
+			l.tallies[name].status.circuit = newCircuit(*settings)
+		}
 	}
 	return l.tallies[name]
 }
@@ -276,11 +315,24 @@ func (l *link) nextBatch() (batch []byte, outcomes int64) {
 	return append(batch, questions...), outcomes
 }
 
-func (l *link) fellBack(service string, answered bool) {
+func (l *link) events() *listeners {
+	return &l.listeners
+}
+
+func (l *link) fallbacks(service *Service) *fallbackStore {
+	return &l.tallyOf(service).fallback
+}
+
+func (l *link) fellBack(service string, kind fallbackKind, answered bool) {
 	t := l.tally(service)
 	t.update(func() {
 		if t.fallbacks++; answered {
 			t.answered++
+		}
+		if kind == byPolicy {
+			if t.policyFallbacks++; answered {
+				t.policyAnswered++
+			}
 		}
 	})
 }
@@ -291,6 +343,7 @@ func (l *link) flush() bool {
 
 func (l *link) close() {
 	l.flush()
+	l.listeners.replace(nil)
 	l.stop()
 }
 

@@ -101,6 +101,9 @@ func (s *Service) Acquire(ctx context.Context) (*Permit, error) {
 	if err := s.agent.acquire(ctx, p.service, p.sampled, &p.own); err != nil {
 		p.hasInnerFailure = true
 		p.Report(Outcome{Result: Cancelled})
+		if rejection, ok := err.(*RejectedError); ok {
+			s.agent.events().rejected(ctx, s.name, rejection)
+		}
 		return nil, err
 	}
 	p.own.service = p.service.name
@@ -256,10 +259,12 @@ func (p *Permit) MayRetry() bool {
 // covers returns whether the grant allows an inner call. After an earlier inner call, only the permit of a recovering
 // service does, because a second one might be rejected halfway through the outer call.
 func (g *grant) covers(service string, earlier *ended) bool {
-	if earlier != nil && (!g.terms.isPermit || g.terms.mayRetry || earlier.Result == Abandoned) {
+	if earlier != nil && (!g.terms.isProbe() || earlier.Result == Abandoned) {
 		return false
 	}
-	return g.service == service && g.state.Load() != grantUsed && g.ledger.isCurrent(g)
+	// Local breakers have no hierarchy, so only the probe's own outcome closes its breaker.
+	isLocalProbe := g.terms.isProbe() && !g.terms.isPermit
+	return (g.service == service || isLocalProbe) && g.state.Load() != grantUsed && g.ledger.isCurrent(g)
 }
 
 // settle reports a call, or returns the grant unused.

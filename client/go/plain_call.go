@@ -10,11 +10,10 @@ import (
 // Allocating a whole Permit costs more than the rest of such a call, so it gets one only when an inner guard asks.
 type plainCall struct {
 	context.Context
-	service *Service
-	tally   *tally
-	terms   *terms
-	began   time.Duration
-	permit  atomic.Pointer[Permit]
+	service  *Service
+	decision *decision
+	began    time.Duration
+	permit   atomic.Pointer[Permit]
 }
 
 // endedPermit marks a call that has ended.
@@ -30,7 +29,7 @@ func (s *Service) beginPlain(ctx context.Context) *plainCall {
 	if d == nil || d.share != allCalls || d.permits != "none" || d.timeout != 0 || ctx.Err() != nil || ctx.Value(permitKey{}) != nil {
 		return nil
 	}
-	return &plainCall{Context: ctx, service: s, tally: t, terms: &d.terms, began: t.allow(d.timesAll)}
+	return &plainCall{Context: ctx, service: s, decision: d, began: t.allow(d.timesAll)}
 }
 
 func (c *plainCall) Value(key any) any {
@@ -38,8 +37,8 @@ func (c *plainCall) Value(key any) any {
 		return c.Context.Value(key)
 	}
 	if c.permit.Load() == nil {
-		p := &Permit{parent: c.Context, service: c.service, terms: c.terms, began: c.began}
-		p.grant = &grant{service: c.service.name, terms: c.terms, ledger: c.tally, began: c.began}
+		p := &Permit{parent: c.Context, service: c.service, terms: &c.decision.terms, began: c.began}
+		p.grant = &grant{service: c.service.name, terms: p.terms, ledger: c.decision.tally, began: c.began}
 		c.permit.CompareAndSwap(nil, p)
 	}
 	return c.permit.Load()
@@ -48,7 +47,9 @@ func (c *plainCall) Value(key any) any {
 func (c *plainCall) report(call *ended) {
 	if p := c.permit.Swap(endedPermit); p != nil {
 		p.end(call.since(c.began))
+	} else if c.began == 0 && call.Result == Success {
+		c.decision.tally.countSuccess(c.decision)
 	} else {
-		c.tally.report(c.terms, call.since(c.began))
+		c.decision.tally.report(&c.decision.terms, call.since(c.began))
 	}
 }

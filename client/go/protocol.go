@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 	"unicode"
 )
@@ -17,22 +18,31 @@ const (
 	allCalls = 1_000_000 // Shares are in parts per million.
 )
 
-// terms say how a call is made and reported. They come from a decision or from a permit.
+// terms say how a call is made and reported. They come from a decision, from a permit, or from the local breaker.
 type terms struct {
 	ticket   string
 	share    int64
 	timeout  time.Duration
 	mayRetry bool
 	isPermit bool
+	// Zero unless the local breaker has allowed the call.
+	localGeneration int64
+}
+
+// isProbe returns whether the call is one of the few that a recovering service gets.
+func (t *terms) isProbe() bool {
+	return !t.mayRetry && (t.isPermit || t.localGeneration != 0)
 }
 
 // decision is the copy of the agent's decision for one service.
 type decision struct {
 	terms
+	tally     *tally
 	permits   string // "none", "tracking" or "required".
 	timesAll  bool
 	rejection RejectedError
 	received  time.Duration
+	successes atomic.Int64 // Untimed ones, which the tally has not collected yet.
 }
 
 // fields are the values of a line from the agent.
@@ -66,8 +76,12 @@ func (f fields) rejection(from int) RejectedError {
 	}
 }
 
-func (f fields) decision() *decision {
-	return &decision{terms: f.terms(), permits: f.text(6), timesAll: f.text(7) == "1", rejection: f.rejection(8), received: now()}
+func (f fields) decision(of *tally) *decision {
+	return &decision{terms: f.terms(), tally: of, permits: f.text(6), timesAll: f.text(7) == "1", rejection: f.rejection(8), received: now()}
+}
+
+func (f fields) fallback() fallbackRule {
+	return fallbackRule{strategy: f.text(2), ageMax: f.duration(3), entriesMax: f.number(4), bytesMax: f.number(5), json: f.text(6)}
 }
 
 // reject returns the error for a call that the decision does not allow.

@@ -150,7 +150,7 @@ func (g *grant) tally() *tally {
 // isRecovering returns whether the grant is a probe or a call in a ramp.
 func (g *grant) isRecovering() bool {
 	t := g.tally()
-	if t == nil || !g.terms.isPermit {
+	if t == nil || !g.terms.isPermit && !g.terms.isProbe() {
 		return false
 	}
 	d := t.decision.Load()

@@ -26,14 +26,21 @@ type tally struct {
 	// Until when silence is no sign of a healthy stream, because a caller has waited in vain for a stream or a body.
 	streamsHangUntil atomic.Int64
 	streams          streamHistory
+	status           status
+	fallback         fallbackStore
 
-	mutex                         sync.Mutex
-	isListed                      bool // Whether it is in the next batch.
-	hasEndedPermit                bool // The decision may not show the result of a probe yet.
-	credit                        int64
-	rejected, fallbacks, answered int64
-	inFlight                      int64
-	lastTook, lastEnded           time.Duration // Of the last timed success.
+	mutex                           sync.Mutex
+	isListed                        bool // Whether it is in the next batch.
+	hasEndedPermit                  bool // The decision may not show the result of a probe yet.
+	credit                          int64
+	rejected, fallbacks, answered   int64
+	inFlight                        int64
+	lastTook, lastEnded             time.Duration // Of the last timed success.
+	policyFallbacks, policyAnswered int64
+	budget                          retryBudget
+	earlierCalls                    int64 // Those of earlier batches, and those with a permit.
+	wasLastPermitProbe              bool
+	uncollected                     *decision // It has counted successes.
 	// The current run of successes.
 	ticket    string
 	successes int64
@@ -80,6 +87,10 @@ func (t *tally) selects(share int64) (isSelected, mustAsk bool) {
 func (t *tally) isCurrent(g *grant) bool {
 	current := t.decision.Load()
 	switch {
+	case g.terms.localGeneration != 0:
+		t.status.Lock()
+		defer t.status.Unlock()
+		return t.status.circuit.isCurrent(g.terms)
 	case current == nil:
 		return !g.terms.isPermit || now()-g.began < permitAgeMax
 	case g.terms.isPermit:
@@ -90,13 +101,46 @@ func (t *tally) isCurrent(g *grant) bool {
 	}
 }
 
+// countSuccess reports an untimed success. Only the first of a run takes the mutex, for which all callers would contend.
+func (t *tally) countSuccess(d *decision) {
+	if d.successes.Add(1) == 1 {
+		t.update(func() {
+			if t.uncollected != d {
+				t.collect(t.uncollected)
+				t.uncollected = d
+			}
+		})
+	}
+}
+
+// collectSuccesses precedes each other outcome and each batch, so that outcomes keep their order.
+func (t *tally) collectSuccesses() {
+	t.collect(t.uncollected)
+	t.collect(t.decision.Load()) // The first success of its run may still wait for the mutex.
+}
+
+func (t *tally) collect(d *decision) {
+	if d != nil && d.successes.Load() > 0 {
+		calls := d.successes.Swap(0)
+		t.succeeded(d.ticket, calls, 0)
+		t.inFlight, t.outdated = t.inFlight-calls, len(t.lines)
+	}
+}
+
 func (t *tally) report(terms *terms, call ended) {
+	if terms.localGeneration != 0 {
+		t.recordLocally(terms, call)
+	}
 	if call.Result == Failure || terms.isPermit && call.Result == Success {
 		t.streamsHangUntil.Store(0)
 	}
 	t.mutex.Lock()
+	t.collectSuccesses()
 	if terms.isPermit {
-		t.hasEndedPermit = true
+		t.hasEndedPermit, t.wasLastPermitProbe = true, terms.isProbe()
+		if call.Result != Cancelled {
+			t.earlierCalls++
+		}
 	} else {
 		t.inFlight--
 	}
@@ -106,7 +150,7 @@ func (t *tally) report(terms *terms, call ended) {
 		call.Result = Cancelled
 	}
 	if call.Result == Success && !terms.isPermit {
-		t.succeeded(terms.ticket, call.took)
+		t.succeeded(terms.ticket, 1, call.took)
 	} else {
 		t.endRun()
 		if t.reserveLine(1, terms.isPermit) {
@@ -134,12 +178,12 @@ func (t *tally) isHedged(took time.Duration) bool {
 	return isLoser
 }
 
-func (t *tally) succeeded(ticket string, took time.Duration) {
+func (t *tally) succeeded(ticket string, calls int64, took time.Duration) {
 	if ticket != t.ticket || took != 0 && len(t.durations) == timedMax {
 		t.endRun()
 		t.ticket = ticket
 	}
-	t.successes++
+	t.successes += calls
 	if took != 0 {
 		t.durations = append(t.durations, micros(took))
 	}
@@ -195,10 +239,19 @@ func (t *tally) list() {
 func (t *tally) drain(batch []byte) ([]byte, int64) {
 	t.mutex.Lock()
 	defer t.mutex.Unlock()
+	t.collectSuccesses()
 	t.endRun()
 	allowed, calls := t.allowed.Swap(0), int64(0)
 	t.inFlight += allowed
-	batch = fmt.Appendf(batch, "used\t%s\t%d\t%d\t%d\t%d\t%d\n", t.name, allowed, t.rejected, max(t.inFlight, 0), t.fallbacks, t.answered)
+	t.earlierCalls += allowed
+	t.noteUse()
+	usesPolicy := 0
+	if t.fallback.isUsed() {
+		usesPolicy = 1
+	}
+	batch = fmt.Appendf(batch, "used\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\n", t.name, allowed, t.rejected, max(t.inFlight, 0),
+		t.fallbacks, t.answered, usesPolicy, t.policyFallbacks, t.policyAnswered)
+	t.policyFallbacks, t.policyAnswered = 0, 0
 	for _, each := range t.lines {
 		batch, calls = append(batch, each.text...), calls+each.calls
 	}
@@ -211,6 +264,7 @@ func (t *tally) drain(batch []byte) ([]byte, int64) {
 func (t *tally) dropOutdated() {
 	t.mutex.Lock()
 	defer t.mutex.Unlock()
+	t.collectSuccesses()
 	kept := slices.DeleteFunc(t.lines[:t.outdated], func(each line) bool { return each.mayTrip })
 	dropped := int64(t.outdated - len(kept))
 	t.link.outcomesLost.Add(dropped)

@@ -23,10 +23,12 @@ type application struct {
 	released chan struct{}
 	held     sync.WaitGroup
 	services sync.Map
+	events   eventLog
+	unlisten func()
 }
 
 func main() {
-	a := &application{client: breakerd.New(breakerd.Options{}), fake: breakerd.NewFake(), released: make(chan struct{})}
+	a := &application{client: breakerd.New(options()), fake: breakerd.NewFake(), released: make(chan struct{})}
 	defer a.client.Close()
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		fmt.Println(a.run(strings.Split(lines.Text(), " ")))
@@ -60,6 +62,18 @@ func (a *application) run(words []string) (answer any) {
 		go a.hold(words[1], words[2])
 	case "impatient":
 		go a.impatient(words[1], time.Duration(number)*time.Millisecond)
+	case "fallback":
+		answer = a.fallback(words[1], words[2], words[3], words[4], words[5])
+	case "retry":
+		answer = a.retry(words[1], number)
+	case "state":
+		answer = a.service(words[1]).State(context.Background())
+	case "listen":
+		a.unlisten = a.client.Listen(a.record)
+	case "unlisten":
+		a.unlisten()
+	case "events":
+		answer = a.events.take()
 	case "flush":
 		answer = a.client.Flush()
 	case "fake":
@@ -88,20 +102,15 @@ func (a *application) service(name string) *breakerd.Service {
 
 func (a *application) call(ctx context.Context, names []string, action string, isOutermost bool) error {
 	_, err := breakerd.Do(ctx, a.service(names[0]), func(ctx context.Context) (_ any, err error) {
-		switch {
-		case len(names) > 1:
+		if len(names) > 1 {
 			if err = a.call(ctx, names[1:], action, false); err == nil && action == "twice" {
 				err = a.call(ctx, names[1:], action, false)
 			}
 			if err == nil && action == "spoil" && isOutermost {
 				err = errors.New("invalid answer")
 			}
-		case action == "fail":
-			err = &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
-		case action == "timeout":
-			err = os.ErrDeadlineExceeded
-		case action == "slow":
-			time.Sleep(200 * time.Millisecond)
+		} else {
+			err = act(action)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("the lookup failed: %w", err)
@@ -109,6 +118,22 @@ func (a *application) call(ctx context.Context, names []string, action string, i
 		return nil, nil
 	})
 	return err
+}
+
+func act(action string) error {
+	switch action {
+	case "fail":
+		return &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
+	case "timeout":
+		return os.ErrDeadlineExceeded
+	case "ignored":
+		return breakerd.WithOutcome(errors.New("not found"), breakerd.Outcome{Result: breakerd.Ignored})
+	case "cancelled":
+		return context.Canceled
+	case "slow":
+		time.Sleep(200 * time.Millisecond)
+	}
+	return nil
 }
 
 func (a *application) burst(name string, calls int) (started int) {

@@ -39,7 +39,7 @@ final class LocalCircuit {
   Terms admit(long now, long timeoutNanos) {
     if (state != State.CLOSED) {
       if (nextProbe - now > 0) {
-        String reason = "no agent answers, and the local breaker opened after " + settings.failures() + " consecutive failures";
+        String reason = "the local breaker is open after " + settings.failures() + " failures in a row, and no agent answers";
         Duration wait = Duration.ofNanos(nextProbe - now);
         throw new RejectedException(new Rejection(service, "open", "local_breaker", "own", wait, reason), 0);
       }

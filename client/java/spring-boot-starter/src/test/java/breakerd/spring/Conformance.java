@@ -1,19 +1,24 @@
 package breakerd.spring;
 
+import breakerd.Answer;
 import breakerd.BreakerClient;
+import breakerd.BreakerEvent;
 import breakerd.FakeBreakerClient;
+import breakerd.LocalBreaker;
 import breakerd.RejectedException;
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.net.ConnectException;
 import java.net.SocketTimeoutException;
 import java.nio.charset.StandardCharsets;
+import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Locale;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.Callable;
+import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.stream.Collectors;
@@ -22,7 +27,9 @@ import java.util.stream.Collectors;
 public final class Conformance {
   private final FakeBreakerClient fake = new FakeBreakerClient();
   private final List<Thread> held = new ArrayList<>();
-  private BreakerClient client = BreakerClient.create();
+  private final BlockingQueue<String> events = new LinkedBlockingQueue<>();
+  private BreakerClient client = BreakerClient.create(BreakerClient.Options.defaults(), localBreaker());
+  private BreakerClient.Registration listener;
   private CompletableFuture<Object> released = new CompletableFuture<>();
   private Shapes shapes;
 
@@ -58,13 +65,22 @@ public final class Conformance {
       case "detached" -> answer = describe(() -> shapes().detached(words[1]));
       case "hold" -> shapes().hold(words[1], words[2]);
       case "impatient" -> shapes().impatient(words[1], Integer.parseInt(words[2]));
+      case "fallback" -> answer = describe(() -> fallback(words));
+      case "retry" -> answer = describe(() -> shapes().retry(words[1], Integer.parseInt(words[2])));
+      case "state" -> answer = word(client.service(words[1]).state());
+      case "listen" -> listener = client.listen(this::record);
+      case "unlisten" -> listener.close();
+      case "events" -> {
+        List<String> taken = new ArrayList<>();
+        answer = events.drainTo(taken) == 0 ? "none" : String.join(" ", taken);
+      }
       case "flush" -> answer = client.flush();
       case "fake" -> client = fake;
       case "open" -> fake.openBreaker(words[1]);
       case "close" -> fake.closeBreaker(words[1]);
       case "open-after" -> fake.openAfter(words[1], Integer.parseInt(words[2]));
       case "inspect" -> answer = fake.outcomes(words[1]).stream()
-          .map(outcome -> outcome.result().name().toLowerCase(Locale.ROOT))
+          .map(outcome -> word(outcome.result()))
           .collect(Collectors.joining(",")) + " " + fake.rejections(words[1]);
       default -> throw new IllegalArgumentException(words[0]);
     }
@@ -81,16 +97,53 @@ public final class Conformance {
           if (action.equals("spoil") && isOutermost) {
             throw new IllegalStateException("invalid answer");
           }
-        } else if (action.equals("fail") || action.equals("timeout")) {
-          throw action.equals("fail") ? new ConnectException() : new SocketTimeoutException();
-        } else if (action.equals("slow")) {
-          Thread.sleep(200);
+        } else {
+          act(action);
         }
         return "ok";
       } catch (Exception error) {
         throw new RuntimeException("the lookup failed", error);
       }
     });
+  }
+
+  private static void act(String action) throws Exception {
+    switch (action) {
+      case "fail" -> throw new ConnectException();
+      case "timeout" -> throw new SocketTimeoutException();
+      case "ignored" -> throw new SQLException("duplicate key", "23505");
+      case "cancelled" -> throw new CancellationException();
+      case "slow" -> Thread.sleep(200);
+      default -> {}
+    }
+  }
+
+  private String fallback(String[] words) throws Exception {
+    Answer<String> answer = client.service(words[1]).policyFallback(String.class, json -> json.replace("\"", ""))
+        .execute(words[2], () -> {
+          act(words[3]);
+          return words[4];
+        }, words[5].equals("own") ? error -> "own" : null);
+    return switch (answer.source()) {
+      case FUNCTION -> answer.value();
+      case CACHED -> "cached " + answer.value() + " " + answer.age().toMillis();
+      case FRESH, DEFAULT -> word(answer.source()) + " " + answer.value();
+    };
+  }
+
+  private void record(BreakerEvent event) {
+    events.add(event.service() + ":"
+        + (event instanceof BreakerEvent.StateChanged change ? word(change.from()) + ">" + word(change.to()) : "rejected"));
+    throw new IllegalStateException(word(client.service(event.service()).state()));
+  }
+
+  private static LocalBreaker localBreaker() {
+    String wait = System.getenv().getOrDefault("CONFORMANCE_LOCAL_WAIT_MS", "");
+    return wait.isEmpty() ? null : new LocalBreaker(LocalBreaker.DEFAULT.failures(), Duration.ofMillis(Long.parseLong(wait)));
+  }
+
+  private static String word(Enum<?> value) {
+    return value.name().toLowerCase(Locale.ROOT);
   }
 
   private int burst(String name, int calls) throws InterruptedException {

@@ -2,8 +2,10 @@ package breakerd.spring;
 
 import breakerd.BreakerClient;
 import breakerd.EnclosingGuards;
+import breakerd.Retries;
 import breakerd.Service;
 import java.net.URI;
+import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
@@ -14,6 +16,7 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.Stream;
+import org.springframework.http.ResponseEntity;
 import org.springframework.http.client.JdkClientHttpRequestFactory;
 import org.springframework.http.client.SimpleClientHttpRequestFactory;
 import org.springframework.web.client.RestClient;
@@ -46,6 +49,26 @@ final class Shapes {
       }
       return response.getStatusCode().value();
     }, !isStream);
+  }
+
+  /** The core's tests use a real retry library. */
+  Object retry(String url, int attempts) throws InterruptedException {
+    Retries retries = service(url).retries(Duration.ofMillis(1), Duration.ofSeconds(3));
+    for (int attempt = 1; ; attempt++) {
+      try {
+        ResponseEntity<Void> response =
+            http.get().uri(url).retrieve().onStatus(status -> true, (request, received) -> {}).toBodilessEntity();
+        if (attempt == attempts || !retries.allowsResult(response)) {
+          return response.getStatusCode().value();
+        }
+        Thread.sleep(retries.waitBefore(1, response).toMillis());
+      } catch (RuntimeException error) {
+        if (attempt == attempts || !retries.allows(error)) {
+          throw error;
+        }
+        Thread.sleep(retries.waitBefore(1, error).toMillis());
+      }
+    }
   }
 
   Object fanOut(String url, boolean isGuarded) throws Exception {

@@ -1,0 +1,164 @@
+package breakerd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"reflect"
+	"time"
+)
+
+// Fallback is a call's part of the policy's fallback.
+type Fallback[T any] struct {
+	// Key identifies the result among the service's results of type T. It must contain all that the result depends on,
+	// such as the user.
+	Key string
+	// Func provides the result if the policy has none. It is optional.
+	Func func(error) (T, error)
+	// Size returns the bytes of a result. The default adds up its strings, numbers, elements and fields.
+	Size func(T) int
+	// Clone copies a result into and out of the cache. The default is a deep copy, which shares unexported fields, and
+	// pointers to structs that have any.
+	Clone func(T) T
+}
+
+// Answer is the result of [DoWithPolicy].
+type Answer[T any] struct {
+	Value  T
+	Source Source
+	// Age is zero unless the value is cached.
+	Age time.Duration
+}
+
+// Source says where the value of an [Answer] comes from.
+type Source string
+
+// The sources of a value.
+const (
+	SourceFresh   Source = "fresh"    // The call itself.
+	SourceCached  Source = "cached"   // An earlier call with the same key.
+	SourceDefault Source = "default"  // The policy's value, decoded by encoding/json.
+	SourceFunc    Source = "function" // The fallback's Func.
+)
+
+// DoWithPolicy is like [DoWithFallback], but the fallback of the service's policy answers first: with the last good result
+// for the key, or with a default value. If there is no answer, it returns the call's own result and error.
+func DoWithPolicy[T any](
+	ctx context.Context, service *Service, fallback Fallback[T], call func(context.Context) (T, error),
+) (Answer[T], error) {
+	store := service.agent.fallbacks(service)
+	setOnce(&store.hasKeys)
+	if fallback.Func != nil {
+		setOnce(&store.hasFunction)
+	}
+	var outcome ended
+	began := now()
+	value, err := guard(ctx, service, call, &outcome)
+	rule := store.ruleFor(service)
+	if err == nil && outcome.Result == Success && rule.strategy == cachedResponse {
+		fallback.remember(service, store, rule, value)
+	}
+	if err == nil || !needsFallback(ctx, err, outcome, began) {
+		return Answer[T]{Value: value, Source: SourceFresh}, err
+	}
+	if rule.hasValues() {
+		answer, isFound := fallback.substitute(service, store, rule)
+		if service.fellBack(err, byPolicy, isFound); isFound {
+			return answer, nil
+		}
+	}
+	if fallback.Func == nil {
+		return Answer[T]{Value: value, Source: SourceFresh}, err
+	}
+	value, err = fallBack(service, err, fallback.Func)
+	return Answer[T]{Value: value, Source: SourceFunc}, err
+}
+
+func (f Fallback[T]) remember(service *Service, store *fallbackStore, rule fallbackRule, value T) {
+	var entry *cacheEntry
+	defer func() { store.replace(f.cacheKey(), entry) }()
+	defer service.logFallbackPanic()
+	bytes, err := f.measure(value, max(rule.bytesMax, cachedBytes))
+	if err != nil {
+		service.agent.warn("breakerd does not cache a result", "service", service.name, "reason", err)
+	} else if keyBytes := int64(len(f.Key)); bytes <= rule.bytesMax-keyBytes {
+		kept := f.clone(value)
+		entry = &cacheEntry{f.cacheKey(), &kept, keyBytes + bytes, now()}
+	}
+}
+
+func (f Fallback[T]) substitute(service *Service, store *fallbackStore, rule fallbackRule) (answer Answer[T], isFound bool) {
+	defer service.logFallbackPanic()
+	if rule.strategy == defaultValue {
+		err := json.Unmarshal([]byte(rule.json), &answer.Value)
+		if err != nil {
+			service.agent.warn("breakerd cannot decode the policy's default value", "service", service.name, "reason", err)
+		}
+		answer.Source = SourceDefault
+		return answer, err == nil
+	}
+	if entry := store.find(f.cacheKey(), now()); entry != nil {
+		return Answer[T]{f.clone(*entry.value.(*T)), SourceCached, now() - entry.stored}, true
+	}
+	return answer, false
+}
+
+func (f Fallback[T]) cacheKey() cacheKey {
+	return cacheKey{reflect.TypeFor[T](), f.Key}
+}
+
+// measure also finds out whether the value can be cached.
+func (f Fallback[T]) measure(value T, bytesMax int64) (int64, error) {
+	size := sizer{bytesMax: bytesMax}
+	if isOneShot(reflect.ValueOf(value)) {
+		return 0, errOneShot
+	} else if f.Size == nil || f.Clone == nil {
+		size.add(reflect.ValueOf(value), 0)
+	}
+	if f.Size != nil {
+		return int64(max(f.Size(value), 0)), size.err
+	}
+	return size.bytes, size.err
+}
+
+func (f Fallback[T]) clone(value T) T {
+	if f.Clone != nil {
+		return f.Clone(value)
+	}
+	unshare(reflect.ValueOf(&value).Elem())
+	return value
+}
+
+func (s *Service) logFallbackPanic() {
+	if reason := recover(); reason != nil {
+		s.agent.warn("breakerd skips the policy's fallback, because Size, Clone or a decoder panicked", "service", s.name, "panic", reason)
+	}
+}
+
+func needsFallback(ctx context.Context, err error, outcome ended, began time.Duration) bool {
+	// The call has given up on the service, but its caller still waits for a result.
+	gaveUp := outcome.Result == Abandoned &&
+		(ctx.Err() == nil && now()-began >= stallMin || context.Cause(ctx) == context.DeadlineExceeded)
+	return errors.As(err, new(*RejectedError)) || outcome.isFailure() || gaveUp
+}
+
+func fallBack[T any](service *Service, cause error, fallback func(error) (T, error)) (T, error) {
+	result, err := fallback(cause)
+	service.fellBack(cause, byFunction, err == nil)
+	return result, err
+}
+
+// fallbackKind says who provides a fallback.
+type fallbackKind int
+
+const (
+	byFunction fallbackKind = iota
+	byPolicy
+)
+
+func (s *Service) fellBack(cause error, kind fallbackKind, answered bool) {
+	var rejected *RejectedError
+	if errors.As(cause, &rejected); rejected == nil || rejected.Code != "drill" {
+		s.agent.fellBack(s.name, kind, answered)
+	}
+}

@@ -1,0 +1,83 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"example.com/breakerd"
+)
+
+func options() breakerd.Options {
+	if wait, err := time.ParseDuration(os.Getenv("CONFORMANCE_LOCAL_WAIT_MS") + "ms"); err == nil {
+		return breakerd.Options{LocalBreaker: &breakerd.LocalBreaker{Wait: wait}}
+	}
+	return breakerd.Options{}
+}
+
+func (a *application) fallback(name, key, action, value, own string) string {
+	fallback := breakerd.Fallback[string]{Key: key}
+	if own == "own" {
+		fallback.Func = func(error) (string, error) { return "own", nil }
+	}
+	answer, err := breakerd.DoWithPolicy(context.Background(), a.service(name), fallback,
+		func(context.Context) (string, error) { return value, act(action) })
+	switch answer.Source {
+	case breakerd.SourceFunc:
+		return answer.Value
+	case breakerd.SourceCached:
+		return fmt.Sprintf("cached %s %d", answer.Value, answer.Age.Milliseconds())
+	default:
+		return describe(fmt.Sprintf("%s %s", answer.Source, answer.Value), err)
+	}
+}
+
+// retry has its own loop, because this module has no dependencies. The module drivers tests a real retry library.
+func (a *application) retry(url string, attempts int) string {
+	retries := breakerd.Retries{Service: a.service(strings.Split(url, "/")[2]), FirstWait: time.Millisecond, LongestWait: 3 * time.Second}
+	for attempt := 1; ; attempt++ {
+		response, err := a.send(context.Background(), url, "*/*")
+		answer := describe("", err)
+		if err == nil {
+			_, _ = io.Copy(io.Discard, response.Body)
+			_ = response.Body.Close()
+			answer = strconv.Itoa(response.StatusCode)
+			err = breakerd.WithOutcome(errors.New(answer), breakerd.OutcomeOfStatus(response.StatusCode, response.Header))
+		}
+		if attempt == attempts || !retries.Allows(context.Background(), err) {
+			return answer
+		}
+		time.Sleep(retries.Wait(1, err))
+	}
+}
+
+type eventLog struct {
+	mutex   sync.Mutex
+	entries []string
+}
+
+func (a *application) record(ctx context.Context, event breakerd.Event) {
+	entry := fmt.Sprintf("%s:%s>%s", event.Service, event.From, event.To)
+	if event.Rejection != nil {
+		entry = event.Service + ":rejected"
+	}
+	a.events.mutex.Lock()
+	a.events.entries = append(a.events.entries, entry)
+	a.events.mutex.Unlock()
+	panic(a.service(event.Service).State(ctx))
+}
+
+func (l *eventLog) take() string {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	entries := l.entries
+	l.entries = nil
+	return cmp.Or(strings.Join(entries, " "), "none")
+}

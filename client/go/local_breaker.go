@@ -1,0 +1,94 @@
+package breakerd
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+)
+
+// LocalBreaker configures the breakers that decide calls in this process while no agent answers.
+type LocalBreaker struct {
+	// Failures is how many consecutive failures or timeouts open a service's breaker. The default is 5.
+	Failures int
+	// Wait is how long it then rejects calls, before it allows one probe. The default is 5 s, and the maximum a day.
+	Wait time.Duration
+}
+
+func (b LocalBreaker) withDefaults() *LocalBreaker {
+	return &LocalBreaker{cmp.Or(max(b.Failures, 0), 5), cmp.Or(min(max(b.Wait, 0), 24*time.Hour), 5*time.Second)}
+}
+
+// An abandoned call is a timeout after three times the last latency, within these bounds. The upper one is the agent's.
+const hangMin, hangMax = 40 * time.Millisecond, 450 * time.Millisecond
+
+// circuit is the state machine of one service's [LocalBreaker]. Its owner provides the lock and the time.
+type circuit struct {
+	settings  LocalBreaker
+	state     State
+	failures  int
+	nextProbe time.Duration
+	// Each transition and each probe begins a generation. An overdue probe stays valid, so that a slow service recovers.
+	generation, oldestValid int64
+	latency, answered       time.Duration // Of the last answer.
+}
+
+func newCircuit(settings LocalBreaker) *circuit {
+	c := &circuit{settings: settings}
+	c.enter(StateClosed)
+	return c
+}
+
+// admit completes the terms of a call, or rejects it.
+func (c *circuit) admit(now time.Duration, service string, into *terms) error {
+	if c.state != StateClosed {
+		if now < c.nextProbe {
+			reason := fmt.Sprintf("the local breaker is open after %d failures in a row, and no agent answers", c.settings.Failures)
+			return &RejectedError{service, "open", "local_breaker", reason, "own", c.nextProbe - now}
+		}
+		c.state, c.nextProbe = StateHalfOpen, now+c.settings.Wait
+		c.generation++
+	}
+	into.mayRetry, into.localGeneration = c.state == StateClosed, c.generation
+	return nil
+}
+
+func (c *circuit) isCurrent(terms *terms) bool {
+	return terms.localGeneration >= c.oldestValid
+}
+
+func (c *circuit) record(now time.Duration, terms *terms, call ended) {
+	switch isProbe := c.state == StateHalfOpen; {
+	case !c.isCurrent(terms):
+	case c.hasFailed(now, terms, call):
+		if c.failures++; isProbe || c.failures >= c.settings.Failures {
+			c.enter(StateOpen)
+			c.nextProbe = now + c.settings.Wait
+		}
+	case call.Result == Success || call.Result == Ignored:
+		c.latency, c.answered, c.failures = call.took, now, 0
+		if isProbe {
+			c.enter(StateClosed)
+		}
+	case isProbe && terms.localGeneration == c.generation:
+		c.nextProbe = now
+	}
+}
+
+func (c *circuit) hasFailed(now time.Duration, terms *terms, call ended) bool {
+	switch call.Result {
+	case Success:
+		return terms.timeout > 0 && call.took > terms.timeout
+	case Abandoned:
+		hasAnsweredMeanwhile := now-c.answered < call.took
+		return !hasAnsweredMeanwhile && call.took >= min(max(3*c.latency, hangMin), hangMax)
+	case Throttled:
+		return c.state == StateHalfOpen
+	default:
+		return call.isFailure()
+	}
+}
+
+func (c *circuit) enter(state State) {
+	c.generation++
+	c.state, c.failures, c.oldestValid = state, 0, c.generation
+}

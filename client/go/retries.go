@@ -1,0 +1,69 @@
+package breakerd
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"math/rand/v2"
+	"time"
+)
+
+// Retries has the predicate and the wait function for a retry library. Use both, and put the retry around the guard.
+type Retries struct {
+	// Service is the service that is called. It is required.
+	Service *Service
+	// FirstWait is the backoff before the first retry. It doubles with each further one. The default is 100 ms.
+	FirstWait time.Duration
+	// LongestWait limits the backoff. A longer Retry-After ends the retries. The default is 10 s.
+	LongestWait time.Duration
+}
+
+// Allows returns whether to retry after this error. If so, it takes a retry from the service's budget.
+func (r Retries) Allows(ctx context.Context, err error) bool {
+	outcome := OutcomeOfError(err)
+	hasTime := ctx.Err() == nil && outcome.RetryAfter <= r.longestWait() && !endsWithin(ctx, outcome.RetryAfter)
+	return outcome.isFailure() && hasTime && r.Service.agent.spendRetry(r.Service)
+}
+
+// Wait returns the backoff with jitter, or the error's Retry-After if that is longer. The first retry is number 1.
+func (r Retries) Wait(retry int, err error) time.Duration {
+	first := cmp.Or(max(r.FirstWait, 0), 100*time.Millisecond)
+	backoff := min(math.Ldexp(float64(first), min(max(retry, 1), 64)-1), float64(r.longestWait()))
+	return max(time.Duration(backoff*(1+rand.Float64())/2), OutcomeOfError(err).RetryAfter)
+}
+
+func (r Retries) longestWait() time.Duration {
+	return cmp.Or(max(r.LongestWait, 0), 10*time.Second)
+}
+
+// A service's budget is ten retries, plus one for every ten calls.
+const callsPerRetry, retriesMax = 10, 10
+
+// retryBudget catches up on calls when it is asked, so that they cost nothing. Its owner provides the lock.
+type retryBudget struct {
+	debt, credited int64
+}
+
+// spend takes one retry, if there is one. calls counts all calls so far.
+func (b *retryBudget) spend(calls int64) bool {
+	b.debt, b.credited = max(b.debt-max(calls-b.credited, 0), 0), max(calls, b.credited)
+	if b.debt+callsPerRetry > retriesMax*callsPerRetry {
+		return false
+	}
+	b.debt += callsPerRetry
+	b.credited++ // The retry itself earns nothing.
+	return true
+}
+
+func (l *link) spendRetry(service *Service) bool {
+	t := l.tallyOf(service)
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
+	mayRetry := !t.wasLastPermitProbe || l.isAway.Load()
+	if d := t.decision.Load(); d != nil {
+		mayRetry = d.mayRetry && d.share > 0
+	} else if t.isDecidedLocally() {
+		mayRetry = t.state() == StateClosed
+	}
+	return mayRetry && t.budget.spend(t.earlierCalls+t.allowed.Load())
+}
