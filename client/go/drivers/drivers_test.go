@@ -1,4 +1,4 @@
-// Package drivers tests real database drivers. Run it with tests/with-databases.
+// Package drivers tests real database drivers, a retry library and OpenTelemetry. Run it with tests/with-databases.
 package drivers
 
 import (

@@ -1,0 +1,143 @@
+package breakerd_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"reflect"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"example.com/breakerd"
+	"example.com/breakerd/internal/testkit"
+)
+
+// cache stores a value, and returns a function that reads it through a failing call.
+func cache[T any](fallback breakerd.Fallback[T], value T) func() (breakerd.Answer[T], error) {
+	fake := breakerd.NewFake()
+	fake.CacheResponses("pay", time.Hour)
+	call := func(err error) (breakerd.Answer[T], error) {
+		return breakerd.DoWithPolicy(context.Background(), fake.Service("pay"), fallback, func(context.Context) (T, error) { return value, err })
+	}
+	testkit.Must(call(nil))
+	return func() (breakerd.Answer[T], error) { return call(io.EOF) }
+}
+
+func TestCallersCannotChangeCachedValues(t *testing.T) {
+	type cart struct {
+		Items map[string]any
+		Made  time.Time
+		Next  *cart
+	}
+	made := time.Now()
+	build := func() *cart { return &cart{Items: map[string]any{"a": []byte{1}, "b": nil}, Made: made} }
+	value := build()
+	read := cache(breakerd.Fallback[*cart]{}, value)
+	for range 2 {
+		value.Items["a"].([]byte)[0]++
+		if value = testkit.Must(read()).Value; !reflect.DeepEqual(value, build()) {
+			t.Fatal("the cache has", value)
+		}
+	}
+}
+
+func TestUnsuitableValuesAreNotCached(t *testing.T) {
+	cyclic := map[string]any{}
+	cyclic["a"], cyclic["b"] = cyclic, cyclic
+	plain := breakerd.Fallback[any]{}
+	for name, read := range map[string]func() (breakerd.Answer[any], error){
+		"reader":       cache[any](plain, strings.NewReader("once")),
+		"inner reader": cache[any](plain, struct{ Body io.Reader }{strings.NewReader("once")}),
+		"cycle":        cache[any](plain, cyclic),
+		"too large":    cache(breakerd.Fallback[any]{Size: func(any) int { return 16<<20 + 1 }}, 1),
+		"panic":        cache(breakerd.Fallback[any]{Clone: func(any) any { panic("own") }}, 1),
+	} {
+		if _, err := read(); err != io.EOF {
+			t.Error(name, "gave", err)
+		}
+	}
+	if answer := testkit.Must(cache(plain, nil)()); answer.Source != breakerd.SourceCached {
+		t.Error("nil gave", answer)
+	}
+}
+
+func TestDefaultOfAnotherTypeLeavesTheError(t *testing.T) {
+	fake := breakerd.NewFake()
+	for json, want := range map[string]error{`7`: nil, `"seven"`: io.EOF} {
+		fake.DefaultValue("pay", json)
+		answer, err := breakerd.DoWithPolicy(context.Background(), fake.Service("pay"), breakerd.Fallback[int]{},
+			func(context.Context) (int, error) { return 0, io.EOF })
+		if err != want || (answer.Value == 7) != (want == nil) {
+			t.Error(json, "gave", answer, err)
+		}
+	}
+}
+
+func TestListenerMayCallTheRejectedService(t *testing.T) {
+	fake := breakerd.NewFake()
+	fake.OpenBreaker("pay")
+	// Each listener waits for the other, so neither rejection may be mistaken for a nested one.
+	var listening, calling sync.WaitGroup
+	listening.Add(2)
+	events := make(chan error, 10)
+	fake.Listen(func(context.Context, breakerd.Event) {
+		listening.Done()
+		listening.Wait()
+		events <- fail(context.Background(), fake.Service("pay"), nil)
+	})
+	for range 2 {
+		calling.Add(1)
+		go func() { defer calling.Done(); _ = fail(context.Background(), fake.Service("pay"), nil) }()
+	}
+	calling.Wait()
+	if len(events) != 2 || fake.Rejections("pay") != 4 {
+		t.Error(len(events), "events for", fake.Rejections("pay"), "rejections")
+	}
+}
+
+func TestBlockedListenerDoesNotStallTheConnection(t *testing.T) {
+	agent, client := testkit.Connect(t, testkit.Policy{State: "half_open"})
+	changes := make(chan breakerd.State)
+	client.Listen(func(_ context.Context, event breakerd.Event) { changes <- event.To })
+	_ = fail(context.Background(), client.Service("pay"), nil)
+	states := []breakerd.State{breakerd.StateOpen, breakerd.StateRamping}
+	for _, state := range states {
+		agent.Set(testkit.Policy{State: string(state)})
+		if !client.Flush() || client.Service("pay").State(context.Background()) != state {
+			t.Fatal("the client has missed", state)
+		}
+	}
+	if got := []breakerd.State{<-changes, <-changes}; !reflect.DeepEqual(got, states) {
+		t.Error("the listener got", got)
+	}
+}
+
+func TestLocalProbeCoversCallToAnInstance(t *testing.T) {
+	absent := testkit.NewAgent(t, testkit.Policy{})
+	client := breakerd.New(breakerd.Options{Socket: absent.Socket, LocalBreaker: &breakerd.LocalBreaker{Failures: 2, Wait: 1}})
+	defer client.Close()
+	ctx, pay := context.Background(), client.Service("pay")
+	for step, want := range []breakerd.State{"closed", "closed", "closed", "open", "closed"} {
+		_, _ = breakerd.Do(ctx, pay, func(ctx context.Context) (int, error) {
+			if step == 1 || step == 4 {
+				return 0, fail(ctx, client.Service("pay/a"), nil)
+			}
+			return 0, io.EOF
+		})
+		if got := pay.State(ctx); got != want {
+			t.Fatal("after step", step, "it is", got)
+		}
+	}
+}
+
+func TestNoRetryBeyondTheDeadline(t *testing.T) {
+	retries := breakerd.Retries{Service: breakerd.NewFake().Service("pay"), LongestWait: time.Hour}
+	err := breakerd.WithOutcome(errors.New("busy"), breakerd.Outcome{Result: breakerd.Throttled, RetryAfter: time.Hour})
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	if retries.Allows(ctx, err) || !retries.Allows(context.Background(), err) || retries.Wait(1000, err) != time.Hour {
+		t.Error("Retry-After must fit into the deadline, and be waited for")
+	}
+}

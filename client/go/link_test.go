@@ -1,0 +1,88 @@
+package breakerd
+
+import (
+	"context"
+	"io"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+const closedLine = "decision\tpay\td1\t1000000\t\t1\tnone\t0\tpay\tclosed"
+
+// unconnected returns a link whose lines the test carries.
+func unconnected() (*link, *Service) {
+	l := &link{tallies: map[string]*tally{}}
+	service := &Service{agent: l, name: "pay"}
+	l.tallyOf(service)
+	return l, service
+}
+
+func TestSuccessesAreCountedWhileDecisionsChange(t *testing.T) {
+	l, pay := unconnected()
+	l.receive(strings.Split(closedLine, "\t"))
+	var callers sync.WaitGroup
+	for range 4 {
+		callers.Add(1)
+		go func() {
+			defer callers.Done()
+			for call := range 5_000 {
+				if _, _ = Do(context.Background(), pay, func(context.Context) (int, error) { return 0, nil }); call%7 == 0 {
+					l.receive(strings.Split(closedLine, "\t"))
+				}
+			}
+		}()
+	}
+	callers.Wait()
+	_, _ = Do(context.Background(), pay, func(context.Context) (int, error) { return 0, io.EOF })
+	batch, outcomes := l.nextBatch()
+	lines := strings.Split(string(batch), "\n")
+	if outcomes != 20_001 || !strings.HasPrefix(lines[0], "used\tpay\t20001\t0\t0\t") || !strings.HasPrefix(lines[len(lines)-2], "report") {
+		t.Error(outcomes, "outcomes in", lines)
+	}
+}
+
+func TestOlderAgentGetsNoWatch(t *testing.T) {
+	l, _ := unconnected()
+	(&Client{agent: l}).Listen(func(context.Context, Event) {})
+	for _, step := range [][2]string{{"", ""}, {"1", "watch\tpay\n"}, {"1", ""}} {
+		l.receive(fields{"heartbeat", step[0]})
+		if batch, _ := l.nextBatch(); string(batch) != step[1] {
+			t.Errorf("sent %q for the revision %q", batch, step[0])
+		}
+	}
+}
+
+func TestOverdueLocalProbeStillCounts(t *testing.T) {
+	c := newCircuit(LocalBreaker{Failures: 1, Wait: time.Second})
+	var early, overdue, next terms
+	success := ended{Outcome: Outcome{Result: Success}}
+	_ = c.admit(0, "pay", &early)
+	c.record(0, &early, ended{Outcome: Outcome{Result: Failure}})
+	if c.admit(time.Second-1, "pay", &next) == nil || c.admit(time.Second, "pay", &overdue) != nil {
+		t.Fatal("the probe must follow the wait")
+	}
+	c.record(time.Second, &early, success)
+	if c.admit(2*time.Second-1, "pay", &next) == nil || c.admit(2*time.Second, "pay", &next) != nil {
+		t.Fatal("the next probe must follow another wait")
+	}
+	if c.record(2*time.Second, &overdue, success); c.state != StateClosed {
+		t.Error("it is", c.state)
+	}
+}
+
+func FuzzLinesKeepTheCacheWithinItsRule(f *testing.F) {
+	f.Add("heartbeat\t1\nfallback\tpay\tcached_response\t1000\t2\t64\t\n" + closedLine + "\nforget\tpay\nfallback\tpay\toff")
+	f.Fuzz(func(t *testing.T, text string) {
+		l, pay := unconnected()
+		store := l.fallbacks(pay)
+		for _, line := range strings.Split(text, "\n") {
+			store.replace(cacheKey{key: line}, &cacheEntry{key: cacheKey{key: line}, bytes: int64(len(line))})
+			l.receive(strings.Split(line, "\t"))
+			if store.bytes > max(store.rule.bytesMax, 0) || int64(len(store.entries)) > max(store.rule.entriesMax, 0) {
+				t.Fatal(len(store.entries), "entries of", store.bytes, "bytes under", store.rule)
+			}
+		}
+	})
+}

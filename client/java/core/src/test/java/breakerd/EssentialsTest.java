@@ -1,0 +1,142 @@
+package breakerd;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import breakerd.Answer.Source;
+import breakerd.Outcome.Result;
+import breakerd.Protocol.Terms;
+import io.github.resilience4j.retry.Retry;
+import io.github.resilience4j.retry.RetryConfig;
+import io.opentelemetry.api.common.AttributeKey;
+import io.opentelemetry.api.trace.Span;
+import io.opentelemetry.context.Context;
+import io.opentelemetry.sdk.trace.ReadableSpan;
+import io.opentelemetry.sdk.trace.SdkTracerProvider;
+import java.io.InputStream;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import org.junit.jupiter.api.Test;
+
+/** What the conformance suite does not see of fallbacks, retries, events and the local breaker. */
+public class EssentialsTest {
+  private final FakeBreakerClient client = new FakeBreakerClient();
+  private final Service payments = client.service("payments");
+  private final Unavailable failure = new Unavailable();
+
+  /** An HTTP client's exception. */
+  public static final class Unavailable extends RuntimeException {
+    private static final long serialVersionUID = 1L;
+
+    public int status() {
+      return 503;
+    }
+
+    public Map<String, List<String>> headers() {
+      return Map.of("Retry-After", List.of("0.05"));
+    }
+  }
+
+  private <T> T fail() {
+    throw failure;
+  }
+
+  @Test
+  void resilience4jRetriesUntilTheBreakerOpens() {
+    Retries retries = payments.retries(Duration.ZERO, Duration.ofSeconds(1));
+    Retry retry = Retry.of("payments", RetryConfig.custom().maxAttempts(10)
+        .retryOnException(retries::allows).retryOnResult(retries::allowsResult)
+        .intervalBiFunction((n, last) -> retries.waitBefore(n, last.isLeft() ? last.getLeft() : last.get()).toMillis()).build());
+    List<Long> waits = new ArrayList<>();
+    retry.getEventPublisher().onRetry(event -> waits.add(event.getWaitInterval().toMillis()));
+    client.openAfter("payments", 3);
+    assertSame(failure, assertThrows(Unavailable.class, () -> retry.executeSupplier(() -> payments.execute(this::fail))));
+    assertThrows(RejectedException.class, () -> retry.executeSupplier(() -> payments.execute(this::fail)));
+    assertEquals(List.of(50L, 50L), waits);
+  }
+
+  @Test
+  void rejectionMarksTheCallersSpan() {
+    client.listen(event -> {
+      if (event instanceof BreakerEvent.Rejected) {
+        Span.current().setAttribute("breakerd.rejected", event.service());
+      }
+    });
+    client.openBreaker("payments");
+    try (SdkTracerProvider tracing = SdkTracerProvider.builder().build()) {
+      Span span = tracing.get("shop").spanBuilder("checkout").startSpan();
+      Context.current().with(span).wrapSupplier(() -> payments.execute(() -> "paid", error -> "later")).get();
+      assertEquals("payments", ((ReadableSpan) span).getAttribute(AttributeKey.stringKey("breakerd.rejected")));
+    }
+  }
+
+  @Test
+  void listenerMayCallTheRejectedService() {
+    List<BreakerEvent> events = new ArrayList<>();
+    client.listen(event -> {
+      events.add(event);
+      payments.acquire();
+    });
+    client.openBreaker("payments");
+    RejectedException rejected = assertThrows(RejectedException.class, payments::acquire);
+    assertEquals(List.of(new BreakerEvent.StateChanged("payments", State.CLOSED, State.OPEN),
+        new BreakerEvent.Rejected("payments", rejected)), events);
+    client.setAgentAvailable(false);
+    assertEquals(Map.of("payments", State.UNKNOWN), client.states());
+  }
+
+  @Test
+  void cacheCopiesValuesAndSeparatesTypes() {
+    client.cacheResponses("payments", Duration.ofHours(1));
+    PolicyFallback<List<String>> lists = payments.policyFallback(List.class, List::of);
+    lists.execute("key", () -> new ArrayList<>(List.of("a"))).value().clear();
+    lists.execute("key", this::fail).value().clear();
+    assertEquals(List.of("a"), lists.execute("key", this::fail).value());
+    assertThrows(Unavailable.class, () -> payments.policyFallback(String.class, json -> json).execute("key", this::fail));
+  }
+
+  @Test
+  void unsuitableValueRemovesTheOlderOne() {
+    client.cacheResponses("payments", Duration.ofHours(1));
+    PolicyFallback<Object> any = payments.policyFallback(Object.class, json -> json);
+    Map.of(any, InputStream.nullInputStream(), any.sizedBy(value -> Long.MAX_VALUE), 1, any.copiedBy(value -> fail()), 2)
+        .forEach((fallback, value) -> {
+          any.execute("key", () -> "older");
+          assertSame(value, fallback.execute("key", () -> value).value());
+          assertThrows(Unavailable.class, () -> any.execute("key", this::fail));
+        });
+  }
+
+  @Test
+  void asynchronousCallsGetThePolicysAnswerOrTheirOwn() {
+    PolicyFallback<Integer> numbers = payments.policyFallback(Integer.class, Integer::valueOf);
+    client.defaultValue("payments", "7");
+    assertEquals(new Answer<>(7, Source.DEFAULT, Duration.ZERO), numbers.callAsync("key", this::fail).join());
+    CompletableFuture<Integer> pending = new CompletableFuture<>();
+    numbers.callAsync("key", () -> pending).cancel(true);
+    assertTrue(pending.isCancelled());
+    client.defaultValue("payments", "\"seven\"");
+    assertSame(failure, numbers.callAsync("key", this::fail).handle((answer, error) -> error).join());
+    assertEquals(new Answer<>(8, Source.FUNCTION, Duration.ZERO),
+        numbers.recoverAsync("key", payments.callAsync(this::fail), error -> CompletableFuture.completedFuture(8)).join());
+  }
+
+  @Test
+  void overdueLocalProbeStillCounts() {
+    LocalCircuit circuit = new LocalCircuit("payments", new LocalBreaker(1, Duration.ofNanos(10)));
+    Terms early = circuit.admit(0, 0);
+    circuit.record(0, early, Result.FAILURE, 1);
+    assertThrows(RejectedException.class, () -> circuit.admit(9, 0));
+    Terms overdue = circuit.admit(10, 0);
+    circuit.record(11, early, Result.SUCCESS, 1);
+    assertThrows(RejectedException.class, () -> circuit.admit(19, 0));
+    assertTrue(circuit.admit(20, 0).isProbe());
+    circuit.record(21, overdue, Result.SUCCESS, 11);
+    assertEquals(State.CLOSED, circuit.state());
+  }
+}

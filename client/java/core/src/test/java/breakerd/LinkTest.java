@@ -1,0 +1,124 @@
+package breakerd;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.net.StandardProtocolFamily;
+import java.net.UnixDomainSocketAddress;
+import java.nio.channels.Channels;
+import java.nio.channels.ServerSocketChannel;
+import java.nio.channels.SocketChannel;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.FutureTask;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.io.TempDir;
+
+/** The test plays the agent on the caller's own thread, so a call that blocks gets no answer. */
+@Timeout(60)
+class LinkTest {
+  @TempDir Path directory;
+
+  private BreakerClient client;
+  private SocketChannel agent;
+  private BufferedReader lines;
+
+  private Service connect(Duration deadline) throws IOException {
+    Path socket = directory.resolve("a");
+    try (ServerSocketChannel server = ServerSocketChannel.open(StandardProtocolFamily.UNIX)) {
+      server.bind(UnixDomainSocketAddress.of(socket));
+      client = BreakerClient.create(
+          new BreakerClient.Options(socket, deadline, "", ""), new LocalBreaker(2, Duration.ofNanos(1)));
+      agent = server.accept();
+    }
+    lines = new BufferedReader(Channels.newReader(agent, StandardCharsets.ISO_8859_1));
+    send("BRKD\2\200\0\0heartbeat");
+    assertEquals(8, lines.skip(8));
+    keepAlive();
+    return client.service("pay");
+  }
+
+  /** Sends empty lines until the socket is closed, so that a slow test does not look like a frozen agent. */
+  private void keepAlive() {
+    Threads.daemon("agent", new FutureTask<Void>(() -> {
+      while (true) {
+        Thread.sleep(500);
+        send("");
+      }
+    })).start();
+  }
+
+  private void send(String line) throws IOException {
+    agent.write(StandardCharsets.ISO_8859_1.encode(line.replace(' ', '\t') + "\n"));
+  }
+
+  private void expect(String start) throws IOException {
+    String line;
+    do {
+      line = lines.readLine().replace('\t', ' ');
+    } while (line.startsWith("used") || line.startsWith("caller"));
+    assertTrue(line.startsWith(start), line);
+  }
+
+  @AfterEach
+  void close() throws IOException {
+    agent.close();
+    client.close();
+  }
+
+  @Test
+  void asynchronousAcquireGetsItsAnswerOrReturnsThePermit() throws Exception {
+    Service pay = connect(Duration.ofSeconds(30));
+    List<CompletableFuture<Permit>> permits = List.of(pay.acquireAsync(), pay.acquireAsync(), pay.acquireAsync());
+    for (CompletableFuture<Permit> permit : permits) {
+      expect("acquire pay 0");
+      assertFalse(permit.isDone());
+    }
+    permits.get(2).cancel(false);
+    send("granted  p1 1000000  1\nrejected  pay open\ngranted  p2 1000000  1");
+    assertTrue(permits.get(0).get().isDecidedByAgent() && client.isAgentAvailable());
+    assertInstanceOf(RejectedException.class, assertThrows(ExecutionException.class, permits.get(1)::get).getCause());
+    expect("report pay p2 cancelled");
+  }
+
+  @Test
+  void asynchronousAcquireOutlastsFrozenAgent() throws Exception {
+    assertFalse(connect(Duration.ofMillis(20)).acquireAsync().get().isDecidedByAgent());
+  }
+
+  @Test
+  void olderAgentGetsNoWatch() throws Exception {
+    Service pay = connect(Duration.ofSeconds(30));
+    assertEquals(State.UNKNOWN, pay.knownState());
+    pay.acquireAsync();
+    expect("acquire pay");
+    send("heartbeat 1");
+    expect("watch pay");
+    send("forget pay\nheartbeat 1");
+    expect("watch pay");
+  }
+
+  @Test
+  void localProbeCoversCallToAnInstance() throws Exception {
+    Service pay = connect(Duration.ofSeconds(30));
+    agent.close();
+    Runnable fail = () -> pay.acquire().report(Outcome.TIMEOUT);
+    Runnable succeed = () -> pay.execute(() -> client.service("pay/a").execute(() -> 1));
+    assertEquals(List.of(State.CLOSED, State.CLOSED, State.CLOSED, State.OPEN, State.CLOSED),
+        List.of(fail, succeed, fail, fail, succeed).stream().map(call -> {
+          call.run();
+          return pay.state();
+        }).toList());
+  }
+}
