@@ -103,7 +103,10 @@ impl Services {
             needs_permit |= level.needs_permit;
             purpose = purpose.max(level.purpose);
             share = share.times(level.share);
-            let needs_more = level.needs_permit && !least.needs_permit;
+            // A closed parent's limit must not hide a recovery.
+            let is_recovering = matches!(level.state, StateKind::Open | StateKind::HalfOpen | StateKind::Ramping);
+            let needs_more =
+                level.needs_permit && (!least.needs_permit || is_recovering && least.state == StateKind::Closed);
             if level.share < least.share || level.share == least.share && needs_more {
                 (least, enforced, by) = (level, enforce, &service.name);
             }

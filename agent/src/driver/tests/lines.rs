@@ -125,3 +125,14 @@ fn a_fallback_that_no_caller_uses_raises_a_notice() {
     configure(&mut stand, "{}");
     assert!(!is_raised_after(&mut stand, &client, "used search 1", 3));
 }
+
+#[test]
+fn a_parents_limit_does_not_hide_the_state_of_a_recovering_instance() {
+    let mut stand = Stand::with("circuit_breaker: {max_concurrent: 50, backoff: {jitter: none}}");
+    let mut client = stand.connect(Some(USER));
+    stand.lines(&client, &["succeeded payments/b  100", "succeeded payments/c  100"], false);
+    stand.trip(&mut client, "payments/a");
+    stand.pass(31 * SECOND);
+    let replies = stand.lines(&client, &["watch payments", "watch payments/a"], false);
+    assert_eq!([&replies[2][9], &replies[3][9]], ["closed", "open"]);
+}
