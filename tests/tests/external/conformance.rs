@@ -7,11 +7,15 @@
 mod agent_loss;
 mod application;
 mod calls;
+mod events;
+mod fallbacks;
 mod http;
 mod in_flight;
+mod local_breaker;
 mod namespaces;
 mod nesting;
 mod recovery;
+mod retries;
 mod service;
 
 macro_rules! suite {
@@ -35,12 +39,18 @@ macro_rules! suite {
                 calls::the_timeout_of_the_policy_applies,
                 calls::a_drill_rejects_calls,
                 calls::the_test_double_needs_no_agent,
+                events::the_state_and_its_changes_need_no_call,
+                events::the_last_release_of_the_agent_gives_states_and_events,
+                fallbacks::the_last_good_response_is_served_within_its_limits,
+                fallbacks::the_default_value_follows_reloads,
                 http::statuses_count_as_the_table_says,
                 http::a_call_ends_with_its_body_and_a_stream_with_its_headers,
                 http::a_refused_connection_counts_for_its_host,
                 http::retry_after_sets_the_time_of_the_probe,
                 in_flight::a_hang_is_limited_before_any_call_fails,
                 in_flight::only_calls_that_wait_for_the_service_are_in_flight,
+                local_breaker::the_local_breaker_decides_only_while_no_agent_answers,
+                local_breaker::the_local_breaker_allows_one_probe_after_each_wait,
                 namespaces::a_namespace_separates_services_unless_they_are_shared,
                 namespaces::an_unusable_namespace_is_logged_and_shares_nothing,
                 nesting::nested_guards_count_once,
@@ -48,7 +58,9 @@ macro_rules! suite {
                 nesting::nested_guards_share_a_probe,
                 nesting::wrapped_errors_keep_their_meaning,
                 recovery::only_healthy_services_recover_on_one_agent,
-                recovery::only_healthy_services_recover_on_three_agents
+                recovery::only_healthy_services_recover_on_three_agents,
+                retries::retries_obey_the_outcome_the_wait_and_the_budget,
+                retries::neither_a_probe_nor_a_rejection_is_retried
             );
         }
     )*};

@@ -18,6 +18,7 @@ pub(crate) fn without_an_agent_calls_are_allowed_until_one_starts(language: Lang
     let began = Instant::now();
     assert_eq!(application.ask("call pay ok 200"), "ok");
     assert!(began.elapsed() < WAIT_MAX, "{:?}", began.elapsed());
+    assert_eq!(application.ask("call search fail 20"), "failed", "the local breaker is off by default");
     assert_eq!(application.log().matches("unguarded").count(), 1, "{}", application.log());
 
     let agent = plan.start();

@@ -10,18 +10,26 @@
 //! | `detached URL` | inside a guard of the host, sends a request without that guard's context | as for `get` |
 //! | `hold URL ACCEPT` | starts a guard of the host, which sends a request and keeps the response unread for good | `ok` |
 //! | `impatient URL MILLISECONDS` | starts a request, and gives it up after that time | `ok` |
+//! | `fallback NAME KEY ACTION VALUE OWN` | a call that returns `VALUE`, with the policy's fallback, and with a function if `OWN` is `own` | `fresh VALUE`, `cached VALUE AGE_MS`, `default VALUE`, `own`, or as for `call` |
+//! | `retry URL ATTEMPTS` | `get` with retries, a backoff of at most 10 ms, and a longest wait of 3 s | as for `get` |
+//! | `state NAME` | reads the state | its name in the protocol, or `unknown` |
+//! | `listen`, `unlisten` | sets or removes a listener that records each event, calls the library, and throws | `ok` |
+//! | `events` | takes the recorded events | `SERVICE:FROM>TO` and `SERVICE:rejected`, separated by spaces, or `none` |
 //! | `flush` | waits for the agent | `true` or `false` |
 //! | `fake` | switches to the test double, which `open NAME`, `close NAME` and `open-after NAME FAILURES` control | `ok` |
 //! | `inspect NAME` | reads the double | the comma-separated outcomes, and the number of rejections |
 //!
-//! The innermost call succeeds, unless the action is `fail` (a refused connection), `timeout`, or `slow` (200 ms). With
-//! `spoil`, the outermost guard fails after that success. With `twice`, each guard runs the next one twice. At the end of
-//! its input, the application exits as its language's programs usually do.
+//! The innermost call succeeds, unless the action is `fail` (a refused connection), `timeout`, `ignored`, `cancelled`, or
+//! `slow` (200 ms). With `spoil`, the outermost guard fails after that success. With `twice`, each guard runs the next one
+//! twice. At the end of its input, the application exits as its language's programs usually do.
+//!
+//! `CONFORMANCE_LOCAL_WAIT_MS` turns the local breaker on, with that wait.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
+use std::time::Duration;
 
 use breaker_client::wire::ServiceStatus;
 use breaker_tests::harness::{Agent, Folder, binaries, library_program, policy, wait_for};
@@ -56,6 +64,21 @@ impl Application {
     }
 
     pub(crate) fn in_namespace(language: Language, socket: &Path, namespace: &str) -> Self {
+        Self::spawn(language, socket, ("BREAKERD_NAMESPACE", namespace))
+    }
+
+    /// Starts an application, and waits for its connection.
+    pub(crate) fn connected(language: Language, agent: &Agent) -> Self {
+        let mut application = Self::start(language, &agent.socket());
+        application.flush();
+        application
+    }
+
+    pub(crate) fn with_local_breaker(language: Language, socket: &Path, wait: Duration) -> Self {
+        Self::spawn(language, socket, ("CONFORMANCE_LOCAL_WAIT_MS", &wait.as_millis().to_string()))
+    }
+
+    fn spawn(language: Language, socket: &Path, (variable, value): (&str, &str)) -> Self {
         let mut command = match language {
             Language::Rust => Command::new(&binaries().conformance),
             Language::Go => Command::new(library_program("conformance-go")),
@@ -72,7 +95,7 @@ impl Application {
             Language::Rust | Language::Go => &mut command,
         };
         let folder = Folder::new();
-        command.env("BREAKERD_NAMESPACE", namespace);
+        command.env_remove("BREAKERD_NAMESPACE").env(variable, value);
         command.env("BREAKERD_SOCKET", socket).stderr(File::create(folder.join("log")).unwrap());
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the application starts");
         Self { answers: BufReader::new(child.stdout.take().unwrap()), child, folder }
@@ -118,6 +141,17 @@ impl Application {
     /// Calls until a call is rejected, and returns the answer.
     pub(crate) fn until_rejected(&mut self, service: &str) -> String {
         wait_for("a rejection", || Some(self.call(service, "ok")).filter(|answer| answer.starts_with("rejected")))
+    }
+
+    pub(crate) fn until_state(&mut self, service: &str, state: &str) {
+        wait_for(&format!("{service} to be {state}"), || {
+            (self.ask(&format!("state {service}")) == state).then_some(())
+        });
+    }
+
+    /// Waits for the listener's next events.
+    pub(crate) fn events(&mut self) -> String {
+        wait_for("an event", || Some(self.ask("events")).filter(|events| events != "none"))
     }
 
     pub(crate) fn log(&self) -> String {

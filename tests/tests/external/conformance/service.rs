@@ -1,4 +1,6 @@
 //! An HTTP service that answers, stays silent, streams or stalls, by the path. It counts its requests.
+//!
+//! `/status/CODE` has that status, and `/status/CODE/SECONDS` also a `Retry-After`.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -39,8 +41,15 @@ impl Service {
         lines.find(String::is_empty);
         let is_down = self.is_down.load(Ordering::SeqCst);
         self.requests.fetch_add(usize::from(!is_down), Ordering::SeqCst);
+        let chosen;
         let response = match request.split(' ').nth(1) {
             _ if is_down => "HTTP/1.1 503 Down\r\nConnection: close\r\nContent-Length: 0\r\n\r\n",
+            Some(path) if path.starts_with("/status/") => {
+                let (code, wait) = path["/status/".len()..].split_at(3);
+                let wait = wait.replace('/', "\r\nRetry-After: ");
+                chosen = format!("HTTP/1.1 {code} Status{wait}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
+                &chosen
+            }
             Some("/silent") => "",
             Some("/events") => {
                 "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n"

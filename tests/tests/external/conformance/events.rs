@@ -1,0 +1,60 @@
+//! Reading a breaker's state, and the listener.
+
+use breaker_client::CallReport;
+use breaker_tests::harness::{Agent, member, policy};
+
+use super::application::{Application, Language, rejection};
+use crate::upgrade::released;
+
+pub(crate) fn the_state_and_its_changes_need_no_call(language: Language) {
+    let mut agent = Agent::alone(&policy("recovery_timeout: 10m"));
+    agent.ctl(&["force-open", "search"]).well();
+    let mut application = Application::connected(language, &agent);
+    application.ask("listen");
+    assert_eq!([application.ask("state pay"), application.ask("state search/a")], ["closed", "forced_open"]);
+    for service in ["pay", "search/a"] {
+        let status = application.status(&agent, service);
+        assert_eq!((status.granted, status.rejected, status.in_flight), (0, 0, 0));
+    }
+
+    assert_eq!(application.call("pay", "ok"), "ok");
+    application.flush();
+    for service in ["unused", "pay"] {
+        agent.report(&[service], &CallReport::failure("connect"), 10);
+    }
+    assert_eq!(application.events(), "pay:closed>open");
+    assert_eq!(application.ask("state pay"), "open");
+    rejection(&application.ask("call cart,pay ok 2"));
+    assert_eq!(application.ask("fallback pay a ok 1 own"), "own");
+    assert_eq!(application.ask("events"), "pay:rejected pay:rejected pay:rejected");
+    agent.ctl(&["force-close", "pay"]).well();
+    assert_eq!(application.events(), "pay:open>closed");
+
+    agent.kill();
+    application.until_state("pay", "unknown");
+    agent.start_again();
+    agent.ctl(&["force-open", "pay"]).well();
+    assert_eq!(application.events(), "pay:closed>forced_open");
+
+    application.ask("unlisten");
+    application.until_rejected("pay");
+    agent.ctl(&["force-close", "pay"]).well();
+    application.until_state("pay", "closed");
+    assert_eq!(application.ask("events"), "none");
+    application.ask("listen");
+    application.finish();
+}
+
+pub(crate) fn the_last_release_of_the_agent_gives_states_and_events(language: Language) {
+    let agent = member("old", None, &[], "").run_by(&released("bae63d9")).start();
+    agent.ctl(&["force-open", "search"]).well();
+    let mut application = Application::connected(language, &agent);
+    application.ask("listen");
+    let state = application.ask("state search");
+    assert!(["forced_open", "unknown"].contains(&state.as_str()), "{state}");
+    assert_eq!(application.ask("fallback pay a fail - own"), "own");
+    application.until_state("pay", "closed");
+    agent.ctl(&["force-open", "pay"]).well();
+    assert_eq!(application.events(), "pay:closed>forced_open");
+    assert_eq!(agent.counter("connections_malformed"), 0);
+}
