@@ -326,7 +326,7 @@ defaults:
     tune: off
 
     # The fallback for a rejected or failed call, for applications that request
-    # it from their client library (`configured`). off, or one of:
+    # it from their client library. off, or one of:
     #   fallback: {strategy: cached_response, max_age: 300s, max_entries: 1000}
     #   fallback: {strategy: default_value, value: {any: value}}
     #   fallback: {strategy: degraded_function}
