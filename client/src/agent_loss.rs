@@ -15,7 +15,7 @@ use crate::wire::FailureCode;
 /// What happens to calls while no agent answers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OnAgentLoss {
-    /// They go ahead, unguarded.
+    /// They go ahead, unless the [local breaker](crate::Client::with_local_breaker) rejects them.
     #[default]
     Open,
     /// Services that were last known to be refused stay refused for this long. All other calls go ahead.
@@ -37,6 +37,7 @@ pub(crate) struct LossAlarm {
     first: std::sync::OnceLock<Instant>,
     /// Whether a missing agent was logged and none has been found since.
     knows: AtomicBool,
+    has_local_breaker: AtomicBool,
 }
 
 impl OnAgentLoss {
@@ -84,6 +85,10 @@ impl LossAlarm {
         Self { policy, ..Self::default() }
     }
 
+    pub(crate) fn mention_local_breaker(&self) {
+        self.has_local_breaker.store(true, Ordering::Relaxed);
+    }
+
     pub(crate) fn ring(&self, now: Instant, why: &AskError) {
         let seconds = now.saturating_duration_since(*self.first.get_or_init(|| now)).as_secs() + 1;
         let is_due = |last: u64| (last == 0 || seconds >= last + EVERY_SECONDS).then_some(seconds);
@@ -102,6 +107,9 @@ impl LossAlarm {
             _ => "check the agent with `breakerctl status`",
         };
         let effect = match self.policy {
+            OnAgentLoss::Open | OnAgentLoss::LastKnown(_) if self.has_local_breaker.load(Ordering::Relaxed) => {
+                "the local breaker decides until it is back"
+            }
             OnAgentLoss::Open | OnAgentLoss::LastKnown(_) => "calls are allowed unguarded",
             OnAgentLoss::Closed => "calls are rejected until it is back",
         };

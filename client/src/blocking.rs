@@ -19,6 +19,9 @@
 //! # }
 //! ```
 
+#[cfg(feature = "fallback")]
+mod fallback;
+
 use std::convert::Infallible;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::sync::{Arc, Mutex};
@@ -28,14 +31,20 @@ use std::time::Instant;
 
 use tokio::runtime::{Builder, Handle};
 
+#[cfg(feature = "fallback")]
+pub use self::fallback::WithFallback;
 use crate::call::acquire::Acquire;
+use crate::call::attempt::Attempt;
 use crate::call::nesting::Scope;
 use crate::call::permit::Permit;
+use crate::call::retry::RetryPolicy;
 use crate::client::FLUSH_TIMEOUT;
 use crate::connection::transport::Connector;
 use crate::error::{AskError, CallError, Rejected};
+use crate::listener::BreakerEvent;
+use crate::local_breaker::LocalBreaker;
 use crate::options::{AcquireOptions, Options};
-use crate::wire::{CallReport, Outcome};
+use crate::wire::{CallReport, Outcome, State};
 
 /// A handle to the agent of this host.
 #[derive(Clone, Debug)]
@@ -65,6 +74,11 @@ struct Thread {
 impl Thread {
     fn is_of_another_process(&self) -> bool {
         std::process::id() != self.process
+    }
+
+    /// Runs a future. Returns `None` after a fork, when no thread would end a wait.
+    fn wait_for<T>(&self, future: impl Future<Output = T>) -> Option<T> {
+        (!self.is_of_another_process()).then(|| self.runtime.block_on(future))
     }
 }
 
@@ -104,6 +118,25 @@ impl Client {
         })?;
         let thread = Thread { runtime: handle, ended: Mutex::new(ended), process: std::process::id() };
         Ok(Self { client, thread: Arc::new(thread) })
+    }
+
+    /// See [`crate::Client::with_local_breaker`].
+    #[must_use]
+    pub fn with_local_breaker(self, settings: LocalBreaker) -> Self {
+        Self { client: self.client.with_local_breaker(settings), ..self }
+    }
+
+    /// See [`crate::Client::set_listener`].
+    ///
+    /// # Errors
+    /// If the thread that delivers the changes cannot be started.
+    pub fn set_listener(&self, listener: impl Fn(BreakerEvent<'_>) + Send + Sync + 'static) -> std::io::Result<()> {
+        self.client.set_listener(listener)
+    }
+
+    /// Removes the listener, and ends its thread.
+    pub fn remove_listener(&self) {
+        self.client.remove_listener();
     }
 
     /// Returns a handle for the calls to one service.
@@ -165,14 +198,16 @@ impl Service {
 
     #[inline]
     fn wait_for<'s>(&'s self, acquire: Acquire<'s>) -> Result<Permit<'s>, Rejected> {
+        // The listener runs outside the runtime, so that it can use this client.
+        let notify = |rejected: &Rejected| self.service.client().notify_rejected(self.service.entry(), rejected);
         match acquire.at_once() {
             Ok(Ok(permit)) => Ok(permit),
             // After a fork no thread would notice that the page is stale.
             Ok(Err(_)) if self.thread.is_of_another_process() => Ok(self.service.acquire().unguarded(FORKED)),
-            Ok(refused) => refused,
+            Ok(refused) => refused.inspect_err(notify),
             // After a fork no thread would end the wait.
             Err(acquire) if self.thread.is_of_another_process() => Ok(acquire.unguarded(FORKED)),
-            Err(acquire) => self.thread.runtime.block_on(acquire),
+            Err(acquire) => self.thread.runtime.block_on(acquire.without_event()).inspect_err(notify),
         }
     }
 
@@ -187,6 +222,52 @@ impl Service {
         classify: impl FnOnce(&Result<T, E>) -> CallReport,
     ) -> Result<T, CallError<E>> {
         let permit = self.wait_for(self.service.acquire().for_guard()).map_err(CallError::Rejected)?;
+        Self::run(permit, call, classify).map_err(CallError::Failed)
+    }
+
+    /// See [`crate::Service::call_with_retry`]. A good answer that comes after the policy's timeout is not retried.
+    ///
+    /// # Errors
+    /// [`CallError`] of the last attempt.
+    pub fn call_with_retry<T, E>(
+        &self,
+        policy: RetryPolicy,
+        mut call: impl FnMut() -> Result<T, E>,
+        classify: impl Fn(&Result<T, E>) -> CallReport,
+    ) -> Result<T, CallError<E>> {
+        self.service.entry().budget().earn();
+        let mut retries = 0;
+        loop {
+            let attempt = self.attempt(&mut call, &classify);
+            let Some(pause) = self.service.pause_before_retry(policy, retries, &attempt) else { return attempt.result };
+            thread::sleep(pause);
+            retries += 1;
+        }
+    }
+
+    /// See [`crate::Service::state`].
+    #[must_use]
+    pub fn state(&self) -> Option<State> {
+        self.thread.wait_for(self.service.state())?
+    }
+
+    fn attempt<T, E>(
+        &self,
+        call: impl FnOnce() -> Result<T, E>,
+        classify: impl Fn(&Result<T, E>) -> CallReport,
+    ) -> Attempt<T, E> {
+        let permit = match self.wait_for(self.service.acquire().for_guard()) {
+            Ok(permit) => permit,
+            Err(rejected) => return Attempt::not_made(CallError::Rejected(rejected)),
+        };
+        let (may_retry, mut report) = (permit.may_retry(), None);
+        let result = Self::run(permit, call, |result| report.insert(classify(result)).clone());
+        let report = report.or_else(|| Some(classify(&result)));
+        Attempt { result: result.map_err(CallError::Failed), report, may_retry }
+    }
+
+    #[inline]
+    fn run<T>(permit: Permit<'_>, call: impl FnOnce() -> T, classify: impl FnOnce(&T) -> CallReport) -> T {
         let limit = permit.call_timeout();
         let began = limit.map(|_| Instant::now());
         let mut scope = Scope::new(permit.into_held());
@@ -197,7 +278,7 @@ impl Service {
             (Some(limit), Some(took)) if took > limit => permit.report(CallReport::of(Outcome::Timeout).took(took)),
             _ => permit.report(classify(&ended)),
         }
-        ended.map_err(CallError::Failed)
+        ended
     }
 
     /// Returns the service's path.

@@ -1,11 +1,15 @@
 //! Guarding one call: the permit, and what builds on it (retries, bulkheads and fallbacks).
 
 pub(crate) mod acquire;
+pub(crate) mod attempt;
 pub(crate) mod bulkhead;
+mod events;
 #[cfg(feature = "fallback")]
 pub mod fallback;
 pub(crate) mod holder;
+mod local;
 pub(crate) mod nesting;
 pub(crate) mod permit;
 pub(crate) mod retry;
 pub(crate) mod service;
+mod state;

@@ -8,8 +8,8 @@
 
 use std::future::Future;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use rand::rngs::StdRng;
@@ -33,6 +33,8 @@ use crate::fast_path::liveness::Liveness;
 use crate::fast_path::owner::WeakClient;
 use crate::fast_path::page::MappedPage;
 use crate::fast_path::table::ServiceTable;
+use crate::listener::ListenerSlot;
+use crate::local_breaker::LocalBreaker;
 use crate::options::{DEADLINE_MAX, Options};
 use crate::wire::{BatchEntry, CallReport, Outcome, Request, Response};
 
@@ -52,7 +54,9 @@ struct ClientInner {
     liveness: Arc<Liveness>,
     names: ServiceTable,
     on_agent_loss: OnAgentLoss,
+    local_breaker: OnceLock<LocalBreaker>,
     alarm: Arc<LossAlarm>,
+    listener: ListenerSlot,
     /// The seed, and the number of values drawn so far.
     random: (u64, AtomicU64),
 }
@@ -107,10 +111,21 @@ impl Client {
             liveness,
             names: ServiceTable::new(),
             on_agent_loss: options.on_agent_loss,
+            local_breaker: OnceLock::new(),
             alarm,
+            listener: ListenerSlot::default(),
             random: (options.seed, AtomicU64::new(0)),
         };
         (Self { shared: Arc::new(shared) }, link.run())
+    }
+
+    /// Turns on a breaker in the process, for this client and all its clones. It decides the calls that would be
+    /// unguarded because no agent answers. Its rejections have the code `local_breaker`. The first settings stay.
+    #[must_use]
+    pub fn with_local_breaker(self, settings: LocalBreaker) -> Self {
+        self.shared.local_breaker.get_or_init(|| settings);
+        self.alarm().mention_local_breaker();
+        self
     }
 
     /// Reports a call made without asking. It never waits; what cannot be sent is dropped and counted.
@@ -149,7 +164,7 @@ impl Client {
     #[must_use]
     pub fn counters(&self) -> Counters {
         let counters = self.shared.tally.read();
-        self.shared.names.iter().map(|entry| entry.sums()).fold(counters, |counters, sums| Counters {
+        self.entries().map(|entry| entry.sums()).fold(counters, |counters, sums| Counters {
             granted: counters.granted + sums.granted,
             rejected: counters.rejected + sums.rejected,
             by_page: counters.by_page + sums.granted + sums.rejected,
@@ -161,6 +176,14 @@ impl Client {
         owner.get().map(|shared| Self { shared })
     }
 
+    pub(crate) fn downgrade(&self) -> WeakClient {
+        WeakClient::new(&self.shared)
+    }
+
+    pub(crate) fn entries(&self) -> impl Iterator<Item = &Arc<ServiceEntry>> {
+        self.shared.names.iter()
+    }
+
     #[inline(always)]
     pub(crate) fn entry(&self, path: &str) -> Option<&Arc<ServiceEntry>> {
         self.shared.names.find_or_add(path, || self.new_entry(path))
@@ -168,15 +191,24 @@ impl Client {
 
     /// Creates an entry for a service that does not fit in the service table.
     pub(crate) fn unlisted_entry(&self, path: &str) -> ServiceEntry {
-        ServiceEntry::unlisted(path, self.liveness().page().clone(), WeakClient::new(&self.shared))
+        ServiceEntry::unlisted(path, self.liveness().page().clone(), self.downgrade())
     }
 
     fn new_entry(&self, path: &str) -> ServiceEntry {
-        ServiceEntry::new(path, self.liveness().page().clone(), WeakClient::new(&self.shared))
+        ServiceEntry::new(path, self.liveness().page().clone(), self.downgrade())
     }
 
     pub(crate) fn on_agent_loss(&self) -> OnAgentLoss {
         self.shared.on_agent_loss
+    }
+
+    pub(crate) fn local_breaker(&self) -> Option<LocalBreaker> {
+        self.shared.local_breaker.get().copied()
+    }
+
+    #[inline(always)]
+    pub(crate) fn listener(&self) -> &ListenerSlot {
+        &self.shared.listener
     }
 
     pub(crate) fn liveness(&self) -> &Liveness {

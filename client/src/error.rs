@@ -54,8 +54,8 @@ pub struct Rejected {
 /// The source of a rejection other than the page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum RejectedBy {
-    /// The agent itself.
-    Agent(Rejection),
+    /// The agent itself, or the local breaker.
+    Breaker(Rejection),
     /// This client, which is configured to refuse calls while no agent answers.
     NoAgent(AskError),
     /// This client's bulkhead, which is at this limit.
@@ -154,8 +154,8 @@ impl Rejected {
         Self { word, until, by: ColdBox::NOTHING }
     }
 
-    pub(crate) fn by_agent(rejection: Rejection) -> Self {
-        Self::by(RejectedBy::Agent(rejection))
+    pub(crate) fn with_reason(rejection: Rejection) -> Self {
+        Self::by(RejectedBy::Breaker(rejection))
     }
 
     pub(crate) fn without_agent(why: AskError) -> Self {
@@ -176,7 +176,7 @@ impl Rejected {
     pub fn is_saturated(&self) -> bool {
         match self.by.get() {
             Some(RejectedBy::Saturated(_)) => true,
-            Some(RejectedBy::Agent(rejection)) => rejection.reason.code == "max_concurrent",
+            Some(RejectedBy::Breaker(rejection)) => rejection.reason.code == "max_concurrent",
             Some(RejectedBy::NoAgent(_)) => false,
             // The page refuses a closed service only for a limit. That on overdue calls also forbids retries.
             None => self.word.decision().is_some_and(|of| of.state == State::Closed && of.retry == Retry::Yes),
@@ -186,14 +186,14 @@ impl Rejected {
     /// Returns whether a drill refused or failed the call, to test how this program reacts.
     #[must_use]
     pub fn is_drill(&self) -> bool {
-        matches!(self.by.get(), Some(RejectedBy::Agent(rejection)) if rejection.reason.code == DRILL)
+        matches!(self.by.get(), Some(RejectedBy::Breaker(rejection)) if rejection.reason.code == DRILL)
     }
 
     /// Returns how long to wait before trying again, if known.
     #[must_use]
     pub fn retry_after(&self) -> Option<Duration> {
         match self.by.get() {
-            Some(RejectedBy::Agent(rejection)) => rejection.retry_after_ms.map(Duration::from_millis),
+            Some(RejectedBy::Breaker(rejection)) => rejection.retry_after_ms.map(Duration::from_millis),
             Some(RejectedBy::NoAgent(_) | RejectedBy::Saturated(_)) => None,
             None if self.until == 0 => None,
             None => Some(Duration::from_nanos(self.until.saturating_sub(page_nanos()))),
@@ -204,7 +204,7 @@ impl Rejected {
     #[must_use]
     pub fn state(&self) -> State {
         match self.by.get() {
-            Some(RejectedBy::Agent(rejection)) => rejection.state,
+            Some(RejectedBy::Breaker(rejection)) => rejection.state,
             Some(RejectedBy::NoAgent(_) | RejectedBy::Saturated(_)) => State::Closed,
             None => self.word.decision().map_or(State::Open, |decision| decision.state),
         }
@@ -214,18 +214,18 @@ impl Rejected {
     #[must_use]
     pub fn evidence(&self) -> Evidence {
         match self.by.get() {
-            Some(RejectedBy::Agent(rejection)) => rejection.evidence,
+            Some(RejectedBy::Breaker(rejection)) => rejection.evidence,
             Some(RejectedBy::NoAgent(_) | RejectedBy::Saturated(_)) => Evidence::Own,
             None => self.word.decision().map_or(Evidence::Own, |decision| decision.evidence),
         }
     }
 
-    /// Returns the full rejection if the agent was asked. If the page refused the call, use [`crate::Client::query`];
-    /// the reason is also in the `Display` text.
+    /// Returns the full rejection if it is from a request to the agent or from the local breaker. If the page refused
+    /// the call, use [`crate::Client::query`]; the reason is also in the `Display` text.
     #[must_use]
     pub fn rejection(&self) -> Option<&Rejection> {
         match self.by.get() {
-            Some(RejectedBy::Agent(rejection)) => Some(rejection),
+            Some(RejectedBy::Breaker(rejection)) => Some(rejection),
             Some(RejectedBy::NoAgent(_) | RejectedBy::Saturated(_)) | None => None,
         }
     }
@@ -234,7 +234,7 @@ impl Rejected {
 impl std::fmt::Display for Rejected {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.by.get() {
-            Some(RejectedBy::Agent(rejection)) => return write!(f, "{rejection}"),
+            Some(RejectedBy::Breaker(rejection)) => return write!(f, "{rejection}"),
             Some(RejectedBy::NoAgent(why)) => {
                 return write!(f, "the call is rejected because the agent is unavailable: {why}");
             }

@@ -2,9 +2,9 @@
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! use breaker_client::{CallReport, Client};
+//! use breaker_client::{CallReport, Client, LocalBreaker};
 //!
-//! let payments = Client::connect_default().service("payments");
+//! let payments = Client::connect_default().with_local_breaker(LocalBreaker::default()).service("payments");
 //! let permit = payments.acquire().await?;
 //! // … make the call …
 //! permit.success();
@@ -22,6 +22,7 @@
 //! Without an agent, or with one that is stopped, full or confused, calls go ahead: [`Client::acquire`] returns a permit
 //! whose [`Permit::standing`] is [`Standing::Unguarded`], and [`Client::counters`] counts it. A busy application is not a
 //! lost agent: while the agent's heartbeat continues, its refusals and limits hold, however late its answers are read.
+//! [`Client::with_local_breaker`] adds a small breaker in the process for the time without an agent.
 //!
 //! # Features
 //!
@@ -58,6 +59,8 @@ mod error;
 mod fast_path;
 #[cfg(feature = "_internal")]
 mod history;
+mod listener;
+mod local_breaker;
 mod name;
 #[doc(hidden)]
 pub mod namespace;
@@ -97,6 +100,8 @@ pub use display::documents::Applied;
 #[doc(hidden)]
 pub use display::{accounts, documents, duration, explain, summary};
 pub use error::{AskError, CallError, Rejected};
+pub use listener::BreakerEvent;
+pub use local_breaker::LocalBreaker;
 pub use options::{AcquireOptions, DEADLINE_MAX, MeasuredBy, Options};
 pub use wire::{CallReport, Outcome, State};
 

@@ -33,6 +33,8 @@ pub struct Acquire<'s> {
     decided: Option<Pick>,
     asking: Option<AgentExchange<'s>>,
     user: User,
+    /// Whether a rejection from the agent goes to the listener.
+    notifies: bool,
 }
 
 /// Who gets the permit.
@@ -50,13 +52,18 @@ type AgentExchange<'s> = Pin<Box<dyn Future<Output = AcquireResult<'s>> + Send +
 impl<'s> Acquire<'s> {
     #[inline(always)]
     pub(crate) fn new(client: &'s Client, entry: &'s Arc<ServiceEntry>, options: AcquireOptions) -> Self {
-        Self { client, entry, options, decided: None, asking: None, user: User::Holder }
+        Self { client, entry, options, decided: None, asking: None, user: User::Holder, notifies: true }
     }
 
     /// Acquires for a guard, which may run on a permit that its task already holds.
     #[inline(always)]
     pub(crate) fn for_guard(self) -> Self {
         Self { user: User::Guard, ..self }
+    }
+
+    /// Leaves it to the caller to tell the listener of a rejection, after [`Self::at_once`] has failed.
+    pub(crate) fn without_event(self) -> Self {
+        Self { notifies: false, ..self }
     }
 
     #[inline(always)]
@@ -68,7 +75,7 @@ impl<'s> Acquire<'s> {
     /// Returns an unguarded permit without asking the agent.
     pub(crate) fn unguarded(self, why: &str) -> Permit<'s> {
         self.client.tally().unguarded.one();
-        Permit::unguarded(self.client, self.entry, AskError::NoAgent(why.into()))
+        Permit::unguarded(self.client, self.entry, AskError::NoAgent(why.into()), None)
     }
 
     /// Records that the page was already read, so that the call is not sampled twice.
@@ -76,7 +83,7 @@ impl<'s> Acquire<'s> {
         Self { decided: Some(pick), ..self }
     }
 
-    /// Returns the answer if the page can give it.
+    /// Returns the answer if the page can give it. It does not tell the listener.
     ///
     /// # Errors
     /// Returns `self` if the agent must be asked.
@@ -118,6 +125,9 @@ impl<'s> Acquire<'s> {
         if let (Ok(permit), User::Holder) = (&mut answer, self.user) {
             permit.register();
         }
+        if let (Err(rejected), true) = (&answer, self.notifies) {
+            self.client.notify_rejected(self.entry, rejected);
+        }
         Poll::Ready(Box::new(answer))
     }
 }
@@ -142,7 +152,9 @@ impl<'s> Future for Acquire<'s> {
         }
         match self.entry.decide(self.options.measured_by) {
             PageDecision::Go(pass) => Poll::Ready(Ok(Permit::passed(self.entry, pass))),
-            PageDecision::Refuse { word, until } => Poll::Ready(Err(Rejected::by_page(word, until))),
+            PageDecision::Refuse { word, until } => {
+                Poll::Ready(Err(self.client.reject_by_page(self.entry, word, until)))
+            }
             PageDecision::Ask(pick) => self.ask(pick, context).map(|answer| *answer),
         }
     }

@@ -70,7 +70,8 @@ impl Bulkhead {
             Err(_) => {
                 let wait = deadline::remaining().map_or(self.wait, |time| time.min(self.wait));
                 let freed = timeout(wait, Arc::clone(&self.slots).acquire_owned()).await;
-                freed.ok().and_then(Result::ok).ok_or(Rejected::saturated(self.most))?
+                let slot = freed.ok().and_then(Result::ok).ok_or(Rejected::saturated(self.most));
+                slot.inspect_err(|rejected| self.service.client().notify_rejected(self.service.entry(), rejected))?
             }
         };
         Ok(BulkheadPermit { permit: acquire.await?, place: BulkheadSlot(slot) })

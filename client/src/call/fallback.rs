@@ -4,8 +4,8 @@
 //! the feature off. They are tried in the order they were added. Each answer names its source, so that the caller can
 //! tell a stale price from a fresh one. Attempts and successes are counted.
 //!
-//! The agent's configuration can choose a service's fallback ([`Service::configured`]). A degraded function must be
-//! added in code.
+//! The agent's configuration can choose a service's fallback ([`WithFallback::or_policy`]). A degraded function must
+//! be added in code.
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -33,32 +33,35 @@
 //! # }
 //! ```
 
+mod cache;
 mod choice;
 mod counts;
+mod policy;
+mod strategy;
 
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use quick_cache::Weighter;
-use quick_cache::sync::Cache;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
+use self::cache::{Limits, ResponseCache};
 use self::choice::Ranking;
 use self::counts::FallbackCounters;
+use self::policy::PolicyFallback;
+use self::strategy::Strategy;
+use super::attempt::Attempt;
 use super::service::Service;
 use crate::error::{AskError, CallError};
 pub use crate::wire::FallbackKind;
-use crate::wire::{CallReport, FallbackRule, Outcome, Request, Response};
+use crate::wire::{CallReport, Outcome};
 
 /// A service with fallbacks. Clones share the cache and the counts.
 #[derive(Clone)]
 pub struct WithFallback<T> {
     service: Service,
-    instead: Vec<Strategy<T>>,
-    cache: Option<Arc<ResponseCache<T>>>,
+    instead: Vec<Source<T>>,
     counts: Arc<FallbackCounters>,
 }
 
@@ -88,43 +91,21 @@ pub struct FallbackCount {
     pub succeeded: u64,
 }
 
+/// Where a fallback is defined.
 #[derive(Clone)]
-enum Strategy<T> {
-    Cached,
-    Default(T),
-    Degraded(Arc<dyn Fn() -> BoxFuture<'static, Option<T>> + Send + Sync>),
-    Alternatives(Vec<Service>),
-    Best(Vec<Service>, Arc<Ranking>),
-    Off,
-}
-
-/// Successful responses by cache key.
-struct ResponseCache<T> {
-    answers: Cache<String, (Instant, T), ResponseWeighter<T>>,
-    max_age: Duration,
-}
-
-/// Weighs a response by its bytes. A minimum weight enforces the limit on entries.
-#[derive(Clone)]
-struct ResponseWeighter<T> {
-    bytes: fn(&T) -> usize,
-    least: u64,
+enum Source<T> {
+    Code(Arc<Strategy<T>>),
+    Policy(Arc<PolicyFallback<T>>),
 }
 
 impl Service {
     /// Wraps this service so that fallbacks can be added.
     #[must_use]
     pub fn with_fallback<T: Clone>(&self) -> WithFallback<T> {
-        WithFallback {
-            service: self.clone(),
-            instead: Vec::new(),
-            cache: None,
-            counts: Arc::new(FallbackCounters::of(self.clone())),
-        }
+        WithFallback { service: self.clone(), instead: Vec::new(), counts: Arc::default() }
     }
 
-    /// Wraps this service with the fallback from the agent's configuration. The application must add a
-    /// `degraded_function` itself. `bytes` returns an answer's size in memory, for the cache.
+    /// Like [`WithFallback::or_policy`], but asks for the fallback at once, and fails if it cannot be followed.
     ///
     /// # Errors
     /// [`AskError`] if the agent does not answer, or the configured default is not a `T`.
@@ -132,45 +113,31 @@ impl Service {
         &self,
         bytes: fn(&T) -> usize,
     ) -> Result<WithFallback<T>, AskError> {
-        let plain = self.with_fallback();
-        let rule = match self.client().ask(Request::Fallback { service: self.path().to_owned() }).await? {
-            Response::Fallback(rule) => rule,
-            _ => return Err(AskError::protocol("unexpected response to a fallback request")),
-        };
-        Ok(match rule {
-            FallbackRule::Off | FallbackRule::DegradedFunction => plain,
-            FallbackRule::CachedResponse { max_age_ms, max_entries, max_bytes } => plain.or_cached(
-                Duration::from_millis(max_age_ms),
-                max_entries.unwrap_or(ENTRIES),
-                (max_bytes.unwrap_or(BYTES), bytes),
-            ),
-            FallbackRule::DefaultValue { json } => {
-                let value = serde_json::from_str(&json);
-                plain.or_default(value.map_err(|why| {
-                    AskError::TooLarge(
-                        format!("the configured default_value of {} has the wrong type: {why}", self.path()).into(),
-                    )
-                })?)
-            }
-            FallbackRule::AlternativeServices { services } => plain.or_services(&services),
-            FallbackRule::BestService { services } => plain.or_best_of(&services),
-            FallbackRule::FeatureOff => plain.or_off(),
-        })
+        let policy = PolicyFallback::new(bytes);
+        policy.refresh(self).await?;
+        Ok(WithFallback { instead: vec![Source::Policy(Arc::new(policy))], ..self.with_fallback() })
     }
 }
 
 impl<T: Clone> WithFallback<T> {
+    /// Falls back as the service's policy says. It follows reloads, and keeps the last rule while no agent answers.
+    /// `bytes` returns an answer's size in memory, for the cache. A `default_value` that is not a `T` is logged and
+    /// skipped. For `degraded_function`, add [`Self::or_degraded`].
+    #[must_use]
+    pub fn or_policy(mut self, bytes: fn(&T) -> usize) -> Self
+    where
+        T: DeserializeOwned,
+    {
+        self.instead.push(Source::Policy(Arc::new(PolicyFallback::new(bytes))));
+        self
+    }
+
     /// Falls back to the last good answer to the same question, if it is no older than `max_age`. The cache holds at
     /// most `entries` answers and `bytes` bytes, as counted by `measure`.
     #[must_use]
-    pub fn or_cached(mut self, max_age: Duration, entries: u64, (bytes, measure): (u64, fn(&T) -> usize)) -> Self {
-        let (entries, bytes) = (entries.max(1), bytes.max(1));
-        // The cache rejects an item that would fill it alone.
-        let least = (bytes / entries).min(bytes - bytes / 8).max(1);
-        let weigh = ResponseWeighter { bytes: measure, least };
-        let estimated = usize::try_from(entries).unwrap_or(usize::MAX).min(ESTIMATED_MAX);
-        self.cache = Some(Arc::new(ResponseCache { answers: Cache::with_weighter(estimated, bytes, weigh), max_age }));
-        self.then(Strategy::Cached)
+    pub fn or_cached(self, max_age: Duration, entries: u64, (bytes, measure): (u64, fn(&T) -> usize)) -> Self {
+        let limits = Limits { age: max_age, entries: entries.max(1), bytes };
+        self.then(Strategy::Cached(ResponseCache::new(limits, measure)))
     }
 
     /// Falls back to `value`.
@@ -185,24 +152,22 @@ impl<T: Clone> WithFallback<T> {
         self,
         make: impl Fn() -> F + Send + Sync + 'static,
     ) -> Self {
-        self.then(Strategy::Degraded(Arc::new(move || Box::pin(make()))))
+        self.then(Strategy::Degraded(Box::new(move || Box::pin(make()))))
     }
 
     /// Falls back to other services, in this order, each behind its own breaker.
     #[must_use]
     pub fn or_services<S: AsRef<str>>(self, paths: &[S]) -> Self {
-        let services = paths.iter().map(|path| self.service.client().service(path)).collect();
-        self.then(Strategy::Alternatives(services))
+        let strategy = Strategy::in_order(self.service.client(), paths);
+        self.then(strategy)
     }
 
     /// Falls back to other services, each behind its own breaker. The one likely to answer soonest, judging by recent
     /// calls, is tried first. Clones share these statistics.
     #[must_use]
     pub fn or_best_of<S: AsRef<str>>(self, paths: &[S]) -> Self {
-        let client = self.service.client();
-        let services: Vec<Service> = paths.iter().map(|path| client.service(path)).collect();
-        let choice = Ranking::among(services.len(), client.random().into());
-        self.then(Strategy::Best(services, Arc::new(choice)))
+        let strategy = Strategy::best_of(self.service.client(), paths);
+        self.then(strategy)
     }
 
     /// Falls back to [`Answer::Off`].
@@ -223,38 +188,11 @@ impl<T: Clone> WithFallback<T> {
         make: impl Fn(&Service) -> F,
         classify: impl Fn(&Result<T, E>) -> CallReport,
     ) -> Result<Answer<T>, CallError<E>> {
-        let (ended, is_good) = judged(&self.service, &make, &classify).await;
-        if is_good {
-            if let (Ok(answer), Some(cache)) = (&ended, &self.cache) {
-                cache.answers.insert(question.to_owned(), (Instant::now(), answer.clone()));
-            }
-            return ended.map(Answer::Fresh);
-        }
-        let is_drill = matches!(&ended, Err(CallError::Rejected(rejected)) if rejected.is_drill());
-        for instead in &self.instead {
-            let answer = match instead {
-                Strategy::Cached => self.cache.as_ref().and_then(|cache| cache.find(question)),
-                Strategy::Default(value) => Some(Answer::Default(value.clone())),
-                Strategy::Degraded(make) => make().await.map(Answer::Degraded),
-                Strategy::Alternatives(services) => ask_others(services.iter(), &make, &classify, |_, _, _| {}).await,
-                Strategy::Best(services, choice) => {
-                    let order = choice.order(Instant::now());
-                    let note = |index: usize, took, is_good| choice.note(order[index], Instant::now(), took, is_good);
-                    let in_order = order.iter().filter_map(|index| services.get(*index));
-                    ask_others(in_order, &make, &classify, note).await
-                }
-                Strategy::Off => Some(Answer::Off),
-            };
-            if is_drill {
-                self.counts.note_unreported(instead.kind(), answer.is_some());
-            } else {
-                self.counts.note(instead.kind(), answer.is_some());
-            }
-            if let Some(answer) = answer {
-                return Ok(answer);
-            }
-        }
-        ended.map(Answer::Fresh)
+        self.refresh().await;
+        let (make, classify) = (&make, &classify);
+        let primary = self.service.attempt(|| make(&self.service), classify).await;
+        let alternative = |service: Service| async move { service.attempt(|| make(&service), classify).await };
+        self.answer(question, primary, alternative).await
     }
 
     /// How often a kind of fallback was tried.
@@ -263,82 +201,97 @@ impl<T: Clone> WithFallback<T> {
         self.counts.count(kind)
     }
 
+    /// Brings the policy's fallback up to date. The call that follows logs a missing agent.
+    pub(crate) async fn refresh(&self) {
+        for source in &self.instead {
+            if let Source::Policy(policy) = source
+                && let Err(AskError::TooLarge(why)) = policy.refresh(&self.service).await
+            {
+                tracing::warn!("the policy's fallback is skipped: {why}");
+            }
+        }
+    }
+
+    /// Caches the result of the primary call, or tries the fallbacks. `alternative` calls another service.
+    pub(crate) async fn answer<E, F: Future<Output = Attempt<T, E>>>(
+        &self,
+        key: &str,
+        primary: Attempt<T, E>,
+        alternative: impl Fn(Service) -> F,
+    ) -> Result<Answer<T>, CallError<E>> {
+        if !primary.has_failed() {
+            self.remember(key, &primary);
+            return primary.result.map(Answer::Fresh);
+        }
+        let is_drill = matches!(&primary.result, Err(CallError::Rejected(rejected)) if rejected.is_drill());
+        for source in &self.instead {
+            let Some(strategy) = source.strategy() else { continue };
+            let answer = match &*strategy {
+                Strategy::Cached(cache) => cache.find(key).map(|(answer, age)| Answer::Cached(answer, age)),
+                Strategy::Default(value) => Some(Answer::Default(value.clone())),
+                Strategy::Degraded(make) => make().await.map(Answer::Degraded),
+                Strategy::Alternatives(services, ranking) => {
+                    ask_others(services, ranking.as_deref(), &alternative).await
+                }
+                Strategy::Off => Some(Answer::Off),
+            };
+            self.counts.add(strategy.kind(), answer.is_some());
+            // The agent's history is of real outages.
+            if !is_drill {
+                counts::report(&self.service, strategy.kind(), answer.is_some());
+            }
+            if let Some(answer) = answer {
+                return Ok(answer);
+            }
+        }
+        primary.result.map(Answer::Fresh)
+    }
+
+    fn remember<E>(&self, key: &str, attempt: &Attempt<T, E>) {
+        let (Ok(answer), Some(CallReport { outcome: Outcome::Success, .. })) = (&attempt.result, &attempt.report)
+        else {
+            return;
+        };
+        for strategy in self.instead.iter().filter_map(Source::strategy) {
+            if let Strategy::Cached(cache) = &*strategy {
+                cache.insert(key, answer);
+            }
+        }
+    }
+
     fn then(mut self, instead: Strategy<T>) -> Self {
-        self.instead.push(instead);
+        self.instead.push(Source::Code(Arc::new(instead)));
         self
     }
 }
 
-/// Calls a service, and also returns whether `classify` accepts the result. An error such as a declined card can be
-/// acceptable, and then needs no fallback.
-async fn judged<T, E, F: Future<Output = Result<T, E>>>(
-    service: &Service,
-    make: &impl Fn(&Service) -> F,
-    classify: &impl Fn(&Result<T, E>) -> CallReport,
-) -> (Result<T, CallError<E>>, bool) {
-    let mut is_good = false;
-    let judge = |ended: &Result<T, E>| {
-        let report = classify(ended);
-        is_good = !matches!(report.outcome, Outcome::Failure | Outcome::Timeout | Outcome::Throttled);
-        report
-    };
-    let ended = service.call(make(service), judge).await;
-    (ended, is_good)
+impl<T: Clone> Source<T> {
+    fn strategy(&self) -> Option<Arc<Strategy<T>>> {
+        match self {
+            Self::Code(strategy) => Some(Arc::clone(strategy)),
+            Self::Policy(policy) => policy.strategy(),
+        }
+    }
 }
 
-/// Tries the services in order until one succeeds. `note` gets the index, latency and success of each call made.
-async fn ask_others<'a, T, E, F: Future<Output = Result<T, E>>>(
-    services: impl Iterator<Item = &'a Service>,
-    make: &impl Fn(&Service) -> F,
-    classify: &impl Fn(&Result<T, E>) -> CallReport,
-    note: impl Fn(usize, Duration, bool),
+/// Tries the services until one succeeds: by their ranking, or else in order.
+async fn ask_others<T, E, F: Future<Output = Attempt<T, E>>>(
+    services: &[Service],
+    ranking: Option<&Ranking>,
+    call: impl Fn(Service) -> F,
 ) -> Option<Answer<T>> {
-    for (index, service) in services.enumerate() {
+    let order = ranking.map_or_else(|| (0..services.len()).collect(), |ranking| ranking.order(Instant::now()));
+    for index in order {
         let began = Instant::now();
-        let (ended, is_good) = judged(service, make, classify).await;
-        // No call was made if it was refused or no time was left.
-        if !matches!(ended, Err(CallError::Rejected(_) | CallError::Timeout(Duration::ZERO))) {
-            note(index, began.elapsed(), is_good);
+        let attempt = call(services[index].clone()).await;
+        let is_good = !attempt.has_failed();
+        let is_made = !matches!(attempt.result, Err(CallError::Rejected(_) | CallError::Timeout(Duration::ZERO)));
+        if let Some(ranking) = ranking.filter(|_| is_made) {
+            ranking.note(index, Instant::now(), began.elapsed(), is_good);
         }
-        if let (Ok(answer), true) = (ended, is_good) {
-            return Some(Answer::Alternative(answer, service.path().to_owned()));
+        if let (Ok(answer), true) = (attempt.result, is_good) {
+            return Some(Answer::Alternative(answer, services[index].path().to_owned()));
         }
     }
     None
 }
-
-impl<T: Clone> ResponseCache<T> {
-    fn find(&self, question: &str) -> Option<Answer<T>> {
-        let (at, answer) = self.answers.get(question)?;
-        let age = at.elapsed();
-        (age <= self.max_age).then_some(Answer::Cached(answer, age))
-    }
-}
-
-impl<T> Weighter<String, (Instant, T)> for ResponseWeighter<T> {
-    fn weight(&self, question: &String, (_, answer): &(Instant, T)) -> u64 {
-        let bytes = question.len().saturating_add((self.bytes)(answer)) as u64;
-        bytes.max(self.least)
-    }
-}
-
-impl<T> Strategy<T> {
-    fn kind(&self) -> FallbackKind {
-        match self {
-            Self::Cached => FallbackKind::Cached,
-            Self::Default(_) => FallbackKind::Default,
-            Self::Degraded(_) => FallbackKind::Degraded,
-            Self::Alternatives(_) | Self::Best(..) => FallbackKind::Alternative,
-            Self::Off => FallbackKind::Off,
-        }
-    }
-}
-
-/// The default limit on cached answers.
-const ENTRIES: u64 = 1_000;
-
-/// The default limit on cached bytes.
-const BYTES: u64 = 16 << 20;
-
-/// The most cache entries to preallocate.
-const ESTIMATED_MAX: usize = 10_000;

@@ -22,6 +22,7 @@ use crate::error::cold_box::ColdBox;
 use crate::fast_path::entry::ServiceEntry;
 use crate::fast_path::page_call::PageCall;
 use crate::fast_path::pass::Pass;
+use crate::local_breaker::LocalCall;
 use crate::wire::{self, CallReport, Outcome, Receipt, Request, Response, Retry};
 
 /// Permission to make one call. Use it to report the outcome.
@@ -64,8 +65,8 @@ enum GrantSource {
 enum Recipient {
     /// To the agent, which tracks the call.
     Agent(Ticket),
-    /// To the agent once it answers again.
-    Backlog,
+    /// To the agent once it answers again, and to the local breaker if that has allowed the call.
+    Backlog(Option<LocalCall>),
     /// To another guard of the same call.
     Guard(Box<dyn Delegate>),
     /// Nowhere: the task holds a permit for this call, and reports with that.
@@ -162,16 +163,21 @@ impl<'s> Permit<'s> {
         }
     }
 
-    pub(crate) fn unguarded(client: &Client, entry: &Arc<ServiceEntry>, why: AskError) -> Self {
+    pub(crate) fn unguarded(
+        client: &Client,
+        entry: &Arc<ServiceEntry>,
+        why: AskError,
+        local: Option<LocalCall>,
+    ) -> Self {
         let asked = AgentGrant {
             // An invalid name would have the whole batch refused.
-            recipient: if is_loss(&why) { Recipient::Backlog } else { Recipient::Nobody },
+            recipient: if is_loss(&why) { Recipient::Backlog(local) } else { Recipient::Nobody },
             standing: Standing::Unguarded(why),
             // Use the last known timeout, so that calls do not hang while the agent is away.
             call_timeout: entry.timeout(),
             lease: None,
             slow_after: None,
-            retry: Retry::Yes,
+            retry: if local.is_some_and(LocalCall::is_probe) { Retry::No } else { Retry::Yes },
             granted_at: Instant::now(),
             waited: Duration::ZERO,
             registration: None,
@@ -200,7 +206,7 @@ impl<'s> Permit<'s> {
     pub(crate) fn register(&mut self) {
         if let PermitKind::Boxed(boxed) = &mut self.0
             && let Some(BoxedPermit { entry, grant: GrantSource::Asked(asked), .. }) = boxed.get_mut()
-            && matches!((&asked.recipient, asked.retry), (Recipient::Agent(_), Retry::No))
+            && matches!((&asked.recipient, asked.retry), (Recipient::Agent(_) | Recipient::Backlog(_), Retry::No))
         {
             asked.registration = Some(Registration::new(entry));
         }
@@ -241,6 +247,15 @@ impl<'s> Permit<'s> {
     /// Returns whether the agent tracks this permit.
     pub(crate) fn is_from_agent(&self) -> bool {
         self.parts().1.is_err_and(|asked| matches!(asked.recipient, Recipient::Agent(_)))
+    }
+
+    pub(crate) fn is_unguarded(&self) -> bool {
+        matches!(self.standing(), Standing::Unguarded(_))
+    }
+
+    /// Returns whether this is the local breaker's probe, or a loan of it.
+    pub(crate) fn is_local_probe(&self) -> bool {
+        self.is_unguarded() && !self.may_retry()
     }
 
     /// Returns whether the agent granted this permit a while ago, and no page would show an override since then.
@@ -448,7 +463,7 @@ impl<'s> Permit<'s> {
                 Recipient::Agent(Ticket { id, connection }) => {
                     (Some(ending(&boxed.entry, id, asked.granted_at, call)), Some(connection))
                 }
-                Recipient::Backlog | Recipient::Guard(_) | Recipient::Holder { .. } | Recipient::Nobody => {
+                Recipient::Backlog(_) | Recipient::Guard(_) | Recipient::Holder { .. } | Recipient::Nobody => {
                     boxed.grant = GrantSource::Asked(asked);
                     boxed.end(Some(call));
                     (None, None)
@@ -533,12 +548,12 @@ impl HeldPermit {
 
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 impl HeldPermit {
-    /// Returns whether the agent granted this permit as a probe or in a ramp.
+    /// Returns whether this permit was granted as a probe or in a ramp.
     #[inline]
     pub(crate) fn is_recovering(&self) -> bool {
         let Self::Boxed(permit) = self else { return false };
         let state = permit.entry().word().and_then(wire::Word::decision).map(|decision| decision.state);
-        permit.lease().is_some()
+        (permit.lease().is_some() || permit.is_local_probe())
             && (!permit.may_retry() || matches!(state, Some(wire::State::HalfOpen | wire::State::Ramping)))
     }
 
@@ -625,7 +640,13 @@ impl BoxedPermit {
                         let request = ending(&self.entry, id, asked.granted_at, call);
                         self.client.enqueue(QueuedRequest::one_way(request, Some(connection), 1), Priority::Always);
                     }
-                    Recipient::Backlog => self.client.report_later(self.entry.path(), timed(call, asked.granted_at)),
+                    Recipient::Backlog(local) => {
+                        let call = timed(call, asked.granted_at);
+                        if let Some(local) = local {
+                            self.client.report_locally(&self.entry, local, &call);
+                        }
+                        self.client.report_later(self.entry.path(), call);
+                    }
                     Recipient::Guard(delegate) => delegate.report(timed(call, asked.granted_at)),
                     Recipient::Holder { .. } | Recipient::Nobody => {}
                 }

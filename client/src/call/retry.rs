@@ -10,10 +10,11 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use super::attempt::Attempt;
 use super::service::Service;
 use crate::deadline;
 use crate::error::CallError;
-use crate::wire::{CallReport, Outcome};
+use crate::wire::CallReport;
 
 /// How often a call is tried, and how long it waits in between.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +23,7 @@ pub struct RetryPolicy {
     pub most: u32,
     /// The longest wait before the first retry. It doubles with each retry.
     pub pause: Duration,
-    /// The cap on any wait.
+    /// The cap on any wait. A call whose `Retry-After` is longer is not retried.
     pub pause_max: Duration,
 }
 
@@ -42,7 +43,8 @@ impl RetryPolicy {
 
 impl Service {
     /// Like [`Service::call`], but retries failed, throttled and timed-out calls while the budget and the permits allow
-    /// it. `make` builds each attempt. A refused call is never retried.
+    /// it. `make` builds each attempt. A refused call is never retried, and none before its
+    /// [`CallReport::retry_after`].
     ///
     /// # Errors
     /// [`CallError`] of the last attempt.
@@ -56,33 +58,29 @@ impl Service {
         F: Future<Output = Result<T, E>>,
     {
         self.entry().budget().earn();
-        let mut attempt = 0;
+        let mut retries = 0;
         loop {
-            if deadline::is_over() {
-                return Err(CallError::Timeout(Duration::ZERO));
-            }
-            let permit = self.acquire().for_guard().await.map_err(CallError::Rejected)?;
-            let may_retry = permit.may_retry();
-            let mut outcome = Outcome::Timeout;
-            let note = |ended: &Result<T, E>| {
-                let report = classify(ended);
-                outcome = report.outcome;
-                report
-            };
-            let ended = Self::run(permit, None, make(), note).await;
-            let is_worth_it = match outcome {
-                Outcome::Failure | Outcome::Timeout | Outcome::Throttled => true,
-                Outcome::Success | Outcome::Ignored | Outcome::Cancelled | Outcome::Abandoned => false,
-            };
-            attempt += 1;
-            let pause = policy.wait(attempt - 1, self.client().random());
-            let is_in_time = deadline::remaining().is_none_or(|time| time > pause);
-            let may_go = is_worth_it && may_retry && is_in_time && attempt < policy.most;
-            if !may_go || !self.entry().budget().spend() {
-                return ended;
-            }
+            let attempt = self.attempt(&mut make, &classify).await;
+            let Some(pause) = self.pause_before_retry(policy, retries, &attempt) else { return attempt.result };
             sleep(pause).await;
+            retries += 1;
         }
+    }
+
+    /// Returns the wait before the next attempt, and spends its budget; `None` if there must be none.
+    pub(crate) fn pause_before_retry<T, E>(
+        &self,
+        policy: RetryPolicy,
+        retries: u32,
+        last: &Attempt<T, E>,
+    ) -> Option<Duration> {
+        if !last.has_failed() || !last.may_retry || retries + 1 >= policy.most {
+            return None;
+        }
+        let asked = Some(last.retry_after().unwrap_or_default()).filter(|asked| *asked <= policy.pause_max)?;
+        let pause = asked.saturating_add(policy.wait(retries, self.client().random())).min(policy.pause_max);
+        let is_in_time = deadline::remaining().is_none_or(|time| time > pause);
+        (is_in_time && self.entry().budget().spend()).then_some(pause)
     }
 }
 

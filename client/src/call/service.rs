@@ -111,7 +111,7 @@ impl Service {
         &self.client
     }
 
-    pub(crate) fn entry(&self) -> &ServiceEntry {
+    pub(crate) fn entry(&self) -> &Arc<ServiceEntry> {
         &self.entry
     }
 }
@@ -191,7 +191,11 @@ impl Client {
         if super::nesting::is_inside()
             && let Some(outer) = super::nesting::enclosing(self, path)
         {
-            return Err(super::acquire::inside(outer, self, &self.service(path).entry, AcquireOptions::default()));
+            let Service { client, entry } = self.service(path);
+            let asking = super::acquire::inside(outer, self, &entry, AcquireOptions::default());
+            return Err(Box::pin(async move {
+                asking.await.inspect_err(|rejected| client.notify_rejected(&entry, rejected))
+            }));
         }
         let entry = self.entry(path);
         if super::holder::is_any_registered()
@@ -203,7 +207,9 @@ impl Client {
             Some((entry, PageDecision::Go(pass))) => {
                 return Ok(Ok(HeldPermit::Passed(PageCall::new(Arc::clone(entry), pass))));
             }
-            Some((_, PageDecision::Refuse { word, until })) => return Ok(Err(Rejected::by_page(word, until))),
+            Some((entry, PageDecision::Refuse { word, until })) => {
+                return Ok(Err(self.reject_by_page(entry, word, until)));
+            }
             Some((_, PageDecision::Ask(pick))) => pick,
             None => Pick::Agent,
         };

@@ -298,6 +298,7 @@ impl Session {
             }
             ReplyTo::Locating(entry) => match frame.response {
                 Response::Located(at) if entry.assign_slot(&at) => {
+                    entry.mark_located_on(self.number.0);
                     self.liveness.compare_clocks();
                     self.gather.watch(Instant::now(), &entry);
                 }

@@ -12,7 +12,7 @@
 //! the sum past a whole number.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -30,9 +30,12 @@ use super::stripes::{Stripes, Sums};
 use super::ticks;
 use crate::agent_loss::LastRejection;
 use crate::error::Rejected;
+use crate::listener::SeenState;
+use crate::local_breaker::LocalState;
 use crate::options::MeasuredBy;
 use crate::wire::{
-    BatchEntry, CALL_US_MAX, CallReport, Located, Pick, Purpose, Request, SLOTS_MAX, State, TENANT_MAX, Word,
+    BatchEntry, CALL_US_MAX, CallReport, FallbackUse, Located, Pick, Purpose, Request, SLOTS_MAX, State, TENANT_MAX,
+    Word,
 };
 
 /// The state shared by all handles of one service.
@@ -63,6 +66,8 @@ pub(crate) struct ServiceEntry {
     timeout_us: AtomicU64,
     /// The connection on which the slot was last requested.
     asked_on: AtomicU64,
+    /// The connection on which the agent last named a slot.
+    located_on: AtomicU64,
     /// The running sum of shares, in parts per million.
     drawn: AtomicU64,
     stripes: Stripes,
@@ -73,6 +78,10 @@ pub(crate) struct ServiceEntry {
     /// The latencies of the successes that were not slow, and of those that were.
     samples: [Samples; 2],
     last_rejection: LastRejection,
+    local: Mutex<LocalState>,
+    seen: Mutex<SeenState>,
+    /// The attempts of each kind of fallback that the agent has yet to receive.
+    fallbacks: Mutex<Vec<FallbackUse>>,
     path: Box<str>,
     lineage: Lineage,
     /// Whether the entry is in the service table. If not, every call asks the agent.
@@ -122,6 +131,7 @@ impl ServiceEntry {
             ahead: AtomicI64::new(0),
             timeout_us: AtomicU64::new(0),
             asked_on: AtomicU64::new(0),
+            located_on: AtomicU64::new(0),
             drawn: AtomicU64::new(0),
             stripes: Stripes::default(),
             reported: Mutex::default(),
@@ -129,6 +139,9 @@ impl ServiceEntry {
             answered: HedgeDetector::default(),
             samples: Default::default(),
             last_rejection: LastRejection::default(),
+            local: Mutex::default(),
+            seen: Mutex::default(),
+            fallbacks: Mutex::default(),
             path: path.into(),
             lineage: Lineage::of(path),
             is_known: true,
@@ -156,6 +169,18 @@ impl ServiceEntry {
 
     pub(crate) fn last_rejection(&self) -> &LastRejection {
         &self.last_rejection
+    }
+
+    pub(crate) fn local(&self) -> MutexGuard<'_, LocalState> {
+        self.local.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn seen(&self) -> MutexGuard<'_, SeenState> {
+        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn fallbacks(&self) -> MutexGuard<'_, Vec<FallbackUse>> {
+        self.fallbacks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn owner(&self) -> &WeakClient {
@@ -468,6 +493,14 @@ impl ServiceEntry {
     /// Returns whether to request a slot: once per connection, and only if a page is attached.
     pub(crate) fn wants_slot(&self, connection: u64) -> bool {
         self.is_known && self.page.is_attached() && self.asked_on.swap(connection, Ordering::Relaxed) != connection
+    }
+
+    pub(crate) fn mark_located_on(&self, connection: u64) {
+        self.located_on.store(connection, Ordering::Relaxed);
+    }
+
+    pub(crate) fn was_located_on(&self, connection: u64) -> bool {
+        self.located_on.load(Ordering::Relaxed) == connection
     }
 
     /// Stores the slot that the agent named. Returns whether the page decides from now on.

@@ -135,9 +135,10 @@ impl ReportBatcher {
         requests
     }
 
-    /// Builds all pending reports: page usage, long-running calls and outcomes.
+    /// Builds all pending reports: page usage, long-running calls, outcomes and fallbacks.
     pub(crate) fn requests(&mut self, now: Instant) -> Vec<Request> {
         let (mut used, mut waiting, mut outcomes) = (Vec::new(), Vec::new(), Vec::new());
+        let mut fallbacks = Vec::new();
         self.watched.retain_mut(|watched| {
             let (news, sums) = watched.entry.news();
             if news != Sums::default() {
@@ -154,6 +155,7 @@ impl ReportBatcher {
                 watched.entry.stop_watching();
                 under_way = 0;
             }
+            fallbacks.append(&mut watched.entry.fallbacks());
             let path = watched.entry.path();
             waiting.extend(out.map(|LongRunning { calls, since }| Waiting {
                 service: path.to_owned(),
@@ -180,7 +182,9 @@ impl ReportBatcher {
         let waiting = waiting.chunks(USED_MAX).map(|services| Request::TellWaiting { services: services.to_vec() });
         let outcomes =
             super::frame_split::messages(outcomes).into_iter().map(|entries| Request::ReportBatch { entries });
-        let requests: Vec<Request> = used.chain(waiting).chain(outcomes).collect();
+        // Their counts are twice as wide.
+        let fallbacks = fallbacks.chunks(USED_MAX / 2).map(|uses| Request::TellFallbacks { uses: uses.to_vec() });
+        let requests: Vec<Request> = used.chain(waiting).chain(outcomes).chain(fallbacks).collect();
         self.out += requests.len();
         requests
     }

@@ -2,14 +2,20 @@
 
 #![expect(clippy::print_stdout, reason = "the suite reads the answers")]
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::io;
 use std::pin::Pin;
+use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 
+use breaker_client::classify::http_answer;
+use breaker_client::fallback::{Answer, WithFallback};
 use breaker_client::middleware::BreakerMiddleware;
 use breaker_client::testing::FakeAgent;
-use breaker_client::{CallError, CallReport, Client, Rejected, Service};
+use breaker_client::{
+    BreakerEvent, CallError, CallReport, Client, LocalBreaker, Outcome, Rejected, RetryPolicy, Service, State,
+};
 use reqwest_middleware::{ClientBuilder, ClientWithMiddleware, RequestBuilder};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -37,6 +43,10 @@ impl Error for Wrapped {
 async fn main() -> Result<(), Box<dyn Error>> {
     tracing_subscriber::fmt().with_writer(io::stderr).init();
     let (fake, mut client) = (FakeAgent::new(), Client::connect_default());
+    if let Ok(ms) = std::env::var("CONFORMANCE_LOCAL_WAIT_MS") {
+        client = client.with_local_breaker(LocalBreaker::new(5, Duration::from_millis(ms.parse()?)));
+    }
+    let ((record, events), mut fallbacks) = (channel(), BTreeMap::new());
     let (release, mut held) = (watch::Sender::new(()), JoinSet::new());
     let http = ClientBuilder::new(reqwest::Client::new()).with(BreakerMiddleware::by_host(client.clone())).build();
     while let Some(line) = tokio::task::spawn_blocking(|| io::stdin().lines().next()).await? {
@@ -69,6 +79,21 @@ async fn main() -> Result<(), Box<dyn Error>> {
             ["impatient", url, ms] => {
                 tokio::spawn(timeout(Duration::from_millis(ms.parse()?), get(http.clone(), url.to_owned())));
             }
+            ["fallback", name, key, action, value, own] => {
+                let new = || client.service(name).with_fallback().or_policy(String::len);
+                let mut service = fallbacks.entry(name.to_owned()).or_insert_with(new).clone();
+                if own == "own" {
+                    service = service.or_degraded(async || Some(String::new()));
+                }
+                answer = fall_back(&service, key, action, value).await;
+            }
+            ["retry", url, attempts] => answer = status(retry(&client, &http, url, attempts.parse()?).await),
+            ["state", name] => answer = client.service(name).state().await.map_or("unknown".to_owned(), word),
+            ["listen"] => listen(&client, record.clone())?,
+            ["unlisten"] => client.remove_listener(),
+            ["events"] => {
+                answer = events.try_iter().reduce(|all, next| format!("{all} {next}")).unwrap_or("none".to_owned())
+            }
             ["flush"] => answer = client.flush().await.is_ok().to_string(),
             ["fake"] => client = fake.client(),
             ["open", name] => fake.open_breaker(name),
@@ -87,7 +112,6 @@ async fn main() -> Result<(), Box<dyn Error>> {
 }
 
 fn call<'c>(client: &'c Client, names: &'c [&'c str], action: &'c str, is_outermost: bool) -> Call<'c> {
-    let failure = |kind: io::ErrorKind| Err(Wrapped(Box::new(io::Error::from(kind))));
     let work = async move {
         // As I/O would, this gives the client's background task a turn.
         tokio::task::yield_now().await;
@@ -97,21 +121,77 @@ fn call<'c>(client: &'c Client, names: &'c [&'c str], action: &'c str, is_outerm
             }
             return if action == "spoil" && is_outermost { failure(io::ErrorKind::InvalidData) } else { Ok(()) };
         }
-        match action {
-            "fail" => return failure(io::ErrorKind::ConnectionRefused),
-            "timeout" => return failure(io::ErrorKind::TimedOut),
-            "slow" => tokio::time::sleep(Duration::from_millis(200)).await,
-            _ => {}
-        }
-        Ok(())
+        act(action).await
     };
     Box::pin(guard(client.service(names[0]), work))
 }
 
-async fn guard<T>(service: Service, work: impl Future<Output = Result<T, Wrapped>>) -> Result<T, Wrapped> {
-    let classify = |result: &Result<T, Wrapped>| {
-        result.as_ref().map_or_else(|error| CallReport::of_error(error, "connect"), |_| CallReport::success())
+async fn act(action: &str) -> Result<(), Wrapped> {
+    match action {
+        "fail" => return failure(io::ErrorKind::ConnectionRefused),
+        "timeout" => return failure(io::ErrorKind::TimedOut),
+        "ignored" => return failure(io::ErrorKind::NotFound),
+        "cancelled" => return failure(io::ErrorKind::Interrupted),
+        "slow" => tokio::time::sleep(Duration::from_millis(200)).await,
+        _ => {}
+    }
+    Ok(())
+}
+
+fn failure(kind: io::ErrorKind) -> Result<(), Wrapped> {
+    Err(wrap(io::Error::from(kind)))
+}
+
+fn classify<T>(result: &Result<T, Wrapped>) -> CallReport {
+    let Err(error) = result else { return CallReport::success() };
+    match error.0.downcast_ref().map(io::Error::kind) {
+        Some(io::ErrorKind::NotFound) => CallReport::of(Outcome::Ignored),
+        Some(io::ErrorKind::Interrupted) => CallReport::of(Outcome::Cancelled),
+        _ => CallReport::of_error(error, "connect"),
+    }
+}
+
+async fn fall_back(service: &WithFallback<String>, key: &str, action: &str, value: &str) -> String {
+    match service.call(key, |_| async { act(action).await.map(|()| value.to_owned()) }, classify).await {
+        Ok(Answer::Fresh(value)) => format!("fresh {value}"),
+        Ok(Answer::Cached(value, age)) => format!("cached {value} {}", age.as_millis()),
+        Ok(Answer::Default(value)) => format!("default {value}"),
+        Ok(Answer::Degraded(_)) => "own".to_owned(),
+        Ok(other) => format!("{other:?}"),
+        Err(error) => describe(&error),
+    }
+}
+
+async fn retry(client: &Client, http: &ClientWithMiddleware, url: &str, most: u32) -> Result<u16, Wrapped> {
+    let policy = RetryPolicy { most, pause: Duration::from_millis(5), pause_max: Duration::from_secs(3) };
+    let classify = |result: &reqwest_middleware::Result<reqwest::Response>| match result {
+        Ok(response) => http_answer(response.status(), response.headers()),
+        Err(error) => CallReport::of_error(error, "connect"),
     };
+    let response = host(client, url).call_with_retry(policy, || http.get(url).send(), classify).await;
+    Ok(response.map_err(wrap)?.status().as_u16())
+}
+
+fn listen(client: &Client, record: Sender<String>) -> io::Result<()> {
+    let (reader, runtime) = (client.clone(), tokio::runtime::Handle::current());
+    client.set_listener(move |event| {
+        let (service, what) = match event {
+            BreakerEvent::StateChanged { service, from, to } => (service, format!("{}>{}", word(from), word(to))),
+            BreakerEvent::Rejected { service, .. } => (service, "rejected".to_owned()),
+            _ => return,
+        };
+        record.send(format!("{service}:{what}")).ok();
+        let service = reader.service(service);
+        runtime.spawn(async move { service.state().await });
+        std::panic::resume_unwind(Box::new("the listener fails"));
+    })
+}
+
+fn word(state: State) -> String {
+    serde_json::json!(state).as_str().unwrap_or_default().to_owned()
+}
+
+async fn guard<T>(service: Service, work: impl Future<Output = Result<T, Wrapped>>) -> Result<T, Wrapped> {
     service.call(work, classify).await.map_err(|error| match error {
         // A `CallError` cannot name an error of any type as its source.
         CallError::Failed(error) => wrap(error),

@@ -193,10 +193,11 @@ fn of_calls_refused_by_half_exactly_half_go_however_they_are_made() {
 /// Each runs with an agent of its own. What its first line says, and its last ones.
 #[test]
 fn the_examples_do_what_they_say() {
-    let said: [(&str, &[&str]); 4] = [
+    let said: [(&str, &[&str]); 5] = [
         ("guarded_http", &["503", "rejected", "200", "rejected"]),
         ("with_hyper", &["503", "rejected"]),
         ("with_axum", &["502", "503 Service Unavailable, again in", "200"]),
+        ("with_opentelemetry", &["span checkout: no events", "span checkout: breaker.rejected service=payments"]),
         ("with_tonic", &["Unavailable, out of order", "rejected"]),
     ];
     for (name, expected) in said {

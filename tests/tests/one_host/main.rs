@@ -6,6 +6,7 @@
 mod access_logs;
 mod advice;
 mod answers;
+mod blocking;
 mod busy;
 mod checks;
 mod comparison;

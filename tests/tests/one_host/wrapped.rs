@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use breaker_client::fallback::{Answer, FallbackCount, FallbackKind};
 use breaker_client::wire::{CallReport, Outcome, State};
 use breaker_client::{
-    AcquireOptions, CallError, Client, Connector, OnAgentLoss, Options, Reach, RetryPolicy, Service, Standing,
-    blocking, deadline,
+    AcquireOptions, CallError, Client, Connector, LocalBreaker, OnAgentLoss, Options, Reach, RetryPolicy, Service,
+    Standing, blocking, deadline,
 };
 use breaker_tests::harness::{Agent, eventually, policy};
 
@@ -297,4 +297,52 @@ async fn only_what_fails_by_the_callers_own_word_is_asked_for_elsewhere_and_its_
         let ask = |service: &Service| std::future::ready(if service.path() == "cards" { here } else { there });
         assert_eq!(cards.call("", ask, judge).await, expected);
     }
+}
+
+#[tokio::test]
+async fn a_reload_keeps_cached_responses_and_an_ignored_one_replaces_none() {
+    let cached = |entries: u32| {
+        policy(&format!(
+            "failure_threshold: off, failure_criteria: {{error_rate: off}}, fallback: {{strategy: cached_response, max_age: 10m, max_entries: {entries}}}"
+        ))
+    };
+    let agent = Agent::alone(&cached(3));
+    let pages = client(&agent).service("pages").configured::<u16>(size_of_val).await.unwrap();
+    let call = |key: &'static str, status: u16, outcome: Outcome| {
+        let pages = pages.clone();
+        tokio::spawn(async move {
+            pages.call(key, |_| async move { Ok::<_, ()>(status) }, |_| CallReport::of(outcome)).await
+        })
+    };
+    for (key, status, outcome) in
+        [("a", 200, Outcome::Success), ("b", 200, Outcome::Success), ("b", 404, Outcome::Ignored)]
+    {
+        assert_eq!(call(key, status, outcome).await.unwrap(), Ok(Answer::Fresh(status)));
+    }
+    let is_cached = async |key| matches!(call(key, 503, Outcome::Failure).await.unwrap(), Ok(Answer::Cached(200, _)));
+    assert!(is_cached("a").await && is_cached("b").await);
+    agent.plan().folder().write("config.yaml", cached(1));
+    agent.ctl(&["reload"]).well();
+    let kept = eventually("the new limit", || async {
+        Some([is_cached("a").await, is_cached("b").await]).filter(|kept| *kept != [true; 2])
+    });
+    assert_ne!(kept.await, [false; 2]);
+}
+
+#[tokio::test]
+async fn a_fan_out_shares_the_local_probe_although_the_dead_agents_page_says_open() {
+    let mut agent = Agent::alone("");
+    let client = client(&agent).with_local_breaker(LocalBreaker::new(1, Duration::from_millis(200)));
+    let pay = client.service("pay");
+    open(&client, "pay").await;
+    agent.kill();
+    eventually("the local breaker", || async { pay.acquire().await.ok() }).await.failure("connect");
+    assert_eq!(pay.state().await, Some(State::Open));
+    let work = async || {
+        tokio::task::yield_now().await;
+        Ok(())
+    };
+    let fan_out = async || tokio::try_join!(pay.call(work(), classify), pay.call(work(), classify)).or(Err("inner"));
+    eventually("the recovery", || async { pay.call(fan_out(), classify).await.ok() }).await;
+    assert_eq!(pay.state().await, Some(State::Closed));
 }

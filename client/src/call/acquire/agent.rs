@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep};
 
 use super::AcquireResult;
 use crate::agent_loss::is_loss;
-use crate::call::permit::Permit;
+use crate::call::permit::{Permit, Standing};
 use crate::client::Client;
 use crate::deadline;
 use crate::error::{AskError, Rejected};
@@ -26,6 +26,10 @@ pub(super) async fn ask<'s>(
         Ok(Ok(permit)) => {
             tally.granted.one();
             entry.last_rejection().granted();
+            if permit.may_retry() && *permit.standing() == Standing::Allowed {
+                client.observe_unrestricted(entry);
+            }
+            client.observe(entry, || None);
             Ok(permit)
         }
         Ok(Err(rejected)) => {
@@ -37,7 +41,8 @@ pub(super) async fn ask<'s>(
     }
 }
 
-/// Decides a call that the agent did not answer: by the page if the agent is only slow, or else by the agent-loss policy.
+/// Decides a call that the agent did not answer: by the page if the agent is only slow, or else by the agent-loss policy
+/// and the local breaker.
 fn without_answer<'s>(client: &'s Client, entry: &'s Arc<ServiceEntry>, why: AskError) -> AcquireResult<'s> {
     let (tally, now) = (client.tally(), Instant::now());
     if let AskError::Late(_) = why {
@@ -49,14 +54,19 @@ fn without_answer<'s>(client: &'s Client, entry: &'s Arc<ServiceEntry>, why: Ask
     if is_loss(&why) {
         client.alarm().ring(now, &why);
     }
-    match client.on_agent_loss().refuses(now, &why, entry.last_rejection()) {
-        Some(rejected) => {
+    let decision = match client.on_agent_loss().refuses(now, &why, entry.last_rejection()) {
+        Some(rejected) => Err(rejected),
+        None if is_loss(&why) => client.acquire_locally(entry),
+        None => Ok(None),
+    };
+    match decision {
+        Err(rejected) => {
             tally.rejected.one();
             Err(rejected)
         }
-        None => {
+        Ok(local) => {
             tally.unguarded.one();
-            Ok(Permit::unguarded(client, entry, why))
+            Ok(Permit::unguarded(client, entry, why, local))
         }
     }
 }
@@ -122,13 +132,13 @@ async fn exchange<'s>(
     }
     match answer.response {
         Response::Granted(permit) => Ok(Ok(Permit::granted(client, entry, answer.connection, &permit, Duration::ZERO))),
-        Response::Rejected(rejection) => Ok(Err(Rejected::by_agent(rejection))),
+        Response::Rejected(rejection) => Ok(Err(Rejected::with_reason(rejection))),
         Response::Delayed(Delayed { wait_us, answer: granted }) => {
             let wait = Duration::from_micros(wait_us);
             // Built before the sleep, so that dropping the future cancels or abandons the permit as usual.
             let granted = granted.map(|permit| Permit::granted(client, entry, answer.connection, &permit, wait));
             sleep(wait).await;
-            Ok(granted.map_err(Rejected::by_agent))
+            Ok(granted.map_err(Rejected::with_reason))
         }
         _ => Err(AskError::protocol("unexpected response to an acquire request")),
     }

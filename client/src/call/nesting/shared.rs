@@ -86,7 +86,14 @@ impl SharedPermit {
     /// Begins an inner guard's call to `target`, the deeper of the two guards' services.
     pub(crate) fn lend(self: &Arc<Self>, target: &Arc<ServiceEntry>) -> Step {
         let mut sharing = self.sharing();
-        if sharing.is_lent || sharing.has_ended || target.is_open() {
+        // The page of a lost agent is out of date.
+        let is_open = target.is_open()
+            && (self.client.liveness().is_live() || !sharing.permit.as_ref().is_some_and(Permit::is_unguarded));
+        if sharing.is_lent || sharing.has_ended || is_open {
+            // The local breaker cannot recognize its own rejection in the error of a fan-out, so all its calls share the probe.
+            if let Some(probe) = sharing.permit.as_ref().filter(|permit| permit.is_local_probe() && !is_open) {
+                return Step::Borrowed(probe.delegated(&self.client, Box::new(self.loan(Role::Separate(None)))));
+            }
             return Step::Acquire { loan: self.loan(Role::Separate(None)), is_handover: false };
         }
         sharing.is_lent = true;
@@ -260,7 +267,8 @@ fn covers(permit: &Permit<'_>, earlier: Option<&CallReport>, target: &ServiceEnt
             && !permit.is_unconfirmed()
             && earlier.outcome != Outcome::Abandoned
     };
-    permit.entry().path() == target.path() && !permit.is_outdated() && earlier.is_none_or(is_reusable)
+    permit.is_local_probe()
+        || permit.entry().path() == target.path() && !permit.is_outdated() && earlier.is_none_or(is_reusable)
 }
 
 fn is_failure(call: &CallReport) -> bool {

@@ -1,0 +1,39 @@
+//! Runs calls through the local breaker.
+
+use std::sync::MutexGuard;
+
+use tokio::time::Instant;
+
+use crate::client::Client;
+use crate::error::Rejected;
+use crate::fast_path::entry::ServiceEntry;
+use crate::local_breaker::{LocalCall, LocalState};
+use crate::wire::{CallReport, State};
+
+impl Client {
+    /// Decides a call that no agent has answered. Returns `Ok(None)` if the local breaker is off.
+    pub(crate) fn acquire_locally(&self, entry: &ServiceEntry) -> Result<Option<LocalCall>, Rejected> {
+        let Some(settings) = self.local_breaker() else { return Ok(None) };
+        let decision = self.current_local(entry).acquire(Instant::now(), settings);
+        self.observe(entry, || self.local_state(entry));
+        decision.map(Some).map_err(|wait| Rejected::with_reason(settings.rejection(entry.path(), wait)))
+    }
+
+    pub(crate) fn report_locally(&self, entry: &ServiceEntry, call: LocalCall, report: &CallReport) {
+        let Some(settings) = self.local_breaker() else { return };
+        let is_changed = self.current_local(entry).report(Instant::now(), settings, call, report);
+        if is_changed {
+            self.observe(entry, || self.local_state(entry));
+        }
+    }
+
+    pub(crate) fn local_state(&self, entry: &ServiceEntry) -> Option<State> {
+        self.local_breaker().map(|_| self.current_local(entry).state())
+    }
+
+    fn current_local<'e>(&self, entry: &'e ServiceEntry) -> MutexGuard<'e, LocalState> {
+        let mut local = entry.local();
+        local.discard_if_answered(self.tally().answers.read());
+        local
+    }
+}
