@@ -19,13 +19,33 @@ Applications use `client`, `service`, `permit` and `best_of`, and their tests `t
 `causes` classify exceptions and answers, `exchange` and `reading` serve the HTTP adapters, `forks` resets a child process,
 `answers` tracks answers that complete after their function returns, `nesting` shares a permit
 between nested guards, `page` counts calls decided by the page, `backlog` keeps the outcomes of unguarded calls,
-`session` holds the connection, and `wire` encodes its messages.
+`session` holds the connection, and `wire` encodes its messages. `fallback` and `cache` follow the policy's fallback,
+`retries` advises a retry library, `states` and `events` serve listeners, and `local` decides without an agent.
 """
 
 from .best_of import BestOf
 from .client import Client, Counters
+from .events import CallRejected, Event, StateChanged
+from .fallback import Answer
+from .local import LocalBreaker
 from .permit import Permit
 from .rejected import EVIDENCE, STATES, Rejected
+from .retries import Retries
 from .service import Service
 
-__all__ = ["EVIDENCE", "STATES", "BestOf", "Client", "Counters", "Permit", "Rejected", "Service"]
+__all__ = [
+    "EVIDENCE",
+    "STATES",
+    "Answer",
+    "BestOf",
+    "CallRejected",
+    "Client",
+    "Counters",
+    "Event",
+    "LocalBreaker",
+    "Permit",
+    "Rejected",
+    "Retries",
+    "Service",
+    "StateChanged",
+]

@@ -16,17 +16,38 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from time import monotonic, monotonic_ns, sleep
+from typing import TypeVar
 
 from . import forks, mistakes
 from .backlog import Backlog
-from .names import is_well_formed
+from .events import Events, Listener
+from .fallback import Rule
+from .local import LocalBreaker, LocalBreakers
+from .names import SERVICES_MAX, is_well_formed
 from .page import SHARE, TRACKING, Slot, Tally, purpose_of
 from .permit import Call, Permit
 from .rejected import EVIDENCE, STATES, Rejected
 from .results import SUCCESS
+from .retries import Budgets
 from .service import Service
 from .session import DEADLINE_MAX, GRACE, PATIENCE, TROUBLE, Session
-from .wire import BUSY, DELAYED, FAILED, GRANTED, REJECTED, AgentFullError, Answer, NamespaceError, hello_in
+from .states import States
+from .wire import (
+    BUSY,
+    DELAYED,
+    FAILED,
+    FALLBACK,
+    GRANTED,
+    REJECTED,
+    RULE,
+    AgentFullError,
+    Answer,
+    NamespaceError,
+    hello_in,
+    pack,
+)
+
+T = TypeVar("T")
 
 
 @dataclass
@@ -34,7 +55,7 @@ class Counters:
     """A client's counters. Calls decided by the page appear a few milliseconds late."""
 
     granted: int = 0  # Calls let through, by the agent or its page.
-    rejected: int = 0  # Calls rejected by the agent or its page.
+    rejected: int = 0  # Calls rejected by the agent, its page or a local breaker.
     by_page: int = 0  # Of both, those decided by the page, without asking.
     unguarded: int = 0  # Calls let through without a decision from the agent, for any reason.
     late: int = 0  # Calls for which the agent did not answer in time.
@@ -54,6 +75,8 @@ class Client:
 
     `namespace` separates this client's services from those of the same name elsewhere. It defaults to `BREAKERD_NAMESPACE`,
     and an empty one is none. With an invalid one, the client logs the reason and allows all calls.
+
+    `local_breaker` decides calls while no agent answers. It is True for the defaults, or a `LocalBreaker`.
     """
 
     _raises_mistakes = False  # A test double raises the error of an adapter's `key`.
@@ -65,9 +88,13 @@ class Client:
         service_name: str | None = None,
         *,
         namespace: str | None = None,
+        local_breaker: LocalBreaker | bool = False,
     ) -> None:
         if not 0 < deadline <= DEADLINE_MAX:
             raise ValueError(f"the deadline must be above 0 and at most {DEADLINE_MAX} seconds, not {deadline}")
+        if not isinstance(local_breaker, LocalBreaker | bool):
+            raise TypeError(f"local_breaker must be a bool or a LocalBreaker, not {local_breaker!r}")
+        self._local_settings = LocalBreaker() if local_breaker is True else local_breaker or None
         named = os.environ.get("BREAKERD_SOCKET") if path is None else os.fspath(path)
         self._places = [(named, False)] if named else _default_places()
         self._is_named = bool(named)
@@ -80,6 +107,8 @@ class Client:
         self._services: weakref.WeakValueDictionary[str, Service] = weakref.WeakValueDictionary()
         self._hanging_streams: dict[str, int] = {}
         self._prompt_streams: dict[tuple[str, object], int] = {}
+        self._rules: dict[str, Rule] = {}
+        self._events = Events(self)
         self._begin()
         _clients.add(self)
 
@@ -88,7 +117,8 @@ class Client:
 
     def __reduce__(self) -> tuple[object, ...]:
         """A session of `requests` can be pickled with its adapters. The copies in a process share one client."""
-        return _unpickled, (self._places[0][0] if self._is_named else None, self._deadline, self._service_name, self._namespace)
+        path = self._places[0][0] if self._is_named else None
+        return _unpickled, (path, self._deadline, self._service_name, self._namespace, self._local_settings)
 
     def _begin(self) -> None:
         """Resets the state. Also runs in a forked child, which cannot use its parent's threads or connection."""
@@ -103,6 +133,12 @@ class Client:
         self._is_silent = False  # Whether the last connection ended because the agent stopped answering.
         self._backlog = Backlog(self._count)
         self._slots: dict[str, Slot] = {}
+        self._states: States | None = None
+        self._local = self._local_settings and LocalBreakers(self._local_settings)
+        self._budgets = Budgets()
+        self._events.reset()
+        for rule in self._rules.values():
+            rule.cache.forked()
 
     def service(self, path: str) -> Service:
         """Returns the service with this name, such as `payments` or `payments/10.0.0.5:8080`."""
@@ -120,6 +156,19 @@ class Client:
         with self._counting:
             return replace(self._counters)
 
+    def listen(self, listener: Listener) -> Callable[[], None]:
+        """Adds a listener for the services that this process uses, and returns the function that removes it.
+
+        It gets a `CallRejected` in the caller's thread and context, and a `StateChanged` in a background thread.
+        """
+        forks.check()
+        remove = self._events.listen(listener)
+        with self._counting:
+            paths = (*self._slots, *self._services)
+        for path in paths:
+            self._events.follow(path)
+        return remove
+
     def flush(self, timeout: float = 1.0) -> bool:
         """Waits until the agent has counted all reported calls, so that they decide the next one.
 
@@ -134,6 +183,7 @@ class Client:
     def close(self) -> None:
         """Sends pending reports and disconnects; also runs at exit. A later call reconnects."""
         forks.check()
+        self._events.stop()
         with self._lock:
             session, self._session = self._session, None
             if session is not None and session.has_served:
@@ -144,15 +194,7 @@ class Client:
     def ask(self, service: Service, pick: int) -> Permit:
         """Asks the agent for a permit. Without an answer, the page of a live agent decides, or else the call goes ahead."""
         try:
-            session = self._connected()
-            try:
-                kind, *fields = session.ask(service, pick, self._wait(service, session))
-            except ConnectionError as error:
-                if isinstance(error, AgentFullError | NamespaceError):
-                    raise
-                # If the agent exits while the connection is idle, only the next request notices.
-                session = self._connected()
-                kind, *fields = session.ask(service, pick, self._wait(service, session))
+            session, (kind, *fields) = self._converse(lambda session: session.ask(service, pick, self._wait(service, session)))
             if kind == FAILED and fields[0] == BUSY:
                 raise TimeoutError(fields[1])
             began = monotonic_ns()
@@ -166,7 +208,12 @@ class Client:
             elif kind != GRANTED:
                 raise ValueError(f"unexpected response to an acquire request: {fields}")
         except TROUBLE as trouble:
-            return self._without_answer(service, trouble)
+            try:
+                return self._without_answer(service, trouble)
+            except Rejected as rejection:
+                # An outer guard would take the agent's absence for a failure of its own service.
+                rejection.__context__ = None
+                raise
         self._unguarded_in_a_row = 0
         _warned.discard(self._places[0][0])
         if kind == REJECTED:
@@ -193,11 +240,82 @@ class Client:
         with suppress(*TROUBLE):
             tally.session.ask_why(service.path, self._deadline, take)
 
-    def fell_back(self, service: Service, answered: bool) -> None:
+    def _report_fallback(self, path: str, kind: int, answered: bool) -> None:
         """Reports a fallback to the agent, if connected."""
         session = self._session
         if session is not None:
-            session.fell_back(service.path, answered)
+            session.fell_back(path, kind, answered)
+
+    def _rule(self, path: str, *, is_awaited: bool) -> Rule:
+        """Returns the policy's fallback. It is requested again from time to time, because the agent announces no reload."""
+        with self._counting:
+            rule = self._rules[path] = self._rules.pop(path) if path in self._rules else Rule()
+            if len(self._rules) > SERVICES_MAX:
+                del self._rules[next(iter(self._rules))]
+
+        def take(answer: Answer) -> None:
+            if answer[0] == RULE:
+                rule.update(*answer[1])
+
+        if rule.current is None or monotonic() - rule.asked_at > RULE_INTERVAL:
+            rule.asked_at = monotonic()
+            is_awaited |= rule.current is None
+            with suppress(*TROUBLE):
+                request = pack("nt", FALLBACK, path)
+                self._converse(lambda session: session.request(request, self._patience(session, is_awaited), take))
+        return rule
+
+    def _known_state(self, path: str) -> tuple[str, bool]:
+        """Returns the state, and whether calls may be retried. Never waits."""
+        if known := self._states and self._states.known(path):
+            return known
+        state = self._local.state(path) if self._local and self._local.is_deciding else "unknown"
+        return state, state in ("closed", "unknown")
+
+    def _refresh_state(self, path: str, *, is_awaited: bool) -> None:
+        """Asks the agent for a state, unless its page shows it."""
+
+        def refresh(session: Session) -> None:
+            states = self._states
+            if states and not states.is_current(path, is_awaited=is_awaited):
+                states.ask(path, self._patience(session, is_awaited))
+
+        forks.check()
+        try:
+            self._converse(refresh)
+        except TROUBLE as trouble:
+            if self._local and (is_awaited or not isinstance(trouble, TimeoutError)):
+                self._local.is_deciding = True
+
+    def _is_used(self, path: str) -> bool:
+        return path in self._services
+
+    def _earn_retry(self, path: str) -> None:
+        forks.check()
+        with self._counting:
+            self._budgets.earn(path)
+
+    def _spend_retry(self, path: str) -> bool:
+        self._refresh_state(path, is_awaited=True)
+        _, may_retry = self._known_state(path)
+        with self._counting:
+            return may_retry and self._budgets.spend(path)
+
+    def _converse(self, request: Callable[[Session], T]) -> tuple[Session, T]:
+        """Makes a request, and repeats it on a new connection if the old one has ended."""
+        session = self._connected()
+        try:
+            return session, request(session)
+        except ConnectionError as error:
+            if isinstance(error, AgentFullError | NamespaceError):
+                raise
+            # If the agent exits while the connection is idle, only the next request notices.
+            session = self._connected()
+            return session, request(session)
+
+    def _patience(self, session: Session, is_awaited: bool) -> float:
+        """Returns for how long the agent may be silent. `is_awaited` says that the answer decides something now."""
+        return self._deadline + (GRACE if is_awaited and (session.has_served or not self._is_silent) else 0)
 
     def _wait(self, service: Service, session: Session) -> float:
         """Returns for how long the agent may be silent. A call that it cannot refuse waits only for the deadline."""
@@ -207,7 +325,7 @@ class Client:
             # The page cannot decide without a slot, so the wait lasts until the agent counts as lost.
             return self._deadline + PATIENCE
         is_only_tracked = slot and word and purpose_of(slot.words, word) == TRACKING and word & SHARE
-        return self._deadline + (0 if is_only_tracked or (self._is_silent and not session.has_served) else GRACE)
+        return self._patience(session, not is_only_tracked)
 
     def _without_answer(self, service: Service, trouble: Exception) -> Permit:
         """Refuses the call if the agent is only slow and its page allows none without a permit. Otherwise it goes ahead."""
@@ -215,11 +333,39 @@ class Client:
         word = slot and slot.live_word()
         if slot and word and (purpose_of(slot.words, word) not in (None, TRACKING) or not word & SHARE):
             self._count(late=1, rejected=service.placed is None)
-            raise service.refusal_without_permit(slot.words, word) from None
+            raise service.refusal_without_permit(slot.words, word)
+        if self._local and isinstance(trouble, OSError) and not word:
+            return self._decide_locally(self._local, service, trouble)
         self._go_unguarded(service, trouble)
         # An agent that rejects the request would reject the report too.
         tell = functools.partial(self._report_later, service.path) if isinstance(trouble, OSError) else None
         return Permit(tell, monotonic_ns(), call_timeout=service.call_timeout, target=service, guarded=False)
+
+    def _decide_locally(self, local: LocalBreakers, service: Service, trouble: Exception) -> Permit:
+        try:
+            record, is_probe = local.admit(service.path)
+        except Rejected:
+            self._count(rejected=1, late=isinstance(trouble, TimeoutError))
+            raise
+        self._go_unguarded(service, trouble)
+
+        def tell(call: Call) -> None:
+            # A forked child has breakers of its own, and the inherited lock may be held.
+            if local is self._local:
+                record(call)
+            self._report_later(service.path, call)
+            self._events.compare(service.path)
+
+        return Permit(
+            tell,
+            monotonic_ns(),
+            not is_probe,
+            service.call_timeout,
+            target=service,
+            guarded=False,
+            is_tracked=is_probe,
+            is_recovering=is_probe,
+        )
 
     def _report_later(self, path: str, call: Call) -> None:
         was_empty, session = not self._backlog, self._session
@@ -245,7 +391,9 @@ class Client:
             self._attempts += 1
             self._count(connects=1)
             hello = hello_in(self._namespace)
-            self._session = Session(_connect(self._places), self._count, self._service_name, self._backlog, self._slots, hello)
+            line, on_answer = _connect(self._places), self._local.discard if self._local else lambda: None
+            self._session = Session(line, self._count, self._service_name, self._backlog, self._slots, hello, on_answer)
+            self._states = States(self._session)
             _speak_at_the_end_of_jobs()
             return self._session
 
@@ -277,12 +425,19 @@ class Client:
         else:
             advice = "start `breakerd`, or set the socket path in BREAKERD_SOCKET or in the program"
         why = trouble.__context__ if isinstance(trouble.__context__, ConnectionError) else trouble
-        _log.warning("the breakerd agent is unavailable, so calls are allowed unguarded: %s; %s", why, advice)
+        effect = "local breakers decide calls" if self._local else "calls are allowed unguarded"
+        _log.warning("the breakerd agent is unavailable, so %s: %s; %s", effect, why, advice)
 
 
 @functools.cache
-def _unpickled(path: str | None, deadline: float, service_name: str | None, namespace: str | None = None) -> Client:
-    return Client(path, deadline, service_name, namespace=namespace)
+def _unpickled(
+    path: str | None,
+    deadline: float,
+    service_name: str | None,
+    namespace: str | None = None,
+    local_breaker: LocalBreaker | None = None,
+) -> Client:
+    return Client(path, deadline, service_name, namespace=namespace, local_breaker=local_breaker or False)
 
 
 def _report(session: Session, service: Service, permit: int, call: Call) -> None:
@@ -381,6 +536,8 @@ atexit.register(_close_all)
 
 # Unguarded calls in a row before a warning, if no socket was configured. Brief runs without an agent stay quiet.
 UNGUARDED_MAX = 10
+
+RULE_INTERVAL = 1.0  # Seconds until a call notices a reloaded fallback.
 
 # Seconds between attempts to connect: much longer than an attempt, shorter than a restart.
 PAUSE_MIN, PAUSE_MAX, DOUBLINGS_MAX = 0.05, 5.0, 7

@@ -6,6 +6,8 @@ import re
 
 from .wire import NAME_MAX
 
+SERVICES_MAX = 16_384  # Services about which a client remembers anything: as many as a page has.
+
 SEGMENT = r"[^/*\s\0-\x1f\x7f-\x9f\ud800-\udfff]+"
 NAME = re.compile(rf"{SEGMENT}(/{SEGMENT}){{0,3}}")
 

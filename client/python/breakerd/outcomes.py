@@ -58,6 +58,12 @@ def of_error(error: BaseException, depth: int = 0) -> Outcome:
     return outcome or (FAILURE, _kind(error), HOST if _is_own_fault(error) else SERVICE)
 
 
+def is_failure(error: BaseException) -> bool:
+    """Whether an exception that has left its guard counts against the service."""
+    is_callers = any(mark.is_callers for mark in map(mark_of, wrapped(error)) if mark)
+    return isinstance(error, Exception) and not is_callers and of_error(error)[0] in FAILURES
+
+
 def _of_verdict(error: BaseException, cause: BaseException, result: int, kind: str | None) -> Outcome:
     if result not in (FAILURE, IGNORED):
         return result, None, SERVICE

@@ -54,6 +54,7 @@ class Permit:
         "_began",
         "_call_timeout",
         "_guarded",
+        "_is_excused",
         "_is_tracked",
         "_lender",
         "_may_retry",
@@ -136,10 +137,12 @@ class Permit:
 
     def ignored(self) -> None:
         """The outcome says nothing about the service's health."""
+        self._is_excused = self._moment is not None
         self._end(IGNORED)
 
     def cancel(self) -> None:
         """The call did not happen."""
+        self._is_excused = self._moment is not None
         self._end(CANCELLED)
 
     def answered(self, status: int, headers: object = None) -> None:
@@ -236,6 +239,9 @@ class Permit:
     ) -> None:
         """Ends the call with an exception, unless an inner guard in another thread has already reported that."""
         if self._moment is None:
+            if getattr(self, "_is_excused", False) and mark_of(error) is None:
+                # This prevents a retry. Outer guards disregard a mark without a service.
+                set_mark(error, Mark("", 0, get_ident(), is_callers=True))
             return
         outcome, service = outcome or of_error(error), self._service()
         if service is not None and self._began is not None:

@@ -40,6 +40,11 @@ def wait_in_error(kind: str | None, error: BaseException) -> tuple[str, ...]:
     return ()
 
 
+def seconds_of(wait: tuple[str, ...]) -> float:
+    """Returns the seconds of a report's wait, or zero."""
+    return int(wait[0].removeprefix(RETRY_AFTER_PREFIX)) / 1e3 if wait else 0.0
+
+
 def _seconds(headers: object) -> float | None:
     """Reads seconds or a date. A date counts from the response's own, because clocks differ."""
     text = _header(headers, "Retry-After")

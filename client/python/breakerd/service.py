@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import functools
 import inspect
+import math
 import threading
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Coroutine
 from time import monotonic_ns
 from types import FunctionType
 from typing import Any, ParamSpec, Protocol, TypeVar, overload
 
 from . import forks, holding, nesting
 from .answers import awaited, followed
+from .events import Events, Source
+from .fallback import Answer as FallbackAnswer
+from .fallback import Fallbacks, RuleSource, falling_back
 from .forks import unforked
 from .names import check_form
 from .page import (
@@ -33,6 +36,7 @@ from .page import (
 from .permit import Permit, enclosing, set_enclosing
 from .proxy import GeneratorFunction
 from .rejected import EVIDENCE, STATES, WHOSE, Rejected
+from .retries import Retries
 from .wire import PICK_AGENT, PICK_CLIENT, Answer
 
 P = ParamSpec("P")
@@ -41,16 +45,29 @@ F = TypeVar("F", bound=Callable[..., Any])
 Function = Callable[..., Any]
 
 
-class AgentClient(Protocol):
+class AgentClient(RuleSource, Source, Protocol):
     """The part of `Client` that a `Service` needs."""
 
+    _events: Events
     _hanging_streams: dict[str, int]
     _prompt_streams: dict[tuple[str, object], int]
 
     def ask(self, service: Service, pick: int) -> Permit: ...
     def resume(self, service: Service) -> Tally | None: ...
     def ask_why(self, service: Service, tally: Tally, take: Callable[[Answer], None]) -> None: ...
-    def fell_back(self, service: Service, answered: bool) -> None: ...
+    def _earn_retry(self, path: str) -> None: ...
+    def _spend_retry(self, path: str) -> bool: ...
+
+
+class PolicyDecorator(Protocol):
+    """Makes a function return an `Answer`."""
+
+    @overload
+    def __call__(  # type: ignore[overload-overlap]
+        self, function: Callable[P, Coroutine[Any, Any, T]], /
+    ) -> Callable[P, Coroutine[Any, Any, FallbackAnswer[T]]]: ...
+    @overload
+    def __call__(self, function: Callable[P, T], /) -> Callable[P, FallbackAnswer[T]]: ...
 
 
 class Service:
@@ -127,12 +144,18 @@ class Service:
         return answer
 
     @overload
-    def guard(self, function: F, *, fallback: Callable[..., Any] | None = None) -> F: ...
+    def guard(self, function: F, *, fallback: Callable[..., Any] | None = None, on_failure: bool = False) -> F: ...
 
     @overload
-    def guard(self, *, fallback: Callable[..., Any] | None = None) -> Callable[[F], F]: ...
+    def guard(self, *, fallback: Callable[..., Any] | None = None, on_failure: bool = False) -> Callable[[F], F]: ...
 
-    def guard(self, function: Callable[..., Any] | None = None, *, fallback: Callable[..., Any] | None = None) -> Any:
+    def guard(
+        self,
+        function: Callable[..., Any] | None = None,
+        *,
+        fallback: Callable[..., Any] | None = None,
+        on_failure: bool = False,
+    ) -> Any:
         """Decorates a function or an async function: each call of it is a call to the service.
 
         The call ends when its answer has been read or has failed, even if the function returns earlier with a
@@ -140,11 +163,14 @@ class Service:
 
         A rejected call runs `fallback` with the same arguments, or raises `Rejected`. An awaited call is cancelled at
         the policy's time-out. A synchronous call cannot be interrupted, so its late answer is reported as a time-out.
+        With `on_failure`, the fallback also answers a call that has failed by the time the function returns.
 
         A guard inside the function, for the same service, a parent or an instance, shares this call's permit.
         """
         if function is None:
-            return functools.partial(self.guard, fallback=fallback)
+            return functools.partial(self.guard, fallback=fallback, on_failure=on_failure)
+        if on_failure and fallback is not None:
+            return self._with_fallbacks(None, fallback, function)
         run = self._run_async if _is_async(function) else self._run
 
         def call(*args: Any, **kwargs: Any) -> Any:
@@ -153,9 +179,48 @@ class Service:
         async def call_async(*args: Any, **kwargs: Any) -> Any:
             return await run(function, fallback, args, kwargs)
 
-        if inspect.isfunction(function) and function.__code__.co_flags & (inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR):
-            return GeneratorFunction(function, call)
-        return functools.wraps(function)(call_async if _is_async(function) else call)
+        return _disguised(function, call, call_async)
+
+    def policy_fallback(self, *, key: Callable[..., str], fallback: Callable[..., Any] | None = None) -> PolicyDecorator:
+        """Like `guard`, but the policy's `fallback` answers rejected and failed calls. The function then returns an `Answer`.
+
+        `key` gets the call's arguments, and names its result in the service's cache. If the policy has no answer,
+        `fallback` runs, or else the call ends as it would have.
+        """
+        if not callable(key):
+            raise TypeError(f"the key must be a function of the call's arguments, not {key!r}")
+        return functools.partial(self._with_fallbacks, key, fallback)
+
+    def retries(
+        self, attempts: int = 3, *, backoff: float = 0.1, max_wait: float = 10.0, deadline: float = math.inf
+    ) -> Retries:
+        """Returns tenacity's `retry` and `wait` for a function that calls this service.
+
+        `attempts` includes the first. The wait starts at `backoff` seconds and doubles. No retry waits for longer than
+        `max_wait`, or starts later than `deadline` after the first attempt.
+        """
+        earn = functools.partial(self._client._earn_retry, self.path)
+        spend = functools.partial(self._client._spend_retry, self.path)
+        return Retries(earn, spend, attempts, backoff, max_wait, deadline)
+
+    def state(self) -> str:
+        """Returns one of `STATES` without making a call, or `unknown` if neither an agent nor a local breaker decides."""
+        self._client._refresh_state(self.path, is_awaited=True)
+        self._client._events.follow(self.path)
+        return self._client._known_state(self.path)[0]
+
+    def _with_fallbacks(self, key: Callable[..., str] | None, fallback: Function | None, function: Function) -> Any:
+        fallbacks = Fallbacks(self._client, self.path, self.guard(function), key, fallback)
+
+        def call(*args: Any, **kwargs: Any) -> Any:
+            answer = fallbacks.call(*args, **kwargs)
+            return answer if key else answer.value
+
+        async def call_async(*args: Any, **kwargs: Any) -> Any:
+            answer = await fallbacks.call_async(*args, **kwargs)
+            return answer if key else answer.value
+
+        return _disguised(function, call, call_async)
 
     def place(self, tally: Tally) -> None:
         """Lets the page decide calls from now on."""
@@ -209,7 +274,7 @@ class Service:
         except Rejected as rejected:
             if fallback is None:
                 raise
-            with self._falling_back(rejected):
+            with falling_back(self._client, self.path, rejected):
                 return fallback(*args, **kwargs)
         permit._enclose()
         try:
@@ -230,21 +295,10 @@ class Service:
         except Rejected as rejected:
             if fallback is None:
                 raise
-            with self._falling_back(rejected):
+            with falling_back(self._client, self.path, rejected):
                 instead = fallback(*args, **kwargs)
                 return await instead if inspect.isawaitable(instead) else instead
         return await awaited(function(*args, **kwargs), permit)
-
-    @contextmanager
-    def _falling_back(self, rejected: Rejected) -> Iterator[None]:
-        """Reports whether the fallback returned an answer, unless a drill caused it."""
-        answered = False
-        try:
-            yield
-            answered = True
-        finally:
-            if not rejected.is_drill:
-                self._client.fell_back(self, answered)
 
     def permit_ended(self) -> None:
         """Notes the end of a call that had a permit. After a probe, the next call asks the agent, and so sees its effect."""
@@ -283,7 +337,17 @@ class Service:
         """Gets a permit when the cached decision does not apply, or inside another guard."""
         forks.check()
         holding.has_released()
-        return nesting.acquire(self, is_guard) if enclosing()._moment is not None else self._acquire_alone()
+        events = self._client._events
+        if events.listeners:
+            events.follow(self.path)
+        try:
+            permit = nesting.acquire(self, is_guard) if enclosing()._moment is not None else self._acquire_alone()
+        except Rejected as rejected:
+            events.rejected(self.path, rejected)
+            raise
+        if events.listeners:
+            events.compare(self.path)
+        return permit
 
     def _acquire_alone(self) -> Permit:
         """Gets a permit from the page or the agent."""
@@ -357,6 +421,13 @@ class Service:
     def _take_reason(self, decision: int, rejection: Answer) -> None:
         if self._reason[0] == decision:
             self._reason = (decision, rejection)
+
+
+def _disguised(function: Function, call: Function, call_async: Function) -> Any:
+    """Returns the wrapper that passes for the function."""
+    if inspect.isfunction(function) and function.__code__.co_flags & (inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR):
+        return GeneratorFunction(function, call)
+    return functools.wraps(function)(call_async if _is_async(function) else call)
 
 
 def _is_async(function: Function) -> bool:

@@ -46,7 +46,6 @@ from .wire import (
     CANCEL,
     CLASS_SEPARATOR,
     CLASSES_SINCE,
-    DEGRADED,
     DELAYED,
     FAILED,
     FRAME_MAX,
@@ -98,7 +97,9 @@ class Session:
         backlog: Backlog | None = None,
         slots: dict[str, Slot] | None = None,
         hello: bytes = HELLO,
+        on_answer: Callable[[], None] = lambda: None,
     ) -> None:
+        self._on_answer = on_answer
         self.is_over = False
         self.has_served = False
         self.was_silent = False  # Whether it ended because the agent stopped answering.
@@ -120,7 +121,7 @@ class Session:
         self._under_way: dict[str, int] = {}
         self._waiting: dict[str, int] = {}
         self._reports: list[tuple[int, Call]] = []
-        self._fallbacks: list[tuple[str, bool]] = []
+        self._fallbacks: list[tuple[str, int, bool]] = []
         # `SimpleQueue.put` is the only reentrant way to wake a thread, which finalizers need.
         self._wake: queue.SimpleQueue[None] = queue.SimpleQueue()
         self._version = 0
@@ -154,12 +155,20 @@ class Session:
 
     def ask_why(self, path: str, wait: float, take: Callable[[Answer], None]) -> None:
         """Asks why calls are refused. A late answer still reaches `take`, for the next call."""
-        unsent, answers = [pack("nt", QUERY, path)], []
 
         def hear(answer: Answer) -> None:
-            answers.append(answer)
             if answer[0] == VERDICT and len(answer[1]) > 1:
                 take(tuple(answer[1]))
+
+        self.request(pack("nt", QUERY, path), wait, hear)
+
+    def request(self, request: bytes, wait: float, take: Callable[[Answer], None]) -> None:
+        """Sends a request and waits for its answer. A late answer still reaches `take`."""
+        unsent, answers = [request], []
+
+        def hear(answer: Answer) -> None:
+            take(answer)
+            answers.append(answer)
 
         def send() -> None:
             if unsent:
@@ -167,14 +176,24 @@ class Session:
 
         self._converse(wait, lambda: bool(answers), send)
 
+    def poll(self) -> None:
+        """Reads without waiting. Nothing else reads an idle connection, so the agent may have closed it unnoticed."""
+        with suppress(*TROUBLE), self._speaking(0):
+            self._hear(0)
+
+    def slot_in(self, answer: Answer) -> Slot | None:
+        """Returns the slot in an answer to `LOCATE`, if there is one."""
+        page = self._page
+        if page is None or answer[0] != LOCATED or answer[1] >= (len(page) - PAGE_HEADER) // PLACE_WORDS:
+            return None
+        return Slot.of(page, answer)
+
     def resume(self, service: Service) -> Tally | None:
         """Returns an idle service to its slot without waiting for the agent, if the page shows that it is live."""
         slot = self._slots.get(service.path)
         if slot is None or slot.words is not self._page or slot.live_word() is None:
             return None
-        # Nothing reads an idle connection, so the agent may have closed it unnoticed.
-        with suppress(*TROUBLE), self._speaking(0):
-            self._hear(0)
+        self.poll()
         tally = Tally(service, self, slot)
         service.asked_on = self
         service.place(tally)
@@ -196,10 +215,10 @@ class Session:
             # A finalizer may cancel a permit while this thread holds the lock, so cancelling must not wait for it.
             self.wake() if call[0] == CANCELLED and self._has_thread else self.tell_at_once()
 
-    def fell_back(self, path: str, answered: bool) -> None:
+    def fell_back(self, path: str, kind: int, answered: bool) -> None:
         """Queues a report of a fallback, or drops it if the queue is full."""
         if self._version > 7 and not self.is_over and len(self._fallbacks) < FALLBACKS_MAX:
-            self._fallbacks.append((path, answered))
+            self._fallbacks.append((path, kind, answered))
             self.wake() if self._has_thread else self.tell_at_once()
 
     def tell_at_once(self, *paths: str) -> None:
@@ -401,6 +420,7 @@ class Session:
             if question not in self._owed:
                 raise ValueError(f"response to unknown request {question}")
             self.has_served = True
+            self._on_answer()
             self._owed.pop(question)(answer)
             if self._backlog:
                 self.wake()
@@ -417,13 +437,12 @@ class Session:
         """Handles the answer to `LOCATE`. If the service has no slot, every call asks the agent."""
         if self.is_over:
             return
-        before, page = service.placed, self._page
-        if page is None or answer[0] != LOCATED or answer[1] >= (len(page) - PAGE_HEADER) // PLACE_WORDS:
+        before, slot = service.placed, self.slot_in(answer)
+        if slot is None:
             self._slots.pop(service.path, None)
         elif before is not None and before.session is self and before.slot.located == answer:
             return
         else:
-            slot = Slot.of(page, answer)
             if len(self._slots) >= SLOTS_MAX:
                 self._slots.pop(next(iter(self._slots)))
             self._slots[service.path] = slot
@@ -535,11 +554,11 @@ class Session:
         return outcome, took_us, kind, origin
 
     def _news_of_fallbacks(self) -> list[tuple[bytes, int]]:
-        counts: dict[str, list[int]] = {}
-        for path, answered in taken(self._fallbacks):
-            count = counts.setdefault(path, [0, 0])
+        counts: dict[tuple[str, int], list[int]] = {}
+        for path, kind, answered in taken(self._fallbacks):
+            count = counts.setdefault((path, kind), [0, 0])
             count[0], count[1] = count[0] + 1, count[1] + answered
-        return [(pack("tnnn", path, DEGRADED, *count), 0) for path, count in counts.items()]
+        return [(pack("tnnn", *fallback, *count), 0) for fallback, count in counts.items()]
 
     def _tells(self, call: Call) -> bool:
         """Returns whether this outcome is reported for a call decided by the page."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import json
 import threading
 from collections import defaultdict
 from dataclasses import dataclass, field
@@ -10,6 +11,7 @@ from time import monotonic_ns
 from typing import NamedTuple
 
 from .client import Client
+from .fallback import Rule
 from .names import checked
 from .permit import Call, Permit, covers
 from .rejected import Rejected
@@ -43,6 +45,7 @@ class FakeClient(Client):
 
     def __init__(self) -> None:
         super().__init__()
+        self._events.is_polled = False
         self._breakers: defaultdict[str, _Breaker] = defaultdict(_Breaker)
         # Reentrant, because a dropped permit's finalizer can run while it is held.
         self._breakers_lock = threading.RLock()
@@ -57,14 +60,26 @@ class FakeClient(Client):
     def open_breaker(self, service: str) -> None:
         """Rejects all calls to a service and its instances, with a `retry_after` of 30 seconds."""
         self._breakers[checked(service)].is_open = True
+        self._events.compare()
 
     def close_breaker(self, service: str) -> None:
         """Allows the calls to a service again."""
         self._breakers[checked(service)].is_open, self._breakers[checked(service)].failures = False, 0
+        self._events.compare()
 
     def open_after(self, service: str, failures: int) -> None:
         """Opens a service's breaker after this many failures or timeouts in a row."""
         self._breakers[checked(service)].threshold = failures
+
+    def cache_responses(
+        self, service: str, max_age: float, *, max_entries: int | None = None, max_bytes: int | None = None
+    ) -> None:
+        """Gives a service the fallback `cached_response`. The age is in seconds."""
+        self._rule(checked(service)).update("cached_response", max_age * 1e3, max_entries, max_bytes)
+
+    def default_value(self, service: str, value: object) -> None:
+        """Gives a service the fallback `default_value`."""
+        self._rule(checked(service)).update("default_value", json.dumps(value))
 
     def outcomes(self, service: str) -> list[Outcome]:
         """Returns the outcomes of the calls to a service, in order."""
@@ -86,6 +101,16 @@ class FakeClient(Client):
         self._count(granted=1)
         return Permit(functools.partial(self._record, called), monotonic_ns(), target=service)
 
+    def _rule(self, path: str, **_: bool) -> Rule:
+        return self._rules.setdefault(path, Rule())
+
+    def _refresh_state(self, path: str, **_: bool) -> None:
+        """There is no agent to ask."""
+
+    def _known_state(self, path: str) -> tuple[str, bool]:
+        is_open = any(breaker.is_open and covers(name, path) for name, breaker in self._breakers.copy().items())
+        return "open" if is_open else "closed", not is_open
+
     def _record(self, breaker: _Breaker, call: Call) -> None:
         result, _, kind, _, _ = call
         with self._breakers_lock:
@@ -96,6 +121,7 @@ class FakeClient(Client):
                 breaker.is_open |= breaker.failures == breaker.threshold
             if result != CANCELLED:
                 breaker.outcomes.append(Outcome(RESULTS[result], kind))
+        self._events.compare()
 
 
 # Indexed as in the protocol.

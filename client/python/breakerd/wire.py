@@ -46,14 +46,32 @@ def _unpack_one(kind: str, rest: io.BytesIO) -> Any:
         return _unpack_one(kind.lower(), rest) if _unpack_one("n", rest) else None
     if kind == "j":
         return [_unpack_one("n", rest) for _ in range(JUDGEMENT_FIELDS)]
+    if kind == "s":
+        return _first_state(rest)
     number = _exactly(1, rest)[0]
     if number > 250:
         number = int.from_bytes(_exactly(WIDTHS[number], rest), "little")
     if kind == "a":
         return (number, *(_unpack_one(field, rest) for field in ANSWERS[number]))
+    if kind == "r":
+        strategy, fields = RULES[number]
+        return (strategy, *(_unpack_one(field, rest) for field in fields))
+    if kind == "l":
+        return [_unpack_one("t", rest) for _ in range(number)]
     if kind == "v":
         return [_unpack_one(field, rest) for field in VERDICTS[number]]
     return _exactly(number, rest).decode() if kind == "t" else number
+
+
+def _first_state(rest: io.BytesIO) -> int | None:
+    """Returns the state of the first service in a status, and skips the rest."""
+    for field in AGENT_STATUS:
+        _unpack_one(field, rest)
+    for _ in range(_unpack_one("n", rest)):
+        _counter = _unpack_one("t", rest), _unpack_one("n", rest)
+    _, state = (_unpack_one("t", rest), _unpack_one("n", rest)) if _unpack_one("n", rest) else (None, None)
+    rest.read()
+    return state
 
 
 def _exactly(count: int, rest: io.BytesIO) -> bytes:
@@ -104,16 +122,28 @@ WIDTHS = {251: 2, 252: 4, 253: 8}  # First bytes of longer integers, and how man
 
 # Variant indexes, and the field formats of the answers that a client receives.
 ACQUIRE, REPORT, REPORT_BATCH, CANCEL, QUERY, LOCATE, TELL_USED, TELL_WAITING, TELL_FALLBACKS = 0, 1, 2, 3, 4, 9, 10, 13, 22
-INTRODUCE = 24
+STATUS, FALLBACK, INTRODUCE = 5, 11, 24
+STATUS_PAGE, RULE = 4, 11
 GRANTED, REJECTED, REPORTED, VERDICT, DONE, FAILED, LOCATED, DELAYED = 0, 1, 2, 3, 8, 9, 10, 22
 REJECTION = "tnttnNNJ"
 ANSWERS = {GRANTED: "NnnNNn", REJECTED: REJECTION, REPORTED: "nnn", VERDICT: "v", DONE: "", FAILED: "nt", LOCATED: "nnNN"}
 ANSWERS[DELAYED] = "na"  # How many microseconds to wait, and the answer that holds then: `GRANTED` or `REJECTED`.
+ANSWERS |= {STATUS_PAGE: "s", RULE: "r"}
+AGENT_STATUS = "tTtnnnnnnnn"  # Up to its counters.
+RULES = (
+    ("off", ""),
+    ("cached_response", "nNN"),
+    ("default_value", "t"),
+    ("degraded_function", ""),
+    ("alternative_services", "l"),
+    ("feature_off", ""),
+    ("best_service", "l"),
+)
 VERDICTS = ("n", REJECTION)  # Allowed, refused.
 JUDGEMENT_FIELDS = 11
 PICK_AGENT, PICK_CLIENT = range(2)
 BUSY = 5  # The code of `FAILED` when the agent is overloaded.
-DEGRADED = 2  # The kind reported for a fallback function.
+CACHED, DEFAULT, DEGRADED = range(3)  # Kinds of fallback. The last is a function.
 
 # The agent's limits. `BATCH_MAX` outcomes fit in one message even with the longest names, kinds and class names.
 NAME_MAX, KIND_MAX, BATCH_MAX, UNDER_WAY_MAX, CALL_US_MAX = 200, 64, 64, 1 << 20, 86_400_000_000

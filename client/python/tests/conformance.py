@@ -2,16 +2,30 @@
 
 import functools
 import logging
+import os
 import queue
 import sys
 import threading
 import time
+from concurrent.futures import CancelledError
 
 import requests
 
 import breakerd
 from breakerd.testing import FakeClient
 from breakerd_requests import BreakerAdapter
+
+
+class NotFoundError(Exception):
+    status = 404
+
+
+def act(action):
+    errors = {"fail": ConnectionRefusedError, "timeout": TimeoutError, "ignored": NotFoundError, "cancelled": CancelledError}
+    if action in errors:
+        raise errors[action]
+    if action == "slow":
+        time.sleep(0.2)
 
 
 def call(client, names, action, is_outermost=True):
@@ -21,14 +35,14 @@ def call(client, names, action, is_outermost=True):
                 call(client, names[1:], action, False)
             if action == "spoil" and is_outermost:
                 raise ValueError("invalid answer")
-        elif action in ("fail", "timeout"):
-            raise ConnectionRefusedError if action == "fail" else TimeoutError
-        elif action == "slow":
-            time.sleep(0.2)
+        else:
+            act(action)
 
     def wrapping():
         try:
             work()
+        except CancelledError:
+            raise
         except Exception as error:
             raise LookupError("the lookup failed") from error
 
@@ -47,7 +61,9 @@ def describe(run):
 
 class Application:
     def __init__(self):
-        self.client = breakerd.Client()
+        wait_ms = os.environ.get("CONFORMANCE_LOCAL_WAIT_MS")
+        self.client = breakerd.Client(local_breaker=breakerd.LocalBreaker(wait=int(wait_ms) / 1000) if wait_ms else False)
+        self.heard = []
         self.services = {}
         self.released = threading.Event()
         self.held = []
@@ -89,6 +105,40 @@ class Application:
             return str(self.streams[-1].status_code)
 
         return describe(send)
+
+    def retry(self, url: str, attempts: str) -> str:
+        import tenacity
+
+        session = requests.Session()
+        session.mount("http://", BreakerAdapter(self.client))
+        retries = self.client.service(url.split("/")[2]).retries(int(attempts), backoff=0.001, max_wait=3)
+        retrying = tenacity.Retrying(retry=retries.retry, wait=retries.wait)
+        return describe(lambda: str(retrying(session.get, url, timeout=20).status_code))
+
+    def fallback(self, name: str, key: str, action: str, value: str, own: str) -> str:
+        decorate = self.client.service(name).policy_fallback(key=lambda: key, fallback=str if own == "own" else None)
+
+        def run() -> str:
+            answer = decorate(lambda: act(action) or value)()
+            age = f" {int(answer.age * 1000)}" if answer.source == "cached" else ""
+            return "own" if answer.source == "fallback" else f"{answer.source} {answer.value}{age}"
+
+        return describe(run)
+
+    def state(self, name: str) -> str:
+        return self.client.service(name).state()
+
+    def listen(self) -> None:
+        def record(event: breakerd.Event) -> None:
+            what = f"{event.old}>{event.new}" if isinstance(event, breakerd.StateChanged) else "rejected"
+            self.heard.append(f"{event.service}:{what}")
+            self.state(event.service)
+            raise RuntimeError("a faulty listener")
+
+        self.unlisten = self.client.listen(record)
+
+    def events(self) -> str:
+        return " ".join(self.heard.pop(0) for _ in range(len(self.heard))) or "none"
 
     @functools.cached_property
     def shapes(self):

@@ -1,0 +1,122 @@
+"""Keeps a service's last good results.
+
+Results are pickled, which gives their size and keeps callers from changing them. The bytes never leave the process.
+"""
+
+from __future__ import annotations
+
+import io
+import pickle
+import threading
+from collections import OrderedDict
+from time import monotonic
+from types import FunctionType
+from typing import Any, NamedTuple
+
+from . import mistakes
+from .proxy import Proxy
+
+
+class Limits(NamedTuple):
+    """The bounds of a cache."""
+
+    age: float = 0.0
+    entries: int = 0
+    size: int = 0
+
+
+class _Entry(NamedTuple):
+    frozen: str | bytes | tuple[bytes, list[object]]
+    size: int
+    stored_at: float
+
+
+class Cache:
+    """Results by key. The least recently used are evicted first."""
+
+    def __init__(self) -> None:
+        self._limits = Limits()
+        self._entries: OrderedDict[str, _Entry] = OrderedDict()
+        self.forked()
+
+    def forked(self) -> None:
+        """Repairs what a thread of the parent process may have left half done."""
+        self._lock = threading.Lock()
+        self._size = sum(entry.size for entry in self._entries.values())
+
+    def limit(self, limits: Limits) -> None:
+        """Applies new bounds."""
+        with self._lock:
+            self._limits = limits
+            self._evict()
+
+    def store(self, key: str, value: object) -> None:
+        """Replaces the key's result. One that cannot be kept still removes the older one."""
+        try:
+            frozen = value if type(value) is str or type(value) is bytes else _freeze(value)
+            entry = _Entry(frozen, len(key) + len(frozen[0] if isinstance(frozen, tuple) else frozen), monotonic())
+        except Exception as error:
+            mistakes.warn("result for cached_response", error, "it is not cached")
+            entry = None
+        with self._lock:
+            if older := self._entries.pop(key, None):
+                self._size -= older.size
+            if entry and entry.size <= self._limits.size:
+                self._entries[key] = entry
+                self._size += entry.size
+                self._evict()
+
+    def find(self, key: str) -> tuple[Any, float] | None:
+        """Returns a copy of the key's result, and its age."""
+        with self._lock:
+            entry = self._entries.get(key)
+            if entry is None or (age := monotonic() - entry.stored_at) > self._limits.age:
+                return None
+            self._entries.move_to_end(key)
+        try:
+            return _Unpickler(*entry.frozen).load() if isinstance(entry.frozen, tuple) else entry.frozen, age
+        except Exception as error:
+            mistakes.warn("result for cached_response", error, "it cannot be restored")
+            return None
+
+    def _evict(self) -> None:
+        while len(self._entries) > self._limits.entries or self._size > self._limits.size:
+            self._size -= self._entries.popitem(last=False)[1].size
+
+
+def _freeze(value: object) -> tuple[bytes, list[object]]:
+    file = io.BytesIO()
+    pickler = _Pickler(file)
+    pickler.dump(value)
+    return file.getvalue(), pickler.definitions
+
+
+class _Pickler(pickle.Pickler):
+    """Keeps classes and functions by reference, because local ones have no importable name."""
+
+    def __init__(self, file: io.BytesIO) -> None:
+        super().__init__(file, pickle.HIGHEST_PROTOCOL)
+        self.definitions: list[object] = []
+
+    def persistent_id(self, value: object) -> int | None:
+        if not isinstance(value, (type, FunctionType)) or "<" not in value.__qualname__:
+            return None
+        self.definitions.append(value)
+        return len(self.definitions) - 1
+
+    def reducer_override(self, value: object) -> Any:
+        kind, fields = type(value), getattr(value, "__dict__", {})
+        # Pickling would read the streamed body of requests, and drop that of httpx.
+        is_unread = ("_content_consumed" in fields or "is_stream_consumed" in fields) and fields.get("_content", False) is False
+        if is_unread or issubclass(kind, Proxy) or hasattr(kind, "__next__") or hasattr(kind, "__anext__"):
+            raise TypeError(f"this {kind.__name__} can be read only once")
+        return NotImplemented
+
+
+class _Unpickler(pickle.Unpickler):
+    def __init__(self, pickled: bytes, definitions: list[object]) -> None:
+        super().__init__(io.BytesIO(pickled))
+        self._definitions = definitions
+
+    def persistent_load(self, index: int) -> object:
+        return self._definitions[index]

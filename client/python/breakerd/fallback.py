@@ -1,0 +1,191 @@
+"""Answers rejected and failed calls: by the policy's rule, and then by the caller's function."""
+
+from __future__ import annotations
+
+import inspect
+import json
+import logging
+import math
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from typing import Any, Generic, Literal, Protocol, TypeVar
+
+from . import mistakes
+from .cache import Cache, Limits
+from .causes import leaves
+from .outcomes import FAILURES, GOOD, is_failure, of_answer
+from .rejected import Rejected
+from .wire import CACHED, DEFAULT, DEGRADED
+
+T = TypeVar("T")
+Function = Callable[..., Any]
+
+
+@dataclass(frozen=True)
+class Answer(Generic[T]):
+    """The result of a call with the policy's fallback."""
+
+    value: T
+    source: Literal["fresh", "cached", "default", "fallback"]
+    age: float = 0.0  # Of a cached value, in seconds.
+
+
+class Rule:
+    """The last known `fallback` of a service's policy, with its cache."""
+
+    def __init__(self) -> None:
+        self.current: tuple[Any, ...] | None = None  # The strategy, then its fields in protocol order.
+        self.asked_at = -math.inf
+        self.cache = Cache()
+        self._logged: str | None = None
+
+    def update(self, strategy: str, *fields: Any) -> None:
+        """Takes the agent's rule."""
+        limits = Limits()
+        if strategy == "cached_response":
+            age_ms, entries, size = fields
+            limits = Limits(age_ms / 1e3, entries or ENTRIES_DEFAULT, size or BYTES_DEFAULT)
+        self.cache.limit(limits)
+        self.current = (strategy, *fields)
+
+    def log_unfollowed(self, path: str, strategy: str) -> None:
+        """Logs once that a strategy has no effect."""
+        if self._logged != strategy:
+            self._logged = strategy
+            logging.getLogger("breakerd").warning("calls to %s cannot follow the fallback strategy %s", path, strategy)
+
+
+class RuleSource(Protocol):
+    """The part of `Client` that fallbacks need."""
+
+    def _rule(self, path: str, *, is_awaited: bool) -> Rule: ...
+    def _report_fallback(self, path: str, kind: int, answered: bool) -> None: ...
+
+
+@dataclass(frozen=True)
+class Fallbacks:
+    """A guarded function and its fallbacks. Without `key`, the policy's rule does not apply."""
+
+    client: RuleSource
+    path: str
+    guarded: Function
+    key: Callable[..., object] | None
+    fallback: Function | None
+
+    def call(self, /, *args: Any, **kwargs: Any) -> Answer[Any]:
+        """Makes a call."""
+        key = self._key(args, kwargs)
+        try:
+            value = self.guarded(*args, **kwargs)
+        except Exception as error:
+            if not _needs_fallback(error) or (answer := self._instead(key, error, args, kwargs)) is None:
+                raise
+            return answer
+        if inspect.iscoroutine(value):
+            value.close()
+            raise TypeError("a function that returns a coroutine must be `async def` for a fallback to see its failures")
+        if self._accepts(key, value) or (answer := self._instead(key, None, args, kwargs)) is None:
+            return Answer(value, "fresh")
+        # Nobody else can release the connection of the failed response.
+        with suppress(Exception):
+            value.close()
+        return answer
+
+    async def call_async(self, /, *args: Any, **kwargs: Any) -> Answer[Any]:
+        """Makes a call of an async function."""
+        key = self._key(args, kwargs)
+        try:
+            value = await self.guarded(*args, **kwargs)
+        except Exception as error:
+            if not _needs_fallback(error) or (answer := await self._instead_async(key, error, args, kwargs)) is None:
+                raise
+            return answer
+        if self._accepts(key, value) or (answer := await self._instead_async(key, None, args, kwargs)) is None:
+            return Answer(value, "fresh")
+        with suppress(Exception):
+            await _resolved(value.aclose() if hasattr(value, "aclose") else value.close())
+        return answer
+
+    def _key(self, args: Any, kwargs: Any) -> str | None:
+        try:
+            key = self.key and self.key(*args, **kwargs)
+        except Exception as error:
+            key = error
+        if self.key and not isinstance(key, str):
+            mistakes.warn("key of a fallback", key, "expected a string, so the call does not use the cache")
+        return key if isinstance(key, str) else None
+
+    def _accepts(self, key: str | None, value: object) -> bool:
+        """Returns whether a result needs no fallback, and caches a success."""
+        outcome = of_answer(value)
+        if self.key and outcome[0] not in FAILURES:
+            cache, strategy, *_ = self._policy(is_awaited=False)
+            if strategy == "cached_response" and key is not None and outcome == GOOD:
+                cache.store(key, value)
+        return outcome[0] not in FAILURES
+
+    def _instead(self, key: str | None, error: Exception | None, args: Any, kwargs: Any) -> Answer[Any] | None:
+        answer = self._by_policy(key, error)
+        if answer or self.fallback is None:
+            return answer
+        with falling_back(self.client, self.path, error):
+            return Answer(self.fallback(*args, **kwargs), "fallback")
+
+    async def _instead_async(self, key: str | None, error: Exception | None, args: Any, kwargs: Any) -> Answer[Any] | None:
+        answer = self._by_policy(key, error)
+        if answer or self.fallback is None:
+            return answer
+        with falling_back(self.client, self.path, error):
+            return Answer(await _resolved(self.fallback(*args, **kwargs)), "fallback")
+
+    def _by_policy(self, key: str | None, error: Exception | None) -> Answer[Any] | None:
+        if self.key is None:
+            return None
+        cache, strategy, *fields = self._policy(is_awaited=True)
+        if strategy == "cached_response":
+            found = None if key is None else cache.find(key)
+            kind, answer = CACHED, found and Answer(found[0], "cached", found[1])
+        elif strategy == "default_value":
+            kind, answer = DEFAULT, Answer(json.loads(fields[0]), "default")
+        else:
+            return None
+        if not _is_drill(error):
+            self.client._report_fallback(self.path, kind, answer is not None)
+        return answer
+
+    def _policy(self, *, is_awaited: bool) -> tuple[Any, ...]:
+        """Returns the cache, the strategy and its fields."""
+        rule = self.client._rule(self.path, is_awaited=is_awaited)
+        strategy, *fields = rule.current or ("off",)
+        if strategy not in FOLLOWED and not (strategy == "degraded_function" and self.fallback):
+            rule.log_unfollowed(self.path, strategy)
+        return rule.cache, strategy, *fields
+
+
+@contextmanager
+def falling_back(client: RuleSource, path: str, error: Exception | None) -> Iterator[None]:
+    """Reports whether the caller's fallback returned an answer, unless a drill caused it."""
+    answered = False
+    try:
+        yield
+        answered = True
+    finally:
+        if not _is_drill(error):
+            client._report_fallback(path, DEGRADED, answered)
+
+
+async def _resolved(value: Any) -> Any:
+    return await value if inspect.isawaitable(value) else value
+
+
+def _needs_fallback(error: Exception) -> bool:
+    return is_failure(error) or any(isinstance(cause, Rejected) for cause in leaves(error))
+
+
+def _is_drill(error: Exception | None) -> bool:
+    return isinstance(error, Rejected) and error.is_drill
+
+
+FOLLOWED = ("off", "cached_response", "default_value")
+ENTRIES_DEFAULT, BYTES_DEFAULT = 1_000, 16 << 20  # As in all libraries.

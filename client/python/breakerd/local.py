@@ -1,0 +1,131 @@
+"""The breakers that decide calls while no agent answers."""
+
+from __future__ import annotations
+
+import functools
+import math
+import threading
+from collections.abc import Callable
+from dataclasses import dataclass
+from time import monotonic
+
+from .names import SERVICES_MAX
+from .permit import Call
+from .rejected import Rejected
+from .results import ABANDONED, CANCELLED, IGNORED, SUCCESS, THROTTLED
+
+
+@dataclass(frozen=True)
+class LocalBreaker:
+    """Opens after `failures` failures or timeouts in a row, and allows a probe after `wait` seconds."""
+
+    failures: int = 5
+    wait: float = 5.0
+
+    def __post_init__(self) -> None:
+        if not (self.failures >= 1 and 0 < self.wait < math.inf):
+            raise ValueError(f"failures must be at least 1, and the wait above 0 and finite: {self}")
+
+
+class LocalBreakers:
+    """A client's local breakers, by service."""
+
+    def __init__(self, settings: LocalBreaker) -> None:
+        self.is_deciding = False
+        self._settings = settings
+        self._breakers: dict[str, _Breaker] = {}
+        # Reentrant, because a dropped permit's finalizer can run while it is held.
+        self._lock = threading.RLock()
+
+    def admit(self, path: str) -> tuple[Callable[[Call], None], bool]:
+        """Returns the function that takes the call's outcome, and whether the call is a probe. Raises `Rejected`."""
+        with self._lock:
+            self.is_deciding, now = True, monotonic()
+            breaker = self._breakers[path] = self._breakers.pop(path) if path in self._breakers else _Breaker(self._settings)
+            if len(self._breakers) > SERVICES_MAX:
+                del self._breakers[next(iter(self._breakers))]
+            if not breaker.admits(now):
+                reason = f"the local breaker is open after {self._settings.failures} failures in a row, and no agent answers"
+                raise Rejected(path, "open", reason, "own", breaker.until - now)
+            admitting = [breaker]
+            # A parent's guard hands its probe over to the guard of an instance.
+            while path := path.rpartition("/")[0]:
+                parent = self._breakers.get(path)
+                if parent and parent.state == "half_open" and parent.admits(now):
+                    admitting.append(parent)
+            record = functools.partial(self._record, [(each, each.generation) for each in admitting])
+            return record, admitting[-1].state != "closed"
+
+    def state(self, path: str) -> str:
+        """Returns the state of a service's breaker."""
+        breaker = self._breakers.get(path)
+        return breaker.state if breaker else "closed"
+
+    def discard(self) -> None:
+        """Forgets all breakers, because the agent has answered."""
+        if self.is_deciding:
+            with self._lock:
+                self.is_deciding, self._breakers = False, {}
+
+    def _record(self, admitting: list[tuple[_Breaker, int]], call: Call) -> None:
+        with self._lock:
+            for breaker, generation in admitting:
+                if breaker.generation == generation:
+                    breaker.record(monotonic(), call[0], call[1] or 0)
+
+
+class _Breaker:
+    def __init__(self, settings: LocalBreaker) -> None:
+        self._settings = settings
+        self._hang_us = HANG_INITIAL_US
+        self.generation = 0
+        self.state = "closed"
+        self.until = 0.0  # When the next probe is due.
+        self._failures = 0
+        self._probes = 0
+        self._probes_max = 1
+        self._rejections = 0  # Since the latest probe began.
+
+    def admits(self, now: float) -> bool:
+        if self.state == "closed":
+            return True
+        if now >= self.until:
+            if self.state == "open":
+                self._enter("half_open", now)
+            self._probes = 0
+        if self.state == "open" or self._probes >= self._probes_max:
+            self._rejections += 1
+            return False
+        self._probes += 1
+        self._rejections = 0
+        self.until = now + self._settings.wait
+        return True
+
+    def record(self, now: float, outcome: int, took_us: int) -> None:
+        if outcome in (SUCCESS, IGNORED):
+            self._failures = 0
+            self._hang_us = min(max(2 * took_us, HANG_MIN_US), HANG_MAX_US)
+            if self.state != "closed":
+                self._enter("closed", now)
+        elif outcome == CANCELLED or (outcome == ABANDONED and took_us < self._hang_us):
+            self._probes = max(self._probes - 1, 0)
+            if self._rejections:
+                # The probe may have needed the rejected calls, as a fan-out does.
+                self._probes_max = min(2 * self._probes_max, PROBES_MAX)
+                self._rejections = 0
+        else:
+            self._failures += outcome != THROTTLED
+            if self.state != "closed" or self._failures >= self._settings.failures:
+                self._enter("open", now)
+
+    def _enter(self, state: str, now: float) -> None:
+        self.state = state
+        self.until = now + self._settings.wait
+        self.generation += 1
+        self._failures = self._probes = self._rejections = 0
+        self._probes_max = 1
+
+
+# An abandoned call is a timeout after twice the latest latency, within these bounds. Chosen by feel.
+HANG_MIN_US, HANG_INITIAL_US, HANG_MAX_US = 90_000, 250_000, 1_000_000
+PROBES_MAX = 1_024  # The widest fan-out that recovers.

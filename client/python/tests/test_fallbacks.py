@@ -1,0 +1,110 @@
+"""The policy's fallback and retries, where they are specific to Python. The conformance suite has the common rules."""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import unittest
+from dataclasses import dataclass
+from typing import Any
+
+import httpx
+import requests
+import tenacity
+
+import breakerd
+from breakerd.testing import FakeClient
+
+
+def give(value: Any) -> Any:
+    if isinstance(value, BaseException):
+        raise value
+    return value
+
+
+async def give_async(value: Any) -> Any:
+    return give(value)
+
+
+def response(status: int, wait: str = "") -> requests.Response:
+    made = requests.Response()
+    made.status_code, made.raw, made.headers["Retry-After"] = status, io.BytesIO(b"body"), wait
+    return made
+
+
+class Fallbacks(unittest.TestCase):
+    def setUp(self) -> None:
+        self.client = FakeClient()
+        self.client.cache_responses("pay", 600)
+        self.pay = self.client.service("pay")
+        self.decorate = self.pay.policy_fallback(key=lambda _: "key")
+        self.call = self.decorate(give)
+
+    def test_callers_cannot_change_a_cached_or_default_value(self) -> None:
+        @dataclass
+        class Cart:
+            items: list[int]
+
+        self.call(Cart([1])).value.items.append(2)
+        self.call(OSError()).value.items.append(3)
+        self.assertEqual(self.call(OSError()).value, Cart([1]))
+        self.client.default_value("pay", [1])
+        self.call(OSError()).value.append(2)
+        self.assertEqual(self.call(OSError()), breakerd.Answer([1], "default"))
+
+    def test_one_shot_results_are_neither_read_nor_cached(self) -> None:
+        unread = response(200)
+        for value in (unread, [unread], httpx.Response(200, content=iter([b"a"])), iter([1]), io.BytesIO(), (n for n in "a")):
+            self.call("older")
+            self.assertEqual(self.call(value).source, "fresh")
+            self.assertRaises(OSError, self.call, OSError())
+        self.assertEqual(unread.raw.tell(), 0)
+
+    def test_a_failed_response_is_replaced_and_closed(self) -> None:
+        self.assertEqual(self.call(response(503)).value.status_code, 503)
+        for good in (response(200), httpx.Response(200, content=b"body")):
+            self.assertEqual(good.content, b"body")
+            self.call(good)
+            self.assertEqual(self.call(response(404)).source, "fresh")
+            self.assertEqual(self.call(failed := response(503)).value.content, b"body")
+            self.assertTrue(failed.raw.closed)
+
+    def test_async_failures_fall_back_and_cancellations_do_not(self) -> None:
+        call = self.decorate(give_async)
+        self.assertEqual([asyncio.run(call(value)).value for value in (1, OSError(), response(503))], [1, 1, 1])
+        self.assertRaises(asyncio.CancelledError, asyncio.run, call(asyncio.CancelledError()))
+        self.assertRaises(TypeError, self.decorate(lambda value: give_async(value)), 1)
+
+    def test_a_function_answers_failures_only_by_option(self) -> None:
+        self.assertRaises(OSError, self.pay.guard(give, fallback=type), OSError())
+        self.assertIs(self.pay.guard(fallback=type, on_failure=True)(give)(OSError()), OSError)
+        call = self.pay.guard(give_async, fallback=lambda _: give_async(7), on_failure=True)
+        self.assertEqual(asyncio.run(call(OSError())), 7)
+
+    def test_a_faulty_key_only_bypasses_the_cache(self) -> None:
+        call = self.pay.policy_fallback(key=lambda value: value.missing)(give)
+        self.assertEqual(call(1).value, 1)
+        self.assertRaises(OSError, call, OSError())
+
+    def test_the_fallback_follows_the_last_retry(self) -> None:
+        retries = self.pay.retries(backoff=0)
+        call = self.decorate(tenacity.retry(retry=retries.retry, wait=retries.wait)(self.pay.guard(give_async)))
+        self.assertEqual([asyncio.run(call(value)).source for value in (1, OSError())], ["fresh", "cached"])
+        self.assertEqual([outcome.result for outcome in self.client.outcomes("pay")], ["success"] + ["failure"] * 3)
+
+    def test_retries_wait_as_asked_within_the_deadline(self) -> None:
+        retries = self.pay.retries(deadline=100, max_wait=1000)
+        for wait, expected in (("5", [5, 5]), ("200", [])):
+            waits: list[float] = []
+            retrying = tenacity.Retrying(waits.append, retry=retries.retry, wait=retries.wait)
+            self.assertRaises(requests.HTTPError, retrying, self.pay.call, response(429, wait).raise_for_status)
+            self.assertEqual(waits, expected)
+
+    def test_an_error_that_the_caller_ignores_is_not_retried(self) -> None:
+        def decline() -> None:
+            with self.pay.acquire() as permit:
+                permit.ignored()
+                raise ValueError
+
+        self.assertRaises(ValueError, tenacity.Retrying(retry=self.pay.retries().retry), decline)
+        self.assertEqual(len(self.client.outcomes("pay")), 1)
