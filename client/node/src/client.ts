@@ -1,4 +1,6 @@
+import type { BreakerEvent } from "./events";
 import { Link } from "./link";
+import type { LocalBreakerOptions } from "./local";
 import { Log, type Logger } from "./log";
 import type { Agent } from "./permit";
 import { wireText } from "./protocol";
@@ -16,6 +18,8 @@ export interface ClientOptions {
    * empty one is none. With an invalid one, the client logs the reason and allows all calls.
    */
   readonly namespace?: string | undefined;
+  /** Decides calls while no agent answers. By default, they are all allowed. */
+  readonly localBreaker?: boolean | LocalBreakerOptions | undefined;
   /** The default is `console`. */
   readonly logger?: Logger;
 }
@@ -37,7 +41,7 @@ export class Client {
   /** @internal */
   constructor(options: undefined, agent: Agent);
   constructor(
-    { socket, deadlineMs = 250, serviceName, namespace, logger = console }: ClientOptions = {},
+    { socket, deadlineMs = 250, serviceName, namespace, localBreaker = false, logger = console }: ClientOptions = {},
     agent?: Agent,
   ) {
     if (!(deadlineMs > 0 && deadlineMs <= 3_600_000)) {
@@ -45,7 +49,8 @@ export class Client {
     }
     const { BREAKERD_SOCKET, BREAKERD_NAMESPACE = "", OTEL_SERVICE_NAME = "" } = process.env;
     const caller = { serviceName: serviceName ?? OTEL_SERVICE_NAME, namespace: namespace ?? BREAKERD_NAMESPACE };
-    this.agent = agent ?? new Link(socket ?? BREAKERD_SOCKET, caller, deadlineMs, new Log(logger));
+    const local = localBreaker === true ? {} : localBreaker || undefined;
+    this.agent = agent ?? new Link(socket ?? BREAKERD_SOCKET, caller, deadlineMs, new Log(logger), local);
   }
 
   /**
@@ -54,6 +59,14 @@ export class Client {
    */
   service(name: string): Service {
     return new Service(this.agent, wireText(name));
+  }
+
+  /**
+   * Adds a listener for the services that this process uses, and returns the function that removes it. A rejection
+   * arrives in the context of its caller.
+   */
+  listen(listener: (event: BreakerEvent) => unknown): () => void {
+    return this.agent.events.listen(listener);
   }
 
   /** Waits until the agent has counted all outcomes so far, so that they decide the next call. False without an agent. */

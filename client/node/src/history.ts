@@ -1,8 +1,13 @@
 // What this process has seen of a service's responses.
 
+import { NestingSampler } from "./context";
+
 /** Streams are expected to respond once this many in a row have done so within `PROMPT_MS`. */
 const PROMPT_STREAMS = 10;
 const PROMPT_MS = 5000;
+/** The retry budget, in calls: ten retries at most, and ten calls pay for one. */
+const RETRY_COST = 10;
+const BUDGET_MAX = 100;
 
 export class History {
   /** Until when silence is no sign of a healthy stream, because a caller has waited in vain for a stream or a body. */
@@ -10,10 +15,24 @@ export class History {
   /** The latest success that was timed. */
   lastSuccess: { readonly tookMs: number; readonly ended: number } | undefined;
   private promptStreams = 0;
+  private budget = BUDGET_MAX;
+
+  constructor(readonly nesting = new NestingSampler()) {}
 
   /** Whether a known stream without a response is a call in flight, rather than a quiet subscription. */
   get streamsRespond(): boolean {
     return this.promptStreams >= PROMPT_STREAMS;
+  }
+
+  earnRetry(): void {
+    if (this.budget < BUDGET_MAX) this.budget++;
+  }
+
+  /** Takes one retry, if the budget covers it. */
+  spendRetry(): boolean {
+    if (this.budget < RETRY_COST) return false;
+    this.budget -= RETRY_COST;
+    return true;
   }
 
   recordStream(respondedAfterMs: number): void {

@@ -2,10 +2,14 @@
 
 export { Client, type ClientOptions, type Counters } from "./client";
 export { outcomeOfError } from "./errors";
+export type { BreakerEvent, State } from "./events";
 export { guardRoute, type RouteOptions } from "./express";
+export type { Answer } from "./fallback";
 export { type FetchOptions, guardFetch } from "./fetch";
+export type { LocalBreakerOptions } from "./local";
 export type { Logger } from "./log";
 export { type Outcome, outcomeOfStatus } from "./outcome";
 export { RejectedError, type Rejection } from "./rejected";
+export type { RetryOptions } from "./retries";
 export { type Call, type GuardOptions, Service } from "./service";
 export { FakeClient } from "./testing";

@@ -3,6 +3,11 @@
 import { performance } from "node:perf_hooks";
 
 import { Connection, type Listener, NOT_RESPONDING } from "./connection";
+import { NestingSampler } from "./context";
+import { Events, type State } from "./events";
+import { PolicyFallback } from "./fallback";
+import { History } from "./history";
+import { type LocalBreakerOptions, LocalBreakers } from "./local";
 import type { Log } from "./log";
 import { CANCELLED, isFailure } from "./outcome";
 import { type Agent, Grant } from "./permit";
@@ -12,7 +17,9 @@ import {
   parseDecision,
   parseMs,
   parseRejection,
+  parseRule,
   parseTerms,
+  SERVICES_MAX,
   unguardedTerms,
   wireText,
 } from "./protocol";
@@ -20,7 +27,6 @@ import { RejectedError } from "./rejected";
 import { type Outbox, type Report, Tally } from "./tally";
 import { clearInterval, clearTimeout, nextTurn, setImmediate, setInterval, setTimeout, sleep } from "./timers";
 
-const SERVICES_MAX = 16_384;
 const LINES_MAX = 16_384;
 const QUESTIONS_MAX = 65_536;
 const BATCH_MS = 10;
@@ -30,6 +36,8 @@ const BACKLOG_MS = 5000;
 const SILENT_TURNS = 10;
 /** After this many calls without a turn of the event loop, calls wait for one. A failure counts as an eighth of them. */
 const UNBROKEN_CALLS_MAX = 4096;
+/** For how long listeners follow a service after its last use. Following keeps it in the agent. */
+const FOLLOW_MS = 3_600_000;
 
 interface Question {
   readonly tally: Tally | undefined;
@@ -39,8 +47,14 @@ interface Question {
 
 export class Link implements Agent, Listener, Outbox {
   readonly counters = { unguarded: 0, outcomesLost: 0 };
+  readonly events: Events;
+  private readonly local: LocalBreakers | undefined;
+  /** Of the protocol, from the heartbeat. An agent disconnects a client for a verb that it does not know. */
+  private revision = 0;
   private readonly connection: Connection;
   private readonly tallies = new Map<string, Tally>();
+  /** By the first segment of a name. */
+  private readonly samplers = new Map<string, NestingSampler>();
   private batch = emptyBatch();
   private batchTimer: NodeJS.Timeout | undefined;
   private isUrgent = false;
@@ -60,7 +74,10 @@ export class Link implements Agent, Listener, Outbox {
     { serviceName, namespace }: { serviceName: string; namespace: string },
     private readonly deadlineMs: number,
     readonly log: Log,
+    localBreaker: LocalBreakerOptions | undefined,
   ) {
+    this.events = new Events(log);
+    this.local = localBreaker && new LocalBreakers(localBreaker, this.events);
     this.connection = new Connection(socket, namespace, `caller\t${wireText(serviceName)}\n`, this);
     if (links.size === 0) process.on("exit", sendAll);
     links.add(this);
@@ -73,6 +90,13 @@ export class Link implements Agent, Listener, Outbox {
       return this.turn.then(() => this.decide(this.tally(service), sampled));
     }
     return this.decide(this.tally(service), sampled);
+  }
+
+  allowPlain(service: string): Grant | undefined {
+    const tally = this.tallies.get(service);
+    if (!tally?.decision?.isPlain || this.unbrokenCalls >= UNBROKEN_CALLS_MAX) return undefined;
+    this.unbrokenCalls++;
+    return tally.allow(tally.decision.terms, tally.decision.timesAll);
   }
 
   private async takeTurn(): Promise<void> {
@@ -103,14 +127,16 @@ export class Link implements Agent, Listener, Outbox {
       const began = performance.now();
       if (parseMs(detail) > 0) await sleep(parseMs(detail));
       if (verb === "rejected") throw new RejectedError(parseRejection(answer.slice(2)));
-      return new Grant(tally, parseTerms(answer), began);
+      const terms = parseTerms(answer);
+      tally.mayRetry = terms.mayRetry;
+      return new Grant(tally, terms, began);
     }
     if (verb === "error")
       this.log.warn(() => `breakerd does not guard ${JSON.stringify(tally.name)}: ${detail}`, "service");
     return this.withoutAnswer(tally);
   }
 
-  /** Rejects a call that needs a permit while the copy of the decision is valid. Any other call is allowed. */
+  /** Rejects a call that needs a permit while the copy of the decision is valid. Only a local breaker rejects others. */
   private withoutAnswer(tally: Tally): Grant {
     const { decision } = tally;
     if (decision && (decision.permits === "required" || decision.terms.share === 0)) {
@@ -123,10 +149,12 @@ export class Link implements Agent, Listener, Outbox {
     }
     if (this.problem && !this.hasWarned) {
       this.hasWarned = true;
-      this.log.warn(() => `the breakerd agent is unavailable, so calls are allowed unguarded: ${this.problem}`);
+      const effect = this.local ? "local breakers decide calls" : "calls are allowed unguarded";
+      this.log.warn(() => `the breakerd agent is unavailable, so ${effect}: ${this.problem}`);
     }
+    const grant = this.problem && !decision ? this.local?.admit(tally) : undefined;
     this.counters.unguarded++;
-    return tally.allow(unguardedTerms(tally.timeoutMs), false);
+    return grant ?? tally.allow(unguardedTerms(tally.timeoutMs), false);
   }
 
   /** Sends a line and waits for its answer, which is empty if there is none. */
@@ -158,10 +186,20 @@ export class Link implements Agent, Listener, Outbox {
     if (verb === "decision" && tally) {
       tally.decision = parseDecision(line);
       tally.timeoutMs = tally.decision.terms.timeoutMs;
+      tally.mayRetry = tally.decision.terms.mayRetry;
+      tally.lastState = tally.decision.state;
+      this.events.observe(service, tally.lastState);
+    } else if (verb === "fallback" && tally) {
+      this.policy(tally).update(parseRule(line));
     } else if (verb === "forget" && tally) {
       tally.decision = undefined;
     } else if (verb === "heartbeat") {
-      for (const each of this.tallies.values()) each.confirmInFlight();
+      for (const each of this.tallies.values()) {
+        each.confirmInFlight();
+        each.history.nesting.restart();
+      }
+      this.revision = Number(line[1] ?? 0);
+      if (this.revision >= 1 && this.events.hasListeners) this.resubscribe();
     } else if (["granted", "rejected", "error", "synced"].includes(verb)) {
       const question = this.questions[this.answered++];
       if (question?.resolve) question.resolve(line);
@@ -171,14 +209,45 @@ export class Link implements Agent, Listener, Outbox {
       if (this.questions.length === 0) this.giveUp("");
     }
     [this.problem, this.silentTurns] = ["", 0];
+    this.local?.discard();
     if (this.hasWarned) this.log.warn(() => "the breakerd agent is available again");
     this.hasWarned = false;
   }
 
+  /** Renews the subscriptions that have ended with an idle minute or a connection. */
+  private resubscribe(): void {
+    const since = performance.now() - FOLLOW_MS;
+    // An agent that does not read must not make the batch grow.
+    if (this.batch.questions) return;
+    for (const { name, decision, usedAt } of this.tallies.values())
+      if (!decision && usedAt > since) this.batch.questions += `watch\t${name}\n`;
+    if (this.batch.questions) this.schedule();
+  }
+
+  async state(service: string): Promise<State> {
+    const tally = this.tally(service);
+    tally.usedAt = performance.now();
+    if (tally.decision) return tally.decision.state;
+    // The first heartbeat precedes the first answer.
+    if (this.revision === 0) await this.flush();
+    if (this.revision >= 1 && (await this.ask(`watch\t${service}\nsync\n`)).length > 0) return tally.lastState;
+    return this.problem && this.local ? this.local.state(service) : "unknown";
+  }
+
+  takeRetry(service: string): boolean {
+    const { decision, mayRetry, history } = this.tally(service);
+    const isAllowed = decision || !this.problem ? mayRetry : (this.local?.state(service) ?? "closed") === "closed";
+    return isAllowed && history.spendRetry();
+  }
+
   lose(problem: string): void {
+    this.revision = 0;
     this.giveUp(problem);
     [this.questions, this.answered, this.batch.questions] = [[], 0, ""];
-    for (const tally of this.tallies.values()) tally.decision = undefined;
+    for (const tally of this.tallies.values()) {
+      tally.decision = undefined;
+      tally.lastState = "unknown";
+    }
     if (performance.now() - this.batch.began > BACKLOG_MS) {
       for (const { calls } of this.takeBatch().reports) this.counters.outcomesLost += calls;
     }
@@ -189,9 +258,17 @@ export class Link implements Agent, Listener, Outbox {
     let tally = this.tallies.get(name);
     if (!tally) {
       if (this.tallies.size >= SERVICES_MAX) this.tallies.delete(this.tallies.keys().next().value ?? "");
-      this.tallies.set(name, (tally = new Tally(name, this)));
+      this.tallies.set(name, (tally = new Tally(name, this, new History(this.sampler(name)))));
     }
     return tally;
+  }
+
+  private sampler(name: string): NestingSampler {
+    const [root = ""] = name.split("/", 1);
+    const sampler = this.samplers.get(root) ?? new NestingSampler();
+    this.samplers.set(root, sampler);
+    if (this.samplers.size > SERVICES_MAX) this.samplers.delete(this.samplers.keys().next().value ?? "");
+    return sampler;
   }
 
   enlist(tally: Tally): void {
@@ -248,10 +325,24 @@ export class Link implements Agent, Listener, Outbox {
     return { ...batch, counts };
   }
 
-  fellBack(service: string, answered: boolean): void {
+  fellBack(service: string, by: "policy" | "function", answered: boolean): void {
     const counts = this.tally(service).changing();
     counts.fallbacks++;
     counts.answered += Number(answered);
+    if (by === "function") return;
+    counts.policyFallbacks++;
+    counts.policyAnswered += Number(answered);
+  }
+
+  usePolicy(service: string, fallback: unknown): PolicyFallback {
+    const tally = this.tally(service);
+    const policy = this.policy(tally);
+    if (policy.isFollowed(fallback)) tally.changing().usesPolicy = true;
+    return policy;
+  }
+
+  private policy(tally: Tally): PolicyFallback {
+    return (tally.policy ??= new PolicyFallback(tally.name, this.log));
   }
 
   async flush(): Promise<boolean> {

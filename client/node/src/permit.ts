@@ -1,12 +1,15 @@
 // Permits, and how nested guards share them.
 
-import { AsyncLocalStorage } from "node:async_hooks";
 import { performance } from "node:perf_hooks";
 
+import { Context } from "./context";
+import type { Events, State } from "./events";
+import type { PolicyFallback } from "./fallback";
 import type { History } from "./history";
 import type { Log } from "./log";
 import { ABANDONED, CALLERS_ACT, CANCELLED, isFailure, type Outcome, SUCCESS, TIMEOUT } from "./outcome";
 import type { Terms } from "./protocol";
+import { RejectedError } from "./rejected";
 import { clearTimeout, setTimeout } from "./timers";
 
 /** How long an open stream or body may hold the permit of a recovering service. */
@@ -20,10 +23,18 @@ const HANG_MIN_MS = 450;
 export interface Agent {
   /** Grants a call or throws a `RejectedError`. `sampled` is the share that has already selected the call, or zero. */
   acquire(service: string, sampled: number): Grant | Promise<Grant>;
-  fellBack(service: string, answered: boolean): void;
+  /** Grants a call if the service is closed, and needs neither a permit nor a timer. */
+  allowPlain?(service: string): Grant | undefined;
+  fellBack(service: string, by: "policy" | "function", answered: boolean): void;
+  /** Returns the policy's fallback for a call with this fallback function, and counts that as its use. */
+  usePolicy(service: string, fallback: unknown): PolicyFallback;
+  /** Returns whether a call may be retried, and takes that from the budget. */
+  takeRetry(service: string): boolean;
+  state(service: string): Promise<State>;
   flush(): Promise<boolean>;
   close(): Promise<void>;
   readonly log: Log;
+  readonly events: Events;
   readonly counters: { unguarded: number; outcomesLost: number };
 }
 
@@ -85,11 +96,72 @@ interface Ended {
   readonly tookMs: number;
 }
 
-const running = new AsyncLocalStorage<Permit>();
+/** It holds null inside a listener for rejections. */
+const running = new Context<Permit | PlainCall | null | undefined>();
+
+function enclosingPermit(): Permit | null | undefined {
+  let store = running.propagated;
+  if (store === undefined || store?.hasEnded) store = running.synchronous;
+  return store instanceof PlainCall ? store.permit() : store;
+}
+
+/** Runs a listener outside all permits. If it handles a rejection, announcing those of its own calls could never end. */
+export async function runDetached<A>(
+  call: (argument: A) => unknown,
+  argument: A,
+  rejections: "announced" | "silent",
+): Promise<void> {
+  try {
+    await running.run(rejections === "silent" ? null : undefined, call, argument);
+  } finally {
+    running.release();
+  }
+}
 
 /** Tells the enclosing call that a guard inside it has ended with a rejection, which no fallback has answered. */
 export function announceRejection(): void {
-  running.getStore()?.onRejection?.();
+  enclosingPermit()?.onRejection?.();
+}
+
+/** An outermost call to a closed service. It gets a permit only if it fails or has an inner guard, because that is costly. */
+export class PlainCall {
+  hasEnded = false;
+  private isSampled = true;
+  private full: Permit | undefined = undefined;
+
+  private constructor(
+    private readonly agent: Agent,
+    readonly grant: Grant,
+  ) {}
+
+  static begin(agent: Agent, service: string): PlainCall | undefined {
+    const grant = enclosingPermit() === undefined ? agent.allowPlain?.(service) : undefined;
+    return grant && new PlainCall(agent, grant);
+  }
+
+  run<A, T>(call: (argument: A) => T, argument: A): T {
+    this.isSampled = this.grant.ledger.history.nesting.selects();
+    return this.isSampled ? running.run(this, call, argument) : running.runUntilAwait(this, call, argument);
+  }
+
+  /** Leaves the context. The outcome is still to be reported. */
+  end(): this {
+    this.hasEnded = true;
+    if (this.isSampled) running.release();
+    else this.grant.ledger.history.nesting.endUnsampled();
+    return this;
+  }
+
+  permit(): Permit {
+    return (this.full ??= Permit.granted(this.agent, this.grant));
+  }
+
+  report(outcome: Outcome): void {
+    const { ledger, terms, isTimed } = this.grant;
+    if (outcome === SUCCESS && !this.full)
+      ledger.report(terms, outcome, isTimed ? performance.now() - this.grant.began : 0);
+    else this.permit().report(outcome);
+  }
 }
 
 /**
@@ -103,8 +175,8 @@ export class Permit {
   /** The policy's timeout for the call, or zero. */
   timeoutMs = 0;
   mayRetry = true;
+  hasEnded = false;
   onRejection: (() => void) | undefined;
-  private enclosing = running.getStore();
   /** The nearest related permit. */
   private outer: Permit | undefined;
   private began = 0;
@@ -116,7 +188,7 @@ export class Permit {
   private borrows = false;
   private isLent = false;
   private hasInnerFailure = false;
-  private hasEnded = false;
+  private isRunning = false;
   // What a permit lends: its grant, the unreported outcome of the last inner call, and the share that selected a call
   // whose grant was returned unused.
   private grant: Grant | undefined;
@@ -128,10 +200,24 @@ export class Permit {
   constructor(
     private readonly agent: Agent,
     private service: string,
+    private enclosing: Permit | null | undefined,
   ) {}
+
+  /** Creates a permit inside the guards that enclose the running code. */
+  static here(agent: Agent, service: string): Permit {
+    return new Permit(agent, service, enclosingPermit());
+  }
+
+  /** Creates the permit of an outermost call that has already begun. */
+  static granted(agent: Agent, grant: Grant): Permit {
+    const permit = new Permit(agent, grant.ledger.name, undefined);
+    permit.accept(grant);
+    return permit;
+  }
 
   /** Gets the right to make the call, or throws a `RejectedError`. Returns a promise only if it has to wait. */
   acquire(): Promise<void> | undefined {
+    const called = this.service;
     this.borrow();
     const { grant, pending } = this;
     this.grant = this.pending = undefined;
@@ -143,16 +229,18 @@ export class Permit {
     grant?.settle(pending);
     try {
       const granted = this.agent.acquire(this.service, this.sampled);
-      if (granted instanceof Promise) return granted.then(this.accept.bind(this), this.reject.bind(this));
+      if (granted instanceof Promise) return granted.then(this.accept.bind(this), this.reject.bind(this, called));
       this.accept(granted);
       return undefined;
     } catch (error) {
-      this.reject(error);
+      this.reject(called, error);
     }
   }
 
   /** Runs the call. Guards inside it share this permit. */
   run<A, T>(call: (argument: A) => T, argument: A): T {
+    if (this.hasEnded) return call(argument);
+    this.isRunning = true;
     return running.run(this, call, argument);
   }
 
@@ -239,6 +327,7 @@ export class Permit {
     // Otherwise each call that schedules the next one would keep all earlier ones in memory.
     this.enclosing = this.outer = this.onRejection = undefined;
     this.hasEnded = true;
+    if (this.isRunning) running.release();
     if (!outer?.takeBack(this, grant, call)) grant?.settle(call);
   }
 
@@ -263,6 +352,7 @@ export class Permit {
       const isDeeper = isBelow(outer.service, this.service);
       if (outer.hasEnded || outer.agent !== this.agent || !(isDeeper || isBelow(this.service, outer.service))) continue;
       this.outer = outer;
+      if (outer.grant) outer.grant.ledger.history.nesting.isNested = true;
       if (outer.isLent) return;
       this.borrows = outer.isLent = true;
       this.hold(outer.grant, outer.pending, outer.sampled);
@@ -305,9 +395,13 @@ export class Permit {
     this.mayRetry = grant.terms.mayRetry;
   }
 
-  private reject(error: unknown): never {
+  private reject(service: string, error: unknown): never {
+    let outermost = this.enclosing;
+    while (outermost) outermost = outermost.enclosing;
+    const isAnnounced = outermost !== null && !this.hasEnded && error instanceof RejectedError;
     this.hasInnerFailure = true;
     this.report(CANCELLED);
+    if (isAnnounced) this.agent.events.deliver({ type: "rejected", service, error });
     throw error;
   }
 }

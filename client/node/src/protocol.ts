@@ -2,12 +2,16 @@
 
 import { performance } from "node:perf_hooks";
 
+import type { State } from "./events";
+import type { Rule } from "./fallback";
 import type { Outcome } from "./outcome";
 import type { Rejection } from "./rejected";
 
 export const HELLO = Buffer.from("BRKD\x02\x80\x02\x80", "latin1");
 /** Shares are in parts per million. */
 export const ALL_CALLS = 1_000_000;
+/** Services about which a client remembers anything. */
+export const SERVICES_MAX = 16_384;
 
 /** How a call is made and reported. The terms come from a decision or from a permit. */
 export interface Terms {
@@ -25,6 +29,9 @@ export interface Decision {
   /** `none`, `tracking` or `required`. */
   readonly permits: string;
   readonly timesAll: boolean;
+  readonly state: State;
+  /** Whether it allows all calls without a permit or a timeout. */
+  readonly isPlain: boolean;
   rejection(): Rejection;
 }
 
@@ -67,7 +74,14 @@ export function parseRejection(
 export function parseDecision(fields: Fields): Decision {
   const received = performance.now();
   const rejection = (): Rejection => parseRejection(fields.slice(8), performance.now() - received);
-  return { terms: parseTerms(fields), permits: fields[6] ?? "", timesAll: fields[7] === "1", rejection };
+  const state = (fields[9] ?? "unknown") as State;
+  const terms = parseTerms(fields);
+  const isPlain = terms.share === ALL_CALLS && fields[6] === "none" && !terms.timeoutMs;
+  return { state, isPlain, terms, permits: fields[6] ?? "", timesAll: fields[7] === "1", rejection };
+}
+
+export function parseRule([, , strategy = "off", age, entries = "", bytes = "", json = ""]: Fields): Rule {
+  return { strategy, maxAgeMs: parseMs(age), maxEntries: Number(entries), maxBytes: Number(bytes), json };
 }
 
 /** Returns why a greeting is no welcome. */

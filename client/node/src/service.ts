@@ -1,10 +1,26 @@
 // Guards the calls to one service.
 
+import { Readable } from "node:stream";
+
 import { outcomeOfError } from "./errors";
+import type { State } from "./events";
+import type { Answer } from "./fallback";
 import { Limit, untilAborted, waitForPermit } from "./limit";
-import { ABORTED, CALLERS_ACT, CANCELLED, isFailure, isOutcome, type Outcome, outcomeOfValue } from "./outcome";
-import { type Agent, announceRejection, Permit } from "./permit";
+import {
+  ABORTED,
+  CALLERS_ACT,
+  CANCELLED,
+  isFailure,
+  isOutcome,
+  type Outcome,
+  outcomeOfValue,
+  SUCCESS,
+  TIMEOUT,
+} from "./outcome";
+import { type Agent, announceRejection, Permit, PlainCall } from "./permit";
 import { RejectedError } from "./rejected";
+import { rememberOutcome, type RetryOptions, retryPredicate } from "./retries";
+import { property } from "./shape";
 
 /** What a guarded function receives. */
 export interface Call {
@@ -23,6 +39,13 @@ export interface GuardOptions<F> {
   readonly classify?: (error: unknown) => Outcome | undefined;
 }
 
+interface RunOptions<F> extends GuardOptions<F> {
+  /** Replaces `fallback`, and counts its own attempts. */
+  readonly [RECOVER]?: (error: unknown) => Promise<F>;
+}
+
+const RECOVER = Symbol("recover");
+
 /** Something that the program calls. */
 export class Service {
   /** @internal */
@@ -34,6 +57,20 @@ export class Service {
   /** Runs `call` unless the breaker rejects it, and reports the outcome. A rejection is a `RejectedError`. */
   guard<T, F = never>(call: (call: Call) => T | PromiseLike<T>, options?: GuardOptions<F>): Promise<T | F> {
     // This is no async function, which would cost each call a second promise.
+    const plain = options?.signal ? undefined : PlainCall.begin(this.agent, this.name);
+    if (!plain) return this.guardWithPermit(call, options);
+    const fail = (error: unknown): Promise<F> => this.fail(plain.end().permit(), error, options ?? {});
+    try {
+      return Promise.resolve(plain.run(call, new RunningCall(plain.grant.terms.mayRetry))).then((value) => {
+        plain.end().report(outcomeOfValue(value));
+        return value;
+      }, fail);
+    } catch (error) {
+      return fail(error);
+    }
+  }
+
+  private guardWithPermit<T, F>(call: (call: Call) => T | PromiseLike<T>, options?: GuardOptions<F>): Promise<T | F> {
     const permit = this.permit();
     const signal = options?.signal;
     const fail = (error: unknown): Promise<F> => this.fail(permit, error, options ?? {});
@@ -53,7 +90,64 @@ export class Service {
     }
   }
 
-  private async fail<F>(permit: Permit, error: unknown, { classify, fallback, signal }: GuardOptions<F>): Promise<F> {
+  /**
+   * Like `guard`, but the policy's `fallback` answers a rejection, a failure or a failed response. `key` names the result
+   * in the service's cache. If the policy has no answer, `fallback` runs, or else the call ends as it would have.
+   */
+  async guardWithPolicy<T, F = never>(
+    key: string,
+    call: (call: Call) => T | PromiseLike<T>,
+    options: GuardOptions<F> = {},
+  ): Promise<Answer<T | F>> {
+    const { fallback, ...others } = options;
+    let answer: Answer<T | F> | undefined;
+    const recovering: RunOptions<T | F> = {
+      ...others,
+      [RECOVER]: async (error) => {
+        answer = await this.answer<T | F>(key, error, fallback);
+        if (!answer) throw error;
+        return answer.value;
+      },
+    };
+    const value = await this.guard(call, recovering);
+    if (answer) return answer;
+    const outcome = outcomeOfValue(value);
+    if (outcome === SUCCESS) this.agent.usePolicy(this.name, fallback).store(key, value);
+    if (isFailure(outcome)) {
+      const error = Object.assign(new Error(`${this.name} returned a failed response`), { response: value });
+      answer = await this.answer<T | F>(key, error, fallback);
+      // A fallback function has received the response, and may still use it.
+      if (answer && answer.source !== "fallback") discardBody(value);
+    }
+    return answer ?? { source: "fresh", value };
+  }
+
+  /**
+   * Returns p-retry's `shouldRetry` for calls to this service. It allows the retry of a failure while the breaker and the
+   * budget do, and first waits for any `Retry-After`.
+   */
+  shouldRetry(options: RetryOptions = {}): (attempt: unknown) => Promise<boolean> {
+    return retryPredicate(this.agent, this.name, options);
+  }
+
+  /** Reads the state of the breaker without making a call. */
+  state(): Promise<State> {
+    return this.agent.state(this.name);
+  }
+
+  private async answer<T>(
+    key: string,
+    error: unknown,
+    fallback: GuardOptions<T>["fallback"],
+  ): Promise<Answer<T> | undefined> {
+    const policy = this.agent.usePolicy(this.name, fallback);
+    const answer = policy.answer(key) as Answer<T> | undefined;
+    if (policy.canAnswer && !isDrill(error)) this.agent.fellBack(this.name, "policy", answer !== undefined);
+    return answer ?? (fallback && { source: "fallback", value: await this.fallBack(error, fallback) });
+  }
+
+  private async fail<F>(permit: Permit, error: unknown, options: RunOptions<F>): Promise<F> {
+    const { classify, fallback, signal, [RECOVER]: recover } = options;
     const byDefault = outcomeOfError(error);
     // A rejection is not the application's to classify.
     const isRejection = byDefault === CANCELLED;
@@ -62,7 +156,9 @@ export class Service {
     permit.report(deadline ?? outcome);
     const hasFailed = deadline !== undefined || (signal?.aborted ? outcome.result === "timeout" : isFailure(outcome));
     const wasNotMade = outcome.result === "cancelled" && outcome !== CALLERS_ACT;
+    if (!isRejection) rememberOutcome(error, hasFailed ? (deadline ? TIMEOUT : outcome) : CALLERS_ACT);
     try {
+      if (recover && (hasFailed || wasNotMade)) return await recover(error);
       if (!fallback || !(hasFailed || wasNotMade)) throw error;
       return await this.fallBack(error, fallback);
     } catch (thrown) {
@@ -79,7 +175,7 @@ export class Service {
 
   /** @internal */
   permit(): Permit {
-    return new Permit(this.agent, this.name);
+    return Permit.here(this.agent, this.name);
   }
 
   /** @internal */
@@ -90,8 +186,20 @@ export class Service {
       answered = true;
       return result;
     } finally {
-      if (!(error instanceof RejectedError && error.code === "drill")) this.agent.fellBack(this.name, answered);
+      if (!isDrill(error)) this.agent.fellBack(this.name, "function", answered);
     }
+  }
+}
+
+function isDrill(error: unknown): boolean {
+  return error instanceof RejectedError && error.code === "drill";
+}
+
+/** Releases the connection of a response that the caller never gets. */
+function discardBody(response: unknown): void {
+  for (const body of [response, property(response, "body"), property(response, "data")]) {
+    if (body instanceof ReadableStream) body.cancel().catch(() => undefined);
+    else if (body instanceof Readable) body.on("error", () => undefined).destroy();
   }
 }
 

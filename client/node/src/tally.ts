@@ -2,7 +2,9 @@
 
 import { performance } from "node:perf_hooks";
 
-import { History } from "./history";
+import type { State } from "./events";
+import type { PolicyFallback } from "./fallback";
+import type { History } from "./history";
 import { CANCELLED, isFailure, type Outcome, SUCCESS } from "./outcome";
 import { Grant, type Ledger } from "./permit";
 import { ALL_CALLS, type Decision, micros, reportLine, type Terms } from "./protocol";
@@ -30,12 +32,27 @@ export interface Outbox {
   sendSoon(): void;
 }
 
+/** The counts of a `used` line. */
+class Counts {
+  allowed = 0;
+  rejected = 0;
+  fallbacks = 0;
+  answered = 0;
+  usesPolicy = false;
+  policyFallbacks = 0;
+  policyAnswered = 0;
+}
+
 export class Tally implements Ledger {
   decision: Decision | undefined;
   /** The last known timeout, which still applies without an agent. */
   timeoutMs = 0;
-  readonly history = new History();
-  private counts = { allowed: 0, rejected: 0, fallbacks: 0, answered: 0 };
+  /** From the agent's latest line, also if the service has no subscription. */
+  mayRetry = true;
+  lastState: State = "unknown";
+  policy: PolicyFallback | undefined;
+  usedAt = performance.now();
+  private counts = new Counts();
   private inFlight = 0;
   private isListed = false;
   /** The decision may not show the result of a probe yet. */
@@ -52,6 +69,7 @@ export class Tally implements Ledger {
   constructor(
     readonly name: string,
     private readonly outbox: Outbox,
+    readonly history: History,
   ) {}
 
   /** Counts a call that needs no permit. Only a sample is timed, which keeps batches small. */
@@ -71,7 +89,7 @@ export class Tally implements Ledger {
   }
 
   /** Returns the counts of the next batch. */
-  changing(): Tally["counts"] {
+  changing(): Counts {
     if (!this.isListed) this.outbox.enlist(this);
     this.isListed = true;
     return this.counts;
@@ -105,6 +123,7 @@ export class Tally implements Ledger {
     if (terms.isPermit) this.hasEndedPermit = true;
     else this.inFlight--;
     const { result } = outcome;
+    if (result !== "cancelled") this.history.earnRetry();
     if (result === "failure" || (terms.isPermit && result === "success")) this.history.streamsHangUntil = 0;
     if (result === "success" && tookMs) this.history.lastSuccess = { tookMs, ended: performance.now() };
     if (result === "success" && !terms.isPermit) {
@@ -114,6 +133,7 @@ export class Tally implements Ledger {
       if (tookMs) this.durations.push(tookMs);
       return;
     }
+    if (isFailure(outcome)) this.history.nesting.restart();
     const reported = result === "abandoned" && this.isHedged(tookMs) ? CANCELLED : outcome;
     // Outcomes keep their order, because consecutive failures matter.
     this.endRun();
@@ -124,11 +144,13 @@ export class Tally implements Ledger {
 
   /** Ends the batch, and returns the line with its counts. */
   drain(): string {
-    const { allowed, rejected, fallbacks, answered } = this.counts;
+    const { allowed, rejected, fallbacks, answered, usesPolicy, policyFallbacks, policyAnswered } = this.counts;
+    const policy = usesPolicy ? `\t1\t${policyFallbacks}\t${policyAnswered}` : "";
+    this.usedAt = performance.now();
     this.endRun();
-    this.counts = { allowed: 0, rejected: 0, fallbacks: 0, answered: 0 };
+    this.counts = new Counts();
     this.isListed = false;
-    return `used\t${this.name}\t${allowed}\t${rejected}\t${this.inFlight}\t${fallbacks}\t${answered}\n`;
+    return `used\t${this.name}\t${allowed}\t${rejected}\t${this.inFlight}\t${fallbacks}\t${answered}${policy}\n`;
   }
 
   /** Whether a call was dropped right after its start, or right after a later call was answered. Each answer excuses one. */

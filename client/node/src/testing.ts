@@ -3,6 +3,8 @@
 import { performance } from "node:perf_hooks";
 
 import { Client } from "./client";
+import { Events, type State } from "./events";
+import { NO_RULE, PolicyFallback } from "./fallback";
 import { History } from "./history";
 import { Log } from "./log";
 import { checkName } from "./name";
@@ -32,16 +34,28 @@ export class FakeClient extends Client {
   /** Rejects all calls to a service and its instances, with a `retryAfterMs` of 30 seconds. */
   openBreaker(service: string): void {
     this.fake.breaker(service).isOpen = true;
+    this.fake.announce();
   }
 
   /** Allows the calls to a service again. */
   closeBreaker(service: string): void {
     Object.assign(this.fake.breaker(service), { isOpen: false, failures: 0 });
+    this.fake.announce();
   }
 
   /** Opens a service's breaker after this many failures or timeouts in a row. */
   openAfter(service: string, failures: number): void {
     this.fake.breaker(service).threshold = failures;
+  }
+
+  /** Gives a service the fallback `cached_response`. */
+  cacheResponses(service: string, maxAgeMs: number, { maxEntries = 1000, maxBytes = 16 << 20 } = {}): void {
+    this.fake.usePolicy(service).update({ ...NO_RULE, strategy: "cached_response", maxAgeMs, maxEntries, maxBytes });
+  }
+
+  /** Gives a service the fallback `default_value`. */
+  defaultValue(service: string, value: unknown): void {
+    this.fake.usePolicy(service).update({ ...NO_RULE, strategy: "default_value", json: JSON.stringify(value) });
   }
 
   /** Returns the outcomes of the calls to a service, in order. */
@@ -58,19 +72,45 @@ export class FakeClient extends Client {
 class FakeAgent implements Agent {
   readonly counters = { unguarded: 0, outcomesLost: 0 };
   readonly log = new Log(console);
+  readonly events = new Events(this.log);
   readonly fellBack = (): undefined => undefined;
   readonly flush = (): Promise<boolean> => Promise.resolve(true);
   readonly close = (): Promise<void> => Promise.resolve();
   private readonly breakers = new Map<string, FakeBreaker>();
 
   breaker(service: string): FakeBreaker {
-    const breaker = this.breakers.get(service) ?? new FakeBreaker(service);
+    const breaker = this.breakers.get(service) ?? new FakeBreaker(service, this);
     this.breakers.set(service, breaker);
+    this.events.observe(service, this.stateOf(service));
     return breaker;
   }
 
+  announce(): void {
+    for (const service of this.breakers.keys()) this.events.observe(service, this.stateOf(service));
+  }
+
+  usePolicy(service: string): PolicyFallback {
+    return this.breaker(service).policy;
+  }
+
+  takeRetry(service: string): boolean {
+    return !this.rejecting(service) && this.breaker(service).history.spendRetry();
+  }
+
+  state(service: string): Promise<State> {
+    return Promise.resolve(this.stateOf(this.breaker(service).name));
+  }
+
+  private stateOf(service: string): State {
+    return this.rejecting(service) ? "open" : "closed";
+  }
+
+  private rejecting(service: string): FakeBreaker | undefined {
+    return [...this.breakers.values()].find(({ isOpen, name }) => isOpen && isBelow(service, name));
+  }
+
   acquire(service: string): Grant {
-    const open = [...this.breakers.values()].find(({ isOpen, name }) => isOpen && isBelow(service, name));
+    const open = this.rejecting(service);
     if (!open) return new Grant(this.breaker(service), unguardedTerms(0), performance.now());
     this.breaker(service).rejections++;
     const reason = "opened by the test";
@@ -92,20 +132,31 @@ class FakeBreaker implements Ledger {
   rejections = 0;
   readonly outcomes: Outcome[] = [];
   readonly history = new History();
+  readonly policy: PolicyFallback;
   readonly isRecovering = (): boolean => false;
   readonly isCurrent = (): boolean => !this.isOpen;
 
-  constructor(readonly name: string) {
+  constructor(
+    readonly name: string,
+    private readonly agent: FakeAgent,
+  ) {
     checkName(name);
+    this.policy = new PolicyFallback(name, agent.log);
   }
 
   report(_: Terms, outcome: Outcome, tookMs: number): void {
     const { result } = outcome;
-    if (result !== "cancelled") this.outcomes.push(outcome);
+    if (result !== "cancelled") {
+      this.outcomes.push(outcome);
+      this.history.earnRetry();
+    }
     if (result === "success") {
       this.failures = 0;
       this.history.lastSuccess = { tookMs, ended: performance.now() };
     }
-    if ((result === "failure" || result === "timeout") && ++this.failures >= this.threshold) this.isOpen = true;
+    if ((result === "failure" || result === "timeout") && ++this.failures >= this.threshold) {
+      this.isOpen = true;
+      this.agent.announce();
+    }
   }
 }

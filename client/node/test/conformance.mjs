@@ -5,11 +5,26 @@ import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { Client, FakeClient, guardFetch, RejectedError } from "breakerd";
+import pRetry from "p-retry";
 
-let client = new Client();
+const waitMs = Number(process.env.CONFORMANCE_LOCAL_WAIT_MS);
+let client = new Client({ localBreaker: waitMs > 0 && { waitMs } });
+let unlisten;
+const events = [];
 let held = [];
 const releases = [];
 const streams = [];
+
+async function act(action) {
+  const fields = {
+    fail: { code: "ECONNREFUSED" },
+    timeout: { code: "ETIMEDOUT" },
+    ignored: { status: 404 },
+    cancelled: { name: "AbortError" },
+  }[action];
+  if (fields) throw Object.assign(new Error(action), fields);
+  if (action === "slow") await sleep(200);
+}
 
 function call([name, ...inner], action, isOutermost = true) {
   const work = async () => {
@@ -18,10 +33,8 @@ function call([name, ...inner], action, isOutermost = true) {
       await call(inner, action, false);
       if (action === "twice") await call(inner, action, false);
       if (action === "spoil" && isOutermost) throw new Error("invalid answer");
-    } else if (action === "fail" || action === "timeout") {
-      throw Object.assign(new Error(action), { code: action === "fail" ? "ECONNREFUSED" : "ETIMEDOUT" });
-    } else if (action === "slow") {
-      await sleep(200);
+    } else {
+      await act(action);
     }
   };
   return client
@@ -96,6 +109,36 @@ const commands = {
     sleep(Number(ms)).then(() => controller.abort());
     get(url, controller.signal).catch(describe);
   },
+  fallback: (name, key, action, result, own) =>
+    client
+      .service(name)
+      .guardWithPolicy(key, () => act(action).then(() => result), own === "own" ? { fallback() {} } : {})
+      .then(({ source, value, ageMs }) => {
+        const age = source === "cached" ? ` ${Math.floor(ageMs)}` : "";
+        return source === "fallback" ? "own" : `${source} ${value}${age}`;
+      }, describe),
+  retry(url, attempts) {
+    const attempt = async () => {
+      const response = await guardFetch(client)(url);
+      await response.text();
+      if (!response.ok) throw Object.assign(new Error("failed"), { response });
+      return response.status;
+    };
+    const shouldRetry = client.service(new URL(url).host).shouldRetry({ maxWaitMs: 3000 });
+    return pRetry(attempt, { retries: attempts - 1, minTimeout: 1, maxTimeout: 10, shouldRetry }).catch(
+      (error) => error.response?.status ?? describe(error),
+    );
+  },
+  state: (name) => client.service(name).state(),
+  listen() {
+    unlisten = client.listen(({ type, service, from, to }) => {
+      events.push(`${service}:${type === "rejected" ? type : `${from}>${to}`}`);
+      commands.state(service);
+      throw new Error("a faulty listener");
+    });
+  },
+  unlisten: () => unlisten(),
+  events: () => events.splice(0).join(" ") || "none",
   flush: () => client.flush(),
   fake: () => void (client = new FakeClient()),
   open: (name) => client.openBreaker(name),

@@ -135,3 +135,28 @@ test("the fake rejects the names that the agent rejects", () => {
   for (const name of ["a/b/c/[::1]:80", "outbound|80||pay", "ö".repeat(100), "\u2764\ufe0f", "\u06cc\u200c\u062e"])
     assert.equal(fake.service(name).name, name);
 });
+
+test("a busy service finds its first inner guards", async (context) => {
+  for (const isAfterAwait of [false, true]) {
+    const agent = await startAgent(context);
+    const inner = () => agent.pay.guard(() => {});
+    for (let made = 0; made < 2000; made++) await inner();
+    for (let made = 0; made < 1000; made++)
+      await agent.pay.guard(isAfterAwait ? () => Promise.resolve().then(inner) : inner);
+    const { length } = await agent.reports(3000);
+    assert.ok(length <= 3000 + Number(isAfterAwait), `${length} calls were counted`);
+  }
+});
+
+test("a busy service does not take the context from another service's call", async (context) => {
+  const agent = await startAgent(context);
+  const fake = new FakeClient();
+  let resolve;
+  const promise = new Promise((settle) => (resolve = settle));
+  const slow = fake.service("slow");
+  const outer = slow.guard(() => promise.then(() => slow.guard(() => {})));
+  for (let made = 0; made < 2000; made++) await agent.pay.guard(() => {});
+  resolve();
+  await outer;
+  assert.equal(fake.outcomes("slow").length, 1);
+});

@@ -1,0 +1,149 @@
+// The breakers that decide calls while no agent answers.
+
+import { performance } from "node:perf_hooks";
+
+import type { Events, State } from "./events";
+import type { Outcome } from "./outcome";
+import { Grant, type Ledger } from "./permit";
+import { SERVICES_MAX, unguardedTerms } from "./protocol";
+import { RejectedError } from "./rejected";
+import type { Tally } from "./tally";
+
+// An abandoned call is a timeout after twice the latest latency, within these bounds. Chosen by feel.
+const HANG_MIN_MS = 90;
+const HANG_INITIAL_MS = 250;
+const HANG_MAX_MS = 1000;
+/** The widest fan-out that recovers. */
+const PROBES_MAX = 1024;
+
+export interface LocalBreakerOptions {
+  /** The failures or timeouts in a row that open it. The default is 5. */
+  readonly failures?: number;
+  /** How long it stays open before a probe. The default is 5000. */
+  readonly waitMs?: number;
+}
+
+export class LocalBreakers {
+  private readonly settings: Required<LocalBreakerOptions>;
+  private readonly breakers = new Map<string, Breaker>();
+
+  constructor(
+    { failures = 5, waitMs = 5000 }: LocalBreakerOptions,
+    private readonly events: Events,
+  ) {
+    if (!(failures >= 1 && waitMs > 0 && Number.isFinite(waitMs)))
+      throw new RangeError(
+        `localBreaker needs at least 1 failure and a finite wait above 0, not ${failures} and ${waitMs}`,
+      );
+    this.settings = { failures, waitMs };
+  }
+
+  /** Grants a call or throws a `RejectedError`. The tally gets the outcome too, for the agent's return. */
+  admit(tally: Tally): Grant {
+    const admitting = this.admitting(tally.name).map((breaker) => ({ breaker, generation: breaker.generation }));
+    const current = (): typeof admitting =>
+      admitting.filter(
+        ({ breaker, generation }) => breaker.generation === generation && this.breakers.get(breaker.name) === breaker,
+      );
+    const isProbe = admitting.some(({ breaker }) => breaker.state !== "closed");
+    const grant = tally.allow(unguardedTerms(tally.timeoutMs), true);
+    const ledger: Ledger = {
+      name: tally.name,
+      history: tally.history,
+      addInFlight: tally.addInFlight.bind(tally),
+      isRecovering: () => isProbe,
+      isCurrent: () => current().length > 0,
+      report: (_, outcome, tookMs) => {
+        tally.report(grant.terms, outcome, tookMs);
+        for (const { breaker } of current()) {
+          breaker.record(performance.now(), outcome, tookMs);
+          this.events.observe(breaker.name, breaker.state);
+        }
+      },
+    };
+    return new Grant(ledger, { ...grant.terms, isPermit: isProbe, mayRetry: !isProbe }, grant.began);
+  }
+
+  state(service: string): State {
+    return this.breakers.get(service)?.state ?? "closed";
+  }
+
+  discard(): void {
+    if (this.breakers.size > 0) this.breakers.clear();
+  }
+
+  private admitting(service: string): Breaker[] {
+    const now = performance.now();
+    const own = this.breakers.get(service) ?? new Breaker(service, this.settings);
+    this.breakers.set(service, own);
+    if (this.breakers.size > SERVICES_MAX) this.breakers.delete(this.breakers.keys().next().value ?? "");
+    if (!own.admits(now)) {
+      const reason = `the local breaker is open after ${this.settings.failures} failures in a row, and no agent answers`;
+      const retryAfterMs = Math.ceil(own.until - now);
+      throw new RejectedError({ service, state: "open", code: "local_breaker", reason, evidence: "own", retryAfterMs });
+    }
+    this.events.observe(service, own.state);
+    const admitting = [own];
+    // A parent's guard hands its probe over to the guard of an instance.
+    for (let end = service.indexOf("/"); end > 0; end = service.indexOf("/", end + 1)) {
+      const parent = this.breakers.get(service.slice(0, end));
+      if (parent?.state === "half_open" && parent.admits(now)) admitting.push(parent);
+    }
+    return admitting;
+  }
+}
+
+class Breaker {
+  state: "closed" | "open" | "half_open" = "closed";
+  generation = 0;
+  /** When the next probe is due. */
+  until = 0;
+  private failures = 0;
+  private probes = 0;
+  private probesMax = 1;
+  /** Whether a call was rejected since the latest probe began. */
+  private hasRejected = false;
+  private hangMs = HANG_INITIAL_MS;
+
+  constructor(
+    readonly name: string,
+    private readonly settings: Required<LocalBreakerOptions>,
+  ) {}
+
+  admits(now: number): boolean {
+    if (this.state === "closed") return true;
+    if (now >= this.until) {
+      if (this.state === "open") this.enter("half_open", now);
+      this.probes = 0;
+    }
+    this.hasRejected = this.state === "open" || this.probes >= this.probesMax;
+    if (this.hasRejected) return false;
+    this.probes++;
+    this.until = now + this.settings.waitMs;
+    return true;
+  }
+
+  record(now: number, { result }: Outcome, tookMs: number): void {
+    if (result === "success" || result === "ignored") {
+      this.failures = 0;
+      this.hangMs = Math.min(Math.max(2 * tookMs, HANG_MIN_MS), HANG_MAX_MS);
+      if (this.state !== "closed") this.enter("closed", now);
+    } else if (result === "cancelled" || (result === "abandoned" && tookMs < this.hangMs)) {
+      this.probes = Math.max(this.probes - 1, 0);
+      // The probe may have needed the rejected calls, as a fan-out does.
+      if (this.hasRejected) this.probesMax = Math.min(2 * this.probesMax, PROBES_MAX);
+      this.hasRejected = false;
+    } else {
+      if (result !== "throttled") this.failures++;
+      if (this.state !== "closed" || this.failures >= this.settings.failures) this.enter("open", now);
+    }
+  }
+
+  private enter(state: Breaker["state"], now: number): void {
+    this.state = state;
+    this.until = now + this.settings.waitMs;
+    this.generation++;
+    this.failures = 0;
+    this.probesMax = 1;
+  }
+}

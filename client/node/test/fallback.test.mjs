@@ -1,0 +1,70 @@
+// The policy's fallback and retries, where they are specific to Node. The conformance suite has the common rules.
+
+import assert from "node:assert/strict";
+import { Readable } from "node:stream";
+import { test } from "node:test";
+
+import { FakeClient } from "breakerd";
+import pRetry from "p-retry";
+
+const DOWN = new Error("down");
+
+function caching(context, limits) {
+  context.mock.method(console, "warn", () => {});
+  const fake = new FakeClient();
+  fake.cacheResponses("pay", 600_000, limits);
+  const call = (value) =>
+    fake.service("pay").guardWithPolicy("k", () => (value === DOWN ? Promise.reject(DOWN) : value));
+  return { fake, call };
+}
+
+test("callers cannot change a cached or default value", async (context) => {
+  const { fake, call } = caching(context);
+  const make = () => {
+    const value = { list: [{}], map: new Map([[1, []]]), set: new Set([1]), at: new Date(1), bytes: Buffer.from("a") };
+    return Object.assign(value, { self: value, url: new URL("a:b"), odd: JSON.parse('{"__proto__":{"a":1}}') });
+  };
+  for (const result of [make(), DOWN]) {
+    const { value } = await call(result);
+    value.list[0].a = value.map.get(1)[0] = value.bytes[0] = value.at.setTime(2);
+    value.set.clear();
+  }
+  assert.deepEqual((await call(DOWN)).value, make());
+  fake.defaultValue("pay", [1]);
+  (await call(DOWN)).value.push(2);
+  assert.deepEqual(await call(DOWN), { source: "default", value: [1] });
+});
+
+test("one-shot and oversized results are returned but not cached", async (context) => {
+  const { call } = caching(context, { maxBytes: 100 });
+  for (const value of [new Response("a"), { body: Readable.from("a") }, [1].values(), "a".repeat(100)]) {
+    await call("a".repeat(99));
+    assert.equal((await call(DOWN)).source, "cached");
+    assert.equal((await call(value)).value, value);
+    await assert.rejects(call(DOWN), DOWN);
+  }
+});
+
+test("a failed response is replaced and released", async (context) => {
+  const { call } = caching(context);
+  const failed = new Response("a", { status: 503 });
+  assert.deepEqual([(await call(failed)).source, failed.bodyUsed], ["fresh", false]);
+  await call(7);
+  assert.equal((await call({ status: 404, headers: {} })).source, "fresh");
+  assert.deepEqual([(await call(failed)).value, failed.bodyUsed], [7, true]);
+});
+
+test("retries follow classify, the deadline and the signal", async () => {
+  const attempts = async (error, guardOptions, options) => {
+    const fake = new FakeClient();
+    const pay = fake.service("pay");
+    const call = () => pay.guard(() => Promise.reject(error), guardOptions);
+    await assert.rejects(pRetry(call, { retries: 2, minTimeout: 0, shouldRetry: pay.shouldRetry(options) }), error);
+    return fake.outcomes("pay").length;
+  };
+  const busy = Object.assign(new Error("busy"), { status: 429, headers: { "retry-after": "9" } });
+  assert.equal(await attempts(DOWN), 3);
+  assert.equal(await attempts(DOWN, { classify: () => ({ result: "ignored" }) }), 1);
+  assert.equal(await attempts(busy, {}, { deadline: Date.now() + 8000 }), 1);
+  assert.equal(await attempts(busy, {}, { signal: AbortSignal.timeout(20) }), 1);
+});
