@@ -177,6 +177,9 @@ class Client:
         if not 0 <= timeout <= DEADLINE_MAX:
             raise ValueError(f"the timeout must be between 0 and {DEADLINE_MAX} seconds, not {timeout}")
         forks.check()
+        if self._backlog:
+            with suppress(*TROUBLE):
+                self._connected()
         session = self._session
         return not self._backlog if session is None else session.flush(timeout)
 

@@ -82,6 +82,7 @@ class _Breaker:
         self.state = "closed"
         self.until = 0.0  # When the next probe is due.
         self._failures = 0
+        self._short_hangs = 0
         self._probes = 0
         self._probes_max = 1
         self._rejections = 0  # Since the latest probe began.
@@ -103,7 +104,7 @@ class _Breaker:
 
     def record(self, now: float, outcome: int, took_us: int) -> None:
         if outcome in (SUCCESS, IGNORED):
-            self._failures = 0
+            self._failures = self._short_hangs = 0
             self._hang_us = min(max(2 * took_us, HANG_MIN_US), HANG_MAX_US)
             if self.state != "closed":
                 self._enter("closed", now)
@@ -114,15 +115,19 @@ class _Breaker:
                 self._probes_max = min(2 * self._probes_max, PROBES_MAX)
                 self._rejections = 0
         else:
-            self._failures += outcome != THROTTLED
-            if self.state != "closed" or self._failures >= self._settings.failures:
+            if outcome == ABANDONED and took_us < HANG_MAX_US:
+                # A pause of this process can cause one, so they open the breaker only by themselves.
+                self._short_hangs += 1
+            elif outcome != THROTTLED:
+                self._failures += 1
+            if self.state != "closed" or max(self._failures, self._short_hangs) >= self._settings.failures:
                 self._enter("open", now)
 
     def _enter(self, state: str, now: float) -> None:
         self.state = state
         self.until = now + self._settings.wait
         self.generation += 1
-        self._failures = self._probes = self._rejections = 0
+        self._failures = self._short_hangs = self._probes = self._rejections = 0
         self._probes_max = 1
 
 

@@ -247,6 +247,8 @@ class Session:
         with suppress(*TROUBLE), self._speaking(wait):
             self._adopt_resumed()
             self._tell_news(tuple(self._tallies))
+            while self._backlog and not self._version and monotonic() < until:
+                self._hear(until - monotonic())
             while self._version and (self._owed or self._backlog) and monotonic() < until:
                 self._send_backlog()
                 self._hear(until - monotonic())

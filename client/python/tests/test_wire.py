@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import itertools
 import re
 import unittest
+from contextlib import suppress
 
 from breakerd import outcomes, wire
 
@@ -79,3 +81,13 @@ class Bytes(unittest.TestCase):
         self.assertEqual(answers["done"], [(8,)])
         self.assertEqual(answers["failed"], [(9, code, "no") for code in range(6)])
         self.assertEqual(answers["located"], [(10, 300, 70_000, 250_000, None), (10, 0, 1, None, 1_000_000)])
+
+    def test_rules_and_states_are_read_and_their_corruption_is_an_ordinary_error(self) -> None:
+        bodies = [octets[4:] for name, octets in self.golden("responses.txt") if name in ("fallback", "status")]
+        answers = [wire.decode(body)[1] for body in bodies]
+        self.assertEqual({rule[0] for kind, rule in answers if kind == wire.RULE}, {name for name, _ in wire.RULES})
+        self.assertIn(wire.STATUS_PAGE, dict(answers))
+        for body in bodies:
+            for at, octet in itertools.product(range(min(len(body), 100)), (0, 1, 250, 253, 255)):
+                with suppress(ValueError, LookupError):
+                    wire.decode(body[:at] + bytes([octet]) + body[at + 1 :])
