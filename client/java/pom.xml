@@ -14,6 +14,7 @@
   <modules>
     <module>core</module>
     <module>spring-boot-starter</module>
+    <module>spring-bridge</module>
   </modules>
   <properties>
     <maven.compiler.release>17</maven.compiler.release>

@@ -1,6 +1,7 @@
 package breakerd.spring;
 
 import breakerd.BreakerClient;
+import breakerd.LocalBreaker;
 import java.nio.file.Path;
 import java.time.Duration;
 import org.springframework.beans.factory.ObjectProvider;
@@ -25,7 +26,16 @@ public class BreakerAutoConfiguration {
         socket.isEmpty() ? null : Path.of(socket),
         properties.bind("breakerd.deadline", Duration.class).orElse(null),
         properties.bind("breakerd.service-name", String.class).orElse(null),
-        properties.bind("breakerd.namespace", String.class).orElse(null)));
+        properties.bind("breakerd.namespace", String.class).orElse(null)), localBreaker(properties));
+  }
+
+  private static LocalBreaker localBreaker(Binder properties) {
+    if (!properties.bind("breakerd.local-breaker.enabled", Boolean.class).orElse(false)) {
+      return null;
+    }
+    return new LocalBreaker(
+        properties.bind("breakerd.local-breaker.failures", Integer.class).orElse(LocalBreaker.DEFAULT.failures()),
+        properties.bind("breakerd.local-breaker.wait", Duration.class).orElse(LocalBreaker.DEFAULT.waitTime()));
   }
 
   @Bean

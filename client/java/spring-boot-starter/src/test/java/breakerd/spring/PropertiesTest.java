@@ -1,0 +1,66 @@
+package breakerd.spring;
+
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+
+import breakerd.BreakerClient;
+import breakerd.Outcome;
+import breakerd.RejectedException;
+import breakerd.Service;
+import java.io.IOException;
+import java.net.StandardProtocolFamily;
+import java.net.UnixDomainSocketAddress;
+import java.nio.channels.Channels;
+import java.nio.channels.ServerSocketChannel;
+import java.nio.channels.SocketChannel;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.stream.IntStream;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.io.TempDir;
+import org.springframework.boot.autoconfigure.AutoConfigurations;
+import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+
+@Timeout(60)
+class PropertiesTest {
+  private final ApplicationContextRunner runner = new ApplicationContextRunner()
+      .withConfiguration(AutoConfigurations.of(BreakerAutoConfiguration.class))
+      .withPropertyValues("breakerd.socket=/nonexistent/agent.sock");
+
+  @Test
+  void namespaceIsSentToTheAgent(@TempDir Path directory) throws IOException {
+    Path socket = directory.resolve("agent.sock");
+    try (ServerSocketChannel agent = ServerSocketChannel.open(StandardProtocolFamily.UNIX)) {
+      agent.bind(UnixDomainSocketAddress.of(socket));
+      runner.withPropertyValues("breakerd.socket=" + socket, "breakerd.namespace=shop").run(context -> {
+        try (SocketChannel client = agent.accept()) {
+          byte[] preface = "BRKD\3\200\3\200\4shop".getBytes(StandardCharsets.ISO_8859_1);
+          assertThat(Channels.newInputStream(client).readNBytes(preface.length)).isEqualTo(preface);
+        }
+      });
+    }
+  }
+
+  @Test
+  void localBreakerIsOffByDefault() {
+    runner.run(context -> {
+      BreakerClient client = context.getBean(BreakerClient.class);
+      IntStream.range(0, 20).forEach(call -> client.service("pay").acquire().report(Outcome.TIMEOUT));
+      assertThat(client.counters().unguarded()).isEqualTo(20);
+    });
+  }
+
+  @Test
+  void localBreakerFollowsItsProperties() {
+    String prefix = "breakerd.local-breaker.";
+    runner.withPropertyValues(prefix + "enabled=true", prefix + "failures=2", prefix + "wait=1h").run(context -> {
+      Service service = context.getBean(BreakerClient.class).service("pay");
+      service.acquire().report(Outcome.TIMEOUT);
+      service.acquire().report(Outcome.TIMEOUT);
+      assertThatThrownBy(service::acquire).isInstanceOfSatisfying(RejectedException.class,
+          rejected -> assertThat(rejected.retryAfter().orElseThrow()).isGreaterThan(Duration.ofMinutes(50)));
+    });
+  }
+}

@@ -1,0 +1,65 @@
+package breakerd.bridge;
+
+import breakerd.BreakerClient;
+import breakerd.LocalBreaker;
+import io.micrometer.core.instrument.Gauge;
+import io.micrometer.core.instrument.binder.MeterBinder;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.Map;
+import org.springframework.boot.autoconfigure.AutoConfiguration;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.context.properties.bind.Bindable;
+import org.springframework.boot.context.properties.bind.Binder;
+import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Configuration;
+import org.springframework.context.annotation.Import;
+import org.springframework.core.env.Environment;
+
+/**
+ * Connects resilience4j and Actuator to the agent.
+ *
+ * <p>It shares the starter's client, but does not depend on the starter. An application that injects all HTTP interceptors
+ * would get the starter's too, and guard its calls twice.
+ */
+@AutoConfiguration(afterName = "breakerd.spring.BreakerAutoConfiguration")
+@Import({Resilience4jConfiguration.class, HealthConfiguration.class})
+public class BridgeAutoConfiguration {
+  @Bean
+  @ConditionalOnMissingBean
+  BreakerClient breakerClient(Environment environment) {
+    Binder properties = Binder.get(environment);
+    String socket = properties.bind("breakerd.socket", String.class).orElse("");
+    return BreakerClient.create(new BreakerClient.Options(
+        socket.isEmpty() ? null : Path.of(socket),
+        properties.bind("breakerd.deadline", Duration.class).orElse(null),
+        properties.bind("breakerd.service-name", String.class).orElse(null),
+        properties.bind("breakerd.namespace", String.class).orElse(null)), localBreaker(properties));
+  }
+
+  private static LocalBreaker localBreaker(Binder properties) {
+    if (!properties.bind("breakerd.local-breaker.enabled", Boolean.class).orElse(false)) {
+      return null;
+    }
+    return new LocalBreaker(
+        properties.bind("breakerd.local-breaker.failures", Integer.class).orElse(LocalBreaker.DEFAULT.failures()),
+        properties.bind("breakerd.local-breaker.wait", Duration.class).orElse(LocalBreaker.DEFAULT.waitTime()));
+  }
+
+  @Bean
+  Services breakerdServices(BreakerClient client, Environment environment) {
+    return new Services(client,
+        Binder.get(environment).bind("breakerd.services", Bindable.mapOf(String.class, String[].class)).orElse(Map.of()));
+  }
+
+  @Configuration(proxyBeanMethods = false)
+  @ConditionalOnClass(MeterBinder.class)
+  static class Meters {
+    @Bean
+    MeterBinder breakerdMeters(BreakerClient client) {
+      return registry -> Gauge.builder("breakerd.agent.available", () -> client.isAgentAvailable() ? 1 : 0)
+          .description("Whether the breakerd agent answers").register(registry);
+    }
+  }
+}

@@ -1,0 +1,48 @@
+package breakerd.bridge;
+
+import breakerd.BreakerClient;
+import breakerd.Service;
+import java.nio.charset.StandardCharsets;
+import java.util.Map;
+import java.util.regex.Pattern;
+import org.springframework.util.DigestUtils;
+import org.springframework.util.PatternMatchUtils;
+
+/** Finds the service for the name of a circuit breaker, which may be any string. */
+final class Services {
+  private static final int BYTES_MAX = 200;
+
+  /** These many characters and a hash fit into a name in any script. */
+  private static final int KEPT_CHARACTERS = 40;
+
+  private static final String FORBIDDEN = "/*\\p{IsWhite_Space}\\p{Cc}\\p{Cf}";
+  private static final Pattern VALID = Pattern.compile("[^" + FORBIDDEN + "]+(/[^" + FORBIDDEN + "]+){0,3}");
+
+  private final BreakerClient client;
+
+  /** The patterns of breaker names for each service. */
+  private final Map<String, String[]> patterns;
+
+  Services(BreakerClient client, Map<String, String[]> patterns) {
+    this.client = client;
+    this.patterns = patterns;
+  }
+
+  Service of(String breaker) {
+    return client.service(valid(patterns.entrySet().stream()
+        .filter(entry -> PatternMatchUtils.simpleMatch(entry.getValue(), breaker))
+        .map(Map.Entry::getKey).findFirst().orElse(breaker)));
+  }
+
+  private static String valid(String name) {
+    byte[] bytes = name.getBytes(StandardCharsets.UTF_8);
+    if (bytes.length > BYTES_MAX) {
+      return flat(name.substring(0, name.offsetByCodePoints(0, KEPT_CHARACTERS))) + "-" + DigestUtils.md5DigestAsHex(bytes);
+    }
+    return VALID.matcher(name).matches() ? name : flat(name);
+  }
+
+  private static String flat(String name) {
+    return name.replaceAll("^$|[" + FORBIDDEN + "]", "_");
+  }
+}

@@ -1,0 +1,75 @@
+package breakerd.bridge;
+
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+
+import breakerd.BreakerClient;
+import breakerd.FakeBreakerClient;
+import breakerd.Outcome;
+import breakerd.Outcome.Result;
+import breakerd.RejectedException;
+import breakerd.Service;
+import io.github.resilience4j.circuitbreaker.CircuitBreakerRegistry;
+import io.github.resilience4j.circuitbreaker.internal.InMemoryCircuitBreakerRegistry;
+import java.io.IOException;
+import org.junit.jupiter.api.Test;
+import org.springframework.boot.autoconfigure.AutoConfigurations;
+import org.springframework.boot.test.context.FilteredClassLoader;
+import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.cloud.client.circuitbreaker.CircuitBreakerFactory;
+import org.springframework.cloud.client.circuitbreaker.ReactiveCircuitBreaker;
+import org.springframework.cloud.client.circuitbreaker.ReactiveCircuitBreakerFactory;
+import org.springframework.http.client.ClientHttpRequestInterceptor;
+import reactor.core.publisher.Flux;
+import reactor.core.publisher.Mono;
+
+class ConfigurationTest {
+  private final FakeBreakerClient fake = new FakeBreakerClient();
+  private final ApplicationContextRunner plain = new ApplicationContextRunner()
+      .withConfiguration(AutoConfigurations.of(BridgeAutoConfiguration.class, FactoryAutoConfiguration.class));
+  private final ApplicationContextRunner runner = plain.withBean(BreakerClient.class, () -> fake);
+
+  @Test
+  void resilience4jApplicationGainsNoSecondGuard() {
+    runner.run(context ->
+        assertThat(context).doesNotHaveBean(CircuitBreakerFactory.class).doesNotHaveBean(ClientHttpRequestInterceptor.class));
+  }
+
+  @Test
+  void bridgeAndHealthCanBeTurnedOff() {
+    runner.withPropertyValues("breakerd.resilience4j.enabled=false", "management.health.defaults.enabled=false")
+        .withBean(CircuitBreakerRegistry.class, CircuitBreakerRegistry::ofDefaults)
+        .run(context -> assertThat(context).doesNotHaveBean("breakerdHealthIndicator")
+            .getBean(CircuitBreakerRegistry.class).isInstanceOf(InMemoryCircuitBreakerRegistry.class));
+  }
+
+  @Test
+  void localBreakerAppliesToOtherCallsOnly() {
+    plain.withBean(CircuitBreakerRegistry.class, CircuitBreakerRegistry::ofDefaults).withPropertyValues(
+        "breakerd.socket=/nonexistent/agent.sock", "breakerd.local-breaker.enabled=true", "breakerd.local-breaker.failures=1",
+        "breakerd.local-breaker.wait=1h").run(context -> {
+          Service service = context.getBean(BreakerClient.class).service("pay");
+          service.acquire().report(Outcome.TIMEOUT);
+          assertThatThrownBy(service::acquire).isInstanceOf(RejectedException.class);
+          assertThat(context.getBean(CircuitBreakerRegistry.class).circuitBreaker("pay").tryAcquirePermission()).isTrue();
+        });
+  }
+
+  @Test
+  void factoriesWorkWithoutResilience4j() {
+    runner.withClassLoader(new FilteredClassLoader("io.github.resilience4j")).run(context -> {
+      var blocking = context.getBean(CircuitBreakerFactory.class).create("pay");
+      ReactiveCircuitBreaker reactive = context.getBean(ReactiveCircuitBreakerFactory.class).create("pay");
+      fake.openAfter("pay", 1);
+      assertThat(blocking.run(() -> "ok")).isEqualTo("ok");
+      assertThat(reactive.run(Mono.empty()).block()).isNull();
+      assertThat(reactive.run(Flux.range(1, 9)).take(2).blockLast()).isEqualTo(2);
+      reactive.run(Mono.never()).subscribe().dispose();
+      assertThat(reactive.<Object>run(Mono.error(new IOException()), Mono::just).block()).isInstanceOf(IOException.class);
+      assertThat(reactive.<Object>run(Flux.just("ok"), Flux::just).blockLast()).isInstanceOf(RejectedException.class);
+      assertThat(blocking.<Object>run(() -> "ok", error -> error)).isInstanceOf(RejectedException.class);
+      assertThat(fake.outcomes("pay")).extracting(Outcome::result)
+          .containsExactly(Result.SUCCESS, Result.SUCCESS, Result.SUCCESS, Result.ABANDONED, Result.FAILURE);
+    });
+  }
+}

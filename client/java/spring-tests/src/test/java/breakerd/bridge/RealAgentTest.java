@@ -1,0 +1,180 @@
+package breakerd.bridge;
+
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.awaitility.Awaitility.await;
+
+import breakerd.BreakerClient;
+import breakerd.Outcome;
+import breakerd.Permit;
+import breakerd.Service;
+import io.github.resilience4j.circuitbreaker.CircuitBreaker;
+import io.github.resilience4j.circuitbreaker.CircuitBreaker.State;
+import io.github.resilience4j.circuitbreaker.CircuitBreakerRegistry;
+import java.io.IOException;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.Arrays;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Supplier;
+import java.util.stream.Stream;
+import org.awaitility.Awaitility;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.EnumSource;
+import org.springframework.context.ConfigurableApplicationContext;
+import reactor.blockhound.BlockHound;
+import reactor.core.Disposable;
+import reactor.core.publisher.Flux;
+import reactor.core.publisher.Mono;
+import reactor.core.scheduler.Schedulers;
+
+/** Runs against a real agent, while BlockHound records every blocking call that the library makes on an event loop. */
+class RealAgentTest {
+  private static final String REJECTED = "CallNotPermittedException";
+  private static final Mono<String> OK = Mono.just("ok");
+  private static final Mono<String> DOWN = Mono.error(new IllegalStateException());
+  private static final List<Throwable> BLOCKED = new CopyOnWriteArrayList<>();
+  private static AgentProcess agent;
+  private static ConfigurableApplicationContext shop;
+  private static BreakerClient client;
+
+  @BeforeAll
+  static void start(@TempDir Path directory) throws IOException {
+    Awaitility.setDefaultPollInterval(Duration.ofMillis(5));
+    Awaitility.setDefaultTimeout(Duration.ofSeconds(60));
+    agent = new AgentProcess(directory, """
+        services:
+          limited/*: {circuit_breaker: {max_concurrent: 1}}
+          listed: {circuit_breaker: {exceptions: [java.io.IOException, resilience4j]}}
+        """);
+    agent.start();
+    shop = Shop.start(null, "breakerd.socket=" + agent.socket, "breakerd.namespace=shop", "breakerd.deadline=5s",
+        "spring.main.web-application-type=none");
+    client = shop.getBean(BreakerClient.class);
+    // A contended lock, as in resilience4j's window, parks a thread without waiting for anything slow.
+    BlockHound.install(builder -> builder.allowBlockingCallsInside("java.util.concurrent.locks.ReentrantLock", "lock")
+        .blockingMethodCallback(method -> {
+          Throwable call = new Throwable(method.toString());
+          if (passesThrough(call, "breakerd.")) {
+            BLOCKED.add(call);
+          }
+        }));
+  }
+
+  @AfterAll
+  static void stop() throws InterruptedException {
+    agent.kill();
+    shop.close();
+  }
+
+  @BeforeEach
+  void connect() throws IOException {
+    agent.start();
+    await().until(client::isAgentAvailable);
+    BLOCKED.clear();
+  }
+
+  @AfterEach
+  void nothingHasBlocked() {
+    assertThat(BLOCKED).isEmpty();
+  }
+
+  @Test
+  void everyStyleTripsAndRecovers() {
+    for (Style style : Style.values()) {
+      await(style.name()).until(() -> style.call(shop, style.name(), DOWN).equals(REJECTED));
+      assertThat(breaker(style.name()).getState()).isIn(State.OPEN, State.HALF_OPEN);
+    }
+    await().untilAsserted(() -> assertThat(Style.values())
+        .allMatch(style -> style.call(shop, style.name(), OK).equals("ok") && breaker(style.name()).getState() == State.CLOSED));
+  }
+
+  @ParameterizedTest
+  @EnumSource(names = {"FUTURE", "MONO", "FLUX", "OPERATOR", "FACTORY_MONO", "FACTORY_FLUX"})
+  void limitAppliesAndCancellationFreesItsSlot(Style style) {
+    String name = "limited/" + style;
+    AtomicBoolean hasStarted = new AtomicBoolean();
+    Disposable held = style.guard(shop, name, Mono.<String>never().doFirst(() -> hasStarted.set(true))).subscribe();
+    await().untilTrue(hasStarted);
+    if (style == Style.FUTURE || style == Style.OPERATOR) {
+      await().until(() -> style.call(shop, name, OK).equals(REJECTED));
+    } else {
+      assertThat(style.call(shop, name, OK)).isEqualTo(REJECTED);
+    }
+    held.dispose();
+    await().atMost(Duration.ofSeconds(20)).until(() -> style.call(shop, name, OK).equals("ok"));
+  }
+
+  @Test
+  void checkBeforeACallTakesNoSecondPermit() {
+    CircuitBreaker breaker = breaker("limited/checked");
+    Supplier<String> call = breaker.decorateSupplier(() -> "ok");
+    assertThat(List.of(call.get(), breaker.tryAcquirePermission(), call.get(), call.get()))
+        .isEqualTo(List.of("ok", true, "ok", "ok"));
+  }
+
+  @Test
+  void policyMayListWhateverTheApplicationRecords() {
+    await().until(() -> Style.METHOD.call(shop, "listed", DOWN).equals(REJECTED));
+  }
+
+  @Test
+  void callOffTheEventLoopKeepsItsThread() {
+    Mono<String> thread = Mono.fromSupplier(() -> Thread.currentThread().getName());
+    assertThat(shop.getBean(Shop.Methods.class).mono("limited/thread", thread).block()).isEqualTo(thread.block());
+  }
+
+  @Test
+  void frozenAgentBlocksNoEventLoop() throws Exception {
+    Service control = client.service("limited/control");
+    agent.signal("STOP");
+    try {
+      Flux<String> calls = Flux.just(Style.values()).skipUntil(Style.FUTURE::equals)
+          .flatMap(style -> style.guard(shop, "frozen-" + style, OK));
+      CompletableFuture<Permit> blocking = Mono.fromSupplier(control::acquire).subscribeOn(Schedulers.single()).toFuture();
+      assertThat(calls.collectList().block()).hasSize(6).containsOnly("ok");
+      blocking.join().report(Outcome.CANCELLED);
+      assertThat(BLOCKED.removeIf(call -> !passesThrough(call, "breakerd.bridge.")))
+          .as("BlockHound notices the blocking acquire").isTrue();
+    } finally {
+      agent.signal("CONT");
+    }
+  }
+
+  @Test
+  void operatorsOverrideIsPublishedWithoutACall() throws Exception {
+    List<State> states = new CopyOnWriteArrayList<>();
+    breaker("forced").getEventPublisher().onStateTransition(event -> states.add(event.getStateTransition().getToState()));
+    Style.METHOD.call(shop, "forced", OK);
+    agent.control("force-open", "forced");
+    await().until(() -> states.equals(List.of(State.FORCED_OPEN)));
+    assertThat(Style.values()).allMatch(style -> style.call(shop, "forced", OK).equals(REJECTED));
+  }
+
+  @Test
+  void resilience4jDecidesWhileTheAgentIsDead() throws Exception {
+    agent.kill();
+    await().until(() -> !client.isAgentAvailable());
+    assertThat(Stream.generate(() -> Style.MONO.call(shop, "killed", DOWN)).limit(10).filter(REJECTED::equals)).hasSize(6);
+    agent.start();
+    await().until(client::isAgentAvailable);
+    assertThat(Style.MONO.call(shop, "killed", OK)).isEqualTo("ok");
+  }
+
+  private static boolean passesThrough(Throwable call, String prefix) {
+    return Arrays.stream(call.getStackTrace()).map(StackTraceElement::getClassName)
+        .anyMatch(name -> name.startsWith(prefix) && !name.matches(".*(Style|Shop|Test).*"));
+  }
+
+  private static CircuitBreaker breaker(String name) {
+    return shop.getBean(CircuitBreakerRegistry.class).circuitBreaker(name);
+  }
+}
