@@ -149,9 +149,13 @@ impl<'a> Converter<'a, '_> {
         if let Some(list) = source.take_if(|_| !recorded.is_empty() && recorded.is_subset(&ignored)) {
             self.notes.omit(list, "left out where all of these classes are also ignored, because nothing would count");
         }
+        recorded = &recorded - &ignored;
+        if !recorded.is_empty() {
+            recorded.insert(RECORDED_BY_BRIDGE);
+        }
         let list =
             |classes: &BTreeSet<&str>| format!("[{}]", Vec::from_iter(classes.iter().copied().map(quoted)).join(", "));
-        self.set_if_needed("exceptions", list(&(&recorded - &ignored)), source);
+        self.set_if_needed("exceptions", list(&recorded), source);
         self.set_if_needed("ignore", list(&ignored), ignored_source);
     }
 
@@ -242,5 +246,8 @@ const IN_PROCESS: [&str; 6] = [
     "registerhealthindicator",
     "writablestacktraceenabled",
 ];
+
+/// The bridge adds this class to every failure that the application records, also by a predicate in its code.
+const RECORDED_BY_BRIDGE: &str = "resilience4j";
 
 const MINUTE: Duration = Duration::from_secs(60);

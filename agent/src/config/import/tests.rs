@@ -57,7 +57,7 @@ fn instances_inherit_as_in_resilience4j() {
     );
     let paths = ["sliding_window.size", "sliding_window.minimum_throughput", "backoff.multiplier", "exceptions"];
     for (service, expected) in [
-        ("plain", ["20", "20", "1.5", "a.B"]),
+        ("plain", ["20", "20", "1.5", "a.B resilience4j"]),
         ("separate", ["100s", "100", "1", ""]),
         ("chained", ["20", "5", "1", ""]),
         ("direct", ["7", "7", "1", ""]),
