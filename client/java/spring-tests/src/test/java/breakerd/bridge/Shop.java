@@ -23,7 +23,9 @@ import reactor.core.publisher.Mono;
 @EnableAutoConfiguration
 @EnableFeignClients(clients = Shop.Stock.class)
 @Import(Shop.Methods.class)
-class Shop {
+final class Shop {
+  private Shop() {}
+
   static ConfigurableApplicationContext start(BreakerClient client, String... properties) {
     return new SpringApplicationBuilder(Shop.class)
         .initializers(context -> Optional.ofNullable(client)
