@@ -206,7 +206,7 @@ class Client:
                 began -= 0 if _has_waited(wait_us / 1e6) else wait_us * 1000
             if kind == REJECTED:
                 path, state, code, reason, evidence, retry_ms, _, _ = fields
-                rejected = Rejected(path, STATES[state], reason, EVIDENCE[evidence], retry_ms and retry_ms / 1e3)
+                rejected = Rejected(path, STATES[state], reason, EVIDENCE[evidence], retry_ms and retry_ms / 1e3, code=code)
                 rejected.is_drill = code == "drill"
             elif kind != GRANTED:
                 raise ValueError(f"unexpected response to an acquire request: {fields}")

@@ -46,7 +46,7 @@ class LocalBreakers:
                 del self._breakers[next(iter(self._breakers))]
             if not breaker.admits(now):
                 reason = f"the local breaker is open after {self._settings.failures} failures in a row, and no agent answers"
-                raise Rejected(path, "open", reason, "own", breaker.until - now)
+                raise Rejected(path, "open", reason, "own", breaker.until - now, code="local_breaker")
             admitting = [breaker]
             # A parent's guard hands its probe over to the guard of an instance.
             while path := path.rpartition("/")[0]:

@@ -6,13 +6,16 @@ from __future__ import annotations
 class Rejected(Exception):
     """The call was rejected."""
 
-    def __init__(self, service: str, state: str, reason: str, evidence: str, retry_after: float | None) -> None:
+    def __init__(
+        self, service: str, state: str, reason: str, evidence: str, retry_after: float | None, *, code: str | None = None
+    ) -> None:
         super().__init__(service, state, reason, evidence, retry_after)
         self.service = service  # The service whose breaker rejected the call: the one called, or an ancestor.
         self.state = state  # One of STATES.
         self.reason = reason  # Human-readable.
         self.evidence = evidence  # One of EVIDENCE: the calls or the override behind the decision.
         self.retry_after = retry_after  # Seconds from now; None if unknown.
+        self.code = code  # Identifies the reason, such as `failure_rate` or `local_breaker`; None if unknown.
         self.is_drill = False  # Whether a drill rejected the call, to test how this program reacts.
 
     def __str__(self) -> str:

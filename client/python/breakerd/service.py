@@ -412,8 +412,8 @@ class Service:
             self._client.ask_why(self, tally, functools.partial(self._take_reason, decision))
         told = self._reason[1]
         if told is not None:
-            path, state, _, reason, evidence, _, _, _ = told
-            return Rejected(path, STATES[state], reason, EVIDENCE[evidence], retry_after)
+            path, state, code, reason, evidence, _, _, _ = told
+            return Rejected(path, STATES[state], reason, EVIDENCE[evidence], retry_after, code=code)
         state, evidence = STATES[decision & 7], EVIDENCE[word >> EVIDENCE_AT & 3]
         reason = f"the breaker is {state.replace('_', '-')} (source: {WHOSE[evidence]})"
         return Rejected(self.path, state, reason, evidence, retry_after)

@@ -81,5 +81,7 @@ class Events(Stage):
     def test_a_local_rejection_is_no_failure_of_an_outer_service(self) -> None:
         client = breakerd.Client("/nonexistent", local_breaker=breakerd.LocalBreaker(1, 600))
         client.service("inner").acquire().timeout()
-        self.assertRaises(breakerd.Rejected, client.service("outer").call, client.service("inner").acquire)
+        with self.assertRaises(breakerd.Rejected) as caught:
+            client.service("outer").call(client.service("inner").acquire)
+        self.assertEqual(caught.exception.code, "local_breaker")
         self.assertEqual(client.service("outer").state(), "closed")
