@@ -7,6 +7,7 @@ import java.time.Duration;
 import java.time.temporal.ChronoUnit;
 import java.util.Locale;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicLong;
 
 /** The line protocol, as agent/docs/lines.md specifies it. */
 final class Protocol {
@@ -41,8 +42,12 @@ final class Protocol {
   record Rejection(String service, String state, String code, String evidence, Duration retryAfter, String reason)
       implements Serializable {}
 
-  /** The copy of the agent's decision for one service. {@code permits} is none, tracking or required. */
-  record Decision(Terms terms, String permits, boolean timesAll, Rejection rejection, State state, long received) {
+  /**
+   * The copy of the agent's decision for one service. {@code permits} is none, tracking or required. {@code successes} counts
+   * the untimed ones that the tally has not collected yet.
+   */
+  record Decision(
+      Terms terms, String permits, boolean timesAll, Rejection rejection, State state, long received, AtomicLong successes) {
     RejectedException reject(String code, String reason) {
       Duration wait = rejection.retryAfter();
       wait = wait == null ? null : Duration.ofNanos(Math.max(wait.toNanos() - (System.nanoTime() - received), 0));
@@ -74,7 +79,8 @@ final class Protocol {
     }
 
     Decision decision() {
-      return new Decision(terms(), text(6), number(7) == 1, rejection(8), State.named(text(9)), System.nanoTime());
+      return new Decision(
+          terms(), text(6), number(7) == 1, rejection(8), State.named(text(9)), System.nanoTime(), new AtomicLong());
     }
 
     FallbackStore.Rule fallback() {

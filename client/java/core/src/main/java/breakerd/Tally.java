@@ -43,6 +43,9 @@ final class Tally implements Grant.Ledger {
   private long lastTook = Long.MAX_VALUE;
   private long lastEnded;
 
+  /** The last decision that has begun to count successes. */
+  private Decision uncollected;
+
   // The current run of successes.
   private String ticket = "";
   private long successes;
@@ -246,7 +249,41 @@ final class Tally implements Grant.Ledger {
   }
 
   @Override
-  public synchronized void report(Terms terms, Outcome outcome, long tookNanos) {
+  public void report(Terms terms, Outcome outcome, long tookNanos) {
+    Decision current = decision;
+    if (outcome.result() != Result.SUCCESS || tookNanos != 0 || current == null || current.terms() != terms) {
+      record(terms, outcome, tookNanos);
+    } else if (current.successes().incrementAndGet() == 1) {
+      // Only the first untimed success of a run takes the lock, for which all callers would contend.
+      expectSuccesses(current);
+    }
+  }
+
+  private synchronized void expectSuccesses(Decision counting) {
+    if (uncollected != counting) {
+      collect(uncollected);
+      uncollected = counting;
+    }
+    list();
+  }
+
+  /** Precedes each other outcome and each batch, so that outcomes keep their order. */
+  private void collectSuccesses() {
+    collect(uncollected);
+    // The first success of its run may still wait for the lock.
+    collect(decision);
+  }
+
+  private void collect(Decision counting) {
+    if (counting != null && counting.successes().get() > 0) {
+      long calls = counting.successes().getAndSet(0);
+      inFlight -= calls;
+      succeeded(counting.terms().ticket(), calls, 0);
+    }
+  }
+
+  private synchronized void record(Terms terms, Outcome outcome, long tookNanos) {
+    collectSuccesses();
     if (!isListed) {
       list();
     }
@@ -267,7 +304,7 @@ final class Tally implements Grant.Ledger {
       lastEnded = System.nanoTime();
     }
     if (result == Result.SUCCESS && !terms.isPermit()) {
-      succeeded(terms.ticket(), tookNanos);
+      succeeded(terms.ticket(), 1, tookNanos);
       return;
     }
     // Outcomes keep their order, because consecutive failures matter.
@@ -282,6 +319,7 @@ final class Tally implements Grant.Ledger {
 
   /** Ends the batch, and returns the line with its counts. */
   synchronized String drain() {
+    collectSuccesses();
     endRun();
     long calls = allowed.getAndSet(0);
     inFlight += calls;
@@ -315,12 +353,12 @@ final class Tally implements Grant.Ledger {
     return isLoser;
   }
 
-  private void succeeded(String of, long tookNanos) {
+  private void succeeded(String of, long calls, long tookNanos) {
     if (!of.equals(ticket) || tookNanos != 0 && timed == TIMED_MAX) {
       endRun();
       ticket = of;
     }
-    successes++;
+    successes += calls;
     if (tookNanos != 0) {
       durations.append(timed++ == 0 ? "" : ",").append(tookNanos / 1000);
     }

@@ -54,6 +54,20 @@ class ReportingTest {
   }
 
   @Test
+  void untimedSuccessesKeepTheirOrderAndTicket() {
+    for (String ticket : List.of("d1", "d2")) {
+      tally.follow(new Line("decision", "pay", ticket).decision());
+      for (Outcome outcome : List.of(Outcome.SUCCESS, Outcome.TIMEOUT, Outcome.SUCCESS, Outcome.SUCCESS)) {
+        tally.allow(tally.decision.terms(), false).settle(new Ended(outcome, 0));
+      }
+    }
+    tally.forget();
+    assertEquals(0, inFlight());
+    assertEquals(List.of("d1 1", "d1 timeout", "d1 2", "d2 1", "d2 timeout", "d2 2"),
+        outcomes(Outbox.Discard.NONE).stream().map(line -> line.text(2) + " " + line.text(3)).toList());
+  }
+
+  @Test
   void onlyIgnoredExceptionsCarryTheirKind() {
     pay.acquire().report(Outcome.ofException(new SQLException("duplicate", "23505")));
     pay.acquire().report(Outcome.of(Result.IGNORED, "mine"));
