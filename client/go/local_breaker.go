@@ -21,13 +21,18 @@ func (b LocalBreaker) withDefaults() *LocalBreaker {
 // An abandoned call is a timeout after three times the last latency, within these bounds. The upper one is the agent's.
 const hangMin, hangMax = 40 * time.Millisecond, 450 * time.Millisecond
 
+// probesMax is the widest fan-out that recovers.
+const probesMax = 1024
+
 // circuit is the state machine of one service's [LocalBreaker]. Its owner provides the lock and the time.
 type circuit struct {
-	settings  LocalBreaker
-	state     State
-	failures  int
-	nextProbe time.Duration
-	// Each transition and each probe begins a generation. An overdue probe stays valid, so that a slow service recovers.
+	settings      LocalBreaker
+	state         State
+	failures      int
+	nextProbe     time.Duration
+	probes, slots int
+	hasRejected   bool // Since the latest probe began.
+	// Each transition and each elapsed wait begins a generation. An overdue probe stays valid, so that a slow service recovers.
 	generation, oldestValid int64
 	latency, answered       time.Duration // Of the last answer.
 }
@@ -41,12 +46,14 @@ func newCircuit(settings LocalBreaker) *circuit {
 // admit completes the terms of a call, or rejects it.
 func (c *circuit) admit(now time.Duration, service string, into *terms) error {
 	if c.state != StateClosed {
-		if now < c.nextProbe {
+		if now >= c.nextProbe {
+			c.state, c.probes, c.generation = StateHalfOpen, 0, c.generation+1
+		}
+		if c.hasRejected = c.state == StateOpen || c.probes >= c.slots; c.hasRejected {
 			reason := fmt.Sprintf("the local breaker is open after %d failures in a row, and no agent answers", c.settings.Failures)
 			return &RejectedError{service, "open", "local_breaker", reason, "own", c.nextProbe - now}
 		}
-		c.state, c.nextProbe = StateHalfOpen, now+c.settings.Wait
-		c.generation++
+		c.probes, c.nextProbe = c.probes+1, now+c.settings.Wait
 	}
 	into.mayRetry, into.localGeneration = c.state == StateClosed, c.generation
 	return nil
@@ -70,7 +77,10 @@ func (c *circuit) record(now time.Duration, terms *terms, call ended) {
 			c.enter(StateClosed)
 		}
 	case isProbe && terms.localGeneration == c.generation:
-		c.nextProbe = now
+		// The probe may have needed the rejected calls, as a fan-out does.
+		if c.probes--; c.hasRejected {
+			c.slots, c.hasRejected = min(2*c.slots, probesMax), false
+		}
 	}
 }
 
@@ -90,5 +100,5 @@ func (c *circuit) hasFailed(now time.Duration, terms *terms, call ended) bool {
 
 func (c *circuit) enter(state State) {
 	c.generation++
-	c.state, c.failures, c.oldestValid = state, 0, c.generation
+	c.state, c.failures, c.slots, c.oldestValid = state, 0, 1, c.generation
 }

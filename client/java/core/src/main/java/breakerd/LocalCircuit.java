@@ -12,13 +12,21 @@ final class LocalCircuit {
 
   private static final long HANG_MAX_NANOS = 450_000_000;
 
+  /** The widest fan-out that recovers. */
+  private static final int PROBES_MAX = 1024;
+
   private final String service;
   private final LocalBreaker settings;
   private State state = State.CLOSED;
   private int failures;
   private long nextProbe;
+  private int probes;
+  private int slots = 1;
 
-  // Each transition and each probe begins a generation. An overdue probe stays valid, so that a slow service recovers.
+  /** Whether a call was rejected since the latest probe began. */
+  private boolean hasRejected;
+
+  // Each transition and each elapsed wait begins a generation. An overdue probe stays valid, so that a slow service recovers.
   private long generation = 1;
   private long oldestValid = 1;
 
@@ -38,14 +46,19 @@ final class LocalCircuit {
   /** Allows a call, or throws {@link RejectedException}. */
   Terms admit(long now, long timeoutNanos) {
     if (state != State.CLOSED) {
-      if (nextProbe - now > 0) {
+      if (nextProbe - now <= 0) {
+        state = State.HALF_OPEN;
+        probes = 0;
+        generation++;
+      }
+      hasRejected = state == State.OPEN || probes >= slots;
+      if (hasRejected) {
         String reason = "the local breaker is open after " + settings.failures() + " failures in a row, and no agent answers";
         Duration wait = Duration.ofNanos(nextProbe - now);
         throw new RejectedException(new Rejection(service, "open", "local_breaker", "own", wait, reason), 0);
       }
-      state = State.HALF_OPEN;
+      probes++;
       nextProbe = now + settings.waitTime().toNanos();
-      generation++;
     }
     return new Terms("", 0, timeoutNanos, state == State.CLOSED, false, generation);
   }
@@ -79,7 +92,10 @@ final class LocalCircuit {
         close();
       }
     } else if (isProbe && terms.localGeneration() == generation) {
-      nextProbe = now;
+      probes--;
+      // The probe may have needed the rejected calls, as a fan-out does.
+      slots = hasRejected ? Math.min(2 * slots, PROBES_MAX) : slots;
+      hasRejected = false;
     }
   }
 
@@ -98,6 +114,7 @@ final class LocalCircuit {
 
   private void enter(State next) {
     state = next;
+    slots = 1;
     failures = 0;
     oldestValid = ++generation;
   }
