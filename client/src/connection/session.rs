@@ -109,6 +109,7 @@ impl Session {
     async fn serve(&mut self, queue: &mut QueueReceiver) -> Result<(), AskError> {
         let mut silence = std::pin::pin!(sleep(self.silence_timeout));
         let mut look = std::pin::pin!(sleep(Duration::ZERO));
+        let mut excused = None;
         loop {
             let has_room = self.pending.len() < PENDING_MAX && self.out.len() < OUT_MAX;
             tokio::select! {
@@ -131,8 +132,11 @@ impl Session {
                     }
                 }
                 () = &mut silence, if !self.pending.is_empty() => {
-                    let due = self.quiet_since + self.silence_timeout;
-                    if Instant::now() >= due {
+                    let (now, mut due) = (Instant::now(), self.quiet_since + self.silence_timeout);
+                    // After a pause of this process, timers can fire before the runtime has polled the socket.
+                    if now >= due + PAUSE_GRACE && excused.replace(due) != Some(due) {
+                        due = now + PAUSE_GRACE;
+                    } else if now >= due {
                         self.liveness.found_silent();
                         return Err(AskError::NoAgent("it has stopped responding".into()));
                     }
@@ -377,3 +381,6 @@ const PENDING_MAX: usize = 1_024;
 
 /// The write backlog at which no more requests are taken: one frame of maximum size.
 const OUT_MAX: usize = FRAME_MAX;
+
+/// A timer that is this late shows a pause, and the answer gets as long again. That is many ticks of the timer.
+const PAUSE_GRACE: Duration = Duration::from_millis(20);

@@ -243,6 +243,15 @@ async fn a_silent_agent_is_given_up_and_tried_again() {
     assert_eq!(counters.unguarded, 400);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_pause_of_the_process_leaves_time_to_read_the_answer() {
+    let (client, _ear) = in_memory(&deadline(5), WELCOME, |_: &Request| Reaction::Nothing);
+    client.acquire("a").await.unwrap().cancel();
+    tokio::time::advance(Duration::from_secs(3)).await;
+    assert!(matches!(why(&client.acquire("a").await.unwrap()), AskError::Late(_)));
+    assert!(matches!(client.flush().await, Err(AskError::NoAgent(_))), "a silent agent is still given up");
+}
+
 #[tokio::test]
 async fn a_question_too_large_for_a_frame_harms_nobody_else() {
     let (client, _ear) = in_memory(&deadline(5_000), WELCOME, friendly);
