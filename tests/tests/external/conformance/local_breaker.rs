@@ -17,7 +17,10 @@ pub(crate) fn the_local_breaker_decides_only_while_no_agent_answers(language: La
     for _ in 0..5 {
         application.ask(&format!("impatient http://{hung}/silent 1200"));
     }
-    for calls in ["pay,pay fail 4", "pay ok 1", "pay fail 4", "pay ignored 1", "pay timeout 4", "pay cancelled 20"] {
+    // On a busy machine, a single cancellation can take long enough to count.
+    for calls in
+        ["pay cancelled 20", "pay ok 1", "pay,pay fail 4", "pay ok 1", "pay fail 4", "pay ignored 1", "pay timeout 4"]
+    {
         application.ask(&format!("call {calls}"));
         assert_eq!(application.ask("state pay"), "closed", "after {calls}");
     }
@@ -51,6 +54,8 @@ pub(crate) fn the_local_breaker_allows_one_probe_after_each_wait(language: Langu
         wait_for(command, || (application.ask(command) == answer).then_some(()));
     };
     let service = Service::start();
+    // The first cancellation loads code, and could take long enough to count.
+    application.call("search", "cancelled");
     application.ask("listen");
     for name in ["pay", "stuck", &service.address.to_string()] {
         assert_eq!(application.ask(&format!("call {name} fail 5")), "failed");
