@@ -64,7 +64,7 @@ final class BridgedBreaker implements CircuitBreaker {
   /** Like {@link #request}, for a call that cannot be deferred. */
   private Ticket requestNow() {
     Ticket ticket = request();
-    return ticket != Ticket.NONE && EventLoops.isCurrentThread() ? spares.exchange(ticket) : ticket;
+    return ticket != Ticket.NONE && EventLoops.isCurrentThread() ? spares.exchange(ticket, service.knownState()) : ticket;
   }
 
   /** Returns whether the call may start. */

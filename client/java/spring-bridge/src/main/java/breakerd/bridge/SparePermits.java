@@ -2,6 +2,7 @@ package breakerd.bridge;
 
 import breakerd.Outcome;
 import breakerd.Permit;
+import breakerd.State;
 import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentLinkedQueue;
@@ -23,10 +24,13 @@ final class SparePermits {
   private final Queue<Ticket> spares = new ConcurrentLinkedQueue<>();
   private volatile Rejection last;
 
+  /** The last call that started before its answer. */
+  private volatile Ticket started = Ticket.NONE;
+
   private record Rejection(Ticket ticket, long at) {}
 
   /** Returns the ticket that decides the call which has requested this one. */
-  Ticket exchange(Ticket requested) {
+  Ticket exchange(Ticket requested, State state) {
     if (requested.permit().isPresent()) {
       return requested;
     }
@@ -38,9 +42,11 @@ final class SparePermits {
     if (requested.rejection().filter(rejected -> rejected.state().equals("forced_open")).isPresent()) {
       return requested;
     }
-    boolean isLimited = recent != null && System.nanoTime() - recent.at() < WAIT_NANOS;
+    boolean isProbing = (state == State.OPEN || state == State.HALF_OPEN) && !started.isAnswered();
+    boolean isLimited = recent != null && (isProbing || System.nanoTime() - recent.at() < WAIT_NANOS);
     Ticket spare = spares.poll();
     if (spare == null && (!isLimited || requested.isAnswered())) {
+      started = requested.isAnswered() ? started : requested;
       return requested;
     }
     if (isLimited) {

@@ -23,6 +23,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Random;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 import java.util.function.Function;
@@ -122,6 +123,17 @@ class BreakerTest {
     CircuitBreaker second = registry.find("db").orElseThrow();
     assertThat(registry.remove("db")).containsSame(second);
     assertThat(seen).containsExactly(first, second, second).hasOnlyElementsOfType(BridgedBreaker.class);
+  }
+
+  @Test
+  void burstOnAnEventLoopStartsOneProbeBeforeItsAnswer() throws InterruptedException {
+    SparePermits spares = new SparePermits();
+    fake.openBreaker("pay");
+    spares.exchange(Ticket.request(fake.service("pay")), breakerd.State.OPEN);
+    // The rejection expires after a second.
+    Thread.sleep(1100);
+    assertThat(Stream.generate(() -> spares.exchange(new Ticket(new CompletableFuture<>()), breakerd.State.HALF_OPEN)).limit(3))
+        .extracting(ticket -> ticket.rejection().isPresent()).containsExactly(false, true, true);
   }
 
   @Test
