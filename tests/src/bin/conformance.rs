@@ -92,7 +92,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
             ["listen"] => listen(&client, record.clone())?,
             ["unlisten"] => client.remove_listener(),
             ["events"] => {
-                answer = events.try_iter().reduce(|all, next| format!("{all} {next}")).unwrap_or("none".to_owned())
+                answer = events.try_iter().reduce(|all, next| format!("{all} {next}")).unwrap_or("none".to_owned());
             }
             ["flush"] => answer = client.flush().await.is_ok().to_string(),
             ["fake"] => client = fake.client(),
