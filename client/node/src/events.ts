@@ -32,6 +32,11 @@ export class Events {
     return () => void this.listeners.delete(call);
   }
 
+  /** Whether a listener may be waiting for the service to close. */
+  isAwaited(service: string): boolean {
+    return (this.states.get(service) ?? "closed") !== "closed";
+  }
+
   /** Notes a service's state. The first one is no change. */
   observe(service: string, to: State): void {
     const from = this.states.get(service);

@@ -36,7 +36,7 @@ const BACKLOG_MS = 5000;
 const SILENT_TURNS = 10;
 /** After this many calls without a turn of the event loop, calls wait for one. A failure counts as an eighth of them. */
 const UNBROKEN_CALLS_MAX = 4096;
-/** For how long listeners follow a service after its last use. Following keeps it in the agent. */
+/** For how long listeners follow a closed service after its last use. Following keeps it in the agent. */
 const FOLLOW_MS = 3_600_000;
 
 interface Question {
@@ -66,6 +66,7 @@ export class Link implements Agent, Listener, Outbox {
   /** Why calls do not wait for the agent. Empty if they do. */
   private problem = "";
   private hasWarned = false;
+  private isClosed = false;
   private unbrokenCalls = 0;
   private turn: Promise<void> | undefined;
 
@@ -188,6 +189,7 @@ export class Link implements Agent, Listener, Outbox {
       tally.timeoutMs = tally.decision.terms.timeoutMs;
       tally.mayRetry = tally.decision.terms.mayRetry;
       tally.lastState = tally.decision.state;
+      tally.wasOpen = tally.lastState === "open" || tally.lastState === "half_open";
       this.events.observe(service, tally.lastState);
     } else if (verb === "fallback" && tally) {
       this.policy(tally).update(parseRule(line));
@@ -220,7 +222,7 @@ export class Link implements Agent, Listener, Outbox {
     // An agent that does not read must not make the batch grow.
     if (this.batch.questions) return;
     for (const { name, decision, usedAt } of this.tallies.values())
-      if (!decision && usedAt > since) this.batch.questions += `watch\t${name}\n`;
+      if (!decision && (usedAt > since || this.events.isAwaited(name))) this.batch.questions += `watch\t${name}\n`;
     if (this.batch.questions) this.schedule();
   }
 
@@ -231,12 +233,13 @@ export class Link implements Agent, Listener, Outbox {
     // The first heartbeat precedes the first answer.
     if (this.revision === 0) await this.flush();
     if (this.revision >= 1 && (await this.ask(`watch\t${service}\nsync\n`)).length > 0) return tally.lastState;
-    return this.problem && this.local ? this.local.state(service) : "unknown";
+    return this.problem && this.local ? this.local.state(tally) : "unknown";
   }
 
   takeRetry(service: string): boolean {
-    const { decision, mayRetry, history } = this.tally(service);
-    const isAllowed = decision || !this.problem ? mayRetry : (this.local?.state(service) ?? "closed") === "closed";
+    const tally = this.tally(service);
+    const { decision, mayRetry, history } = tally;
+    const isAllowed = decision || !this.problem ? mayRetry : (this.local?.state(tally) ?? "closed") === "closed";
     return isAllowed && history.spendRetry();
   }
 
@@ -245,6 +248,8 @@ export class Link implements Agent, Listener, Outbox {
     this.giveUp(problem);
     [this.questions, this.answered, this.batch.questions] = [[], 0, ""];
     for (const tally of this.tallies.values()) {
+      if (this.local && !this.isClosed && this.events.isAwaited(tally.name))
+        this.events.observe(tally.name, this.local.state(tally));
       tally.decision = undefined;
       tally.lastState = "unknown";
     }
@@ -351,6 +356,8 @@ export class Link implements Agent, Listener, Outbox {
 
   async close(): Promise<void> {
     await this.flush();
+    this.isClosed = true;
+    this.local?.discard();
     this.connection.close();
     if (links.delete(this) && links.size === 0) process.off("exit", sendAll);
   }

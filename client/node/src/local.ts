@@ -8,6 +8,7 @@ import { Grant, type Ledger } from "./permit";
 import { SERVICES_MAX, unguardedTerms } from "./protocol";
 import { RejectedError } from "./rejected";
 import type { Tally } from "./tally";
+import { clearTimeout, setTimeout } from "./timers";
 
 // An abandoned call is a timeout after twice the latest latency, within these bounds. Chosen by feel.
 const HANG_MIN_MS = 90;
@@ -15,6 +16,7 @@ const HANG_INITIAL_MS = 250;
 const HANG_MAX_MS = 1000;
 /** The widest fan-out that recovers. */
 const PROBES_MAX = 1024;
+const TIMER_MAX_MS = 2 ** 31 - 1;
 
 export interface LocalBreakerOptions {
   /** The failures or timeouts in a row that open it. The default is 5. */
@@ -40,7 +42,7 @@ export class LocalBreakers {
 
   /** Grants a call or throws a `RejectedError`. The tally gets the outcome too, for the agent's return. */
   admit(tally: Tally): Grant {
-    const admitting = this.admitting(tally.name).map((breaker) => ({ breaker, generation: breaker.generation }));
+    const admitting = this.admitting(tally).map((breaker) => ({ breaker, generation: breaker.generation }));
     const current = (): typeof admitting =>
       admitting.filter(
         ({ breaker, generation }) => breaker.generation === generation && this.breakers.get(breaker.name) === breaker,
@@ -58,27 +60,51 @@ export class LocalBreakers {
         for (const { breaker } of current()) {
           breaker.record(performance.now(), outcome, tookMs);
           this.events.observe(breaker.name, breaker.state);
+          if (breaker.state === "open") this.refresh(breaker);
         }
       },
     };
     return new Grant(ledger, { ...grant.terms, isPermit: isProbe, mayRetry: !isProbe }, grant.began);
   }
 
-  state(service: string): State {
-    return this.breakers.get(service)?.state ?? "closed";
+  state({ name, wasOpen }: Tally): State {
+    const breaker = this.breakers.get(name);
+    if (breaker) return this.refresh(breaker);
+    return wasOpen ? "half_open" : "closed";
   }
 
   discard(): void {
-    if (this.breakers.size > 0) this.breakers.clear();
+    if (this.breakers.size > 0) for (const service of this.breakers.keys()) this.remove(service);
   }
 
-  private admitting(service: string): Breaker[] {
+  private remove(service: string): void {
+    clearTimeout(this.breakers.get(service)?.timer);
+    this.breakers.delete(service);
+  }
+
+  /** Returns the present state and tells the listeners. A timer does so again at the end of a wait. */
+  private refresh(breaker: Breaker): State {
     const now = performance.now();
-    const own = this.breakers.get(service) ?? new Breaker(service, this.settings);
+    breaker.advance(now);
+    this.events.observe(breaker.name, breaker.state);
+    if (breaker.state === "open" && !breaker.timer) {
+      const waitMs = Math.min(Math.ceil(breaker.until - now), TIMER_MAX_MS);
+      breaker.timer = setTimeout(() => {
+        breaker.timer = undefined;
+        this.refresh(breaker);
+      }, waitMs).unref();
+    }
+    return breaker.state;
+  }
+
+  private admitting({ name: service, wasOpen }: Tally): Breaker[] {
+    const now = performance.now();
+    const own = this.breakers.get(service) ?? new Breaker(service, this.settings, wasOpen ? "half_open" : "closed");
     this.breakers.set(service, own);
-    if (this.breakers.size > SERVICES_MAX) this.breakers.delete(this.breakers.keys().next().value ?? "");
+    if (this.breakers.size > SERVICES_MAX) this.remove(this.breakers.keys().next().value ?? "");
     if (!own.admits(now)) {
-      const reason = `the local breaker is open after ${this.settings.failures} failures in a row, and no agent answers`;
+      const cause = own.isInherited ? "as the agent's was" : `after ${this.settings.failures} failures in a row`;
+      const reason = `the local breaker is open ${cause}, and no agent answers`;
       const retryAfterMs = Math.ceil(own.until - now);
       throw new RejectedError({ service, state: "open", code: "local_breaker", reason, evidence: "own", retryAfterMs });
     }
@@ -94,7 +120,9 @@ export class LocalBreakers {
 }
 
 class Breaker {
-  state: "closed" | "open" | "half_open" = "closed";
+  timer: NodeJS.Timeout | undefined;
+  /** Whether it continues an outage that the agent has found. */
+  isInherited: boolean;
   generation = 0;
   /** When the next probe is due. */
   until = 0;
@@ -109,14 +137,19 @@ class Breaker {
   constructor(
     readonly name: string,
     private readonly settings: Required<LocalBreakerOptions>,
-  ) {}
+    public state: "closed" | "open" | "half_open",
+  ) {
+    this.isInherited = state !== "closed";
+  }
+
+  advance(now: number): void {
+    if (this.state === "open" && now >= this.until) this.enter("half_open", now);
+  }
 
   admits(now: number): boolean {
     if (this.state === "closed") return true;
-    if (now >= this.until) {
-      if (this.state === "open") this.enter("half_open", now);
-      this.probes = 0;
-    }
+    this.advance(now);
+    if (now >= this.until) this.probes = 0;
     this.hasRejected = this.state === "open" || this.probes >= this.probesMax;
     if (this.hasRejected) return false;
     this.probes++;
@@ -148,6 +181,8 @@ class Breaker {
     this.until = now + this.settings.waitMs;
     this.generation++;
     this.failures = this.shortHangs = 0;
+    this.probes = 0;
     this.probesMax = 1;
+    this.isInherited &&= state !== "closed";
   }
 }

@@ -6,6 +6,7 @@ import { Context } from "./context";
 import type { Events, State } from "./events";
 import type { PolicyFallback } from "./fallback";
 import type { History } from "./history";
+import type { InnerCalls } from "./inner";
 import type { Log } from "./log";
 import { ABANDONED, CALLERS_ACT, CANCELLED, isFailure, type Outcome, SUCCESS, TIMEOUT } from "./outcome";
 import type { Terms } from "./protocol";
@@ -177,6 +178,7 @@ export class Permit {
   mayRetry = true;
   hasEnded = false;
   onRejection: (() => void) | undefined;
+  innerCalls: InnerCalls | undefined;
   /** The nearest related permit. */
   private outer: Permit | undefined;
   private began = 0;
@@ -317,6 +319,7 @@ export class Permit {
     let grant = held;
     let call = (outcome === CALLERS_ACT ? this.watched?.call : undefined) ?? this.endedNow(outcome);
     this.endWatch(outcome);
+    if (call.outcome.result !== "success") this.tellFallbacks(call.outcome);
     // A rejection has cut the inner call short.
     if (outcome.result === "cancelled" && this.pending?.outcome.result === "abandoned") this.pending = undefined;
     if (!isFailure(outcome) || this.hasInnerFailure) {
@@ -329,6 +332,11 @@ export class Permit {
     this.hasEnded = true;
     if (this.isRunning) running.release();
     if (!outer?.takeBack(this, grant, call)) grant?.settle(call);
+  }
+
+  /** Tells the enclosing calls with a policy's fallback that this one has begun, or has not succeeded. */
+  private tellFallbacks(outcome?: Outcome): void {
+    for (let outer = this.enclosing; outer; outer = outer.enclosing) outer.innerCalls?.note(this.service, outcome);
   }
 
   private endedNow(outcome: Outcome): Ended {
@@ -389,6 +397,7 @@ export class Permit {
 
   private begin(grant: Grant, began: number): void {
     this.hold(grant, undefined, 0);
+    this.tellFallbacks();
     this.began = began;
     this.isTimed = grant.isTimed;
     this.timeoutMs = grant.terms.timeoutMs;

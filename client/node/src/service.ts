@@ -5,6 +5,7 @@ import { Readable } from "node:stream";
 import { outcomeOfError } from "./errors";
 import type { State } from "./events";
 import type { Answer } from "./fallback";
+import { InnerCalls } from "./inner";
 import { Limit, untilAborted, waitForPermit } from "./limit";
 import {
   ABORTED,
@@ -70,8 +71,13 @@ export class Service {
     }
   }
 
-  private guardWithPermit<T, F>(call: (call: Call) => T | PromiseLike<T>, options?: GuardOptions<F>): Promise<T | F> {
+  private guardWithPermit<T, F>(
+    call: (call: Call) => T | PromiseLike<T>,
+    options?: GuardOptions<F>,
+    innerCalls?: InnerCalls,
+  ): Promise<T | F> {
     const permit = this.permit();
+    permit.innerCalls = innerCalls;
     const signal = options?.signal;
     const fail = (error: unknown): Promise<F> => this.fail(permit, error, options ?? {});
     try {
@@ -109,11 +115,14 @@ export class Service {
         return answer.value;
       },
     };
-    const value = await this.guard(call, recovering);
+    const inner = new InnerCalls(this.name);
+    // A plain call may not propagate its context, and would miss inner guards.
+    const value = await this.guardWithPermit(call, recovering, inner);
     if (answer) return answer;
     const outcome = outcomeOfValue(value);
-    if (outcome === SUCCESS) this.agent.usePolicy(this.name, fallback).store(key, value);
-    if (isFailure(outcome)) {
+    const policy = this.agent.usePolicy(this.name, fallback);
+    if (outcome === SUCCESS && inner.haveSucceeded) policy.store(key, value);
+    if (isFailure(outcome) || inner.hasFailed) {
       const error = Object.assign(new Error(`${this.name} returned a failed response`), { response: value });
       answer = await this.answer<T | F>(key, error, fallback);
       // A fallback function has received the response, and may still use it.
@@ -157,8 +166,9 @@ export class Service {
     const hasFailed = deadline !== undefined || (signal?.aborted ? outcome.result === "timeout" : isFailure(outcome));
     const wasNotMade = outcome.result === "cancelled" && outcome !== CALLERS_ACT;
     if (!isRejection) rememberOutcome(error, hasFailed ? (deadline ? TIMEOUT : outcome) : CALLERS_ACT);
+    const hidesFailure = outcome.result === "ignored" && !signal?.aborted && permit.innerCalls?.hasFailed;
     try {
-      if (recover && (hasFailed || wasNotMade)) return await recover(error);
+      if (recover && (hasFailed || wasNotMade || hidesFailure)) return await recover(error);
       if (!fallback || !(hasFailed || wasNotMade)) throw error;
       return await this.fallBack(error, fallback);
     } catch (thrown) {

@@ -50,6 +50,8 @@ export class Tally implements Ledger {
   /** From the agent's latest line, also if the service has no subscription. */
   mayRetry = true;
   lastState: State = "unknown";
+  /** Whether the last decision was open or half-open. This outlasts the connection. */
+  wasOpen = false;
   policy: PolicyFallback | undefined;
   usedAt = performance.now();
   private counts = new Counts();

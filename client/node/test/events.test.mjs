@@ -12,7 +12,7 @@ import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-ho
 import { BasicTracerProvider } from "@opentelemetry/sdk-trace-base";
 import { Client, FakeClient, RejectedError } from "breakerd";
 
-import { startAgent } from "./support.mjs";
+import { startAgent, until } from "./support.mjs";
 
 test("the README's example marks the span of each rejected caller", async (context) => {
   const { client, pay, forceOpen } = await startAgent(context);
@@ -44,6 +44,35 @@ test("a listener's rejected call causes no event", async (context) => {
   await assert.rejects(call(), RejectedError);
   await nextTurn();
   assert.deepEqual([events, warn.mock.callCount()], [["stateChanged", "rejected"], 1]);
+});
+
+test("an idle local breaker becomes half-open", async (context) => {
+  const client = new Client({
+    socket: "/nonexistent",
+    localBreaker: { failures: 1, waitMs: 20 },
+    logger: { warn() {} },
+  });
+  context.after(() => client.close());
+  const [pay, states] = [client.service("pay"), []];
+  client.listen(({ to }) => states.push(to));
+  await assert.rejects(pay.guard(() => assert.fail()));
+  await until(() => states.join() === "open,half_open");
+  assert.equal(await pay.state(), "half_open");
+});
+
+test("an open service is followed while idle, and is half-open once the agent is lost", async (context) => {
+  const { client, pay, send, verbs, kill } = await startAgent(context, { localBreaker: { waitMs: 600_000 } });
+  const [states, later] = [[], performance.now() + 7_200_000];
+  client.listen(({ to }) => states.push(to));
+  context.mock.method(performance, "now", () => later);
+  verbs.watch = context.mock.fn();
+  send("decision\tpay\tf\t0\t\t0\tnone\t0\tpay\topen\tfailures\town\t\tdown\nforget\tpay\nheartbeat\t1");
+  await until(() => verbs.watch.mock.callCount() > 0);
+  kill();
+  await until(() => states.length > 1);
+  assert.deepEqual([states, await pay.state()], [["open", "half_open"], "half_open"]);
+  const [probe, second] = await Promise.allSettled([pay.guard(() => nextTurn()), pay.guard(Date)]);
+  assert.deepEqual([probe.status, second.reason.code, await pay.state()], ["fulfilled", "local_breaker", "closed"]);
 });
 
 test("a local breaker recovers through any inner guard", async (context) => {

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { Readable } from "node:stream";
 import { test } from "node:test";
 
-import { FakeClient } from "breakerd";
+import { FakeClient, guardFetch } from "breakerd";
 import pRetry from "p-retry";
 
 const DOWN = new Error("down");
@@ -52,6 +52,34 @@ test("a failed response is replaced and released", async (context) => {
   await call(7);
   assert.equal((await call({ status: 404, headers: {} })).source, "fresh");
   assert.deepEqual([(await call(failed)).value, failed.bodyUsed], [7, true]);
+});
+
+test("the fallback follows inner guards", async (context) => {
+  const { fake, call } = caching(context);
+  const pay = fake.service("pay");
+  const parse = async (name, statuses) => {
+    let body;
+    for (const status of statuses) {
+      const send = guardFetch(fake, { name: () => name, fetch: async () => new Response(`${status}`, { status }) });
+      body = await (await send("http://localhost/")).json();
+    }
+    return body;
+  };
+  assert.deepEqual(await pay.guardWithPolicy("k", () => parse("pay", [503])), { source: "fresh", value: 503 });
+  for (const run of [parse, (...calls) => pay.guard(() => parse(...calls))]) {
+    for (const [name, statuses, returned, kept] of [
+      ["pay", [503], "good", "good"],
+      ["pay/a", [200, 503], "good", "good"],
+      ["pay", [503, 404], 404, "good"],
+      ["host", [503], 503, "good"],
+      ["pay", [503, 200], 200, 200],
+      ["host", [503, 200], 200, 200],
+    ]) {
+      await call("good");
+      const { value } = await pay.guardWithPolicy("k", () => run(name, statuses));
+      assert.deepEqual([value, (await call(DOWN)).value], [returned, kept], `${name} ${statuses}`);
+    }
+  }
 });
 
 test("retries follow classify, the deadline and the signal", async () => {

@@ -43,17 +43,20 @@ export async function serve(context, handler) {
 export const MODES = { "by a decision": {}, "by a permit with a timeout": { permits: "required", timeoutMs: 60_000 } };
 
 /** Starts an agent that allows all calls to `pay`, and a client that has its decision. */
-export async function startAgent(context, { permits = "none", timeoutMs = 0, mayRetry = 1, isAway = false } = {}) {
+export async function startAgent(
+  context,
+  { permits = "none", timeoutMs = 0, mayRetry = 1, isAway = false, localBreaker } = {},
+) {
   const folder = mkdtempSync(`${tmpdir()}/breakerd-`);
   const terms = `1000000\t${timeoutMs * 1000}\t${mayRetry}`;
   const forced = "pay\tforced_open\toverride\toperator\t\tforced";
   const [reports, warnings] = [[], []];
-  let [held, inFlight, isForced, send] = [0, 0, false, undefined];
+  let [held, inFlight, isForced, send, connection] = [0, 0, false, undefined, undefined];
   const verbs = {
     acquire() {
       if (isForced) return send(`rejected\t0\t${forced}`);
       held++;
-      send(`decision\tpay\td\t${terms}\t${permits}\t1\ngranted\t0\tp\t${terms}`);
+      send(`decision\tpay\td\t${terms}\t${permits}\t1\t\tclosed\ngranted\t0\tp\t${terms}`);
     },
     report(ticket, result, micros, kind) {
       if (ticket === "p") held--;
@@ -66,6 +69,7 @@ export async function startAgent(context, { permits = "none", timeoutMs = 0, may
     sync: () => send("synced"),
   };
   const server = net.createServer(async (socket) => {
+    connection = socket;
     await once(socket, "data");
     socket.write(Buffer.from("BRKD\x02\x80\0\0heartbeat\n", "latin1"));
     send = (line) => socket.writable && socket.write(`${line}\n`);
@@ -78,6 +82,7 @@ export async function startAgent(context, { permits = "none", timeoutMs = 0, may
   const client = new Client({
     socket: `${folder}/agent`,
     deadlineMs: 20_000,
+    localBreaker,
     logger: { warn: (text) => warnings.push(text) },
   });
   context.after(async () => {
@@ -90,6 +95,12 @@ export async function startAgent(context, { permits = "none", timeoutMs = 0, may
     pay: client.service("pay"),
     warnings,
     listen,
+    verbs,
+    send: (line) => send(line),
+    kill() {
+      server.close();
+      connection.destroy();
+    },
     inFlight: () => client.flush().then(() => inFlight + held),
     forceOpen() {
       isForced = true;

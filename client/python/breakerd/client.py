@@ -134,7 +134,7 @@ class Client:
         self._backlog = Backlog(self._count)
         self._slots: dict[str, Slot] = {}
         self._states: States | None = None
-        self._local = self._local_settings and LocalBreakers(self._local_settings)
+        self._local = LocalBreakers(self._local_settings) if self._local_settings else None
         self._budgets = Budgets()
         self._events.reset()
         for rule in self._rules.values():
@@ -221,6 +221,8 @@ class Client:
         _warned.discard(self._places[0][0])
         if kind == REJECTED:
             self._count(rejected=1)
+            if self._local and not rejected.is_drill:
+                self._local.note_agent_state(service.path, rejected.state)
             raise rejected
         self._count(granted=1)
         permit, _, _, timeout_us, _, retry = fields
@@ -229,6 +231,8 @@ class Client:
         tell = (lambda _: None) if permit is None else functools.partial(_report, session, service, permit)
         is_tracked = permit is not None
         is_recovering = is_tracked and (retry != 0 or service.is_recovering())
+        if self._local and not is_recovering:
+            self._local.note_agent_state(service.path, "closed")
         return Permit(
             tell, began, retry == 0, service.call_timeout, target=service, is_tracked=is_tracked, is_recovering=is_recovering
         )
@@ -271,6 +275,8 @@ class Client:
     def _known_state(self, path: str) -> tuple[str, bool]:
         """Returns the state, and whether calls may be retried. Never waits."""
         if known := self._states and self._states.known(path):
+            if self._local:
+                self._local.note_agent_state(path, known[0])
             return known
         state = self._local.state(path) if self._local and self._local.is_deciding else "unknown"
         return state, state in ("closed", "unknown")
@@ -287,7 +293,9 @@ class Client:
         try:
             self._converse(refresh)
         except TROUBLE as trouble:
-            if self._local and (is_awaited or not isinstance(trouble, TimeoutError)):
+            session = self._session
+            is_frozen = self._is_silent and not (session and session.has_served)
+            if self._local and (is_awaited or is_frozen or not isinstance(trouble, TimeoutError)):
                 self._local.is_deciding = True
 
     def _is_used(self, path: str) -> bool:

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from time import monotonic, sleep
 from typing import Protocol
 
-from . import forks, mistakes
+from . import forks, inner, mistakes
 from .names import SERVICES_MAX
 from .permit import NO_PERMIT, held, set_enclosing
 from .rejected import Rejected
@@ -144,7 +144,7 @@ class Events:
 
     def _poll_service(self, path: str, idle: float) -> None:
         source = self._source()
-        if source is None or (idle > IDLE_MAX and not source._is_used(path)):
+        if source is None or (idle > IDLE_MAX and self._states.get(path, "closed") == "closed" and not source._is_used(path)):
             self._forget(path)
         else:
             source._refresh_state(path, is_awaited=False)
@@ -168,6 +168,7 @@ class Events:
         # A listener's calls must not borrow the caller's permits.
         set_enclosing(NO_PERMIT)
         held.set(())
+        inner.observers.set(())
         for listener in tuple(self.listeners.values()):
             try:
                 listener(event)
@@ -179,4 +180,4 @@ _is_listening = contextvars.ContextVar("breakerd_listening", default=False)
 
 # Seconds between two polls. With many services, the pause grows so that polling takes a small share of the time.
 PAUSE_MIN, PAUSE_MAX, PAUSE_FACTOR = 0.05, 1.0, 50
-IDLE_MAX = 600.0  # Seconds for which an unreferenced service is followed. Following keeps it in the agent.
+IDLE_MAX = 600.0  # Seconds for which a closed, unreferenced service is followed. Following keeps it in the agent.

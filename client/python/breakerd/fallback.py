@@ -14,8 +14,10 @@ from typing import Any, Generic, Literal, Protocol, TypeVar
 from . import mistakes
 from .cache import Cache, Limits
 from .causes import leaves
-from .outcomes import FAILURES, GOOD, is_failure, of_answer
+from .inner import InnerCalls
+from .outcomes import FAILURES, GOOD, is_failure, of_answer, of_error
 from .rejected import Rejected
+from .results import IGNORED
 from .wire import CACHED, DEFAULT, DEGRADED
 
 T = TypeVar("T")
@@ -69,23 +71,24 @@ class Fallbacks:
 
     client: RuleSource
     path: str
-    guarded: Function
+    guard: Callable[[Function, None, tuple[Any, ...], dict[str, Any]], Any]
+    function: Function
     key: Callable[..., object] | None
     fallback: Function | None
 
     def call(self, /, *args: Any, **kwargs: Any) -> Answer[Any]:
         """Makes a call."""
-        key = self._key(args, kwargs)
+        key, inner = self._key(args, kwargs), InnerCalls(self.path, self.function)
         try:
-            value = self.guarded(*args, **kwargs)
+            value = self.guard(inner.run, None, args, kwargs)
         except Exception as error:
-            if not _needs_fallback(error) or (answer := self._instead(key, error, args, kwargs)) is None:
+            if not _needs_fallback(error, inner) or (answer := self._instead(key, error, args, kwargs)) is None:
                 raise
             return answer
         if inspect.iscoroutine(value):
             value.close()
             raise TypeError("a function that returns a coroutine must be `async def` for a fallback to see its failures")
-        if self._accepts(key, value) or (answer := self._instead(key, None, args, kwargs)) is None:
+        if self._accepts(key, value, inner) or (answer := self._instead(key, None, args, kwargs)) is None:
             return Answer(value, "fresh")
         # Nobody else can release the connection of the failed response.
         with suppress(Exception):
@@ -94,14 +97,14 @@ class Fallbacks:
 
     async def call_async(self, /, *args: Any, **kwargs: Any) -> Answer[Any]:
         """Makes a call of an async function."""
-        key = self._key(args, kwargs)
+        key, inner = self._key(args, kwargs), InnerCalls(self.path, self.function)
         try:
-            value = await self.guarded(*args, **kwargs)
+            value = await self.guard(inner.run_async, None, args, kwargs)
         except Exception as error:
-            if not _needs_fallback(error) or (answer := await self._instead_async(key, error, args, kwargs)) is None:
+            if not _needs_fallback(error, inner) or (answer := await self._instead_async(key, error, args, kwargs)) is None:
                 raise
             return answer
-        if self._accepts(key, value) or (answer := await self._instead_async(key, None, args, kwargs)) is None:
+        if self._accepts(key, value, inner) or (answer := await self._instead_async(key, None, args, kwargs)) is None:
             return Answer(value, "fresh")
         with suppress(Exception):
             await _resolved(value.aclose() if hasattr(value, "aclose") else value.close())
@@ -116,14 +119,16 @@ class Fallbacks:
             mistakes.warn("key of a fallback", key, "expected a string, so the call does not use the cache")
         return key if isinstance(key, str) else None
 
-    def _accepts(self, key: str | None, value: object) -> bool:
+    def _accepts(self, key: str | None, value: object, inner: InnerCalls) -> bool:
         """Returns whether a result needs no fallback, and caches a success."""
         outcome = of_answer(value)
-        if self.key and outcome[0] not in FAILURES:
+        if outcome[0] in FAILURES or inner.has_failed:
+            return False
+        if self.key:
             cache, strategy, *_ = self._policy(is_awaited=False)
-            if strategy == "cached_response" and key is not None and outcome == GOOD:
+            if strategy == "cached_response" and key is not None and outcome == GOOD and inner.have_succeeded:
                 cache.store(key, value)
-        return outcome[0] not in FAILURES
+        return True
 
     def _instead(self, key: str | None, error: Exception | None, args: Any, kwargs: Any) -> Answer[Any] | None:
         answer = self._by_policy(key, error)
@@ -179,7 +184,9 @@ async def _resolved(value: Any) -> Any:
     return await value if inspect.isawaitable(value) else value
 
 
-def _needs_fallback(error: Exception) -> bool:
+def _needs_fallback(error: Exception, inner: InnerCalls) -> bool:
+    if inner.has_failed and of_error(error)[0] == IGNORED:
+        return True
     return is_failure(error) or any(isinstance(cause, Rejected) for cause in leaves(error))
 
 

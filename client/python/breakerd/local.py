@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import math
 import threading
+from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass
 from time import monotonic
@@ -33,7 +34,8 @@ class LocalBreakers:
     def __init__(self, settings: LocalBreaker) -> None:
         self.is_deciding = False
         self._settings = settings
-        self._breakers: dict[str, _Breaker] = {}
+        self._breakers: OrderedDict[str, _Breaker] = OrderedDict()
+        self._were_open: set[str] = set()  # By the last state from an agent.
         # Reentrant, because a dropped permit's finalizer can run while it is held.
         self._lock = threading.RLock()
 
@@ -41,31 +43,43 @@ class LocalBreakers:
         """Returns the function that takes the call's outcome, and whether the call is a probe. Raises `Rejected`."""
         with self._lock:
             self.is_deciding, now = True, monotonic()
-            breaker = self._breakers[path] = self._breakers.pop(path) if path in self._breakers else _Breaker(self._settings)
+            breaker = self._breakers[path] = self._breakers.get(path) or _Breaker(self._settings, path in self._were_open)
+            self._breakers.move_to_end(path)
             if len(self._breakers) > SERVICES_MAX:
-                del self._breakers[next(iter(self._breakers))]
+                self._breakers.popitem(last=False)
             if not breaker.admits(now):
-                reason = f"the local breaker is open after {self._settings.failures} failures in a row, and no agent answers"
+                cause = "as the agent's was" if breaker.is_inherited else f"after {self._settings.failures} failures in a row"
+                reason = f"the local breaker is open {cause}, and no agent answers"
                 raise Rejected(path, "open", reason, "own", breaker.until - now, code="local_breaker")
             admitting = [breaker]
             # A parent's guard hands its probe over to the guard of an instance.
             while path := path.rpartition("/")[0]:
                 parent = self._breakers.get(path)
-                if parent and parent.state == "half_open" and parent.admits(now):
+                if parent and parent.state_at(now) == "half_open" and parent.admits(now):
                     admitting.append(parent)
             record = functools.partial(self._record, [(each, each.generation) for each in admitting])
             return record, admitting[-1].state != "closed"
 
     def state(self, path: str) -> str:
         """Returns the state of a service's breaker."""
-        breaker = self._breakers.get(path)
-        return breaker.state if breaker else "closed"
+        if breaker := self._breakers.get(path):
+            return breaker.state_at(monotonic())
+        return "half_open" if path in self._were_open else "closed"
+
+    def note_agent_state(self, path: str, state: str) -> None:
+        """Takes the agent's state. After an open or half-open one, a local breaker starts half-open."""
+        if state not in ("open", "half_open"):
+            self._were_open.discard(path)
+        elif path not in self._were_open:
+            if len(self._were_open) >= SERVICES_MAX:
+                self._were_open.pop()
+            self._were_open.add(path)
 
     def discard(self) -> None:
         """Forgets all breakers, because the agent has answered."""
         if self.is_deciding:
             with self._lock:
-                self.is_deciding, self._breakers = False, {}
+                self.is_deciding, self._breakers = False, OrderedDict()
 
     def _record(self, admitting: list[tuple[_Breaker, int]], call: Call) -> None:
         with self._lock:
@@ -75,17 +89,21 @@ class LocalBreakers:
 
 
 class _Breaker:
-    def __init__(self, settings: LocalBreaker) -> None:
+    def __init__(self, settings: LocalBreaker, is_inherited: bool) -> None:
+        self.is_inherited = is_inherited  # Whether it continues an outage that the agent has found.
         self._settings = settings
         self._hang_us = HANG_INITIAL_US
         self.generation = 0
-        self.state = "closed"
+        self.state = "half_open" if is_inherited else "closed"
         self.until = 0.0  # When the next probe is due.
         self._failures = 0
         self._short_hangs = 0
         self._probes = 0
         self._probes_max = 1
         self._rejections = 0  # Since the latest probe began.
+
+    def state_at(self, now: float) -> str:
+        return "half_open" if self.state == "open" and now >= self.until else self.state
 
     def admits(self, now: float) -> bool:
         if self.state == "closed":
@@ -124,8 +142,11 @@ class _Breaker:
                 self._enter("open", now)
 
     def _enter(self, state: str, now: float) -> None:
+        # `state_at` takes no lock, so an open breaker must never have the time of another state.
+        if state == "open":
+            self.until = now + self._settings.wait
         self.state = state
-        self.until = now + self._settings.wait
+        self.is_inherited &= state != "closed"
         self.generation += 1
         self._failures = self._short_hangs = self._probes = self._rejections = 0
         self._probes_max = 1

@@ -63,9 +63,11 @@ class Permit:
         "_scope",
         "_target",
         "_tell",
+        "_unless_success",
         "_was_guard",
         "_watched_since",
     )
+    _unless_success: Callable[[int], None]  # Set only inside a call with a fallback.
 
     def __init__(
         self,
@@ -276,6 +278,8 @@ class Permit:
         forks.check()
         if outcome != SUCCESS:
             self._note_hang(outcome)
+            if hasattr(self, "_unless_success"):
+                self._unless_success(outcome)
         call = (outcome, self._took_us() if took_us is None else took_us, fitting(kind), origin, classes)
         scope = self._scope
         is_repeated = outcome in FAILURES and self._repeats_inner_failure()

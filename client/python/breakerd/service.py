@@ -11,12 +11,13 @@ from time import monotonic_ns
 from types import FunctionType
 from typing import Any, ParamSpec, Protocol, TypeVar, overload
 
-from . import forks, holding, nesting
+from . import forks, holding, inner, nesting
 from .answers import awaited, followed
 from .events import Events, Source
 from .fallback import Answer as FallbackAnswer
 from .fallback import Fallbacks, RuleSource, falling_back
 from .forks import unforked
+from .local import LocalBreakers
 from .names import check_form
 from .page import (
     ALL_PPM,
@@ -49,6 +50,7 @@ class AgentClient(RuleSource, Source, Protocol):
     """The part of `Client` that a `Service` needs."""
 
     _events: Events
+    _local: LocalBreakers | None
     _hanging_streams: dict[str, int]
     _prompt_streams: dict[tuple[str, object], int]
 
@@ -210,7 +212,8 @@ class Service:
         return self._client._known_state(self.path)[0]
 
     def _with_fallbacks(self, key: Callable[..., str] | None, fallback: Function | None, function: Function) -> Any:
-        fallbacks = Fallbacks(self._client, self.path, self.guard(function), key, fallback)
+        run = self._run_async if _is_async(function) else self._run
+        fallbacks = Fallbacks(self._client, self.path, run, function, key, fallback)
 
         def call(*args: Any, **kwargs: Any) -> Any:
             answer = fallbacks.call(*args, **kwargs)
@@ -343,8 +346,10 @@ class Service:
         try:
             permit = nesting.acquire(self, is_guard) if enclosing()._moment is not None else self._acquire_alone()
         except Rejected as rejected:
+            inner.observe(self.path, None)
             events.rejected(self.path, rejected)
             raise
+        inner.observe(self.path, permit)
         if events.listeners:
             events.compare(self.path)
         return permit
@@ -359,6 +364,8 @@ class Service:
             # The slot no longer belongs to this service.
             tally.leave()
             return self._ask(PICK_AGENT)
+        if local := self._client._local:
+            local.note_agent_state(self.path, STATES[word >> STATE_AT & 7])
         share = word & SHARE
         is_in_share = share == ALL_PPM or (share > 0 and tally.draws(share))
         if not is_in_share and (share or not self._has_ended_probe):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextvars
 import multiprocessing
 import pickle
+import signal
 import threading
 from contextlib import suppress
 from unittest import mock
@@ -77,6 +78,38 @@ class Events(Stage):
                 with suppress(breakerd.Rejected):
                     pay.call(inner)
                 self.assertEqual((pay.call(inner), pay.state()), (0, "closed"))
+
+    def test_an_idle_local_breaker_becomes_half_open(self) -> None:
+        client, states = breakerd.Client("/nonexistent", local_breaker=breakerd.LocalBreaker(1)), []
+        self.addCleanup(client.listen(lambda event: states.append(event.new)))
+        with mock.patch.object(local, "monotonic", return_value=0) as clock:
+            client.service("other").state()
+            client.service("pay").acquire().timeout()
+            with mock.patch("breakerd.events.IDLE_MAX", 0), mock.patch.object(client, "_is_used", return_value=False):
+                wait_for("only the open service to be followed", lambda: list(client._events._used_at) == ["pay"])
+                clock.return_value = 5
+                wait_for("the changes", lambda: states == ["open", "half_open"])
+            self.assertEqual(client.service("pay").state(), "half_open")
+
+    def test_a_local_breaker_continues_the_agents_outage(self) -> None:
+        for end in (signal.SIGKILL, signal.SIGSTOP):
+            with self.subTest(end):
+                self.lose_agent_in_an_outage(end)
+
+    def lose_agent_in_an_outage(self, end: signal.Signals) -> None:
+        agent, events = self.agent("failure_threshold: 1, recovery_timeout: 10m"), []
+        client = breakerd.Client(agent.socket, local_breaker=breakerd.LocalBreaker(wait=600))
+        self.addCleanup(client.close)
+        pay, other = client.service("pay"), self.client(agent)
+        other.service("pay").acquire().failure("connect")
+        wait_for("the trip", lambda: pay.state() == "open")
+        client.listen(events.append)
+        other.close()
+        agent.process.send_signal(end)
+        self.assertEqual(wait_for("a change", lambda: events), [breakerd.StateChanged("pay", "open", "half_open")])
+        with pay.acquire():
+            self.assertRaises(breakerd.Rejected, contextvars.Context().run, pay.acquire)
+        self.assertEqual(pay.state(), "closed")
 
     def test_a_local_rejection_is_no_failure_of_an_outer_service(self) -> None:
         client = breakerd.Client("/nonexistent", local_breaker=breakerd.LocalBreaker(1, 600))

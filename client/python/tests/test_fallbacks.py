@@ -69,6 +69,30 @@ class Fallbacks(unittest.TestCase):
             self.assertEqual(self.call(failed := response(503)).value.content, b"body")
             self.assertTrue(failed.raw.closed)
 
+    def test_the_fallback_follows_inner_guards(self) -> None:
+        def parse(calls: str) -> str:
+            name, *statuses = calls.split()
+            for status in statuses:
+                self.client.service(name).call(response, int(status))
+            return calls
+
+        async def parse_async(calls: str) -> str:
+            return await asyncio.to_thread(parse, calls)
+
+        self.assertEqual(self.decorate(parse)("pay 503"), breakerd.Answer("pay 503", "fresh"))
+        nested, call_async = self.decorate(self.pay.guard(parse)), self.decorate(parse_async)
+        for call in (self.decorate(parse), nested, lambda calls: asyncio.run(call_async(calls))):
+            for calls, source, kept in (
+                ("pay 503", "cached", "good"),
+                ("pay/a 200 503", "cached", "good"),
+                ("pay 503 404", "fresh", "good"),
+                ("host 503", "fresh", "good"),
+                ("pay 503 200", "fresh", "pay 503 200"),
+                ("host 503 200", "fresh", "host 503 200"),
+            ):
+                self.call("good")
+                self.assertEqual((call(calls).source, self.call(OSError()).value), (source, kept), calls)
+
     def test_async_failures_fall_back_and_cancellations_do_not(self) -> None:
         call = self.decorate(give_async)
         self.assertEqual([asyncio.run(call(value)).value for value in (1, OSError(), response(503))], [1, 1, 1])

@@ -1,0 +1,81 @@
+"""Tells a fallback what the guards inside its call have seen, which the call's result may not show."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from contextvars import ContextVar
+from typing import Any
+
+from .names import SERVICES_MAX
+from .outcomes import FAILURES
+from .permit import Permit, is_related
+from .results import CANCELLED
+
+
+class InnerCalls:
+    """A call that does not succeed is remembered until the next call to its service begins, as a retry does."""
+
+    def __init__(self, path: str, function: Callable[..., Any]) -> None:
+        self._path = path
+        self._function = function
+        self._outcomes: dict[str, int] = {}
+        self._has_ended = False
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether a call to the fallback's service, a parent or an instance has failed."""
+        return self._outcomes.get(self._path) in FAILURES
+
+    @property
+    def have_succeeded(self) -> bool:
+        """Whether the calls to all services have succeeded."""
+        return not self._outcomes
+
+    def run(self, /, *args: Any, **kwargs: Any) -> Any:
+        """Calls the function, and observes its guards."""
+        with self:
+            return self._function(*args, **kwargs)
+
+    def run_async(self, /, *args: Any, **kwargs: Any) -> Awaitable[Any]:
+        """Like `run`, for an async function."""
+        return self._await(self._function(*args, **kwargs))
+
+    async def _await(self, answer: Awaitable[Any]) -> Any:
+        with self:
+            return await answer
+
+    def __enter__(self) -> None:
+        # A task inherits the observers of calls that it may outlive.
+        self._token = observers.set((self, *(outer for outer in observers.get() if not outer._has_ended)))
+
+    def __exit__(self, *_: object) -> None:
+        self._has_ended = True
+        # A dropped coroutine is closed in another context.
+        with suppress(ValueError):
+            observers.reset(self._token)
+        del self._token
+
+    def _note(self, path: str, outcome: int | None) -> None:
+        path = self._path if is_related(path, self._path) else path
+        if outcome is None:
+            self._outcomes.pop(path, None)
+        elif outcome != CANCELLED if path in self._outcomes else len(self._outcomes) < SERVICES_MAX:
+            self._outcomes[path] = outcome
+
+
+def observe(path: str, permit: Permit | None) -> None:
+    """Tells the enclosing fallbacks that a call begins, or without a permit that it was rejected."""
+    if enclosing := observers.get():
+        _tell(enclosing, path, None if permit else CANCELLED)
+        if permit:
+            permit._unless_success = functools.partial(_tell, enclosing, path)
+
+
+def _tell(enclosing: tuple[InnerCalls, ...], path: str, outcome: int | None) -> None:
+    for calls in enclosing:
+        calls._note(path, outcome)
+
+
+observers: ContextVar[tuple[InnerCalls, ...]] = ContextVar("breakerd_observers", default=())
