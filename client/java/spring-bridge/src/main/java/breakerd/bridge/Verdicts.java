@@ -36,12 +36,10 @@ final class Verdicts {
     Outcome outcome = Outcome.ofException(error);
     if (outcome.result() == Outcome.Result.ABANDONED) {
       return outcome;
-    } else if (outcome.isFailure()) {
-      return marked(outcome, outcome.classes().stream());
     }
-    return marked(Outcome.of(Outcome.Result.FAILURE, error.getClass().getSimpleName()), causes(error)
-        .flatMap(cause -> Stream.<Class<?>>iterate(cause.getClass(), type -> type != Object.class, Class::getSuperclass))
-        .map(Class::getSimpleName));
+    // As in resilience4j, a list of classes does not match an exception's causes.
+    return marked(outcome.isFailure() ? outcome : Outcome.of(Outcome.Result.FAILURE, error.getClass().getSimpleName()),
+        Stream.<Class<?>>iterate(error.getClass(), type -> type != Object.class, Class::getSuperclass).map(Class::getSimpleName));
   }
 
   /** Adds the name by which a policy's {@code exceptions} accepts whatever the application has recorded. */
