@@ -17,6 +17,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 
 /** Keeps a connection to the agent. Only its own thread uses the channel, because an interrupt would close it. */
 final class Connection implements Runnable {
@@ -42,6 +43,7 @@ final class Connection implements Runnable {
   private final Outbox outbox;
   private final Listener listener;
   private final ByteBuffer incoming = ByteBuffer.allocate(65_536);
+  private final AtomicBoolean isPollDue = new AtomicBoolean();
   private volatile boolean isClosed;
   private boolean isGreeted;
 
@@ -60,11 +62,14 @@ final class Connection implements Runnable {
 
   void close() {
     isClosed = true;
-    wake();
+    outbox.wake.run();
   }
 
-  void wake() {
-    outbox.wake.run();
+  /** Makes the thread read the socket. Only one caller wakes it, because that takes a lock which the thread needs too. */
+  void poll() {
+    if (!isPollDue.getAndSet(true)) {
+      outbox.wake.run();
+    }
   }
 
   @Override
@@ -127,6 +132,7 @@ final class Connection implements Runnable {
 
   /** Passes on all complete lines, and returns whether anything has arrived. */
   private boolean read(SocketChannel channel) throws IOException {
+    isPollDue.set(false);
     int count = channel.read(incoming);
     if (count < 0 || count == 0 && !incoming.hasRemaining()) {
       throw new IOException("the agent closed the connection");

@@ -14,6 +14,9 @@ final class Question {
   /** How long a call waits behind others while the agent answers them. */
   private static final int TURNS_MAX = 80;
 
+  /** How long a call waits for the connection's thread, which a burst can starve, and a log handler can block. */
+  private static final int STALLED_TURNS_MAX = 400;
+
   final Tally tally;
   final CompletableFuture<Line> answer = new CompletableFuture<>();
 
@@ -22,6 +25,7 @@ final class Question {
   private final Runnable onSilence;
   private int turns;
   private int silent;
+  private int stalled;
   private long reads;
   private long emptyReads;
 
@@ -62,16 +66,17 @@ final class Question {
     });
   }
 
-  private void endTurn() {
+  void endTurn() {
     // A turn counts only if the connection's thread has had the CPU.
+    final boolean hasRun = connection.reads != reads || connection.emptyReads != emptyReads;
     silent = connection.reads != reads ? 0 : silent + (connection.emptyReads != emptyReads ? 1 : 0);
     reads = connection.reads;
     emptyReads = connection.emptyReads;
-    connection.wake();
+    connection.poll();
     if (silent >= SILENT_TURNS && !answer.isDone()) {
       onSilence.run();
     }
-    if (silent >= SILENT_TURNS || ++turns >= TURNS_MAX) {
+    if (silent >= SILENT_TURNS || (hasRun ? ++turns >= TURNS_MAX : ++stalled >= STALLED_TURNS_MAX)) {
       answer.complete(Line.NONE);
     }
   }
