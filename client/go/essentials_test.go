@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"reflect"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -119,7 +122,7 @@ func TestLocalProbeCoversCallToAnInstance(t *testing.T) {
 	client := breakerd.New(breakerd.Options{Socket: absent.Socket, LocalBreaker: &breakerd.LocalBreaker{Failures: 2, Wait: 1}})
 	defer client.Close()
 	ctx, pay := context.Background(), client.Service("pay")
-	for step, want := range []breakerd.State{"closed", "closed", "closed", "open", "closed"} {
+	for step, want := range []breakerd.State{"closed", "closed", "closed", "half_open", "closed"} {
 		_, _ = breakerd.Do(ctx, pay, func(ctx context.Context) (int, error) {
 			if step == 1 || step == 4 {
 				return 0, fail(ctx, client.Service("pay/a"), nil)
@@ -139,5 +142,35 @@ func TestNoRetryBeyondTheDeadline(t *testing.T) {
 	defer cancel()
 	if retries.Allows(ctx, err) || !retries.Allows(context.Background(), err) || retries.Wait(1000, err) != time.Hour {
 		t.Error("Retry-After must fit into the deadline, and be waited for")
+	}
+}
+
+func TestPolicyFollowsInnerGuards(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.WriteHeader(testkit.Must(strconv.Atoi(r.URL.RawQuery)))
+		_, _ = io.WriteString(w, r.URL.RawQuery)
+	}))
+	defer server.Close()
+	// The answer, and what the cache has afterwards.
+	for calls, want := range map[string]string{
+		"pay?503": "200 200", "pay/a?503": "200 200", "pay?404": "404 200", "pay/a?503 pay/b?201": "201 201",
+		"host?503": "503 200", "host?503 host?201": "201 201", "host?503 pay?201": "201 200",
+	} {
+		fake := breakerd.NewFake()
+		fake.CacheResponses("pay", time.Hour)
+		web := http.Client{Transport: &breakerd.Transport{Client: fake.Client, Name: func(r *http.Request) string { return r.URL.Path[1:] }}}
+		get := func(paths string) string {
+			return testkit.Must(breakerd.DoWithPolicy(context.Background(), fake.Service("pay"), breakerd.Fallback[string]{},
+				func(ctx context.Context) (body string, err error) {
+					for _, path := range strings.Fields(paths) {
+						response := testkit.Must(web.Do(testkit.Must(http.NewRequestWithContext(ctx, http.MethodGet, server.URL+"/"+path, nil))))
+						body, err = string(testkit.Must(io.ReadAll(response.Body))), response.Body.Close()
+					}
+					return body, err
+				})).Value
+		}
+		if got := strings.Join([]string{get("pay?500"), get("pay?200"), get(calls), get("pay?500")}, " "); got != "500 200 "+want {
+			t.Error(calls, "gave", got)
+		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"reflect"
 	"time"
 )
@@ -43,6 +44,8 @@ const (
 
 // DoWithPolicy is like [DoWithFallback], but the fallback of the service's policy answers first: with the last good result
 // for the key, or with a default value. If there is no answer, it returns the call's own result and error.
+//
+// If call returns no error although an inner guard of the service has failed, the policy answers too, but Func does not run.
 func DoWithPolicy[T any](
 	ctx context.Context, service *Service, fallback Fallback[T], call func(context.Context) (T, error),
 ) (Answer[T], error) {
@@ -53,25 +56,42 @@ func DoWithPolicy[T any](
 	}
 	var outcome ended
 	began := now()
-	value, err := guard(ctx, service, call, &outcome)
+	inner := &innerCalls{service: service, related: Outcome{Result: Success}}
+	value, err := guard(ctx, service, func(ctx context.Context) (T, error) {
+		inner.attach(ctx)
+		return call(ctx)
+	}, &outcome)
+	hasFailed, haveSucceeded := inner.verdict()
 	rule := store.ruleFor(service)
-	if err == nil && outcome.Result == Success && rule.strategy == cachedResponse {
+	if err == nil && haveSucceeded && rule.strategy == cachedResponse {
 		fallback.remember(service, store, rule, value)
 	}
-	if err == nil || !needsFallback(ctx, err, outcome, began) {
+	hidesFailure := err == nil && outcome.Result == Success && hasFailed
+	if !hidesFailure && (err == nil || !needsFallback(ctx, err, outcome, began)) {
 		return Answer[T]{Value: value, Source: SourceFresh}, err
 	}
 	if rule.hasValues() {
 		answer, isFound := fallback.substitute(service, store, rule)
 		if service.fellBack(err, byPolicy, isFound); isFound {
+			if hidesFailure {
+				discard(value)
+			}
 			return answer, nil
 		}
 	}
-	if fallback.Func == nil {
+	if fallback.Func == nil || hidesFailure {
 		return Answer[T]{Value: value, Source: SourceFresh}, err
 	}
 	value, err = fallBack(service, err, fallback.Func)
 	return Answer[T]{Value: value, Source: SourceFunc}, err
+}
+
+// discard frees the connection of a body that its caller will not receive.
+func discard(value any) {
+	defer ignorePanic()
+	if body, ok := value.(io.ReadCloser); ok {
+		_ = body.Close()
+	}
 }
 
 func (f Fallback[T]) remember(service *Service, store *fallbackStore, rule fallbackRule, value T) {

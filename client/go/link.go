@@ -250,7 +250,7 @@ func (l *link) setProblem(problem string) {
 	l.problem = problem
 	if wasAway := l.isAway.Swap(problem != ""); wasAway && problem == "" && l.options.LocalBreaker != nil {
 		for _, t := range l.tallies {
-			t.changeStatus(func() { t.status.circuit.enter(StateClosed) })
+			t.changeStatus(t.status.circuit.restart)
 		}
 	}
 }

@@ -32,6 +32,7 @@ type circuit struct {
 	nextProbe     time.Duration
 	probes, slots int
 	hasRejected   bool // Since the latest probe began.
+	isInherited   bool // The agent has found the outage, and no probe has succeeded since.
 	// Each transition and each elapsed wait begins a generation. An overdue probe stays valid, so that a slow service recovers.
 	generation, oldestValid int64
 	latency, answered       time.Duration // Of the last answer.
@@ -43,6 +44,28 @@ func newCircuit(settings LocalBreaker) *circuit {
 	return c
 }
 
+// follow prepares to take over from an agent with this state.
+func (c *circuit) follow(agents State) {
+	c.isInherited = agents == StateOpen || agents == StateHalfOpen
+	c.restart()
+}
+
+// restart discards the local outcomes.
+func (c *circuit) restart() {
+	if c.isInherited {
+		c.enter(StateHalfOpen)
+	} else {
+		c.enter(StateClosed)
+	}
+}
+
+func (c *circuit) stateAt(now time.Duration) State {
+	if c.state == StateOpen && now >= c.nextProbe {
+		return StateHalfOpen
+	}
+	return c.state
+}
+
 // admit completes the terms of a call, or rejects it.
 func (c *circuit) admit(now time.Duration, service string, into *terms) error {
 	if c.state != StateClosed {
@@ -51,6 +74,9 @@ func (c *circuit) admit(now time.Duration, service string, into *terms) error {
 		}
 		if c.hasRejected = c.state == StateOpen || c.probes >= c.slots; c.hasRejected {
 			reason := fmt.Sprintf("the local breaker is open after %d failures in a row, and no agent answers", c.settings.Failures)
+			if c.isInherited {
+				reason = "the local breaker has taken over an open breaker, and no agent answers"
+			}
 			return &RejectedError{service, "open", "local_breaker", reason, "own", c.nextProbe - now}
 		}
 		c.probes, c.nextProbe = c.probes+1, now+c.settings.Wait
@@ -74,6 +100,7 @@ func (c *circuit) record(now time.Duration, terms *terms, call ended) {
 	case call.Result == Success || call.Result == Ignored:
 		c.latency, c.answered, c.failures = call.took, now, 0
 		if isProbe {
+			c.isInherited = false
 			c.enter(StateClosed)
 		}
 	case isProbe && terms.localGeneration == c.generation:
@@ -100,5 +127,5 @@ func (c *circuit) hasFailed(now time.Duration, terms *terms, call ended) bool {
 
 func (c *circuit) enter(state State) {
 	c.generation++
-	c.state, c.failures, c.slots, c.oldestValid = state, 0, 1, c.generation
+	c.state, c.failures, c.probes, c.slots, c.oldestValid = state, 0, 0, 1, c.generation
 }

@@ -17,8 +17,9 @@ import (
 type Permit struct {
 	parent    context.Context
 	service   *Service
-	enclosing *Permit // The nearest permit around this one, of any service.
-	outer     *Permit // The nearest related one.
+	enclosing *Permit     // The nearest permit around this one, of any service.
+	outer     *Permit     // The nearest related one.
+	observer  *innerCalls // Nil outside of [DoWithPolicy].
 	own       grant
 	terms     *terms
 	began     time.Duration
@@ -84,12 +85,16 @@ func (s *Service) Acquire(ctx context.Context) (*Permit, error) {
 	}
 	p := &Permit{parent: ctx, service: s}
 	p.enclosing, _ = ctx.Value(permitKey{}).(*Permit)
+	if p.enclosing != nil {
+		p.observer = p.enclosing.observer
+	}
 	p.borrow()
 	if g := p.grant; g != nil && g.covers(p.service.name, p.pending) {
 		p.terms, p.pending = g.terms, nil
 		if g.began != 0 {
 			p.began = now()
 		}
+		p.observer.note(p.service.name, Outcome{Result: Success})
 		return p, nil
 	} else if g != nil {
 		if p.pending == nil && g.terms.isPermit && g.state.Load() != grantUsed {
@@ -106,6 +111,7 @@ func (s *Service) Acquire(ctx context.Context) (*Permit, error) {
 		}
 		return nil, err
 	}
+	p.observer.note(p.service.name, Outcome{Result: Success})
 	p.own.service = p.service.name
 	p.held, p.terms, p.began = held{grant: &p.own}, p.own.terms, p.own.began
 	if p.borrows {
@@ -164,6 +170,9 @@ func (p *Permit) end(call ended) {
 	}
 	p.mutex.Lock()
 	p.noteHang(call.Result)
+	if !p.hasEnded && call.Result != Success {
+		p.observer.note(p.service.name, call.Outcome)
+	}
 	own, hasEnded, hasInnerFailure := p.held, p.hasEnded, p.hasInnerFailure
 	if !call.isFailure() || hasInnerFailure {
 		switch {

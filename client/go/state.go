@@ -59,7 +59,7 @@ func (l *link) state(ctx context.Context, service *Service) State {
 func (l *link) subscribe(t *tally) {
 	t.status.Lock()
 	defer t.status.Unlock()
-	isInUse := now()-t.status.lastUsed < watchTime || t.status.announced == StateOpen || t.status.announced == StateForcedOpen
+	isInUse := now()-t.status.lastUsed < watchTime || t.status.announced != "" && t.status.announced != StateClosed
 	if l.revision.Load() >= 1 && t.decision.Load() == nil && !t.status.isWatchSent && isInUse {
 		t.status.isWatchSent, l.unsent = true, append(l.unsent, "watch\t"+t.name+"\n"...)
 		signal(l.urgent)
@@ -75,6 +75,9 @@ func (t *tally) follow(d *decision) {
 	t.changeStatus(func() {
 		t.decision.Store(d)
 		t.status.isWatchSent = false
+		if d != nil && t.status.circuit != nil {
+			t.status.circuit.follow(State(d.rejection.State))
+		}
 	})
 }
 
@@ -90,7 +93,7 @@ func (t *tally) changeStatus(change func()) (state State) {
 	if d := t.decision.Load(); d != nil {
 		state = State(d.rejection.State)
 	} else if t.isDecidedLocally() {
-		state = t.status.circuit.state
+		state = t.status.circuit.stateAt(now())
 	} else {
 		return StateUnknown
 	}
@@ -115,7 +118,14 @@ func (t *tally) undecidedTerms() (allowed *terms, err error) {
 }
 
 func (t *tally) recordLocally(terms *terms, call ended) {
-	t.changeStatus(func() { t.status.circuit.record(now(), terms, call) })
+	t.changeStatus(func() {
+		c := t.status.circuit
+		wasOpen := c.state == StateOpen
+		if c.record(now(), terms, call); c.state == StateOpen && !wasOpen {
+			// Listeners learn of the end of the wait without a call.
+			time.AfterFunc(c.settings.Wait, func() { t.state() })
+		}
+	})
 	// Nested guards count for the deeper name, so an ancestor would otherwise see only its failures.
 	for name := t.name; call.Result == Success && strings.Contains(name, "/"); {
 		name = name[:strings.LastIndex(name, "/")]

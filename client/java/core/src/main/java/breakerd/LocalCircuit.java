@@ -26,6 +26,9 @@ final class LocalCircuit {
   /** Whether a call was rejected since the latest probe began. */
   private boolean hasRejected;
 
+  /** Whether the agent has found the outage, and no probe has succeeded since. */
+  private boolean isInherited;
+
   // Each transition and each elapsed wait begins a generation. An overdue probe stays valid, so that a slow service recovers.
   private long generation = 1;
   private long oldestValid = 1;
@@ -39,8 +42,8 @@ final class LocalCircuit {
     this.settings = settings;
   }
 
-  State state() {
-    return state;
+  State state(long now) {
+    return state == State.OPEN && nextProbe - now <= 0 ? State.HALF_OPEN : state;
   }
 
   /** Allows a call, or throws {@link RejectedException}. */
@@ -53,7 +56,8 @@ final class LocalCircuit {
       }
       hasRejected = state == State.OPEN || probes >= slots;
       if (hasRejected) {
-        String reason = "the local breaker is open after " + settings.failures() + " failures in a row, and no agent answers";
+        String reason = isInherited ? "the local breaker has taken over an open breaker, and no agent answers"
+            : "the local breaker is open after " + settings.failures() + " failures in a row, and no agent answers";
         Duration wait = Duration.ofNanos(nextProbe - now);
         throw new RejectedException(new Rejection(service, "open", "local_breaker", "own", wait, reason), 0);
       }
@@ -67,9 +71,10 @@ final class LocalCircuit {
     return terms.localGeneration() >= oldestValid;
   }
 
-  void record(long now, Terms terms, Result result, long tookNanos) {
+  /** Returns whether the outcome has opened the breaker. */
+  boolean record(long now, Terms terms, Result result, long tookNanos) {
     if (!isCurrent(terms)) {
-      return;
+      return false;
     }
     boolean isProbe = state == State.HALF_OPEN;
     boolean hasFailed = switch (result) {
@@ -89,7 +94,8 @@ final class LocalCircuit {
       answered = now;
       resetFailures();
       if (isProbe) {
-        close();
+        isInherited = false;
+        enter(State.CLOSED);
       }
     } else if (isProbe && terms.localGeneration() == generation) {
       probes--;
@@ -97,14 +103,22 @@ final class LocalCircuit {
       slots = hasRejected ? Math.min(2 * slots, PROBES_MAX) : slots;
       hasRejected = false;
     }
+    return state == State.OPEN;
   }
 
   void resetFailures() {
     failures = 0;
   }
 
-  void close() {
-    enter(State.CLOSED);
+  /** Prepares to take over from an agent with this state. */
+  void follow(State agents) {
+    isInherited = agents == State.OPEN || agents == State.HALF_OPEN;
+    restart();
+  }
+
+  /** Discards the local outcomes. */
+  void restart() {
+    enter(isInherited ? State.HALF_OPEN : State.CLOSED);
   }
 
   private boolean isHang(long now, long tookNanos) {
@@ -114,6 +128,7 @@ final class LocalCircuit {
 
   private void enter(State next) {
     state = next;
+    probes = 0;
     slots = 1;
     failures = 0;
     oldestValid = ++generation;

@@ -25,6 +25,9 @@ public final class Permit {
   /** How long a drill delays the call. */
   long waitNanos;
 
+  /** Null outside of a {@link PolicyFallback}. */
+  final InnerCalls observer;
+
   private Service service;
 
   /** The nearest permit around this one, of any service, and the nearest related one. */
@@ -57,15 +60,25 @@ public final class Permit {
   /** The outcome so far of a call that may stay open. */
   private record Provisional(Ended call, long since) {}
 
+  /** Allows no call, and only passes an observer to the guards inside it. */
+  Permit(Service service, Permit enclosing, InnerCalls observer) {
+    this.service = service;
+    this.enclosing = enclosing;
+    this.observer = observer;
+    hasEnded = true;
+  }
+
   /** Borrows a grant if it can. Otherwise the permit needs one from {@link #adopt}. */
   private Permit(Service service) {
     this.service = service;
     enclosing = EnclosingGuards.innermost();
+    observer = enclosing == null ? null : enclosing.observer;
     borrow();
     if (grant != null && grant.covers(this.service.name, pending)) {
       began = grant.began == 0 ? 0 : System.nanoTime();
       terms = grant.terms;
       pending = null;
+      tellObserver(Outcome.SUCCESS);
     } else if (grant != null) {
       long share = grant.terms.isPermit() && !grant.isUsed() && pending == null ? grant.terms.share() : 0;
       grant.settle(Objects.requireNonNullElse(pending, Ended.UNUSED));
@@ -207,10 +220,23 @@ public final class Permit {
         call = Objects.requireNonNullElse(pending, Ended.UNUSED);
       }
     }
+    if (outcome.result() != Outcome.Result.SUCCESS) {
+      tellObserver(outcome);
+    }
     if ((outer == null || !outer.takeBack(this, held, call)) && held != null) {
       held.settle(call);
     }
-    // Otherwise each call that schedules the next one would keep all earlier ones in memory.
+    detach();
+  }
+
+  private void tellObserver(Outcome outcome) {
+    if (observer != null) {
+      observer.note(service.name, outcome);
+    }
+  }
+
+  /** Without this, each call that schedules the next one would keep all earlier ones in memory. */
+  void detach() {
     enclosing = null;
     outer = null;
   }
@@ -309,6 +335,7 @@ public final class Permit {
 
   private Permit adopt(Grant granted) {
     hold(granted, null, 0);
+    tellObserver(Outcome.SUCCESS);
     terms = grant.terms;
     began = grant.began;
     waitNanos = grant.waitNanos;

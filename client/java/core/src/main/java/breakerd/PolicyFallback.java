@@ -70,10 +70,12 @@ public final class PolicyFallback<T> {
   public <E extends Throwable> Answer<T> recover(String key, Action<T, E> guarded, Function<Throwable, ? extends T> fallback)
       throws E {
     FallbackStore store = open(fallback);
+    InnerCalls inner = new InnerCalls(service);
     T value;
     try {
-      value = guarded.run();
+      value = inner.run(guarded);
     } catch (Throwable error) {
+      inner.end();
       if (!Service.needsFallback(error)) {
         throw error;
       }
@@ -83,24 +85,25 @@ public final class PolicyFallback<T> {
       }
       return answer != null ? answer : new Answer<>(service.fallBack(error, fallback), Source.FUNCTION, Duration.ZERO);
     }
-    return accept(store, key, value);
+    return accept(store, key, value, inner.end());
   }
 
   /** Like {@link Service#callAsync(Supplier)}, with the policy's fallback. */
   public CompletableFuture<Answer<T>> callAsync(String key, Supplier<? extends CompletionStage<T>> call) {
-    // The call may be reported before it returns.
-    open(null);
-    return recoverAsync(key, service.callAsync(call), null);
+    return recoverAsync(key, () -> service.callAsync(call), null);
   }
 
   /** Like {@link #recover}, for a result that completes later. */
   public CompletableFuture<Answer<T>> recoverAsync(
-      String key, CompletableFuture<T> guarded, Function<Throwable, ? extends CompletionStage<T>> fallback) {
+      String key, Supplier<CompletableFuture<T>> start, Function<Throwable, ? extends CompletionStage<T>> fallback) {
     FallbackStore store = open(fallback);
+    InnerCalls inner = new InnerCalls(service);
+    CompletableFuture<T> guarded = Futures.start(() -> inner.run(start::get)).toCompletableFuture();
     CompletableFuture<Answer<T>> result = guarded.newIncompleteFuture();
     guarded.handle((value, error) -> {
+      Outcome reported = inner.end();
       if (error == null) {
-        return CompletableFuture.completedFuture(accept(store, key, value));
+        return CompletableFuture.completedFuture(accept(store, key, value, reported));
       }
       Throwable cause = Futures.unwrap(error);
       boolean isNeeded = !result.isDone() && Service.needsFallback(cause);
@@ -135,8 +138,9 @@ public final class PolicyFallback<T> {
   }
 
   /** Caches a success, and replaces a failed response if the policy can. */
-  private Answer<T> accept(FallbackStore store, String key, T value) {
-    Outcome outcome = Classifier.ofValue(value);
+  private Answer<T> accept(FallbackStore store, String key, T value, Outcome reported) {
+    Outcome own = Classifier.ofValue(value);
+    Outcome outcome = own.result() == Outcome.Result.SUCCESS ? reported : own;
     Answer<T> answer = outcome.isFailure() ? substitute(store, key, null) : null;
     if (answer != null) {
       CachedValues.discard(value);

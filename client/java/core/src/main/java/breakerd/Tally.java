@@ -3,6 +3,8 @@ package breakerd;
 import breakerd.Outcome.Result;
 import breakerd.Protocol.Decision;
 import breakerd.Protocol.Terms;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
 
 /** The decision for one service, and what has happened since the last batch. */
@@ -110,9 +112,14 @@ final class Tally implements Grant.Ledger {
   }
 
   private void recordLocally(Terms terms, Result result, long tookNanos) {
-    circuit.record(System.nanoTime(), terms, result, tookNanos);
+    boolean hasOpened = circuit.record(System.nanoTime(), terms, result, tookNanos);
     if (isDecidedLocally()) {
       announce();
+    }
+    if (hasOpened) {
+      // Listeners learn of the end of the wait without a call.
+      CompletableFuture.delayedExecutor(owner.localBreaker.waitTime().toNanos(), TimeUnit.NANOSECONDS, Runnable::run)
+          .execute(this::announce);
     }
     // Nested guards count for the deeper name, so an ancestor would otherwise see only its failures.
     for (int end = name.lastIndexOf('/'); end > 0 && result == Result.SUCCESS; end = name.lastIndexOf('/', end - 1)) {
@@ -127,13 +134,16 @@ final class Tally implements Grant.Ledger {
 
   synchronized void discardLocalState() {
     if (circuit != null) {
-      circuit.close();
+      circuit.restart();
     }
   }
 
   synchronized void follow(Decision next) {
     decision = next;
     timeoutNanos = next.terms().timeoutNanos();
+    if (circuit != null) {
+      circuit.follow(next.state());
+    }
     announce();
   }
 
@@ -154,7 +164,7 @@ final class Tally implements Grant.Ledger {
   }
 
   synchronized boolean isInUse() {
-    return System.nanoTime() - lastUsed < WATCH_NANOS || announced == State.OPEN || announced == State.FORCED_OPEN;
+    return System.nanoTime() - lastUsed < WATCH_NANOS || announced != null && announced != State.CLOSED;
   }
 
   /** Returns true once for each missing decision whose state somebody wants. */
@@ -177,12 +187,12 @@ final class Tally implements Grant.Ledger {
   }
 
   private State state() {
-    return isDecidedLocally() ? circuit.state() : decision == null ? State.UNKNOWN : decision.state();
+    return isDecidedLocally() ? circuit.state(System.nanoTime()) : decision == null ? State.UNKNOWN : decision.state();
   }
 
   synchronized boolean spendRetry() {
     boolean mayRetry = decision != null ? decision.terms().mayRetry() && decision.terms().share() > 0
-        : isDecidedLocally() ? circuit.state() == State.CLOSED : lastPermitMayRetry;
+        : isDecidedLocally() ? state() == State.CLOSED : lastPermitMayRetry;
     return mayRetry && budget.spend(earlierCalls + allowed.get());
   }
 

@@ -21,6 +21,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.UnaryOperator;
 import org.junit.jupiter.api.Test;
 
 /** What the conformance suite does not see of fallbacks, retries, events and the local breaker. */
@@ -123,7 +124,8 @@ public class EssentialsTest {
     client.defaultValue("payments", "\"seven\"");
     assertSame(failure, numbers.callAsync("key", this::fail).handle((answer, error) -> error).join());
     assertEquals(new Answer<>(8, Source.FUNCTION, Duration.ZERO),
-        numbers.recoverAsync("key", payments.callAsync(this::fail), error -> CompletableFuture.completedFuture(8)).join());
+        numbers.recoverAsync("key", () -> payments.callAsync(this::fail), error -> CompletableFuture.completedFuture(8))
+            .join());
   }
 
   @Test
@@ -137,6 +139,33 @@ public class EssentialsTest {
     assertThrows(RejectedException.class, () -> circuit.admit(19, 0));
     assertTrue(circuit.admit(20, 0).isProbe());
     circuit.record(21, overdue, Result.SUCCESS, 11);
-    assertEquals(State.CLOSED, circuit.state());
+    assertEquals(State.CLOSED, circuit.state(21));
+  }
+
+  @Test
+  void policyFollowsInnerGuards() {
+    client.cacheResponses("payments", Duration.ofHours(1));
+    PolicyFallback<String> bodies = payments.policyFallback(String.class, json -> json);
+    // The answer, and what the cache has afterwards.
+    Map.of("payments:503", "200 200", "payments:404", "404 200", "payments/a:503 payments/b:201", "201 201",
+        "host:503", "503 200", "host:503 host:201", "201 201", "host:503 payments:201", "201 200").forEach((key, expected) -> {
+          for (UnaryOperator<String> get : List.<UnaryOperator<String>>of(
+              calls -> bodies.execute(key, () -> lastBody(calls)).value(),
+              calls -> bodies.recover("bare " + key, () -> lastBody(calls), null).value(),
+              calls -> bodies.callAsync("async " + key, () -> CompletableFuture.completedFuture(lastBody(calls)))
+                  .join().value())) {
+            List<String> answers = List.of("payments:500", "payments:200", key, "payments:500").stream().map(get).toList();
+            assertEquals("500 200 " + expected, String.join(" ", answers), key);
+          }
+        });
+  }
+
+  private String lastBody(String calls) {
+    String status = "";
+    for (String call : calls.split(" ")) {
+      status = call.split(":")[1];
+      client.service(call.split(":")[0]).acquire().report(Outcome.ofStatus(Integer.parseInt(status), header -> null));
+    }
+    return status;
   }
 }

@@ -115,7 +115,7 @@ class LinkTest {
     agent.close();
     Runnable fail = () -> pay.acquire().report(Outcome.TIMEOUT);
     Runnable succeed = () -> pay.execute(() -> client.service("pay/a").execute(() -> 1));
-    assertEquals(List.of(State.CLOSED, State.CLOSED, State.CLOSED, State.OPEN, State.CLOSED),
+    assertEquals(List.of(State.CLOSED, State.CLOSED, State.CLOSED, State.HALF_OPEN, State.CLOSED),
         List.of(fail, succeed, fail, fail, succeed).stream().map(call -> {
           call.run();
           return pay.state();

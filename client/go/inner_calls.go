@@ -1,0 +1,55 @@
+package breakerd
+
+import (
+	"context"
+	"sync"
+)
+
+// otherServicesMax bounds the memory of a call. Once it is reached, the call's result is not cached.
+const otherServicesMax = 64
+
+// innerCalls follows the guards inside a call with the policy's fallback, whose result may be the body of an error.
+// A call supersedes those to its service that ended before it began, as a retry does.
+type innerCalls struct {
+	service *Service
+	parent  *innerCalls
+
+	mutex   sync.Mutex
+	related Outcome         // Of the service, its ancestors and its descendants.
+	others  map[string]bool // The other services whose last call did not succeed.
+}
+
+// attach follows the guards that receive the context of a call. It precedes that call.
+func (c *innerCalls) attach(ctx context.Context) {
+	if p, ok := ctx.Value(permitKey{}).(*Permit); ok {
+		c.parent, p.observer = p.observer, c
+	}
+}
+
+// note takes a success when a call begins, and any other outcome when it ends. The receiver may be nil.
+func (c *innerCalls) note(name string, outcome Outcome) {
+	for ; c != nil; c = c.parent {
+		c.mutex.Lock()
+		switch {
+		case isBelow(name, c.service.name) || isBelow(c.service.name, name):
+			if outcome.Result == Success || !c.related.isFailure() {
+				c.related = outcome
+			}
+		case len(c.others) >= otherServicesMax:
+		case outcome.Result == Success:
+			delete(c.others, name)
+		case c.others == nil:
+			c.others = map[string]bool{name: true}
+		default:
+			c.others[name] = true
+		}
+		c.mutex.Unlock()
+	}
+}
+
+// verdict returns whether the service has failed, and whether all services have succeeded.
+func (c *innerCalls) verdict() (hasFailed, haveSucceeded bool) {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	return c.related.isFailure(), c.related.Result == Success && len(c.others) == 0
+}

@@ -1,0 +1,57 @@
+package breakerd;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.time.Duration;
+import java.util.Map;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
+import java.util.stream.IntStream;
+import org.junit.jupiter.api.Assertions;
+import org.junit.jupiter.api.Test;
+
+/** When the client decides without the agent, and from which state. */
+class TakeoverTest {
+  private final Tallies tallies = new Tallies(new LocalBreaker(1, Duration.ofMillis(200)));
+
+  private Tally lostIn(String state) {
+    Tally pay = tallies.named("pay");
+    pay.follow(new Protocol.Line(("decision pay t 0  0 none 0 pay " + state).split(" ")).decision());
+    tallies.problem = "killed";
+    pay.forget();
+    return pay;
+  }
+
+  @Test
+  void localBreakerTakesOverAnOutage() {
+    Map.of("open", State.HALF_OPEN, "half_open", State.HALF_OPEN, "ramping", State.CLOSED, "forced_open", State.CLOSED)
+        .forEach((last, expected) -> {
+          Tally pay = lostIn(last);
+          assertEquals(expected, pay.readState(), last);
+          assertEquals(expected == State.HALF_OPEN, pay.allowUndecided().terms.isProbe(), last);
+        });
+  }
+
+  @Test
+  void idleLocalBreakerBecomesHalfOpen() throws InterruptedException {
+    CountDownLatch halfOpen = new CountDownLatch(1);
+    tallies.listeners.add(event -> {
+      if (event instanceof BreakerEvent.StateChanged change && change.to() == State.HALF_OPEN) {
+        halfOpen.countDown();
+      }
+    });
+    lostIn("closed").allowUndecided().settle(new Grant.Ended(Outcome.TIMEOUT, 1));
+    assertTrue(halfOpen.await(1, TimeUnit.MINUTES));
+  }
+
+  @Test
+  void callWaitsLongerForStarvedConnection() {
+    Question question = new Question(null, new Connection(null, tallies.outbox, null), 0, Assertions::fail);
+    IntStream.range(0, 399).forEach(turn -> question.endTurn());
+    assertFalse(question.answer.isDone());
+    question.endTurn();
+    assertTrue(question.answer.isDone());
+  }
+}
