@@ -2,10 +2,11 @@
 
 #![no_main]
 
-use breaker_agent::config::import::import;
+use breaker_agent::config::import::{Selection, import};
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
-    if let Err(errors) = import(&[("application".to_owned(), input.to_vec())], &[]) {
+    let selection = Selection { profiles: Vec::new(), has_limits: true };
+    if let Err(errors) = import(&[("application".to_owned(), input.to_vec())], &selection) {
         assert!(["", "application"].contains(&errors.file()), "the result is invalid: {errors}");
     }
 });

@@ -33,11 +33,20 @@ pub struct Imported {
     pub differences: Vec<Note>,
 }
 
-/// Imports files, given by name and content. Later ones take precedence. `profiles` replaces `spring.profiles.active`.
+/// What to import.
+#[derive(Debug, Default)]
+pub struct Selection {
+    /// Replaces `spring.profiles.active`, unless it is empty.
+    pub profiles: Vec<String>,
+    /// Whether to convert time limiters and bulkheads. A policy applies them to more calls, and may then reject healthy ones.
+    pub has_limits: bool,
+}
+
+/// Imports files, given by name and content. Later ones take precedence.
 ///
 /// # Errors
 /// If a file cannot be parsed, or none has a setting of resilience4j.
-pub fn import(files: &[(String, Vec<u8>)], profiles: &[String]) -> Result<Imported, ConfigErrors> {
+pub fn import(files: &[(String, Vec<u8>)], selection: &Selection) -> Result<Imported, ConfigErrors> {
     let error = |text| ConfigErrors::only("", ConfigError { position: None, text });
     let mut documents = Vec::new();
     for (file, bytes) in files {
@@ -48,8 +57,8 @@ pub fn import(files: &[(String, Vec<u8>)], profiles: &[String]) -> Result<Import
         return Err(error("found no key that starts with resilience4j".to_owned()));
     }
     let mut notes = Notes::default();
-    let properties = environment::resolve(&documents, profiles, &mut notes);
-    let instances = Instances::of(&properties);
+    let properties = environment::resolve(&documents, &selection.profiles, &mut notes);
+    let instances = Instances::of(&properties, selection.has_limits);
     let names = instances.names();
     if names.len() > INSTANCES_MAX {
         return Err(error(format!("expected at most {INSTANCES_MAX} instances, got {}", names.len())));
@@ -73,7 +82,8 @@ pub fn import(files: &[(String, Vec<u8>)], profiles: &[String]) -> Result<Import
     let services: String = services.into_values().collect();
     let config = [HEADER, &defaults, if services.is_empty() { "" } else { "services:\n" }, &services].concat();
     Config::load(&config, "the imported configuration")?;
-    let (not_imported, differences) = notes.finish(&properties, convert::why_unused);
+    let (not_imported, differences) =
+        notes.finish(&properties, |property| convert::why_unused(property, selection.has_limits));
     Ok(Imported { config, not_imported, differences })
 }
 

@@ -128,6 +128,9 @@ pub(crate) enum ConfigCommand {
         /// The active Spring profiles; defaults to spring.profiles.active
         #[arg(long, value_name = "NAME", value_delimiter = ',')]
         profile: Vec<String>,
+        /// Convert time limiters and bulkheads too; they then apply to all calls to their service
+        #[arg(long)]
+        limits: bool,
         /// The output format
         #[arg(long, value_enum, default_value = "text")]
         format: LogFormat,

@@ -3,15 +3,15 @@
 use std::io::Write;
 use std::path::PathBuf;
 
-use breaker_agent::config::import::import;
+use breaker_agent::config::import::{Selection, import};
 use breaker_client::text::{visible, visible_json};
 
 use super::cli::LogFormat;
 use super::{BoxError, print, read_config_file};
 
-pub(crate) fn run(files: &[PathBuf], profiles: &[String], format: LogFormat) -> Result<(), BoxError> {
+pub(crate) fn run(files: &[PathBuf], selection: &Selection, format: LogFormat) -> Result<(), BoxError> {
     let read = |file: &PathBuf| Ok((file.display().to_string(), read_config_file(file)?));
-    let imported = import(&files.iter().map(read).collect::<Result<Vec<_>, BoxError>>()?, profiles)?;
+    let imported = import(&files.iter().map(read).collect::<Result<Vec<_>, BoxError>>()?, selection)?;
     if format == LogFormat::Json {
         return print(&visible_json(&format!("{:#}\n", serde_json::to_value(imported)?)));
     }

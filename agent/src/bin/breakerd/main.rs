@@ -44,7 +44,9 @@ fn main() -> ExitCode {
     let done = match &cli.command {
         None => run_agent(&cli, &overrides),
         Some(Command::Config(ConfigCommand::Check { file })) => check(file),
-        Some(Command::Config(ConfigCommand::Import { files, profile, format })) => import::run(files, profile, *format),
+        Some(Command::Config(ConfigCommand::Import { files, profile, limits, format })) => {
+            import::run(files, &config::import::Selection { profiles: profile.clone(), has_limits: *limits }, *format)
+        }
         Some(Command::Config(ConfigCommand::Schema)) => print(&format!("{:#}\n", config::schema())),
         Some(Command::Config(ConfigCommand::Show { service, format, .. })) => {
             load_config(cli.flags.config.as_deref(), &overrides).and_then(|config| {

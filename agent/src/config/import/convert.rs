@@ -44,7 +44,7 @@ pub(super) fn service<'a>(
         policy.set("timeout", duration_text(timeout), source);
         policy.differs(
             source.or_else(|| first(&limiter)),
-            "timeout applies to all calls to the service, also those without @TimeLimiter",
+            "every slower call to the service counts as a timeout, also without @TimeLimiter",
         );
     }
     if !bulkhead.is_empty() {
@@ -208,14 +208,20 @@ impl<'a> Converter<'a, '_> {
 }
 
 /// Why no policy has used a setting.
-pub(super) fn why_unused(property: &Property) -> &'static str {
+pub(super) fn why_unused(property: &Property, has_limits: bool) -> &'static str {
     let parts: Vec<&str> = property.path.iter().map(|element| element.uniform.as_str()).collect();
     let key = parts.get(4..).unwrap_or_default().concat();
     match (parts.get(1).copied().unwrap_or_default(), key.as_str()) {
         ("retry", _) => "retries stay in the application",
         ("ratelimiter", _) => "rate limits stay in the application",
         ("threadpoolbulkhead", _) => "thread pools stay in the application",
-        ("bulkhead", "maxwaitduration") => "max_concurrent rejects at once; remove it if calls should wait",
+        ("bulkhead", "maxwaitduration") => "breakerd has no wait for a free slot: max_concurrent rejects at once",
+        ("bulkhead", "maxconcurrentcalls" | "baseconfig") if !has_limits => {
+            "bulkheads stay in the application; --limits converts this to max_concurrent"
+        }
+        ("timelimiter", "timeoutduration" | "baseconfig") if !has_limits => {
+            "time limiters stay in the application; --limits converts this to timeout"
+        }
         ("bulkhead", "maxconcurrentcalls") | ("timelimiter", "timeoutduration") | (_, "baseconfig") => {
             "no listed instance uses this configuration"
         }

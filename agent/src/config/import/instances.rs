@@ -28,14 +28,14 @@ pub(super) struct Instances<'a> {
 }
 
 impl<'a> Instances<'a> {
-    pub(super) fn of(properties: &'a [Property]) -> Self {
+    pub(super) fn of(properties: &'a [Property], has_limits: bool) -> Self {
         let mut all = Self::default();
         for property in properties {
             let [_, module, group, name, key @ ..] = property.path.as_slice() else { continue };
             let module = match module.uniform.as_str() {
                 "circuitbreaker" => Module::CircuitBreaker,
-                "timelimiter" => Module::TimeLimiter,
-                "bulkhead" => Module::Bulkhead,
+                "timelimiter" if has_limits => Module::TimeLimiter,
+                "bulkhead" if has_limits => Module::Bulkhead,
                 _ => continue,
             };
             let (layers, names) = match group.uniform.as_str() {

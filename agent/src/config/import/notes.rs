@@ -40,7 +40,7 @@ impl Notes {
     pub(super) fn finish(
         mut self,
         all: &[Property],
-        why_unused: fn(&Property) -> &'static str,
+        why_unused: impl Fn(&Property) -> &'static str,
     ) -> (Vec<Note>, Vec<Note>) {
         for property in all {
             if !self.used.contains(&property.origin) {

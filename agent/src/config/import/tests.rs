@@ -3,8 +3,12 @@
 use super::*;
 use crate::config::yaml::tree::{Node, Value};
 
+fn with_limits(profiles: Vec<String>) -> Selection {
+    Selection { profiles, has_limits: true }
+}
+
 fn imported(text: &str) -> Imported {
-    import(&[("application".to_owned(), text.into())], &[]).unwrap()
+    import(&[("application".to_owned(), text.into())], &with_limits(Vec::new())).unwrap()
 }
 
 /// The value of a service's key, or `-`.
@@ -94,6 +98,15 @@ fn every_setting_that_is_not_imported_is_listed() {
 }
 
 #[test]
+fn limits_are_converted_only_on_request() {
+    let text =
+        "resilience4j: {bulkhead.instances.a.maxConcurrentCalls: 3, timelimiter.instances.a.timeoutDuration: 1s}";
+    let result = import(&[("a.yml".to_owned(), text.into())], &Selection::default()).unwrap();
+    assert_eq!(["max_concurrent", "timeout"].map(|key| value(&result, "a", key)), ["-"; 2]);
+    assert_eq!(result.not_imported.iter().filter(|note| note.reason.contains("--limits")).count(), 2);
+}
+
+#[test]
 fn profiles_select_documents() {
     let text = "spring.profiles: {active: '${PROFILE:live}', group.live: [prod]}
 resilience4j.bulkhead.instances.pay.maxConcurrentCalls: 1
@@ -102,7 +115,7 @@ spring.config.activate.on-profile: prod & !(eu | us)
 resilience4j.bulkhead.instances.pay.max-concurrent-calls: 2";
     for (profiles, calls, lines) in [("", "2", vec![]), ("test", "1", vec![4]), ("prod us", "1", vec![4])] {
         let profiles: Vec<_> = profiles.split_whitespace().map(str::to_owned).collect();
-        let result = import(&[("a.yml".to_owned(), text.into())], &profiles).unwrap();
+        let result = import(&[("a.yml".to_owned(), text.into())], &with_limits(profiles)).unwrap();
         assert_eq!(value(&result, "pay", "max_concurrent"), calls);
         assert_eq!(Vec::from_iter(result.not_imported.iter().map(|note| note.line)), lines);
     }
@@ -121,7 +134,7 @@ fn names_stay_text() {
 #[test]
 fn errors_name_their_cause() {
     for (text, expected) in [("a: b", "found no key"), ("a: b\n---\nc: d: e", "a.yml:3:")] {
-        let error = import(&[("a.yml".to_owned(), text.into())], &[]).unwrap_err().to_string();
+        let error = import(&[("a.yml".to_owned(), text.into())], &with_limits(Vec::new())).unwrap_err().to_string();
         assert!(error.starts_with(expected), "{error}");
     }
 }
