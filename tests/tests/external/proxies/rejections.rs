@@ -98,6 +98,20 @@ fn nginx_serves_its_caches_and_stores_no_rejection() {
 
 #[test]
 #[ignore = "needs nginx"]
+fn nginx_counts_each_refresh_in_the_background() {
+    let ground = start(&format!(
+        "location /page {{ {} proxy_cache proxy; proxy_cache_valid 1s; proxy_cache_use_stale updating;
+            proxy_cache_background_update on; log_subrequest on; add_header X-Cache $upstream_cache_status;
+            proxy_pass http://{}; }}",
+        guard("proxy").replace("payments", "pages"),
+        application("proxy")
+    ));
+    wait_for("a refresh", || exchange(ground.address, "GET /page", &[], "").contains("STALE").then_some(()));
+    wait_for("both calls to count", || (ground.agent.service("pages").granted == 2).then_some(()));
+}
+
+#[test]
+#[ignore = "needs nginx"]
 fn nginx_rejects_a_grpc_request_before_its_body_ends() {
     let ground = start(&format!("location /chat {{ {} grpc_pass payments; lingering_close off; }}", guard("grpc")));
     force(&ground, "force-open", 502);
