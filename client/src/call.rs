@@ -7,6 +7,8 @@ mod events;
 #[cfg(feature = "fallback")]
 pub mod fallback;
 pub(crate) mod holder;
+#[cfg(feature = "fallback")]
+pub(crate) mod inner_outcome;
 mod local;
 pub(crate) mod nesting;
 pub(crate) mod permit;

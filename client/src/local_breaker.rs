@@ -89,18 +89,23 @@ impl Default for Phase {
 }
 
 impl LocalState {
-    /// Starts anew if the client's count of the agent's answers has risen.
-    pub(crate) fn discard_if_answered(&mut self, answers: u64) {
+    /// Starts anew if the client's count of the agent's answers has risen: half-open if the agent's breaker had tripped.
+    pub(crate) fn discard_if_answered(&mut self, now: Instant, answers: u64, last_known: Option<State>) {
         if std::mem::replace(&mut self.answers, answers) != answers {
-            self.enter(Phase::default());
+            self.enter(match last_known {
+                Some(State::Open | State::HalfOpen) => {
+                    Phase::HalfOpen(Probes { since: now, running: 0, slots: 1, has_rejected: false })
+                }
+                _ => Phase::default(),
+            });
         }
     }
 
-    pub(crate) fn state(&self) -> State {
+    pub(crate) fn state(&self, now: Instant, settings: LocalBreaker) -> State {
         match self.phase {
             Phase::Closed { .. } => State::Closed,
-            Phase::Open { .. } => State::Open,
-            Phase::HalfOpen(_) => State::HalfOpen,
+            Phase::Open { since } if now - since < settings.wait => State::Open,
+            Phase::Open { .. } | Phase::HalfOpen(_) => State::HalfOpen,
         }
     }
 
@@ -202,7 +207,7 @@ mod tests {
         local.report(now, settings, first, &CallReport::of(Outcome::Cancelled));
         assert_eq!(local.acquire(now, settings).unwrap_err(), WAIT);
         local.report(now, settings, second, &CallReport::success());
-        assert_eq!(local.state(), State::Closed);
+        assert_eq!(local.state(now, settings), State::Closed);
     }
 
     #[test]
@@ -211,7 +216,7 @@ mod tests {
         for (ms, answers, opens) in [(89, 0, false), (90, 0, true), (90, 1, false)] {
             let mut local = LocalState::default();
             let call = local.acquire(now, settings).unwrap();
-            local.discard_if_answered(answers);
+            local.discard_if_answered(now, answers, None);
             local.report(now, settings, call, &CallReport::of(Outcome::Abandoned).took(Duration::from_millis(ms)));
             assert_eq!(local.acquire(now, settings).is_err(), opens, "{ms} ms, {answers} answers");
         }

@@ -10,6 +10,7 @@ use breaker_client::wire::{
 
 use super::convert::{answers, encoding, evidence};
 use super::{Asker, Driver};
+use crate::core::breaker::state::StateKind;
 use crate::core::policy::Rate;
 use crate::core::services::users::Caller;
 use crate::core::services::{Outlook, PermitPurpose, SlotId};
@@ -143,11 +144,14 @@ impl Driver {
     pub(super) fn decision(&self, now: MonoTime, outlook: &Outlook) -> Decision {
         let opening = self.engine.services().opening_view(now, outlook.by.as_str());
         let evidence = evidence::whose(outlook.state, opening.as_ref());
+        // An idle breaker becomes half-open only with its next call. A client that waits for the state to change would never
+        // make that call.
+        let is_probe_due = outlook.state == StateKind::Open && outlook.needs_permit && outlook.until.is_none();
         Decision {
             share_ppm: outlook.share.ppm(),
             permits: if outlook.needs_permit { Permits::Needed } else { Permits::Needless },
             retry: self.retry(outlook.by.as_str(), outlook.may_retry, outlook.enforced == Rate::percent(0)),
-            state: encoding::state(outlook.state),
+            state: encoding::state(if is_probe_due { StateKind::HalfOpen } else { outlook.state }),
             evidence,
             generation: 0,
             tenant: self.tenant(outlook.serial),

@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 
 use super::Service;
 use crate::call::fallback::{self, Answer, FallbackCount, FallbackKind};
+use crate::call::inner_outcome::InnerOutcome;
 use crate::error::CallError;
 use crate::wire::CallReport;
 
@@ -89,9 +90,10 @@ impl<T: Clone> WithFallback<T> {
         classify: impl Fn(&Result<T, E>) -> CallReport,
     ) -> Result<Answer<T>, CallError<E>> {
         self.service.thread.wait_for(self.fallbacks.refresh());
-        let attempt = |service: &Service| service.attempt(|| call(service), &classify);
+        let inner = InnerOutcome::default();
+        let attempt = |service: &Service| service.attempt(|| inner.observe_blocking(|| call(service)), &classify);
         let alternative = |service| ready(attempt(&Service { service, thread: Arc::clone(&self.service.thread) }));
-        let answer = self.fallbacks.answer(key, attempt(&self.service), alternative);
+        let answer = self.fallbacks.answer(key, attempt(&self.service), &inner, alternative);
         answer.now_or_never().expect("invariant: it awaits only the futures that it is given")
     }
 

@@ -120,6 +120,9 @@ impl Poller {
         for _ in 0..missing.len().min(ASKED_MAX) {
             self.next = (self.next + 1) % missing.len();
             if timers.block_on(client.read_state(missing[self.next])).is_err() {
+                for entry in missing {
+                    client.observe(entry, || client.local_state(entry));
+                }
                 return;
             }
         }

@@ -52,6 +52,7 @@ use self::counts::FallbackCounters;
 use self::policy::PolicyFallback;
 use self::strategy::Strategy;
 use super::attempt::Attempt;
+use super::inner_outcome::InnerOutcome;
 use super::service::Service;
 use crate::error::{AskError, CallError};
 pub use crate::wire::FallbackKind;
@@ -190,9 +191,10 @@ impl<T: Clone> WithFallback<T> {
     ) -> Result<Answer<T>, CallError<E>> {
         self.refresh().await;
         let (make, classify) = (&make, &classify);
-        let primary = self.service.attempt(|| make(&self.service), classify).await;
+        let inner = InnerOutcome::default();
+        let primary = self.service.attempt(|| inner.observe(make(&self.service)), classify).await;
         let alternative = |service: Service| async move { service.attempt(|| make(&service), classify).await };
-        self.answer(question, primary, alternative).await
+        self.answer(question, primary, &inner, alternative).await
     }
 
     /// How often a kind of fallback was tried.
@@ -217,10 +219,13 @@ impl<T: Clone> WithFallback<T> {
         &self,
         key: &str,
         primary: Attempt<T, E>,
+        inner: &InnerOutcome,
         alternative: impl Fn(Service) -> F,
     ) -> Result<Answer<T>, CallError<E>> {
         if !primary.has_failed() {
-            self.remember(key, &primary);
+            if inner.allows_caching() {
+                self.remember(key, &primary);
+            }
             return primary.result.map(Answer::Fresh);
         }
         let is_drill = matches!(&primary.result, Err(CallError::Rejected(rejected)) if rejected.is_drill());

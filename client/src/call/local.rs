@@ -8,7 +8,7 @@ use crate::client::Client;
 use crate::error::Rejected;
 use crate::fast_path::entry::ServiceEntry;
 use crate::local_breaker::{LocalCall, LocalState};
-use crate::wire::{CallReport, State};
+use crate::wire::{CallReport, State, Word};
 
 impl Client {
     /// Decides a call that no agent has answered. Returns `Ok(None)` if the local breaker is off.
@@ -28,12 +28,13 @@ impl Client {
     }
 
     pub(crate) fn local_state(&self, entry: &ServiceEntry) -> Option<State> {
-        self.local_breaker().map(|_| self.current_local(entry).state())
+        self.local_breaker().map(|settings| self.current_local(entry).state(Instant::now(), settings))
     }
 
     fn current_local<'e>(&self, entry: &'e ServiceEntry) -> MutexGuard<'e, LocalState> {
         let mut local = entry.local();
-        local.discard_if_answered(self.tally().answers.read());
+        let last_known = entry.last_word().and_then(Word::decision).map(|decision| decision.state);
+        local.discard_if_answered(Instant::now(), self.tally().answers.read(), last_known);
         local
     }
 }

@@ -506,6 +506,8 @@ impl HeldPermit {
     #[inline]
     pub(crate) fn report(self, call: CallReport) {
         holder::guard_ended(self.entry(), call.outcome);
+        #[cfg(feature = "fallback")]
+        super::inner_outcome::record(call.outcome);
         match self {
             Self::Passed(passage) => passage.report(call),
             Self::Boxed(permit) => permit.deliver(call),

@@ -40,6 +40,7 @@ macro_rules! suite {
                 calls::a_drill_rejects_calls,
                 calls::the_test_double_needs_no_agent,
                 events::the_state_and_its_changes_need_no_call,
+                events::an_idle_breaker_reads_half_open_once_a_probe_is_due,
                 events::the_last_release_of_the_agent_gives_states_and_events,
                 fallbacks::the_last_good_response_is_served_within_its_limits,
                 fallbacks::the_default_value_follows_reloads,

@@ -346,3 +346,18 @@ async fn a_fan_out_shares_the_local_probe_although_the_dead_agents_page_says_ope
     eventually("the recovery", || async { pay.call(fan_out(), classify).await.ok() }).await;
     assert_eq!(pay.state().await, Some(State::Closed));
 }
+
+#[tokio::test]
+async fn a_result_whose_inner_guard_did_not_succeed_is_not_cached() {
+    let agent = breaker_client::testing::FakeAgent::new();
+    let client = agent.client();
+    let pages = client.service("pages").with_fallback().or_cached(Duration::from_secs(600), 10, (1_000, |_: &u16| 2));
+    for (inner, status, outcome) in
+        [("pages", 200, Outcome::Success), ("pages", 404, Outcome::Ignored), ("host", 503, Outcome::Failure)]
+    {
+        let fetch = || client.call(inner, std::future::ready(Ok::<_, ()>(status)), |_| CallReport::of(outcome));
+        pages.call("key", |_| fetch(), |_| CallReport::success()).await.unwrap();
+    }
+    let answer = pages.call("key", |_| async { Err(()) }, |_| CallReport::failure("connect")).await;
+    assert!(matches!(answer, Ok(Answer::Cached(200, _))), "{answer:?}");
+}

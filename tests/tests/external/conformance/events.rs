@@ -1,5 +1,7 @@
 //! Reading a breaker's state, and the listener.
 
+use std::time::Duration;
+
 use breaker_client::CallReport;
 use breaker_tests::harness::{Agent, member, policy};
 
@@ -43,6 +45,29 @@ pub(crate) fn the_state_and_its_changes_need_no_call(language: Language) {
     assert_eq!(application.ask("events"), "none");
     application.ask("listen");
     application.finish();
+}
+
+pub(crate) fn an_idle_breaker_reads_half_open_once_a_probe_is_due(language: Language) {
+    let mut agent = Agent::alone(
+        "circuit_breaker: {recovery_timeout: 10m}\nservices: {idle: {circuit_breaker: {recovery_timeout: 3s}}}",
+    );
+    let mut application = Application::with_local_breaker(language, &agent.socket(), Duration::from_millis(500));
+    agent.report(&["pay"], &CallReport::failure("connect"), 10);
+    application.until_state("pay", "open");
+    agent.report(&["idle"], &CallReport::failure("connect"), 10);
+    application.until_state("idle", "half_open");
+    assert_eq!(agent.service("idle").state, breaker_client::wire::State::Open, "the agent has seen no demand");
+
+    application.ask("listen");
+    assert_eq!(application.ask("state pay"), "open");
+    agent.kill();
+    application.until_state("pay", "half_open");
+    assert_eq!(application.call("pay", "fail"), "failed");
+    let mut changes = Vec::new();
+    while changes.len() < 3 {
+        changes.extend(application.events().split(' ').map(str::to_owned));
+    }
+    assert_eq!(changes, ["pay:open>half_open", "pay:half_open>open", "pay:open>half_open"]);
 }
 
 pub(crate) fn the_last_release_of_the_agent_gives_states_and_events(language: Language) {
