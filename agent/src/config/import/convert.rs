@@ -177,7 +177,7 @@ impl<'a> Converter<'a, '_> {
             match parse(&property.value) {
                 Ok(value) => return (value, Some(property)),
                 Err(expected) => {
-                    self.notes.omit(property, &format!("expected {expected}, got {}", tree::quoted(&property.value)))
+                    self.notes.omit(property, &format!("expected {expected}, got {}", tree::quoted(&property.value)));
                 }
             }
         }

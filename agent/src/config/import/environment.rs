@@ -37,7 +37,7 @@ pub(super) fn resolve(documents: &[Vec<Property>], profiles: &[String], notes: &
             let (winner, mut expansion) = (environment[&name], Expansion::new(&environment));
             match expansion.expand(&winner.value) {
                 Ok(value) => {
-                    resolved.push(Property { value, origin: winner.origin.clone(), path: property.path.clone() })
+                    resolved.push(Property { value, origin: winner.origin.clone(), path: property.path.clone() });
                 }
                 Err(reason) => notes.omit(winner, &reason),
             }
