@@ -70,7 +70,7 @@ fn instances_inherit_as_in_resilience4j() {
         assert_eq!(paths.map(|path| value(&result, service, path)), expected, "{service}");
     }
     assert_eq!(value(&result, "plain", "failure_criteria.error_rate"), "12.5%");
-    assert_eq!(Config::load(&result.config, "").unwrap().notes(), Vec::<String>::new());
+    assert_eq!(["recovery_mode", "degraded_mode"].map(|key| value(&result, "plain", key)), ["fixed", "off"]);
 }
 
 #[test]

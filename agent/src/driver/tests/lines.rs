@@ -134,5 +134,5 @@ fn a_parents_limit_does_not_hide_the_state_of_a_recovering_instance() {
     stand.trip(&mut client, "payments/a");
     stand.pass(31 * SECOND);
     let replies = stand.lines(&client, &["watch payments", "watch payments/a"], false);
-    assert_eq!([&replies[2][9], &replies[3][9]], ["closed", "open"]);
+    assert_eq!([&replies[2][9], &replies[3][9]], ["closed", "half_open"]);
 }
