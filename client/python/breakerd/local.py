@@ -97,7 +97,7 @@ class _Breaker:
         self.state = "half_open" if is_inherited else "closed"
         self.until = 0.0  # When the next probe is due.
         self._failures = 0
-        self._short_hangs = 0
+        self._hangs = 0
         self._probes = 0
         self._probes_max = 1
         self._rejections = 0  # Since the latest probe began.
@@ -122,7 +122,7 @@ class _Breaker:
 
     def record(self, now: float, outcome: int, took_us: int) -> None:
         if outcome in (SUCCESS, IGNORED):
-            self._failures = self._short_hangs = 0
+            self._failures = self._hangs = 0
             self._hang_us = min(max(2 * took_us, HANG_MIN_US), HANG_MAX_US)
             if self.state != "closed":
                 self._enter("closed", now)
@@ -133,12 +133,12 @@ class _Breaker:
                 self._probes_max = min(2 * self._probes_max, PROBES_MAX)
                 self._rejections = 0
         else:
-            if outcome == ABANDONED and took_us < HANG_MAX_US:
-                # A pause of this process can cause one, so they open the breaker only by themselves.
-                self._short_hangs += 1
-            elif outcome != THROTTLED:
+            if outcome == ABANDONED:
+                self._hangs += 1
+            # A pause of this process can cause a short hang, so that counts only together with other hangs.
+            if outcome != THROTTLED and (outcome != ABANDONED or took_us >= HANG_MAX_US):
                 self._failures += 1
-            if self.state != "closed" or max(self._failures, self._short_hangs) >= self._settings.failures:
+            if self.state != "closed" or max(self._failures, self._hangs) >= self._settings.failures:
                 self._enter("open", now)
 
     def _enter(self, state: str, now: float) -> None:
@@ -148,7 +148,7 @@ class _Breaker:
         self.state = state
         self.is_inherited &= state != "closed"
         self.generation += 1
-        self._failures = self._short_hangs = self._probes = self._rejections = 0
+        self._failures = self._hangs = self._probes = self._rejections = 0
         self._probes_max = 1
 
 

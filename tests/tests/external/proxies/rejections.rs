@@ -107,7 +107,7 @@ fn nginx_counts_each_refresh_in_the_background() {
         application("proxy")
     ));
     wait_for("a refresh", || exchange(ground.address, "GET /page", &[], "").contains("STALE").then_some(()));
-    wait_for("both calls to count", || (ground.agent.service("pages").granted == 2).then_some(()));
+    wait_for("both calls to count", || (ground.agent.service("pages").window.total == 2).then_some(()));
 }
 
 #[test]
