@@ -127,7 +127,7 @@ class Breaker {
   /** When the next probe is due. */
   until = 0;
   private failures = 0;
-  private shortHangs = 0;
+  private hangs = 0;
   private probes = 0;
   private probesMax = 1;
   /** Whether a call was rejected since the latest probe began. */
@@ -159,7 +159,7 @@ class Breaker {
 
   record(now: number, { result }: Outcome, tookMs: number): void {
     if (result === "success" || result === "ignored") {
-      this.failures = this.shortHangs = 0;
+      this.failures = this.hangs = 0;
       this.hangMs = Math.min(Math.max(2 * tookMs, HANG_MIN_MS), HANG_MAX_MS);
       if (this.state !== "closed") this.enter("closed", now);
     } else if (result === "cancelled" || (result === "abandoned" && tookMs < this.hangMs)) {
@@ -168,10 +168,10 @@ class Breaker {
       if (this.hasRejected) this.probesMax = Math.min(2 * this.probesMax, PROBES_MAX);
       this.hasRejected = false;
     } else {
-      // A pause of this process can cause a short hang, so those open the breaker only by themselves.
-      if (result === "abandoned" && tookMs < HANG_MAX_MS) this.shortHangs++;
-      else if (result !== "throttled") this.failures++;
-      if (this.state !== "closed" || Math.max(this.failures, this.shortHangs) >= this.settings.failures)
+      if (result === "abandoned") this.hangs++;
+      // A pause of this process can cause a short hang, so that counts only together with other hangs.
+      if (result !== "throttled" && (result !== "abandoned" || tookMs >= HANG_MAX_MS)) this.failures++;
+      if (this.state !== "closed" || Math.max(this.failures, this.hangs) >= this.settings.failures)
         this.enter("open", now);
     }
   }
@@ -180,7 +180,7 @@ class Breaker {
     this.state = state;
     this.until = now + this.settings.waitMs;
     this.generation++;
-    this.failures = this.shortHangs = 0;
+    this.failures = this.hangs = 0;
     this.probes = 0;
     this.probesMax = 1;
     this.isInherited &&= state !== "closed";
