@@ -10,6 +10,7 @@ import java.net.URI;
 import java.util.Locale;
 import java.util.Objects;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Function;
 import java.util.regex.Pattern;
@@ -21,17 +22,19 @@ import org.springframework.http.client.ClientHttpRequestInterceptor;
 import org.springframework.http.client.ClientHttpResponse;
 
 /**
- * Guards the requests of a {@code RestClient} or {@code RestTemplate}. A call ends with its body, so a truncated response
- * is a failure. A stream is a success once it is established.
+ * Guards the requests of a {@code RestClient} or {@code RestTemplate}. Pass its request factory to {@link #around}. A call
+ * ends with its body, so a truncated response is a failure. A stream is a success once it is established.
  */
 public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
   private static final Pattern STREAMS =
       Pattern.compile("(?i)\\s*(text/event-stream|application/x-ndjson|multipart/x-mixed-replace)\\s*(;.*)?");
   private static final Pattern INVALID = Pattern.compile("(?i)invalid|illegal|restricted|unsupported|header");
+  private static final int LARGE_BODY_BYTES = 1 << 20;
 
   private final BreakerClient client;
   private final Function<HttpRequest, String> name;
   private final AtomicLong warnedMinute = new AtomicLong(Long.MIN_VALUE);
+  private final AtomicBoolean warnedOfBuffering = new AtomicBoolean();
 
   /** Treats each host as a service, with its port unless that is the scheme's default. */
   public BreakerInterceptor(BreakerClient client) {
@@ -55,6 +58,11 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
   @Override
   public ClientHttpResponse intercept(HttpRequest request, byte[] body, ClientHttpRequestExecution execution)
       throws IOException {
+    if (body.length >= LARGE_BODY_BYTES && !warnedOfBuffering.getAndSet(true)) {
+      System.getLogger("breakerd").log(Level.WARNING, "Spring has buffered a request body of " + body.length
+          + " bytes, because the client has an interceptor. To stream uploads, replace the breakerd interceptor with"
+          + " requestFactory(breaker.around(factory))");
+    }
     return exchange(request, acquire(request), () -> execution.execute(request, body));
   }
 

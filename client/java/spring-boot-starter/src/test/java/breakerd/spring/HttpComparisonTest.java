@@ -30,6 +30,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Function;
+import java.util.logging.Logger;
 import java.util.stream.Stream;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.junit.jupiter.api.AfterEach;
@@ -311,6 +312,29 @@ class HttpComparisonTest {
     assertThatThrownBy(() -> inOuterGuard(() -> client(interceptor).get().header("X-A", "1\n2").retrieve().toBodilessEntity()))
         .isInstanceOf(IllegalArgumentException.class);
     assertThat(fake.outcomes("pay")).containsExactly(Outcome.IGNORED);
+  }
+
+  @Test
+  void bufferedLargeBodyIsLoggedOncePerInterceptor() {
+    List<String> logged = new CopyOnWriteArrayList<>();
+    Logger logger = Logger.getLogger("breakerd");
+    logger.setFilter(entry -> logged.add(entry.getLevel() + " " + entry.getMessage()));
+    try {
+      upload(client(interceptor), (1 << 20) - 1);
+      upload(streaming(new JdkClientHttpRequestFactory()), 1 << 20);
+      assertThat(logged).isEmpty();
+      upload(client(interceptor), 1 << 20);
+      upload(client(interceptor), 1 << 20);
+      assertThat(logged).singleElement().asString().startsWith("WARNING").contains("1048576 bytes", "breaker.around(");
+      upload(client(new BreakerInterceptor(fake)), 1 << 20);
+      assertThat(logged).hasSize(2);
+    } finally {
+      logger.setFilter(null);
+    }
+  }
+
+  private static void upload(RestClient client, int bytes) {
+    assertThat(client.post().body(new byte[bytes]).retrieve().body(String.class)).isEqualTo("answer");
   }
 
   @Test
