@@ -77,7 +77,10 @@ fn serve(requests: Requests) -> SocketAddr {
             if head.headers.get("case").is_some_and(|case| case.as_bytes().ends_with(b"hang")) {
                 std::future::pending::<()>().await;
             }
-            next.run(http::Request::from_parts(head, body.unwrap_or_default().into())).await
+            let mut response = next.run(http::Request::from_parts(head, body.unwrap_or_default().into())).await;
+            // The server would add the current time, which can differ between the two calls.
+            response.headers_mut().insert("date", http::HeaderValue::from_static("Sun, 06 Nov 1994 08:49:37 GMT"));
+            response
         }
     });
     let routes = Routes::new(tonic_health::server::health_reporter().1).into_axum_router().layer(record);
