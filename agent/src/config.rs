@@ -47,6 +47,7 @@ mod amend;
 mod host;
 pub mod import;
 mod naming;
+pub mod nginx;
 mod policy;
 mod schema;
 mod secrets;

@@ -8,6 +8,7 @@ mod hangs;
 mod haproxy;
 mod mesh;
 mod nginx;
+mod nginx_guard;
 mod rejections;
 mod released;
 mod replay;

@@ -23,6 +23,7 @@ mod manager;
 mod memory;
 mod metrics;
 mod nested;
+mod nginx_guard;
 mod outcomes;
 mod overrides;
 mod page;

@@ -9,6 +9,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use breaker_agent::config::nginx::is_plain;
 use breaker_agent::config::{Given, GivenBy, Overrides};
 use breaker_agent::core::name::ServiceName;
 use breaker_agent::replay::advice::AccessFormat;
@@ -80,6 +81,9 @@ pub(crate) enum Command {
     /// Check, show or import a configuration
     #[command(subcommand)]
     Config(ConfigCommand),
+    /// Add the guard to an nginx configuration, or remove it
+    #[command(subcommand)]
+    Nginx(NginxCommand),
     /// Run a local demo: three agents, failing services, callers and a dashboard
     Demo {
         /// How long to run
@@ -149,6 +153,43 @@ pub(crate) enum ConfigCommand {
         #[arg(long, value_enum, default_value = "text")]
         format: LogFormat,
     },
+}
+
+/// What to do with an nginx configuration.
+#[derive(Debug, Subcommand)]
+pub(crate) enum NginxCommand {
+    /// Add or update the lines that guard nginx's upstreams
+    ///
+    /// Prints a diff. Standard error lists the locations that cannot be guarded without changing what they do. Run it
+    /// again after each edit of the configuration.
+    Guard {
+        #[command(flatten)]
+        files: NginxFiles,
+        /// Guard only this upstream, optionally under another service name; may be repeated
+        #[arg(long, value_name = "NAME[=SERVICE]", value_parser = upstream)]
+        upstream: Vec<(String, Option<String>)>,
+        /// The agent's proxies.nginx.log
+        #[arg(long, value_name = "PATH", default_value = "/run/breakerd/nginx.log", value_parser = log_socket)]
+        log_socket: String,
+    },
+    /// Remove the lines that are marked #b
+    Unguard {
+        #[command(flatten)]
+        files: NginxFiles,
+    },
+}
+
+/// The nginx configuration to change.
+#[derive(Debug, Args)]
+pub(crate) struct NginxFiles {
+    /// nginx's main configuration file, such as /etc/nginx/nginx.conf
+    pub(crate) file: PathBuf,
+    /// Change the files instead of printing a diff
+    #[arg(long)]
+    pub(crate) write: bool,
+    /// The output format
+    #[arg(long, value_enum, default_value = "text")]
+    pub(crate) format: LogFormat,
 }
 
 /// What to replay.
@@ -274,6 +315,22 @@ impl Flags {
 
 fn access_format(text: &str) -> Result<Box<AccessFormat>, String> {
     AccessFormat::parse(text).map(Box::new).map_err(|error| error.to_string())
+}
+
+fn upstream(text: &str) -> Result<(String, Option<String>), String> {
+    let Some((upstream, name)) = text.split_once('=') else { return Ok((text.to_owned(), None)) };
+    service(name)?;
+    if !is_plain(name) {
+        return Err("expected a service name that needs no quotes in nginx".to_owned());
+    }
+    Ok((upstream.to_owned(), Some(name.to_owned())))
+}
+
+fn log_socket(text: &str) -> Result<String, String> {
+    if !text.starts_with('/') || !is_plain(text) {
+        return Err("expected an absolute path that needs no quotes in nginx".to_owned());
+    }
+    Ok(text.to_owned())
 }
 
 fn service(text: &str) -> Result<ServiceName, String> {

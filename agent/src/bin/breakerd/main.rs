@@ -9,6 +9,7 @@ mod cli;
 mod demo;
 mod import;
 mod log;
+mod nginx;
 mod prepare;
 mod progress;
 mod replay;
@@ -59,6 +60,7 @@ fn main() -> ExitCode {
                 }
             })
         }
+        Some(Command::Nginx(command)) => nginx::run(command),
         Some(Command::RespondToNginx) => breaker_agent::proxies::nginx_responder::run().map_err(Into::into),
         Some(Command::Keygen) => keygen(),
         Some(Command::Prepare { owner, directories }) => prepare::run(directories, *owner).map_err(Into::into),
@@ -89,7 +91,11 @@ fn main() -> ExitCode {
             let lines: Vec<_> = text.lines().map(visible).collect();
             // If standard error is closed, there is nowhere else to report to.
             writeln!(std::io::stderr(), "breakerd: {}", lines.join("\n")).ok();
-            if error.downcast_ref::<ConfigErrors>().is_some() { ExitCode::from(2) } else { ExitCode::FAILURE }
+            if error.is::<ConfigErrors>() || error.is::<config::nginx::Note>() {
+                ExitCode::from(2)
+            } else {
+                ExitCode::FAILURE
+            }
         }
     }
 }

@@ -3,18 +3,36 @@
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 
-use breaker_tests::harness::{WebHealth, wait_for};
+use breaker_tests::harness::{Ended, Folder, WebHealth, binaries, wait_for};
 use rustix::process::Signal;
 
 use super::ground::{
-    Ground, ProxyAddresses, a_service_is_refused_until_probes_succeed, printed, without_an_agent_calls_go,
+    Ground, ProxyAddresses, a_service_is_refused_until_probes_succeed, changed, printed, without_an_agent_calls_go,
 };
+use super::unguarded::unguarded_nginx;
 
 /// What a refused caller gets.
 const REFUSED: u16 = 502;
 
 pub(crate) fn nginx(places: &ProxyAddresses) -> Command {
     nginx_with(places, &printed("nginx.md"))
+}
+
+/// The page's configuration without its marked lines, and with `site` in its server.
+pub(crate) fn plain_site(site: &str) -> String {
+    changed(&unguarded_nginx(&printed("nginx.md")), "listen 80;", &format!("listen 80; {site}"))
+}
+
+/// Passes the contents of an `http` block through `breakerd nginx guard`, which must guard all selected locations.
+pub(crate) fn guarded(config: &str, upstreams: &[&str]) -> String {
+    let folder = Folder::new();
+    let file = folder.write("nginx.conf", format!("http {{\n{config}}}"));
+    let mut command = Command::new(&binaries().breakerd);
+    command.args(["nginx", "guard", "--write"]).arg(&file);
+    let ended = Ended::of(command.args(upstreams.iter().flat_map(|name| ["--upstream", name]))).well();
+    assert!(!ended.err.contains("Not guarded"), "{}", ended.err);
+    let text = std::fs::read_to_string(file).expect("the folder is the test's own");
+    text["http {".len()..text.len() - 1].to_owned()
 }
 
 /// Runs nginx with the contents of its `http` block.

@@ -6,29 +6,20 @@ use std::thread::spawn;
 
 use breaker_tests::harness::{free_address, wait_for};
 
-use super::ground::{Ground, between, changed, exchange, printed, status_of};
-use super::nginx::nginx_with;
+use super::ground::{Ground, exchange, status_of};
+use super::nginx::{guarded, nginx_with, plain_site};
 
 const CACHING: [&str; 4] = ["proxy", "fastcgi", "uwsgi", "scgi"];
-
-/// The marked lines of a location that uses `PROTOCOL_pass`.
-fn guard(protocol: &str) -> String {
-    let lines = between(&printed("nginx.md"), "set $breaker_service payments;", "\n\n").to_owned() + "\n";
-    changed(&lines, "proxy_pass http://", &pass(protocol))
-}
 
 fn pass(protocol: &str) -> String {
     format!("{protocol}_pass {}", if protocol == "proxy" { "http://" } else { "" })
 }
 
-fn start(site: &str) -> Ground {
+fn start(config: &str) -> Ground {
     Ground::start(|places| {
         let folder = places.folder.display();
         let caches = CACHING.map(|name| format!("{name}_cache_path {folder}/{name}-cache keys_zone={name}:1m;\n"));
-        nginx_with(
-            places,
-            &(caches.concat() + &changed(&printed("nginx.md"), "listen 80;", &format!("listen 80; {site}"))),
-        )
+        nginx_with(places, &(caches.concat() + config))
     })
 }
 
@@ -61,8 +52,11 @@ fn application(protocol: &str) -> SocketAddr {
 #[ignore = "needs nginx"]
 fn nginx_serves_its_caches_and_stores_no_rejection() {
     let headers = "add_header X-Site shop always; add_header X-Cache $upstream_cache_status;";
+    let mut upstreams = vec!["payments".to_owned()];
     let locations = CACHING.map(|name| {
-        let cached = format!("{} {headers} {name}_cache {name}; {}{};", guard(name), pass(name), application(name));
+        let address = application(name);
+        upstreams.push(format!("{address}=payments"));
+        let cached = format!("{headers} {name}_cache {name}; {}{address};", pass(name));
         format!(
             "{name}_cache_key $uri; {name}_cache_valid any 10m;
             location /{name} {{ {cached} }}
@@ -71,7 +65,8 @@ fn nginx_serves_its_caches_and_stores_no_rejection() {
             location /{name}/stale {{ {cached} {name}_cache_valid 1s; {name}_cache_use_stale error; }}"
         )
     });
-    let ground = start(&locations.concat());
+    let ground =
+        start(&guarded(&plain_site(&locations.concat()), &Vec::from_iter(upstreams.iter().map(String::as_str))));
     let assert_all = |page: &str, status| {
         CACHING.map(|name| {
             let response = exchange(ground.address, &format!("GET /{name}/{page}"), &[], "");
@@ -99,13 +94,13 @@ fn nginx_serves_its_caches_and_stores_no_rejection() {
 #[test]
 #[ignore = "needs nginx"]
 fn nginx_counts_each_refresh_in_the_background() {
-    let ground = start(&format!(
-        "location /page {{ {} proxy_cache proxy; proxy_cache_valid 1s; proxy_cache_use_stale updating;
-            proxy_cache_background_update on; log_subrequest on; add_header X-Cache $upstream_cache_status;
-            proxy_pass http://{}; }}",
-        guard("proxy").replace("payments", "pages"),
-        application("proxy")
+    let address = application("proxy");
+    let site = plain_site(&format!(
+        "location /page {{ proxy_cache proxy; proxy_cache_valid 1s; proxy_cache_use_stale updating;
+            proxy_cache_background_update on; add_header X-Cache $upstream_cache_status;
+            proxy_pass http://{address}; }}"
     ));
+    let ground = start(&guarded(&site, &[&format!("{address}=pages")]));
     wait_for("a refresh", || exchange(ground.address, "GET /page", &[], "").contains("STALE").then_some(()));
     wait_for("both calls to count", || (ground.agent.service("pages").window.total == 2).then_some(()));
 }
@@ -113,7 +108,7 @@ fn nginx_counts_each_refresh_in_the_background() {
 #[test]
 #[ignore = "needs nginx"]
 fn nginx_rejects_a_grpc_request_before_its_body_ends() {
-    let ground = start(&format!("location /chat {{ {} grpc_pass payments; lingering_close off; }}", guard("grpc")));
+    let ground = start(&guarded(&plain_site("location /chat { grpc_pass payments; lingering_close off; }"), &[]));
     force(&ground, "force-open", 502);
     assert_eq!(status_of(&exchange(ground.address, "POST /chat", &["Transfer-Encoding: chunked"], "")), Some(502));
 }
@@ -121,13 +116,12 @@ fn nginx_rejects_a_grpc_request_before_its_body_ends() {
 #[test]
 #[ignore = "needs nginx"]
 fn nginx_counts_a_rejection_that_a_guarded_standby_serves() {
-    let lines = guard("proxy");
-    let primary = lines.replace("payments", "primary");
-    let ground = start(&format!(
-        "location /pair {{ {primary} error_page 502 = @standby; proxy_pass http://{}; }}
-        location @standby {{ {lines} proxy_pass http://payments; }}",
-        application("proxy")
+    let address = application("proxy");
+    let site = plain_site(&format!(
+        "location /pair {{ error_page 502 = @standby; proxy_pass http://{address}; }}
+        location @standby {{ proxy_pass http://payments; }}"
     ));
+    let ground = start(&guarded(&site, &["payments", &format!("{address}=primary")]));
     ground.agent.ctl(&["force-open", "primary"]).well();
     for _ in 0..5 {
         wait_for("the standby", || exchange(ground.address, "GET /pair", &[], "").ends_with("well\n").then_some(()));
@@ -139,12 +133,12 @@ fn nginx_counts_a_rejection_that_a_guarded_standby_serves() {
 #[test]
 #[ignore = "needs nginx"]
 fn nginx_counts_a_rejected_miss_and_can_answer_503() {
-    let lines = changed(&guard("proxy"), "proxy_pass", "error_page 502 =503 /50x.html; proxy_pass");
-    let ground = start(&format!(
-        "location /miss {{ {} proxy_cache proxy; proxy_pass http://payments; }}
-        location = /50x.html {{ return 200 sorry; }}",
-        lines.replace("payments", "pages")
+    let address = application("proxy");
+    let site = plain_site(&format!(
+        "location /miss {{ proxy_cache proxy; error_page 502 =503 /50x.html; proxy_pass http://{address}; }}
+        location = /50x.html {{ add_header X-Site shop always; access_log /dev/null combined if=0; return 200 sorry; }}"
     ));
+    let ground = start(&guarded(&site, &[&format!("{address}=pages")]));
     ground.agent.ctl(&["force-open", "pages"]).well();
     let call = || exchange(ground.address, "GET /miss", &[], "");
     let response = wait_for("a rejection", || Some(call()).filter(|response| response.ends_with("sorry")));

@@ -12,8 +12,8 @@ use breaker_tests::harness::{Ended, Folder, free_address, wait_for};
 use super::envoy::envoy_with;
 use super::ground::{Ground, ProxyAddresses, between, changed, end, exchange, printed};
 use super::haproxy::haproxy_with;
-use super::nginx::nginx_with;
-use super::unguarded::{unguarded_envoy, unguarded_haproxy, unguarded_nginx};
+use super::nginx::{guarded, nginx_with, plain_site};
+use super::unguarded::{unguarded_envoy, unguarded_haproxy};
 
 #[test]
 #[ignore = "needs nginx and openssl"]
@@ -22,12 +22,9 @@ fn an_nginx_site_is_unchanged() {
     let (login, root) = (application.login, folder.path().display());
     folder.write("users", "ann:{PLAIN}secret\n");
     folder.write("50x.html", "sorry");
-    let page = printed("nginx.md");
-    let guard = between(&page, "        set $breaker_service payments;", "\n\n");
     let proxy = "proxy_pass https://payments;";
     let site = format!(
-        "listen 80;
-        set $tenant default;
+        "set $tenant default;
         add_header X-Tenant $tenant always;
         error_page 502 503 /50x.html;
         proxy_intercept_errors on;
@@ -38,22 +35,21 @@ fn an_nginx_site_is_unchanged() {
         location = /healthz {{ return 200 ok; }}
         location /charge {{ auth_request off; proxy_pass http://{login}/open; }}
         location /files {{ internal; proxy_pass http://{login}/open; }}
-        location /either {{\n{guard}\n auth_request off; satisfy any; allow 192.0.2.1; deny all;
+        location /either {{ auth_request off; satisfy any; allow 192.0.2.1; deny all;
             auth_basic shop; auth_basic_user_file {root}/users; {proxy} }}
-        location /fallback {{\n{guard}\n error_page 502 503 = @standby; {proxy} }}
+        location /fallback {{ error_page 502 503 = @standby; {proxy} }}
         location @standby {{ auth_request off; proxy_pass http://{login}; rewrite ^ /open break; }}
-        location /denied {{\n{guard}\n deny all; {proxy} }}
-        location /cached {{\n{guard}\n auth_request off;
+        location /denied {{ deny all; {proxy} }}
+        location /cached {{ auth_request off;
             proxy_cache site; proxy_cache_key $uri; proxy_cache_valid 200 10m; {proxy} }}
-        location /upload {{\n{guard}\n client_max_body_size 50m; set $tenant uploads; {proxy} }}"
+        location /upload {{ client_max_body_size 50m; set $tenant uploads; {proxy} }}"
     );
-    let config = changed(&changed(&page, "listen 80;", &site), "proxy_pass http://payments;", proxy);
-    let config = changed(&config, between(&config, "    server 10.0.0.6", "}"), "server 10.0.0.6:8080 backup;\n");
-    let plain = unguarded_nginx(&config);
+    let config = changed(&plain_site(&site), "proxy_pass http://payments;", proxy);
+    let plain = changed(&config, between(&config, "    server 10.0.0.6", "}"), "server 10.0.0.6:8080 backup;\n");
     let with_cache = |places: &ProxyAddresses, config: &str| {
         nginx_with(places, &format!("proxy_cache_path {}/cache keys_zone=site:1m;\n{config}", places.folder.display()))
     };
-    let ground = application.compare(with_cache, &plain, &config, 8);
+    let ground = application.compare(with_cache, &plain, &guarded(&plain, &["payments"]), 8);
     assert_refused(&ground, "502", "sorry");
     assert!(get(&ground, "/fallback").ends_with("open"), "the standby serves a refused call");
 }
