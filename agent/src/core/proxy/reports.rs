@@ -52,18 +52,22 @@ impl ProxyHandler<'_> {
             for calls in batch {
                 let (lacked_permit, has_no_instance) = services[&calls.target.service];
                 let (mut call, mut name) = (calls.call, calls.target.name());
-                if has_no_instance
-                    && handler.breakers.services().view(name.as_str()).is_some_and(|view| refuses(now, view))
-                {
+                let mut left = calls.calls.min(IDENTICAL_MAX);
+                let view = handler.breakers.services().view(name.as_str()).filter(|_| has_no_instance);
+                if let Some(is_probed) = view.filter(|view| is_out(view)).map(|view| !refuses(now, view)) {
+                    // The instance takes the probes that are due. The service takes the rest, so that it can open.
+                    call.is_balanced = *name != calls.target.service;
+                    if is_probed && !lacked_permit {
+                        left = handler.take_with_permits(now, proxy, name, &call, left);
+                    }
                     name = &calls.target.service;
                     if call.sequence == Sequence::KnownForInstance {
                         call.sequence = Sequence::Unknown;
                     }
                 }
                 call.is_balanced = *name != calls.target.service;
-                let mut left = calls.calls.min(IDENTICAL_MAX);
-                while left > 0 && !lacked_permit && handler.take_with_permit(now, proxy, name.as_str(), &call) {
-                    left -= 1;
+                if !lacked_permit {
+                    left = handler.take_with_permits(now, proxy, name, &call, left);
                 }
                 if left > 0 {
                     handler.breakers.report_unasked(now, proxy, name.as_str(), &call, left);
@@ -115,6 +119,22 @@ impl ProxyHandler<'_> {
         services.prune(&mut self.proxies.balances);
         self.proxies.balances.entry(top.clone()).or_default().note_taken(before, reported_calls(services, top));
         result
+    }
+
+    /// Records identical calls for as long as they get permits. Returns how many are left.
+    fn take_with_permits(
+        &mut self,
+        now: MonoTime,
+        proxy: ProxyId,
+        service: &ServiceName,
+        call: &Call,
+        calls: u32,
+    ) -> u32 {
+        let mut left = calls;
+        while left > 0 && self.take_with_permit(now, proxy, service.as_str(), call) {
+            left -= 1;
+        }
+        left
     }
 
     /// Records one call with a new permit. Returns `false` if it needs none, or gets none.
@@ -198,7 +218,12 @@ fn all_instances_refuse(breakers: &dyn Breakers, now: MonoTime, caller: Caller, 
     let is_called = |view: &&Service| view.state() != StateKind::Closed || view.breaker.tally(now).counts().total > 0;
     let instances = breakers.services().views_from(service.as_str()).skip(1);
     let mut called = instances.filter(is_called).peekable();
-    called.peek().is_some() && called.all(|view| refuses(now, view) && !is_unaffected(now, caller, view))
+    called.peek().is_some() && called.all(|view| is_out(view) && !is_unaffected(now, caller, view))
+}
+
+/// Whether the service allows at most probes. In a cluster opening, it is half-open almost from the start.
+fn is_out(view: &Service) -> bool {
+    matches!(view.state(), StateKind::Open | StateKind::HalfOpen | StateKind::ForcedOpen)
 }
 
 /// Whether the service refuses every call.

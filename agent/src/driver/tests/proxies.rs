@@ -207,6 +207,20 @@ fn a_service_opens_when_all_its_instances_have() {
     assert_eq!(stand.guide(S).unwrap().state, StateKind::Open);
 }
 
+#[test]
+fn a_service_opens_while_its_only_instance_is_half_open() {
+    for proxy in [ProxyKind::Nginx, ProxyKind::Envoy, ProxyKind::HaProxy] {
+        let mut stand = Stand::with("circuit_breaker: {recovery_timeout: 5s, backoff: {jitter: none}}");
+        let only = "payments/10.0.0.5:8080";
+        stand.pass_by(proxy, only, &[(Outcome::Failure, 10)]);
+        assert_eq!(stand.guide(only).unwrap().state, StateKind::Open);
+        stand.pass(Duration::from_secs(5));
+        assert_eq!([S, only].map(|name| stand.guide(name).unwrap().state), [StateKind::Closed, StateKind::HalfOpen]);
+        stand.pass_by(proxy, only, &[(Outcome::Failure, 30)]);
+        assert_eq!(stand.guide(S).unwrap().state, StateKind::Open, "{proxy:?}");
+    }
+}
+
 /// A proxy asks for the service, and chooses the instance later.
 #[test]
 fn an_instance_comes_back_by_calls_that_had_no_permit() {
