@@ -17,6 +17,17 @@ pub(super) const RETRY_AFTER: &str = "add_header Retry-After $breaker_retry alwa
 /// The first line of a server. Without it, the server's `set` and `rewrite` directives would run again for the mirror.
 pub(super) const SERVER_START: &str = "if ($uri = /.breakerd) { break; }";
 
+/// Opens a block that never applies, to disable an `access_log off` without editing it.
+pub(super) const DISABLED_START: &str = "if ($breaker_never) {";
+
+/// For `http`, if a location has [`DISABLED_START`].
+pub(super) const NEVER: &str = r#"map "" $breaker_never { default ""; }"#;
+
+/// For an error page with an unguarded upstream, whose calls would else count for a location that its cache has served.
+/// After a cache hit, the mirror has not run yet.
+pub(super) const UNGUARDED_CALL: [&str; 2] =
+    [r#"set $breaker_calls "$breaker_calls$breaker_call\t\t/$upstream_status";"#, r#"set $breaker_call "";"#];
+
 /// The upstream and the variables, for `http`.
 pub(super) fn definitions(socket: &str) -> Vec<String> {
     let text = r#"upstream breakerd_refused { server unix:SOCKET.d/breakerd_refused; }

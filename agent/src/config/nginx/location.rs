@@ -1,5 +1,7 @@
 //! Derives the lines for one location, or the reason why a guard would change what it does.
 
+use std::collections::BTreeSet;
+
 use super::cache_key::{self, CacheKey};
 use super::lines::{self, Rejection};
 use super::pass::Pass;
@@ -51,14 +53,38 @@ pub(super) fn guard<'a>(
         lines.push("log_subrequest on;".to_owned());
         differences.push(update.note("the access log now has the background updates too, so that they count"));
     }
+    let use_stale = pass.directive("cache_use_stale");
+    if let Some(rule) = stale_without_error(location, pass, &use_stale) {
+        // nginx combines the rules of one block.
+        let inherited = if location.own(&use_stale).is_empty() { location.effective(&use_stale) } else { &[] };
+        let conditions: BTreeSet<_> = inherited.iter().flat_map(|rule| rule.values()).chain(["error"]).collect();
+        lines.push(format!("{use_stale} {};", Vec::from_iter(conditions).join(" ")));
+        differences.push(rule.note("stale responses now cover connection errors too, because a rejection is one"));
+    }
     let limited = location.own("limit_except").iter();
     differences.extend(limited.map(|limit| limit.note("the methods that limit_except restricts are not guarded")));
     Ok(Guard { service: service.to_owned(), lines, after, rejection, cache_key, differences })
 }
 
+/// Returns the rule of a cache that serves stale responses for some failures, but would not for a rejection.
+fn stale_without_error<'a>(location: Block<'a>, pass: &Pass<'_>, name: &str) -> Option<&'a Entry<'a>> {
+    location.enabled(&pass.directive("cache"))?;
+    let conditions = || location.effective(name).iter().flat_map(|rule| rule.values());
+    let is_word = |word: &str| word.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    let is_failure =
+        |word: &str| word.starts_with("http_5") || matches!(word, "timeout" | "invalid_header" | "http_429");
+    let is_missing = conditions().all(|word| is_word(word) && !matches!(word, "error" | "off"));
+    location.effective(name).first().filter(|_| is_missing && conditions().any(is_failure))
+}
+
 /// Whether `access_log off` applies. It also disables the other logs of its block.
 pub(super) fn is_log_off(block: Block<'_>) -> bool {
     block.effective("access_log").iter().any(|log| log.first() == "off")
+}
+
+/// Returns a log that the guard would have to disable, but cannot, because other blocks may include its file too.
+pub(super) fn included_log_that_is_off<'a>(block: Block<'a>) -> Option<&'a Entry<'a>> {
+    block.own("access_log").iter().find(|log| log.is_included()).filter(|_| is_log_off(block))
 }
 
 fn check_context(server: &Server<'_>, location: Block<'_>) -> Result<(), Note> {
@@ -93,12 +119,12 @@ fn check_branches(location: Block<'_>) -> Result<(), Note> {
 
 /// The agent learns of a call from the log of the location in which its request ends.
 fn check_logs(server: &Server<'_>, location: Block<'_>) -> Result<(), Note> {
-    for block in std::iter::once(location).chain(server.failure_pages(location)) {
+    for block in std::iter::once(location).chain(server.error_pages(location)) {
         if block.level_of("access_log").is_none() {
             return Err(block.head.note("the agent's log would replace nginx's built-in one; set access_log in http"));
         }
-        if let Some(off) = block.own("access_log").iter().find(|log| log.first() == "off") {
-            return Err(off.note("this hides calls from the agent; write access_log /dev/null combined if=0"));
+        if let Some(log) = included_log_that_is_off(block) {
+            return Err(log.note("access_log off hides calls from the agent; move this line out of its included file"));
         }
     }
     Ok(())

@@ -50,6 +50,13 @@ impl Unmarked {
             start = end;
         }
         check_whole(&parsed.directives, &removed, false)?;
+        let is_ours = |line: &Range<usize>| original[line.clone()].windows(NAME.len()).any(|word| word == NAME);
+        if let Some(first) = removed.first().filter(|_| !removed.iter().any(is_ours)) {
+            return Err(SyntaxError {
+                offset: first.start,
+                text: "the comment #b marks the guard's lines; change this one",
+            });
+        }
         Ok(unmarked)
     }
 
@@ -122,11 +129,15 @@ fn check_whole(directives: &[Directive], removed: &[Range<usize>], in_marked: bo
             return error("this directive is inside a block that is marked #b; move it out, or remove it");
         }
         if let Some(body) = &directive.body {
-            check_whole(&body.directives, removed, is_marked)?;
+            let is_disabling = directive.name == "if" && directive.first().contains("$breaker_never");
+            check_whole(&body.directives, removed, is_marked && !is_disabling)?;
         }
     }
     Ok(())
 }
+
+/// Each file with a part of the guard has this word in a marked line.
+const NAME: &[u8] = b"breaker";
 
 const MARK: &[u8] = b"#b";
 const SPLIT_MARK: &[u8] = b"#b+";

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Selection;
 use super::cache_key::inherits_key;
-use super::location::{self, Guard};
+use super::location::{self, Guard, included_log_that_is_off, is_log_off};
 use super::pass::Pass;
 use super::report::{Guarded, Note, Report};
 use super::server::Server;
@@ -59,6 +59,29 @@ impl<'a> Plan<'a> {
         self.instances.get(&location.head.position()).is_some_and(|instances| instances.len() > 1)
     }
 
+    pub(super) fn guarded_servers(&self) -> impl Iterator<Item = &Server<'a>> {
+        self.servers
+            .iter()
+            .filter(|server| server.locations().any(|location| self.guards.contains_key(&location.index)))
+    }
+
+    /// Names the internal locations to which the agent's log cannot be added.
+    fn unlogged(&self) -> Vec<Note> {
+        let is_unlogged = |location: &Block<'_>| match location.level_of("access_log") {
+            Some(level) if level.index == location.index => included_log_that_is_off(*location).is_some(),
+            Some(_) => is_log_off(*location) && self.is_shared(*location) && !self.guards.contains_key(&location.index),
+            None => true,
+        };
+        let of = |server: &Server<'a>| {
+            let is_target = |at: &Block<'_>| {
+                server.redirect_targets.contains(&at.index) && !server.subrequests.contains_key(&at.index)
+            };
+            server.locations().filter(is_target).filter(is_unlogged).collect::<Vec<_>>()
+        };
+        let text = "a call that is redirected here is not counted; give this location an access_log of its own";
+        self.guarded_servers().flat_map(of).map(|location| location.head.note(text)).collect()
+    }
+
     pub(super) fn report(&self) -> Report {
         let guarded = self.guards.values().map(|(location, guard)| {
             let Note { file, line, .. } = location.head.note("");
@@ -69,7 +92,7 @@ impl<'a> Plan<'a> {
             changes: Vec::new(),
             guarded: guarded.collect::<BTreeSet<_>>().into_iter().collect(),
             not_guarded: self.not_guarded.iter().cloned().collect(),
-            differences: differences.collect::<BTreeSet<_>>().into_iter().collect(),
+            differences: differences.chain(self.unlogged()).collect::<BTreeSet<_>>().into_iter().collect(),
         }
     }
 

@@ -11,8 +11,8 @@ pub(super) struct Server<'a> {
     pub(super) block: Block<'a>,
     /// A directive that sends subrequests to a location, by the location's index.
     pub(super) subrequests: BTreeMap<usize, &'a Entry<'a>>,
-    /// The locations that may serve a block's `error_page` directives for 5xx, by the indexes of both.
-    failure_pages: BTreeMap<usize, BTreeMap<usize, Block<'a>>>,
+    /// The locations that may serve a block's `error_page` directives, by the indexes of both.
+    pages: BTreeMap<usize, BTreeMap<usize, Block<'a>>>,
     /// The indexes of the locations that are internal, named, or serve an error page.
     pub(super) redirect_targets: BTreeSet<usize>,
     /// The first `break` in the server or any of its locations.
@@ -37,16 +37,15 @@ impl<'a> Server<'a> {
         let is_internal =
             |block: &Block<'_>| block.level_of("internal").is_some() || block.head.first().starts_with('@');
         let redirect_targets = block.subtree().filter(is_internal).chain(error_pages.values().flatten().copied());
-        let failure_pages = |level: Block<'a>| {
-            let pages = level.own("error_page").iter().filter(|page| page.values().any(|code| code.starts_with('5')));
-            let found = pages.filter_map(|page| error_pages.get(page.last())).flatten();
+        let pages = |level: Block<'a>| {
+            let found = level.own("error_page").iter().filter_map(|page| error_pages.get(page.last())).flatten();
             (level.index, found.map(|location| (location.index, *location)).collect())
         };
         Self {
             block,
             subrequests: subrequests.collect(),
             redirect_targets: redirect_targets.map(|location| location.index).collect(),
-            failure_pages: block.ancestry().skip(1).chain(block.subtree()).map(failure_pages).collect(),
+            pages: block.ancestry().skip(1).chain(block.subtree()).map(pages).collect(),
             first_break: block.subtree().flat_map(Block::entries).find(|entry| is_break(entry)),
             own_break: first_break(block),
         }
@@ -56,9 +55,9 @@ impl<'a> Server<'a> {
         self.block.subtree().filter(|block| block.head.name == "location")
     }
 
-    /// The locations in which a request ends if `location` has an error page for its 5xx status.
-    pub(super) fn failure_pages(&self, location: Block<'a>) -> impl Iterator<Item = Block<'a>> {
-        let pages = location.level_of("error_page").and_then(|level| self.failure_pages.get(&level.index));
+    /// The locations that serve the error pages of `location`.
+    pub(super) fn error_pages(&self, location: Block<'a>) -> impl Iterator<Item = Block<'a>> {
+        let pages = location.level_of("error_page").and_then(|level| self.pages.get(&level.index));
         pages.into_iter().flat_map(BTreeMap::values).copied()
     }
 }

@@ -97,6 +97,22 @@ fn lines_follow_the_site_and_its_inheritance() {
         ("add_header A b; location / { proxy_pass http://pay; }", "add_header A b; add_header Retry-After"),
         ("location / { access_log b.log; proxy_pass http://pay; }", "b.log; access_log syslog:"),
         ("access_log off; location / { proxy_pass http://pay; }", "mirror_request_body off; access_log syslog:"),
+        (
+            "location / { access_log off; proxy_pass http://pay; }",
+            "if=$breaker_calls; if ($breaker_never) { access_log off; }",
+        ),
+        (
+            "location / { proxy_pass http://pay; } location /a { access_log b.log; access_log off; }",
+            "calls; if ($breaker_never) { access_log b.log; } if ($breaker_never) { access_log off; } }",
+        ),
+        (
+            "proxy_cache c; proxy_cache_use_stale timeout updating; location / { proxy_pass http://pay; }",
+            "proxy_cache_use_stale error timeout updating;",
+        ),
+        (
+            "error_page 404 @a; location / { proxy_pass http://pay; } location @a { proxy_pass http://$cms; }",
+            r#"@a { set $breaker_calls "$breaker_calls$breaker_call\t\t/$upstream_status";"#,
+        ),
         ("mirror '/m'; location /a { proxy_pass http://pay; }", "mirror /.breakerd; mirror '/m'; proxy_pass"),
         ("proxy_bind 10.0.0.1; location / { proxy_pass http://pay; }", "http://breakerd_refused_down; }"),
         ("proxy_bind 10.0.0.1; location / { proxy_bind off; proxy_pass http://pay; }", "http://breakerd_refused; }"),
@@ -134,8 +150,6 @@ fn a_location_that_a_guard_would_change_is_left_alone() {
         ("location / { if ($a) { add_header A b; } PASS }", "add_header inside if"),
         ("location / { if ($a) { rewrite a b break; } PASS }", "break inside if"),
         ("location / { rewrite a b break; if ($a) { set $b c; } PASS }", "follows a break"),
-        ("location / { access_log off; PASS }", "hides calls"),
-        ("error_page 504 @a; location / { PASS } location @a { access_log off; }", "hides calls"),
         ("location / { mirror off; PASS }", "mirror of its own"),
         ("location / { PASS location /a { mirror @b; } }", "lose its body"),
         ("proxy_cache c; proxy_bind $a; proxy_cache_valid any 1m; location / { PASS }", "would store rejections"),
@@ -176,6 +190,18 @@ fn an_included_location_is_guarded_only_if_all_its_contexts_agree() {
 }
 
 #[test]
+fn a_log_that_an_included_file_turns_off_is_reported() {
+    let report = |server: &str| {
+        let main = format!("http {{ access_log a.log; server {{ {server} }} }}");
+        Memory::of(&[("nginx.conf", &main), ("quiet", "access_log off;")]).guard(&[]).unwrap()
+    };
+    let page = report("error_page 404 @a; location / { proxy_pass http://pay; } location @a { include quiet; }");
+    assert!(page.changes.is_empty() && page.not_guarded[0].reason.contains("hides calls"), "{page:?}");
+    let files = report("location / { proxy_pass http://pay; } location /files { internal; include quiet; }");
+    assert!(files.guarded.len() == 1 && files.differences[0].reason.contains("not counted"), "{files:?}");
+}
+
+#[test]
 fn only_the_selected_upstreams_are_guarded() {
     let site = Memory::site("location /a { proxy_pass http://a; } location /b { proxy_pass http://$b/; }");
     let report = site.guard(&[("$b", Some("billing"))]).unwrap();
@@ -213,6 +239,7 @@ fn a_configuration_that_cannot_be_processed_is_refused() {
         ("http { include b; }", "a:1: cannot read b"),
         ("http { #b\n}", "a:1: only a part"),
         ("if (a) { #b\n b;\n} #b", "a:2: this directive is inside"),
+        ("http {\n deny all; #b\n}", "a:2: the comment #b marks"),
         ("http { log_format breakerd a; }", "a:1: this belongs to a guard"),
         (&deep, "a:1: blocks are nested too deeply"),
         (&large, "a: the configuration exceeds 16 MiB"),

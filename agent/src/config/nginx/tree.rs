@@ -105,6 +105,11 @@ impl Entry<'_> {
         self.source.note(self.span.start, reason)
     }
 
+    /// Whether it is in another file than its block.
+    pub(super) fn is_included(&self) -> bool {
+        !std::ptr::eq(self.statement, self.directive)
+    }
+
     pub(super) fn position(&self) -> Position {
         (self.file, self.span.start)
     }

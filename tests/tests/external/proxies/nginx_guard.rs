@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
+use breaker_client::views::CallCounts;
 use breaker_tests::harness::{free_address, wait_for};
 
 use super::ground::{Ground, exchange, status_of};
@@ -19,6 +20,8 @@ server {
     listen ORIGIN;
     access_log off;
     location / { return 200 $request_uri; }
+    location ~ ^/(quiet/missing|gone) { return 404; }
+    location /broken { return 500; }
     location /copy { access_log FOLDER/copies.log short; return 204; }
     location /download { add_header X-Accel-Redirect /files/$http_x_user; add_header Cache-Control no-store; return 200; }
 }
@@ -35,8 +38,12 @@ server {
     location /own { access_log FOLDER/own.log short; add_header X-Own 1 always; proxy_pass http://shop; }
     location /mirrored { mirror /copy; location /mirrored/inner { proxy_pass http://shop; } }
     location = /copy { internal; proxy_cache off; proxy_pass http://ORIGIN; }
+    location /quiet { access_log off; proxy_cache off; proxy_intercept_errors on; error_page 404 =200 @index; proxy_pass http://shop; }
+    location /gone { proxy_cache_valid 404 10m; proxy_intercept_errors on; error_page 404 = @other; proxy_pass http://shop; }
+    location @other { proxy_cache off; rewrite ^ /broken break; proxy_pass http://ORIGIN; }
+    location @index { access_log off; return 200 index; }
     location /bound { proxy_bind 127.0.0.1; proxy_pass http://shop; }
-    location /stale { proxy_bind 127.0.0.1; proxy_cache_valid 1s; proxy_cache_use_stale error; proxy_pass http://shop; }
+    location /stale { proxy_bind 127.0.0.1; proxy_cache_valid 1s; proxy_cache_use_stale timeout; proxy_pass http://shop; }
 }
 "#;
 
@@ -109,6 +116,11 @@ fn a_guarded_nginx_site_matches_its_twin_and_keeps_its_cache_while_open() {
     compare(&[("/download", "ann"), ("/download", "bob")]);
     assert_eq!(site.cache_entries(), twin.cache_entries());
     compare(&ESCAPED);
+    compare(&[("/gone", ""); 3]);
+    // More than all the calls so far, so that they show in the count.
+    (0..50).for_each(|_| compare(&[("/quiet", ""), ("/quiet/missing", "")]));
+    wait_for("the calls without a log to count", || (totals(&site).succeeded >= 200).then_some(()));
+    assert_eq!(totals(&site).failed, 0, "only the unguarded error page has failed");
     wait_for("the logs to be equal", || (site.logs() == twin.logs()).then_some(()));
     assert!(site.logs().iter().all(|log| !log.is_empty()));
 
@@ -128,6 +140,10 @@ fn a_guarded_nginx_site_matches_its_twin_and_keeps_its_cache_while_open() {
         assert!(response.contains("Retry-After: 1"), "{uri}: {response}");
     }
     wait_for("the rejections to count", || (rejected(&site) >= before + 4).then_some(()));
+}
+
+fn totals(site: &Site) -> CallCounts {
+    site.ground.agent.service_view("shop").totals
 }
 
 fn rejected(site: &Site) -> u64 {
