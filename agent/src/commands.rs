@@ -7,6 +7,7 @@ use breaker_client::{Applied, AskError};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::mail::Mail;
+use crate::runner::Runner;
 
 /// The commands of one user.
 #[derive(Clone, Copy)]
@@ -31,6 +32,12 @@ impl Commands<'_> {
 
     pub(crate) async fn policy(self, service: String) -> Result<serde_json::Value, Failure> {
         Ok(self.ask(|answer| Mail::Policy { service, answer }).await??.redacted().json())
+    }
+
+    /// Builds the document on another thread, because thousands of services take milliseconds.
+    pub(crate) async fn policies(self, runner: Runner) -> Result<serde_json::Value, Failure> {
+        let config = self.ask(|answer| Mail::Config { answer }).await?;
+        runner.run(move || Ok(config.portable_policy())).await.map_err(stopping)
     }
 
     async fn ask<T>(self, mail: impl FnOnce(oneshot::Sender<T>) -> Mail) -> Result<T, Failure> {

@@ -197,6 +197,11 @@ impl Config {
         self.services.lists(service)
     }
 
+    /// The keys of `services` that apply to none of these services, in the order of the file.
+    pub fn unused_keys(&self, services: &[ServiceName]) -> Vec<&str> {
+        self.services.unused_keys(services)
+    }
+
     /// The services that the file names, in the order of the file.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.services.layers().iter().skip(1).map(|entry| entry.name.as_str()).filter(|name| !name.ends_with('*'))

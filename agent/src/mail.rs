@@ -18,7 +18,7 @@ use breaker_client::wire::{
 };
 use tokio::sync::{mpsc, oneshot};
 
-use crate::config::{HealthCheck, Listing, Update};
+use crate::config::{Config, HealthCheck, Listing, Update};
 use crate::core::checks::{Mark, Pings};
 use crate::core::cluster::overrides::{ClusterOverride, Replication, Subject};
 use crate::core::cluster::peers::Channel;
@@ -79,6 +79,8 @@ pub enum Mail {
     Override { uid: Option<u32>, request: Override, answer: oneshot::Sender<Response> },
     /// Requests the settings in effect for a service.
     Policy { service: String, answer: oneshot::Sender<Result<Listing, Failure>> },
+    /// Asks for the configuration in effect.
+    Config { answer: oneshot::Sender<Arc<Config>> },
     /// Requests state to save.
     Save { part: SavePart, answer: oneshot::Sender<SavedPage> },
     /// A save has ended.

@@ -4,6 +4,7 @@
 //! those answers, within a budget (`rounds`). This host's own report is always current. The other modules are pure:
 //! they merge the reports in an order that does not depend on the host, so every host shows the same.
 
+mod calls;
 mod history;
 mod hosts;
 mod overrides;
@@ -24,7 +25,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use breaker_client::views::{HistoryQuery, HistoryView, HostVerdict, HostsView, Period, ServiceView, ServicesView};
+use breaker_client::views::{
+    CallsView, HistoryQuery, HistoryView, HostVerdict, HostsView, Period, ServiceView, ServicesView,
+};
 use breaker_client::wire::{Failure, FailureCode, Presence, Response, ResponseFrame};
 use futures_util::{StreamExt, stream};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
@@ -86,6 +89,13 @@ impl Views {
         let name = parse(service)?;
         let scope = Scope::Service(name.to_string());
         self.build(scope, Some(name.clone()), Peers::Cached, move |reports| service::view(reports, name.as_str())).await
+    }
+
+    /// Who calls a service, from which hosts, and how often.
+    pub async fn calls(&self, service: &str) -> Result<CallsView, Failure> {
+        let name = parse(service)?;
+        let scope = Scope::Service(name.to_string());
+        self.build(scope, Some(name.clone()), Peers::Cached, move |reports| calls::view(reports, name.as_str())).await
     }
 
     pub async fn hosts(&self) -> Result<HostsView, Failure> {

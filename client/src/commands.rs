@@ -17,6 +17,8 @@ pub enum Command {
         /// The service's name.
         service: String,
     },
+    /// Answered by the written settings that decide about calls on any host, as a configuration without secrets.
+    Policies,
 }
 
 /// An operator's action on a service.

@@ -3,6 +3,7 @@
 //! The terminal, HTTP and the dashboard show these same documents. On the socket they have a protocol of their own,
 //! because the enums of the binary protocol cannot grow (`agent/docs/socket.md`).
 
+mod calls;
 mod history;
 mod pools;
 mod services;
@@ -11,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::text::plural;
 
+pub use calls::{CallsView, HostCalls};
 pub use history::{
     Avoided, HistoryQuery, HistoryView, Impact, IncidentSummary, Period, ServiceImpact, ServiceTotals, Step,
 };
@@ -49,6 +51,13 @@ pub enum ViewRequest {
     Verdicts {
         /// Only this service and its instances.
         service: Option<String>,
+    },
+    /// Answered by a [`HostsView`].
+    Hosts,
+    /// Answered by a [`CallsView`].
+    Calls {
+        /// The service's full name. No namespace is added to it.
+        service: String,
     },
 }
 

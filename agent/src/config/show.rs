@@ -25,6 +25,7 @@ use super::yaml::unit::Between;
 use super::{Config, FleetSettings};
 
 mod notes;
+mod portable;
 mod text;
 
 /// Effective values with their sources.

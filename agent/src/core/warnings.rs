@@ -151,6 +151,12 @@ impl Warnings {
         links.filter(|(caller, _)| !caller.is_empty()).map(|(caller, link)| (&**caller, link.last_call))
     }
 
+    /// The calls of each caller in the last few minutes, including rejected ones. An unnamed caller has the empty name.
+    pub fn recent_calls(&self, now: MonoTime, service: &str) -> impl Iterator<Item = (&str, u64)> {
+        let links = self.services.get(service).into_iter().flat_map(|service| &service.callers);
+        links.map(move |(caller, link)| (&**caller, link.recent_calls(now))).filter(|(_, calls)| *calls > 0)
+    }
+
     pub fn is_warned(&self, service: &str) -> bool {
         self.warned.contains(service)
     }

@@ -234,6 +234,9 @@ pub struct ServiceDetail {
     pub callers: Vec<(String, u64)>,
     /// Each event, after its age in milliseconds.
     pub events: Vec<(u64, Event)>,
+    /// The busiest callers with their recent calls, in order of name. Those without a name share the empty one.
+    #[serde(skip)]
+    pub caller_calls: Vec<(String, u64)>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

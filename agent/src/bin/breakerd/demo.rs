@@ -55,8 +55,9 @@ pub(crate) fn run(lasting: Duration, dashboard: Option<SocketAddr>) -> Result<()
 
 async fn play(folder: &Path, lasting: Duration, dashboard: Option<SocketAddr>) -> Result<(), BoxError> {
     let doors = open(dashboard).await?;
-    print(&format!("Dashboard: http://{}/\n\n", doors.local_addr()?))?;
-    print("Three hosts call payments, catalog and search, ten times a second each, without a timeout.\n")?;
+    print(&format!("Dashboard: http://{}/\n", doors.local_addr()?))?;
+    print(&format!("Socket:    {}\n\n", folder.join("host-1.sock").display()))?;
+    print("On three hosts, shop calls payments, catalog and search, ten times a second each, without a timeout.\n")?;
     let flaky = Flaky::start().await?;
     let stop = CancellationToken::new();
     let (mut agents, mut clients, mut readers, mut seeds) = (JoinSet::new(), Vec::new(), Vec::new(), Vec::new());
@@ -70,7 +71,7 @@ async fn play(folder: &Path, lasting: Duration, dashboard: Option<SocketAddr>) -
         let (config, seams) = agent(node, &socket, datagrams, &seeds, http)?;
         agents.spawn(daemon::run(Arc::new(config), seams, stop.clone().cancelled_owned()));
         seeds.push(address);
-        clients.push(Client::connect(&socket));
+        clients.push(Client::connect_with(Connector::path(&socket).as_service("shop"), &Options::default()));
         // Callers give up on an agent quickly. The clients that print events need a longer deadline.
         readers.push(Client::connect_with(Connector::path(&socket), &Options::with_deadline(WATCH_DEADLINE)));
     }

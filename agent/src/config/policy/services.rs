@@ -227,6 +227,13 @@ impl Services {
         Some((value?.of(service, own == Some(&origin.layer))?, origin))
     }
 
+    pub(crate) fn unused_keys(&self, services: &[ServiceName]) -> Vec<&str> {
+        let names = services.iter().map(ServiceName::as_str);
+        let used: BTreeSet<u32> = names.flat_map(|name| self.layers_of(Some(name), levels(name).skip(1))).collect();
+        let unused = (0..).zip(self.layers.iter()).skip(1).filter(|(number, _)| !used.contains(number));
+        unused.map(|(_, layer)| layer.name.as_str()).collect()
+    }
+
     pub(crate) fn layers(&self) -> &[NamedLayer] {
         &self.layers
     }

@@ -1,8 +1,11 @@
 //! One edge of the call graph: the baseline and the latest calls between a caller and a service.
 
+use std::time::Duration;
+
 use super::baseline::{LEAST, LinkBaseline, per_mille};
 use super::losses::{HALF_SECOND, Losses};
 use super::{Observation, SCORE_MAX};
+use crate::core::calls::trailing::Trailing;
 use crate::core::time::MonoTime;
 
 /// The calls of one service to another.
@@ -14,6 +17,8 @@ pub(super) struct CallLink {
     pub(super) losses: Losses,
     /// The last call, even if it was rejected.
     pub(super) last_call: MonoTime,
+    /// The calls of the current period and the one before, including rejected ones.
+    attempts: Trailing<u32, 2>,
 }
 
 /// Two sums of evidence, in thousandths of a half second: that a service is slow, and that it fails.
@@ -83,6 +88,17 @@ impl CallLink {
         }
     }
 
+    /// Records calls that have ended or were rejected.
+    pub(super) fn count(&mut self, now: MonoTime, calls: u32) {
+        self.last_call = now;
+        let attempts = self.attempts.at(now.count_of(PERIOD));
+        *attempts = attempts.saturating_add(calls);
+    }
+
+    pub(super) fn recent_calls(&self, now: MonoTime) -> u64 {
+        self.attempts.left(now.count_of(PERIOD)).iter().copied().map(u64::from).sum()
+    }
+
     pub(super) fn was_last_unusual(&self) -> bool {
         self.latest.unusual & 1 == 1
     }
@@ -118,6 +134,9 @@ impl LatestCalls {
         self.at = now;
     }
 }
+
+/// Two of these are the five minutes that a view covers.
+const PERIOD: Duration = Duration::from_secs(150);
 
 /// The number of calls remembered individually.
 const LATEST: u32 = u16::BITS;

@@ -88,7 +88,7 @@ impl Warnings {
         let Some(service) = self.linked(now, caller, top_of(service)) else { return };
         let Some(link) = service.callers.get_mut(caller) else { return };
         let attempts = Attempts { fate, calls, usually_failing: link.baseline.failing(now) };
-        link.last_call = now;
+        link.count(now, calls);
         link.losses.record(now, attempts);
         let is_unusual =
             service.score.slow >= WARN_AT || service.warning.as_ref().is_some_and(|warning| !warning.failing);

@@ -112,7 +112,12 @@ impl Driver {
         let latency = self.engine.services().latency_of(now, &view.name);
         let callers = self.warnings.callers(view.name.top()).take(CALLERS_MAX);
         let events = self.events.highlights(view.name.as_str(), EVENTS_MAX);
+        let mut caller_calls: Vec<_> = self.warnings.recent_calls(now, view.name.top()).collect();
+        caller_calls.sort_by_key(|(_, calls)| std::cmp::Reverse(*calls));
+        caller_calls.truncate(CALLERS_MAX);
+        caller_calls.sort_unstable();
         ServiceDetail {
+            caller_calls: caller_calls.into_iter().map(|(caller, calls)| (caller.to_owned(), calls)).collect(),
             latency: latency.buckets().map(|(took, calls)| (micros(took), calls)).collect(),
             states: self.states(now, view),
             callers: callers.map(|(caller, last)| (caller.to_owned(), millis(now.since(last)))).collect(),

@@ -29,6 +29,8 @@ struct TaggedReport {
     unapplied: Vec<TaggedOverride>,
     #[prost(uint64, tag = "8")]
     unapplied_omitted: u64,
+    #[prost(btree_map = "string, uint64", tag = "9")]
+    caller_calls: std::collections::BTreeMap<String, u64>,
 }
 
 #[derive(Message)]
@@ -66,6 +68,7 @@ pub(crate) fn to_tagged(message: ReportMessage) -> Vec<u8> {
                 tagged.unapplied.push(TaggedOverride { service, is_replaced_in_pool, text });
             }
             tagged.unapplied_omitted = page.unapplied_omitted;
+            tagged.caller_calls = page.detail.into_iter().flat_map(|detail| detail.caller_calls).collect();
             let history = page.history.unwrap_or_default();
             tagged.estimated = history.estimated.into_iter().collect();
             tagged.itemized = history.itemized.into_iter().map(TaggedTotals::of).collect();
@@ -91,6 +94,9 @@ pub(crate) fn from_tagged(bytes: &[u8]) -> Option<ReportMessage> {
                 page.unapplied.push(UnappliedOverride { service, is_replaced_in_pool, text });
             }
             page.unapplied_omitted = tagged.unapplied_omitted;
+            if let Some(detail) = &mut page.detail {
+                detail.caller_calls = tagged.caller_calls.into_iter().collect();
+            }
             if let Some(history) = &mut page.history {
                 history.estimated = tagged.estimated.into_iter().collect();
                 history.itemized = tagged.itemized.into_iter().map(TaggedTotals::into_totals).collect();
@@ -129,7 +135,7 @@ mod tests {
     use breaker_client::views::Period;
 
     use super::*;
-    use crate::history::host_report::{Cursor, HostHistory};
+    use crate::history::host_report::{Cursor, HostHistory, ServiceDetail};
 
     fn question(services: usize) -> ReportMessage {
         let scope = Scope::History { service: None, period: Period::of(0), itemized: vec!["pay".into(); services] };
@@ -142,7 +148,11 @@ mod tests {
         let totals = Step { figures, ..impact::unpack(figures) };
         let itemized = vec![ServiceTotals { service: "pay".into(), totals }];
         let history = Some(HostHistory { estimated: vec![(2, 9)], itemized, ..HostHistory::default() });
-        let page = Box::new(ReportPage { history, ..ReportPage::default() });
+        let detail = Some(ServiceDetail {
+            caller_calls: vec![(String::new(), 3), ("web".into(), 9)],
+            ..ServiceDetail::default()
+        });
+        let page = Box::new(ReportPage { history, detail, ..ReportPage::default() });
         for message in [question(INCIDENTS_LISTED), ReportMessage::Answer { number: 1, page }] {
             let mut bytes = to_tagged(message.clone());
             prost::encoding::uint64::encode(99, &7, &mut bytes);

@@ -64,14 +64,16 @@ pub(super) fn resolved_view(naming: &Naming, mut request: ViewRequest) -> ViewRe
         ViewRequest::History { service, .. }
         | ViewRequest::FullHistory(HistoryQuery { service, .. })
         | ViewRequest::Verdicts { service } => service.iter_mut().for_each(|name| naming.resolve(name)),
-        ViewRequest::Services { .. } => {}
+        ViewRequest::Services { .. } | ViewRequest::Hosts | ViewRequest::Calls { .. } => {}
     }
     request
 }
 
 pub(super) fn resolved_command(naming: &Naming, mut command: Command) -> Command {
-    let (Command::Override(Override { service, .. }) | Command::Policy { service }) = &mut command;
-    naming.resolve(service);
+    match &mut command {
+        Command::Override(Override { service, .. }) | Command::Policy { service } => naming.resolve(service),
+        Command::Policies => {}
+    }
     command
 }
 

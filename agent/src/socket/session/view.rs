@@ -32,6 +32,7 @@ async fn serve_command<S: Stream>(stream: S, request: &[u8], uid: Option<u32>, n
     let answer = match serde_json::from_slice(request).map(|command| names::resolved_command(naming, command)) {
         Ok(Command::Override(request)) => line(views, commands.apply(request).await).await,
         Ok(Command::Policy { service }) => line(views, commands.policy(service).await).await,
+        Ok(Command::Policies) => line(views, commands.policies(views.runner).await).await,
         Err(error) => line(views, unknown(&error)).await,
     };
     write(stream, answer).await;
@@ -44,6 +45,8 @@ async fn serve_view<S: Stream>(stream: S, request: &[u8], naming: &Naming, views
         Ok(ViewRequest::Services { limit }) => line(views, views.services(String::new(), limit).await).await,
         Ok(ViewRequest::Service { service }) => line(views, views.service(&service).await).await,
         Ok(ViewRequest::Verdicts { service }) => line(views, views.verdicts(service.as_deref()).await).await,
+        Ok(ViewRequest::Hosts) => line(views, views.hosts().await).await,
+        Ok(ViewRequest::Calls { service }) => line(views, views.calls(&service).await).await,
         Ok(ViewRequest::FullHistory(query)) => line(views, views.full_history(&query).await).await,
         Ok(ViewRequest::History { service, since_ms, cluster }) => {
             line(views, views.history(service.as_deref(), since_ms, cluster).await).await
