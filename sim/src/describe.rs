@@ -86,6 +86,10 @@ impl Names {
             FaultKind::Capacity { to, .. } => {
                 (format!("Brownout of {services}"), format!("capacity falls to {}", percent(*to)))
             }
+            FaultKind::Demand { target, to } => {
+                let of = target.as_ref().map(|target| format!(" for {target}")).unwrap_or_default();
+                (format!("Change in demand{of}"), format!("{} of the usual requests", percent(*to)))
+            }
             FaultKind::Partition { cuts, .. } => {
                 let is_split = *cuts != Cuts::Calls && partition::sides(what, self.zones.len()).len() > 1;
                 let gossip = if is_split { "no gossip passes between the sides" } else { GOSSIP_WORKS };
@@ -190,9 +194,33 @@ pub fn percent(share: f64) -> String {
 
 /// Formats a count with thousands separators and its noun, which takes an `s` in the plural.
 pub fn count(number: f64, noun: &str) -> String {
+    let digits = thousands(number);
+    format!("{digits} {noun}{}", if digits == "1" { "" } else { "s" })
+}
+
+/// Formats a count with thousands separators.
+pub fn thousands(number: f64) -> String {
+    if number.abs() >= 1e15 {
+        return format!("{number:.0e}");
+    }
     let digits = format!("{number:.0}");
-    let groups: Vec<_> = digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy).collect();
-    format!("{} {noun}{}", groups.join(","), if digits == "1" { "" } else { "s" })
+    digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy).collect::<Vec<_>>().join(",")
+}
+
+/// Formats a part of a whole as a percentage, which is 0 only for none and 100 only for all.
+pub fn percent_of(part: u64, whole: u64) -> String {
+    let share = part as f64 / whole.max(1) as f64;
+    match share {
+        _ if part > 0 && share < 0.000_5 => "<0.1 %".to_owned(),
+        _ if part < whole && share >= 0.999_5 => ">99.9 %".to_owned(),
+        _ => percent(share),
+    }
+}
+
+/// Turns a clause into a sentence.
+pub fn sentence(clause: &str) -> String {
+    let mut characters = clause.chars();
+    characters.next().map(|first| format!("{}{}.", first.to_uppercase(), characters.as_str())).unwrap_or_default()
 }
 
 fn failing(rate: f64, mode: Down) -> String {

@@ -105,7 +105,7 @@ impl<'a> Engine<'a> {
                 self.cluster.hosts.iter().for_each(|host| host.ask_counters());
             }
             self.step()?;
-            if self.world.is_over(self.cluster.fabric.elapsed()) {
+            if self.run.scenario.may_end_early && self.world.is_over(self.cluster.fabric.elapsed()) {
                 break;
             }
         }
@@ -296,7 +296,10 @@ impl<'a> Engine<'a> {
                     "the scenario allows {planned}, but all faults were over and no breaker had been open or half-open for {rest}"
                 )
             }),
-            summary: findings.summary, warnings: findings.warnings, wrong_views: findings.wrong_views,
+            summary: findings.summary,
+            callers: findings.callers,
+            warnings: findings.warnings,
+            wrong_views: findings.wrong_views,
             timeline: findings.timeline,
             partitions: findings.partitions,
             faults,

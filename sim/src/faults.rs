@@ -149,6 +149,7 @@ impl Timeline {
             | FaultKind::PerHost { .. }
             | FaultKind::ServiceSlow { .. }
             | FaultKind::Capacity { .. }
+            | FaultKind::Demand { .. }
             | FaultKind::Partition { .. }
             | FaultKind::OneWay { .. }
             | FaultKind::SickHost { .. }
@@ -177,6 +178,7 @@ pub fn in_words(fault: &Fault) -> String {
         }
         FaultKind::ServiceSlow { service, .. } => format!("service_slow {service}"),
         FaultKind::Capacity { service, .. } => format!("capacity {service}"),
+        FaultKind::Demand { .. } => "demand".to_owned(),
         FaultKind::Partition { .. } => "partition".to_owned(),
         FaultKind::OneWay { .. } => "one_way".to_owned(),
         FaultKind::SickHost { .. } => "sick_host".to_owned(),

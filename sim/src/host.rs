@@ -78,6 +78,8 @@ pub struct Setup {
     pub agent: Option<AgentSetup>,
     /// The host's random seed.
     pub chance: u64,
+    /// The seed of its requests, if they must not depend on what its agent draws.
+    pub arrivals: Option<u64>,
     /// How long after the simulation the host starts: hosts of a cluster do not start in one moment.
     pub starts_after: Duration,
     /// When the host joins the cluster, if it is not there from the beginning.
@@ -304,7 +306,7 @@ impl Host {
     /// The applications. Those that are done leave the agent running.
     async fn applications(&self, client: Option<Client>) -> Ended {
         let (calls, seed) = (self.port.bind_calls()?, self.lock().rng.random());
-        let services = Arc::clone(&self.around.services);
+        let (services, seed) = (Arc::clone(&self.around.services), self.setup.arrivals.unwrap_or(seed));
         self.around.world.callers(self.number, client, calls, services, seed).await?;
         pending().await
     }

@@ -4,11 +4,12 @@
 //! through the seams that function has. A run is named by `scenario::request`, read from YAML by `scenario::file` into
 //! the plain data of `plan`, run by `engine` on a network (`fabric`) and judged by its `metric`s and invariants;
 //! `outcome` is its result, `trace` what happened, `series` what it looked like. `experiments` plans many runs, and
-//! `output` presents results.
+//! `output` presents results. `capture` writes the scenario of a running cluster.
 //!
 //! The program adds the command line, and `entropy`, without which a run would not repeat: whatever draws from the
 //! operating system is given a seed too.
 
+pub mod capture;
 pub mod cluster;
 pub mod describe;
 pub mod engine;
@@ -24,6 +25,7 @@ pub mod outcome;
 pub mod output;
 pub mod partition;
 pub mod plan;
+pub mod ranking;
 pub mod scenario;
 pub mod seeds;
 pub mod series;

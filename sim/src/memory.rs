@@ -41,8 +41,11 @@ pub fn check(scenario: &Scenario, limit: f64) -> Result<(), TooLarge> {
 fn parts(scenario: &Scenario) -> [(f64, String); 4] {
     let (hosts, seconds) = (scenario.hosts() as f64, scenario.duration.as_secs_f64());
     let sum = |of: &dyn Fn(&Callers) -> f64| scenario.callers.iter().map(of).sum::<f64>();
-    let attempts = |line: &Callers| line.call_rate() * callers(scenario, line) * f64::from(1 + line.retries);
-    let held = |line: &Callers| longest_call(scenario, line) + line.pattern.hold().as_secs_f64();
+    let (_, peak) = scenario.demand_range();
+    let tries = |line: &Callers| f64::from(1 + line.retries) * (1 + line.routing.failover.len()) as f64;
+    let attempts = |line: &Callers| peak * scenario.calls_of(line) * tries(line);
+    let backoff = |line: &Callers| line.routing.backoff.map_or(Duration::ZERO, |backoff| backoff.longest);
+    let held = |line: &Callers| longest_call(scenario, line) + (line.pattern.hold() + backoff(line)).as_secs_f64();
     // A fan-out takes as much as one more call.
     let overhead = |line: &Callers| if line.pattern.fan_out > 1 { line.rate * callers(scenario, line) } else { 0.0 };
     let in_flight = sum(&|line| (attempts(line) + overhead(line)) * held(line).min(seconds))
@@ -114,6 +117,7 @@ fn is_overloaded(scenario: &Scenario, line: &Callers) -> bool {
 fn faults<'s>(scenario: &'s Scenario, line: &'s Callers) -> impl Iterator<Item = &'s Fault> {
     scenario.faults.iter().filter(|fault| match &fault.what {
         FaultKind::Partition { .. } | FaultKind::OneWay { .. } | FaultKind::SickHost { .. } => true,
+        FaultKind::Demand { to, .. } => *to > 1.0,
         what => what.service() == Some(&line.service),
     })
 }

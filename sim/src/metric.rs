@@ -39,6 +39,9 @@ pub enum Better {
 
 /// All of them, in the order in which they are shown.
 pub const METRICS: &[Metric] = &[
+    number("lost_requests"),
+    millis("latency_p50_ms"),
+    millis("latency_p99_ms"),
     number("doomed_calls"),
     millis("first_trip_ms"),
     millis("all_protected_ms"),

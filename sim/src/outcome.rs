@@ -1,5 +1,7 @@
 //! The result of a run, as one JSON document.
 
+mod callers;
+
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -9,6 +11,8 @@ use serde::{Deserialize, Serialize};
 use crate::metric::plain;
 use crate::plan::Mode;
 use crate::series::Series;
+
+pub use callers::{CallerFigures, Latency, RequestFigures, ServiceFigures};
 
 /// The result of a run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -28,6 +32,9 @@ pub struct Outcome {
     /// How the hosts reacted and the services came back, as part of a sentence.
     #[serde(default)]
     pub summary: String,
+    /// What happened to the callers. A run from the journal of an earlier release lacks it.
+    #[serde(default)]
+    pub callers: CallerFigures,
     /// Bad results that do not fail the run.
     #[serde(default)]
     pub warnings: Vec<String>,

@@ -1,10 +1,13 @@
 //! A validated scenario as plain data: hosts, services, faults and expectations. `scenario::file` reads it from YAML.
 
 pub mod application;
+pub mod demand;
 pub mod pattern;
+pub mod routing;
 pub mod topology;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use breaker_agent::config::Config;
@@ -12,7 +15,9 @@ use breaker_agent::core::guards::Guards;
 use breaker_client::wire::Action;
 
 use application::Application;
+use demand::DemandCurve;
 use pattern::Pattern;
+use routing::Routing;
 use topology::Topology;
 
 /// What happens to a cluster, fully described but for the seed.
@@ -28,8 +33,14 @@ pub struct Scenario {
     pub topology: Topology,
     /// The agent's configuration. The simulator overrides its identity, addresses and seeds.
     pub agent: Config,
-    /// The services, by name.
+    /// The file that `agent` was read from, if it has its own.
+    pub policy_file: Option<PathBuf>,
+    /// The services, by name. A service with instances appears only as those.
     pub services: BTreeMap<String, Service>,
+    /// The names of the services that have instances.
+    pub balanced: BTreeSet<String>,
+    /// The kind that callers report for every error of a service, where it is not that of HTTP.
+    pub failure_kinds: BTreeMap<String, String>,
     /// The streams of calls to them, including those of applications.
     pub callers: Vec<Callers>,
     /// The applications with worker pools, each before those that it calls.
@@ -44,6 +55,12 @@ pub struct Scenario {
     pub gone_guards: Vec<&'static str>,
     /// Whether each host has a disk, from which its agent restores its state after a restart.
     pub saved_state: bool,
+    /// The callers' figures count the requests from this time on.
+    pub measured_from: Duration,
+    /// Whether the run ends once the services have recovered.
+    pub may_end_early: bool,
+    /// Whether the seed alone decides when requests arrive, so that all modes get the same ones.
+    pub has_fixed_arrivals: bool,
 }
 
 /// Hosts that fail together.
@@ -76,6 +93,8 @@ pub struct Service {
     pub queue: usize,
     /// How it comes back from being down.
     pub warmup: Option<Warmup>,
+    /// The share of its calls that fails without any fault.
+    pub errors: f64,
 }
 
 /// How a service handles calls, apart from its size.
@@ -129,6 +148,9 @@ pub struct Callers {
     pub declares_timeout: bool,
     /// How often a failed call is tried again.
     pub retries: u32,
+    pub routing: Routing,
+    /// Whether a call continues beyond the policy's timeout, as a blocking call in Java or Python does.
+    pub is_blocking: bool,
     /// On which hosts; all where empty.
     pub hosts: Vec<usize>,
     /// Whether an application's workers make these calls. The rate then holds only while nothing fails.
@@ -159,6 +181,8 @@ pub enum FaultKind {
     ServiceSlow { service: String, by: Duration },
     /// Its capacity falls to this share.
     Capacity { service: String, to: f64 },
+    /// The requests to a service, to an application or to all are multiplied by `to`.
+    Demand { target: Option<String>, to: f64 },
     /// Hosts and services reach only their own group. A service named in none is reached by the first group.
     Partition { groups: Vec<Vec<Endpoint>>, cuts: Cuts },
     /// Datagrams from `from` do not reach `to`.
@@ -296,12 +320,19 @@ impl Scenario {
 
     /// Returns the calls per second that a service gets while nothing fails.
     pub fn demand(&self, service: &str) -> f64 {
-        let hosts = |line: &Callers| if line.hosts.is_empty() { self.hosts() } else { line.hosts.len() };
-        self.callers
-            .iter()
-            .filter(|line| line.service == service)
-            .map(|line| line.call_rate() * hosts(line) as f64)
-            .sum()
+        self.callers.iter().filter(|line| line.service == service).map(|line| self.calls_of(line)).sum()
+    }
+
+    /// Returns the calls per second that a stream makes on all its hosts.
+    pub fn calls_of(&self, line: &Callers) -> f64 {
+        line.call_rate() * (if line.hosts.is_empty() { self.hosts() } else { line.hosts.len() }) as f64
+    }
+
+    /// Returns the lowest and the highest factor by which any demand changes.
+    pub fn demand_range(&self) -> (f64, f64) {
+        let names = self.services.keys().chain(self.applications.iter().map(|application| &application.name));
+        let ranges = names.map(|name| DemandCurve::of(&self.faults, name).range());
+        ranges.fold((1.0, 1.0), |(low, high), range| (range.0.min(low), range.1.max(high)))
     }
 
     /// When a host starts for the first time, if it joins late.
@@ -334,6 +365,19 @@ impl Callers {
     /// Returns the calls per second on each host, without retries.
     pub fn call_rate(&self) -> f64 {
         self.rate * f64::from(self.pattern.fan_out)
+    }
+
+    /// Returns the service that the scenario names, of which `service` may be an instance.
+    pub fn named_service(&self) -> &str {
+        match self.service.rsplit_once('/') {
+            Some((parent, _)) if !self.routing.other_instances.is_empty() => parent,
+            _ => &self.service,
+        }
+    }
+
+    /// Returns every service and instance that these calls can reach.
+    pub fn reached(&self) -> impl Iterator<Item = &String> {
+        std::iter::once(&self.service).chain(self.routing.alternatives())
     }
 }
 

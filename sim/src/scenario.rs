@@ -6,8 +6,10 @@
 pub mod builtin;
 pub mod file;
 pub mod month;
+pub mod notes;
 pub mod request;
 pub mod swarm;
+pub mod what_if;
 
 use std::fmt;
 use std::io;

@@ -27,10 +27,12 @@ use crate::trace::Recorder;
 
 pub(crate) mod agents;
 mod balancer;
+mod caller_log;
 mod callers;
 pub(crate) mod calls;
 pub(crate) mod facts;
 mod invariants;
+pub(crate) mod kinds;
 pub(crate) mod ledger;
 mod metrics;
 mod odds;
@@ -152,6 +154,7 @@ impl World {
         if edge == FaultEdge::Begins {
             let struck = state.struck(index);
             state.struck_before.insert(index, struck);
+            state.count_demand_change(index);
         }
         state.facts.truth.apply_edge(at, index, edge);
         state.condition(at);
@@ -230,11 +233,15 @@ impl World {
         state.judge.finish(&state.facts, at, network);
         let milestones = state.watch.milestones(&state.facts);
         let views = state.views.judge(&state.facts);
+        let callers = state.caller_log.finish(&state.facts, at);
+        let metrics = state.watch.finish(&state.facts, at, network).into_iter();
+        let metrics = metrics.chain(views.metrics()).chain(caller_log::metrics(&callers.total)).collect();
         Findings {
+            callers,
             summary: state.timeline.summary(&state.facts, &milestones),
             timeline: state.timeline.moments(&state.facts, &milestones),
             partitions: state.watch.partitions(&state.facts, state.timeline.names(), at),
-            metrics: state.watch.finish(&state.facts, at, network).into_iter().chain(views.metrics()).collect(),
+            metrics,
             invariants: state.judge.verdicts().into_iter().chain([views.invariant()]).collect(),
             warnings: metrics::warnings(&state.facts),
             wrong_views: views.into_wrong_views(),

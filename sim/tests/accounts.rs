@@ -33,7 +33,8 @@ fn the_account_says_which_side_lost_the_service() {
     let ran = output(&["run", &scenario("cut", "partition: [east, rest]"), "--fabric", "memory"]);
     let account = String::from_utf8(ran.stdout).unwrap().split_whitespace().collect::<Vec<_>>().join(" ");
     for expected in [
-        "Passed: the callers that were cut off were protected",
+        "from the first fault on. The callers that were cut off were protected",
+        "Checks of the agents: ",
         "5.00 s Partition: zone east (h0..h1) can reach ledger; zone west (h2..h3) cannot reach ledger; no gossip",
         "(west) opens ledger",
         "All protected: calls to ledger are rejected on zone west (h2..h3)",
@@ -60,14 +61,15 @@ fn shadow_mode_is_not_told_as_protection() {
 #[test]
 fn a_refused_connection_matches_the_usual_exceptions() {
     let account = account("kinds", "service_down: ledger", "agent.defaults.circuit_breaker.exceptions=[connect]");
-    assert!(account.contains("Passed: callers were protected"), "{account}");
+    assert!(account.contains("Callers were protected"), "{account}");
 }
 
 #[test]
 fn a_service_that_never_recovers_gets_a_warning() {
     let account = account("unrecovered", "service_down: ledger", "faults.0.for=14900ms");
     assert!(account.contains("Warning: over 25 % of the demand for ledger was unserved at the end"), "{account}");
-    assert!(!account.contains("Passed"), "{account}");
+    let (headline, checks) = account.split_once("Checks of the agents").unwrap();
+    assert!(headline.contains("Callers lost") && !checks.contains("Warning"), "{account}");
 }
 
 #[test]

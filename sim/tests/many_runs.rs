@@ -90,10 +90,12 @@ fn a_sweep_with_a_failure_says_which_and_ends_with_status_1() {
 #[test]
 fn a_comparison_has_a_column_for_each_mode_and_fits_in_80_columns() {
     let html = fresh("compare.html");
-    let page = printed(&format!("compare lone-host --seeds 2 {SHORT} --html {}", html.display()), 0);
+    let compare = format!("compare lone-host --seeds 2 --others 1 {SHORT} --out {}", fresh("compare.jsonl").display());
+    let page = printed(&format!("{compare} --html {}", html.display()), 0);
     let plots = fs::read_to_string(&html).unwrap();
-    assert!(plots.matches("Calls over time").count() == 4 && plots.contains("2 runs"), "{plots}");
-    assert!(page.lines().all(|line| line.chars().count() <= 80), "{page}");
+    assert!(plots.matches("Calls over time").count() == 5 && plots.contains("no breaker, seed 1"), "{plots}");
+    assert!(page.lines().all(|line| line.chars().count() <= 80) && page.contains("callers lost"), "{page}");
+    let page = printed(&format!("{compare} --resume --format table"), 0);
     let titles: Vec<_> = page.lines().nth(2).unwrap().split_whitespace().collect();
     assert_eq!(titles, ["gossip", "local", "steps", "oracle"]);
     let doomed = page.lines().find(|line| line.starts_with("doomed_calls")).unwrap();

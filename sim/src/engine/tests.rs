@@ -18,13 +18,22 @@ fn millis(ms: u64) -> Duration {
 }
 
 fn plan(fabric: FabricKind, hosts: usize, faults: Vec<Fault>) -> Run {
-    let service = Service { capacity: 1_000.0, latency: millis(2), shape: Shape::default(), queue: 100, warmup: None };
+    let service = Service {
+        capacity: 1_000.0,
+        latency: millis(2),
+        shape: Shape::default(),
+        queue: 100,
+        warmup: None,
+        errors: 0.0,
+    };
     let callers = Callers {
         service: "db".to_owned(),
         rate: 5.0,
         timeout: millis(500),
         declares_timeout: true,
         uses_workers: false,
+        is_blocking: false,
+        routing: Default::default(),
         pattern: Default::default(),
         retries: 0,
         hosts: Vec::new(),
@@ -33,6 +42,12 @@ fn plan(fabric: FabricKind, hosts: usize, faults: Vec<Fault>) -> Run {
         topology: Default::default(),
         guards: Guards::ON,
         gone_guards: Vec::new(),
+        policy_file: None,
+        balanced: [].into(),
+        failure_kinds: [].into(),
+        measured_from: faults.first().map_or(Duration::ZERO, |fault| fault.at),
+        may_end_early: true,
+        has_fixed_arrivals: false,
         saved_state: false,
         applications: Vec::new(),
         name: "made-up".to_owned(),

@@ -15,11 +15,27 @@ use breaker_agent::replay::advice::{Advice, Candidate, POLICIES, ScoredCalls, Se
 use super::runner::{Runner, in_parallel};
 use crate::outcome::{Outcome, Remembered};
 use crate::output::table::Table;
-use crate::plan::{FabricKind, Mode};
+use crate::plan::FabricKind;
 use crate::scenario::builtin::BuiltIn;
 use crate::scenario::file::Set;
 use crate::scenario::request::{Request, Source};
 use crate::seeds::Seeds;
+
+/// Whether the agents gossip. Either way they have the policy as written, with the probes and ramps that advice assumes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Hosts {
+    Alone,
+    Together,
+}
+
+impl Hosts {
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Alone => "alone",
+            Self::Together => "together",
+        }
+    }
+}
 
 /// The results of one month.
 #[derive(Clone, Copy, Debug, Default)]
@@ -32,7 +48,7 @@ struct Month {
 /// The results of all months, summed by policy.
 #[derive(Debug, Default)]
 pub struct AdviceResults {
-    rows: Vec<(Mode, &'static str, Month)>,
+    rows: Vec<(Hosts, &'static str, Month)>,
     /// Runs that crashed, with the error.
     pub died: Vec<(Request, String)>,
 }
@@ -50,26 +66,25 @@ pub fn advice(Remembered { service, past, incidents }: &Remembered) -> Option<&'
 impl AdviceResults {
     /// Runs one month per seed.
     pub fn of(seeds: &Seeds, jobs: NonZeroUsize, runner: &Runner<'_>, progress: &mut dyn FnMut(usize, usize)) -> Self {
-        let request = |(mode, seed, policy): (Mode, u64, &str)| Request {
-            scenario: Source::BuiltIn(BuiltIn::named("month").expect("invariant: it is built in")),
-            hosts: None,
-            seed,
-            mode,
-            fabric: Some(FabricKind::Memory),
-            sets: vec![Set { path: "agent.circuit_breaker".to_owned(), value: policy.to_owned() }],
+        let request = |(hosts, seed, policy): (Hosts, u64, &str)| {
+            let month = Source::BuiltIn(BuiltIn::named("month").expect("invariant: it is built in"));
+            let set = |path: &str, value: &str| Set { path: path.to_owned(), value: value.to_owned() };
+            let alone = (hosts == Hosts::Alone).then(|| set("agent.gossip", "off"));
+            let sets = [set("agent.circuit_breaker", policy)].into_iter().chain(alone).collect();
+            Request { fabric: Some(FabricKind::Memory), sets, ..Request::new(month, seed) }
         };
-        let of_seed = |seed| MODES.into_iter().flat_map(move |mode| POLICIES.map(|policy| (mode, seed, policy)));
-        let work: Vec<(Mode, u64, &'static str)> = seeds.iter().flat_map(of_seed).collect();
+        let of_seed = |seed| HOSTS.into_iter().flat_map(move |hosts| POLICIES.map(|policy| (hosts, seed, policy)));
+        let work: Vec<(Hosts, u64, &'static str)> = seeds.iter().flat_map(of_seed).collect();
         let (all, mut done, mut worth) = (work.len(), 0, Self::default());
-        let mut months: BTreeMap<(Mode, u64), BTreeMap<&'static str, Outcome>> = BTreeMap::new();
+        let mut months: BTreeMap<(Hosts, u64), BTreeMap<&'static str, Outcome>> = BTreeMap::new();
         in_parallel(
             jobs,
             work,
             |piece| runner(&request(*piece)),
             |piece, ran| {
-                let (mode, seed, policy) = piece;
+                let (hosts, seed, policy) = piece;
                 match ran {
-                    Ok(outcome) => drop(months.entry((mode, seed)).or_default().insert(policy, outcome)),
+                    Ok(outcome) => drop(months.entry((hosts, seed)).or_default().insert(policy, outcome)),
                     Err(why) => worth.died.push((request(piece), why)),
                 }
                 done += 1;
@@ -77,9 +92,9 @@ impl AdviceResults {
                 ControlFlow::Continue(())
             },
         );
-        for mode in MODES {
-            let mut sums = ["default", "advised", "best"].map(|name| (mode, name, Month::default()));
-            for ((_, _), outcomes) in months.iter().filter(|((of, _), _)| *of == mode) {
+        for hosts in HOSTS {
+            let mut sums = ["default", "advised", "best"].map(|name| (hosts, name, Month::default()));
+            for ((_, _), outcomes) in months.iter().filter(|((of, _), _)| *of == hosts) {
                 let Some(default_outcome) = outcomes.get(POLICIES[0]) else { continue };
                 let advised = default_outcome
                     .advised
@@ -111,17 +126,17 @@ impl Month {
 
 impl fmt::Display for AdviceResults {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut table = Table::new(&["POLICY", "MODE", "UNSERVED", "FAILED", "FALSE OPENS"]);
-        for (mode, name, Month { unserved, failed, false_opens }) in &self.rows {
+        let mut table = Table::new(&["POLICY", "HOSTS", "UNSERVED", "FAILED", "FALSE OPENS"]);
+        for (hosts, name, Month { unserved, failed, false_opens }) in &self.rows {
             let numbers = [unserved, failed, false_opens].map(|number| format!("{number:.0}"));
-            table.row([(*name).to_owned(), mode.as_str().to_owned()].into_iter().chain(numbers).collect());
+            table.row([(*name).to_owned(), hosts.as_str().to_owned()].into_iter().chain(numbers).collect());
         }
         table.fmt(f)
     }
 }
 
 /// Advice concerns one host's breaker; with gossip the cluster makes most decisions.
-const MODES: [Mode; 2] = [Mode::Local, Mode::Gossip];
+const HOSTS: [Hosts; 2] = [Hosts::Alone, Hosts::Together];
 
 #[cfg(test)]
 mod tests {
@@ -136,7 +151,13 @@ mod tests {
             let metrics = metrics.map(|(name, value)| (name.to_owned(), Some(value))).into();
             Outcome { metrics, advised, ..Outcome::default() }
         };
-        let runner = |request: &Request| Ok(outcome(&request.sets[0].value));
+        let runner = |request: &Request| {
+            let (agent, policy) = (request.run().unwrap().scenario.agent, &request.sets[0].value);
+            let advised = Config::load(&format!("circuit_breaker: {policy}"), "advice").unwrap();
+            let service = ServiceName::parse("payments").unwrap();
+            assert_eq!(agent.policy_of(&service), advised.policy_of(&service), "{request}");
+            Ok(outcome(policy))
+        };
         let worth = AdviceResults::of(&Seeds::up_to(2), NonZeroUsize::MIN, &runner, &mut |_, _| {});
         let unserved: Vec<f64> = worth.rows.iter().map(|(_, _, month)| month.unserved).collect();
         let of = |policy: &str| 2.0 * [500.0, 400.0, 300.0][policy.len() % 3];

@@ -1,31 +1,38 @@
-//! The same seeds in each mode, side by side in one table.
+//! The same seeds in each mode, side by side.
 //!
-//! Every seed runs in gossip mode; the other modes may get only the first seeds. Cells are medians and 95th percentiles
-//! over the seeds. The oracle, which knows the capacity, is the reference for recovery: a run's excess over the oracle
-//! with the same seed is computed here if the run lacks it. A metric that some runs lack, for example because they
-//! never recovered, is marked, since its percentiles cover only the lucky runs.
+//! Every seed runs in gossip mode; the other modes may get only the first seeds. The account has the medians over the
+//! seeds, and `metrics` lists the 95th percentiles too. The oracle, which knows the capacity, is the reference for
+//! recovery: a run's excess over the oracle with the same seed is computed here if the run lacks it.
 //!
-//! The table exists to show where a lone breaker does badly. So a comparison fails only if a run crashes or gossip mode
+//! The comparison exists to show where a lone breaker does badly. So it fails only if a run crashes or gossip mode
 //! misbehaves. It ends with the standings against the simple rivals (`standings`). Several scenarios get only those.
 
+mod failures;
+mod metrics;
+pub mod policies;
 mod standings;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::num::NonZeroUsize;
-use std::ops::ControlFlow;
 
-use super::journal::{Journal, JournalError};
-use super::runner::{Runner, in_parallel};
-use super::sweep::{Progress, values};
-use crate::describe::count;
+use serde::Serialize;
+
+use super::batch::Batch;
+use super::journal::JournalError;
+use crate::describe::{count, list, thousands};
 use crate::outcome::Outcome;
-use crate::output::account::figures::{Figure, GROUPS};
-use crate::output::html::Medians;
-use crate::output::table::{Indent, Spread, cut, short, wrapped};
+use crate::output::account::figures::millis;
+use crate::output::html::ComparisonPage;
+use crate::output::medians::{Column, ColumnDocument, Medians};
+use crate::output::table::{Indent, wrapped};
 use crate::plan::Mode;
+use crate::ranking::FailedRun;
 use crate::scenario::request::Request;
+use failures::Failures;
 use standings::{RIVALS, Standings};
+
+pub use failures::is_judged;
+pub use metrics::MetricsTable;
 
 /// What is compared.
 #[derive(Debug)]
@@ -34,8 +41,6 @@ pub struct Comparison {
     pub requests: Vec<Request>,
     /// How many of the first seeds also run in the other modes.
     pub others: usize,
-    /// The number of parallel runs.
-    pub jobs: NonZeroUsize,
 }
 
 /// The results of a comparison.
@@ -44,13 +49,23 @@ pub struct Compared {
     title: String,
     ran: BTreeMap<Mode, BTreeMap<u64, Outcome>>,
     standings: Standings,
-    failures: Vec<(Request, String)>,
+    failures: Failures,
+}
+
+/// A comparison for programs.
+#[derive(Debug, Serialize)]
+pub struct ComparisonDocument {
+    pub conclusion: String,
+    /// The position of the better policy among the columns, if two policies differ clearly.
+    pub better: Option<usize>,
+    pub columns: Vec<ColumnDocument>,
+    pub failures: Vec<FailedRun>,
 }
 
 impl Comparison {
     /// Returns every pair of seed and mode to run.
     pub fn planned(&self) -> Vec<Request> {
-        let modes = if self.scenarios().count() > 1 { &MODES[..1] } else { &MODES };
+        let modes = if self.scenarios().count() > 1 { &MODES[..1] } else { &MODES[..] };
         let of = |mode: &'static Mode| {
             let seeds = if *mode == Mode::Gossip { usize::MAX } else { self.others };
             let requests = self.scenarios().flat_map(move |requests| requests.iter().take(seeds));
@@ -67,48 +82,23 @@ impl Comparison {
     /// Returns the runs that a page plots: the first seed in each mode.
     pub fn plotted(&self) -> Vec<Request> {
         let of = |mode: &Mode| self.requests.first().map(|request| Request { mode: *mode, ..request.clone() });
-        MODES.iter().filter_map(of).collect()
+        COLUMNS.iter().map(|(mode, _)| mode).filter_map(of).collect()
     }
 
     /// Runs the comparison.
     ///
     /// # Errors
     /// If the journal cannot be written.
-    pub fn run(
-        self,
-        runner: &Runner<'_>,
-        journal: &mut Journal,
-        progress: &mut dyn FnMut(Progress),
-    ) -> Result<Compared, JournalError> {
+    pub fn run(&self, batch: Batch<'_>) -> Result<Compared, JournalError> {
         let standings = Standings::of(self.scenarios().map(|requests| requests[0].scenario.to_string()));
         let mut compared = Compared { title: self.title(), standings, ..Compared::default() };
-        let planned = self.planned();
-        let of = planned.len();
-        let (done, work): (Vec<_>, Vec<_>) = planned.into_iter().partition(|one| journal.finished(one).is_some());
-        for request in done {
-            let ran = journal.finished(&request).cloned();
-            ran.into_iter().for_each(|ran| compared.add(&request, ran));
-        }
-        let mut at = Progress { done: of - work.len(), of, failed: compared.failures.len() };
-        progress(at);
-        let mut trouble = None;
-        in_parallel(
-            self.jobs,
-            work,
-            |request| runner(request),
-            |request, ran| {
-                if let Err(error) = journal.add(&request, &ran) {
-                    trouble = Some(error);
-                    return ControlFlow::Break(());
-                }
-                compared.add(&request, ran);
-                at = Progress { done: at.done + 1, failed: compared.failures.len(), ..at };
-                progress(at);
-                ControlFlow::Continue(())
-            },
-        );
+        batch.run(self.planned(), |request, ran| {
+            let has_failed = compared.failures.check(request, &ran);
+            ran.into_iter().for_each(|outcome| compared.add(request, outcome));
+            has_failed
+        })?;
         compared.measure_against_the_oracle();
-        trouble.map_or(Ok(compared), Err)
+        Ok(compared)
     }
 
     fn title(&self) -> String {
@@ -116,7 +106,7 @@ impl Comparison {
         let seeds = self.requests.len();
         let others =
             if self.others < seeds { format!(", of {} in the other modes", self.others) } else { String::new() };
-        format!("{first}: median and 95th percentile of {}{others}", count(seeds as f64, "seed"))
+        format!("{first}: medians of {}{others}", count(seeds as f64, "seed"))
     }
 }
 
@@ -126,48 +116,56 @@ impl Compared {
         self.failures.is_empty()
     }
 
-    /// Returns the median of each figure in each mode.
-    pub fn medians(&self) -> Medians {
-        let runs = |mode: Mode| self.ran.get(&mode).into_iter().flat_map(BTreeMap::values);
-        let row = |figure: &Figure| {
-            let measured = MODES.map(|mode| values(runs(mode)).remove(figure.metric).unwrap_or_default());
-            let cell = |(mode, values): (&Mode, &Vec<f64>)| {
-                let median = Spread::of(values).map(|spread| (figure.format)(spread.median));
-                match (median, runs(*mode).count()) {
-                    (None, _) => "none".to_owned(),
-                    (Some(median), all) if values.len() < all => {
-                        format!("{median} (in {} of {all} runs)", values.len())
-                    }
-                    (Some(median), _) => median,
-                }
-            };
-            let is_shown = measured.iter().flatten().any(|value| figure.shows(*value)) && figure.metric != SUCCEEDED;
-            is_shown.then(|| (figure.label, MODES.iter().zip(&measured).map(cell).collect()))
-        };
-        let heads = [
-            ("mode", MODES.map(|mode| mode.as_str().to_owned()).to_vec()),
-            ("median of", MODES.map(|mode| count(runs(mode).count() as f64, "run")).to_vec()),
-        ];
-        let rows = heads.into_iter().chain(GROUPS.iter().flat_map(|(_, figures)| *figures).filter_map(row)).collect();
-        let failed = if self.is_good() {
-            String::new()
-        } else {
-            format!(" {} failed.", count(self.failures.len() as f64, "run"))
-        };
-        Medians { rows, caption: format!("{MODES_IN_WORDS} {}{failed}", self.standings.conclusion()) }
+    pub fn page(&self) -> ComparisonPage {
+        let notes = vec![MODES_IN_WORDS.to_owned(), self.failures.checks(), self.standings.conclusion()];
+        ComparisonPage {
+            title: self.title.clone(),
+            headline: self.headline(),
+            medians: Medians::of(&self.columns()),
+            notes,
+        }
     }
 
-    fn add(&mut self, request: &Request, ran: Result<Outcome, String>) {
-        match ran {
-            Err(died) => self.failures.push((request.clone(), died)),
-            Ok(outcome) => {
-                let complaint = outcome.complaints().into_iter().next().filter(|_| is_judged(request.mode));
-                self.failures.extend(complaint.map(|complaint| (request.clone(), complaint)));
-                self.standings.add(request, &outcome);
-                if MODES.contains(&request.mode) && self.standings.is_of_one_scenario() {
-                    self.ran.entry(request.mode).or_default().insert(request.seed, outcome);
-                }
-            }
+    pub fn document(&self) -> ComparisonDocument {
+        let columns = self.columns().iter().filter(|column| !column.runs.is_empty()).map(Column::document).collect();
+        ComparisonDocument {
+            conclusion: self.standings.conclusion(),
+            better: None,
+            columns,
+            failures: self.failures.list(),
+        }
+    }
+
+    fn runs(&self, mode: Mode) -> impl Iterator<Item = &Outcome> + Clone {
+        self.ran.get(&mode).into_iter().flat_map(BTreeMap::values)
+    }
+
+    fn columns(&self) -> [Column<'_>; COLUMNS.len()] {
+        COLUMNS.map(|(mode, name)| Column { name: name.to_owned(), runs: self.runs(mode).collect() })
+    }
+
+    /// Says what happened to the callers.
+    fn headline(&self) -> String {
+        let columns = self.columns();
+        let each = |metric, format: fn(f64) -> String| {
+            let phrases = ["with breakerd", "with no breaker", "with a breaker on each host"];
+            let values = columns
+                .iter()
+                .zip(phrases)
+                .map(|(it, phrase)| Some(format!("{} {phrase}", format(it.median(metric)?))));
+            Some(list(&values.collect::<Option<Vec<_>>>()?))
+        };
+        let lost = each("lost_requests", thousands).map(|each| format!("The requests that callers lost were {each}."));
+        let latency =
+            each("latency_p99_ms", millis).map(|each| format!("The 99th percentile of their latency was {each}."));
+        let sentences: Vec<_> = lost.into_iter().chain(latency).chain(warning(&columns[0])).collect();
+        if sentences.is_empty() { "Some modes have no figures for requests.".to_owned() } else { sentences.join(" ") }
+    }
+
+    fn add(&mut self, request: &Request, outcome: Outcome) {
+        self.standings.add(request, &outcome);
+        if COLUMNS.iter().any(|(mode, _)| *mode == request.mode) && self.standings.is_of_one_scenario() {
+            self.ran.entry(request.mode).or_default().insert(request.seed, outcome);
         }
     }
 
@@ -186,86 +184,46 @@ impl Compared {
         }
     }
 
-    /// Returns a mode's cell for a metric, and whether only some runs had a value.
-    fn cell(&self, mode: Mode, metric: &str) -> (String, bool) {
-        let outcomes = self.ran.get(&mode).into_iter().flat_map(BTreeMap::values);
-        let runs = outcomes.clone().count();
-        let values = values(outcomes).remove(metric).unwrap_or_default();
-        match Spread::of(&values) {
-            None => (format!("{:>13} ", "-"), false),
-            Some(spread) => {
-                let lacks = values.len() < runs;
-                let mark = if lacks { "*" } else { " " };
-                (format!("{:>6}{:>7}{mark}", short(spread.median), short(spread.p95)), lacks)
-            }
-        }
+    fn write_standings(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", self.standings, self.failures)?;
+        writeln!(f, "\n{}", wrapped(&self.standings.conclusion(), Indent::LINE))
     }
 }
 
-/// Returns whether runs in this mode must meet the scenario's expectations.
-pub fn is_judged(mode: Mode) -> bool {
-    mode == Mode::Gossip
+/// Returns the first warning of a column's runs, so that a median cannot hide it.
+fn warning(column: &Column<'_>) -> Option<String> {
+    let warned: Vec<_> = column.runs.iter().filter_map(|run| run.warnings.first()).collect();
+    let runs = count(column.runs.len() as f64, "run");
+    warned.first().map(|first| format!("Warning for {} in {} of {runs}: {first}.", column.name, warned.len()))
 }
 
 impl fmt::Display for Compared {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.standings.is_of_one_scenario() {
-            self.write_metrics(f)?;
+            for paragraph in [&self.title, &self.headline(), &self.failures.checks()] {
+                writeln!(f, "{}\n", wrapped(paragraph, Indent::NONE))?;
+            }
+            writeln!(f, "{}\n{}\n", Medians::of(&self.columns()), wrapped(MODES_IN_WORDS, Indent::NONE))?;
         }
-        write!(f, "{}", self.standings)?;
-        let mut failures: Vec<_> = self.failures.iter().collect();
-        failures.sort_by_key(|(request, _)| (request.mode, request.seed));
-        for (request, why) in failures.into_iter().take(FAILURES_SHOWN_MAX) {
-            writeln!(f, "\nfailed: {request}\n{}", wrapped(why, Indent::BELOW))?;
-        }
-        if let more @ 1.. = self.failures.len().saturating_sub(FAILURES_SHOWN_MAX) {
-            writeln!(f, "\nand {more} more failed")?;
-        }
-        writeln!(f, "\n{}", wrapped(&self.standings.conclusion(), Indent::LINE))
+        self.write_standings(f)
     }
 }
 
-impl Compared {
-    fn write_metrics(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{}\n", wrapped(&self.title, Indent::LINE))?;
-        write!(f, "{:24}", "")?;
-        let titles: Vec<_> = MODES.iter().map(|mode| format!("{:>13} ", mode.as_str())).collect();
-        writeln!(f, "{}", titles.concat().trim_end())?;
-        let mut some_lack = false;
-        for name in self.names() {
-            let cells = MODES.iter().map(|mode| self.cell(*mode, &name));
-            let (cells, lack): (Vec<_>, Vec<_>) = cells.unzip();
-            some_lack |= lack.contains(&true);
-            writeln!(f, "{:24}{}", cut(&name, 24), cells.concat().trim_end())?;
-        }
-        if some_lack {
-            writeln!(f, "\n* some runs have no value, for example because recovery did not complete in time")?;
-        }
-        writeln!(f)
-    }
-
-    /// Metrics of which any run of any mode has a value, in order.
-    fn names(&self) -> Vec<String> {
-        let outcomes = self.ran.values().flat_map(BTreeMap::values);
-        let measured: BTreeMap<_, _> =
-            values(outcomes).into_iter().filter(|(name, values)| !values.is_empty() && *name != SUCCEEDED).collect();
-        crate::metric::in_order(&measured).into_iter().map(|(name, _)| name.to_owned()).collect()
-    }
-}
-
-/// The columns.
+/// The modes that run beside the rivals.
 const MODES: [Mode; 4] = [Mode::Gossip, Mode::Local, Mode::Steps, Mode::Oracle];
 
-const MODES_IN_WORDS: &str = "Modes: gossip is breakerd as shipped; local is a separate breaker on each host; steps is \
-                              gossip with fixed steps of recovery; the oracle knows the capacity and every fault.";
+const COLUMNS: [(Mode, &str); 5] = [
+    (Mode::Gossip, "breakerd"),
+    (Mode::Unguarded, "no breaker"),
+    (Mode::Local, "per host"),
+    (Mode::Steps, "steps"),
+    (Mode::Oracle, "oracle"),
+];
 
-/// Not compared, because a mode that recovers sooner also ends sooner.
-const SUCCEEDED: &str = "succeeded_calls";
+const MODES_IN_WORDS: &str = "Per host is a conventional breaker on each host (--mode local). Steps is breakerd with \
+                              fixed steps of recovery. The oracle knows the capacity and every fault.";
 
 const RECOVERED: &str = "recovered_ms";
-
-/// Failures shown: the first ones are enough to begin with.
-const FAILURES_SHOWN_MAX: usize = 5;
 
 #[cfg(test)]
 mod tests;

@@ -13,7 +13,7 @@ use super::runner::{Runner, in_parallel};
 use super::sweep::Progress;
 use crate::outcome::Outcome;
 use crate::output::table::{Indent, Table, wrapped};
-use crate::plan::{FabricKind, Mode};
+use crate::plan::FabricKind;
 use crate::scenario::file::Set;
 use crate::scenario::request::{Request, Source};
 use crate::seeds::Seeds;
@@ -153,7 +153,7 @@ impl Mutants {
 fn with((scenario, sets): &Bait, seed: u64) -> Request {
     let scenario = Source::named(scenario).expect("invariant: baits are built in");
     let sets = sets.iter().map(|(path, value)| Set { path: (*path).to_owned(), value: (*value).to_owned() });
-    Request { scenario, hosts: None, seed, mode: Mode::Gossip, fabric: Some(FabricKind::Memory), sets: sets.collect() }
+    Request { fabric: Some(FabricKind::Memory), sets: sets.collect(), ..Request::new(scenario, seed) }
 }
 
 /// Returns what a run shows about a mutant; `None` if the run passes.

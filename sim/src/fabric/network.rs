@@ -115,6 +115,7 @@ impl Network {
             | FaultKind::PerHost { .. }
             | FaultKind::ServiceSlow { .. }
             | FaultKind::Capacity { .. }
+            | FaultKind::Demand { .. }
             | FaultKind::SickHost { .. }
             | FaultKind::Liar { .. }
             | FaultKind::Crash { .. }

@@ -23,6 +23,12 @@ fn host(chance: u64) -> Host {
         topology: Default::default(),
         guards: Guards::ON,
         gone_guards: Vec::new(),
+        policy_file: None,
+        balanced: [].into(),
+        failure_kinds: [].into(),
+        measured_from: Duration::ZERO,
+        may_end_early: true,
+        has_fixed_arrivals: false,
         saved_state: false,
         applications: Vec::new(),
         name: "made-up".to_owned(),
@@ -42,7 +48,7 @@ fn host(chance: u64) -> Host {
         news: News::default(),
         services: Arc::default(),
     };
-    let setup = Setup { agent: None, chance, starts_after: Duration::ZERO, joins_at: None, disk: None };
+    let setup = Setup { agent: None, chance, starts_after: Duration::ZERO, joins_at: None, disk: None, arrivals: None };
     Host::new(0, Arc::clone(fabric.port(&Endpoint::Host(0))), setup, around)
 }
 

@@ -1,16 +1,17 @@
-//! Tells a run to a person, in 80 columns: the verdict, the timeline, the sides of each partition, and the figures.
+//! Tells a run to a person, in 80 columns: what happened to the callers, the checks, the timeline and the figures.
 //!
 //! The same run always prints the same bytes. The page (`html`) shows the same rows.
 
+pub mod callers;
 pub mod figures;
 pub mod sides;
 
 use std::fmt;
 
-use super::table::{Indent, PAGE, cut, wrapped};
-use crate::describe::count;
+use super::table::{Indent, PAGE, Table, cut, wrapped};
+use crate::describe::{count, percent_of, sentence, thousands};
 use crate::metric::plain;
-use crate::outcome::{Outcome, PartitionOutcome};
+use crate::outcome::{Outcome, PartitionOutcome, RequestFigures};
 
 /// The account of a run.
 #[derive(Clone, Copy, Debug)]
@@ -22,12 +23,27 @@ pub fn title(outcome: &Outcome) -> String {
     format!("{scenario}: {}, mode {mode}, seed {seed}", count(*hosts as f64, "host"))
 }
 
-/// Returns the verdict.
-pub fn verdict(outcome: &Outcome) -> String {
+/// Says what happened to the callers.
+pub fn headline(outcome: &Outcome) -> String {
+    let RequestFigures { requests, lost, .. } = outcome.callers.total;
+    let since = if outcome.faults.is_empty() { "" } else { " from the first fault on" };
+    let all = count(requests as f64, "request");
+    let losses = match (requests, lost) {
+        (0, _) => format!("No request was made{since}."),
+        (_, 0) => format!("Callers lost none of {all}{since}."),
+        _ => format!("Callers lost {} of {all} ({}){since}.", thousands(lost as f64), percent_of(lost, requests)),
+    };
+    let warning = (!outcome.warnings.is_empty()).then(|| format!("Warning: {}.", outcome.warnings.join("; ")));
+    [losses].into_iter().chain(warning).chain([sentence(&outcome.summary)]).collect::<Vec<_>>().join(" ")
+}
+
+/// Says whether the invariants held and the expectations were met, which decides the exit status.
+pub fn checks(outcome: &Outcome) -> String {
+    let (all, broken) = (outcome.invariants.len(), outcome.broken().count());
+    let invariants = format!("{} of {} held", all - broken, count(all as f64, "invariant"));
     match outcome.complaints().len() {
-        0 if outcome.warnings.is_empty() => format!("Passed: {}.", outcome.summary),
-        0 => format!("Warning: {}. No check failed: {}.", outcome.warnings.join("; "), outcome.summary),
-        failed => format!("Failed {}: {}.", count(failed as f64, "check"), outcome.summary),
+        0 => format!("Checks of the agents: {invariants}."),
+        failed => format!("Failed {}: {invariants}.", count(failed as f64, "check")),
     }
 }
 
@@ -62,7 +78,8 @@ impl fmt::Display for Account<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let outcome = self.0;
         writeln!(f, "{}\n", wrapped(&title(outcome), Indent::LINE))?;
-        writeln!(f, "{}", wrapped(&verdict(outcome), Indent { first: 0, others: 0 }))?;
+        writeln!(f, "{}\n", wrapped(&headline(outcome), Indent::NONE))?;
+        writeln!(f, "{}", wrapped(&checks(outcome), Indent::NONE))?;
         section(f, "Failed checks", &outcome.complaints())?;
         writeln!(f, "\nTimeline")?;
         let timeline = timeline(outcome);
@@ -79,6 +96,12 @@ impl fmt::Display for Account<'_> {
                 writeln!(f, "{}", side_by_side(&rows, first..last))?;
             }
         }
+        for table in callers::tables(&outcome.callers, LINES_MAX) {
+            write!(f, "\n{}\n{}", table.heading, Table::indented(table.rows))?;
+            if table.more > 0 {
+                writeln!(f, "  and {} more", table.more)?;
+            }
+        }
         for (heading, rows) in figures::of(&outcome.metrics) {
             writeln!(f, "\n{heading}")?;
             rows.iter().try_for_each(|(label, value)| writeln!(f, "  {label:LABEL_WIDTH$}  {value}"))?;
@@ -87,8 +110,7 @@ impl fmt::Display for Account<'_> {
         if let Some(policy) = &outcome.advised {
             writeln!(f, "\n{}", wrapped(&format!("advised: {policy}"), Indent::LINE))?;
         }
-        let held = outcome.invariants.iter().filter(|invariant| invariant.held).count();
-        writeln!(f, "\n{held} of {} invariants held. --format table lists all metrics.", outcome.invariants.len())?;
+        writeln!(f, "\n--format table lists all metrics.")?;
         writeln!(f, "trace_hash {}", outcome.trace_hash)
     }
 }

@@ -28,6 +28,12 @@ impl Table {
         Self { rows: vec![titles.iter().map(|title| (*title).to_owned()).collect()] }
     }
 
+    /// A table below a heading. Its first row has the titles.
+    pub fn indented(mut rows: Vec<Vec<String>>) -> Self {
+        rows.iter_mut().filter_map(|row| row.first_mut()).for_each(|label| label.insert_str(0, "  "));
+        Self { rows }
+    }
+
     /// Adds a row with as many cells as there are titles.
     pub fn row(&mut self, cells: Vec<String>) {
         self.rows.push(cells);
@@ -35,7 +41,7 @@ impl Table {
 
     fn is_of_numbers(&self, column: usize) -> bool {
         let mut cells = self.rows.iter().skip(1).filter_map(|row| row.get(column));
-        column > 0 && cells.all(|cell| cell.starts_with(|c: char| c.is_ascii_digit() || c == '-'))
+        column > 0 && cells.all(|cell| cell.starts_with(|c: char| c.is_ascii_digit() || "-<>".contains(c)))
     }
 }
 
@@ -103,6 +109,9 @@ pub struct Indent {
 }
 
 impl Indent {
+    /// A paragraph.
+    pub const NONE: Self = Self { first: 0, others: 0 };
+
     /// A top-level line with a hanging indent.
     pub const LINE: Self = Self { first: 0, others: 4 };
 

@@ -16,7 +16,9 @@ pub struct Application {
     /// The time that a request takes before its calls.
     pub latency: Duration,
     pub users: Option<Users>,
-    /// The calls of a request, in order. The first error ends the request.
+    /// The time after which its balancer skips a host that it cannot reach; `None` if it never does.
+    pub eject_after: Option<Duration>,
+    /// The calls of a request, in order.
     pub calls: Vec<Step>,
 }
 
@@ -33,5 +35,22 @@ pub struct Users {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Step {
     pub share: f64,
-    pub callers: Callers,
+    /// Whether the request continues after an error of this call.
+    pub is_optional: bool,
+    /// The calls to each instance of the service, of which a request makes one. Never empty.
+    pub instances: Vec<Callers>,
+}
+
+impl Step {
+    /// Returns the call to the first instance. The others differ only in their target.
+    pub fn callers(&self) -> &Callers {
+        &self.instances[0]
+    }
+}
+
+impl Application {
+    /// Returns every service and instance that its calls can reach.
+    pub fn reached(&self) -> impl Iterator<Item = &String> {
+        self.calls.iter().flat_map(|step| step.callers().reached())
+    }
 }

@@ -5,7 +5,7 @@
 //! duration: 200s
 //! hosts: 20                        # or zones: {east: 10, west: 10}
 //! link: {latency: 1ms..3ms, loss: 0%}
-//! agent: {}                        # the agent's own configuration
+//! agent: {}                        # the agent's own configuration, or the path of its file
 //! services:
 //!   payments: {capacity: 240/s, latency: 20ms, queue: 200, warmup: {from: 60/s, work: 12000}}
 //! callers:
@@ -28,7 +28,10 @@ mod expect;
 mod faults;
 mod groups;
 mod hosts;
+mod instances;
 mod pattern;
+mod policy_file;
+mod routing;
 mod scalar;
 mod services;
 mod set;
@@ -36,6 +39,8 @@ mod top;
 
 #[cfg(test)]
 mod tests;
+
+use std::path::PathBuf;
 
 use breaker_agent::config::yaml::error::Findings;
 use breaker_agent::config::yaml::tree::Node;
@@ -45,9 +50,13 @@ use crate::plan::Scenario;
 // A scenario can have the whole configuration of an agent in it.
 pub use breaker_agent::config::FILE_BYTES_MAX;
 
+pub(crate) use self::applications::{APPLICATIONS_MAX, CALLS_MAX};
 pub use self::error::ScenarioErrors;
+pub use self::policy_file::read_text;
+pub(crate) use self::services::is_service_name;
 pub use self::set::Set;
 pub use self::top::HOSTS_MAX;
+pub(crate) use self::top::{ZONES_MAX, is_group_name};
 
 /// A scenario's text and the name messages give it.
 #[derive(Clone, Copy, Debug)]
@@ -63,6 +72,8 @@ pub struct Changes {
     pub hosts: Option<usize>,
     /// Overridden values, in order.
     pub sets: Vec<Set>,
+    /// An agent's configuration file, which replaces the scenario's `agent`.
+    pub policy_file: Option<PathBuf>,
     /// Keys of the default policy, with their values as YAML. `sets` take precedence.
     pub policy: &'static [(&'static str, &'static str)],
     /// Draws what the scenario gives as a range.
@@ -80,15 +91,23 @@ impl File<'_> {
             findings.add(error.position.unwrap_or_default(), "", error.text);
             self.errors(findings)
         })?;
+        // Values from the command line apply on top of a policy file.
+        let (whole, sets): (Vec<_>, Vec<_>) = changes.sets.iter().partition(|set| set.path == "agent");
+        whole.iter().try_for_each(|set| set.apply(&mut tree)).map_err(ScenarioErrors::outside)?;
+        let policy_file = changes.policy_file.clone().or_else(|| policy_file::named_in(&tree, self.name));
+        if let Some(path) = &policy_file {
+            let policy = policy_file::read(path).map_err(ScenarioErrors::of_policy_file)?;
+            set::replace_agent(&mut tree, policy).map_err(ScenarioErrors::outside)?;
+        }
         let of_policy = |(key, value): &(&str, &str)| Set::of_policy(&tree, key, value, &changes.sets);
         let policy: Vec<_> = changes.policy.iter().filter_map(of_policy).collect();
-        for set in changes.sets.iter().chain(&policy) {
+        for set in sets.into_iter().chain(&policy) {
             set.apply(&mut tree).map_err(ScenarioErrors::outside)?;
         }
         let mut findings = Findings::default();
         let scenario = top::scenario(&tree, changes, &mut findings);
         match scenario.filter(|_| findings.count() == 0) {
-            Some(scenario) => Ok(scenario),
+            Some(scenario) => Ok(Scenario { policy_file, ..scenario }),
             None => Err(self.errors(findings)),
         }
     }

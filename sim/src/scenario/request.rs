@@ -4,14 +4,13 @@
 //! a sweep can be run alone.
 
 use std::fmt;
-use std::fs::File as DiskFile;
-use std::io::{self, Read};
+use std::io;
+use std::path::{Path, PathBuf};
 
 use super::builtin::{BUILT_IN, BuiltIn};
+use super::file::{Changes, File, ScenarioErrors, Set, read_text};
 use super::swarm::Draw;
-use breaker_agent::config::yaml::encoding::decoded;
-
-use super::file::{Changes, FILE_BYTES_MAX, File, ScenarioErrors, Set};
+use super::what_if::WhatIf;
 use crate::plan::{FabricKind, FaultKind, Mode, Run, Scenario};
 
 /// A run as the command line names it.
@@ -27,6 +26,10 @@ pub struct Request {
     pub fabric: Option<FabricKind>,
     /// Other values of the scenario, of the agent's configuration and of guards.
     pub sets: Vec<Set>,
+    /// An agent's configuration file, which replaces the scenario's `agent`.
+    pub policy: Option<String>,
+    /// Replaces the scenario's faults.
+    pub what_if: Option<WhatIf>,
 }
 
 /// Where a scenario comes from.
@@ -45,6 +48,8 @@ pub enum RequestError {
     Unreadable { file: String, error: io::Error },
     /// The scenario or an override is invalid.
     Wrong(ScenarioErrors),
+    /// The what-if names something that the scenario lacks.
+    WhatIf(String),
     /// turmoil takes fewer hosts.
     TooManyForTurmoil {
         /// The requested number.
@@ -55,10 +60,21 @@ pub enum RequestError {
 }
 
 impl Request {
+    /// Returns the request that changes nothing of a scenario.
+    pub fn new(scenario: Source, seed: u64) -> Self {
+        let (hosts, mode, fabric, sets, policy, what_if) = Default::default();
+        Self { scenario, hosts, seed, mode, fabric, sets, policy, what_if }
+    }
+
     /// The run it names.
     pub fn run(&self) -> Result<Run, RequestError> {
-        let changes =
-            Changes { hosts: self.hosts, sets: self.sets.clone(), policy: policy_of(self.mode), seed: self.seed };
+        let changes = Changes {
+            hosts: self.hosts,
+            sets: self.sets.clone(),
+            policy_file: self.policy.as_ref().map(PathBuf::from),
+            policy: policy_of(self.mode),
+            seed: self.seed,
+        };
         let scenario = match (&self.scenario, self.fabric) {
             // A generated scenario and its fabric depend on each other, so use the fabric without limits.
             (Source::BuiltIn(built_in), None) if built_in.is_drawn() => {
@@ -72,17 +88,29 @@ impl Request {
     }
 
     /// Returns the scenario's text before overrides and independent of the seed, to tell files of one name apart.
+    /// That of its policy file follows.
     ///
     /// # Errors
     /// If it cannot be read.
     pub fn text_of_any_seed(&self) -> Result<String, RequestError> {
-        Self { seed: 0, ..self.clone() }.text(self.fabric.unwrap_or_default())
+        let text = Self { seed: 0, ..self.clone() }.text(self.fabric.unwrap_or_default())?;
+        let policy_file = self.run().ok().and_then(|run| run.scenario.policy_file);
+        Ok(text + &policy_file.map_or(Ok(String::new()), |path| file_text(&path))?)
     }
 
     /// Returns the command-line arguments of this run.
     pub fn words(&self) -> Vec<String> {
         let mut words = vec!["run".to_owned(), self.scenario.to_string()];
         let mut option = |name: &str, value: String| words.extend([format!("--{name}"), value]);
+        if let Some(WhatIf { case, lasts }) = &self.what_if {
+            option("what-if", case.to_string());
+            if *lasts != WhatIf::LASTS {
+                option("for", humantime::format_duration(*lasts).to_string());
+            }
+        }
+        if let Some(policy) = &self.policy {
+            option("policy", policy.clone());
+        }
         if let Some(hosts) = self.hosts {
             option("hosts", hosts.to_string());
         }
@@ -110,15 +138,15 @@ impl Request {
             Source::BuiltIn(built_in) => built_in.name,
             Source::File(path) => path,
         };
-        File { name, text: &text }.read(changes).map_err(RequestError::Wrong)
+        let mut scenario = File { name, text: &text }.read(changes).map_err(RequestError::Wrong)?;
+        self.what_if.iter().try_for_each(|what_if| what_if.apply(&mut scenario)).map_err(RequestError::WhatIf)?;
+        Ok(scenario)
     }
 
     fn text(&self, fabric: FabricKind) -> Result<String, RequestError> {
         match &self.scenario {
             Source::BuiltIn(built_in) => Ok(built_in.text(Draw { seed: self.seed, hosts: self.hosts, fabric })),
-            Source::File(path) => {
-                read_text(path).map_err(|error| RequestError::Unreadable { file: path.clone(), error })
-            }
+            Source::File(path) => file_text(Path::new(path)),
         }
     }
 
@@ -129,6 +157,8 @@ impl Request {
             Some(FabricKind::Turmoil) if hosts > TURMOIL_HOSTS_MAX => Err(RequestError::TooManyForTurmoil { hosts }),
             Some(FabricKind::Turmoil) if pauses => Err(RequestError::PauseOnTurmoil),
             Some(fabric) => Ok(fabric),
+            // A what-if has many runs, and this fabric is faster.
+            None if self.what_if.is_some() => Ok(FabricKind::Memory),
             // Services are hosts to turmoil.
             None if pauses || hosts + scenario.services.len() > TURMOIL_HOSTS_MAX => Ok(FabricKind::Memory),
             None => Ok(FabricKind::Turmoil),
@@ -179,6 +209,7 @@ impl fmt::Display for RequestError {
         match self {
             Self::Unreadable { file, error } => write!(f, "cannot read {file}: {error}"),
             Self::Wrong(errors) => errors.fmt(f),
+            Self::WhatIf(error) => write!(f, "--what-if: {error}"),
             Self::TooManyForTurmoil { hosts } => {
                 write!(
                     f,
@@ -201,12 +232,8 @@ fn policy_of(mode: Mode) -> &'static [(&'static str, &'static str)] {
     }
 }
 
-/// Reads up to one byte past the size limit, so that the parser reports an oversized file.
-fn read_text(path: &str) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    DiskFile::open(path)?.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
-    let text = decoded(&bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.text))?;
-    Ok(text.into_owned())
+fn file_text(path: &Path) -> Result<String, RequestError> {
+    read_text(path).map_err(|error| RequestError::Unreadable { file: path.display().to_string(), error })
 }
 
 /// Quotes an argument for a shell.

@@ -1,7 +1,8 @@
 //! The load balancer of a service that an application handles.
 //!
 //! A call first passes the service's own queue and faults. Instead of a good answer, it then goes to the next running
-//! instance over the simulated network, and the instance's answer goes back to the caller.
+//! instance over the simulated network, and the instance's answer goes back to the caller. With `eject_after`, the
+//! balancer skips an instance that the network has hidden from it for that long.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -10,10 +11,12 @@ use std::time::Duration;
 use super::World;
 use super::roster::PathId;
 use super::service::{Answer, Verdict, question};
+use super::truth::Window;
 
 #[derive(Default)]
 pub(super) struct Balancer {
-    instances: VecDeque<SocketAddr>,
+    /// The host and the address of each running instance, the next one first.
+    instances: VecDeque<(usize, SocketAddr)>,
     /// The caller and the start of each unanswered call, by its number.
     forwarded: BTreeMap<u64, (SocketAddr, Duration)>,
 }
@@ -36,24 +39,30 @@ impl Balancer {
 
 impl World {
     /// Registers an instance of an application. Returns `None` if no service has its name.
-    pub(super) fn register(&self, name: &str, address: SocketAddr) -> Option<Registration> {
+    pub(super) fn register(&self, name: &str, host: usize, address: SocketAddr) -> Option<Registration> {
         let mut state = self.lock();
         let service = state.facts.roster.find(name)?;
-        state.balancers.get_mut(&service)?.instances.push_back(address);
+        state.balancers.get_mut(&service)?.instances.push_back((host, address));
         Some(Registration { world: self.clone(), service, address })
     }
 
     /// Returns the datagram to send for a call that has passed a service's queue, and its destination.
     pub(super) fn dispatch(&self, at: Duration, service: PathId, answer: Answer) -> (Vec<u8>, SocketAddr) {
-        let mut state = self.lock();
+        let state = &mut *self.lock();
         let Some(balancer) = state.balancers.get_mut(&service).filter(|_| answer.verdict == Verdict::Good) else {
             return (answer.bytes().to_vec(), answer.to);
         };
-        let Some(instance) = balancer.instances.front().copied() else {
+        let (roster, truth) = (&state.facts.roster, &state.facts.truth);
+        let eject_after = roster.application(service).and_then(|application| application.eject_after);
+        let is_hidden = |host, at| truth.blocks_calls(host, roster.name(service), Window::moment(at));
+        let is_ejected =
+            |host| eject_after.is_some_and(|after| is_hidden(host, at) && is_hidden(host, at.saturating_sub(after)));
+        let Some(next) = balancer.instances.iter().position(|(host, _)| !is_ejected(*host)) else {
             state.facts.truth.strain(at, service);
-            return (Answer { verdict: Verdict::Refused, ..answer }.bytes().to_vec(), answer.to);
+            return (Answer { verdict: Verdict::Unavailable, ..answer }.bytes().to_vec(), answer.to);
         };
-        balancer.instances.rotate_left(1);
+        let (_, instance) = balancer.instances[next];
+        balancer.instances.rotate_left(next + 1);
         balancer.forwarded.insert(answer.id, (answer.to, at));
         (question(answer.id).to_vec(), instance)
     }
@@ -73,7 +82,7 @@ impl World {
 impl Drop for Registration {
     fn drop(&mut self) {
         if let Some(balancer) = self.world.lock().balancers.get_mut(&self.service) {
-            balancer.instances.retain(|address| *address != self.address);
+            balancer.instances.retain(|(_, address)| *address != self.address);
         }
     }
 }

@@ -7,6 +7,7 @@
 //!
 //! A host's calls are futures of one parent rather than tasks, so pausing or dropping the parent stops them all.
 
+mod arrivals;
 mod guard;
 mod pool;
 mod request;
@@ -28,14 +29,17 @@ use tokio::sync::{SetOnce, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::fabric::Ended;
+use crate::plan::demand::DemandCurve;
 use crate::plan::pattern::Pattern;
 use crate::plan::{Callers, Down, HostEffect};
 
 use super::World;
+use super::kinds::{REFUSED, SERVER_ERROR, UNAVAILABLE};
 use super::requests::Route;
 use super::rivals::Rival;
 use super::roster::PathId;
 use super::service::{ANSWER_BYTES, Answer, Verdict, asked, question};
+use arrivals::Arrivals;
 use pool::{Job, WorkerPool};
 
 /// The applications of one host.
@@ -62,13 +66,6 @@ pub(super) struct CallsInFlight {
     pub(super) waiting: BTreeMap<u64, oneshot::Sender<Verdict>>,
 }
 
-/// A Poisson stream of requests on one host.
-struct Arrivals {
-    rate: f64,
-    rng: StdRng,
-    next: Instant,
-}
-
 /// What handles the requests of a stream.
 #[derive(Clone, Copy)]
 enum Target<'a> {
@@ -76,9 +73,17 @@ enum Target<'a> {
     Pool(&'a WorkerPool),
 }
 
+/// The service or instance of one attempt.
+#[derive(Clone, Copy)]
+struct Destination<'a> {
+    service: PathId,
+    name: &'a str,
+}
+
 /// One request of an application.
 struct Request<'a> {
-    service: PathId,
+    /// Where its first attempt goes.
+    first: Destination<'a>,
     callers: &'a Callers,
     route: Route,
     wait: Wait,
@@ -100,10 +105,10 @@ enum Wait {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CallResult {
     Well,
-    /// The service or the network failed it.
-    Failed,
+    /// The service or the network failed it, with this kind of error.
+    Failed(&'static str),
     /// The scenario injected the failure.
-    Made,
+    Made(&'static str),
     /// A rate limit refused it, perhaps with a `Retry-After`.
     Throttled(Option<Duration>),
     /// It took too long.
@@ -124,7 +129,7 @@ impl Applications {
     /// Runs them for as long as the host lives.
     pub(super) async fn run(self, seed: u64) -> Ended {
         let (lines, pools) = (self.world.lines(self.host), self.pools()?);
-        let mut streams = streams(&lines, &pools, &mut StdRng::seed_from_u64(seed));
+        let mut streams = self.streams(&lines, &pools, &mut StdRng::seed_from_u64(seed));
         let (mut calls, mut jobs) = (FuturesUnordered::new(), FuturesUnordered::new());
         let mut buffer = [0; ANSWER_BYTES + 1];
         loop {
@@ -140,14 +145,14 @@ impl Applications {
                         None => self.answered(datagram),
                     }
                 }
-                Some(ended) = calls.next(), if !calls.is_empty() => { let ended: io::Result<_> = ended; ended?; }
+                Some(ended) = calls.next(), if !calls.is_empty() => { let ended: io::Result<()> = ended; ended?; }
                 Some(ended) = jobs.next(), if !jobs.is_empty() => { let ended: io::Result<()> = ended; ended?; }
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {
                     for (target, arrivals) in &mut streams {
                         let seeds = arrivals.due(Instant::now()).into_iter();
                         match *target {
                             Target::Callers(service, callers) => {
-                                calls.extend(seeds.map(|seed| self.request(service, callers, Route::of(seed), seed)));
+                                calls.extend(seeds.map(|seed| self.outside_request(service, callers, seed)));
                             }
                             Target::Pool(pool) => jobs.extend(seeds.map(|seed| self.serve(pool, Job::User { seed }))),
                         }
@@ -157,21 +162,53 @@ impl Applications {
         }
     }
 
-    /// Makes one call, and waits as the request does.
-    async fn call(&self, request: &Request<'_>, rng: &mut StdRng) -> io::Result<CallResult> {
+    fn streams<'a>(
+        &self,
+        lines: &'a [(PathId, Callers)],
+        pools: &'a [WorkerPool],
+        rng: &mut StdRng,
+    ) -> Vec<(Target<'a>, Arrivals)> {
+        let lines = lines.iter().filter(|(_, callers)| callers.rate > 0.0 && !callers.uses_workers);
+        let lines =
+            lines.map(|(service, callers)| (Target::Callers(*service, callers), &callers.service, callers.rate));
+        let users = pools
+            .iter()
+            .filter_map(|pool| Some((Target::Pool(pool), &pool.application.name, pool.application.users?.rate)));
+        let faults: Vec<_> = self.world.lock().facts.truth.faults().map(|(fault, ..)| fault.clone()).collect();
+        let stream = |(target, name, rate): (_, &String, _)| {
+            (target, Arrivals::new(rate, DemandCurve::of(&faults, name), self.world.now(), rng.random()))
+        };
+        lines.chain(users).map(stream).collect()
+    }
+
+    async fn outside_request(&self, service: PathId, callers: &Callers, seed: u64) -> io::Result<()> {
+        let open = self.world.caller_request(self.host, service, callers);
+        let result = self.request(callers, Route::of(seed), seed).await?;
+        open.end(matches!(result, CallResult::Well | CallResult::Quiet { is_accepted: true }));
+        Ok(())
+    }
+
+    /// Makes one call, and waits as the request does. A patient caller waits for `patience`.
+    async fn call(
+        &self,
+        request: &Request<'_>,
+        to: Destination<'_>,
+        patience: Duration,
+        rng: &mut StdRng,
+    ) -> io::Result<CallResult> {
         if self.world.fails_on_host(self.host, rng) {
-            return Ok(CallResult::Made);
+            return Ok(CallResult::Made(REFUSED));
         }
         let (waiter, answer) = oneshot::channel();
         let (id, began) = (self.lock().wait(request.route, waiter), Instant::now());
         let limit = match request.wait {
-            Wait::Patient => request.callers.timeout,
+            Wait::Patient => patience,
             Wait::Impatient(after) => after,
             Wait::QuietStream => Pattern::STREAM_HOLD,
         };
         let mut is_accepted = false;
         let response = async {
-            let came = self.exchange(request, id, answer, rng).await;
+            let came = self.exchange(to, id, answer, rng).await;
             is_accepted = matches!(came, Ok(CallResult::Well));
             if is_accepted && request.wait == Wait::QuietStream { pending().await } else { came }
         };
@@ -186,7 +223,7 @@ impl Applications {
             (Some(Err(_)), Wait::Patient) => Ok(CallResult::Late),
             (Some(Err(_)), Wait::QuietStream) => Ok(CallResult::Quiet { is_accepted }),
             (Some(Err(_)), Wait::Impatient(_)) | (None, _) => {
-                Ok(CallResult::Left { is_overdue: self.world.is_overdue(request.service, began.elapsed()) })
+                Ok(CallResult::Left { is_overdue: self.world.is_overdue(to.service, began.elapsed()) })
             }
         }
     }
@@ -194,26 +231,28 @@ impl Applications {
     /// Sends a call and waits for its response, which may never come.
     async fn exchange(
         &self,
-        request: &Request<'_>,
+        to: Destination<'_>,
         id: u64,
         answer: oneshot::Receiver<Verdict>,
         rng: &mut StdRng,
     ) -> io::Result<CallResult> {
-        let Some(address) = self.services.get(&request.callers.service) else { return Ok(CallResult::Failed) };
-        if let Some((effect, round_trip)) = self.world.intercept(self.host, request.service, rng) {
+        let Some(address) = self.services.get(to.name) else { return Ok(CallResult::Failed(REFUSED)) };
+        if let Some((effect, round_trip)) = self.world.intercept(self.host, to.service, rng) {
             sleep(round_trip).await;
             return Ok(match effect {
                 HostEffect::Errors { mode: Down::Hang, .. } => pending().await,
-                HostEffect::Errors { mode: Down::Refuse, .. } => CallResult::Made,
+                HostEffect::Errors { mode: Down::Refuse, .. } => CallResult::Made(SERVER_ERROR),
                 HostEffect::Quota { retry_after, .. } => CallResult::Throttled(retry_after),
             });
         }
         self.socket.send_to(&question(id), *address).await?;
         Ok(match answer.await {
             Ok(Verdict::Good) => CallResult::Well,
-            Ok(Verdict::Error) => CallResult::Made,
-            Ok(Verdict::Throttled) => CallResult::Throttled(self.world.retry_after(request.service)),
-            Ok(Verdict::Refused) | Err(_) => CallResult::Failed,
+            Ok(Verdict::Error) => CallResult::Made(SERVER_ERROR),
+            Ok(Verdict::Throttled) => CallResult::Throttled(self.world.retry_after(to.service)),
+            Ok(Verdict::Unavailable) => CallResult::Failed(UNAVAILABLE),
+            Ok(Verdict::DependencyFailed) => CallResult::Failed(SERVER_ERROR),
+            Ok(Verdict::Refused) | Err(_) => CallResult::Failed(REFUSED),
         })
     }
 
@@ -238,49 +277,6 @@ impl CallsInFlight {
         id
     }
 }
-
-fn streams<'a>(
-    lines: &'a [(PathId, Callers)],
-    pools: &'a [WorkerPool],
-    rng: &mut StdRng,
-) -> Vec<(Target<'a>, Arrivals)> {
-    let lines = lines.iter().filter(|(_, callers)| callers.rate > 0.0 && !callers.uses_workers);
-    let lines = lines.map(|(service, callers)| (Target::Callers(*service, callers), callers.rate));
-    let users = pools.iter().filter_map(|pool| Some((Target::Pool(pool), pool.application.users?.rate)));
-    let stream = |(target, rate)| {
-        let mut rng = StdRng::seed_from_u64(rng.random());
-        let next = Instant::now() + gap(&mut rng, rate);
-        (target, Arrivals { rate, rng, next })
-    };
-    lines.chain(users).map(stream).collect()
-}
-
-impl Arrivals {
-    /// Returns a seed for each call that is due. Calls missed during a pause are skipped.
-    fn due(&mut self, now: Instant) -> Vec<u64> {
-        let mut due = Vec::new();
-        if now.saturating_duration_since(self.next) > STOPPED_MIN {
-            self.next = now + gap(&mut self.rng, self.rate);
-        }
-        while self.next <= now {
-            due.push(self.rng.random());
-            self.next += gap(&mut self.rng, self.rate);
-        }
-        due
-    }
-}
-
-/// Until the next arrival of a Poisson stream.
-fn gap(rng: &mut StdRng, rate: f64) -> Duration {
-    let seconds = -(1.0 - rng.random::<f64>()).ln() / rate;
-    Duration::try_from_secs_f64(seconds).unwrap_or(GAP_MAX).min(GAP_MAX)
-}
-
-/// Longest time between two calls: longer than any run.
-const GAP_MAX: Duration = Duration::from_secs(48 * 3_600);
-
-/// A timer this late means that the host was paused; otherwise it is late by a millisecond.
-const STOPPED_MIN: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
 mod tests;

@@ -212,12 +212,13 @@ impl World {
         }
     }
 
-    /// Returns the kind that a library would report for a call that has just failed.
-    pub(crate) fn failure_kind(&self, host: usize, service: PathId) -> &'static str {
-        let at = self.now();
-        let state = self.lock();
-        let is_down = state.queues.get(&service).is_some_and(|queue| queue.condition().down.is_some());
-        if is_down || state.facts.truth.host_failure_rate(host, at) > 0.0 { REFUSED } else { SERVER_ERROR }
+    /// Returns the kind that a library reports for an error that an HTTP client calls `usual`.
+    pub(crate) fn failure_kind(&self, service: PathId, usual: &str) -> String {
+        self.lock().facts.roster.failure_kind(service).unwrap_or(usual).to_owned()
+    }
+
+    pub(crate) fn policy_timeout(&self, service: PathId) -> Option<Duration> {
+        self.lock().facts.roster.policy(service).timeout
     }
 
     /// Records a `Retry-After`.
@@ -244,6 +245,7 @@ impl World {
             state.experience_departure(call, host, service, fate);
         } else {
             state.experience_outcome(call, host, service, fate);
+            state.caller_log.call_ended(at, service, at.saturating_sub(from));
         }
         let ledger = &mut state.facts.ledger;
         match fate {
@@ -285,7 +287,3 @@ impl Drop for Attempt {
         *in_flight = in_flight.saturating_sub(1);
     }
 }
-
-/// The kinds of failure that callers report, besides timeouts and throttling.
-pub(super) const REFUSED: &str = "connection_refused";
-pub(super) const SERVER_ERROR: &str = "http_500";

@@ -10,7 +10,7 @@ use breaker_agent::core::breaker::notice::{HostNotice, Notice};
 use breaker_agent::core::digest::PeerReport;
 use breaker_client::wire::State;
 
-use crate::outcome::{InvariantOutcome, Moment, OpeningOutcome, PartitionOutcome};
+use crate::outcome::{CallerFigures, InvariantOutcome, Moment, OpeningOutcome, PartitionOutcome};
 use crate::series::Series;
 
 use super::HostChange;
@@ -74,6 +74,7 @@ pub struct Status {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Findings {
     pub summary: String,
+    pub callers: CallerFigures,
     pub warnings: Vec<String>,
     pub wrong_views: Vec<Moment>,
     pub timeline: Vec<Moment>,

@@ -34,6 +34,8 @@ pub(crate) struct Ledger {
 pub(crate) struct Requests {
     pub(crate) all: u64,
     pub(crate) served: u64,
+    /// Those that were lost to errors that the scenario injects.
+    pub(crate) excused: u64,
 }
 
 impl Requests {

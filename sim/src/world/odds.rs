@@ -63,12 +63,16 @@ impl OddsCache {
         let (host, service) = call;
         let condition = queues.get(&service).map_or(Condition::WELL, ServiceQueue::condition);
         let mut odds = Odds::of(facts, at, host, service, condition);
-        for step in facts.roster.application(service).iter().flat_map(|it| &it.calls) {
-            let Some(called) = facts.roster.find(&step.callers.service) else { continue };
-            let hosts = &step.callers.hosts;
-            let fail: f64 =
-                hosts.iter().map(|host| 1.0 - self.get(facts, at, (*host, called), queues).succeeds()).sum();
-            odds.succeeds_then *= 1.0 - step.share * fail / hosts.len() as f64;
+        let steps = facts.roster.application(service).into_iter().flat_map(|it| &it.calls);
+        for step in steps.filter(|step| !step.is_optional) {
+            let callers = step.callers();
+            let called: Vec<_> = callers.reached().filter_map(|name| facts.roster.find(name)).collect();
+            // A caller tries other instances and its failover, so the best of them decides.
+            let mut best = |host| {
+                called.iter().map(|called| self.get(facts, at, (host, *called), queues).succeeds()).fold(0.0, f64::max)
+            };
+            let fail: f64 = callers.hosts.iter().map(|host| 1.0 - best(*host)).sum();
+            odds.succeeds_then *= 1.0 - step.share * fail / callers.hosts.len() as f64;
         }
         self.0.insert(call, odds);
         odds

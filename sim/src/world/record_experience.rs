@@ -14,6 +14,7 @@ impl State {
         let doomed = 1.0 - self.odds(at, host, service).succeeds() as f32;
         let roster = &self.facts.roster;
         let demand = *self.views.experience.demands.entry(service).or_insert_with(|| roster.demand(service));
+        let demand = demand * self.facts.truth.demand_factor(roster.name(service), at);
         let is_constrained = self.queues.get(&service).zip(roster.service(service)).is_some_and(|(queue, spec)| {
             let condition = queue.condition();
             let capacity = (spec.capacity * condition.capacity).min(condition.rate_limit.unwrap_or(f64::MAX));

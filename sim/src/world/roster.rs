@@ -13,6 +13,7 @@ use breaker_agent::core::policy::{Policy, RampPlan, Rate};
 
 use crate::plan::application::Application;
 use crate::plan::pattern::Pattern;
+use crate::plan::routing::is_at_or_below;
 use crate::plan::{Callers, Mode, Run, Service};
 
 /// The number of a path: a service, or an ancestor of one.
@@ -36,6 +37,8 @@ pub(crate) struct Roster {
     /// Whether agents gossip and follow the cluster's orders.
     pub(crate) follows_overrides: bool,
     pub(crate) applications: Vec<Application>,
+    /// The lowest and the highest factor by which any demand changes.
+    pub(crate) demand_range: (f64, f64),
     zones: Vec<Option<String>>,
     pools: Vec<Option<usize>>,
     paths: Vec<PathSpec>,
@@ -46,6 +49,7 @@ pub(crate) struct Roster {
 struct PathSpec {
     name: String,
     service: Option<Service>,
+    failure_kind: Option<String>,
     /// The services at it and below.
     covers: Vec<PathId>,
     /// Itself and its ancestors.
@@ -80,6 +84,7 @@ impl Roster {
         let paths = names.iter().map(|name| PathSpec {
             name: name.clone(),
             service: scenario.services.get(name).copied(),
+            failure_kind: scenario.failure_kinds.get(name).cloned(),
             covers: scenario
                 .services
                 .keys()
@@ -113,6 +118,7 @@ impl Roster {
             paths: paths.collect(),
             lines: lines.collect(),
             applications: scenario.applications.clone(),
+            demand_range: scenario.demand_range(),
         }
         .with_dependencies()
     }
@@ -120,13 +126,34 @@ impl Roster {
     fn with_dependencies(mut self) -> Self {
         for application in self.applications.iter().rev() {
             let Some(path) = self.find(&application.name).filter(|it| self.service(*it).is_some()) else { continue };
-            let called = application.calls.iter().filter_map(|step| self.find(&step.callers.service));
-            let dependencies = called.clone().flat_map(|it| self.dependencies(it).chain([it])).collect();
-            let calls: Duration = called.map(|it| self.response_time(it)).sum();
-            self.paths[path.0].handling = (self.round_trip + application.latency + calls).min(self.duration);
+            let called = application.reached().filter_map(|service| self.find(service));
+            let dependencies = called.flat_map(|it| self.dependencies(it).chain([it])).collect();
+            self.paths[path.0].handling = (self.round_trip + self.handling_time(application)).min(self.duration);
             self.paths[path.0].dependencies = dependencies;
         }
         self
+    }
+
+    /// Returns the time that a healthy application needs for a request that makes all calls.
+    pub(crate) fn handling_time(&self, application: &Application) -> Duration {
+        let called = application.calls.iter().filter_map(|step| self.find(&step.callers().service));
+        application.latency + called.map(|it| self.response_time(it)).sum::<Duration>()
+    }
+
+    pub(crate) fn failure_kind(&self, service: PathId) -> Option<&str> {
+        self.at(service).failure_kind.as_deref()
+    }
+
+    /// Returns the highest share of errors that a path, or a service that it calls, has without any fault.
+    pub(crate) fn usual_errors(&self, path: PathId) -> f64 {
+        self.relies_on(path).filter_map(|it| self.service(it)).map(|service| service.errors).fold(0.0, f64::max)
+    }
+
+    /// Returns the most requests per second that a service can get, with those that other services pass on to it.
+    pub(crate) fn peak_rate(&self, service: PathId) -> f64 {
+        let lines = self.lines.iter().filter(|(_, line)| line.reached().any(|name| name == self.name(service)));
+        let hosts = |line: &Callers| if line.hosts.is_empty() { self.hosts() } else { line.hosts.len() };
+        lines.map(|(_, line)| line.rate * hosts(line) as f64).sum::<f64>() * self.demand_range.1
     }
 
     /// Returns the application that handles a service's calls.
@@ -226,10 +253,11 @@ impl Roster {
     }
 
     /// The same in requests a second that wait for a response or a timeout. An application may get none, so it is left out.
+    /// If the demand changes, it is the lowest rate.
     pub(crate) fn patient_rate(&self, host: usize, path: PathId) -> f64 {
         self.lines_to(host, path)
             .filter(|line| !line.uses_workers)
-            .map(|line| line.rate * line.pattern.patient_share())
+            .map(|line| line.rate * line.pattern.patient_share() * self.demand_range.0)
             .sum()
     }
 
@@ -299,11 +327,6 @@ impl Roster {
     fn at(&self, path: PathId) -> &PathSpec {
         self.paths.get(path.0).expect("invariant: numbers of paths come from the roster")
     }
-}
-
-/// Whether a service is at a path or below it.
-fn is_at_or_below(service: &str, path: &str) -> bool {
-    service.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 fn calling<'a>(path: &'a str, callers: &'a [Callers]) -> impl Iterator<Item = &'a Callers> {

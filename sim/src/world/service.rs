@@ -98,8 +98,12 @@ pub(crate) enum Verdict {
     Good,
     /// It failed, as the scenario wants it.
     Error,
-    /// It was refused: the service is down, its queue is full, or a call of its own has failed.
+    /// The service is down.
     Refused,
+    /// A queue is full, or no instance is running.
+    Unavailable,
+    /// A call that the service made for it has failed.
+    DependencyFailed,
     /// It was above the rate limit.
     Throttled,
 }
@@ -150,7 +154,7 @@ impl ServiceQueue {
     pub(crate) fn new(service: Service, seed: u64) -> Self {
         Self {
             service,
-            condition: Condition::WELL,
+            condition: Condition { errors: service.errors, ..Condition::WELL },
             warmed: None,
             waiting: VecDeque::new(),
             served: BTreeMap::new(),
@@ -165,6 +169,11 @@ impl ServiceQueue {
 
     pub(crate) fn condition(&self) -> Condition {
         self.condition
+    }
+
+    /// Returns its condition without faults.
+    pub(crate) fn usual_condition(&self) -> Condition {
+        Condition { errors: self.service.errors, ..Condition::WELL }
     }
 
     /// Whether it answers at all.
@@ -218,7 +227,7 @@ impl ServiceQueue {
             self.bites.throttled += 1;
             self.answer(call.at, call, Verdict::Throttled);
         } else if is_full {
-            self.answer(call.at, call, Verdict::Refused);
+            self.answer(call.at, call, Verdict::Unavailable);
             notes.push(Note::Full);
         } else {
             self.waiting.push_back(call);
@@ -347,6 +356,8 @@ impl Answer {
             Verdict::Error => 1,
             Verdict::Refused => 2,
             Verdict::Throttled => 3,
+            Verdict::Unavailable => 4,
+            Verdict::DependencyFailed => 5,
         };
         let [a, b, c, d, e, f, g, h] = self.id.to_le_bytes();
         [a, b, c, d, e, f, g, h, verdict]
@@ -360,6 +371,8 @@ impl Answer {
             [1] => Verdict::Error,
             [2] => Verdict::Refused,
             [3] => Verdict::Throttled,
+            [4] => Verdict::Unavailable,
+            [5] => Verdict::DependencyFailed,
             _ => return None,
         };
         Some((asked(id)?, verdict))

@@ -19,6 +19,7 @@ use crate::world::invariants::Judge;
 
 use super::agents::AgentStates;
 use super::balancer::Balancer;
+use super::caller_log::CallerLog;
 use super::facts::{Facts, WorldEvent};
 use super::ledger::Ledger;
 use super::metrics::MetricsCollector;
@@ -29,7 +30,7 @@ use super::overrides::OverrideRegister;
 use super::plots::HostStates;
 use super::rejections::SpareCapacity;
 use super::roster::{PathId, Roster};
-use super::service::{Answer, Call, Condition, Note, Quota, ServiceQueue};
+use super::service::{Answer, Call, Note, Quota, ServiceQueue};
 use super::timeline::Timeline;
 use super::truth::{Truth, Window};
 use super::views::ViewLog;
@@ -45,6 +46,7 @@ pub(super) struct State {
     odds: OddsCache,
     pub(super) spare: SpareCapacity,
     pub(super) timeline: Timeline,
+    pub(super) caller_log: CallerLog,
     /// Calls of each host that failed because it was sick.
     pub(super) host_failures: BTreeMap<usize, u64>,
     /// Successes that were reported as failures.
@@ -79,6 +81,7 @@ impl State {
             odds: OddsCache::default(),
             spare: SpareCapacity::default(),
             timeline: Timeline::new(&run.scenario.faults, Names::of(&run.scenario)),
+            caller_log: CallerLog::new(&run.scenario),
             host_failures: BTreeMap::new(),
             lies: BTreeMap::new(),
             quotas: BTreeMap::new(),
@@ -169,7 +172,7 @@ impl State {
         for (path, queue) in &mut self.queues {
             let name = self.facts.roster.name(*path);
             let condition =
-                self.facts.truth.in_force(Window::moment(at)).fold(Condition::WELL, |mut condition, what| {
+                self.facts.truth.in_force(Window::moment(at)).fold(queue.usual_condition(), |mut condition, what| {
                     match what {
                         FaultKind::ServiceDown { service, mode } if service == name => condition.down = Some(*mode),
                         FaultKind::ServiceErrors { service, rate, mode } if service == name => {
@@ -219,6 +222,19 @@ impl State {
         let struck = self.struck(index).saturating_sub(before);
         if let Some(bit) = self.bit.get_mut(index) {
             *bit += struck;
+        }
+    }
+
+    /// Counts the start of a change in demand as its hit. The scenario has been checked for requests to change.
+    pub(super) fn count_demand_change(&mut self, index: usize) {
+        if self
+            .facts
+            .truth
+            .faults()
+            .nth(index)
+            .is_some_and(|(fault, ..)| matches!(fault.what, FaultKind::Demand { .. }))
+        {
+            self.bit[index] += 1;
         }
     }
 

@@ -34,6 +34,7 @@ pub(crate) fn run(hosts: usize, services: &[&str], faults: Vec<Fault>) -> Run {
         shape: Shape::default(),
         queue: 100,
         warmup: None,
+        errors: 0.0,
     };
     let callers = |name: &&str| Callers {
         service: (*name).to_owned(),
@@ -42,6 +43,8 @@ pub(crate) fn run(hosts: usize, services: &[&str], faults: Vec<Fault>) -> Run {
         declares_timeout: true,
         uses_workers: false,
         pattern: Default::default(),
+        routing: Default::default(),
+        is_blocking: false,
         retries: 0,
         hosts: Vec::new(),
     };
@@ -51,6 +54,12 @@ pub(crate) fn run(hosts: usize, services: &[&str], faults: Vec<Fault>) -> Run {
         gone_guards: Vec::new(),
         saved_state: false,
         applications: Vec::new(),
+        policy_file: None,
+        balanced: Default::default(),
+        failure_kinds: BTreeMap::new(),
+        measured_from: Duration::ZERO,
+        may_end_early: true,
+        has_fixed_arrivals: false,
         name: "stand".to_owned(),
         duration: Duration::from_secs(600),
         zones: vec![Zone { name: None, hosts }],

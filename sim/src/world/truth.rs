@@ -168,7 +168,9 @@ impl Truth {
     pub(crate) fn is_unwell(&self, roster: &Roster, path: PathId, seen: Viewpoint) -> bool {
         let Viewpoint { by, window } = seen;
         let strained = |service: &PathId| self.strained.get(service).is_some_and(|at| window.has(*at));
-        self.in_force(window).any(|what| harms(roster, path, what, by)) || roster.covers(path).iter().any(strained)
+        self.in_force(window).any(|what| harms(roster, path, what, by))
+            || roster.covers(path).iter().any(strained)
+            || roster.usual_errors(path) > by.errors_well_max()
     }
 
     /// Whether the network kept a host from a path, or might have, at some time of the window.
@@ -188,6 +190,11 @@ impl Truth {
             _ => None,
         });
         shares.fold(0.0, f64::max)
+    }
+
+    /// Returns the factor by which the demand for a service differs from the usual.
+    pub(crate) fn demand_factor(&self, service: &str, at: Duration) -> f64 {
+        self.in_force(Window::moment(at)).filter_map(|what| what.demand_factor(service)).product()
     }
 
     /// Returns when the first fault at or after `at` began, if one has.
@@ -237,6 +244,9 @@ impl Truth {
 
     /// Since when nothing is wrong with a path as a host sees it, and gossip works; `None` if something is.
     pub(crate) fn calm_since(&self, roster: &Roster, host: usize, path: PathId) -> Option<Duration> {
+        if roster.usual_errors(path) > JudgedBy::Itself.errors_well_max() {
+            return None;
+        }
         let mut calm = Duration::ZERO;
         for span in &self.faults {
             let Some(begun) = span.begun else { continue };
@@ -320,6 +330,7 @@ fn is_of_network(what: &FaultKind) -> bool {
         | FaultKind::PerHost { .. }
         | FaultKind::ServiceSlow { .. }
         | FaultKind::Capacity { .. }
+        | FaultKind::Demand { .. }
         | FaultKind::SickHost { .. }
         | FaultKind::Liar { .. }
         | FaultKind::Crash { .. }

@@ -15,14 +15,12 @@ mod score;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use breaker_agent::core::outcome::Kind;
-use breaker_agent::core::policy::Policy;
 use breaker_client::views::{Coverage, HistoryView, INCIDENTS_LISTED, ServicesView};
 
 use super::World;
-use super::calls::{REFUSED, SERVER_ERROR};
 use super::facts::Facts;
-use super::roster::PathId;
+use super::kinds;
+use super::roster::{PathId, Roster};
 use super::truth::Window;
 use crate::fabric::node_name;
 use course::Course;
@@ -96,7 +94,7 @@ impl ViewLog {
     pub(super) fn judge(&self, facts: &Facts) -> Score {
         let mut score = Score::default();
         for (hosts, views) in &self.clusters {
-            for path in facts.roster.paths().filter(|path| counts_all_failures(facts.roster.policy(*path))) {
+            for path in facts.roster.paths().filter(|path| counts_all_failures(&facts.roster, *path)) {
                 let course = Course::of(self.experience.seconds(path, hosts));
                 let subject = Subject { facts, path, course: &course };
                 self.judge_rows(subject, views, &mut score);
@@ -155,11 +153,9 @@ impl Subject<'_> {
 }
 
 /// A policy can declare that some failed calls are no failures. Views then rightly differ from what callers suffered.
-fn counts_all_failures(policy: &Policy) -> bool {
-    [REFUSED, SERVER_ERROR, "timeout"].into_iter().flat_map(Kind::parse).all(|kind| {
-        let is_in = |list: &[Kind]| list.iter().any(|listed| listed.covers(kind.cause()));
-        (policy.exceptions.is_empty() || is_in(&policy.exceptions)) && !is_in(&policy.ignore)
-    })
+fn counts_all_failures(roster: &Roster, path: PathId) -> bool {
+    let errors = roster.covers(path).iter().flat_map(|service| kinds::errors_of(roster.failure_kind(*service)));
+    errors.chain(["timeout"]).all(|kind| kinds::is_counted(roster.policy(path), kind))
 }
 
 fn cluster_of(facts: &Facts, host: usize) -> Vec<usize> {

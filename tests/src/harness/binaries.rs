@@ -20,6 +20,8 @@ pub struct Binaries {
     pub breakerd: PathBuf,
     /// The command line.
     pub breakerctl: PathBuf,
+    /// The simulator.
+    pub breaker_sim: PathBuf,
     /// The HTTP client that the tests run as a guarded command.
     pub fetch: PathBuf,
     /// The Rust application of the conformance suite.
@@ -35,9 +37,9 @@ pub fn binaries() -> &'static Binaries {
     BUILT.get_or_init(|| {
         // Building a test too enables the same features as `cargo test`, which avoids a rebuild.
         let folder = build(&["--bins", "--test", "tidy"]);
-        let [breakerd, breakerctl, fetch, conformance] =
-            ["breakerd", "breakerctl", "fetch", "conformance"].map(|name| program(&folder, name));
-        Binaries { breakerd, breakerctl, fetch, conformance }
+        let [breakerd, breakerctl, breaker_sim, fetch, conformance] =
+            ["breakerd", "breakerctl", "breaker-sim", "fetch", "conformance"].map(|name| program(&folder, name));
+        Binaries { breakerd, breakerctl, breaker_sim, fetch, conformance }
     })
 }
 

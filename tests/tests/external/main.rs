@@ -10,6 +10,7 @@ mod prometheus;
 mod proxies;
 mod python;
 mod run;
+mod simulator;
 mod tls;
 mod top;
 mod upgrade;

@@ -3,13 +3,15 @@
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::thread::available_parallelism;
+use std::time::Duration;
 
 use breaker_sim::plan::{FabricKind, Mode};
 use breaker_sim::scenario::builtin::{BUILT_IN, RIVALS_PREFIX};
 use breaker_sim::scenario::file::{HOSTS_MAX, Set};
 use breaker_sim::scenario::request::{Request, Source};
+use breaker_sim::scenario::what_if::{Case, WhatIf};
 use breaker_sim::seeds::Seeds;
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, Parser, Subcommand, ValueEnum, value_parser};
 
 /// Simulates clusters of breakerd agents, repeatably.
 #[derive(Debug, Parser)]
@@ -27,8 +29,12 @@ pub(crate) enum Verb {
     Run(RunArgs),
     /// Run many seeds of one or all scenarios; 1 % are repeated to check determinism
     Sweep(SweepArgs),
-    /// Compare all modes and four simple rivals on the same seeds
+    /// Compare breakerd with no breaker and with rivals, or two policy files, on the same seeds
     Compare(CompareArgs),
+    /// Write the scenario of the running cluster
+    Capture(CaptureArgs),
+    /// Make each service die, hang and lose half of its capacity, cut off each zone, and rank the losses
+    WhatIf(WhatIfArgs),
     /// Disable each guard in turn, and check that the simulator detects it
     Mutants(MutantsArgs),
     /// Simulate a month of incidents under each candidate policy, to measure the value of advice
@@ -49,6 +55,8 @@ pub(crate) struct RunArgs {
     scenario: Source,
     #[command(flatten)]
     cluster: ClusterArgs,
+    #[command(flatten)]
+    changes: RunChanges,
     /// The random seed, 0 to 18446744073709551615
     #[arg(long, value_name = "S", default_value_t = 1)]
     seed: u64,
@@ -74,6 +82,26 @@ pub(crate) struct RunArgs {
     /// Include the plotted series in the JSON document; for compare --html
     #[arg(long, hide = true)]
     pub(crate) series: bool,
+}
+
+/// What replaces a scenario's policy and faults.
+#[derive(Clone, Debug, Args)]
+struct RunChanges {
+    /// Use this agent configuration instead of the scenario's
+    #[arg(long, value_name = "FILE")]
+    policy: Option<String>,
+    #[command(flatten)]
+    fault: FaultArgs,
+}
+
+#[derive(Clone, Debug, Args)]
+struct FaultArgs {
+    /// Replace the scenario's faults by die:SERVICE, hang:SERVICE, half:SERVICE, cut:ZONE or none
+    #[arg(long, value_name = "CASE")]
+    what_if: Option<Case>,
+    /// The length of that fault, 1s to 1h [default: 30s]
+    #[arg(long = "for", value_name = "TIME", value_parser = fault_length, requires = "what_if")]
+    lasts: Option<Duration>,
 }
 
 /// The cluster of a run, and what else is changed of the scenario.
@@ -105,6 +133,64 @@ pub(crate) struct SweepArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
     #[command(flatten)]
+    changes: RunChanges,
+    #[command(flatten)]
+    pub(crate) many: BatchArgs,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "Exit status: 0 the scenario was written, 1 it was not, 2 invalid arguments.")]
+pub(crate) struct CaptureArgs {
+    /// The socket of any agent of the cluster; defaults to $BREAKERD_SOCKET, or else the usual locations
+    #[arg(long, value_name = "PATH")]
+    pub(crate) socket: Option<PathBuf>,
+    /// Write the scenario to this new file instead of standard output
+    #[arg(long, short, value_name = "FILE")]
+    pub(crate) out: Option<PathBuf>,
+    /// Replace that file if it exists
+    #[arg(long, requires = "out")]
+    pub(crate) force: bool,
+    /// Scale a larger cluster down to this many hosts (1 to 1000)
+    #[arg(long, value_name = "N", value_parser = hosts, default_value_t = 12)]
+    pub(crate) hosts: usize,
+    /// Scale more calls per second down to this many (1 to 100000)
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=100_000), default_value_t = 1_000)]
+    pub(crate) rate: u32,
+    /// Include only the busiest services (1 to 500)
+    #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(1..=500), default_value_t = 30)]
+    pub(crate) services: u16,
+}
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Exit status: 0 every run has a result, 1 one has none or a file could not be written, 2 invalid \
+                        arguments or scenario."
+)]
+pub(crate) struct WhatIfArgs {
+    /// A built-in scenario, or a file (with a / or .yaml)
+    #[arg(value_name = "SCENARIO|FILE", value_parser = Source::named)]
+    scenario: Source,
+    /// The length of each fault, 1s to 1h [default: 30s]
+    #[arg(long = "for", value_name = "TIME", value_parser = fault_length)]
+    lasts: Option<Duration>,
+    /// Try only the faults of this service or zone; may be repeated
+    #[arg(long, value_name = "NAME")]
+    pub(crate) only: Vec<String>,
+    /// Use this agent configuration instead of the scenario's
+    #[arg(long, value_name = "FILE")]
+    policy: Option<String>,
+    /// The random seed, 0 to 18446744073709551615
+    #[arg(long, value_name = "S", default_value_t = 1)]
+    seed: u64,
+    /// Text, or one JSON document
+    #[arg(long, value_enum, default_value_t = Format::Text)]
+    pub(crate) format: Format,
+    /// Write the ranking and the call graph, as a self-contained page
+    #[arg(long, value_name = "FILE")]
+    pub(crate) html: Option<PathBuf>,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
     pub(crate) many: BatchArgs,
 }
 
@@ -115,8 +201,16 @@ pub(crate) struct CompareArgs {
     #[arg(value_name = "SCENARIO|FILE|rivals", value_parser = Which::compared)]
     scenario: Which,
     /// Seeds 1 to K; A..B means A to B, both included
-    #[arg(long, value_name = "K")]
+    #[arg(long, value_name = "K", default_value_t = Seeds::up_to(COMPARED_SEEDS))]
     seeds: Seeds,
+    /// Use this agent configuration instead of the scenario's; give two to compare them with each other
+    #[arg(long = "policy", value_name = "FILE")]
+    pub(crate) policies: Vec<String>,
+    #[command(flatten)]
+    fault: FaultArgs,
+    /// A readable summary, a table of all metrics, or one JSON document
+    #[arg(long, value_enum, default_value_t = CompareFormat::Text)]
+    pub(crate) format: CompareFormat,
     /// Run only the first N seeds in modes other than gossip
     #[arg(long, value_name = "N")]
     pub(crate) others: Option<NonZeroUsize>,
@@ -172,6 +266,13 @@ pub(crate) enum Format {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum CompareFormat {
+    Text,
+    Table,
+    Json,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum RunFormat {
     Text,
     Table,
@@ -209,7 +310,27 @@ enum Which {
 impl RunArgs {
     /// Returns the run that these arguments describe.
     pub(crate) fn request(&self) -> Request {
-        self.cluster.request(self.scenario.clone(), self.mode.into(), self.seed)
+        self.changes.applied_to(self.cluster.request(self.scenario.clone(), self.mode.into(), self.seed))
+    }
+}
+
+impl WhatIfArgs {
+    pub(crate) fn lasts(&self) -> Duration {
+        self.lasts.unwrap_or(WhatIf::LASTS)
+    }
+
+    /// Returns the run without a fault.
+    pub(crate) fn request(&self) -> Request {
+        let (policy, what_if) = (self.policy.clone(), Some(WhatIf { case: Case::NoFault, lasts: self.lasts() }));
+        Request { policy, what_if, ..self.cluster.request(self.scenario.clone(), Mode::Gossip, self.seed) }
+    }
+}
+
+impl RunChanges {
+    fn applied_to(&self, request: Request) -> Request {
+        let what_if =
+            self.fault.what_if.clone().map(|case| WhatIf { case, lasts: self.fault.lasts.unwrap_or(WhatIf::LASTS) });
+        Request { policy: self.policy.clone(), what_if, ..request }
     }
 }
 
@@ -219,7 +340,7 @@ impl SweepArgs {
         let of = |source: Source| {
             self.seeds.iter().map(move |seed| self.cluster.request(source.clone(), self.mode.into(), seed))
         };
-        self.scenario.sources().into_iter().flat_map(of).collect()
+        self.scenario.sources().into_iter().flat_map(of).map(|request| self.changes.applied_to(request)).collect()
     }
 }
 
@@ -229,7 +350,8 @@ impl CompareArgs {
         let of = |source: Source| {
             self.seeds.iter().map(move |seed| self.cluster.request(source.clone(), Mode::Gossip, seed))
         };
-        self.scenario.sources().into_iter().flat_map(of).collect()
+        let changes = RunChanges { policy: self.policies.first().cloned(), fault: self.fault.clone() };
+        self.scenario.sources().into_iter().flat_map(of).map(|request| changes.applied_to(request)).collect()
     }
 
     pub(crate) fn is_of_one_scenario(&self) -> bool {
@@ -240,7 +362,7 @@ impl CompareArgs {
 impl ClusterArgs {
     fn request(&self, scenario: Source, mode: Mode, seed: u64) -> Request {
         let fabric = self.fabric.map(FabricKind::from);
-        Request { scenario, hosts: self.hosts, seed, mode, fabric, sets: self.sets.clone() }
+        Request { hosts: self.hosts, mode, fabric, sets: self.sets.clone(), ..Request::new(scenario, seed) }
     }
 }
 
@@ -311,6 +433,14 @@ fn hosts(word: &str) -> Result<usize, String> {
     word.parse().ok().filter(|hosts| (1..=HOSTS_MAX).contains(hosts)).ok_or_else(expected)
 }
 
+fn fault_length(word: &str) -> Result<Duration, String> {
+    let is_allowed = |length: &Duration| (1_000..=3_600_000).contains(&length.as_millis());
+    humantime::parse_duration(word)
+        .ok()
+        .filter(is_allowed)
+        .ok_or_else(|| "expected a time from 1s to 1h, such as 45s".to_owned())
+}
+
 fn jobs(word: &str) -> Result<NonZeroUsize, String> {
     let expected = || format!("expected 1 to {JOBS_MAX} runs at a time");
     word.parse().ok().filter(|jobs: &NonZeroUsize| jobs.get() <= JOBS_MAX).ok_or_else(expected)
@@ -323,6 +453,9 @@ fn jobs_or_cores(jobs: Option<NonZeroUsize>) -> NonZeroUsize {
 
 /// Most runs at a time: each is a process with a thread here that waits for it.
 const JOBS_MAX: usize = 1_024;
+
+/// The default number of seeds of a comparison.
+const COMPARED_SEEDS: u64 = 5;
 
 /// The default number of months.
 const MONTHS: u64 = 10;

@@ -4,25 +4,24 @@
 //! Exit status: 0 all runs did what they should, 1 one did not (standard error says what, and the command that runs it
 //! again) or a result could not be written, 2 the command line or the scenario is wrong.
 
+mod capture;
 mod cli;
+mod compare;
+mod console;
 mod entropy;
+mod error;
 mod progress;
+mod runs;
 mod watchdog;
+mod what_if;
 
-use std::error::Error;
-use std::fmt::Display;
-use std::fs::{self, File};
-use std::io::{BufWriter, ErrorKind, IsTerminal, Write, stderr};
-use std::num::NonZeroUsize;
-use std::ops::ControlFlow;
-use std::path::{Path, PathBuf};
+use std::io::{BufWriter, Write, stderr};
+use std::path::Path;
 use std::process::ExitCode;
 use std::thread;
 
-use breaker_client::text::{visible, visible_json};
 use breaker_sim::experiments::advice::{self, AdviceResults};
-use breaker_sim::experiments::compare::{Comparison, is_judged};
-use breaker_sim::experiments::journal::{Existing, Journal, JournalError};
+use breaker_sim::experiments::compare::is_judged;
 use breaker_sim::experiments::mutants::Mutants;
 use breaker_sim::experiments::sweep::{self, Sweep};
 use breaker_sim::experiments::{detectors, runner};
@@ -36,30 +35,21 @@ use breaker_sim::output::wrong_views::WrongViews;
 use breaker_sim::plan::Run;
 use breaker_sim::scenario::Failure;
 use breaker_sim::scenario::builtin::{BUILT_IN, BuiltIn};
-use breaker_sim::scenario::request::{Request, Source};
+use breaker_sim::scenario::request::Request;
 use breaker_sim::series::Series;
 use breaker_sim::trace::Recorder;
-use breaker_sim::{engine, memory, output};
+use breaker_sim::{engine, output};
 use clap::Parser;
 
-use cli::{AdviceArgs, BatchArgs, Cli, CompareArgs, Format, MutantsArgs, RunArgs, RunFormat, SweepArgs, Verb};
+use cli::{AdviceArgs, Cli, Format, MutantsArgs, RunArgs, RunFormat, SweepArgs, Verb};
+use console::{Page, print, print_beside, print_json, shown, unwritable};
+use error::{CommandError, failed};
 use progress::Progress;
+use runs::{check, journal, planned, this_program};
 
 /// Agents and their gossip allocate at every datagram: this one saves a run an eighth of its time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-type BoxError = Box<dyn Error + Send + Sync>;
-
-/// Why the command failed.
-enum CommandError {
-    /// The arguments or the scenario are invalid.
-    Asked(String),
-    /// Runs failed, and have already been reported.
-    Runs,
-    /// Something else went wrong.
-    Other(BoxError),
-}
 
 fn main() -> ExitCode {
     let verb = match Cli::try_parse() {
@@ -70,7 +60,9 @@ fn main() -> ExitCode {
         Verb::List => list(),
         Verb::Run(words) => run(&words),
         Verb::Sweep(words) => sweep(&words),
-        Verb::Compare(words) => compare(&words),
+        Verb::Compare(words) => compare::compare(&words),
+        Verb::Capture(words) => capture::capture(&words),
+        Verb::WhatIf(words) => what_if::what_if(&words),
         Verb::Mutants(words) => mutants(&words),
         Verb::Advice(words) => advise(&words),
         Verb::Detectors { format } => compare_detectors(format),
@@ -120,27 +112,10 @@ fn run(words: &RunArgs) -> Result<(), CommandError> {
         RunFormat::Text => print_beside(&files, &Account(&outcome).to_string())?,
         RunFormat::Table => print_beside(&files, &Report(&outcome).to_string())?,
         RunFormat::Views => print_beside(&files, &WrongViews(&outcome).to_string())?,
-        RunFormat::Json => write(&visible_json(&format!("{}\n", serde_json::to_string_pretty(&outcome)?)))?,
+        RunFormat::Json => print_json(&outcome)?,
     }
     let complaints = outcome.complaints();
     if complaints.is_empty() { Ok(()) } else { Err(failed(&request, &complaints.join("\n"))) }
-}
-
-/// The file of `--html`. It is opened first, so that a wrong path does not cost a run.
-struct Page<'p>(&'p Path, File);
-
-impl<'p> Page<'p> {
-    fn create(path: &'p Path) -> Result<Self, CommandError> {
-        Ok(Self(path, output::file::create(path).map_err(|error| unwritable(path, &error))?))
-    }
-
-    fn write(mut self, html: &str) -> Result<(), CommandError> {
-        self.1.write_all(html.as_bytes()).map_err(|error| unwritable(self.0, &error))
-    }
-}
-
-fn unwritable(path: &Path, error: &std::io::Error) -> CommandError {
-    CommandError::from(format!("cannot write {}: {error}", path.display()))
 }
 
 /// Runs one simulation in this process.
@@ -193,42 +168,6 @@ fn sweep(words: &SweepArgs) -> Result<(), CommandError> {
     if swept.is_good() { Ok(()) } else { Err(CommandError::Runs) }
 }
 
-fn compare(words: &CompareArgs) -> Result<(), CommandError> {
-    let requests = words.requests();
-    check(&requests)?;
-    if words.html.is_some() && !words.is_of_one_scenario() {
-        return Err(CommandError::asked("--html: expected one scenario, such as rivals-brownout"));
-    }
-    let others = words.others.map_or(requests.len(), NonZeroUsize::get);
-    let comparison = Comparison { requests, others, jobs: words.many.jobs() };
-    let mut journal = journal(&words.many, &comparison.planned())?;
-    let (page, plotted) = (words.html.as_deref().map(Page::create).transpose()?, comparison.plotted());
-    let progress = Progress::new();
-    let compared =
-        comparison.run(&runner::by_starting(this_program()?, &[]), &mut journal, &mut |at| progress.runs(at))?;
-    drop(progress);
-    print_beside(&[&words.many.out, &words.html], &compared.to_string())?;
-    if let Some(page) = page {
-        let runs = with_series(plotted, words.many.jobs())?;
-        let title = runs.first().map(|run| format!("{}: the modes side by side", run.scenario)).unwrap_or_default();
-        page.write(&html::comparison(&title, &compared.medians(), &runs))?;
-    }
-    if compared.is_good() { Ok(()) } else { Err(CommandError::Runs) }
-}
-
-/// Runs requests again for their plots, which a journal does not keep.
-fn with_series(requests: Vec<Request>, jobs: NonZeroUsize) -> Result<Vec<Outcome>, CommandError> {
-    let (progress, of, mut ran) = (Progress::new(), requests.len(), Vec::new());
-    progress.runs(sweep::Progress { done: 0, of, failed: 0 });
-    runner::in_parallel(jobs, requests, runner::by_starting(this_program()?, &["--series"]), |request, outcome| {
-        ran.push((request, outcome));
-        progress.runs(sweep::Progress { done: ran.len(), of, failed: 0 });
-        ControlFlow::Continue(())
-    });
-    ran.sort_by_key(|(request, _)| request.mode);
-    ran.into_iter().map(|(request, outcome)| outcome.map_err(|why| failed(&request, &why))).collect()
-}
-
 fn mutants(words: &MutantsArgs) -> Result<(), CommandError> {
     let progress = Progress::new();
     let mutants = Mutants { seeds: words.seeds, jobs: words.jobs() };
@@ -251,52 +190,6 @@ fn compare_detectors(format: Format) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// Validates all requests before the first run starts. Only the first seed of each scenario is read.
-fn check(requests: &[Request]) -> Result<(), CommandError> {
-    let mut checked = None;
-    for request in requests {
-        if checked.as_ref() != Some(&request.scenario) {
-            if let Source::File(path) = &request.scenario
-                && fs::metadata(path).is_ok_and(|file| !file.is_file() && !file.is_dir())
-            {
-                return Err(CommandError::asked(format!(
-                    "{path}: expected a regular file, because every run reads it"
-                )));
-            }
-            planned(request)?;
-            checked = Some(request.scenario.clone());
-        }
-    }
-    Ok(())
-}
-
-/// Resolves a request, and warns about settings that have no effect.
-fn planned(request: &Request) -> Result<Run, CommandError> {
-    let run = request.run().map_err(CommandError::asked)?;
-    memory::check(&run.scenario, watchdog::memory_limit()).map_err(CommandError::asked)?;
-    for guard in &run.scenario.gone_guards {
-        writeln!(stderr(), "breaker-sim: guards.{guard} has no effect: this guard has been removed").ok();
-    }
-    Ok(run)
-}
-
-fn journal(words: &BatchArgs, planned: &[Request]) -> Result<Journal, CommandError> {
-    let Some(path) = &words.out else { return Ok(Journal::default()) };
-    let existing = if words.resume { Existing::Resume } else { Existing::Refuse };
-    Journal::open(path, existing, planned).map_err(|error| match error {
-        JournalError::Io(..) => CommandError::Other(error.into()),
-        other => CommandError::asked(other),
-    })
-}
-
-fn this_program() -> Result<PathBuf, CommandError> {
-    std::env::current_exe().map_err(|error| CommandError::from(format!("cannot find this program: {error}")))
-}
-
-fn failed(request: &Request, what: &str) -> CommandError {
-    CommandError::from(format!("{what}\n{}{request}", runner::AGAIN))
-}
-
 /// Prints help or a usage error. It uses colour if wanted, unless the arguments contain control characters.
 fn refused(error: &clap::Error) -> ExitCode {
     let text = error.to_string();
@@ -304,43 +197,4 @@ fn refused(error: &clap::Error) -> ExitCode {
     // A reader that closes the pipe early is not an error.
     printed.ok();
     ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))
-}
-
-/// Replaces control characters, which names of scenarios and services could contain.
-fn shown(text: &str) -> String {
-    text.split('\n').map(visible).collect::<Vec<_>>().join("\n")
-}
-
-fn print(text: &str) -> Result<(), CommandError> {
-    write(&shown(text))
-}
-
-/// Prints a result for people. If one of `files` is standard output, the result goes to standard error instead.
-fn print_beside(files: &[&Option<PathBuf>], text: &str) -> Result<(), CommandError> {
-    if files.iter().copied().flatten().any(|path| output::file::is_stdout(path)) && !std::io::stdout().is_terminal() {
-        write!(stderr(), "{}", shown(text)).ok();
-        return Ok(());
-    }
-    print(text)
-}
-
-fn write(text: &str) -> Result<(), CommandError> {
-    let mut out = std::io::stdout().lock();
-    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
-        // A reader that closes the pipe early is not an error.
-        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
-        written => Ok(written?),
-    }
-}
-
-impl CommandError {
-    fn asked(error: impl Display) -> Self {
-        Self::Asked(error.to_string())
-    }
-}
-
-impl<E: Into<BoxError>> From<E> for CommandError {
-    fn from(error: E) -> Self {
-        Self::Other(error.into())
-    }
 }

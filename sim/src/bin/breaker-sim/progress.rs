@@ -20,6 +20,7 @@ pub(crate) struct Progress {
 enum Stage {
     Run { simulated: Duration, of: Duration },
     Runs(sweep::Progress),
+    Capture { done: usize, of: usize },
 }
 
 impl Progress {
@@ -57,6 +58,11 @@ impl Progress {
         self.set(Stage::Runs(at));
     }
 
+    /// Records how many services have been fetched.
+    pub(crate) fn services(&self, done: usize, of: usize) {
+        self.set(Stage::Capture { done, of });
+    }
+
     fn set(&self, stage: Stage) {
         *self.stage.lock().unwrap_or_else(PoisonError::into_inner) = Some(stage);
     }
@@ -79,6 +85,7 @@ impl Stage {
                 format!("{:.1} s of at most {:.0} s simulated", simulated.as_secs_f64(), of.as_secs_f64())
             }
             Self::Runs(at) => bar(at, taken),
+            Self::Capture { done, of } => format!("{done} of {of} services fetched"),
         }
     }
 }

@@ -14,7 +14,7 @@ fn only_the_figures_of_the_run_are_shown_with_units() {
         [("first_trip_ms", Some(75.0)), ("recovered_ms", None), ("probes", Some(0.0)), ("overshoot", Some(1.25))];
     let metrics = metrics.map(|(name, value)| (name.to_owned(), value)).into();
     let rows: Vec<_> = figures::of(&metrics).into_iter().flat_map(|(_, rows)| rows).collect();
-    let expected = [("time to the first trip", "75 ms"), ("peak load in recovery", "125 % of capacity")];
+    let expected = [("time until the down service tripped", "75 ms"), ("peak load in recovery", "125 % of capacity")];
     assert_eq!(rows, expected.map(|(label, value)| (label, value.to_owned())));
 }
 
@@ -27,11 +27,25 @@ fn every_figure_is_a_metric() {
 }
 
 #[test]
-fn a_failed_run_says_so_first() {
-    assert_eq!(verdict(&outcome()), "Passed: no breaker tripped.");
+fn a_failed_check_has_a_line_of_its_own() {
+    assert_eq!(checks(&outcome()), "Checks of the agents: 0 of 0 invariants held.");
     let failed = Outcome { unexpected: vec!["probes was 3, expected at most 1".to_owned()], ..outcome() };
-    let expected = "Failed 1 check: no breaker tripped.\n\nFailed checks\n  probes was 3, expected at most 1\n";
+    let expected = "Failed 1 check: 0 of 0 invariants held.\n\nFailed checks\n  probes was 3, expected at most 1\n";
     assert!(Account(&failed).to_string().contains(expected));
+}
+
+#[test]
+fn the_headline_says_what_happened_to_the_callers() {
+    for (requests, lost, expected) in [
+        (0, 0, "No request was made."),
+        (5_000, 0, "Callers lost none of 5,000 requests."),
+        (5_000, 1, "Callers lost 1 of 5,000 requests (<0.1 %)."),
+        (5_000, 1_250, "Callers lost 1,250 of 5,000 requests (25 %)."),
+    ] {
+        let mut outcome = outcome();
+        outcome.callers.total = RequestFigures { requests, lost, ..RequestFigures::default() };
+        assert_eq!(headline(&outcome), format!("{expected} No breaker tripped."));
+    }
 }
 
 #[test]

@@ -57,11 +57,17 @@ svg{display:block;width:100%;height:auto}
 table{border-collapse:collapse}th,td{padding:2px 20px 2px 0;vertical-align:top;text-align:left;font-weight:normal}
 th{color:#555;min-width:19em}.timeline th,details th{min-width:0;white-space:nowrap}.timeline th{text-align:right}
 .headed tr:first-child *{font-weight:bold;border-bottom:1px solid #bbb}
-.verdict{font-size:16px;padding:.6em .8em;border-left:4px solid}
+.verdict{font-size:16px;padding:.6em .8em;border-left:4px solid #4a5a8a;background:#eef1f8}
 .warned{background:#fff6e0;border-color:#b26a00}
 .passed{background:#eef7ee;border-color:#2e8540}.failed{background:#fdeeee;border-color:#c62828}
 .legend{margin:.2em 0;font-size:12px}.legend span{white-space:nowrap;margin-right:1em}
 .legend i{display:inline-block;width:1.4em;height:1.3em;font-style:normal;text-align:center;vertical-align:middle}
 .modes{display:grid;grid-template-columns:repeat(auto-fit,minmax(min(100%,480px),1fr));gap:0 2em}
 .modes section{display:grid;grid-template-rows:subgrid;grid-row:span 4}
+.numbers td,.medians td{text-align:right;white-space:nowrap}.medians{margin:1em 0}.medians th{width:24em}.medians td{width:6em}
+.ranking{width:100%}.ranking>*>*>*{border-bottom:1px solid #e2e2e2;padding:8px 12px 8px 0}.ranking>*>*>th{min-width:0;color:#222}
+.ranking>thead th{font-weight:bold}.ranking>tbody>tr>td{width:15em;white-space:nowrap}.ranking details{margin:.2em 0;font-size:13px}
+.ranking p{margin:.2em 0;font-size:13px;color:#555}.ranking>tbody>tr>td:first-child{width:1.5em}
+.bar{height:8px;margin:3px 0;background:#eee}.bar i{display:block;height:8px}code{font-size:12px;user-select:all}
+.graph{overflow-x:auto}summary{cursor:pointer}
 details{margin:1em 0}";

@@ -61,15 +61,18 @@ fn an_isolated_host_shows_whether_it_rejects() {
 
 #[test]
 fn names_mean_nothing_to_a_browser() {
-    let medians = Medians { rows: vec![("mode", vec![HOSTILE.to_owned()])], caption: HOSTILE.to_owned() };
-    for page in [page(&outcome(200.0)), comparison(HOSTILE, &medians, &[outcome(200.0)])] {
+    let text = || HOSTILE.to_owned();
+    let medians = Medians { names: vec![text()], groups: vec![(text(), vec![(text(), vec![text()])])] };
+    let compared = ComparisonPage { title: text(), headline: text(), medians, notes: vec![text()] };
+    for page in [page(&outcome(200.0)), comparison(&compared, &[outcome(200.0)])] {
         assert!(page.contains("payments/&lt;b&gt;") && !page.contains("<b>"));
     }
 }
 
 #[test]
 fn the_modes_of_a_comparison_have_the_same_scale() {
-    let page = comparison("outage", &Medians::default(), &[outcome(200.0), outcome(900.0)]);
+    let medians = Medians { names: vec!["one".to_owned(), "other".to_owned()], groups: Vec::new() };
+    let page = comparison(&ComparisonPage { medians, ..ComparisonPage::default() }, &[outcome(200.0), outcome(900.0)]);
     assert_eq!(page.matches(">900</text>").count(), 2);
 }
 

@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use breaker_agent::config::yaml::error::Findings;
-use breaker_agent::config::yaml::section::Found;
+use breaker_agent::config::yaml::section::{Found, Section};
 use breaker_agent::config::yaml::tree::{Value, quoted};
 use breaker_agent::core::name::ServiceName;
 
 use super::hosts::{Endpoints, items};
-use super::pattern;
-use super::scalar::{count, duration, percentage_of, rate, required, time, word};
+use super::scalar::{count, duration, percentage_of, rate, required, switch, time, word};
 use super::services::{self, QUEUE_MAX, WORKERS};
+use super::{pattern, routing};
+use crate::metric::plain;
 use crate::plan::application::{Application, Step, Users};
 use crate::plan::{Callers, Scenario};
 
@@ -30,9 +31,12 @@ pub(super) fn add(found: &Found<'_>, places: &Endpoints, scenario: &mut Scenario
         let mut application = waiting.remove(next);
         let from_callers = scenario.demand(&application.name) / application.hosts.len() as f64;
         for step in &mut application.calls {
-            step.callers.rate = step.share * (from_callers + application.users.map_or(0.0, |users| users.rate));
-            step.callers.hosts.clone_from(&application.hosts);
-            scenario.callers.push(step.callers.clone());
+            let requests = from_callers + application.users.map_or(0.0, |users| users.rate);
+            let rate = step.share * requests / step.instances.len() as f64;
+            for callers in &mut step.instances {
+                (callers.rate, callers.hosts) = (rate, application.hosts.clone());
+                scenario.callers.push(callers.clone());
+            }
         }
         scenario.applications.push(application);
     }
@@ -46,21 +50,29 @@ pub(super) fn add(found: &Found<'_>, places: &Endpoints, scenario: &mut Scenario
 }
 
 fn caller_of<'a>(called: &Application, among: &'a [Application]) -> Option<&'a Application> {
-    among.iter().find(|it| it.calls.iter().any(|step| step.callers.service == called.name))
+    among.iter().find(|it| it.reached().any(|service| *service == called.name))
 }
 
 fn application(name: &str, found: &Found<'_>, places: &Endpoints, findings: &mut Findings) -> Option<Application> {
-    let section = found.section(&["hosts", "workers", "queue", "latency", "users", "calls"], findings);
+    let section = found.section(&["hosts", "workers", "queue", "latency", "users", "calls", "eject_after"], findings);
+    let eject_after = section.found("eject_after").map_or(Some(None), |found| time(&found, findings).map(Some));
     let all = || Some((0..places.hosts()).collect());
     let hosts = section.found("hosts").map_or_else(all, |found| places.set_of_hosts(&found, findings));
     let workers = required(found, &section, "workers", findings).and_then(|found| count(&found, findings, &WORKERS));
     let queue = section.found("queue").map_or(Some(QUEUE), |found| count(&found, findings, &(0..=QUEUE_MAX)));
     let latency = section.found("latency").map_or(Some(LATENCY), |found| time(&found, findings));
     let users = section.found("users").map_or(Some(None), |found| users(&found, findings).map(Some));
-    let calls = section.found("calls").map_or(Some(Vec::new()), |found| calls(&found, places, findings));
+    let is_service = places.service_names().contains(&name);
+    // An invalid rate of users has been reported, and then limits no call.
+    let requests = users.map_or(Some(f64::INFINITY), |users| users.map(|it| it.rate)).filter(|_| !is_service);
+    let calls = section.found("calls").map_or(Some(Vec::new()), |found| calls(&found, requests, places, findings));
     let (workers, users) = (workers?, users?);
-    if users.is_none() && !places.service_names().contains(&name) {
+    if users.is_none() && !is_service {
         found.complain(findings, format!("expected the key users, or a service named {}", quoted(name)));
+        return None;
+    }
+    if places.instances_of(name) != [name] {
+        found.complain(findings, "expected a service without instances: the hosts of an application are its instances");
         return None;
     }
     Some(Application {
@@ -70,6 +82,7 @@ fn application(name: &str, found: &Found<'_>, places: &Endpoints, findings: &mut
         queue: queue?,
         latency: latency?,
         users,
+        eject_after: eject_after?,
         calls: calls?,
     })
 }
@@ -81,14 +94,15 @@ fn users(found: &Found<'_>, findings: &mut Findings) -> Option<Users> {
     Some(Users { rate: rate?, timeout: timeout? })
 }
 
-fn calls(found: &Found<'_>, places: &Endpoints, findings: &mut Findings) -> Option<Vec<Step>> {
+/// `requests` is the rate per host, if all of them come from users.
+fn calls(found: &Found<'_>, requests: Option<f64>, places: &Endpoints, findings: &mut Findings) -> Option<Vec<Step>> {
     if !matches!(found.node.value, Value::List(_)) {
         found.refuse(findings, "a list of calls");
         return None;
     }
     let mut calls = Vec::new();
     for item in items(found) {
-        calls.extend(steps(&item, places, findings).unwrap_or_default());
+        calls.extend(steps(&item, requests, places, findings).unwrap_or_default());
         if calls.len() > CALLS_MAX {
             found.complain(findings, format!("expected at most {CALLS_MAX} calls"));
             return None;
@@ -98,18 +112,46 @@ fn calls(found: &Found<'_>, places: &Endpoints, findings: &mut Findings) -> Opti
 }
 
 /// Reads one call, or one for each service of a range.
-fn steps(found: &Found<'_>, places: &Endpoints, findings: &mut Findings) -> Option<Vec<Step>> {
-    let keys = ["service", "share", "timeout", "declares_timeout", "retries"];
-    let section = found.section(&[&keys[..], &pattern::KEYS].concat(), findings);
-    let share = section.found("share").map_or(Some(1.0), |found| {
-        let expected = "a percentage above 0%, up to 100%";
-        word(&found, findings, expected, |scalar| percentage_of(scalar).filter(|share| *share > 0.0 && *share <= 1.0))
-    });
-    let call = services::call(&section, findings);
-    let names = services::service_named(&required(found, &section, "service", findings)?, places, findings)?;
-    let (share, call) = (share?, call?);
-    let step = |service| Step { share, callers: Callers { service, uses_workers: true, ..call.clone() } };
-    Some(names.into_iter().map(step).collect())
+fn steps(found: &Found<'_>, requests: Option<f64>, places: &Endpoints, findings: &mut Findings) -> Option<Vec<Step>> {
+    let keys = ["service", "share", "rate", "optional", "timeout", "declares_timeout", "retries", "blocking"];
+    let section = found.section(&[&keys[..], &routing::KEYS, &pattern::KEYS].concat(), findings);
+    let is_optional = section.found("optional").map_or(Some(false), |found| switch(&found, findings));
+    let share = share(&section, requests, findings);
+    let call = services::call(&section, places, findings);
+    let names = services::written_services(&required(found, &section, "service", findings)?, places, findings)?;
+    let (share, is_optional, call) = (share?, is_optional?, Callers { uses_workers: true, ..call? });
+    let step = |service: &String| {
+        Some(Step { share, is_optional, instances: routing::balanced(found, &call, service, places, findings)? })
+    };
+    names.iter().map(step).collect()
+}
+
+/// Reads the share of the requests that make a call. A `rate` gives it too.
+fn share(section: &Section<'_>, requests: Option<f64>, findings: &mut Findings) -> Option<f64> {
+    match (section.found("share"), section.found("rate")) {
+        (None, None) => Some(1.0),
+        (Some(found), None) => word(&found, findings, "a percentage above 0%, up to 100%", |scalar| {
+            percentage_of(scalar).filter(|share| *share > 0.0 && *share <= 1.0)
+        }),
+        (share, Some(found)) => {
+            let rate = rate(&found, findings)?;
+            let error = match requests {
+                _ if share.is_some() => "expected either share or rate, got both".to_owned(),
+                None => {
+                    "expected share: only an application that has users and is not a service takes a rate".to_owned()
+                }
+                Some(requests) if rate > requests => {
+                    format!(
+                        "expected at most the users' rate of {}/s; fan_out adds calls to a request",
+                        plain(requests)
+                    )
+                }
+                Some(requests) => return Some(rate / requests),
+            };
+            found.complain(findings, error);
+            None
+        }
+    }
 }
 
 const QUEUE: usize = 100;
@@ -117,5 +159,5 @@ const LATENCY: Duration = Duration::from_millis(5);
 const USER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// These limits keep the calls of all applications to about as many as a scenario's other callers.
-const APPLICATIONS_MAX: usize = 32;
-const CALLS_MAX: usize = 32;
+pub(crate) const APPLICATIONS_MAX: usize = 32;
+pub(crate) const CALLS_MAX: usize = 32;

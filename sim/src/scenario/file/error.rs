@@ -19,6 +19,8 @@ use breaker_client::text::visible;
 pub struct ScenarioErrors {
     file: String,
     faults: Vec<LocatedError>,
+    /// The errors of its policy file, which name that file.
+    of_policy_file: String,
 }
 
 /// An error and its source line.
@@ -39,24 +41,29 @@ impl ScenarioErrors {
             .faults()
             .iter()
             .map(|error| LocatedError { error: error.clone(), line: error.position.and_then(line_of) });
-        Self { file: errors.file().to_owned(), faults: faults.collect() }
+        Self { file: errors.file().to_owned(), faults: faults.collect(), of_policy_file: String::new() }
     }
 
     /// Creates an error about the file as a whole.
     pub(super) fn whole(file: &str, text: String) -> Self {
         let error = ConfigError { position: Some(Position { line: 1, column: 1 }), text };
-        Self { file: file.to_owned(), faults: vec![LocatedError { error, line: None }] }
+        Self { file: file.to_owned(), faults: vec![LocatedError { error, line: None }], of_policy_file: String::new() }
     }
 
     /// Creates an error about a command-line override.
     pub(super) fn outside(text: String) -> Self {
         let error = ConfigError { position: None, text };
-        Self { file: String::new(), faults: vec![LocatedError { error, line: None }] }
+        Self { file: String::new(), faults: vec![LocatedError { error, line: None }], of_policy_file: String::new() }
+    }
+
+    pub(super) fn of_policy_file(errors: String) -> Self {
+        Self { file: String::new(), faults: Vec::new(), of_policy_file: errors }
     }
 }
 
 impl fmt::Display for ScenarioErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.of_policy_file)?;
         for (index, fault) in self.faults.iter().take(FAULTS_SHOWN_MAX).enumerate() {
             if index > 0 {
                 writeln!(f)?;

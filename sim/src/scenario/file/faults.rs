@@ -26,6 +26,8 @@ mod operations;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Stage<'a> {
     pub(super) endpoints: &'a Endpoints,
+    /// The services and applications that get requests from outside.
+    pub(super) entries: &'a [String],
     pub(super) duration: Duration,
     /// Draws lengths that are given as a range.
     pub(super) seed: u64,

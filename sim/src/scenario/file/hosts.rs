@@ -20,7 +20,8 @@ use crate::plan::{Endpoint, Zone};
 pub(super) struct Endpoints {
     hosts: usize,
     zones: BTreeMap<String, Range<usize>>,
-    services: BTreeSet<String>,
+    /// Each service with its instances, if it has any. An instance is a service too.
+    services: BTreeMap<String, Vec<String>>,
 }
 
 /// One word of a set or of a group.
@@ -35,7 +36,7 @@ pub(super) enum Named {
 }
 
 impl Endpoints {
-    pub(super) fn new<'n>(zones: &[Zone], services: impl Iterator<Item = &'n String>) -> Self {
+    pub(super) fn new(zones: &[Zone], services: BTreeMap<String, Vec<String>>) -> Self {
         let mut first = 0;
         let mut ranges = BTreeMap::new();
         for Zone { name, hosts } in zones {
@@ -44,7 +45,7 @@ impl Endpoints {
             }
             first += hosts;
         }
-        Self { hosts: first, zones: ranges, services: services.cloned().collect() }
+        Self { hosts: first, zones: ranges, services }
     }
 
     /// Lets a pool's name stand for its hosts.
@@ -58,7 +59,13 @@ impl Endpoints {
     }
 
     pub(super) fn service_names(&self) -> Vec<&str> {
-        self.services.iter().map(String::as_str).collect()
+        self.services.keys().map(String::as_str).collect()
+    }
+
+    /// Returns a service's instances, or itself if it has none.
+    pub(super) fn instances_of(&self, service: &str) -> Vec<String> {
+        let instances = self.services.get(service).filter(|instances| !instances.is_empty());
+        instances.cloned().unwrap_or_else(|| vec![service.to_owned()])
     }
 
     /// Hosts, in order of number; at least one.
@@ -129,8 +136,8 @@ impl Endpoints {
         if let Some(zone) = self.zones.get(text) {
             return Some(Ok(Named::Endpoints(zone.clone().map(Endpoint::Host).collect())));
         }
-        if self.services.contains(text) {
-            return Some(Ok(Named::Endpoints(vec![Endpoint::Service(text.to_owned())])));
+        if self.services.contains_key(text) {
+            return Some(Ok(Named::Endpoints(self.instances_of(text).into_iter().map(Endpoint::Service).collect())));
         }
         let (first, last) = text.split_once("..").unwrap_or((text, text));
         let (first, last) = (host_number(first)?, host_number(last)?);

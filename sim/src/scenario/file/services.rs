@@ -14,13 +14,14 @@ use breaker_agent::config::yaml::error::Findings;
 use breaker_agent::config::yaml::section::{Found, Section};
 use breaker_agent::config::yaml::tree::{Scalar, Value, quoted};
 use breaker_agent::core::name::ServiceName;
+use breaker_agent::core::outcome::Kind;
 
 use super::hosts::{Endpoints, REST, host_number};
-use super::pattern;
 use super::scalar::{
     count, count_of, decimal, duration, duration_of, percentage_of, rate, rate_of, required, share, switch, text,
     unknown, word,
 };
+use super::{pattern, routing};
 use crate::metric::plain;
 use crate::plan::{Callers, Service, Shape, Warmup};
 
@@ -50,6 +51,11 @@ pub(super) fn names<'a>(found: &Found<'a>, zones: &[&str], findings: &mut Findin
     services
 }
 
+/// Whether a scenario reads this name as one service, and not as hosts or a range.
+pub(crate) fn is_service_name(name: &str) -> bool {
+    host_number(name).is_none() && name != REST && expanded(name).is_ok_and(|names| names == [name])
+}
+
 /// `backend-1..backend-3` is three names, and `web-01..web-12` twelve of two digits; any other name is itself.
 fn expanded(text: &str) -> Result<Vec<String>, String> {
     let numbered = |name: &str| {
@@ -74,9 +80,19 @@ fn expanded(text: &str) -> Result<Vec<String>, String> {
 
 /// What a service is like, given the calls a second that its callers make. They are unknown if a caller is invalid, and a
 /// size that depends on them then adds no error of its own.
-pub(super) fn service(found: &Found<'_>, demand: Option<f64>, findings: &mut Findings) -> Option<Service> {
-    let keys = ["capacity", "workers", "latency", "spread", "cache_hits", "queue", "warmup"];
-    let section = found.section(&keys, findings);
+///
+/// Returns it with its `failure_kind`.
+pub(super) fn service(
+    found: &Found<'_>,
+    demand: Option<f64>,
+    findings: &mut Findings,
+) -> Option<(Service, Option<String>)> {
+    let section = found.section(&SERVICE_KEYS, findings);
+    let errors = section.found("errors").map_or(Some(0.0), |found| share(&found, findings));
+    let kind = section.found("failure_kind").map_or(Some(None), |found| {
+        let read = |scalar: &Scalar| Kind::parse(&scalar.text).is_ok().then(|| Some(scalar.text.clone()));
+        word(&found, findings, "a kind of failure such as OperationalError", read)
+    });
     let latency = section.found("latency").map_or(Some(LATENCY), |found| duration(&found, findings));
     let shape = shape(&section, findings);
     let capacity = match (section.found("workers"), section.found("capacity")) {
@@ -92,7 +108,8 @@ pub(super) fn service(found: &Found<'_>, demand: Option<f64>, findings: &mut Fin
     let queue = section.found("queue").map_or(Some(QUEUE), |found| queue(&found, capacity, findings));
     let warmup = section.found("warmup").map(|found| warmup(&found, demand, findings));
     let warmup = warmup.map_or(Some(None), |warmup| warmup.map(Some));
-    Some(Service { capacity: capacity?, latency: latency?, shape: shape?, queue: queue?, warmup: warmup? })
+    let (capacity, latency, shape, queue) = (capacity?, latency?, shape?, queue?);
+    Some((Service { capacity, latency, shape, queue, warmup: warmup?, errors: errors? }, kind?))
 }
 
 fn shape(section: &Section<'_>, findings: &mut Findings) -> Option<Shape> {
@@ -208,22 +225,25 @@ pub(super) fn callers(found: &Found<'_>, places: &Endpoints, findings: &mut Find
 }
 
 fn callers_of(found: &Found<'_>, places: &Endpoints, findings: &mut Findings) -> Option<Vec<Callers>> {
-    let keys = ["service", "rate", "timeout", "declares_timeout", "retries", "hosts"];
-    let section = found.section(&[&keys[..], &pattern::KEYS].concat(), findings);
+    let keys = ["service", "rate", "timeout", "declares_timeout", "retries", "hosts", "blocking"];
+    let section = found.section(&[&keys[..], &routing::KEYS, &pattern::KEYS].concat(), findings);
     let service = required(found, &section, "service", findings);
     let rate_found = required(found, &section, "rate", findings);
-    let call = call(&section, findings);
+    let call = call(&section, places, findings);
     let hosts = section.found("hosts").map_or(Some(Vec::new()), |found| places.set_of_hosts(&found, findings));
-    let services = service_named(&service?, places, findings);
+    let services = written_services(&service?, places, findings);
     let line = Callers { rate: rate(&rate_found?, findings)?, hosts: hosts?, ..call? };
-    Some(services?.into_iter().map(|service| Callers { service, ..line.clone() }).collect())
+    let balanced = |service: &String| routing::balanced(found, &line, service, places, findings);
+    Some(services?.iter().map(balanced).collect::<Option<Vec<_>>>()?.concat())
 }
 
 /// Reads how a call is made. The result has no service, rate or hosts yet.
-pub(super) fn call(section: &Section<'_>, findings: &mut Findings) -> Option<Callers> {
+pub(super) fn call(section: &Section<'_>, places: &Endpoints, findings: &mut Findings) -> Option<Callers> {
     let timeout = section.found("timeout").map_or(Some(TIMEOUT), |found| duration(&found, findings));
     let declares_timeout = section.found("declares_timeout").map_or(Some(true), |found| switch(&found, findings));
     let retries = section.found("retries").map_or(Some(0), |found| count(&found, findings, &RETRIES));
+    let is_blocking = section.found("blocking").map_or(Some(false), |found| switch(&found, findings));
+    let routing = routing::read(section, retries, places, findings);
     Some(Callers {
         service: String::new(),
         rate: 0.0,
@@ -231,13 +251,20 @@ pub(super) fn call(section: &Section<'_>, findings: &mut Findings) -> Option<Cal
         timeout: timeout?,
         declares_timeout: declares_timeout?,
         retries: u32::try_from(retries?).ok()?,
+        routing: routing?,
+        is_blocking: is_blocking?,
         hosts: Vec::new(),
         uses_workers: false,
     })
 }
 
-/// The services a word names: one, or a range.
+/// The services a word names. A service with instances stands for those.
 pub(super) fn service_named(found: &Found<'_>, places: &Endpoints, findings: &mut Findings) -> Option<Vec<String>> {
+    Some(written_services(found, places, findings)?.iter().flat_map(|name| places.instances_of(name)).collect())
+}
+
+/// The services a word names: one, or a range.
+pub(super) fn written_services(found: &Found<'_>, places: &Endpoints, findings: &mut Findings) -> Option<Vec<String>> {
     let names = expanded(text(found, findings, "the name of a service")?);
     let names = names.inspect_err(|wrong| found.complain(findings, wrong)).ok()?;
     let known = places.service_names();
@@ -247,6 +274,19 @@ pub(super) fn service_named(found: &Found<'_>, places: &Endpoints, findings: &mu
     }
     Some(names)
 }
+
+const SERVICE_KEYS: [&str; 10] = [
+    "capacity",
+    "workers",
+    "latency",
+    "spread",
+    "cache_hits",
+    "queue",
+    "warmup",
+    "instances",
+    "errors",
+    "failure_kind",
+];
 
 /// The default: a nearby service.
 const LATENCY: Duration = Duration::from_millis(20);

@@ -57,6 +57,12 @@ impl Set {
     }
 }
 
+/// Replaces a scenario's `agent` with the tree of another file.
+pub(super) fn replace_agent(tree: &mut Node, mut agent: Node) -> Result<(), String> {
+    forget_positions(&mut agent);
+    put(tree, KeyPath { whole: "agent", rest: "agent" }, agent)
+}
+
 fn below<'n>(node: &'n Node, key: &str) -> Option<&'n Node> {
     let Value::Map(entries) = &node.value else { return None };
     entries.iter().find(|(known, _)| known.text == key).map(|(_, node)| node)

@@ -4,8 +4,10 @@ mod applications;
 mod faulty;
 mod limits;
 mod patterns;
+mod policy_files;
 mod pools;
 mod properties;
+mod routing;
 mod sets;
 mod values;
 

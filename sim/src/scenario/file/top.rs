@@ -5,6 +5,7 @@
 
 mod pools;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use breaker_agent::config::yaml::error::Findings;
@@ -15,7 +16,7 @@ use breaker_agent::core::guards::Guards;
 use super::hosts::{Endpoints, REST, host_number};
 use super::scalar::{count, duration, plain_duration, required, share, switch, word};
 use super::services::{self};
-use super::{Changes, agent, applications, expect, faults};
+use super::{Changes, agent, applications, expect, faults, instances, routing};
 use crate::plan::topology::Topology;
 use crate::plan::{FaultKind, Link, Scenario, Zone};
 use pools::WrittenPool;
@@ -42,7 +43,10 @@ pub(super) fn scenario(tree: &Node, changes: &Changes, findings: &mut Findings) 
         link,
         topology,
         agent,
+        policy_file: None,
         services: [].into(),
+        balanced: [].into(),
+        failure_kinds: [].into(),
         callers: Vec::new(),
         faults: Vec::new(),
         expect,
@@ -50,14 +54,33 @@ pub(super) fn scenario(tree: &Node, changes: &Changes, findings: &mut Findings) 
         gone_guards,
         saved_state: false,
         applications: Vec::new(),
+        measured_from: Duration::ZERO,
+        may_end_early: true,
+        has_fixed_arrivals: false,
     };
     let places = services_and_callers(&top, &mut scenario, findings);
     pools::place_services(&written_pools, &mut scenario.topology.pools, &places, findings);
-    let stage = faults::Stage { endpoints: &places, duration: scenario.duration, seed: changes.seed };
+    let entries = entries(&scenario);
+    let stage =
+        faults::Stage { endpoints: &places, entries: &entries, duration: scenario.duration, seed: changes.seed };
     scenario.faults = top.found("faults").map(|found| faults::faults(&found, stage, findings)).unwrap_or_default();
+    scenario.measured_from = scenario.faults.first().map_or(Duration::ZERO, |fault| fault.at);
+    // The share served of a shortened run assumes a constant demand.
+    scenario.may_end_early = !scenario.faults.iter().any(|fault| matches!(fault.what, FaultKind::Demand { .. }));
     let has_operators = scenario.faults.iter().any(|fault| matches!(fault.what, FaultKind::Operator { .. }));
     scenario.saved_state = top.found("saved_state").map_or(Some(has_operators), |found| switch(&found, findings))?;
     Some(scenario)
+}
+
+/// Returns the services and applications that get requests from outside.
+fn entries(scenario: &Scenario) -> Vec<String> {
+    let called = scenario.callers.iter().filter(|line| !line.uses_workers && line.rate > 0.0);
+    let used = scenario.applications.iter().filter(|application| application.users.is_some());
+    let names = called.map(|line| line.named_service()).chain(used.map(|application| application.name.as_str()));
+    let mut names: Vec<_> = names.map(str::to_owned).collect();
+    names.sort_unstable();
+    names.dedup();
+    names
 }
 
 /// Callers are read first, because a service's size can be relative to its demand.
@@ -66,7 +89,7 @@ fn services_and_callers(top: &Section<'_>, scenario: &mut Scenario, findings: &m
     let zones = scenario.zones.iter().filter_map(|zone| zone.name.as_deref());
     let zones: Vec<_> = zones.chain(pools.iter().map(|pool| pool.name.as_str())).collect();
     let names = top.found("services").map(|found| services::names(&found, &zones, findings)).unwrap_or_default();
-    let places = Endpoints::new(&scenario.zones, names.keys()).with_pools(pools);
+    let places = Endpoints::new(&scenario.zones, with_instances(&names, findings)).with_pools(pools);
     let errors = findings.count();
     scenario.callers =
         top.found("callers").map(|found| services::callers(&found, &places, findings)).unwrap_or_default();
@@ -75,12 +98,36 @@ fn services_and_callers(top: &Section<'_>, scenario: &mut Scenario, findings: &m
     }
     let is_demand_known = findings.count() == errors;
     for (name, found) in names {
-        let demand = scenario.demand(&name);
-        if let Some(service) = services::service(&found, is_demand_known.then_some(demand), findings) {
-            scenario.services.insert(name, service);
+        let parts = places.instances_of(&name);
+        let demand = is_demand_known.then(|| routing::sizing_demand(scenario, &parts));
+        let Some((service, kind)) = services::service(&found, demand, findings) else { continue };
+        scenario.balanced.extend((parts.len() > 1).then_some(name));
+        for part in &parts {
+            scenario.services.insert(part.clone(), instances::part_of(service, parts.len()));
+            scenario.failure_kinds.extend(kind.clone().map(|kind| (part.clone(), kind)));
         }
     }
+    routing::add_standby_callers(scenario);
     places
+}
+
+/// Returns each service with its instances, and each instance without any.
+fn with_instances(names: &BTreeMap<String, Found<'_>>, findings: &mut Findings) -> BTreeMap<String, Vec<String>> {
+    let mut all = BTreeMap::new();
+    for (name, found) in names {
+        let instances = instances::names(name, found, findings);
+        if let Some(twice) = instances.iter().find(|instance| names.contains_key(*instance)) {
+            found.complain(findings, format!("{} is defined twice", quoted(twice)));
+        }
+        if !instances.is_empty() && all.len() + instances.len() > services::SERVICES_MAX {
+            found.complain(findings, format!("expected at most {} services and instances", services::SERVICES_MAX));
+            all.insert(name.clone(), Vec::new());
+            continue;
+        }
+        all.extend(instances.iter().map(|instance| (instance.clone(), Vec::new())));
+        all.insert(name.clone(), instances);
+    }
+    all
 }
 
 fn plain_name(found: &Found<'_>, findings: &mut Findings) -> Option<String> {
@@ -93,7 +140,7 @@ fn is_plain(text: &str) -> bool {
 }
 
 /// Whether it can name a zone or a pool.
-fn is_group_name(text: &str) -> bool {
+pub(crate) fn is_group_name(text: &str) -> bool {
     is_plain(text) && host_number(text).is_none() && text != REST
 }
 
@@ -257,7 +304,7 @@ pub(super) const LATENCY_MAX: Duration = Duration::from_secs(10);
 pub const HOSTS_MAX: usize = 1_000;
 
 /// Most zones: a region has three or four.
-pub(super) const ZONES_MAX: usize = 16;
+pub(crate) const ZONES_MAX: usize = 16;
 
 /// Longest name of a scenario or zone, as of the agent's own names.
 const NAME_MAX: usize = 64;

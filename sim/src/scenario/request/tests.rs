@@ -16,7 +16,7 @@ pub(crate) fn request(scenario: &str) -> Request {
 /// A run of a scenario with a seed.
 pub(crate) fn of(scenario: &str, seed: u64) -> Request {
     let scenario = Source::named(scenario).unwrap();
-    Request { scenario, hosts: None, seed, mode: Mode::Gossip, fabric: None, sets: Vec::new() }
+    Request::new(scenario, seed)
 }
 
 fn with(request: Request, sets: &[&str]) -> Request {

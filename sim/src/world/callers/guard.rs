@@ -7,8 +7,9 @@ use breaker_client::wire::{CallReport, Outcome};
 use breaker_client::{AcquireOptions, Permit, Rejected};
 use rand::rngs::StdRng;
 
-use super::{Applications, CallResult, Request, Wait};
+use super::{Applications, CallResult, Destination, Request, Wait};
 use crate::plan::Mode;
+use crate::world::kinds::SERVER_ERROR;
 use crate::world::ledger::Reported;
 use crate::world::rivals::{Ending, Rival, Ticket};
 use crate::world::roster::PathId;
@@ -28,12 +29,20 @@ impl Pass<'_> {
 
 impl Applications {
     /// Returns `None` if the call is rejected.
-    pub(super) async fn acquire(&self, request: &Request<'_>, rng: &mut StdRng) -> Option<Pass<'_>> {
-        let Request { service, callers, wait, .. } = request;
+    pub(super) async fn acquire(
+        &self,
+        request: &Request<'_>,
+        to: Destination<'_>,
+        rng: &mut StdRng,
+    ) -> Option<Pass<'_>> {
+        let (Request { callers, wait, .. }, service) = (request, &to.service);
         if let Some(client) = &self.client {
-            let timeout = (callers.declares_timeout && *wait != Wait::QuietStream).then_some(callers.timeout);
+            // A declared timeout would replace a shorter one of the policy.
+            let is_shortest = self.world.policy_timeout(to.service).is_none_or(|policy| callers.timeout <= policy);
+            let timeout =
+                (callers.declares_timeout && is_shortest && *wait != Wait::QuietStream).then_some(callers.timeout);
             let options = AcquireOptions { timeout, ..AcquireOptions::default() };
-            let acquired = client.acquire_with(&callers.service, options).await;
+            let acquired = client.acquire_with(to.name, options).await;
             if let Some(rejection) = acquired.as_ref().err().and_then(Rejected::rejection)
                 && rejection.reason.code == "calls_overdue"
             {
@@ -53,10 +62,10 @@ impl Applications {
 
     pub(super) fn report(&self, service: PathId, pass: Pass<'_>, came: CallResult, rng: &mut StdRng) {
         let lies = came == CallResult::Well && self.world.lies(self.host, service);
-        let came = if lies { CallResult::Failed } else { came };
+        let came = if lies { CallResult::Failed(SERVER_ERROR) } else { came };
         let (reported, ending) = match came {
             CallResult::Well => (Reported::Good, Some(Ending::Success)),
-            CallResult::Failed | CallResult::Made => (Reported::Failed, Some(Ending::Failure)),
+            CallResult::Failed(_) | CallResult::Made(_) => (Reported::Failed, Some(Ending::Failure)),
             CallResult::Throttled(_) => (Reported::Failed, Some(Ending::Throttled)),
             CallResult::Late => (Reported::Failed, Some(Ending::Timeout)),
             CallResult::Left { is_overdue: true } => (Reported::Abandoned, Some(Ending::Timeout)),
@@ -75,7 +84,7 @@ impl Applications {
                     None => rival.cancel(ticket),
                 });
             }
-            Pass::Agent(permit) => report_to_agent(permit, came, || self.world.failure_kind(self.host, service)),
+            Pass::Agent(permit) => report_to_agent(permit, came, |usual| self.world.failure_kind(service, usual)),
         }
     }
 
@@ -84,10 +93,10 @@ impl Applications {
     }
 }
 
-fn report_to_agent(permit: Permit<'_>, came: CallResult, kind: impl FnOnce() -> &'static str) {
+fn report_to_agent(permit: Permit<'_>, came: CallResult, kind: impl FnOnce(&str) -> String) {
     match came {
         CallResult::Well => permit.success(),
-        CallResult::Failed | CallResult::Made => permit.failure(kind()),
+        CallResult::Failed(usual) | CallResult::Made(usual) => permit.failure(&kind(usual)),
         CallResult::Throttled(wait) => {
             permit.report(wait.into_iter().fold(CallReport::of(Outcome::Throttled), CallReport::retry_after));
         }

@@ -1,5 +1,6 @@
 //! An application's worker pool on one host. A request holds its worker while its calls wait, even after its own caller
-//! has given up, as a thread does.
+//! has given up, as a thread does. A fault that reduces the capacity of the application's service takes that share
+//! of the workers.
 
 use std::io;
 use std::net::SocketAddr;
@@ -9,7 +10,7 @@ use rand::{RngExt, SeedableRng};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use super::Applications;
+use super::{Applications, CallResult};
 use crate::plan::application::Application;
 use crate::world::balancer::Registration;
 use crate::world::requests::Route;
@@ -17,6 +18,9 @@ use crate::world::service::{Answer, Verdict};
 
 pub(super) struct WorkerPool {
     pub(super) application: Application,
+    /// Its position among the scenario's applications.
+    index: usize,
+    /// In parts of a worker.
     workers: Semaphore,
     /// The workers and the places in the queue.
     room: Semaphore,
@@ -35,22 +39,21 @@ impl Applications {
     pub(super) fn pools(&self) -> io::Result<Vec<WorkerPool>> {
         let address = self.socket.local_addr()?;
         let all = self.world.lock().facts.roster.applications.clone();
-        let start = |application: Application| WorkerPool {
-            workers: Semaphore::new(application.workers),
+        let start = |(index, application): (usize, Application)| WorkerPool {
+            index,
+            workers: Semaphore::new(application.workers * PARTS),
             room: Semaphore::new(application.workers + application.queue),
-            registration: self.world.register(&application.name, address),
+            registration: self.world.register(&application.name, self.host, address),
             application,
         };
-        Ok(all.into_iter().filter(|it| it.hosts.contains(&self.host)).map(start).collect())
+        Ok(all.into_iter().enumerate().filter(|(_, it)| it.hosts.contains(&self.host)).map(start).collect())
     }
 
     pub(super) async fn serve(&self, pool: &WorkerPool, job: Job) -> io::Result<()> {
         match job {
             Job::User { seed } => {
-                let request = self.world.user_request(&pool.application, Route::of(seed));
-                if self.handle(pool, seed).await? == Verdict::Good {
-                    self.world.responded(request);
-                }
+                let request = self.world.user_request(self.host, pool.index, &pool.application, Route::of(seed));
+                self.world.responded(request, self.handle(pool, seed).await?);
                 Ok(())
             }
             Job::Call { id, balancer } => {
@@ -62,23 +65,28 @@ impl Applications {
 
     async fn handle(&self, pool: &WorkerPool, seed: u64) -> io::Result<Verdict> {
         let came = self.world.now();
-        if pool.workers.available_permits() == 0 {
+        let share = pool.registration.as_ref().map_or(1.0, |it| self.world.capacity_share(it.service));
+        let parts = ((PARTS as f64 / share) as usize).min(pool.application.workers * PARTS);
+        if pool.workers.available_permits() < parts {
             self.world.pool_exhausted(self.host, &pool.application);
         }
-        let Ok(_place) = pool.room.try_acquire() else { return Ok(Verdict::Refused) };
-        let _worker = pool.workers.acquire().await.map_err(io::Error::other)?;
+        let Ok(_place) = pool.room.try_acquire() else { return Ok(Verdict::Unavailable) };
+        let _worker = pool.workers.acquire_many(parts as u32).await.map_err(io::Error::other)?;
         if let Some(registration) = &pool.registration {
             self.world.waited(registration.service, came);
         }
         sleep(pool.application.latency).await;
         let mut rng = StdRng::seed_from_u64(seed);
-        for (step, route) in Route::of(seed).calls(&pool.application) {
-            let service = self.world.lock().facts.roster.find(&step.callers.service);
-            let service = service.ok_or(io::ErrorKind::NotFound)?;
-            if self.request(service, &step.callers, route, rng.random()).await?.is_error() {
-                return Ok(Verdict::Refused);
+        for (step, callers, route) in Route::of(seed).calls(&pool.application) {
+            match self.request(callers, route, rng.random()).await? {
+                result if !result.is_error() || step.is_optional => {}
+                CallResult::Made(_) => return Ok(Verdict::Error),
+                _ => return Ok(Verdict::DependencyFailed),
             }
         }
         Ok(Verdict::Good)
     }
 }
+
+/// The parts of a worker. At a reduced capacity, a request holds more of them.
+const PARTS: usize = 1_000;

@@ -1,4 +1,5 @@
-//! Turns a request into guarded calls: an optional outer guard, the fan-out inside it, and each call's retries.
+//! Turns a request into guarded calls: an optional outer guard, the fan-out inside it, and each call's retries and
+//! failover.
 //!
 //! Each call of a fan-out is a demand of its own. A pattern that a caller does not use draws no random number.
 
@@ -9,28 +10,22 @@ use breaker_client::Permit;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use tokio::sync::SetOnce;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-use super::{Applications, CallResult, Request, Wait};
+use super::{Applications, CallResult, Destination, Request, Wait};
 use crate::plan::{Callers, Mode};
 use crate::world::calls::{AttemptOutcome, Close, Demand};
 use crate::world::requests::Route;
-use crate::world::roster::PathId;
 
 impl Applications {
-    pub(super) async fn request(
-        &self,
-        service: PathId,
-        callers: &Callers,
-        route: Route,
-        seed: u64,
-    ) -> io::Result<CallResult> {
-        let rng = &mut StdRng::seed_from_u64(seed);
-        let request = Request { service, wait: wait(callers, rng), callers, route, cancelled: SetOnce::new() };
+    pub(super) async fn request(&self, callers: &Callers, route: Route, seed: u64) -> io::Result<CallResult> {
+        let (rng, first) = (&mut StdRng::seed_from_u64(seed), self.destination(&callers.service)?);
+        let request = Request { first, wait: wait(callers, rng), callers, route, cancelled: SetOnce::new() };
         if request.wait == Wait::Patient {
-            self.world.patient_request(self.host, service);
+            self.world.patient_request(self.host, first.service);
         }
         // The oracle decides on calls, not on guards.
         match request.callers.pattern.nested.filter(|_| self.world.mode() != Mode::Oracle) {
@@ -41,18 +36,18 @@ impl Applications {
 
     /// Runs the calls inside a guard whose permit they cannot share.
     async fn nested(&self, request: &Request<'_>, delay: Duration, rng: &mut StdRng) -> io::Result<CallResult> {
-        let asked = self.world.ask(self.host, request.service);
-        let Some(pass) = self.acquire(request, rng).await else {
+        let asked = self.world.ask(self.host, request.first.service);
+        let Some(pass) = self.acquire(request, request.first, rng).await else {
             for _ in 0..request.callers.pattern.fan_out {
                 self.world.refused(&asked);
-                self.close(request, self.world.demand(self.host, request.service), CallResult::Refused);
+                self.close(request, self.world.demand(self.host, request.first.service), CallResult::Refused);
             }
             return Ok(CallResult::Refused);
         };
         self.world.permitted(&asked, pass.permit().map(Permit::standing));
         sleep(delay).await;
         let came = self.fan_out(request, rng).await?;
-        self.report(request.service, pass, came, rng);
+        self.report(request.first.service, pass, came, rng);
         Ok(came)
     }
 
@@ -75,47 +70,100 @@ impl Applications {
         Ok(result)
     }
 
-    /// Serves one demand, with retries.
+    fn destination<'a>(&self, name: &'a str) -> io::Result<Destination<'a>> {
+        let service = self.world.lock().facts.roster.find(name).ok_or(io::ErrorKind::NotFound)?;
+        Ok(Destination { service, name })
+    }
+
+    /// Serves one demand: from its own service, or else from each failover in turn.
     async fn demand(&self, request: &Request<'_>, rng: &mut StdRng) -> io::Result<CallResult> {
-        let demand = self.world.demand(self.host, request.service);
-        let (mut came, mut may_retry) = self.attempt(request, rng).await?;
-        for _ in 0..request.callers.retries {
-            if !may_retry || !came.is_retriable() {
+        let (demand, routing) = (self.world.demand(self.host, request.first.service), &request.callers.routing);
+        let mut instances: Vec<&str> = routing.other_instances.iter().map(String::as_str).collect();
+        instances.shuffle(rng);
+        instances.insert(0, request.first.name);
+        let mut came = self.with_retries(request, &mut instances, rng).await?;
+        for failover in &routing.failover {
+            if !(came.is_retriable() || came == CallResult::Refused) || request.cancelled.initialized() {
                 break;
             }
-            sleep(RETRY_JITTER_MAX.mul_f64(rng.random())).await;
-            if request.cancelled.initialized() {
-                break;
-            }
-            (came, may_retry) = self.attempt(request, rng).await?;
+            instances = failover.iter().map(String::as_str).collect();
+            instances.shuffle(rng);
+            came = self.with_retries(request, &mut instances, rng).await?;
         }
         self.close(request, demand, came);
         Ok(came)
     }
 
-    /// Makes one attempt. Returns its result and whether the agent allows a retry.
-    async fn attempt(&self, request: &Request<'_>, rng: &mut StdRng) -> io::Result<(CallResult, bool)> {
-        let asked = self.world.ask(self.host, request.service);
-        let Some(pass) = self.acquire(request, rng).await else {
+    async fn with_retries(
+        &self,
+        request: &Request<'_>,
+        instances: &mut [&str],
+        rng: &mut StdRng,
+    ) -> io::Result<CallResult> {
+        let (mut came, mut may_retry) = self.balance(request, instances, rng).await?;
+        for retries in 0..request.callers.retries {
+            if !may_retry || !came.is_retriable() {
+                break;
+            }
+            let Some(pause) = pause(request.callers, retries, came, rng) else { break };
+            sleep(pause).await;
+            if request.cancelled.initialized() {
+                break;
+            }
+            (came, may_retry) = self.balance(request, instances, rng).await?;
+        }
+        Ok(came)
+    }
+
+    /// Calls the first instance that is allowed, and moves it to the end of the list.
+    async fn balance(
+        &self,
+        request: &Request<'_>,
+        instances: &mut [&str],
+        rng: &mut StdRng,
+    ) -> io::Result<(CallResult, bool)> {
+        for _ in 0..instances.len() {
+            let to = self.destination(instances[0])?;
+            instances.rotate_left(1);
+            if let Some(ended) = self.attempt(request, to, rng).await? {
+                return Ok(ended);
+            }
+        }
+        Ok((CallResult::Refused, false))
+    }
+
+    /// Makes one attempt. Returns its result and whether the agent allows a retry, or `None` if it is rejected.
+    async fn attempt(
+        &self,
+        request: &Request<'_>,
+        to: Destination<'_>,
+        rng: &mut StdRng,
+    ) -> io::Result<Option<(CallResult, bool)>> {
+        let asked = self.world.ask(self.host, to.service);
+        let Some(pass) = self.acquire(request, to, rng).await else {
             self.world.refused(&asked);
-            return Ok((CallResult::Refused, false));
+            return Ok(None);
         };
-        let may_retry = pass.permit().is_none_or(Permit::may_retry);
-        let mut attempt = self.world.grant(&asked, pass.permit().map(Permit::standing));
-        let came = self.call(request, rng).await?;
+        let (may_retry, own_timeout) = (pass.permit().is_none_or(Permit::may_retry), request.callers.timeout);
+        let policy_timeout = self.world.policy_timeout(to.service).filter(|timeout| *timeout < own_timeout);
+        let limit = policy_timeout.and(pass.permit().and_then(Permit::call_timeout)).unwrap_or(own_timeout);
+        let (mut attempt, began) = (self.world.grant(&asked, pass.permit().map(Permit::standing)), Instant::now());
+        let came = self.call(request, to, if request.callers.is_blocking { own_timeout } else { limit }, rng).await?;
         if let Some(outcome) = came.outcome() {
             attempt.is_ended_by_caller = matches!(came, CallResult::Quiet { .. } | CallResult::Left { .. });
             self.world.settle(attempt, outcome);
         }
-        self.report(request.service, pass, came, rng);
-        Ok((came, may_retry))
+        // A blocking caller gets a late response, but reports a timeout.
+        let is_late = request.callers.is_blocking && came == CallResult::Well && began.elapsed() > limit;
+        self.report(to.service, pass, if is_late { CallResult::Late } else { came }, rng);
+        Ok(Some((came, may_retry)))
     }
 
     fn close(&self, request: &Request<'_>, demand: Demand, came: CallResult) {
         let how = match came.outcome() {
             Some(AttemptOutcome::Good) => Close::Served,
             Some(AttemptOutcome::Made) => Close::Excused,
-            _ if self.world.is_outlier(self.host, request.service) => Close::Excused,
+            _ if self.world.is_outlier(self.host, request.first.service) => Close::Excused,
             Some(AttemptOutcome::Failed | AttemptOutcome::TimedOut) | None => Close::Lost,
         };
         self.world.close(demand, how);
@@ -127,8 +175,8 @@ impl CallResult {
     fn outcome(self) -> Option<AttemptOutcome> {
         match self {
             Self::Well | Self::Quiet { is_accepted: true } => Some(AttemptOutcome::Good),
-            Self::Made => Some(AttemptOutcome::Made),
-            Self::Failed | Self::Throttled(_) => Some(AttemptOutcome::Failed),
+            Self::Made(_) => Some(AttemptOutcome::Made),
+            Self::Failed(_) | Self::Throttled(_) => Some(AttemptOutcome::Failed),
             Self::Late | Self::Left { is_overdue: true } => Some(AttemptOutcome::TimedOut),
             Self::Refused | Self::Left { .. } | Self::Quiet { .. } => None,
         }
@@ -139,8 +187,15 @@ impl CallResult {
     }
 
     fn is_retriable(self) -> bool {
-        matches!(self, Self::Failed | Self::Made | Self::Throttled(_) | Self::Late)
+        matches!(self, Self::Failed(_) | Self::Made(_) | Self::Throttled(_) | Self::Late)
     }
+}
+
+/// Returns the wait before a retry. As in the libraries, a backoff follows a `Retry-After`, or else gives up.
+fn pause(callers: &Callers, retries: u32, last: CallResult, rng: &mut StdRng) -> Option<Duration> {
+    let Some(backoff) = callers.routing.backoff else { return Some(RETRY_JITTER_MAX.mul_f64(rng.random())) };
+    let asked = if let CallResult::Throttled(Some(asked)) = last { asked } else { Duration::ZERO };
+    (asked <= backoff.longest).then(|| (asked + backoff.limit(retries).mul_f64(rng.random())).min(backoff.longest))
 }
 
 /// Draws how a request waits.
@@ -153,5 +208,5 @@ fn wait(callers: &Callers, rng: &mut StdRng) -> Wait {
     }
 }
 
-/// Retries follow at once, but not all in one moment.
+/// Without a backoff, retries follow at once, but not all in one moment.
 const RETRY_JITTER_MAX: Duration = Duration::from_millis(20);

@@ -72,6 +72,7 @@ fn run(rate: f64, retries: u32, faults: Vec<FaultKind>) -> Run {
         shape: Shape::default(),
         queue: 100,
         warmup: None,
+        errors: 0.0,
     };
     let callers = Callers {
         service: "payments".to_owned(),
@@ -80,6 +81,8 @@ fn run(rate: f64, retries: u32, faults: Vec<FaultKind>) -> Run {
         declares_timeout: true,
         uses_workers: false,
         pattern: Default::default(),
+        routing: Default::default(),
+        is_blocking: false,
         retries,
         hosts: Vec::new(),
     };
@@ -90,6 +93,12 @@ fn run(rate: f64, retries: u32, faults: Vec<FaultKind>) -> Run {
         gone_guards: Vec::new(),
         saved_state: false,
         applications: Vec::new(),
+        policy_file: None,
+        balanced: Default::default(),
+        failure_kinds: BTreeMap::new(),
+        measured_from: Duration::ZERO,
+        may_end_early: true,
+        has_fixed_arrivals: false,
         name: "calls".to_owned(),
         duration: Duration::from_secs(100),
         zones: vec![Zone { name: None, hosts: 1 }],
@@ -231,17 +240,6 @@ async fn a_liar_is_served_and_reports_failures() {
     assert_eq!(bit[0], u64::from(sum.good));
     let last = last_reports(&world);
     assert!(last.failed.is_some() && last.good.is_none());
-}
-
-#[tokio::test(start_paused = true)]
-async fn what_a_stopped_host_would_have_called_is_not_made_up_for() {
-    let mut line = Arrivals { rate: 10.0, rng: StdRng::seed_from_u64(1), next: Instant::now() };
-    let woken = Instant::now() + Duration::from_secs(60);
-    assert!(line.due(woken).is_empty());
-    assert!(line.next > woken && line.next < woken + Duration::from_secs(3));
-    // A timer that is late by the limit is only late.
-    let just_late = line.next + STOPPED_MIN;
-    assert!(!line.due(just_late).is_empty());
 }
 
 fn patterned(pattern: Pattern, faults: Vec<FaultKind>) -> Run {

@@ -155,7 +155,7 @@ fn look(facts: &Facts, at: Duration, path: PathId, moved: &mut Duration) -> Opti
         .iter()
         .flat_map(|host| facts.roster.lines_to(*host, path))
         .filter(|line| !line.uses_workers)
-        .map(|line| line.rate)
+        .map(|line| line.rate * facts.roster.demand_range.0)
         .sum();
     let doublings = (facts.roster.hosts() as f64).log2().ceil();
     let bound = GAP_MAX + RANK.mul_f64(doublings) + SLACK;

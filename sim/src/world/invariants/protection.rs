@@ -111,7 +111,7 @@ impl TotalOutage {
         let failed = facts.ledger.failed(self.service);
         let failed = failed.iter().filter(|call| !call.is_made && call.to >= self.from && call.from <= until).count();
         let attempts = f64::from(1 + facts.roster.retries(self.service));
-        let rate = facts.roster.callers(self.service).values().sum::<f64>() * attempts;
+        let rate = facts.roster.peak_rate(self.service) * attempts;
         let minimum = facts.roster.minimum(self.service) as f64;
         let pools: BTreeSet<_> =
             facts.roster.callers(self.service).keys().map(|host| facts.roster.pool(*host)).collect();

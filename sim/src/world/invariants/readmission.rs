@@ -221,7 +221,7 @@ impl Episode {
 
 /// Whether nothing has held a ramp back lately: the service had twice the capacity needed, and no queue.
 fn can_climb(facts: &Facts, window: Window, path: PathId) -> bool {
-    let (policy, demand) = (facts.roster.policy(path), facts.roster.demand(path));
+    let (policy, demand) = (facts.roster.policy(path), facts.roster.demand(path) * facts.roster.demand_range.1);
     let mut bins = facts.ledger.bins(path).iter().take(bin_of(window.to)).skip(bin_of(window.from));
     policy.ramp == RampPlan::Adaptive
         && policy.max_concurrent.is_none()

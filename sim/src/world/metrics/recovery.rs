@@ -51,6 +51,13 @@ impl<'a> Recovery<'a> {
                 back = back.max(ended);
                 last_cut = last_cut.max(Some(ended.unwrap_or(Duration::MAX)));
             }
+            // A demand that changes for good is the new baseline.
+            if matches!(fault.what, FaultKind::Demand { .. }) && fault.lasts.is_some() {
+                let all = facts.roster.services().map(|(service, _)| service);
+                services.extend(all.filter(|service| fault.what.demand_factor(facts.roster.name(*service)).is_some()));
+                goes_on |= begun.is_some() && ended.is_none();
+                back = back.max(ended);
+            }
             let (FaultKind::ServiceDown { service, .. }
             | FaultKind::ServiceErrors { service, .. }
             | FaultKind::RateLimit { service, .. }
@@ -203,7 +210,7 @@ impl<'a> Recovery<'a> {
     }
 
     fn ideal_wants(&self) -> Vec<Want> {
-        self.summed(|bins, ability| ideal(ability, bins), |requests| requests.all)
+        self.summed(|bins, ability| ideal(ability, bins), |requests| requests.all - requests.excused)
     }
 
     fn summed(&self, served: impl Fn(&[Bin], Ideal) -> Vec<f64>, of_users: fn(&Requests) -> u64) -> Vec<Want> {
@@ -225,7 +232,7 @@ impl<'a> Recovery<'a> {
             }
         }
         for (bin, requests) in self.facts.ledger.requests.range(back.min(until)..until) {
-            wants[bin - back].demand += requests.all as f64;
+            wants[bin - back].demand += (requests.all - requests.excused) as f64;
             wants[bin - back].served += of_users(requests) as f64;
         }
         wants

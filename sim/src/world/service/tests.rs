@@ -4,7 +4,7 @@ use super::*;
 use crate::plan::Warmup;
 
 fn spec(capacity: f64, queue: usize) -> Service {
-    Service { capacity, latency: Duration::from_millis(20), shape: Shape::default(), queue, warmup: None }
+    Service { capacity, latency: Duration::from_millis(20), shape: Shape::default(), queue, warmup: None, errors: 0.0 }
 }
 
 fn call(id: u64, ms: u64) -> Call {
@@ -33,7 +33,7 @@ fn beyond_its_limit_a_call_is_refused_at_once() {
         assert!(!queue.arrive(call(id, 0)).contains(&Note::Full), "{id}");
     }
     assert_eq!(queue.arrive(call(4, 0)), [Note::Full]);
-    assert_eq!(queue.due(Duration::ZERO), [Answer { id: 4, to: call(4, 0).from, verdict: Verdict::Refused }]);
+    assert_eq!(queue.due(Duration::ZERO), [Answer { id: 4, to: call(4, 0).from, verdict: Verdict::Unavailable }]);
     let good = drain(&mut queue).into_iter().filter(|(_, answer)| answer.verdict == Verdict::Good).count();
     assert_eq!(good, 4);
 }
@@ -158,7 +158,14 @@ fn without_any_capacity_calls_wait_until_there_is_some() {
 
 #[test]
 fn what_travels_comes_back_as_it_was_and_garbage_is_nothing() {
-    for verdict in [Verdict::Good, Verdict::Error, Verdict::Refused, Verdict::Throttled] {
+    for verdict in [
+        Verdict::Good,
+        Verdict::Error,
+        Verdict::Refused,
+        Verdict::Throttled,
+        Verdict::Unavailable,
+        Verdict::DependencyFailed,
+    ] {
         let answer = Answer { id: u64::MAX - 1, to: call(0, 0).from, verdict };
         assert_eq!(Answer::read(&answer.bytes()), Some((u64::MAX - 1, verdict)));
     }
@@ -169,7 +176,7 @@ fn what_travels_comes_back_as_it_was_and_garbage_is_nothing() {
         assert_eq!(Answer::read(cut).is_some(), length == ANSWER_BYTES);
         assert_eq!(asked(cut).is_some(), length == ANSWER_BYTES - 1);
     }
-    assert_eq!(Answer::read(&[1, 0, 0, 0, 0, 0, 0, 0, 4]), None);
+    assert_eq!(Answer::read(&[1, 0, 0, 0, 0, 0, 0, 0, 6]), None);
     assert_eq!(Answer::read(&[0; ANSWER_BYTES + 1]), None);
 }
 

@@ -4,13 +4,14 @@
 
 use breaker_agent::config::yaml::error::Findings;
 use breaker_agent::config::yaml::section::{Found, Section};
+use breaker_agent::config::yaml::tree::Value;
 
 use super::super::groups;
 use super::super::services::service_named;
 use super::Reader;
 use super::operations::{clock_skew, join, leave, operator};
 use crate::plan::{Cuts, Down, FaultKind, HostEffect};
-use crate::scenario::file::scalar::{duration, rate, required, share, word};
+use crate::scenario::file::scalar::{duration, percentage_of, rate, required, share, text, unknown, word};
 
 /// A kind of fault.
 pub(super) struct Kind {
@@ -38,6 +39,7 @@ pub(super) const KINDS: &[Kind] = &[
     Kind { key: "rate_limit", beside: Some("retry_after"), length: Length::Free, read: rate_limit },
     Kind { key: "service_slow", beside: None, length: Length::Free, read: service_slow },
     Kind { key: "capacity", beside: None, length: Length::Free, read: capacity },
+    Kind { key: "demand", beside: None, length: Length::Free, read: demand },
     Kind { key: "partition", beside: Some("only"), length: Length::Free, read: partition },
     Kind { key: "one_way", beside: None, length: Length::Free, read: one_way },
     Kind { key: "sick_host", beside: Some("fails"), length: Length::Free, read: sick_host },
@@ -104,6 +106,26 @@ fn service_slow<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<
 fn capacity<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<FaultKind>> {
     let (services, to) = of_service(reader, value, "to", share)?;
     Some(services.into_iter().map(|service| FaultKind::Capacity { service, to }).collect())
+}
+
+/// `300%`, or `{service: NAME, to: 300%}`.
+fn demand<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<FaultKind>> {
+    let factor = |found: &Found<'_>, findings: &mut Findings| {
+        word(found, findings, "a percentage of the usual demand such as 300%, up to 10000%", percentage_of)
+    };
+    if !matches!(value.node.value, Value::Map(_)) {
+        return Some(vec![FaultKind::Demand { target: None, to: factor(value, reader.findings)? }]);
+    }
+    let section = value.section(&["service", "to"], reader.findings);
+    let to = required(value, &section, "to", reader.findings).and_then(|found| factor(&found, reader.findings));
+    let service = required(value, &section, "service", reader.findings)?;
+    let name = text(&service, reader.findings, "the name of a service or an application")?;
+    let entries: Vec<_> = reader.stage.entries.iter().map(String::as_str).collect();
+    if !entries.contains(&name) {
+        unknown(&service, reader.findings, "service with callers or application with users named", name, &entries);
+        return None;
+    }
+    Some(vec![FaultKind::Demand { target: Some(name.to_owned()), to: to? }])
 }
 
 /// The services of a fault, and its strength.

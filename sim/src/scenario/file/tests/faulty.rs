@@ -230,7 +230,7 @@ fn bounds_of_expect_have_the_units_of_their_metrics() {
     assert_eq!(of("recovered: 25"), "expect.recovered: expected a duration such as 5s, got '25'");
     assert_eq!(
         of("recovered_ms: 25s"),
-        "expect.recovered_ms: unknown key, expected doomed_calls, first_trip, \
+        "expect.recovered_ms: unknown key, expected lost_requests, latency_p50, latency_p99, doomed_calls, first_trip, \
         all_protected, alert_p99, false_opens, converged_within, probes, overshoot, overload_seconds, \
         queue_delay_max, collapse_seconds, brownout_goodput, recovered, oracle_recovered, recovered_excess, \
         lost_demand_seconds, relapses, succeeded_calls, failed_calls, timed_out_calls, rejected_calls, \
@@ -253,7 +253,7 @@ fn the_agents_configuration_is_checked_where_it_stands() {
     assert!(said.contains("10 |   circuit_breaker: {recovery_timeout: 30}"), "{said}");
     let pasted = faults_of(&around("agent: {circuit_breaker: {failureRateThreshold: 50}}\n"));
     assert!(pasted[0].ends_with("failureRateThreshold is failure_criteria.error_rate here, written 50%"), "{pasted:?}");
-    assert_eq!(faults_of(&around("agent: fast\n")), ["agent: expected a map of keys and values, got 'fast'"]);
+    assert!(read(&around("agent: fast\n")).unwrap_err().starts_with("cannot read the policy file fast: "));
 }
 
 #[test]

@@ -55,7 +55,8 @@ expect: {overshoot: 1.4, collapse_seconds: 0, false_opens: 0, recovered_excess: 
     assert_eq!((scenario.name.as_str(), scenario.duration, scenario.hosts()), ("cold-recovery", secs(200), 20));
     assert_eq!(scenario.link, Link { latency_min: millis(1), latency_max: millis(3), loss: 0.0 });
     let warmup = Some(Warmup { from: 60.0, work: 12_000.0 });
-    let service = Service { capacity: 240.0, latency: millis(20), shape: Shape::default(), queue: 200, warmup };
+    let service =
+        Service { capacity: 240.0, latency: millis(20), shape: Shape::default(), queue: 200, warmup, errors: 0.0 };
     assert_eq!(scenario.services, BTreeMap::from([("payments".to_owned(), service)]));
     let callers = Callers {
         service: "payments".to_owned(),
@@ -63,6 +64,8 @@ expect: {overshoot: 1.4, collapse_seconds: 0, false_opens: 0, recovered_excess: 
         timeout: millis(500),
         declares_timeout: true,
         uses_workers: false,
+        is_blocking: false,
+        routing: Default::default(),
         pattern: Default::default(),
         retries: 2,
         hosts: vec![],
@@ -85,7 +88,14 @@ fn what_is_left_out_has_a_default() {
     let scenario = good("name: a\nduration: 1s\nhosts: 1\nservices: {pay: {capacity: 1/s}}\n");
     assert_eq!(scenario.link, Link { latency_min: millis(1), latency_max: millis(3), loss: 0.0 });
     assert_eq!(scenario.agent, Config::default());
-    let service = Service { capacity: 1.0, latency: millis(20), shape: Shape::default(), queue: 1_000, warmup: None };
+    let service = Service {
+        capacity: 1.0,
+        latency: millis(20),
+        shape: Shape::default(),
+        queue: 1_000,
+        warmup: None,
+        errors: 0.0,
+    };
     assert_eq!(scenario.services["pay"], service);
     assert!(scenario.callers.is_empty() && scenario.faults.is_empty() && scenario.expect.is_empty());
     assert_eq!(what("service_down: pay"), FaultKind::ServiceDown { service: "pay".to_owned(), mode: Down::Refuse });

@@ -1,0 +1,106 @@
+//! Reads the keys that say where a call goes, and expands a call to a service into one for each of its instances.
+
+use breaker_agent::config::yaml::error::Findings;
+use breaker_agent::config::yaml::section::{Found, Section};
+use breaker_agent::config::yaml::tree::quoted;
+
+use super::hosts::{Endpoints, items};
+use super::scalar::{plain_duration, text, unknown, word};
+use crate::plan::routing::{Backoff, Routing};
+use crate::plan::{Callers, Scenario};
+
+pub(super) const KEYS: [&str; 2] = ["backoff", "failover"];
+
+/// `retries` is the caller's, or `None` if that is invalid.
+pub(super) fn read(
+    section: &Section<'_>,
+    retries: Option<usize>,
+    endpoints: &Endpoints,
+    findings: &mut Findings,
+) -> Option<Routing> {
+    let backoff = section.found("backoff").map_or(Some(None), |found| backoff(&found, retries, findings).map(Some));
+    let failover = section.found("failover").map_or(Some(Vec::new()), |found| failover(&found, endpoints, findings));
+    Some(Routing { other_instances: Vec::new(), failover: failover?, backoff: backoff? })
+}
+
+fn backoff(found: &Found<'_>, retries: Option<usize>, findings: &mut Findings) -> Option<Backoff> {
+    let backoff = word(found, findings, "the first and the longest wait such as 100ms..2s, or one wait", |scalar| {
+        let (first, longest) = scalar.text.split_once("..").unwrap_or((&scalar.text, &scalar.text));
+        let (first, longest) = (plain_duration(first)?, plain_duration(longest)?);
+        (!first.is_zero() && first <= longest).then_some(Backoff { first, longest })
+    })?;
+    if retries == Some(0) {
+        found.complain(findings, "expected retries of 1 or more: only a retry waits");
+        return None;
+    }
+    Some(backoff)
+}
+
+fn failover(found: &Found<'_>, endpoints: &Endpoints, findings: &mut Findings) -> Option<Vec<Vec<String>>> {
+    let items = items(found);
+    if items.len() > FAILOVER_MAX {
+        found.complain(findings, format!("expected at most {FAILOVER_MAX} services"));
+        return None;
+    }
+    let instances = |item: &Found<'_>| {
+        let name = text(item, findings, "the name of a service")?;
+        if !endpoints.service_names().contains(&name) {
+            unknown(item, findings, "service", name, &endpoints.service_names());
+            return None;
+        }
+        Some(endpoints.instances_of(name))
+    };
+    items.iter().map(instances).collect()
+}
+
+/// Returns a stream for each instance of a service, with an equal part of the rate.
+pub(super) fn balanced(
+    found: &Found<'_>,
+    call: &Callers,
+    service: &str,
+    endpoints: &Endpoints,
+    findings: &mut Findings,
+) -> Option<Vec<Callers>> {
+    let instances = endpoints.instances_of(service);
+    if call.routing.failover.contains(&instances) {
+        found.complain(findings, format!("expected another service than {} as the failover", quoted(service)));
+        return None;
+    }
+    let of = |instance: &String| {
+        let other_instances = instances.iter().filter(|other| *other != instance).cloned().collect();
+        Callers {
+            service: instance.clone(),
+            rate: call.rate / instances.len() as f64,
+            routing: Routing { other_instances, ..call.routing.clone() },
+            ..call.clone()
+        }
+    };
+    Some(instances.iter().map(of).collect())
+}
+
+/// Adds a stream without a rate for each failover, so that its hosts count as callers of that service.
+pub(super) fn add_standby_callers(scenario: &mut Scenario) {
+    let mut standby: Vec<Callers> = Vec::new();
+    for line in &scenario.callers {
+        for service in line.routing.failover.iter().flatten() {
+            if !standby.iter().any(|known| known.service == *service && known.hosts == line.hosts) {
+                standby.push(Callers {
+                    service: service.clone(),
+                    rate: 0.0,
+                    routing: Routing::default(),
+                    ..line.clone()
+                });
+            }
+        }
+    }
+    scenario.callers.extend(standby);
+}
+
+/// Returns the calls per second that relative sizes refer to. A standby without callers has the demand of its primaries.
+pub(super) fn sizing_demand(scenario: &Scenario, instances: &[String]) -> f64 {
+    let own: f64 = instances.iter().map(|instance| scenario.demand(instance)).sum();
+    let fails_over = |line: &&Callers| line.routing.failover.iter().any(|target| target == instances);
+    if own > 0.0 { own } else { scenario.callers.iter().filter(fails_over).map(|line| scenario.calls_of(line)).sum() }
+}
+
+const FAILOVER_MAX: usize = 4;
