@@ -122,6 +122,8 @@ pub struct BeforeTrip {
     /// The failure rate of the last second, if it had many calls and stayed below the threshold. At such a rate a run of
     /// failures can trip by chance.
     pub failing: Rate,
+    /// The failure rate well before the trouble began.
+    pub usually_failing: Rate,
 }
 
 /// What a ramp needs to know about the recovering service.

@@ -197,6 +197,7 @@ impl Breaker {
             before: self.before.latency,
             is_shared: ramp_inputs.is_shared,
             failing: self.before.failing,
+            usually_failing: self.before.usually_failing,
             harmless: RampStart::harmless_share(demand),
             dwell,
             credit,

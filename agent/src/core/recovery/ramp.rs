@@ -204,6 +204,9 @@ impl Ramp {
         if has_failed {
             self.is_throttled = met == CallEnd::Throttled;
         }
+        if met == CallEnd::Throttled {
+            self.baseline.doubt_usual_failures();
+        }
         if met == CallEnd::Success {
             self.baseline.took(took, self.is_quiet());
         }

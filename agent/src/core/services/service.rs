@@ -18,7 +18,7 @@ use crate::core::calls::answer_times::AnswerTimes;
 use crate::core::calls::contribution::Contribution;
 use crate::core::calls::counts::{Classified, Sample};
 use crate::core::calls::durations::Durations;
-use crate::core::calls::spans::index_of;
+use crate::core::calls::spans::{SPANS, Span, Spans, index_of};
 use crate::core::calls::totals::Totals;
 use crate::core::latency::Latency;
 use crate::core::name::ServiceName;
@@ -294,7 +294,8 @@ impl Service {
 
     /// Saves what a ramp needs to know of the calls before a trip, because the outage may outlast their statistics.
     pub fn remember_calls(&mut self, now: MonoTime) {
-        let second = self.evidence.spans.counted(now)[usize::from(index_of(Duration::from_millis(1_024)))];
+        let spans = self.evidence.spans.counted(now);
+        let second = spans[usize::from(index_of(Duration::from_millis(1_024)))];
         let failing = Rate::of(second.failed.into(), second.calls.into());
         self.breaker.before = BeforeTrip {
             latency: self.latency.third(now).unwrap_or_default(),
@@ -302,6 +303,7 @@ impl Service {
             failing: failing
                 .filter(|rate| second.calls >= MANY_CALLS && *rate < DEFAULT_ERROR_RATE)
                 .unwrap_or_default(),
+            usually_failing: usual_failure_rate(&spans).unwrap_or(self.breaker.before.usually_failing),
         };
     }
 
@@ -426,6 +428,19 @@ impl Service {
 /// How long an acquire counts as demand. A service with demand enters HalfOpen when Open expires; any other waits for
 /// the next acquire.
 pub(super) const DEMAND_SECONDS: u64 = 10;
+
+/// Returns the lower failure rate of two periods: from 65 to 16 s ago, and from then to 4 s ago. Either may contain trouble.
+fn usual_failure_rate(spans: &Spans) -> Option<Rate> {
+    let rate = |pair: &[Span]| {
+        let (calls, failed) =
+            (pair[1].calls.saturating_sub(pair[0].calls), pair[1].failed.saturating_sub(pair[0].failed));
+        Rate::of(failed.into(), calls.into()).filter(|_| calls >= USUAL_CALLS_MIN)
+    };
+    spans[SPANS - 3..].windows(2).filter_map(rate).min().filter(|rate| *rate < DEFAULT_ERROR_RATE)
+}
+
+/// Fewer calls do not show a usual failure rate.
+const USUAL_CALLS_MIN: u32 = 20;
 
 /// With fewer calls in a second, the failures that trip the breaker dominate that second's failure rate.
 const MANY_CALLS: u32 = 100;

@@ -7,7 +7,7 @@
 //! changed the latency, there is no queue. So an overload never becomes the baseline, however long it lasts.
 //!
 //! **Failures.** The rate starts at what Closed tolerated before the trip, and is learned only at a low share. Failures that appear at a higher one lower the share, until they
-//! either stop or are learned.
+//! either stop or are learned. So few calls give a poor estimate, so the service's usual rate is always accepted too.
 
 use std::time::Duration;
 
@@ -30,6 +30,8 @@ pub(super) struct RampBaseline {
     light: (u64, u64),
     /// The same for the latest stage, with earlier calls added if it had few.
     latest: (u64, u64),
+    /// The failure rate well before the trouble.
+    usual: Rate,
     test: Option<DelayTest>,
 }
 
@@ -65,6 +67,7 @@ impl RampBaseline {
             calls: 0,
             light: remembered(failing),
             latest: (0, 0),
+            usual: start.usually_failing,
             test: None,
         }
     }
@@ -87,16 +90,17 @@ impl RampBaseline {
         let rate = Rate::of(self.light.1, self.light.0).unwrap_or_default();
         let calls = self.latest.0 / CALL;
         // The standard deviations of these failures, and at most that of the learned rate, in millionths.
-        let deviation = (calls * u64::from(rate.times(rate.rest()).ppm())).isqrt() * 1_000;
+        let deviation = |rate: Rate| (calls * u64::from(rate.times(rate.rest()).ppm())).isqrt() * 1_000;
         let error = if self.light.1 == 0 { 0 } else { 500_000_000 / (self.light.0 * 1_000).isqrt().max(1) };
-        let most = (u64::from(rate.ppm() + MARGIN.ppm()) + error) * calls + deviation;
-        self.latest.1.saturating_sub(CALL) * 1_000 > most
+        let most = (u64::from(rate.ppm() + MARGIN.ppm()) + error) * calls + deviation(rate);
+        let most_usual = u64::from(self.usual.ppm() + MARGIN.ppm()) * calls + 2 * deviation(self.usual);
+        self.latest.1.saturating_sub(CALL) * 1_000 > most.max(most_usual)
     }
 
     /// Whether the failure rate of the latest calls is close to the baseline.
     pub(super) fn is_restored(self) -> bool {
         let rate = |(calls, failed): (u64, u64)| Rate::of(failed, calls).unwrap_or_default().ppm();
-        self.latest.0 < CALL || rate(self.latest) <= rate(self.light) + MARGIN.ppm() / 3
+        self.latest.0 < CALL || rate(self.latest) <= rate(self.light).max(self.usual.ppm()) + MARGIN.ppm() / 3
     }
 
     /// Adds the pooled calls of a stage at a low share to the failure rate.
@@ -104,6 +108,11 @@ impl RampBaseline {
         let quarters = if self.light.0 > LIGHT_MEMORY { 3 } else { 4 };
         let faded = |sum: u64, more: u32| sum * quarters / 4 + u64::from(more) * CALL;
         self.light = (faded(self.light.0, all.calls()), faded(self.light.1, all.failed));
+    }
+
+    /// Forgets the usual rate. It may have consisted of throttled calls, which depend on load.
+    pub(super) fn doubt_usual_failures(&mut self) {
+        self.usual = Rate::default();
     }
 
     /// Takes a failure rate that does not depend on load as the baseline.

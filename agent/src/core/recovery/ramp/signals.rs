@@ -21,6 +21,8 @@ pub struct RampStart {
     pub is_shared: bool,
     /// The failure rate before the trip, if it was below the threshold.
     pub failing: Rate,
+    /// The failure rate at full traffic, well before the trouble began.
+    pub usually_failing: Rate,
     /// The share that allows five calls a second on all hosts together.
     pub harmless: Rate,
     /// How long a stage lasts at least on this host: [`super::DWELL`], give or take a tenth, so that hosts do not step together.

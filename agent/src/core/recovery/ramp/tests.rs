@@ -29,6 +29,7 @@ fn start(share: Rate) -> RampStart {
         baseline: Duration::from_millis(20),
         before: Duration::ZERO,
         failing: Rate::default(),
+        usually_failing: Rate::default(),
         harmless: Rate::default(),
         dwell: DWELL,
         credit: 0,
