@@ -11,13 +11,17 @@ const SCENARIO: &str = "name: ours\nduration: 20s\nzones: {east: 1, west: 1}\n\
     callers: [{service: main, rate: 10/s}]\nfaults: [{at: 2s, for: 6s, service_down: main}]\n";
 
 fn folder() -> TempDir {
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("ours.yaml"), SCENARIO).unwrap();
+    let folder = tempfile::tempdir().expect("a directory");
+    fs::write(folder.path().join("ours.yaml"), SCENARIO).expect("it is writable");
     folder
 }
 
 fn breaker_sim(folder: &TempDir, words: &str) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_breaker-sim")).args(words.split(' ')).current_dir(folder).output().unwrap()
+    Command::new(env!("CARGO_BIN_EXE_breaker-sim"))
+        .args(words.split(' '))
+        .current_dir(folder)
+        .output()
+        .expect("the program starts")
 }
 
 fn json(folder: &TempDir, words: &str) -> Value {
@@ -28,14 +32,14 @@ fn json(folder: &TempDir, words: &str) -> Value {
         String::from_utf8_lossy(&ran.stdout),
         String::from_utf8_lossy(&ran.stderr)
     );
-    serde_json::from_slice(&ran.stdout).unwrap()
+    serde_json::from_slice(&ran.stdout).expect("the result is JSON")
 }
 
 /// Returns the requests of a run with these changes, and those that were lost.
 fn requests(sets: &[&str]) -> (u64, u64) {
     let sets: String = sets.iter().flat_map(|set| [" --set ", set]).collect();
     let total = &json(&folder(), &format!("run ours.yaml --fabric memory{sets}"))["callers"]["total"];
-    (total["requests"].as_u64().unwrap(), total["lost"].as_u64().unwrap())
+    (total["requests"].as_u64().expect("a count"), total["lost"].as_u64().expect("a count"))
 }
 
 #[test]
@@ -64,10 +68,29 @@ fn a_change_in_demand_changes_the_number_of_requests() {
 }
 
 #[test]
+fn usual_errors_do_not_hold_back_a_recovery() {
+    for seed in 1..=3 {
+        let run = format!("run ours.yaml --what-if die:main --for 8s --seed {seed} --set services.main.errors=18%");
+        let calls = &json(&folder(), &run)["callers"]["services"][0];
+        // About 160 calls fall into the outage.
+        assert!(calls["rejected"].as_u64().unwrap() < 200, "{seed}: {calls}");
+    }
+}
+
+#[test]
+fn an_outage_of_all_instances_keeps_the_invariants() {
+    let (all, lost) = requests(&["services.main.instances=3", "faults.0.for=17s"]);
+    assert!(lost > all * 9 / 10, "{lost} of {all}");
+}
+
+#[test]
 fn the_better_of_two_policies_is_named_with_its_reasons() {
     let folder = folder();
-    fs::write(folder.path().join("slow.yaml"), "circuit_breaker: {recovery_mode: fixed, recovery_timeout: 14s}")
-        .unwrap();
+    fs::write(
+        folder.path().join("slow.yaml"),
+        "gossip: off\ncircuit_breaker: {recovery_mode: fixed, recovery_timeout: 14s}",
+    )
+    .unwrap();
     fs::write(folder.path().join("usual.yaml"), "").unwrap();
     let compared = json(&folder, "compare ours.yaml --fabric memory --seeds 3 --policy slow.yaml --policy usual.yaml");
     let conclusion = compared["conclusion"].as_str().unwrap();

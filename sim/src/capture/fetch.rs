@@ -14,7 +14,7 @@ pub struct Snapshot {
     pub hosts: HostsView,
     /// The busiest top-level services.
     pub services: Vec<CallsView>,
-    /// The other services that have recent calls.
+    /// The other top-level services.
     pub left_out: Vec<String>,
     /// The agent's policy, without secrets.
     pub policy: Value,
@@ -38,7 +38,8 @@ pub async fn fetch(
     let hosts: HostsView = known(client.view(&ViewRequest::Hosts).await)?;
     let policy = known(client.command(&Command::Policies).await)?;
     let all: ServicesView = known(client.view(&ViewRequest::Services { limit: LIMIT_MAX }).await)?;
-    let mut called: Vec<_> = all.services.iter().filter(|it| !it.service.contains('/') && it.hosts > 0).collect();
+    // This view covers less than five minutes, so a service without calls in it may still have some.
+    let mut called: Vec<_> = all.services.iter().filter(|it| !it.service.contains('/')).collect();
     called.sort_by_key(|summary| (Reverse(calls(&summary.traffic)), &summary.service));
     let mut names: Vec<_> = called.iter().map(|summary| summary.service.clone()).collect();
     let left_out = names.split_off(services_max.min(names.len()));

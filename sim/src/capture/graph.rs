@@ -113,7 +113,9 @@ impl<'u> Graph<'u> {
         }
         let name = service.map_or_else(|| caller.to_owned(), |own| self.services[own].name.clone());
         if let Some(known) = self.applications.iter().position(|application| application.name == name) {
-            return (self.applications[known].calls.len() < CALLS_MAX).then_some(known);
+            // Its calls to one service may need two entries.
+            let most = if service.is_some() { CALLS_MAX / 2 } else { CALLS_MAX };
+            return (self.applications[known].calls.len() < most).then_some(known);
         }
         if self.applications.len() == APPLICATIONS_MAX {
             return None;

@@ -52,7 +52,9 @@ impl Layout {
         let groups = named(fewer(by_zone, ZONES_MAX.min(wanted)), services);
         let sizes = allot(&groups.iter().map(|(_, nodes)| nodes.len()).collect::<Vec<_>>(), wanted);
         let fold = |((name, mut nodes), size): ((Option<String>, Vec<&str>), usize)| {
-            nodes.sort_by_key(|node| &roles[node]);
+            if size < nodes.len() {
+                nodes.sort_by_key(|node| &roles[node]);
+            }
             let part = |host: usize| &nodes[host * nodes.len() / size..(host + 1) * nodes.len() / size];
             ZoneLayout {
                 name,

@@ -98,7 +98,26 @@ fn incidents_and_the_start_of_the_traffic_do_not_change_the_usual_figures() {
     assert_near(scenario.demand("payments"), 100.0);
     assert_near(scenario.services["payments"].errors, 0.02);
     assert_eq!(scenario.services["payments"].latency.as_millis(), 20);
-    assert!(text.contains("without 135 s of incidents"), "{text}");
+    assert!(text.contains("without 135 s of trouble"), "{text}");
+}
+
+#[test]
+fn a_pause_does_not_lower_a_rate_and_bursts_give_their_mean() {
+    let [mut paused, mut bursts] = ["paused", "bursts"].map(|name| service(name, 5, &[(0, "", 60)]));
+    paused.hosts[0].traffic.succeeded[15..45].fill(0);
+    (0..60).filter(|index| index % 12 != 5).for_each(|index| bursts.hosts[0].traffic.succeeded[index] = 0);
+    let (scenario, _) = captured(&cluster(&[None], vec![paused, bursts]));
+    assert_near(scenario.demand("paused"), 60.0);
+    assert_near(scenario.demand("bursts"), 5.08);
+}
+
+#[test]
+fn every_request_needs_a_service_that_gets_more_calls_than_there_are_requests() {
+    let mut database = service("db", 5, &[(0, "api", 25)]);
+    database.hosts[0].is_counted = false;
+    let (scenario, text) = captured(&cluster(&[None], vec![service("api", 9, &[(0, "", 20)]), database]));
+    assert_eq!(scenario.applications[0].calls.iter().map(|step| step.share).collect::<Vec<_>>(), [1.0, 0.25]);
+    assert!(text.contains("earlier release") && text.contains("cannot tell its callers apart"), "{text}");
 }
 
 #[test]
@@ -121,7 +140,7 @@ fn a_large_cluster_keeps_its_proportions_and_says_how_it_was_scaled() {
     assert_eq!(scenario.zones.iter().map(|zone| zone.hosts).collect::<Vec<_>>(), [8, 4]);
     assert_near(scenario.demand("api"), 238.0);
     assert_near(scenario.demand("db"), 119.0);
-    assert!(text.contains("12 hosts stand for 120") && text.contains("10%"), "{text}");
+    assert!(text.contains("from 120 hosts to 12") && text.contains("10%"), "{text}");
 }
 
 #[test]

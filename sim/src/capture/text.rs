@@ -63,11 +63,11 @@ impl Scenario<'_> {
     fn reservations(&self) -> Vec<String> {
         let (Self { snapshot, layout, graph, .. }, coverage) = (self, &self.snapshot.hosts.coverage);
         let scaled = (layout.scale < 1.0).then(|| {
+            let hosts = (layout.hosts() < layout.real_hosts()).then(|| format!(" from {} hosts to {}", layout.real_hosts(), layout.hosts()));
             format!(
-                "Scaled down: {} stand for {}, and each rate in total is {} of the real one. Scale the workers and capacities \
-                 that you enter by the same factor.",
-                count(layout.hosts() as f64, "host"),
-                layout.real_hosts(),
+                "Scaled down{}: each service has {} of its real calls. Scale the size of a service by that factor, and the \
+                 workers of an application as its comment says.",
+                hosts.unwrap_or_default(),
                 percentage(layout.scale)
             )
         });
@@ -77,12 +77,17 @@ impl Scenario<'_> {
         let is_captured = |name: &&String| graph.services.iter().any(|service| service.usual.name == **name);
         let quiet = snapshot.services.iter().map(|view| &view.service).filter(|name| !is_captured(name));
         let left_out: Vec<_> = quiet.chain(&snapshot.left_out).collect();
-        let left_out = (!left_out.is_empty()).then(|| format!("Left out, with the fewest calls: {}.", list(&left_out)));
+        let left_out = (!left_out.is_empty()).then(|| format!("Left out, with few or no calls: {}.", list(&left_out)));
         let sick: Vec<_> = graph.services.iter().filter(|it| it.usual.calm_s == 0).map(|it| &it.name).collect();
         let sick =
             (!sick.is_empty()).then(|| format!("In trouble all the time, so without usual figures: {}.", list(&sick)));
         let pool = snapshot.is_pool.then(|| "The other pools of the fleet are left out.".to_owned());
-        [scaled, incomplete, left_out, sick, pool].into_iter().flatten().collect()
+        let guessed: Vec<_> =
+            graph.services.iter().filter(|it| !it.usual.are_callers_counted).map(|it| &it.name).collect();
+        let guessed = (!guessed.is_empty()).then(|| {
+            format!("Some hosts have an earlier release, so the callers' parts are a guess for {}.", list(&guessed))
+        });
+        [scaled, incomplete, guessed, left_out, sick, pool].into_iter().flatten().collect()
     }
 
     fn hosts(&self, yaml: &mut Yaml) {
@@ -111,7 +116,8 @@ impl Scenario<'_> {
         let mut facts = vec![format!("{} calls/s", number(*rate))];
         facts.extend((usual.calm_s > 0).then(|| format!("measured over {} s", usual.calm_s)));
         facts.extend(
-            (usual.calm_s > 0 && usual.troubled_s > 0).then(|| format!("without {} s of incidents", usual.troubled_s)),
+            (usual.calm_s > 0 && usual.troubled_s > 0)
+                .then(|| format!("without {} s of trouble in the cluster", usual.troubled_s)),
         );
         facts.extend((*name != usual.name).then(|| format!("really named {}", usual.name)));
         yaml.noted(1, &format!("{}:", scalar(name)), &facts.join(", "));
@@ -165,8 +171,7 @@ impl Scenario<'_> {
         let response = own.unwrap_or(waiting + APPLICATION_LATENCY);
         let workers = ((HEADROOM * requests / size * response).ceil() as usize).max(APPLICATION_WORKERS);
         let load = self.layout.scale * *real_hosts as f64 / size;
-        let scaled =
-            ((load - 1.0).abs() > 0.05).then(|| format!(", which has {} of a real host's load", percent(load)));
+        let scaled = ((load - 1.0).abs() > 0.05).then(|| format!("; enter {} of a real host's", percent(load)));
         yaml.assumed(2, &format!("workers: {workers}"), &format!("threads per host{}", scaled.unwrap_or_default()));
         yaml.assumed(2, "queue: 100", "requests that may wait for a thread");
         let latency = format!("latency: {}", milliseconds(response - waiting));
@@ -186,13 +191,11 @@ impl Scenario<'_> {
         }
         yaml.line(2, "calls:");
         for (called, rate) in calls {
-            let (fan_out, share) = calls_per_request(rate / requests);
-            let amount = match (service, fan_out) {
-                (None, _) => format!("rate: {}/s", number(rate / size)),
-                (Some(_), 1) => format!("share: {}", percentage(share)),
-                (Some(_), _) => format!("share: {}, fan_out: {fan_out}", percentage(share)),
+            let amounts = match service {
+                None => vec![format!("rate: {}/s", number(rate / size))],
+                Some(_) => steps(rate / requests).map(amount).collect(),
             };
-            self.call(yaml, 3, *called, &amount, "optional: off, ");
+            amounts.iter().for_each(|amount| self.call(yaml, 3, *called, amount, "optional: off, "));
         }
     }
 
@@ -250,7 +253,7 @@ impl Scenario<'_> {
     fn per_request(&self, application: &ApplicationNode, figure: fn(&ServiceNode<'_>) -> f64) -> f64 {
         let requests = self.requests(application);
         let of = |(called, rate): &(usize, f64)| {
-            calls_per_request(rate / requests).1 * figure(&self.graph.services[*called])
+            steps(rate / requests).map(|(share, _)| share).sum::<f64>() * figure(&self.graph.services[*called])
         };
         application.calls.iter().map(of).sum()
     }
@@ -260,14 +263,21 @@ fn mean_latency(service: &ServiceNode<'_>) -> f64 {
     service.usual.mean_latency.unwrap_or(LATENCY)
 }
 
-/// Returns a fan-out and a share of the requests that give this mean.
-fn calls_per_request(mean: f64) -> (usize, f64) {
-    let fan_out = (mean / COUNTING_MARGIN).ceil().max(1.0);
-    (fan_out as usize, (mean / fan_out).min(1.0))
+/// Splits the mean calls per request into those that every request makes, and one that a share of them makes. Each has
+/// its share and its fan-out.
+fn steps(mean: f64) -> impl Iterator<Item = (f64, usize)> {
+    let always = (mean + COUNTING_MARGIN).floor();
+    let share = Some(mean - always).filter(|share| always == 0.0 || *share > COUNTING_MARGIN);
+    (always > 0.0).then_some((1.0, always as usize)).into_iter().chain(share.map(|share| (share, 1)))
+}
+
+fn amount((share, fan_out): (f64, usize)) -> String {
+    let fan_out = (fan_out > 1).then(|| format!(", fan_out: {fan_out}"));
+    format!("share: {}{}", percentage(share), fan_out.unwrap_or_default())
 }
 
 /// The calls into and out of an application are counted on different hosts, so their ratio is not exact.
-const COUNTING_MARGIN: f64 = 1.05;
+const COUNTING_MARGIN: f64 = 0.03;
 
 /// A lower error rate is left out.
 const ERRORS_MIN: f64 = 1e-4;

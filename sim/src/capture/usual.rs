@@ -71,7 +71,7 @@ impl Calls {
 /// Returns the services that have calls in a complete interval.
 pub(super) fn of(views: &[CallsView]) -> Vec<Usual> {
     let now_ms = traffic_of(views).map(|traffic| traffic.until_ms).max().unwrap_or(0);
-    let overall = active(&merged(traffic_of(views), now_ms));
+    let overall = since_start(&merged(traffic_of(views), now_ms));
     let series: Vec<_> = views.iter().map(|view| merged(view.hosts.iter().map(|host| &host.traffic), now_ms)).collect();
     let troubles: Vec<_> = series.iter().map(troubled).collect();
     // One service's incident changes the demand for others, so prefer the times at which all were well.
@@ -119,7 +119,7 @@ fn measure(view: &CallsView, series: &Series, now_ms: u64, window: &Ages, calm: 
         instances: view.instances.clone(),
         calm_s: calm.len() as u64 * step_s,
         troubled_s: (window.len() - calm.len()) as u64 * step_s,
-        are_callers_counted: view.hosts.iter().all(|host| host.is_counted || host.callers.len() < 2),
+        are_callers_counted: view.hosts.iter().all(|host| host.is_counted || host.callers.is_empty()),
     })
 }
 
@@ -162,19 +162,28 @@ fn total(series: &Series, ages: &Ages) -> Calls {
     ages.iter().filter_map(|age| series.get(age)).fold(Calls::default(), |sum, calls| sum.plus(*calls))
 }
 
-/// Returns the intervals between the first call and the last. Those in which the traffic began or ended are incomplete.
+/// Returns the intervals in which calls arrived throughout. Those in which traffic began or ended are incomplete.
 fn active(series: &Series) -> Ages {
     let called: Ages = series.iter().filter(|(_, calls)| calls.all() > 0.0).map(|(age, _)| *age).collect();
-    let (Some(newest), Some(oldest)) = (called.first(), called.last()) else { return called };
-    let has_ended = series.keys().next() != Some(newest);
-    let window = newest + u64::from(has_ended)..*oldest;
-    // A few isolated calls have no start and no end.
-    if window.is_empty() && has_ended { series.keys().copied().collect() } else { window.collect() }
+    let is_inside =
+        |age: &u64| called.contains(&(age + 1)) && (series.keys().next() == Some(age) || called.contains(&(age - 1)));
+    called.iter().copied().filter(is_inside).collect()
+}
+
+/// Returns the intervals since the first complete one. They give the mean of traffic that is sparse or comes in bursts.
+fn since_start(series: &Series) -> Ages {
+    let oldest = series.iter().rev().find(|(_, calls)| calls.all() > 0.0).map_or(0, |(age, _)| *age);
+    let after: Ages = series.keys().copied().filter(|age| *age < oldest).collect();
+    // A single burst has no complete interval.
+    if !after.is_empty() && total(series, &after).all() == 0.0 { series.keys().copied().collect() } else { after }
 }
 
 /// Whether a service has enough calls to tell when its traffic began and ended.
 fn is_steady(series: &Series, window: &Ages) -> bool {
-    !window.is_empty() && total(series, window).all() >= STEADY_CALLS * window.len() as f64
+    let calls = total(series, window).all();
+    // Otherwise most calls come in bursts.
+    let has_most = 4.0 * calls >= total(series, &series.keys().copied().collect()).all();
+    !window.is_empty() && has_most && calls >= STEADY_CALLS * window.len() as f64
 }
 
 /// Returns the intervals with rejections or unusually many failures, and their neighbours, in which calls hang or catch up.
@@ -182,8 +191,7 @@ fn troubled(series: &Series) -> Ages {
     let mut rates: Vec<_> = series.values().filter(|calls| calls.all() > 0.0).map(|calls| calls.error_rate()).collect();
     rates.sort_by(f64::total_cmp);
     let unusual = (2.0 * rates.get(rates.len() / 4).unwrap_or(&0.0) + ERRORS_MARGIN).min(0.5);
-    let is_troubled =
-        |calls: &Calls| calls.rejected > 0.0 || calls.failed >= FAILURES_MIN && calls.error_rate() > unusual;
+    let is_troubled = |calls: &Calls| calls.rejected > 0.0 || calls.failed > FAILURES_BY_CHANCE + unusual * calls.all();
     let ages = series.iter().filter(|(_, calls)| is_troubled(calls)).map(|(age, _)| *age);
     ages.flat_map(|age| age.saturating_sub(1)..=age + 1).collect()
 }
@@ -191,8 +199,8 @@ fn troubled(series: &Series) -> Ages {
 /// Calls per interval.
 const STEADY_CALLS: f64 = 5.0;
 
-/// An interval has an incident from this many failures, and this much above twice the usual error rate.
-const FAILURES_MIN: f64 = 3.0;
+/// An interval has an incident if its failures exceed twice the usual error rate by this number and this share.
+const FAILURES_BY_CHANCE: f64 = 2.0;
 const ERRORS_MARGIN: f64 = 0.1;
 
 /// A wider spread is a mix of different calls, and would give a lognormal latency an unrealistic tail.

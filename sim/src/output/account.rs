@@ -26,7 +26,11 @@ pub fn title(outcome: &Outcome) -> String {
 /// Says what happened to the callers.
 pub fn headline(outcome: &Outcome) -> String {
     let RequestFigures { requests, lost, .. } = outcome.callers.total;
-    let since = if outcome.faults.is_empty() { "" } else { " from the first fault on" };
+    let since = if outcome.faults.is_empty() {
+        String::new()
+    } else {
+        format!(" in the {:.0} s from the first fault on", outcome.sim_seconds - outcome.callers.from_s)
+    };
     let all = count(requests as f64, "request");
     let losses = match (requests, lost) {
         (0, _) => format!("No request was made{since}."),

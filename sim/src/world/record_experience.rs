@@ -18,7 +18,8 @@ impl State {
         let is_constrained = self.queues.get(&service).zip(roster.service(service)).is_some_and(|(queue, spec)| {
             let condition = queue.condition();
             let capacity = (spec.capacity * condition.capacity).min(condition.rate_limit.unwrap_or(f64::MAX));
-            condition.slow > spec.latency || capacity < demand
+            let is_slowed = condition.slow > spec.latency || condition.capacity < 1.0 && spec.shape.workers.is_some();
+            is_slowed || capacity < demand
         });
         self.experience(at.as_secs(), host, service, |calls| {
             calls.all += 1.0;

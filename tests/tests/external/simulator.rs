@@ -2,6 +2,8 @@
 //!
 //! Each fault hits a system of its own, with and without its guards, so that all four run at once.
 
+#![expect(clippy::print_stdout, reason = "the manual's figures come from this output")]
+
 mod tiers;
 
 use std::path::Path;
@@ -68,5 +70,5 @@ fn simulated_share(scenario: &Path, case: &str, mode: &str) -> f64 {
     // The only assumption that is corrected: the agents never see the requests that make no call.
     run.arg(format!("--set=applications.web.users.rate={USERS_PER_HOST}/s"));
     let total = &Ended::of(&mut run).well().json()["callers"]["total"];
-    1.0 - total["lost"].as_f64().unwrap() / total["requests"].as_f64().unwrap()
+    1.0 - total["lost"].as_f64().expect("a number") / total["requests"].as_f64().expect("a number")
 }

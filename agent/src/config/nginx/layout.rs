@@ -55,10 +55,10 @@ impl Layout<'_> {
             let is_guarded = self.plan.guards.contains_key(&location.index);
             // With X-Accel-Redirect, a request can end in any location.
             self.add_log(location, is_guarded);
-            if is_guarded || server.redirect_targets.contains(&location.index) {
-                if let Some(level) = location.level_of("add_header").filter(|level| level.head.name != "http") {
-                    self.add(level, level.own("add_header").last(), vec![lines::RETRY_AFTER.to_owned()]);
-                }
+            if (is_guarded || server.redirect_targets.contains(&location.index))
+                && let Some(level) = location.level_of("add_header").filter(|level| level.head.name != "http")
+            {
+                self.add(level, level.own("add_header").last(), vec![lines::RETRY_AFTER.to_owned()]);
             }
         }
         self.add(server.block, server.block.entries().last(), lines::mirror_location(self.socket));

@@ -1,6 +1,5 @@
 //! `breaker-sim what-if`.
 
-use breaker_sim::describe::list;
 use breaker_sim::experiments::what_if::Analysis;
 use breaker_sim::memory;
 use breaker_sim::output::html;
@@ -46,7 +45,7 @@ fn cases(scenario: &Scenario, only: &[String]) -> Result<Vec<Case>, CommandError
     let mut known: Vec<_> = all.iter().filter_map(Case::subject).collect();
     known.dedup();
     if let Some(unknown) = only.iter().find(|name| !known.contains(&name.as_str())) {
-        return Err(CommandError::asked(format!("--only: expected one of {}, got '{unknown}'", list(&known))));
+        return Err(CommandError::asked(format!("--only: expected one of {}, got '{unknown}'", known.join(", "))));
     }
     let is_wanted =
         |case: &&Case| only.is_empty() || case.subject().is_none_or(|name| only.iter().any(|it| it == name));

@@ -142,8 +142,12 @@ fn look(facts: &Facts, at: Duration, path: PathId, moved: &mut Duration) -> Opti
         |host: &usize| facts.roster.covers(path).iter().any(|it| facts.ledger.last(*host, *it).waits_until > Some(at));
     let is_limited =
         |host: &usize| facts.roster.covers(path).iter().any(|it| facts.ledger.last(*host, *it).limited >= Some(*moved));
-    let callers: Vec<usize> =
-        facts.truth.live().filter(|host| fit(host) && halfway(host) && !waits(host) && !is_limited(host)).collect();
+    let is_below_open = |host: &usize| {
+        facts.roster.levels(path).iter().any(|level| *level != path && facts.agents.refuses(*host, *level))
+    };
+    let may_probe =
+        |host: &usize| fit(host) && halfway(host) && !waits(host) && !is_limited(host) && !is_below_open(host);
+    let callers: Vec<usize> = facts.truth.live().filter(may_probe).collect();
     let all = facts.roster.callers(path).keys().copied().filter(|host| facts.truth.is_live(*host)).collect();
     let waiting = facts.roster.callers(path).keys().copied().filter(waits).collect::<BTreeSet<_>>();
     let asks_to_wait = waiting.iter().any(|host| is_quorum(&facts.roster, *host, &waiting, &all));

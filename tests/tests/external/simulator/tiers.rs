@@ -60,15 +60,15 @@ impl System {
         let (mut tasks, (database, condition), requests) =
             (JoinSet::new(), watch::channel(Condition::Well), Arc::default());
         let mut addresses = vec![free_address()];
-        tasks.spawn(serve_database(TcpListener::bind(addresses[0]).await.unwrap(), condition));
+        tasks.spawn(serve_database(TcpListener::bind(addresses[0]).await.expect("a free port"), condition));
         for (name, hosts, dependency, share) in [("checkout", 1..3, "database", 0.6), ("web", 0..2, "checkout", 0.5)] {
             let called = std::mem::take(&mut addresses);
             for host in hosts {
                 let connector = sockets.map(|sockets| Connector::path(&sockets[host]).as_service(name));
                 let client = connector.map(|connector| Client::connect_with(connector, &Options::default()));
                 let (workers, room) = (Semaphore::new(WORKERS), Semaphore::new(WORKERS + QUEUE));
-                let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-                addresses.push(listener.local_addr().unwrap());
+                let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+                addresses.push(listener.local_addr().expect("it is bound"));
                 tasks.spawn(
                     Arc::new(Tier { client, dependency, addresses: called.clone(), share, workers, room })
                         .serve(listener),
@@ -86,7 +86,7 @@ impl System {
     }
 
     pub(super) fn share_served(&self, window: &Range<Instant>) -> f64 {
-        let requests = self.requests.lock().unwrap();
+        let requests = self.requests.lock().expect("no holder panics");
         let within = || requests.iter().filter(|(began, _)| window.contains(began));
         within().filter(|(_, is_served)| *is_served).count() as f64 / within().count() as f64
     }
@@ -95,7 +95,7 @@ impl System {
 impl Tier {
     async fn serve(self: Arc<Self>, listener: TcpListener) {
         loop {
-            let (tier, (mut stream, _)) = (Arc::clone(&self), listener.accept().await.unwrap());
+            let (tier, (mut stream, _)) = (Arc::clone(&self), listener.accept().await.expect("a connection"));
             // As in a thread, a request goes on after its caller has given up.
             tokio::spawn(async move {
                 let is_served = tier.handle(StdRng::seed_from_u64(stream.read_u64().await?)).await;
@@ -124,15 +124,15 @@ impl Tier {
 }
 
 async fn serve_database(mut listener: TcpListener, mut condition: watch::Receiver<Condition>) {
-    let address = listener.local_addr().unwrap();
+    let address = listener.local_addr().expect("it is bound");
     loop {
         let is_hanging = *condition.borrow_and_update() == Condition::Hanging;
         tokio::select! {
-            accepted = listener.accept() => drop(tokio::spawn(answer(accepted.unwrap().0, is_hanging))),
+            accepted = listener.accept() => drop(tokio::spawn(answer(accepted.expect("a connection").0, is_hanging))),
             Ok(()) = condition.changed() => if *condition.borrow() == Condition::Down {
                 drop(listener);
-                condition.wait_for(|condition| *condition != Condition::Down).await.map(drop).unwrap();
-                listener = TcpListener::bind(address).await.unwrap();
+                condition.wait_for(|condition| *condition != Condition::Down).await.map(drop).expect("the outage ends");
+                listener = TcpListener::bind(address).await.expect("the port is still free");
             },
         }
     }
@@ -157,7 +157,7 @@ async fn send_requests(address: SocketAddr, seed: u64, requests: Arc<Mutex<Vec<(
         let (call, requests) = (request(address, rng.random(), USER_TIMEOUT), Arc::clone(&requests));
         tokio::spawn(async move {
             let is_served = call.await.is_ok();
-            requests.lock().unwrap().push((next, is_served));
+            requests.lock().expect("no holder panics").push((next, is_served));
         });
     }
 }
