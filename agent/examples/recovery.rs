@@ -155,6 +155,7 @@ impl World {
                 baseline,
                 before: Duration::ZERO,
                 failing: Rate::default(),
+                usually_failing: Rate::default(),
                 harmless: RampStart::harmless_share(demand),
                 dwell: DWELL.mul_f64(world.rng.random_range(0.9..1.1)),
                 credit: world.rng.next_u32(),

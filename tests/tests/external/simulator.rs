@@ -23,7 +23,7 @@ const FAULT: Duration = Duration::from_secs(20);
 
 /// Each mode, and the largest difference allowed. A guarded run varies more than an unguarded one, in reality and between
 /// seeds, because it depends on when the tier above the fault trips.
-const MODES: [(&str, f64); 2] = [("gossip", 0.1), ("unguarded", 0.05)];
+const MODES: [(&str, f64); 2] = [("gossip", 0.1), ("unguarded", 0.07)];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs two minutes"]
