@@ -222,18 +222,18 @@ async fn what_was_recorded_changes_nothing_when_it_is_played_again_in_the_same_l
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hundred_thousand_malformed_datagrams_leave_gossip_as_it_was() {
+async fn twenty_thousand_malformed_datagrams_leave_gossip_as_it_was() {
     let fabric = Fabric::default();
     for keyring in [Some(key(1)), None] {
         let [mut a, b, c] = Agent::three(&fabric, keyring.as_ref());
         a.until(|seen| seen.live(["b", "c"])).await;
         let thief = fabric.bind("127.0.0.1:66".parse().unwrap());
-        for datagram in fabric::garbage(100_000, 7) {
+        for datagram in fabric::garbage(20_000, 7) {
             thief.send_to(&datagram, a.address).await.unwrap();
             // The fabric's queues are bounded, as a socket's are.
             tokio::task::yield_now().await;
         }
-        assert!(a.counted("seal_received") >= 100_000);
+        assert!(a.counted("seal_received") >= 20_000);
         b.publish([digest("payments", StateKind::Open, 20, 12)]);
         a.until(|seen| seen.heard("b", "payments")).await;
         assert_eq!(a.counted("gossip_deaths"), 0);

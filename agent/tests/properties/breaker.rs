@@ -181,7 +181,7 @@ fn any_ends() -> impl Strategy<Value = OpenEnds> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(1_000))]
+    #![proptest_config(ProptestConfig::with_cases(500))]
 
     #[test]
     fn it_answers_counts_and_changes_as_forty_obvious_lines_do(

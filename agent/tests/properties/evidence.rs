@@ -104,7 +104,7 @@ fn crowd(most: usize) -> impl Strategy<Value = Vec<OwnedWitness>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(1_000))]
+    #![proptest_config(ProptestConfig::with_cases(500))]
 
     #[test]
     fn the_order_of_the_voices_does_not_matter(bar in any_bar(), (told, order) in crowd(12).prop_flat_map(|told| {

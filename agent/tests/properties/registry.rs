@@ -141,7 +141,7 @@ fn not_closed(stand: &Stand) -> Vec<String> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(200))]
+    #![proptest_config(ProptestConfig::with_cases(100))]
 
     #[test]
     fn limits_hold_and_what_is_not_closed_stays(

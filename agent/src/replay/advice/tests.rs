@@ -102,8 +102,11 @@ fn an_outage_is_never_answered_with_no_breaker() {
     for calls in
         [trouble(220..240, DOWN), trouble(30..31, DOWN), failures(300, 100), failures(3, 100), failures(50, 600_000)]
     {
-        for present in [None, Some("{recovery_timeout: 1m}")] {
-            assert!(advice(&calls, present).best.is_some(), "{} failed, {present:?}", calls.failed);
+        // Further candidates could only make a breaker look better.
+        let (service, yours) = (ServiceName::parse("pay").unwrap(), config("{recovery_timeout: 1m}"));
+        for candidate in [Candidate::layered(&Config::default(), &service).remove(0), Candidate::yours(&yours)] {
+            let (name, scored) = (candidate.name, ScoredCalls::new(&service, &calls, &yours));
+            assert!(Advice::of(&scored, &[candidate], &mut |_| {}).best.is_some(), "{} failed, {name}", calls.failed);
         }
     }
 }

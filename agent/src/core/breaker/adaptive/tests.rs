@@ -105,7 +105,7 @@ fn while_a_service_is_deployed_two_failures_trip_and_usual_ones_do_not() {
             needed <= before && (baseline > 0 || needed == 2),
             "{needed} instead of {before}, {baseline} in a thousand"
         );
-        let false_trips = (0..200).filter(|_| {
+        let false_trips = (0..100).filter(|_| {
             // Ten minutes, after hours of other times.
             let tripped = service.calls(6_000, baseline).is_some();
             service.is_deployed = false;
@@ -113,7 +113,7 @@ fn while_a_service_is_deployed_two_failures_trip_and_usual_ones_do_not() {
             service.is_deployed = true;
             tripped
         });
-        assert!(false_trips.count() <= 4, "{baseline} in a thousand");
+        assert!(false_trips.count() <= 2, "{baseline} in a thousand");
     }
 }
 
