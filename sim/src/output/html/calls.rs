@@ -7,10 +7,13 @@ use crate::series::ServiceSeries;
 
 /// Draws a service, on a scale that fits all of `alike`.
 pub(super) fn plots(frame: Frame<'_>, step_s: f64, service: &ServiceSeries, alike: &[&ServiceSeries]) -> String {
-    let rates = alike
-        .iter()
-        .flat_map(|it| stacked(it).into_iter().flatten().chain(it.capacity.clone()).chain(it.offered.clone()));
-    let plot = Plot::new(frame, step_s, CALLS_HEIGHT, rates);
+    let calls = || alike.iter().flat_map(|it| stacked(it).into_iter().flatten().chain(it.offered.clone()));
+    let capacities = || alike.iter().flat_map(|it| it.capacity.iter().copied());
+    // A capacity far above the calls would flatten them, so its line stays at the upper edge.
+    let fitting = CAPACITY_SHOWN * calls().fold(0.0, f64::max);
+    let is_cut_off = fitting > 0.0 && capacities().any(|capacity| capacity > fitting);
+    let plot =
+        Plot::new(frame, step_s, CALLS_HEIGHT, calls().chain(capacities().filter(|it| !is_cut_off || *it <= fitting)));
     // The highest layer comes first, so that the lower ones cover it.
     let layers: String =
         stacked(service).iter().zip(RESULTS).rev().map(|(tops, (fill, _))| plot.area(tops, fill)).collect();
@@ -18,7 +21,10 @@ pub(super) fn plots(frame: Frame<'_>, step_s: f64, service: &ServiceSeries, alik
     let (labels, above) = frame.labels();
     let content = plot.grid("calls/s") + &layers + &frame.bands(CALLS_HEIGHT) + &lines + &labels;
     let results = RESULTS.map(|(fill, name)| (format!("background:{fill}"), ' ', name));
-    let lines = [(CAPACITY, '━', "capacity"), (OFFERED, '╍', "load that reached the service")];
+    let lines = [
+        (CAPACITY, '━', if is_cut_off { "capacity (above the scale)" } else { "capacity" }),
+        (OFFERED, '╍', "load that reached the service"),
+    ];
     let lines = lines.map(|(colour, mark, name)| (format!("color:{colour}"), mark, name));
     let mut html =
         legend(results.into_iter().chain(lines)) + &frame.svg("Calls over time", above, CALLS_HEIGHT, &content);
@@ -108,3 +114,6 @@ const GRID_GAP: f64 = 22.0;
 
 /// A queue with shorter waits is not plotted.
 const DELAY_SHOWN_MS: f64 = 20.0;
+
+/// The largest capacity that the scale includes, relative to the most calls.
+const CAPACITY_SHOWN: f64 = 5.0;

@@ -77,6 +77,12 @@ fn the_modes_of_a_comparison_have_the_same_scale() {
 }
 
 #[test]
+fn a_large_capacity_does_not_flatten_the_calls() {
+    let page = page(&outcome(10.0));
+    assert!(page.contains(">10</text>") && page.contains("above the scale"), "{page}");
+}
+
+#[test]
 fn a_run_without_series_or_with_odd_numbers_has_a_page() {
     assert!(!page(&Outcome::default()).contains("NaN"));
     let mut odd = outcome(200.0);
