@@ -307,6 +307,32 @@ pub struct Run {
 }
 
 impl Scenario {
+    /// Returns a scenario without hosts, services or faults, for others to fill in.
+    pub(crate) fn empty() -> Self {
+        Self {
+            name: "unnamed".to_owned(),
+            duration: Duration::ZERO,
+            zones: Vec::new(),
+            link: Link { latency_min: Duration::ZERO, latency_max: Duration::ZERO, loss: 0.0 },
+            topology: Topology::default(),
+            agent: Config::default(),
+            policy_file: None,
+            services: BTreeMap::new(),
+            balanced: BTreeSet::new(),
+            failure_kinds: BTreeMap::new(),
+            callers: Vec::new(),
+            applications: Vec::new(),
+            faults: Vec::new(),
+            expect: BTreeMap::new(),
+            guards: Guards::ON,
+            gone_guards: Vec::new(),
+            saved_state: false,
+            measured_from: Duration::ZERO,
+            may_end_early: true,
+            has_fixed_arrivals: false,
+        }
+    }
+
     /// How many hosts there are.
     pub fn hosts(&self) -> usize {
         self.zones.iter().map(|zone| zone.hosts).sum()

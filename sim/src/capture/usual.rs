@@ -3,7 +3,9 @@
 //! Intervals are numbered by their age, so that views from different moments line up.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use breaker_agent::core::calls::durations::Durations;
 use breaker_client::views::{CallsView, Traffic};
 
 /// A service outside of incidents.
@@ -125,18 +127,11 @@ fn measure(view: &CallsView, series: &Series, now_ms: u64, window: &Ages, calm: 
 
 /// The histogram has no intervals. After an incident, its upper half may consist of the incident's calls.
 fn spread(latency: &[(u64, u32)], had_trouble: bool) -> Option<f64> {
-    let calls: f64 = latency.iter().map(|(_, calls)| f64::from(*calls)).sum();
-    let quantile = |share: f64| {
-        let mut below = 0.0;
-        let is_reached = |(_, count): &&(u64, u32)| {
-            below += f64::from(*count);
-            below >= share * calls
-        };
-        latency.iter().find(is_reached).map(|(us, _)| (*us).max(1) as f64)
-    };
-    // Each pair is one standard deviation apart.
-    let (lower, upper) = if had_trouble { (0.16, 0.5) } else { (0.5, 0.84) };
-    Some((quantile(upper)? / quantile(lower)?).ln().clamp(0.0, SPREAD_MAX))
+    let mut durations = Durations::default();
+    latency.iter().for_each(|(us, calls)| durations.note(Duration::from_micros((*us).max(1)), *calls));
+    // Each pair of quantiles is one standard deviation apart.
+    let (lower, upper) = if had_trouble { (160, 500) } else { (500, 840) };
+    Some(durations.quantile(upper)?.div_duration_f64(durations.quantile(lower)?).ln().clamp(0.0, SPREAD_MAX))
 }
 
 /// Returns the ages of a traffic's intervals, newest first.

@@ -1,35 +1,16 @@
 //! What agents are configured with, and who is given whom.
 
-use std::collections::BTreeMap;
-
-use breaker_agent::core::guards::Guards;
-
 use super::*;
 use crate::plan::{FabricKind, Link, Zone};
 
 fn run(hosts: usize, agent: &str) -> Run {
     let zone = |name: &str, hosts| Zone { name: Some(name.to_owned()), hosts };
     let scenario = Scenario {
-        topology: Default::default(),
-        guards: Guards::ON,
-        gone_guards: Vec::new(),
-        policy_file: None,
-        balanced: [].into(),
-        failure_kinds: [].into(),
-        measured_from: Duration::ZERO,
-        may_end_early: true,
-        has_fixed_arrivals: false,
-        saved_state: false,
-        applications: Vec::new(),
-        name: "made-up".to_owned(),
         duration: Duration::from_secs(1),
         zones: vec![zone("east", 1), zone("west", hosts - 1)],
         link: Link { latency_min: Duration::ZERO, latency_max: Duration::ZERO, loss: 0.0 },
         agent: Config::load(agent, "agent").unwrap(),
-        services: BTreeMap::new(),
-        callers: Vec::new(),
-        faults: Vec::new(),
-        expect: BTreeMap::new(),
+        ..Scenario::empty()
     };
     Run { scenario, mode: Mode::Gossip, fabric: FabricKind::Memory, seed: 1 }
 }

@@ -2,7 +2,6 @@
 //! told. Two runs in one process may differ (tokio counts its runtimes), so nothing here compares traces.
 
 use breaker_agent::config::Config;
-use breaker_agent::core::guards::Guards;
 
 use super::*;
 use crate::plan::{
@@ -39,18 +38,7 @@ fn plan(fabric: FabricKind, hosts: usize, faults: Vec<Fault>) -> Run {
         hosts: Vec::new(),
     };
     let scenario = Scenario {
-        topology: Default::default(),
-        guards: Guards::ON,
-        gone_guards: Vec::new(),
-        policy_file: None,
-        balanced: [].into(),
-        failure_kinds: [].into(),
         measured_from: faults.first().map_or(Duration::ZERO, |fault| fault.at),
-        may_end_early: true,
-        has_fixed_arrivals: false,
-        saved_state: false,
-        applications: Vec::new(),
-        name: "made-up".to_owned(),
         duration: secs(6),
         zones: vec![Zone { name: Some("east".to_owned()), hosts }],
         link: Link { latency_min: millis(1), latency_max: millis(3), loss: 0.0 },
@@ -58,7 +46,7 @@ fn plan(fabric: FabricKind, hosts: usize, faults: Vec<Fault>) -> Run {
         services: BTreeMap::from([("db".to_owned(), service)]),
         callers: vec![callers],
         faults,
-        expect: BTreeMap::new(),
+        ..Scenario::empty()
     };
     Run { scenario, mode: Mode::Gossip, fabric, seed: 1 }
 }

@@ -1,9 +1,5 @@
 //! What a fault becomes, in order of time, and what cannot be done.
 
-use breaker_agent::config::Config;
-use breaker_agent::core::guards::Guards;
-use std::collections::BTreeMap;
-
 use super::*;
 use crate::plan::{Cuts, Link, Mode, Scenario, Zone};
 
@@ -90,26 +86,11 @@ fn a_rolling_restart_takes_every_host_in_turn_and_then_is_over() {
 
 fn run(hosts: usize, fabric: FabricKind, faults: Vec<Fault>) -> Run {
     let scenario = Scenario {
-        topology: Default::default(),
-        guards: Guards::ON,
-        gone_guards: Vec::new(),
-        policy_file: None,
-        balanced: [].into(),
-        failure_kinds: [].into(),
-        measured_from: Duration::ZERO,
-        may_end_early: true,
-        has_fixed_arrivals: false,
-        saved_state: false,
-        applications: Vec::new(),
-        name: "made-up".to_owned(),
         duration: secs(1),
         zones: vec![Zone { name: None, hosts }],
         link: Link { latency_min: secs(0), latency_max: secs(0), loss: 0.0 },
-        agent: Config::default(),
-        services: BTreeMap::new(),
-        callers: Vec::new(),
         faults,
-        expect: BTreeMap::new(),
+        ..Scenario::empty()
     };
     Run { scenario, mode: Mode::Gossip, fabric, seed: 1 }
 }

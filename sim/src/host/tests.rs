@@ -19,28 +19,7 @@ fn host(chance: u64) -> Host {
         clocks: Clocks::Shared,
     };
     let fabric = Fabric::new(&plan, &Recorder::hashing());
-    let scenario = Scenario {
-        topology: Default::default(),
-        guards: Guards::ON,
-        gone_guards: Vec::new(),
-        policy_file: None,
-        balanced: [].into(),
-        failure_kinds: [].into(),
-        measured_from: Duration::ZERO,
-        may_end_early: true,
-        has_fixed_arrivals: false,
-        saved_state: false,
-        applications: Vec::new(),
-        name: "made-up".to_owned(),
-        duration: Duration::from_secs(1),
-        zones: Vec::new(),
-        link,
-        agent: Config::default(),
-        services: BTreeMap::new(),
-        callers: Vec::new(),
-        faults: Vec::new(),
-        expect: BTreeMap::new(),
-    };
+    let scenario = Scenario { duration: Duration::from_secs(1), zones: Vec::new(), link, ..Scenario::empty() };
     let run = Run { scenario, mode: Mode::Gossip, fabric: FabricKind::Memory, seed: 1 };
     let around = HostContext {
         clock: fabric.clock().clone(),

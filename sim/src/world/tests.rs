@@ -2,11 +2,9 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use breaker_agent::config::Config;
 use breaker_agent::core::breaker::notice::{ClusterNotice, HostNotice, Notice, Transition, WayIn};
 use breaker_agent::core::breaker::state::StateKind;
 use breaker_agent::core::digest::{FailureDigest, PeerReport, Phase, Stay};
-use breaker_agent::core::guards::Guards;
 use breaker_agent::core::judgement::Judgement;
 use breaker_agent::core::name::{HostId, ServiceName};
 use breaker_agent::core::reason::Reason;
@@ -49,26 +47,14 @@ pub(crate) fn run(hosts: usize, services: &[&str], faults: Vec<Fault>) -> Run {
         hosts: Vec::new(),
     };
     let scenario = Scenario {
-        topology: Default::default(),
-        guards: Guards::ON,
-        gone_guards: Vec::new(),
-        saved_state: false,
-        applications: Vec::new(),
-        policy_file: None,
-        balanced: Default::default(),
-        failure_kinds: BTreeMap::new(),
-        measured_from: Duration::ZERO,
-        may_end_early: true,
-        has_fixed_arrivals: false,
         name: "stand".to_owned(),
         duration: Duration::from_secs(600),
         zones: vec![Zone { name: None, hosts }],
         link: Link { latency_min: Duration::ZERO, latency_max: Duration::ZERO, loss: 0.0 },
-        agent: Config::default(),
         services: services.iter().map(|name| ((*name).to_owned(), service)).collect(),
         callers: services.iter().map(callers).collect(),
         faults,
-        expect: BTreeMap::new(),
+        ..Scenario::empty()
     };
     Run { scenario, mode: Mode::Gossip, fabric: FabricKind::Memory, seed: 1 }
 }

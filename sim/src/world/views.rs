@@ -12,7 +12,7 @@ mod incidents;
 mod rows;
 mod score;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use breaker_client::views::{Coverage, HistoryView, INCIDENTS_LISTED, ServicesView};
@@ -23,7 +23,6 @@ use super::kinds;
 use super::roster::{PathId, Roster};
 use super::truth::Window;
 use crate::fabric::node_name;
-use crate::plan::application::Application;
 use course::Course;
 use experience::Experience;
 use incidents::ShownIncident;
@@ -95,8 +94,9 @@ impl ViewLog {
     pub(super) fn judge(&self, facts: &Facts) -> Score {
         let mut score = Score::default();
         for (hosts, views) in &self.clusters {
+            // The truth takes every failure for harm, while a view rightly allows for usual ones.
             let is_judged =
-                |path: &PathId| counts_all_failures(&facts.roster, *path) && !has_usual_errors(&facts.roster, *path);
+                |path: &PathId| counts_all_failures(&facts.roster, *path) && facts.roster.usual_errors(*path) == 0.0;
             for path in facts.roster.paths().filter(is_judged) {
                 let course = Course::of(self.experience.seconds(path, hosts));
                 let subject = Subject { facts, path, course: &course };
@@ -159,17 +159,6 @@ impl Subject<'_> {
 fn counts_all_failures(roster: &Roster, path: PathId) -> bool {
     let errors = roster.covers(path).iter().flat_map(|service| kinds::errors_of(roster.failure_kind(*service)));
     errors.chain(["timeout"]).all(|kind| kinds::is_counted(roster.policy(path), kind))
-}
-
-/// The truth takes every failure for harm, while a view rightly allows for those that are usual, at any depth.
-fn has_usual_errors(roster: &Roster, path: PathId) -> bool {
-    let mut seen: BTreeSet<_> = roster.covers(path).iter().copied().collect();
-    let mut next: Vec<_> = seen.iter().copied().collect();
-    while let Some(service) = next.pop() {
-        let called = roster.application(service).into_iter().flat_map(Application::reached);
-        next.extend(called.filter_map(|name| roster.find(name)).filter(|called| seen.insert(*called)));
-    }
-    seen.into_iter().filter_map(|service| roster.service(service)).any(|service| service.errors > 0.0)
 }
 
 fn cluster_of(facts: &Facts, host: usize) -> Vec<usize> {

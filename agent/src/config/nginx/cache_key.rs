@@ -8,6 +8,7 @@ use super::pass::Pass;
 use super::report::Note;
 use super::server::{Server, first_break, modifier_and_name};
 use super::tree::{Block, Entry};
+use crate::core::fnv::Fnv;
 
 /// The key to write into a location.
 #[derive(Debug)]
@@ -100,7 +101,8 @@ fn default_key(server: &Server<'_>, location: Block<'_>, pass: &Pass<'_>) -> Res
     if !prefix.starts_with('/') || !is_literal(prefix) || !is_literal(pass.uri) {
         return refuse(pass.entry, "for this location and URI");
     }
-    let variable = format!("$breaker_uri_{}", identifier(prefix));
+    // A hash keeps the name short, and independent of the other locations.
+    let variable = format!("$breaker_uri_{:016x}", Fnv::of(prefix.as_bytes()).value());
     let text = format!("{origin}{}{variable}", pass.uri);
     Ok(CacheKey { line: line(&text, pass.entry)?, map: Some(remainder_map(prefix, &variable)) })
 }
@@ -127,12 +129,6 @@ fn remainder_map(prefix: &str, variable: &str) -> Vec<String> {
         format!(r#"    default " {prefix} $args $uri";"#),
         "}".to_owned(),
     ]
-}
-
-/// A short name for a prefix that does not depend on the other locations: its FNV-1a hash.
-fn identifier(prefix: &str) -> String {
-    let step = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
-    format!("{:016x}", prefix.bytes().fold(0xcbf2_9ce4_8422_2325, step))
 }
 
 fn line(key: &str, origin: &Entry<'_>) -> Result<String, Note> {

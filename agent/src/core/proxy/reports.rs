@@ -45,7 +45,7 @@ impl ProxyHandler<'_> {
         let mut services = BTreeMap::new();
         for service in batch.iter().map(|calls| &calls.target.service) {
             services.entry(service.clone()).or_insert_with(|| {
-                (self.lacked_permit(now, proxy, service), all_instances_refuse(self.breakers, now, caller, service))
+                (self.lacked_permit(now, proxy, service), are_all_instances_out(self.breakers, now, caller, service))
             });
         }
         self.as_proxy(top, |handler| {
@@ -212,9 +212,9 @@ fn was_long_refused(
     })
 }
 
-/// Whether all of a service's instances in use are refused. Instances trip separately, so the service would stay Closed
+/// Whether all of a service's instances in use are out. Instances trip separately, so the service would stay Closed
 /// although a proxy has no instance left to call.
-fn all_instances_refuse(breakers: &dyn Breakers, now: MonoTime, caller: Caller, service: &ServiceName) -> bool {
+fn are_all_instances_out(breakers: &dyn Breakers, now: MonoTime, caller: Caller, service: &ServiceName) -> bool {
     let is_called = |view: &&Service| view.state() != StateKind::Closed || view.breaker.tally(now).counts().total > 0;
     let instances = breakers.services().views_from(service.as_str()).skip(1);
     let mut called = instances.filter(is_called).peekable();

@@ -43,20 +43,10 @@ pub(super) fn scenario(tree: &Node, changes: &Changes, findings: &mut Findings) 
         link,
         topology,
         agent,
-        policy_file: None,
-        services: [].into(),
-        balanced: [].into(),
-        failure_kinds: [].into(),
-        callers: Vec::new(),
-        faults: Vec::new(),
         expect,
         guards,
         gone_guards,
-        saved_state: false,
-        applications: Vec::new(),
-        measured_from: Duration::ZERO,
-        may_end_early: true,
-        has_fixed_arrivals: false,
+        ..Scenario::empty()
     };
     let places = services_and_callers(&top, &mut scenario, findings);
     pools::place_services(&written_pools, &mut scenario.topology.pools, &places, findings);

@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 use std::io;
 
 use async_trait::async_trait;
-use breaker_agent::config::Config;
 use tokio::sync::Notify;
 
 use super::super::{FaultEdge, World};
@@ -88,26 +87,14 @@ fn run(rate: f64, retries: u32, faults: Vec<FaultKind>) -> Run {
     };
     let fault = |what| Fault { at: Duration::ZERO, lasts: None, what };
     let scenario = Scenario {
-        topology: Default::default(),
-        guards: breaker_agent::core::guards::Guards::ON,
-        gone_guards: Vec::new(),
-        saved_state: false,
-        applications: Vec::new(),
-        policy_file: None,
-        balanced: Default::default(),
-        failure_kinds: BTreeMap::new(),
-        measured_from: Duration::ZERO,
-        may_end_early: true,
-        has_fixed_arrivals: false,
         name: "calls".to_owned(),
         duration: Duration::from_secs(100),
         zones: vec![Zone { name: None, hosts: 1 }],
         link: Link { latency_min: Duration::ZERO, latency_max: Duration::ZERO, loss: 0.0 },
-        agent: Config::default(),
         services: BTreeMap::from([("payments".to_owned(), service)]),
         callers: vec![callers],
         faults: faults.into_iter().map(fault).collect(),
-        expect: BTreeMap::new(),
+        ..Scenario::empty()
     };
     Run { scenario, mode: Mode::Oracle, fabric: FabricKind::Memory, seed: 1 }
 }

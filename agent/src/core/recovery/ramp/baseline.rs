@@ -7,7 +7,7 @@
 //! changed the latency, there is no queue. So an overload never becomes the baseline, however long it lasts.
 //!
 //! **Failures.** The rate starts at what Closed tolerated before the trip, and is learned only at a low share. Failures that appear at a higher one lower the share, until they
-//! either stop or are learned. So few calls give a poor estimate, so the service's usual rate is always accepted too.
+//! either stop or are learned. That estimate rests on few calls, so the service's usual rate is accepted too.
 
 use std::time::Duration;
 
