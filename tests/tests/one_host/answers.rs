@@ -67,7 +67,9 @@ fn serve() -> SocketAddr {
                 let is_for = |path: &str| request.starts_with(&format!("GET /{path} "));
                 let status = if is_for("ill") { "503 Service Unavailable" } else { "200 OK" };
                 let kind = if is_for("events") { "text/event-stream" } else { "text/plain" };
-                let head = format!("HTTP/1.1 {status}\r\ncontent-type: {kind}\r\ntransfer-encoding: chunked\r\n\r\n");
+                // Each connection serves one request, so the client must not reuse it.
+                let framing = "connection: close\r\ntransfer-encoding: chunked";
+                let head = format!("HTTP/1.1 {status}\r\ncontent-type: {kind}\r\n{framing}\r\n\r\n");
                 // A caller who has gone needs no answer.
                 stream.write_all(format!("{head}5\r\nhello\r\n").as_bytes()).ok();
                 if is_for("whole") || is_for("ill") {
