@@ -1,6 +1,7 @@
 //! What users of one host can do to each other by what they report: nothing.
 
 use breaker_agent::core::outcome::Outcome::{self, Cancelled, Failure, Success, Timeout};
+use breaker_agent::core::outcome::{Call, Kind};
 use breaker_agent::core::services::users::Caller;
 use proptest::prelude::*;
 
@@ -72,12 +73,14 @@ proptest! {
         steps in prop::collection::vec(any_step(), 1..120),
     ) {
         let mut stand = Stand::new(three_in_a_row());
+        // A probe that fails without a known cause may be excused a few times, as an inner guard's rejection.
+        let failure = Call { kind: Some(Kind::parse("connect").unwrap()), ..Call::of(Failure) };
         let mut failed = 0;
         for step in steps {
             match step {
                 Step::Call(_) => {
                     stand.caller = HONEST;
-                    failed = if stand.call("d", Failure) { failed + 1 } else { 0 };
+                    failed = if stand.call_of("d", &failure) { failed + 1 } else { 0 };
                     prop_assert!(failed <= 4, "{failed} calls in a row failed");
                 }
                 // When it is over another's good probe may close it.
