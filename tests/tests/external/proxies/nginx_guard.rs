@@ -22,6 +22,7 @@ server {
     location / { return 200 $request_uri; }
     location ~ ^/(quiet/missing|gone) { return 404; }
     location /broken { return 500; }
+    location /export { add_header X-Accel-Redirect /store/$arg_from; return 200; }
     location /copy { access_log FOLDER/copies.log short; return 204; }
     location /download { add_header X-Accel-Redirect /files/$http_x_user; add_header Cache-Control no-store; return 200; }
 }
@@ -41,6 +42,8 @@ server {
     location /quiet { access_log off; proxy_cache off; proxy_intercept_errors on; error_page 404 =200 @index; proxy_pass http://shop; }
     location /gone { proxy_cache_valid 404 10m; proxy_intercept_errors on; error_page 404 = @other; proxy_pass http://shop; }
     location @other { proxy_cache off; rewrite ^ /broken break; proxy_pass http://ORIGIN; }
+    location /store/private { internal; proxy_cache off; proxy_pass http://ORIGIN/broken; }
+    location /store/public { proxy_cache off; proxy_pass http://ORIGIN/broken; }
     location @index { access_log off; return 200 index; }
     location /bound { proxy_bind 127.0.0.1; proxy_pass http://shop; }
     location /stale { proxy_bind 127.0.0.1; proxy_cache_valid 1s; proxy_cache_use_stale timeout; proxy_pass http://shop; }
@@ -116,11 +119,13 @@ fn a_guarded_nginx_site_matches_its_twin_and_keeps_its_cache_while_open() {
     compare(&[("/download", "ann"), ("/download", "bob")]);
     assert_eq!(site.cache_entries(), twin.cache_entries());
     compare(&ESCAPED);
-    compare(&[("/gone", ""); 3]);
+    for uri in ["/gone", "/export?from=private", "/export?from=public", "/store/public"] {
+        compare(&[(uri, ""); 3]);
+    }
     // More than all the calls so far, so that they show in the count.
     (0..50).for_each(|_| compare(&[("/quiet", ""), ("/quiet/missing", "")]));
     wait_for("the calls without a log to count", || (totals(&site).succeeded >= 200).then_some(()));
-    assert_eq!(totals(&site).failed, 0, "only the unguarded error page has failed");
+    assert_eq!(totals(&site).failed, 0, "only the unguarded upstream has failed");
     wait_for("the logs to be equal", || (site.logs() == twin.logs()).then_some(()));
     assert!(site.logs().iter().all(|log| !log.is_empty()));
 
