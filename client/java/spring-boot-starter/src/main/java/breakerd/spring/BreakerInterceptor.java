@@ -15,7 +15,10 @@ import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Function;
 import java.util.regex.Pattern;
 import org.springframework.http.HttpHeaders;
+import org.springframework.http.HttpMethod;
 import org.springframework.http.HttpRequest;
+import org.springframework.http.client.AbstractClientHttpRequestFactoryWrapper;
+import org.springframework.http.client.ClientHttpRequest;
 import org.springframework.http.client.ClientHttpRequestExecution;
 import org.springframework.http.client.ClientHttpRequestFactory;
 import org.springframework.http.client.ClientHttpRequestInterceptor;
@@ -48,11 +51,18 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
   }
 
   /**
-   * Returns a factory whose requests are guarded. Use it in place of this interceptor to stream uploads, because Spring
-   * holds the whole body of a request in memory if a client has any interceptor.
+   * Returns a factory whose requests are guarded. Use it for a client without interceptors, because Spring holds the
+   * whole body of a request in memory once a client has any.
    */
   public ClientHttpRequestFactory around(ClientHttpRequestFactory factory) {
-    return (address, method) -> new GuardedRequest(factory.createRequest(address, method), this);
+    // RestTemplateBuilder looks through this class of wrapper to set the timeouts.
+    return new AbstractClientHttpRequestFactoryWrapper(factory) {
+      @Override
+      protected ClientHttpRequest createRequest(URI address, HttpMethod method, ClientHttpRequestFactory delegate)
+          throws IOException {
+        return new GuardedRequest(delegate.createRequest(address, method), BreakerInterceptor.this);
+      }
+    };
   }
 
   @Override

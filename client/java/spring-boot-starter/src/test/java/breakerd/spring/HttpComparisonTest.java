@@ -15,11 +15,12 @@ import java.io.InputStream;
 import java.io.InterruptedIOException;
 import java.io.OutputStream;
 import java.net.InetSocketAddress;
+import java.net.SocketTimeoutException;
 import java.net.URI;
 import java.nio.charset.StandardCharsets;
+import java.time.Duration;
 import java.util.List;
 import java.util.Map;
-import java.util.Set;
 import java.util.TreeMap;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
@@ -40,6 +41,7 @@ import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
 import org.springframework.aop.framework.ProxyFactory;
+import org.springframework.boot.web.client.RestTemplateBuilder;
 import org.springframework.core.io.InputStreamResource;
 import org.springframework.http.HttpRequest;
 import org.springframework.http.MediaType;
@@ -91,8 +93,6 @@ class HttpComparisonTest {
 
   private void serve(HttpExchange exchange) throws IOException {
     Map<String, List<String>> headers = new TreeMap<>(exchange.getRequestHeaders());
-    // Spring buffers the body of a request for any interceptor, so it knows the length.
-    headers.keySet().removeAll(Set.of("Content-length", "Transfer-encoding"));
     String body = new String(exchange.getRequestBody().readAllBytes(), StandardCharsets.UTF_8);
     received.add(exchange.getRequestMethod() + " " + exchange.getRequestURI() + headers + body);
     String path = exchange.getRequestURI().getPath().substring(1);
@@ -168,9 +168,19 @@ class HttpComparisonTest {
   @MethodSource("factories")
   void usesLookAlike(ClientHttpRequestFactory factory) {
     RestClient plain = RestClient.builder().baseUrl(url).requestFactory(factory).build();
-    RestClient guarded = plain.mutate().requestInterceptor(interceptor).requestInterceptor(this::countOpen).build();
-    compare(plain, guarded);
     compare(plain, streaming(factory));
+    RestClient intercepted = plain.mutate().requestInterceptor(this::countOpen).build();
+    compare(intercepted, intercepted.mutate().requestInterceptors(list -> list.add(0, interceptor)).build());
+  }
+
+  @Test
+  void templateBuilderSetsTheTimeoutOfAGuardedFactory() {
+    server.createContext("/silent", exchange -> {});
+    RestTemplate template = new RestTemplateBuilder().readTimeout(Duration.ofMillis(100))
+        .requestFactory(() -> interceptor.around(new SimpleClientHttpRequestFactory())).build();
+    assertThatThrownBy(() -> template.getForObject(url + "/silent", String.class))
+        .hasCauseInstanceOf(SocketTimeoutException.class);
+    assertThat(fake.outcomes("pay")).extracting(Outcome::result).containsExactly(Result.TIMEOUT);
   }
 
   private RestClient streaming(ClientHttpRequestFactory factory) {
