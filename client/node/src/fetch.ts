@@ -1,10 +1,9 @@
 // A wrapper for fetch.
 
-import { AsyncLocalStorage } from "node:async_hooks";
-
 import type { Client } from "./client";
 import { observeDownload } from "./download";
 import { attributeToCaller, outcomeOfTransfer } from "./errors";
+import { globalFetchFor } from "./global-fetch";
 import { Limit, waitForPermit } from "./limit";
 import { acceptsStream, CALLERS_ACT, header, isStream, outcomeOfStatus, SUCCESS } from "./outcome";
 import { announceRejection, type Permit } from "./permit";
@@ -16,9 +15,6 @@ import { Upload } from "./upload";
 /** The codes and messages with which fetch fails because of its arguments. */
 const MISTAKES =
   /^(UND_ERR_(INVALID_ARG|NOT_SUPPORTED|REQ_CONTENT_LENGTH_MISMATCH)|bad port|unknown scheme|unexpected redirect)$/;
-
-/** The guarded functions that have called a mock of the global `fetch`, further up the current call. */
-const delegating = new AsyncLocalStorage<readonly (typeof fetch)[]>();
 
 export interface FetchOptions {
   /** Sends the requests. The default is the global `fetch`. */
@@ -65,30 +61,6 @@ export function guardFetch(client: Client, options: FetchOptions = {}): typeof f
   };
   const send = options.fetch ?? globalFetchFor(guarded);
   return guarded;
-}
-
-/**
- * Sends with the current global `fetch`, or with a later mock unless that leads back to the guarded function. Any other
- * replacement may be a wrapper around the guarded function, which must not run twice.
- */
-function globalFetchFor(guarded: typeof fetch): typeof fetch {
-  const original = fetch;
-  let isInstalled = false;
-  // This notices `globalThis.fetch = guardFetch(client)` before something else wraps it.
-  queueMicrotask(() => (isInstalled ||= fetch === guarded));
-  return (input, init) => {
-    const callers = delegating.getStore() ?? [];
-    isInstalled ||= fetch === guarded || callers.includes(guarded);
-    if (isInstalled || fetch === original || !isMock(fetch)) return original(input, init);
-    return delegating.run([...callers, guarded], fetch, input, init);
-  };
-}
-
-/** Recognizes the marks that mocking libraries put on their functions, and nock and MSW on the global object. */
-function isMock(send: unknown): boolean {
-  if (typeof send !== "function") return false;
-  if (Symbol.for("fetch-interceptor") in globalThis) return true;
-  return ["mock", "isSinonProxy"].some((mark) => Reflect.get(send, mark));
 }
 
 async function exchange(

@@ -214,6 +214,31 @@ test("a later mock of fetch receives the same arguments", async (context) => {
   assert.deepEqual(getEventListeners(init.signal, "abort"), []);
 });
 
+test("a later hand-written mock receives the requests", async (context) => {
+  const original = fetch;
+  context.after(() => (globalThis.fetch = original));
+  const [guarded, seen] = [guardFetch(new FakeClient()), []];
+  const reply = () => new Response("mock");
+  for (const mock of [
+    async () => reply(),
+    (url) => Promise.resolve(Response.json(url)),
+    async (url, { method } = {}) => ({ ok: true, text: async () => `${method} ${url}` }),
+    async function route(url) {
+      seen.push(url);
+      if (url.endsWith("/missing")) return new Response(null, { status: 404 });
+      return new Response(url);
+    },
+    async (url) => {
+      throw new Error(url);
+    },
+  ]) {
+    globalThis.fetch = mock;
+    const result = (send) => send("http://127.0.0.1:1").then((response) => response.text(), String);
+    assert.equal(await result(guarded), await result(fetch), String(mock));
+  }
+  assert.equal(seen.length, 2);
+});
+
 test("the guarded function can replace the global one, also inside a wrapper", async (context) => {
   const original = fetch;
   context.after(() => (globalThis.fetch = original));
@@ -240,13 +265,27 @@ test("an interceptor that is installed later receives the requests", async (cont
 test("a global wrapper around the guarded function runs once for each call", async (context) => {
   const original = fetch;
   context.after(() => (globalThis.fetch = original));
-  for (const isLate of [false, true]) {
-    globalThis.fetch = async (url) => new Response(url);
-    const guarded = guardFetch(new FakeClient());
-    if (isLate) await Promise.resolve();
-    globalThis.fetch = (url) => Promise.resolve(`${url}/signed`).then(guarded);
-    for (const response of await Promise.all([fetch("http://pay"), fetch("http://pay")]))
-      assert.equal(await response.text(), "http://pay/signed");
+  const wrappers = [
+    (inner) => (url) => Promise.resolve(`${url}/signed`).then(inner),
+    (inner) => async (url) => new Response((await inner(`${url}/signed`)).body),
+    (inner) => ((url) => inner(`${url}/signed`)).bind(null),
+    (inner) => (url) => {
+      if (url.startsWith("http://pay")) return inner(`${url}/signed`);
+      return { json: () => ({}) };
+    },
+    (inner) =>
+      (url, suffix = String("/signed")) =>
+        inner(url + suffix),
+  ];
+  for (const wrap of wrappers) {
+    for (const isLate of [false, true]) {
+      globalThis.fetch = async (url) => new Response(url);
+      const guarded = guardFetch(new FakeClient());
+      if (isLate) await Promise.resolve();
+      globalThis.fetch = wrap(guarded);
+      for (const response of await Promise.all([fetch("http://pay"), fetch("http://pay")]))
+        assert.equal(await response.text(), "http://pay/signed", String(fetch));
+    }
   }
 });
 

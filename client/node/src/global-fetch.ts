@@ -1,0 +1,53 @@
+// Chooses the `fetch` behind a guarded one when the application replaces the global function.
+
+import { AsyncLocalStorage } from "node:async_hooks";
+
+const NO_PARAMETERS = /^[\w$\s]*\(\s*\)/;
+/** Source that does not show what happens to the arguments. A bound function or a proxy is native code. */
+const OPAQUE = /\barguments\b|\[native code\]/;
+const WAITS = /\b(await|yield)\b|\.then\b|\bPromise\s*\(/;
+/** What precedes a result: `return`, or the head of an arrow function whose body is an expression. */
+const BEFORE_RESULT = /\breturn\b|^[\w$\s]*(?:\([^)]*\))?\s*=>(?!\s*\{)/;
+/** An expression that creates a response, a stand-in for one, or a rejection. */
+const RESPONSE = /^[\s(]*(Promise\.resolve\(\s*)?(new Response\b|Response\.|Promise\.reject\b|\{)/;
+
+/** The guarded functions that have called a mock of the global `fetch`, further up the current call. */
+const delegating = new AsyncLocalStorage<readonly (typeof fetch)[]>();
+
+/**
+ * Sends with the current global `fetch`, or with a later mock unless that leads back to the guarded function. Any other
+ * replacement may be a wrapper around the guarded function, which must not run twice: it would sign a request again, or
+ * wait for its own lock.
+ */
+export function globalFetchFor(guarded: typeof fetch): typeof fetch {
+  const original = fetch;
+  let isInstalled = false;
+  // This notices `globalThis.fetch = guardFetch(client)` before something else wraps it.
+  queueMicrotask(() => (isInstalled ||= fetch === guarded));
+  return (input, init) => {
+    const callers = delegating.getStore() ?? [];
+    isInstalled ||= fetch === guarded || callers.includes(guarded);
+    if (isInstalled || fetch === original || !isMock(fetch)) return original(input, init);
+    return delegating.run([...callers, guarded], fetch, input, init);
+  };
+}
+
+/** Recognizes the marks that mocking libraries put on their functions, and nock and MSW on the global object. */
+function isMock(send: unknown): boolean {
+  if (typeof send !== "function") return false;
+  if (Symbol.for("fetch-interceptor") in globalThis) return true;
+  if (["mock", "isSinonProxy"].some((mark) => Reflect.get(send, mark))) return true;
+  return answersItself(Function.prototype.toString.call(send));
+}
+
+/**
+ * Whether a function's source rules out that it forwards a request. To do so, it would have to take the request, and
+ * either return or wait for another function's response.
+ */
+function answersItself(source: string): boolean {
+  if (OPAQUE.test(source)) return false;
+  if (NO_PARAMETERS.test(source)) return true;
+  const [, ...results] = source.split(BEFORE_RESULT);
+  if (results.length === 0) return /\bthrow\b/.test(source);
+  return !WAITS.test(source) && results.every((result) => RESPONSE.test(result));
+}
