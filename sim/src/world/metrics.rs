@@ -56,6 +56,8 @@ pub(super) struct Milestones<'a> {
     /// How long recovery took from then.
     pub(super) recovered: Option<Duration>,
     pub(super) oracle_recovered: Option<Duration>,
+    /// Whether half of the demand was lost again after that.
+    pub(super) has_relapsed: bool,
 }
 
 impl MetricsCollector {
@@ -94,6 +96,7 @@ impl MetricsCollector {
             back: recovery.back(),
             recovered: recovery.recovered(),
             oracle_recovered: recovery.oracle_recovered(),
+            has_relapsed: recovery.relapses() > Some(0.0),
         }
     }
 

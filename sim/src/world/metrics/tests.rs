@@ -253,6 +253,8 @@ fn a_relapse_is_counted_once_until_all_is_well_again() {
     write(&stand, 20_000, well().chain(lost()).chain(well()).chain(lost()).chain(well()));
     stand.until(20_000).fault(0, FaultEdge::Ends);
     assert_eq!(stand.metric("relapses"), Some(2.0));
+    let summary = stand.finish().summary;
+    assert!(summary.ends_with("after the fault did not last"), "{summary}");
 }
 
 #[test]
