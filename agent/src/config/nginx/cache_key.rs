@@ -20,7 +20,7 @@ pub(super) struct CacheKey {
 
 /// Returns `None` if the location's own key can stay.
 pub(super) fn derive(server: &Server<'_>, location: Block<'_>, pass: &Pass<'_>) -> Result<Option<CacheKey>, Note> {
-    if !pass.is_cached(location) {
+    if location.enabled(&pass.directive("cache")).is_none() {
         return Ok(None);
     }
     let key = location.effective(&pass.directive("cache_key")).first();

@@ -19,7 +19,6 @@ pub(super) fn place(http: Block<'_>, plan: &Plan<'_>, socket: &str) -> BTreeMap<
         seen: BTreeSet::new(),
         has_http_log: false,
         has_disabled_log: false,
-        has_unguarded_call: false,
     };
     for (location, guard) in plan.guards.values() {
         layout.add(*location, guard.after, guard.lines.clone());
@@ -39,13 +38,19 @@ struct Layout<'a> {
     seen: BTreeSet<(usize, usize, Vec<String>)>,
     has_http_log: bool,
     has_disabled_log: bool,
-    has_unguarded_call: bool,
 }
 
 impl Layout<'_> {
     fn add_to_server(&mut self, server: &Server<'_>) {
         self.add(server.block, None, vec![lines::SERVER_START.to_owned()]);
-        self.separate_unguarded_calls(server);
+        let is_guarded = |location: &Block<'_>| self.plan.guards.contains_key(&location.index);
+        let pages = server.locations().filter(is_guarded).flat_map(|location| server.error_pages(location));
+        let is_unguarded_upstream = |page: &Block<'_>| {
+            !is_guarded(page) && Pass::of(*page).is_some() && !server.subrequests.contains_key(&page.index)
+        };
+        for page in pages.filter(is_unguarded_upstream).collect::<Vec<_>>() {
+            self.add(page, None, lines::UNGUARDED_CALL.map(str::to_owned).into());
+        }
         for location in server.locations() {
             let is_guarded = self.plan.guards.contains_key(&location.index);
             // With X-Accel-Redirect, a request can end in any location.
@@ -57,24 +62,6 @@ impl Layout<'_> {
             }
         }
         self.add(server.block, server.block.entries().last(), lines::mirror_location(self.socket));
-    }
-
-    /// Marks the unguarded upstreams that a request may reach from a guarded location before its mirror has run.
-    fn separate_unguarded_calls(&mut self, server: &Server<'_>) {
-        let (guarded, others): (Vec<_>, Vec<_>) =
-            server.locations().partition(|location| self.plan.guards.contains_key(&location.index));
-        let pages: BTreeSet<_> =
-            guarded.iter().flat_map(|location| server.error_pages(*location)).map(|page| page.index).collect();
-        // A cached X-Accel-Redirect can lead to any location.
-        let has_cache =
-            guarded.iter().any(|location| Pass::of(*location).is_some_and(|pass| pass.is_cached(*location)));
-        for location in others {
-            let is_reached = has_cache || pages.contains(&location.index);
-            if is_reached && Pass::of(location).is_some() && !server.subrequests.contains_key(&location.index) {
-                self.add(location, None, lines::UNGUARDED_CALL.map(str::to_owned).into());
-                self.has_unguarded_call = true;
-            }
-        }
     }
 
     /// Adds the agent's log beside those that apply, because one in the location itself would replace them.
@@ -115,7 +102,6 @@ impl Layout<'_> {
             definitions.push(lines::DOWN_UPSTREAM.to_owned());
         }
         definitions.extend(self.has_disabled_log.then(|| lines::NEVER.to_owned()));
-        definitions.extend(self.has_unguarded_call.then(|| lines::PENDING.to_owned()));
         let maps: BTreeSet<_> = guards().filter_map(|guard| guard.cache_key.as_ref()?.map.as_ref()).collect();
         definitions.extend(maps.into_iter().flatten().cloned());
         let mut settings = lines::log_formats();

@@ -23,14 +23,10 @@ pub(super) const DISABLED_START: &str = "if ($breaker_never) {";
 /// For `http`, if a location has [`DISABLED_START`].
 pub(super) const NEVER: &str = r#"map "" $breaker_never { default ""; }"#;
 
-/// For an unguarded upstream that an error page or `X-Accel-Redirect` may reach. After a cache hit, the mirror has not
-/// run yet, so this call would count for the location that has redirected the request.
+/// For an error page with an unguarded upstream, whose calls would else count for a location that its cache has served.
+/// After a cache hit, the mirror has not run yet.
 pub(super) const UNGUARDED_CALL: [&str; 2] =
-    ["set $breaker_calls $breaker_calls$breaker_pending;", r#"set $breaker_call "";"#];
-
-/// For `http`, if a location has [`UNGUARDED_CALL`]. It is empty for a request that has passed no guard.
-pub(super) const PENDING: &str =
-    r#"map $breaker_call $breaker_pending { volatile; "" ""; default "$breaker_call\t\t/$upstream_status"; }"#;
+    [r#"set $breaker_calls "$breaker_calls$breaker_call\t\t/$upstream_status";"#, r#"set $breaker_call "";"#];
 
 /// The upstream and the variables, for `http`.
 pub(super) fn definitions(socket: &str) -> Vec<String> {

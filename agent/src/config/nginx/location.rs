@@ -44,7 +44,7 @@ pub(super) fn guard<'a>(
         lines.push(lines::access_log(socket));
     }
     if let Some(update) = location.enabled(&pass.directive("cache_background_update"))
-        && pass.is_cached(location)
+        && location.enabled(&pass.directive("cache")).is_some()
         && location.enabled("log_subrequest").is_none()
     {
         if let Some(off) = location.own("log_subrequest").first() {
@@ -159,7 +159,7 @@ fn rejection(location: Block<'_>, pass: &Pass<'_>) -> Result<Rejection, Note> {
     let name = pass.directive("cache_valid");
     let covers_502 = |rule: &&Entry<'_>| rule.values().rev().skip(1).any(|code| matches!(code, "502" | "any"));
     match location.effective(&name).iter().find(covers_502) {
-        Some(rule) if !matches!(rule.last(), "0" | "0s") && pass.is_cached(location) => {
+        Some(rule) if !matches!(rule.last(), "0" | "0s") && location.enabled(&pass.directive("cache")).is_some() => {
             let bind = pass.directive("bind");
             Err(rule.note(format!("with {bind}, this rule would store rejections; put {name} 502 0; before it")))
         }

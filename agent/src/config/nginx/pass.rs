@@ -35,10 +35,6 @@ impl<'a> Pass<'a> {
         format!("{}_{suffix}", self.protocol)
     }
 
-    pub(super) fn is_cached(&self, location: Block<'_>) -> bool {
-        location.enabled(&self.directive("cache")).is_some()
-    }
-
     /// The upstream's name or address, or the file name of its socket.
     pub(super) fn default_service(&self) -> &'a str {
         self.upstream.strip_prefix("unix:").and_then(|path| path.rsplit('/').next()).unwrap_or(self.upstream)

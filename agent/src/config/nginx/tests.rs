@@ -111,11 +111,7 @@ fn lines_follow_the_site_and_its_inheritance() {
         ),
         (
             "error_page 404 @a; location / { proxy_pass http://pay; } location @a { proxy_pass http://$cms; }",
-            "@a { set $breaker_calls $breaker_calls$breaker_pending;",
-        ),
-        (
-            "location / { proxy_cache c; proxy_pass http://pay; } location /a { proxy_pass http://$cms; }",
-            "/a { set $breaker_calls $breaker_calls$breaker_pending;",
+            r#"@a { set $breaker_calls "$breaker_calls$breaker_call\t\t/$upstream_status";"#,
         ),
         ("mirror '/m'; location /a { proxy_pass http://pay; }", "mirror /.breakerd; mirror '/m'; proxy_pass"),
         ("proxy_bind 10.0.0.1; location / { proxy_pass http://pay; }", "http://breakerd_refused_down; }"),
