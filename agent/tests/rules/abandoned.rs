@@ -48,6 +48,20 @@ proptest! {
         }
         prop_assert_eq!((stand.state(S), stand.counts(S).failed), (StateKind::Closed, 0));
     }
+
+    /// As in a search that each keystroke cancels: only the fastest tenth of the calls is answered.
+    #[test]
+    fn callers_who_usually_leave_just_before_the_answer_open_nothing(
+        draws in prop::collection::vec(0_u8..10, 600),
+    ) {
+        let mut stand = answered(Policy::default(), 200);
+        let usual = (0..200).map(|call| call % 10);
+        for draw in usual.chain(draws) {
+            let call = if draw == 0 { took(Success, 200) } else { took(Abandoned, 250) };
+            stand.wait_ms(100).call_of(S, &call);
+        }
+        prop_assert_eq!(stand.changes().len(), 0);
+    }
 }
 
 #[test]
@@ -69,6 +83,25 @@ fn one_that_hangs_after_good_days_opens_by_those_who_gave_up() {
         stand.call_of(S, &took(Abandoned, 500));
     }
     assert_eq!((stand.state(S), stand.counts(S).timeouts), (StateKind::Open, 10));
+}
+
+#[test]
+fn a_hang_opens_although_callers_wait_only_a_little_longer_than_usual() {
+    for (latency, timer, pause) in [(290, 400, 150), (750, 760, 1_000), (40, 50, 2)] {
+        let mut stand = answered(Policy::default(), latency);
+        // An earlier hang does not delay the trip for a later one.
+        for _ in 0..2 {
+            let mut calls = 0;
+            while stand.state(S) == StateKind::Closed {
+                assert!(calls < 31 + (2_000 + timer) / pause, "{calls} calls with a timer of {timer} ms");
+                calls += u64::from(stand.wait_ms(pause).call_of(S, &took(Abandoned, timer)));
+            }
+            for _ in 0..300 {
+                stand.wait_ms(200).call_of(S, &took(Success, latency));
+            }
+            assert_eq!(stand.state(S), StateKind::Closed);
+        }
+    }
 }
 
 #[test]

@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use super::abandonments::{Abandonments, LONG_WAIT};
+use super::abandonments::{Abandonments, LONG_WAIT, Silence};
 use crate::core::outcome::Outcome;
 use crate::core::time::MonoTime;
 
@@ -25,6 +25,7 @@ pub struct AnswerTimes {
     /// Timeouts since then.
     timeouts: u32,
     pub abandonments: Abandonments,
+    pub silence: Silence,
 }
 
 impl AnswerTimes {
@@ -40,6 +41,7 @@ impl AnswerTimes {
     pub fn note_order(&mut self, now: MonoTime, outcome: Outcome, calls: u32) {
         if matches!(outcome, Outcome::Success | Outcome::Ignored) {
             self.abandonments.record_answers(calls);
+            self.silence.record_answer();
         }
         match outcome {
             Outcome::Success => (self.succeeded, self.timeouts) = (now, 0),
@@ -76,10 +78,14 @@ impl AnswerTimes {
         waited >= self.patience().min(self.usual_times(1) * 3 / 2)
     }
 
+    pub fn exceeds_usual(&self, waited: Duration) -> bool {
+        waited > self.usual_times(1)
+    }
+
     /// Whether a probe that was abandoned after `waited` shows that the service still hangs. The usual latency is
     /// enough, because the service is already known to be sick, unless it answered another call meanwhile.
     pub fn is_hung_probe(&self, now: MonoTime, waited: Duration) -> bool {
-        waited > self.usual_times(1) && self.succeeded <= now.before(waited)
+        self.exceeds_usual(waited) && self.succeeded <= now.before(waited)
     }
 
     /// How long a caller must wait for an abandoned call to count as a timeout.

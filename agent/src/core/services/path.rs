@@ -155,9 +155,11 @@ impl Path {
         let (called, levels) = (services.at(self.slots[0]), || self.slots().iter().map(|slot| services.at(*slot)));
         let is_in_run = called.answer_times.is_unusual(waited)
             && levels().any(|level| level.answer_times.abandonments.show_hang(now, waited));
+        let is_in_silence = called.answer_times.exceeds_usual(waited)
+            && levels().any(|level| level.answer_times.silence.shows_hang(now.before(waited)));
         if called.breaker.policy().degraded_mode && levels().any(|level| level.answer_times.is_burst(now, waited)) {
             Outcome::Cancelled
-        } else if is_in_run || self.is_hung_probe(services, now, waited) {
+        } else if is_in_run || is_in_silence || self.is_hung_probe(services, now, waited) {
             Outcome::Timeout
         } else if levels().all(|level| level.state() == StateKind::Closed) {
             called.answer_times.given_up_alone_after(waited)
@@ -166,13 +168,21 @@ impl Path {
         }
     }
 
-    /// Adds calls to the runs of every level, if they were abandoned after an unusual wait.
+    /// Adds abandoned calls to the silence and the run of every level, if they waited long enough for each.
     #[inline]
     pub fn record_abandoned(self, services: &mut Services, now: MonoTime, call: &Call, out: Duration, calls: u32) {
-        let waited = call.duration.unwrap_or(out);
-        if call.outcome == Outcome::Abandoned && services.at(self.slots[0]).answer_times.is_unusual(waited) {
-            for slot in self.slots() {
-                services.at_mut(*slot).answer_times.abandonments.record(now.before(waited), calls);
+        let (waited, usual) = (call.duration.unwrap_or(out), &services.at(self.slots[0]).answer_times);
+        if call.outcome != Outcome::Abandoned {
+            return;
+        }
+        let (exceeds_usual, is_unusual) = (usual.exceeds_usual(waited), usual.is_unusual(waited));
+        for slot in self.slots() {
+            let times = &mut services.at_mut(*slot).answer_times;
+            if exceeds_usual {
+                times.silence.record(now.before(waited), calls);
+            }
+            if is_unusual {
+                times.abandonments.record(now.before(waited), calls);
             }
         }
     }
