@@ -62,7 +62,7 @@ pub enum Reason {
     /// This host reached the judgement itself. If open breakers made the quorum, their failures may precede the span.
     #[error(
         "failing on {failing_hosts} of {callers} hosts{} (opening {number})",
-        if *.failed == 0 { String::new() } else { format!(": {} of {} calls failed in the last {:?}", .failed, .calls, .span) }
+        if *.failed == 0 { String::new() } else { format!(": {} of {} calls failed within {:?}", .failed, .calls, .span) }
     )]
     ClusterOpened { number: u64, failed: u64, calls: u64, failing_hosts: u32, callers: u32, span: Duration },
     #[error("open on {hosts} of {callers} hosts (opening {number})")]
