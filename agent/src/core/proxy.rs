@@ -91,6 +91,9 @@ pub trait Breakers {
     /// Records demand for a service, and the calls that the proxy has refused. Returns `false` if the service is not
     /// admitted.
     fn record_demand(&mut self, now: MonoTime, proxy: ProxyId, service: &str, refused: u32) -> bool;
+
+    /// Records calls that a proxy has sent to an instance whatever its state.
+    fn record_unenforced(&mut self, now: MonoTime, proxy: ProxyId, instance: &str, calls: u32);
 }
 
 /// Who applies a ramp's share to a call.

@@ -158,6 +158,11 @@ impl Breakers for Driver {
         }
         is_admitted
     }
+
+    fn record_unenforced(&mut self, now: MonoTime, proxy: ProxyId, instance: &str, calls: u32) {
+        let (registry, mut context) = self.engine.context_for(now, proxy.caller());
+        registry.record_unenforced(&mut context, instance, calls);
+    }
 }
 
 fn as_user(proxy: ProxyId) -> Asker<'static> {

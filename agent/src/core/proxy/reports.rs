@@ -27,6 +27,7 @@ impl ProxyHandler<'_> {
         for calls in calls {
             let top = top(calls.target.service.clone());
             if self.is_guarded(now, proxy, &top) {
+                self.note_instance_called(now, proxy, &calls);
                 self.observe_calls(now, proxy, &calls);
                 by_top.entry(top).or_default().extend(self.proxies.streams.unless_deferred(now, proxy, calls));
             }
@@ -86,6 +87,7 @@ impl ProxyHandler<'_> {
         if self.breakers.registry().service_of(PermitId::from_u64(permit)) != Some(service) {
             return false;
         }
+        self.note_instance_called(now, proxy, calls);
         self.proxies.streams.note(self.breakers.services(), now, calls);
         self.end_stall_if_answered(now, proxy, calls);
         self.as_proxy(&top(service.clone()), |handler| handler.breakers.report(now, proxy, permit, &calls.call));
@@ -109,6 +111,14 @@ impl ProxyHandler<'_> {
         self.as_proxy(&top(service.clone()), |handler| {
             handler.take_with_permit(now, proxy, service.as_str(), &calls.call)
         })
+    }
+
+    /// nginx rejects no call for an instance, so the calls that it sends there must earn the probes.
+    fn note_instance_called(&mut self, now: MonoTime, proxy: ProxyId, calls: &ObservedCalls) {
+        let name = calls.target.name();
+        if proxy.kind == ProxyKind::Nginx && *name != calls.target.service {
+            self.breakers.record_unenforced(now, proxy, name.as_str(), calls.calls);
+        }
     }
 
     /// Attributes to proxies the calls that `report` records below a top-level service.

@@ -180,6 +180,14 @@ impl Registry {
         Ok(())
     }
 
+    /// Records calls that reach an instance even while it is open. They earn its probes, as rejected calls would.
+    pub fn record_unenforced(&mut self, context: &mut Context<'_>, instance: &str, calls: u32) {
+        if let Some(slot) = self.services.find(instance) {
+            self.services.at_mut(slot).last_asked = Some(context.now);
+            self.earn_probe(context, slot, calls);
+        }
+    }
+
     /// Checks the breaker and, in an opening, the probe order. When permits run out, only states that need none admit a
     /// call.
     pub(super) fn admission(&self, slot: SlotId, now: MonoTime, caller: Caller, has_room: bool) -> Result<(), Refusal> {

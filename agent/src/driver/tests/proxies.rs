@@ -221,6 +221,22 @@ fn a_service_opens_while_its_only_instance_is_half_open() {
     }
 }
 
+#[test]
+fn calls_that_nginx_sends_to_an_open_instance_close_it_before_its_wait_ends() {
+    let mut stand = Stand::with("circuit_breaker: {ramp: off}");
+    let (one, other) = ("payments/10.0.0.5:8080", "payments/10.0.0.6:8080");
+    let mut pass = |outcome| {
+        for _ in 0..20 {
+            stand.pass(Duration::from_millis(200));
+            stand.pass_by(ProxyKind::Nginx, other, &[(Outcome::Success, 1)]);
+            stand.pass_by(ProxyKind::Nginx, one, &[(outcome, 1)]);
+        }
+        [S, one].map(|name| stand.guide(name).unwrap().state == StateKind::Closed)
+    };
+    assert_eq!([Outcome::Failure, Outcome::Failure].map(&mut pass), [[true, false]; 2]);
+    assert_eq!(pass(Outcome::Success), [true, true]);
+}
+
 /// A proxy asks for the service, and chooses the instance later.
 #[test]
 fn an_instance_comes_back_by_calls_that_had_no_permit() {
