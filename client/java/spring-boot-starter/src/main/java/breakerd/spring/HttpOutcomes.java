@@ -33,7 +33,17 @@ final class HttpOutcomes {
   }
 
   static Outcome ofBrokenBody(Throwable error) {
-    return named(Outcome.ofException(error), "connection_closed", BROKEN_BODY);
+    Outcome outcome = Outcome.ofException(error);
+    if (outcome.isFailure() && isClosedByTimer(error)) {
+      outcome = new Outcome(Outcome.Result.TIMEOUT, "", false, null, outcome.classes());
+    }
+    return named(outcome, "connection_closed", BROKEN_BODY);
+  }
+
+  /** Spring enforces the read timeout of the JDK's client by closing the body. A broken body has a cause of its own. */
+  private static boolean isClosedByTimer(Throwable error) {
+    Throwable cause = error.getCause();
+    return "closed".equals(error.getMessage()) && (cause == null || String.valueOf(cause.getMessage()).endsWith("cancelled"));
   }
 
   private static Outcome named(Outcome outcome, String failureKind, List<String> thrown) {

@@ -16,11 +16,14 @@ import org.springframework.http.client.ClientHttpResponse;
 /** A successful response that ends its call when it is read, closed or dropped. */
 final class ObservedResponse implements ClientHttpResponse {
   private static final Cleaner DROPPED = Cleaner.create();
+  private static final long IMMEDIATE_NANOS = 100_000_000;
 
   private final ClientHttpResponse response;
   private final Permit permit;
   private final Cleaner.Cleanable abandon;
   private volatile boolean isClosed;
+  /** When the latest read ended. */
+  private volatile long pausedAt = System.nanoTime();
 
   ObservedResponse(ClientHttpResponse response, Permit permit) {
     this.response = response;
@@ -61,6 +64,7 @@ final class ObservedResponse implements ClientHttpResponse {
   }
 
   private <T> T observe(Action<T, IOException> read) throws IOException {
+    long began = System.nanoTime();
     permit.reading();
     try {
       T result = read.run();
@@ -69,12 +73,18 @@ final class ObservedResponse implements ClientHttpResponse {
       }
       return result;
     } catch (IOException | RuntimeException error) {
-      if (isClosed) {
+      Outcome outcome = HttpOutcomes.ofBrokenBody(error);
+      // A timer has run out while the caller was not reading.
+      boolean isLate = outcome.result() == Outcome.Result.TIMEOUT
+          && System.nanoTime() - began < Math.min(began - pausedAt, IMMEDIATE_NANOS);
+      if (isClosed || isLate) {
         permit.blameCaller(error);
+        outcome = isClosed ? HttpOutcomes.ofBrokenBody(error) : Outcome.SUCCESS;
       }
-      permit.report(HttpOutcomes.ofBrokenBody(error));
+      permit.report(outcome);
       throw error;
     } finally {
+      pausedAt = System.nanoTime();
       permit.received();
       Reference.reachabilityFence(this);
     }

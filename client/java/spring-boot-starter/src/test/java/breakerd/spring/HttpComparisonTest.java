@@ -278,6 +278,25 @@ class HttpComparisonTest {
     assertThat(fake.outcomes("pay")).containsExactly(Outcome.ABANDONED, Outcome.ABANDONED);
   }
 
+  @Test
+  void readTimeoutCountsOnlyIfTheCallerIsReading() throws Exception {
+    server.createContext("/stalled", exchange -> {
+      exchange.sendResponseHeaders(200, 0);
+      exchange.getResponseBody().flush();
+    });
+    JdkClientHttpRequestFactory factory = new JdkClientHttpRequestFactory();
+    streaming(factory).get().retrieve().toBodilessEntity();
+    factory.setReadTimeout(1000);
+    fake.reset();
+    assertThat(inOuterGuard(() -> streaming(factory).get().uri("/stalled").retrieve().body(String.class))).isEqualTo("fallback");
+    assertThatThrownBy(() -> inOuterGuard(() -> streaming(factory).get().uri("/stalled").exchange((request, response) -> {
+      InputStream body = response.getBody();
+      return CompletableFuture.supplyAsync(() -> body, CompletableFuture.delayedExecutor(1500, TimeUnit.MILLISECONDS))
+          .join().read();
+    }))).hasRootCauseInstanceOf(IOException.class);
+    assertThat(fake.outcomes("pay")).extracting(Outcome::result).containsExactly(Result.TIMEOUT, Result.SUCCESS);
+  }
+
   @ParameterizedTest
   @MethodSource("factories")
   void uploadArrivesWhileItIsWritten(ClientHttpRequestFactory factory) {
