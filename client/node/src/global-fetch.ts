@@ -22,8 +22,8 @@ const delegating = new AsyncLocalStorage<readonly (typeof fetch)[]>();
 export function globalFetchFor(guarded: typeof fetch): typeof fetch {
   const original = fetch;
   let isInstalled = false;
-  // This notices `globalThis.fetch = guardFetch(client)` before something else wraps it.
-  queueMicrotask(() => (isInstalled ||= fetch === guarded));
+  // This notices that the guarded function or its wrapper was installed, before a mock wraps that.
+  queueMicrotask(() => (isInstalled ||= fetch === guarded || (fetch !== original && !isMock(fetch))));
   return (input, init) => {
     const callers = delegating.getStore() ?? [];
     isInstalled ||= fetch === guarded || callers.includes(guarded);
@@ -32,12 +32,18 @@ export function globalFetchFor(guarded: typeof fetch): typeof fetch {
   };
 }
 
-/** Recognizes the marks that mocking libraries put on their functions, and nock and MSW on the global object. */
+/** Recognizes the marks that mocking libraries put on their functions. */
 function isMock(send: unknown): boolean {
   if (typeof send !== "function") return false;
-  if (Symbol.for("fetch-interceptor") in globalThis) return true;
+  if (isInterceptor(send)) return true;
   if (["mock", "isSinonProxy"].some((mark) => Reflect.get(send, mark))) return true;
   return answersItself(Function.prototype.toString.call(send));
+}
+
+/** Whether this is the `fetch` of nock or MSW, which earlier versions mark with a symbol. */
+function isInterceptor(send: object): boolean {
+  if (Object.getOwnPropertySymbols(send).some(({ description }) => description === "isPatchedModule")) return true;
+  return Symbol.for("fetch-interceptor") in globalThis && Reflect.get(send, "name") === "fetchProxy";
 }
 
 /**

@@ -258,8 +258,13 @@ test("an interceptor that is installed later receives the requests", async (cont
     Reflect.deleteProperty(globalThis, mark);
   });
   const guarded = guardFetch(new FakeClient());
-  Object.assign(globalThis, { fetch: async () => new Response("intercepted"), [mark]: {} });
-  assert.equal(await (await guarded("http://127.0.0.1:1")).text(), "intercepted");
+  const fetchProxy = async (url) => new Response(await url);
+  Object.assign(globalThis, { fetch: fetchProxy, [mark]: {} });
+  assert.equal(await (await guarded("http://127.0.0.1:1")).text(), "http://127.0.0.1:1");
+  const wrapped = guardFetch(new FakeClient());
+  await Promise.resolve();
+  globalThis.fetch = (url) => wrapped(`${url}/signed`);
+  assert.equal(await (await fetch("http://127.0.0.1:1")).text(), "http://127.0.0.1:1/signed");
 });
 
 test("a global wrapper around the guarded function runs once for each call", async (context) => {
