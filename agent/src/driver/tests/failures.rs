@@ -77,13 +77,13 @@ fn cancelled_slow_queries_do_not_trip_a_fast_service() {
     for (calls, every, rounds) in [([0, 1], 100, 20), ([0, 60], 0, 1), ([1, 1], 100, 200), ([1, 3], 100, 200)] {
         assert_eq!(after_abandoning(1, 100, calls, every, rounds), State::Closed, "{calls:?}");
     }
-    assert_eq!(after_abandoning(200, 250, [0, 1], 50, 200), State::Closed);
+    assert_eq!(after_abandoning(200, 250, [1, 9], 50, 200), State::Closed);
 }
 
 #[test]
 fn a_hang_trips_although_callers_wait_only_briefly() {
     for (latency, waited, every, rounds) in
-        [(1, 30, 30, 30), (1, 300, 1_000, 13), (200, 500, 50, 30), (2_000, 3_000, 3_000, 13)]
+        [(1, 30, 30, 30), (1, 300, 1_000, 13), (200, 500, 50, 30), (200, 250, 50, 60), (2_000, 3_000, 3_000, 13)]
     {
         assert_eq!(after_abandoning(latency, waited, [0, 1], every, rounds), State::Open, "{latency}, {waited}");
     }
