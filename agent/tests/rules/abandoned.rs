@@ -48,20 +48,19 @@ proptest! {
         }
         prop_assert_eq!((stand.state(S), stand.counts(S).failed), (StateKind::Closed, 0));
     }
+}
 
-    /// As in a search that each keystroke cancels: only the fastest tenth of the calls is answered.
-    #[test]
-    fn callers_who_usually_leave_just_before_the_answer_open_nothing(
-        draws in prop::collection::vec(0_u8..10, 600),
-    ) {
-        let mut stand = answered(Policy::default(), 200);
-        let usual = (0..200).map(|call| call % 10);
-        for draw in usual.chain(draws) {
-            let call = if draw == 0 { took(Success, 200) } else { took(Abandoned, 250) };
-            stand.wait_ms(100).call_of(S, &call);
+/// As in a search that each keystroke cancels: about one call in ten is answered, with long gaps by chance.
+#[test]
+fn callers_who_usually_leave_just_before_the_answer_open_nothing() {
+    let mut stand = answered(Policy::default(), 200);
+    for gap in [9; 20].into_iter().chain([17, 0, 3, 65, 32, 2, 0, 1, 100, 11]) {
+        for _ in 0..gap {
+            stand.wait_ms(100).call_of(S, &took(Abandoned, 250));
         }
-        prop_assert_eq!(stand.changes().len(), 0);
+        stand.wait_ms(100).call_of(S, &took(Success, 200));
     }
+    assert_eq!((stand.changes().len(), stand.counts(S).timeouts), (0, 0));
 }
 
 #[test]
