@@ -93,7 +93,7 @@ pub trait Breakers {
     fn record_demand(&mut self, now: MonoTime, proxy: ProxyId, service: &str, refused: u32) -> bool;
 
     /// Records calls that a proxy has sent to an instance whatever its state.
-    fn record_unenforced(&mut self, now: MonoTime, proxy: ProxyId, instance: &str, calls: u32);
+    fn record_instance_calls(&mut self, now: MonoTime, proxy: ProxyId, instance: &str, calls: u32);
 }
 
 /// Who applies a ramp's share to a call.

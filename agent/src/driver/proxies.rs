@@ -159,9 +159,9 @@ impl Breakers for Driver {
         is_admitted
     }
 
-    fn record_unenforced(&mut self, now: MonoTime, proxy: ProxyId, instance: &str, calls: u32) {
+    fn record_instance_calls(&mut self, now: MonoTime, proxy: ProxyId, instance: &str, calls: u32) {
         let (registry, mut context) = self.engine.context_for(now, proxy.caller());
-        registry.record_unenforced(&mut context, instance, calls);
+        registry.record_instance_calls(&mut context, instance, calls);
     }
 }
 

@@ -117,7 +117,7 @@ impl ProxyHandler<'_> {
     fn note_instance_called(&mut self, now: MonoTime, proxy: ProxyId, calls: &ObservedCalls) {
         let name = calls.target.name();
         if proxy.kind == ProxyKind::Nginx && *name != calls.target.service {
-            self.breakers.record_unenforced(now, proxy, name.as_str(), calls.calls);
+            self.breakers.record_instance_calls(now, proxy, name.as_str(), calls.calls);
         }
     }
 

@@ -181,7 +181,7 @@ impl Registry {
     }
 
     /// Records calls that reach an instance even while it is open. They earn its probes, as rejected calls would.
-    pub fn record_unenforced(&mut self, context: &mut Context<'_>, instance: &str, calls: u32) {
+    pub fn record_instance_calls(&mut self, context: &mut Context<'_>, instance: &str, calls: u32) {
         if let Some(slot) = self.services.find(instance) {
             self.services.at_mut(slot).last_asked = Some(context.now);
             self.earn_probe(context, slot, calls);

@@ -73,21 +73,23 @@ final class ObservedResponse implements ClientHttpResponse {
       }
       return result;
     } catch (IOException | RuntimeException error) {
-      Outcome outcome = HttpOutcomes.ofBrokenBody(error);
-      // A timer has run out while the caller was not reading.
-      boolean isLate = outcome.result() == Outcome.Result.TIMEOUT
-          && System.nanoTime() - began < Math.min(began - pausedAt, IMMEDIATE_NANOS);
+      boolean isLate = !isClosed && hasExpiredBefore(began, error);
       if (isClosed || isLate) {
         permit.blameCaller(error);
-        outcome = isClosed ? HttpOutcomes.ofBrokenBody(error) : Outcome.SUCCESS;
       }
-      permit.report(outcome);
+      permit.report(isLate ? Outcome.SUCCESS : HttpOutcomes.ofBrokenBody(error));
       throw error;
     } finally {
       pausedAt = System.nanoTime();
       permit.received();
       Reference.reachabilityFence(this);
     }
+  }
+
+  /** Returns whether a read failed because a timer had run out while the caller was not reading. */
+  private boolean hasExpiredBefore(long readBegan, Exception error) {
+    boolean isImmediate = System.nanoTime() - readBegan < Math.min(readBegan - pausedAt, IMMEDIATE_NANOS);
+    return isImmediate && HttpOutcomes.ofBrokenBody(error).result() == Outcome.Result.TIMEOUT;
   }
 
   private final class Body extends FilterInputStream {
