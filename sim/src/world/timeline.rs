@@ -187,7 +187,7 @@ impl Timeline {
         let oracle = oracle.map(|took| format!(" (an oracle needs {})", time(took))).unwrap_or_default();
         match (milestones.back, milestones.recovered) {
             (_, Some(took)) if milestones.has_relapsed => {
-                format!("{reaction}, but the recovery {} after {last} did not last", time(took))
+                format!("{reaction}, but the first recovery, {} after {last}, did not last", time(took))
             }
             (_, Some(Duration::ZERO)) => format!("{reaction}, and demand was served as soon as {last} ended"),
             (_, Some(took)) => format!("{reaction}, and recovery took {} after {last}{oracle}", time(took)),

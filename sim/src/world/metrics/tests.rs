@@ -254,7 +254,7 @@ fn a_relapse_is_counted_once_until_all_is_well_again() {
     stand.until(20_000).fault(0, FaultEdge::Ends);
     assert_eq!(stand.metric("relapses"), Some(2.0));
     let summary = stand.finish().summary;
-    assert!(summary.ends_with("after the fault did not last"), "{summary}");
+    assert!(summary.ends_with("after the fault, did not last"), "{summary}");
 }
 
 #[test]

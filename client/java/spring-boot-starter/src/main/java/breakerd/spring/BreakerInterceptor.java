@@ -70,8 +70,8 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
       throws IOException {
     if (body.length >= LARGE_BODY_BYTES && !warnedOfBuffering.getAndSet(true)) {
       System.getLogger("breakerd").log(Level.WARNING, "Spring has buffered a request body of " + body.length
-          + " bytes, because the client has an interceptor. To stream uploads, replace the breakerd interceptor with"
-          + " requestFactory(breaker.around(factory))");
+          + " bytes, because the client has an interceptor. If breakerd's is the only one, replace it with"
+          + " requestFactory(breaker.around(factory)) to stream uploads");
     }
     return exchange(request, acquire(request), () -> execution.execute(request, body));
   }
