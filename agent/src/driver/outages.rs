@@ -34,12 +34,14 @@ impl Driver {
 
     pub(super) fn host_state(&self) -> HostState<'_> {
         let Self { engine, failures, warnings, symptoms, .. } = self;
-        HostState { services: engine.services(), failures, warnings, symptoms, node: &engine.identity.node }
+        let (services, peers) = (engine.services(), engine.registry.peers());
+        HostState { services, failures, warnings, symptoms, peers, node: &engine.identity.node }
     }
 
     fn ledger_mut(&mut self) -> (&mut Ledger, HostState<'_>) {
         let Self { engine, failures, warnings, symptoms, ledger, .. } = self;
-        (ledger, HostState { services: engine.services(), failures, warnings, symptoms, node: &engine.identity.node })
+        let (services, peers) = (engine.services(), engine.registry.peers());
+        (ledger, HostState { services, failures, warnings, symptoms, peers, node: &engine.identity.node })
     }
 
     /// Starts and ends the incidents that no transition announces. Healthy services cost only a sample of their totals.

@@ -147,12 +147,18 @@ impl Incidents {
     }
 
     /// Starts an incident, before which `succeeded` calls had succeeded. It continues the last one, unless the service
-    /// has shown in between that it was healthy.
-    pub(super) fn begin(&mut self, now: MonoTime, mut incident: Incident, succeeded: u64) {
+    /// has shown in between that it was healthy. `of_peers` returns the peers' successful calls in a trailing period.
+    pub(super) fn begin(
+        &mut self,
+        now: MonoTime,
+        mut incident: Incident,
+        succeeded: u64,
+        of_peers: impl FnOnce(Duration) -> u64,
+    ) {
         if let Some(last) = self.list.back_mut() {
             let ended_ago = last.ended_ago(now).unwrap_or_default();
-            let is_proven = succeeded.saturating_sub(self.succeeded_at_end) >= PROOF_CALLS;
-            let gap_max = if is_proven { GAP_MAX } else { UNPROVEN_GAP_MAX };
+            let proof = succeeded.saturating_sub(self.succeeded_at_end).saturating_add(of_peers(ended_ago));
+            let gap_max = if proof >= PROOF_CALLS { GAP_MAX } else { UNPROVEN_GAP_MAX };
             let is_close = ended_ago.saturating_sub(incident.at.age(now)) <= gap_max;
             if is_close && last.recovered && !last.is_override() && !incident.is_override() {
                 last.lasted = None;
@@ -195,7 +201,7 @@ impl Incidents {
 /// Trouble that returns within this time continues its incident.
 const GAP_MAX: Duration = Duration::from_secs(5);
 
-/// The same, if fewer than [`PROOF_CALLS`] calls have succeeded since the incident was found to be over.
+/// The same, if fewer than [`PROOF_CALLS`] calls of all hosts have succeeded since the incident was over.
 const UNPROVEN_GAP_MAX: Duration = Duration::from_secs(60);
 const PROOF_CALLS: u64 = 20;
 

@@ -17,6 +17,7 @@ use super::stats::{OutageStats, RefusalCause, STATES};
 use super::symptoms::Symptoms;
 use crate::core::breaker::notice::{ClusterNotice, Notice, Transition};
 use crate::core::breaker::state::{State, StateKind};
+use crate::core::cluster::peers::Peers;
 use crate::core::name::ServiceName;
 use crate::core::reason::Reason;
 use crate::core::recovery::ramp::{Ramp, StepCause};
@@ -70,6 +71,7 @@ pub struct HostState<'a> {
     pub failures: &'a Failures,
     pub warnings: &'a Warnings,
     pub symptoms: &'a Symptoms,
+    pub peers: &'a Peers,
     /// This host.
     pub node: &'a str,
 }
@@ -249,7 +251,8 @@ impl Ledger {
         incident.cost.failed = count.failed - before.failed.max(counted);
         let (refused_at, refused) = std::mem::take(&mut account.refused_before);
         incident.cost.refused = if refused_at >= since { refused } else { 0 };
-        account.incidents.begin(now, incident, before.calls.saturating_sub(before.failed));
+        let of_peers = |period| host.peers.callers(now, &view.name).map(|caller| caller.succeeded_within(period)).sum();
+        account.incidents.begin(now, incident, before.calls.saturating_sub(before.failed), of_peers);
         account.incidents.extend_to(since.max(refused_at));
     }
 

@@ -3,8 +3,14 @@
 use breaker_client::wire::{IncidentReport, Outcome};
 
 use super::*;
+use crate::core::breaker::state::StateKind;
+use crate::core::calls::spans::Span;
+use crate::core::cluster::peers::Channel;
+use crate::core::digest::{FailureDigest, PeerReport};
+use crate::core::name::HostId;
 use crate::core::outage::IncidentsOf;
 use crate::history::incidents::merge_noted;
+use crate::mail::GossipNews;
 
 const STEP: Duration = Duration::from_millis(100);
 
@@ -52,6 +58,23 @@ fn an_incident_covers_all_failures_with_or_without_a_trip() {
         assert_eq!((incident.ago_ms, incident.noticed_ms.is_some()), (220_000, has_trip), "{policy}, {of_seven}");
         assert!((119_000..=121_000 + 300 * rejected_later).contains(&incident.lasted_ms.unwrap()), "{incident:?}");
         assert_eq!(stand.reported().trouble, None);
+    }
+}
+
+#[test]
+fn the_successes_of_peers_separate_the_outages_of_a_quiet_host() {
+    for (successes_of_peer, expected) in [(0, 1), (100, 2)] {
+        let policy = "circuit_breaker: {recovery_timeout: 1s, ramp: off, backoff: {jitter: none}}";
+        let mut stand = Stand::start(policy, GossipHealth::Running);
+        call(&mut stand, &[S], 1, failing(7));
+        call(&mut stand, &[S], 2, failing(0));
+        stand.pass(25 * SECOND);
+        let mut digest = FailureDigest::of(ServiceName::parse(S).unwrap(), StateKind::Closed);
+        digest.spans[5..].fill(Span { calls: successes_of_peer, failed: 0 });
+        let peer_report = Box::new(PeerReport { host: HostId::new("b"), incarnation: 1, age: Duration::ZERO, digest });
+        stand.receive(GossipNews::Report { peer_report, way: Channel::State });
+        call(&mut stand, &[S], 1, failing(7));
+        assert_eq!(stand.driver.incidents(stand.now, IncidentsOf::All).len(), expected);
     }
 }
 

@@ -46,6 +46,17 @@ impl<'a> CallingPeer<'a> {
         (spans, age)
     }
 
+    /// Estimates its successful calls in the trailing `period`. A healthy peer publishes only its rate, and a peer that
+    /// has recently failed only its report.
+    pub fn succeeded_within(self, period: Duration) -> u64 {
+        let reported = self.latest.and_then(|(latest, age)| {
+            let longest = (0..SPANS).rfind(|index| span(*index).saturating_add(age) <= period)?;
+            Some(latest.digest.spans[longest])
+        });
+        let Span { calls, failed } = reported.unwrap_or_default();
+        (u64::from(self.rate).saturating_mul(period.as_secs()) / 1_000).max(calls.saturating_sub(failed).into())
+    }
+
     /// Its stay in an opening, if it is in one.
     pub fn stay(self) -> Option<&'a Stay> {
         self.latest.and_then(|(latest, _)| latest.digest.stay.as_ref()).filter(|stay| stay.is_in())

@@ -47,6 +47,17 @@ fn of_one_not_known_to_have_been_there_only_calls_since_the_close_count() {
 }
 
 #[test]
+fn successes_come_from_the_rate_or_from_a_span_within_the_period() {
+    let (mut report, status) = (told(None), HostStatus::default());
+    report.digest.spans[5..].fill(Span { calls: 100, failed: 10 });
+    let succeeded = |rate, seconds| {
+        let latest = Some((&report, Duration::from_secs(1)));
+        CallingPeer { host: &report.host, status: &status, rate, latest }.succeeded_within(Duration::from_secs(seconds))
+    };
+    assert_eq!([succeeded(0, 17), succeeded(0, 18), succeeded(2_000, 17)], [0, 90, 34]);
+}
+
+#[test]
 fn one_in_what_we_closed_counts_nowhere_and_one_who_closed_it_or_is_in_a_later_one_does() {
     assert_eq!(seen(&told(Some((3, Phase::HalfOpen))), Duration::ZERO, closed(60_000)), (NOTHING, false));
     for stay in [(3, Phase::Closed), (4, Phase::Open)] {
