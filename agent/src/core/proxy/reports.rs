@@ -90,8 +90,23 @@ impl ProxyHandler<'_> {
         self.note_instance_called(now, proxy, calls);
         self.proxies.streams.note(self.breakers.services(), now, calls);
         self.end_stall_if_answered(now, proxy, calls);
-        self.as_proxy(&top(service.clone()), |handler| handler.breakers.report(now, proxy, permit, &calls.call));
+        self.as_proxy(&top(service.clone()), |handler| {
+            if handler.take_as_probe_of_instance(now, proxy, calls) {
+                handler.release(now, proxy, permit);
+            } else {
+                handler.breakers.report(now, proxy, permit, &calls.call);
+            }
+        });
         true
+    }
+
+    /// Counts a call of a ramp as a probe of its instance, if one is due. Every call of a ramp has a permit for the
+    /// service alone, so the instance would otherwise stay open until the ramp ends.
+    fn take_as_probe_of_instance(&mut self, now: MonoTime, proxy: ProxyId, calls: &ObservedCalls) -> bool {
+        let instance = calls.target.name().as_str();
+        state_of(self.breakers, now, calls.target.service.as_str()) == Some(StateKind::Ramping)
+            && self.breakers.services().view(instance).is_some_and(is_out)
+            && self.take_with_permit(now, proxy, instance, &Call { is_balanced: true, ..calls.call.clone() })
     }
 
     /// Like [`Self::take_permitted`], but a call whose permit has expired counts as one without a permit.

@@ -237,6 +237,25 @@ fn calls_that_nginx_sends_to_an_open_instance_close_it_before_its_wait_ends() {
     assert_eq!(pass(Outcome::Success), [true, true]);
 }
 
+#[test]
+fn an_instance_recovers_during_the_ramp_of_its_service() {
+    let mut stand = Stand::with("circuit_breaker: {recovery_timeout: 5s, backoff: {jitter: none}}");
+    let instance = "payments/10.0.0.5:8080";
+    stand.pass_as(NGINX, instance, &[(Outcome::Failure, 10)]);
+    stand.pass_as(NGINX, S, &[(Outcome::Failure, 10)]);
+    stand.pass(Duration::from_secs(5));
+    // A service without demand would close without a ramp.
+    stand.mail_from(NGINX, ProxyMail::Gated(BTreeMap::from([(ServiceName::parse(S).unwrap(), 50)])));
+    for request in 0..15 {
+        let attempts = vec![call_to(instance, Outcome::Success)];
+        stand.mail_from(NGINX, ProxyMail::Started(watched(request, false)));
+        stand.mail_from(NGINX, ProxyMail::Ended(watched(request, false), attempts));
+        stand.pass(Duration::from_millis(200));
+    }
+    let state = |name| stand.driver.engine.services().view(name).unwrap().state();
+    assert_eq!([S, instance].map(state), [StateKind::Ramping, StateKind::Closed]);
+}
+
 /// A proxy asks for the service, and chooses the instance later.
 #[test]
 fn an_instance_comes_back_by_calls_that_had_no_permit() {
