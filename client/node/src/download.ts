@@ -15,6 +15,9 @@ import { clearTimeout, setTimeout } from "./timers";
 const READ_AHEAD_BYTES = 65_536;
 /** A call ends once the application has stopped reading for this long. */
 const IDLE_READER_MS = 1000;
+/** Before version 7.21, undici reads an aborted response with an `AbortError` instead of the signal's reason. */
+const HIDES_ABORT_REASON = /^([0-6]|7\.(1?\d|20))\./.test(process.versions.undici ?? "");
+const BODY_METHODS = ["arrayBuffer", "blob", "bytes", "formData", "json", "text"];
 
 type Controller = ReadableStreamDefaultController<Uint8Array> | ReadableByteStreamController;
 
@@ -33,7 +36,19 @@ export function observeDownload(response: Response, permit: Permit, limit: Limit
   const { status, headers } = response;
   const copy = new (response.constructor as typeof Response)(body, { status, headers });
   dropped.register(copy, body);
+  if (HIDES_ABORT_REASON && response instanceof Response && limit.caller) hideAbortReason(copy, limit.caller);
   return restore(copy, response);
+}
+
+function hideAbortReason(response: Response, signal: AbortSignal): void {
+  for (const name of BODY_METHODS.filter((method) => method in response)) {
+    const read = Reflect.get(response, name) as () => Promise<unknown>;
+    const value = (): Promise<unknown> =>
+      signal.aborted && !response.bodyUsed && !response.body?.locked
+        ? Promise.reject(new DOMException("The operation was aborted.", "AbortError"))
+        : read.call(response);
+    Object.defineProperty(response, name, { value, configurable: true, writable: true });
+  }
 }
 
 /** Sets the properties that the constructor of a response cannot set, or restricts. */

@@ -59,7 +59,7 @@ export function guardFetch(client: Client, options: FetchOptions = {}): typeof f
     if (signal && !caller) permit.timeoutMs = 0;
     return exchange(send, input, init, permit, new Limit(permit, caller));
   };
-  const send = options.fetch ?? globalFetchFor(guarded);
+  const send = options.fetch ?? globalFetchFor(guarded, client.agent.log);
   return guarded;
 }
 

@@ -2,6 +2,8 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
+import type { Log } from "./log";
+
 const NO_PARAMETERS = /^[\w$\s]*\(\s*\)/;
 /** Source that does not show what happens to the arguments. A bound function or a proxy is native code. */
 const OPAQUE = /\barguments\b|\[native code\]/;
@@ -11,6 +13,10 @@ const BEFORE_RESULT = /\breturn\b|^[\w$\s]*(?:\([^)]*\))?\s*=>(?!\s*\{)/;
 /** An expression that creates a response, a stand-in for one, or a rejection. */
 const RESPONSE = /^[\s(]*(Promise\.resolve\(\s*)?(new Response\b|Response\.|Promise\.reject\b|\{)/;
 
+const NOT_FOLLOWED =
+  "breakerd: the global `fetch` was replaced after `guardFetch`, which still sends with the earlier one. " +
+  "To choose the function and remove this warning, pass the option `fetch`";
+
 /** The guarded functions that have called a mock of the global `fetch`, further up the current call. */
 const delegating = new AsyncLocalStorage<readonly (typeof fetch)[]>();
 
@@ -19,16 +25,20 @@ const delegating = new AsyncLocalStorage<readonly (typeof fetch)[]>();
  * replacement may be a wrapper around the guarded function, which must not run twice: it would sign a request again, or
  * wait for its own lock.
  */
-export function globalFetchFor(guarded: typeof fetch): typeof fetch {
+export function globalFetchFor(guarded: typeof fetch, log: Log): typeof fetch {
   const original = fetch;
   let isInstalled = false;
+  let hasWarned = false;
   // This notices that the guarded function or its wrapper was installed, before a mock wraps that.
   queueMicrotask(() => (isInstalled ||= fetch === guarded || (fetch !== original && !isMock(fetch))));
   return (input, init) => {
     const callers = delegating.getStore() ?? [];
     isInstalled ||= fetch === guarded || callers.includes(guarded);
-    if (isInstalled || fetch === original || !isMock(fetch)) return original(input, init);
-    return delegating.run([...callers, guarded], fetch, input, init);
+    if (fetch === original || fetch === guarded || callers.includes(guarded)) return original(input, init);
+    if (!isInstalled && isMock(fetch)) return delegating.run([...callers, guarded], fetch, input, init);
+    if (!hasWarned) log.warn(() => NOT_FOLLOWED);
+    hasWarned = true;
+    return original(input, init);
   };
 }
 

@@ -57,7 +57,7 @@ export class Limit {
 
   constructor(
     private readonly permit: Permit,
-    caller: AbortSignal | undefined,
+    readonly caller: AbortSignal | undefined,
   ) {
     this.signal = caller ?? this.own.signal;
     if (caller && permit.timeoutMs) {

@@ -54,7 +54,7 @@ const gets = (path, init) => sends((url) => [url + path, init]);
 const posts = (body) => sends((url) => [url, post(body())]);
 const reads = (path, read) => async (fetch, url) => {
   const controller = new AbortController();
-  return read(await fetch(url + path, { signal: controller.signal }), () => controller.abort());
+  return read(await fetch(url + path, { signal: controller.signal }), (reason) => controller.abort(reason));
 };
 const webStream = (source) => Readable.toWeb(Readable.from(source));
 const broken = () => chunks(() => Promise.reject(Object.assign(new Error("the user left"), { code: "ECONNRESET" })));
@@ -114,6 +114,10 @@ const CASES = {
       for await (const chunk of body) return chunk.constructor;
     }),
     "an abort before the read": reads("/", (response, abort) => (abort(), response.text().catch(({ name }) => name))),
+    "an abort with a reason before the reads": reads("/", async (response, abort) => {
+      abort(new RangeError("the user left"));
+      return [await response.json().catch(String), response.bodyUsed, await response.text().catch(String)];
+    }),
     "an abort between reads": reads("/large", async ({ body }, abort) => {
       const reader = body.getReader();
       await reader.read();
@@ -292,6 +296,19 @@ test("a global wrapper around the guarded function runs once for each call", asy
         assert.equal(await response.text(), "http://pay/signed", String(fetch));
     }
   }
+});
+
+test("a replacement that is not followed is logged once, unless the function was chosen", async (context) => {
+  const [original, { mock }] = [fetch, context.mock.method(console, "warn", () => {})];
+  context.after(() => (globalThis.fetch = original));
+  const earlier = (globalThis.fetch = async (url) => new Response(url));
+  const [chosen, unchosen] = [guardFetch(new FakeClient(), { fetch }), guardFetch(new FakeClient())];
+  globalThis.fetch = (url) => earlier(url);
+  await chosen("http://pay");
+  assert.equal(mock.callCount(), 0);
+  await Promise.all([unchosen("http://pay"), unchosen("http://pay")]);
+  assert.equal(mock.callCount(), 1);
+  assert.match(mock.calls[0].arguments[0], /replaced after `guardFetch`/);
 });
 
 test("a faulty name function leaves the default name", async (context) => {
