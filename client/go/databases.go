@@ -165,6 +165,7 @@ var driverErrors = []struct {
 		`too many rows in result set`, `(tx|rows) is closed`, `conn busy`, `closed pool`, `commit unexpectedly resulted in rollback`,
 		`expected \d+ arguments, got \d+`, `mismatched param and argument count`, `(can't scan into dest|failed to encode args)\[.*`,
 		`number of field descriptions must equal .*`, `cannot find field \S+ in returned row`, `struct doesn't have corresponding row field .*`,
+		`argument \S+ (found in sql query|of StrictNamedArgs) .*`, `expected \d+ values, got .*`, `no more results in batch`,
 		// lib/pq, MySQL and ent
 		`pq: (got \d+ parameters|[Cc]ould not complete operation in a failed|there is already a query) .*`,
 		`packet for query is too large.*`, `busy buffer`, `ent: (\w+ not singular|(validator failed for|missing required) .*)`,
@@ -172,7 +173,9 @@ var driverErrors = []struct {
 		`(WHERE conditions|primary key|model value|model accessible fields|sub query) required`, `empty slice found`,
 		`invalid (transaction|field|value, should be pointer to struct or slice)`, `unsupported (relations|data|data type)`,
 		// go-redis
-		`redis: (client is closed|can't (un)?marshal .*)`,
+		`redis: (client is closed|can't (un)?marshal .*|unexpected type=.*)`, `(redis(: |\.)Scan|cannot scan redis\.result ).*`,
+		// The conversions that drivers return unchanged, as go-redis does from Int and Time
+		`strconv\.\w+: parsing .*`, `parsing time .*`, `json: unsupported (type|value): .*`,
 	)},
 	{Outcome{Result: Timeout}, anyOf(`(redis|pg): connection pool timeout`)},
 	{lostConnection, anyOf(`driver: bad connection`, `invalid connection`, `conn closed`, `redis: all (ring shards are down|sentinels .*)`)},

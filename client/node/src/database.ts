@@ -44,7 +44,12 @@ const BY_MESSAGE: readonly (readonly [RegExp, Outcome])[] = [
   [/^(A query must have either|Query values must be|Prepared statements must be|Release called on client)/, MISUSE],
   [/^(Bind parameters must|Pool is closed\.|Connection in subscriber mode|"arguments\[\d+\]" must be of type)/, MISUSE],
   [/^(Undefined binding\(s\) detected|WHERE parameter "[^"]*" has invalid)/, MISUSE],
+  [/^(Do not know how to serialize a BigInt|Converting circular structure|circular reference detected)/, MISUSE],
+  [/^Socket already opened$/, MISUSE],
 ];
+
+/** A stack whose first frame with a file is where node-redis or ioredis encodes the arguments of a command. */
+const COMMAND_BUILDERS = /^[^/]*(\/\S*)?\/(@redis\/client\/dist\/lib\/commands\/|ioredis\/built\/Command\.js)/;
 
 /** Classifies one error, without its causes. Returns undefined if it is not recognized. */
 export function outcomeOfDatabaseError(error: object, names: readonly string[]): Outcome | undefined {
@@ -63,7 +68,8 @@ export function outcomeOfDatabaseError(error: object, names: readonly string[]):
     // Prisma's driver adapters keep the server's error in these fields.
     outcomeOfServerCode(text(error, "originalCode"), text(error, "originalMessage")) ??
     BY_NAME.find(([pattern]) => names.some((name) => pattern.test(name)))?.[1] ??
-    BY_MESSAGE.find(([pattern]) => pattern.test(message))?.[1]
+    BY_MESSAGE.find(([pattern]) => pattern.test(message))?.[1] ??
+    (names.includes("TypeError") && COMMAND_BUILDERS.test(text(error, "stack")) ? MISUSE : undefined)
   );
 }
 

@@ -35,7 +35,7 @@ def of_database_error(error: BaseException) -> Verdict | None:
         return _of_db_api(error, names, packages, message)
     if "SQLAlchemyError" in names:
         return TIMED_OUT if "TimeoutError" in names else LOST if "DisconnectionError" in names else MISUSE
-    return MISUSE if (names & ORM_ERRORS and packages & LIBRARIES) or _is_bad_argument(error, message) else None
+    return MISUSE if (names & ORM_ERRORS and packages & LIBRARIES) or _is_bad_value(error, message) else None
 
 
 def _mysql_number(error: BaseException, packages: Collection[str], is_db_api: bool) -> int | None:
@@ -82,12 +82,12 @@ def _of_db_api(error: BaseException, names: set[str], packages: set[str], messag
     return MISUSE if "asyncpg" in packages else (FAILURE, None)
 
 
-def _is_bad_argument(error: BaseException, message: str) -> bool:
-    """Whether a driver or an ORM has refused a value with a built-in exception. psycopg2 is in C, and leaves no frame."""
-    if type(error) not in (TypeError, ValueError):
-        return False
+def _is_bad_value(error: BaseException, message: str) -> bool:
+    """Whether a built-in exception says that a value cannot be converted. psycopg2 is in C, and leaves no frame."""
+    if type(error) not in (AttributeError, OverflowError, TypeError, UnicodeDecodeError, ValueError):
+        return type(error) is UnicodeEncodeError
     modules = [str(frame.f_globals.get("__name__")) for frame in frames(error)][-1:]
-    return any(module.startswith(STATEMENT_BUILDERS) for module in modules) or "cannot contain NUL" in message
+    return any(module.startswith(CONVERTERS) for module in modules) or bool(BAD_VALUE.search(message))
 
 
 def _of_redis(names: set[str], message: str) -> Verdict:
@@ -125,7 +125,16 @@ STATEMENT_ERRORS = {"DataError", "IntegrityError", "NotSupportedError", "Program
 NO_ROWS = {"DoesNotExist", "NoResultFound", "ObjectDoesNotExist"}
 ORM_ERRORS = {"DuplicateKeyError", "FieldDoesNotExist", "FieldError", "Http404", "MultipleObjectsReturned", "ValidationError"}
 LIBRARIES = {"django", "pymongo", "tortoise"}
-STATEMENT_BUILDERS = ("django.db.models.", "psycopg._queries", "pymysql.cursors", "sqlalchemy.sql.")
+CONVERTERS = (
+    "django.db.models.",
+    "json.encoder",
+    "psycopg._queries",
+    "pymysql.cursors",
+    "redis._parsers.encoders",
+    "redis.commands.",
+    "sqlalchemy.sql.",
+)
+BAD_VALUE = re.compile(r"cannot contain NUL|^not all arguments converted|^unsupported format character|SQLite INTEGER$")
 # The first match decides.
 MESSAGES: tuple[tuple[str, Verdict], ...] = (
     (r"too many (clients|connections)|connection slots", (FAILURE, "sql_53300")),

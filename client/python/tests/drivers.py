@@ -86,6 +86,8 @@ class Drivers(unittest.TestCase):
                 cursor = connection.cursor()
                 self.check("ignored programming_error", cursor.fetchone)
                 self.check("ignored (data|value)_error", cursor.execute, "select %s", ["\0"])
+                self.check("ignored unicode_encode_error", cursor.execute, "select %s", ["\ud800"])
+                self.check("ignored (programming|type)_error", cursor.execute, "select %s", [1, 2])
                 cursor.close()
                 self.check("ignored interface_error", cursor.execute, "select 1")
         self.check("timeout", execute_async, asyncpg.connect, "", port=self.dead_port(hangs=True), timeout=0.05)
@@ -108,6 +110,9 @@ class Drivers(unittest.TestCase):
         self.check("ignored redis_err", cache.incr, "python")
         self.check("ignored redis_noscript", cache.evalsha, "0" * 40, 0)
         self.check("ignored data_error", cache.set, "python", None)
+        self.check("ignored attribute_error", cache.mset, None)
+        self.check("success", cache.set, "python:bytes", b"\xff")
+        self.check("ignored unicode_decode_error", self.redis(decode_responses=True).get, "python:bytes")
         with cache.pipeline() as transaction:
             transaction.watch("python")
             cache.delete("python")

@@ -106,8 +106,9 @@ final class Classifier {
   }
 
   private static Outcome ofCauses(List<Throwable> causes, long tookNanos) {
-    Outcome general = Outcome.of(Result.FAILURE, causes.get(0).getClass().getSimpleName());
-    Outcome outcome = general;
+    Outcome unrecognized = Outcome.of(Result.FAILURE, causes.get(0).getClass().getSimpleName());
+    Outcome general = unrecognized;
+    Outcome outcome = unrecognized;
     Optional<Outcome> answer = Optional.empty();
     for (Throwable cause : causes) {
       if (cause instanceof RejectedException) {
@@ -127,6 +128,9 @@ final class Classifier {
     }
     if (answer.isEmpty() && outcome.result() == Result.FAILURE && isInterruptedTransfer(causes)) {
       return Outcome.ABANDONED;
+    }
+    if (outcome == unrecognized && causes.stream().anyMatch(DatabaseErrors::isRefusedArgument)) {
+      outcome = DatabaseErrors.MISUSE;
     }
     return withClasses(answer.orElse(outcome), general, causes);
   }

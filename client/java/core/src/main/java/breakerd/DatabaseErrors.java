@@ -2,6 +2,7 @@ package breakerd;
 
 import breakerd.Outcome.Result;
 import java.io.IOException;
+import java.util.Arrays;
 import java.util.Collections;
 import java.util.HashMap;
 import java.util.Locale;
@@ -17,6 +18,7 @@ import java.util.regex.Pattern;
 /** Tells the answers of a healthy SQL database or Redis from its faults. tests/data/outcomes.json has the cases. */
 final class DatabaseErrors {
   static final Outcome CONNECT = Outcome.of(Result.FAILURE, "connect");
+  static final Outcome MISUSE = ignored("misuse");
 
   private static final long SECOND = 1_000_000_000;
   private static final Set<String> SQL_ERRORS =
@@ -39,6 +41,10 @@ final class DatabaseErrors {
   private static final Pattern CONNECT_TIMEOUTS = Pattern.compile("Connection is not available, request timed out"
       + "|Timeout waiting for idle object|Timeout: Pool empty|[Aa]cquisition timeout|^Connection attempt timed out");
 
+  private static final Pattern HELPERS = Pattern.compile("java\\.|org\\.springframework\\.util\\.");
+  private static final Pattern DATA_LIBRARIES =
+      Pattern.compile("(redis\\.clients|io\\.lettuce|org\\.hibernate|org\\.springframework\\.(data|jdbc))\\.");
+
   private static final Map<String, Outcome> CLASSES = new HashMap<>();
 
   /** Remembers {@link #isQueryTimeout}, so that fallbacks and outer guards agree with the guard that has timed the query. */
@@ -58,7 +64,7 @@ final class DatabaseErrors {
     define(ignored("conflict"), "java.sql.SQLTransactionRollback", "org.springframework.dao.ConcurrencyFailure",
         "org.springframework.transaction.UnexpectedRollback", "jakarta.persistence.OptimisticLock",
         "jakarta.persistence.PessimisticLock", "org.hibernate.StaleState", "org.jooq.exception.DataChanged");
-    define(ignored("misuse"), "java.sql.SQLSyntaxError", "java.sql.SQLFeatureNotSupported",
+    define(MISUSE, "java.sql.SQLSyntaxError", "java.sql.SQLFeatureNotSupported",
         "java.sql.SQLInvalidAuthorizationSpec", "org.springframework.dao.PermissionDeniedDataAccess",
         "org.springframework.dao.InvalidDataAccessApiUsage", "org.springframework.dao.InvalidDataAccessResourceUsage",
         "org.springframework.dao.DataRetrievalFailure", "org.springframework.transaction.TransactionUsage",
@@ -67,7 +73,8 @@ final class DatabaseErrors {
         "org.apache.ibatis.exceptions.TooManyResults", "org.springframework.data.mapping.PropertyReference",
         "org.springframework.data.core.PropertyReference", "org.hibernate.id.IdentifierGeneration",
         "org.hibernate.NonUniqueObject", "org.hibernate.PersistentObject", "org.hibernate.TransientObject",
-        "org.hibernate.PropertyAccess", "org.hibernate.TypeMismatch");
+        "org.hibernate.PropertyAccess", "org.hibernate.TypeMismatch",
+        "org.springframework.data.redis.serializer.Serialization");
   }
 
   private DatabaseErrors() {}
@@ -97,6 +104,15 @@ final class DatabaseErrors {
     return Reflection.types(error.getClass()).stream().map(CLASSES::get).filter(Objects::nonNull).findFirst();
   }
 
+  /** Returns whether a driver or an ORM has refused an argument, such as a null key. */
+  static boolean isRefusedArgument(Throwable error) {
+    return error instanceof IllegalArgumentException && Arrays.stream(error.getStackTrace())
+        .map(StackTraceElement::getClassName)
+        .filter(name -> !HELPERS.matcher(name).lookingAt())
+        .limit(1)
+        .anyMatch(name -> DATA_LIBRARIES.matcher(name).lookingAt());
+  }
+
   /**
    * Returns whether the driver has cancelled a PostgreSQL query at its timeout. {@code Statement.cancel} causes the same
    * error, so the duration decides: JDBC's timeouts are whole seconds.
@@ -116,7 +132,7 @@ final class DatabaseErrors {
     String type = error.getClass().getName();
     if (type.startsWith("org.sqlite.")) {
       return Optional.ofNullable(switch (number) {
-        case 1, 8, 18, 20, 21, 25 -> ignored("misuse");
+        case 1, 8, 18, 20, 21, 25 -> MISUSE;
         case 19 -> ignored("constraint");
         case 9 -> Outcome.ABANDONED;
         default -> null;
