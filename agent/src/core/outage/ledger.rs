@@ -251,7 +251,7 @@ impl Ledger {
         incident.cost.failed = count.failed - before.failed.max(counted);
         let (refused_at, refused) = std::mem::take(&mut account.refused_before);
         incident.cost.refused = if refused_at >= since { refused } else { 0 };
-        let of_peers = |period| host.peers.callers(now, &view.name).map(|caller| caller.succeeded_within(period)).sum();
+        let of_peers = |period| host.successes_of_peers(now, view, period);
         account.incidents.begin(now, incident, before.calls.saturating_sub(before.failed), of_peers);
         account.incidents.extend_to(since.max(refused_at));
     }
@@ -269,6 +269,14 @@ impl Ledger {
 }
 
 impl<'a> HostState<'a> {
+    /// Estimates the peers' successful calls in a trailing period. Those to an instance that has opened are only in the
+    /// reports on that instance.
+    fn successes_of_peers(self, now: MonoTime, view: &Service, period: Duration) -> u64 {
+        let below = self.services.find(view.name.as_str()).into_iter().flat_map(|slot| self.services.below(slot));
+        let of = |name| self.peers.callers(now, name).map(|caller| caller.succeeded_within(period)).sum();
+        below.map(|slot| of(self.services.name_at(slot))).fold(of(&view.name), u64::max)
+    }
+
     /// The most frequent kind of a service's recent failures.
     fn kind(self, view: &Service) -> Option<&'a str> {
         self.failures.onset(view)?;

@@ -63,13 +63,13 @@ fn an_incident_covers_all_failures_with_or_without_a_trip() {
 
 #[test]
 fn the_successes_of_peers_separate_the_outages_of_a_quiet_host() {
-    for (successes_of_peer, expected) in [(0, 1), (100, 2)] {
+    for (reported, successes_of_peer, expected) in [(S, 0, 1), (S, 100, 2), ("payments/a", 100, 2)] {
         let policy = "circuit_breaker: {recovery_timeout: 1s, ramp: off, backoff: {jitter: none}}";
         let mut stand = Stand::start(policy, GossipHealth::Running);
         call(&mut stand, &[S], 1, failing(7));
-        call(&mut stand, &[S], 2, failing(0));
+        call(&mut stand, &["payments/a"], 2, failing(0));
         stand.pass(25 * SECOND);
-        let mut digest = FailureDigest::of(ServiceName::parse(S).unwrap(), StateKind::Closed);
+        let mut digest = FailureDigest::of(ServiceName::parse(reported).unwrap(), StateKind::Closed);
         digest.spans[5..].fill(Span { calls: successes_of_peer, failed: 0 });
         let peer_report = Box::new(PeerReport { host: HostId::new("b"), incarnation: 1, age: Duration::ZERO, digest });
         stand.receive(GossipNews::Report { peer_report, way: Channel::State });
