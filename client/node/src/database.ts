@@ -45,7 +45,7 @@ const BY_MESSAGE: readonly (readonly [RegExp, Outcome])[] = [
   [/^(Bind parameters must|Pool is closed\.|Connection in subscriber mode|"arguments\[\d+\]" must be of type)/, MISUSE],
   [/^(Undefined binding\(s\) detected|WHERE parameter "[^"]*" has invalid)/, MISUSE],
   [/^(Do not know how to serialize a BigInt|Converting circular structure|circular reference detected)/, MISUSE],
-  [/^Socket already opened$/, MISUSE],
+  [/^(Socket already opened|Invalid time value|Cannot convert a Symbol value to a string)$/, MISUSE],
 ];
 
 /** A stack whose first frame with a file is where node-redis or ioredis encodes the arguments of a command. */

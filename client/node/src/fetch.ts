@@ -12,9 +12,9 @@ import { acceptOf, type Input, requestIn, snapshot, urlOf, withOptions } from ".
 import { property, text } from "./shape";
 import { Upload } from "./upload";
 
-/** The codes and messages with which fetch fails because of its arguments. */
-const MISTAKES =
-  /^(UND_ERR_(INVALID_ARG|NOT_SUPPORTED|REQ_CONTENT_LENGTH_MISMATCH)|bad port|unknown scheme|unexpected redirect)$/;
+/** The causes with which fetch fails because of its arguments. The one for a redirected stream has no message. */
+const MISTAKEN_CODES = /^UND_ERR_(INVALID_ARG|NOT_SUPPORTED|REQ_CONTENT_LENGTH_MISMATCH)$/;
+const MISTAKES = ["bad port", "unknown scheme", "unexpected redirect", "integrity mismatch", ""];
 
 export interface FetchOptions {
   /** Sends the requests. The default is the global `fetch`. */
@@ -104,7 +104,9 @@ function receive(response: Response, permit: Permit, limit: Limit): Response {
 
 function isMistake(error: unknown): boolean {
   if (!(error instanceof TypeError)) return false;
-  if (error.cause) return MISTAKES.test(text(error.cause, "code") || text(error.cause, "message"));
+  const code = text(error.cause, "code");
+  if (code) return MISTAKEN_CODES.test(code);
+  if (error.cause) return text(error.cause, "name") === "Error" && MISTAKES.includes(text(error.cause, "message"));
   // Mocks imitate a network error without its cause.
   return !/^(fetch failed|Failed to fetch)$/.test(error.message);
 }

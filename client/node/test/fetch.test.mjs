@@ -133,6 +133,8 @@ const CASES = {
     "a forbidden header": gets("/", { headers: { "transfer-encoding": "x" } }),
     "an invalid signal": gets("/", { signal: 1 }),
     "a refused redirect": gets("/moved", { redirect: "error" }),
+    "a redirected stream": sends((url) => [`${url}/moved`, post(chunks())]),
+    "another integrity": gets("/gzip", { integrity: "sha256-a" }),
     "a generator that fails": posts(broken),
     "a Node stream that fails": posts(() => Readable.from(broken())),
     "a web stream that fails": posts(() => webStream(broken())),

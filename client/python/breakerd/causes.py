@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from opcode import opmap
+from opcode import opmap, opname
 from types import FrameType
 from typing import Any
 
@@ -55,6 +55,17 @@ def frames(error: BaseException) -> Iterator[FrameType]:
     while trace is not None:
         yield trace.tb_frame
         trace = trace.tb_next
+
+
+def is_raised_by_native_call(error: BaseException, method: str) -> bool:
+    """Returns whether a function in C has raised the exception, in code that uses a method of this name."""
+    trace = error.__traceback__
+    while trace is not None and trace.tb_next is not None:
+        trace = trace.tb_next
+    if trace is None or trace.tb_lasti < 0:
+        return False
+    code = trace.tb_frame.f_code
+    return method in code.co_names and "CALL" in opname[code.co_code[trace.tb_lasti]]
 
 
 def attribute(thing: object, name: str) -> Any:

@@ -10,7 +10,7 @@ import re
 import sys
 from collections.abc import Collection
 
-from .causes import attribute, frames, text_of
+from .causes import attribute, frames, is_raised_by_native_call, text_of
 from .results import ABANDONED, FAILURE, IGNORED, TIMEOUT
 
 Verdict = tuple[int, str | None]  # The result and the kind. Without a kind, the exception's name is used.
@@ -84,8 +84,12 @@ def _of_db_api(error: BaseException, names: set[str], packages: set[str], messag
 
 def _is_bad_value(error: BaseException, message: str) -> bool:
     """Whether a built-in exception says that a value cannot be converted. psycopg2 is in C, and leaves no frame."""
-    if type(error) not in (AttributeError, OverflowError, TypeError, UnicodeDecodeError, ValueError):
-        return type(error) is UnicodeEncodeError
+    if type(error) in (OverflowError, UnicodeEncodeError):
+        return True
+    if type(error) in (IndexError, KeyError):
+        return is_raised_by_native_call(error, "execute")
+    if type(error) not in (AttributeError, RecursionError, TypeError, UnicodeDecodeError, ValueError):
+        return False
     modules = [str(frame.f_globals.get("__name__")) for frame in frames(error)][-1:]
     return any(module.startswith(CONVERTERS) for module in modules) or bool(BAD_VALUE.search(message))
 
@@ -134,7 +138,10 @@ CONVERTERS = (
     "redis.commands.",
     "sqlalchemy.sql.",
 )
-BAD_VALUE = re.compile(r"cannot contain NUL|^not all arguments converted|^unsupported format character|SQLite INTEGER$")
+BAD_VALUE = re.compile(
+    r"cannot contain NUL|^not all arguments converted|^unsupported format character|for integer string conversion"
+    r"|^(year \S+ is out of range|(year|hour) must be in)|while (de|en)coding a JSON"
+)
 # The first match decides.
 MESSAGES: tuple[tuple[str, Verdict], ...] = (
     (r"too many (clients|connections)|connection slots", (FAILURE, "sql_53300")),

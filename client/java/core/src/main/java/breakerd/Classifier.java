@@ -59,6 +59,10 @@ final class Classifier {
   /** The socket of a virtual thread, OkHttp and the JDK's HTTP client show a cancellation only in their messages. */
   private static final Set<String> CANCELLED_IO = Set.of("Closed by interrupt", "interrupted", "Canceled", "Request cancelled");
 
+  /** The JDK's HTTP clients and Apache's refuse a method, or a body that exceeds its length, with these messages. */
+  private static final Pattern INVALID_REQUEST = Pattern.compile("^Invalid HTTP method|^HTTP method TRACE doesn't"
+      + "|^TRACE requests may not|^too many bytes written|Too many bytes in request body");
+
   /** Exceptions that an inner guard has found to be the caller's own, and how they count. */
   private static final Map<Throwable, Outcome> CAUSED_BY_CALLER = Collections.synchronizedMap(new WeakHashMap<>());
 
@@ -113,7 +117,7 @@ final class Classifier {
     for (Throwable cause : causes) {
       if (cause instanceof RejectedException) {
         return Outcome.CANCELLED;
-      } else if (Reflection.isAny(cause, CALLER_FAULTS) || CAUSED_BY_CALLER.containsKey(cause)) {
+      } else if (Reflection.isAny(cause, CALLER_FAULTS) || isInvalidRequest(cause) || CAUSED_BY_CALLER.containsKey(cause)) {
         return CAUSED_BY_CALLER.getOrDefault(cause, Outcome.IGNORED);
       }
       Optional<Outcome> meaning = ofCause(cause);
@@ -129,10 +133,16 @@ final class Classifier {
     if (answer.isEmpty() && outcome.result() == Result.FAILURE && isInterruptedTransfer(causes)) {
       return Outcome.ABANDONED;
     }
-    if (outcome == unrecognized && causes.stream().anyMatch(DatabaseErrors::isRefusedArgument)) {
+    if (outcome == unrecognized && causes.stream().anyMatch(DatabaseErrors::isRefusedValue)) {
       outcome = DatabaseErrors.MISUSE;
     }
     return withClasses(answer.orElse(outcome), general, causes);
+  }
+
+  private static boolean isInvalidRequest(Throwable error) {
+    // The message of another class may quote a server's response.
+    return (error instanceof IOException || error instanceof IllegalStateException)
+        && INVALID_REQUEST.matcher(String.valueOf(error.getMessage())).find();
   }
 
   /** A timeout stays one, because libraries implement it by cancelling the request or by closing its socket. */

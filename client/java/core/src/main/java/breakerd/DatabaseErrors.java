@@ -42,8 +42,13 @@ final class DatabaseErrors {
       + "|Timeout waiting for idle object|Timeout: Pool empty|[Aa]cquisition timeout|^Connection attempt timed out");
 
   private static final Pattern HELPERS = Pattern.compile("java\\.|org\\.springframework\\.util\\.");
-  private static final Pattern DATA_LIBRARIES =
-      Pattern.compile("(redis\\.clients|io\\.lettuce|org\\.hibernate|org\\.springframework\\.(data|jdbc))\\.");
+
+  /** The exceptions with which drivers and ORMs refuse a value, and the classes that throw them. */
+  private static final Map<Class<?>, Pattern> REFUSALS = Map.of(
+      IllegalArgumentException.class,
+      Pattern.compile("(redis\\.clients|io\\.lettuce|org\\.hibernate|org\\.springframework\\.(data|jdbc))\\."),
+      NullPointerException.class, Pattern.compile("redis\\.clients\\.jedis\\.Command(Arguments|Objects)"),
+      ClassCastException.class, Pattern.compile("org\\.postgresql\\.jdbc\\.Pg(ResultSet|PreparedStatement)"));
 
   private static final Map<String, Outcome> CLASSES = new HashMap<>();
 
@@ -104,13 +109,14 @@ final class DatabaseErrors {
     return Reflection.types(error.getClass()).stream().map(CLASSES::get).filter(Objects::nonNull).findFirst();
   }
 
-  /** Returns whether a driver or an ORM has refused an argument, such as a null key. */
-  static boolean isRefusedArgument(Throwable error) {
-    return error instanceof IllegalArgumentException && Arrays.stream(error.getStackTrace())
+  /** Returns whether a driver or an ORM has refused a value, such as a null key. */
+  static boolean isRefusedValue(Throwable error) {
+    Pattern throwers = REFUSALS.get(error.getClass());
+    return throwers != null && Arrays.stream(error.getStackTrace())
         .map(StackTraceElement::getClassName)
         .filter(name -> !HELPERS.matcher(name).lookingAt())
         .limit(1)
-        .anyMatch(name -> DATA_LIBRARIES.matcher(name).lookingAt());
+        .anyMatch(name -> throwers.matcher(name).lookingAt());
   }
 
   /**

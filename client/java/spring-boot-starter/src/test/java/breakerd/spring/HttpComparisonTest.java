@@ -43,6 +43,7 @@ import org.junit.jupiter.params.provider.MethodSource;
 import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.boot.web.client.RestTemplateBuilder;
 import org.springframework.core.io.InputStreamResource;
+import org.springframework.http.HttpMethod;
 import org.springframework.http.HttpRequest;
 import org.springframework.http.MediaType;
 import org.springframework.http.ResponseEntity;
@@ -341,6 +342,20 @@ class HttpComparisonTest {
     assertThatThrownBy(() -> inOuterGuard(() -> client(interceptor).get().header("X-A", "1\n2").retrieve().toBodilessEntity()))
         .isInstanceOf(IllegalArgumentException.class);
     assertThat(fake.outcomes("pay")).containsExactly(Outcome.IGNORED);
+  }
+
+  @Test
+  void refusedMethodOrLengthIsNoFailure() {
+    RestClient simple = RestClient.builder().baseUrl(url).requestFactory(new SimpleClientHttpRequestFactory()).build();
+    List<RestClient.RequestBodySpec> requests = List.of(
+        simple.mutate().requestInterceptor(interceptor).build().patch(),
+        streaming(new HttpComponentsClientHttpRequestFactory()).method(HttpMethod.TRACE),
+        streaming(new SimpleClientHttpRequestFactory()).post().contentLength(1),
+        streaming(new JdkClientHttpRequestFactory()).post().contentLength(1));
+    for (RestClient.RequestBodySpec request : requests) {
+      assertThatThrownBy(() -> request.body("text").retrieve().toBodilessEntity()).isInstanceOf(RuntimeException.class);
+    }
+    assertThat(fake.outcomes("pay")).hasSize(requests.size()).noneMatch(Outcome::isFailure);
   }
 
   @Test
