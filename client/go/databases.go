@@ -174,8 +174,8 @@ var driverErrors = []struct {
 		`invalid (transaction|field|value, should be pointer to struct or slice)`, `unsupported (relations|data|data type)`,
 		// go-redis
 		`redis: (client is closed|can't (un)?marshal .*|unexpected type=.*)`, `(redis(: |\.)Scan|cannot scan redis\.result ).*`,
-		// The conversions that drivers return unchanged, as go-redis does from Int and Time
-		`strconv\.\w+: parsing .*`, `parsing time .*`, `json: unsupported (type|value): .*`,
+		// An argument that cannot be encoded. An error of parsing is not listed, because a failing service can cause it.
+		`json: unsupported (type|value): .*`,
 	)},
 	{Outcome{Result: Timeout}, anyOf(`(redis|pg): connection pool timeout`)},
 	{lostConnection, anyOf(`driver: bad connection`, `invalid connection`, `conn closed`, `redis: all (ring shards are down|sentinels .*)`)},

@@ -29,8 +29,7 @@ func TestRedis(t *testing.T) {
 	expect(t, "ignored redis_wrongtype", command(client, "lpop", "go"))
 	expect(t, "ignored redis_err", command(client, "incr", "go"))
 	expect(t, "ignored db_misuse", command(client, "set", "go", struct{}{}))
-	expect(t, "ignored db_misuse", func(ctx context.Context) error { return client.Get(ctx, "go").Scan(new(int)) })
-	expect(t, "ignored db_misuse", func(ctx context.Context) error { return client.Get(ctx, "go").Scan(new(time.Time)) })
+	expect(t, "failure", func(ctx context.Context) error { return client.Get(ctx, "go").Scan(new(int)) })
 	expect(t, "ignored db_misuse", func(ctx context.Context) error { return client.MGet(ctx, "go").Scan(7) })
 	expect(t, "ignored db_conflict", func(ctx context.Context) error {
 		return client.Watch(ctx, func(tx *redis.Tx) error {

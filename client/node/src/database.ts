@@ -45,7 +45,7 @@ const BY_MESSAGE: readonly (readonly [RegExp, Outcome])[] = [
   [/^(Bind parameters must|Pool is closed\.|Connection in subscriber mode|"arguments\[\d+\]" must be of type)/, MISUSE],
   [/^(Undefined binding\(s\) detected|WHERE parameter "[^"]*" has invalid)/, MISUSE],
   [/^(Do not know how to serialize a BigInt|Converting circular structure|circular reference detected)/, MISUSE],
-  [/^(Socket already opened|Invalid time value|Cannot convert a Symbol value to a string)$/, MISUSE],
+  [/^Socket already opened$/, MISUSE],
 ];
 
 /** A stack whose first frame with a file is where node-redis or ioredis encodes the arguments of a command. */
@@ -69,8 +69,14 @@ export function outcomeOfDatabaseError(error: object, names: readonly string[]):
     outcomeOfServerCode(text(error, "originalCode"), text(error, "originalMessage")) ??
     BY_NAME.find(([pattern]) => names.some((name) => pattern.test(name)))?.[1] ??
     BY_MESSAGE.find(([pattern]) => pattern.test(message))?.[1] ??
-    (names.includes("TypeError") && COMMAND_BUILDERS.test(text(error, "stack")) ? MISUSE : undefined)
+    (isRefusedArgument(error) ? MISUSE : undefined)
   );
+}
+
+/** Whether a driver has failed to encode an argument. Postgres.js replaces the stack, and attaches the query. */
+function isRefusedArgument(error: object): boolean {
+  if (!["TypeError", "RangeError"].includes(text(error, "name"))) return false;
+  return ("query" in error && "args" in error) || COMMAND_BUILDERS.test(text(error, "stack"));
 }
 
 function outcomeOfMysql(number: number, state = ""): Outcome | undefined {

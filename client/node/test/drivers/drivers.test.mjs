@@ -56,6 +56,8 @@ test("pg", async (context) => {
   await counts("ignored sql_08p01", () => db.query("select $1::int, $2::int", [1]));
   await counts("ignored misuse", () => db.query(null));
   await counts("ignored misuse", () => db.query("select $1::json", [{ id: 1n }]));
+  await counts("failure RangeError", async () => new Date(NaN).toISOString());
+  await counts("ignored misuse", () => Promise.reject(Object.assign(new RangeError(), { query: "", args: [] })));
   await counts("success", () => db.query("select * from orders"));
   await counts("success", async () => (await db.query("select 1 id, 503 status, '{}'::json headers")).rows[0]);
 
