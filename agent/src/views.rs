@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use breaker_client::views::{
-    CallsView, HistoryQuery, HistoryView, HostVerdict, HostsView, Period, ServiceView, ServicesView,
+    CallsView, HistoryQuery, HistoryView, HostVerdict, HostsView, INCIDENTS_LISTED, Period, ServiceView, ServicesView,
 };
 use breaker_client::wire::{Failure, FailureCode, Presence, Response, ResponseFrame};
 use futures_util::{StreamExt, stream};
@@ -110,21 +110,13 @@ impl Views {
 
     /// The last `since_ms` milliseconds of one service or all, for a page that polls.
     pub async fn history(&self, service: Option<&str>, since_ms: u64, cluster: bool) -> Result<HistoryView, Failure> {
-        self.build_history(service, since_ms, Vec::new(), if cluster { Peers::Cached } else { Peers::Excluded }).await
+        self.build_history(service, since_ms, false, if cluster { Peers::Cached } else { Peers::Excluded }).await
     }
 
     /// The history as of now, for a command.
     pub async fn full_history(&self, query: &HistoryQuery) -> Result<HistoryView, Failure> {
         let peers = if query.cluster { Peers::Fresh(ROUND_TIME) } else { Peers::Excluded };
-        let build = |itemized, peers| self.build_history(query.service.as_deref(), query.since_ms, itemized, peers);
-        if !query.itemize {
-            return build(Vec::new(), peers).await;
-        }
-        // Every host must itemize the same services. That takes a second round if only peers had an incident of one.
-        let expected = build(Vec::new(), Peers::Excluded).await?.services_with_incidents();
-        let view = build(expected.clone(), peers).await?;
-        let needed = view.services_with_incidents();
-        if needed.iter().all(|service| expected.contains(service)) { Ok(view) } else { build(needed, peers).await }
+        self.build_history(query.service.as_deref(), query.since_ms, query.itemize, peers).await
     }
 
     /// Waits briefly until peers have this host's recent incidents.
@@ -140,21 +132,40 @@ impl Views {
 
     async fn answer(&self, HistoryRequest { kind, service, connection, id }: HistoryRequest) {
         let service = service.as_ref().map(ServiceName::as_str);
-        let view = self.build_history(service, 0, Vec::new(), Peers::Fresh(HISTORY_REQUEST_TIME)).await;
+        let view = self.build_history(service, 0, false, Peers::Fresh(HISTORY_REQUEST_TIME)).await;
         let response = view.map_or_else(Response::Failed, |view| kind.response(view.incidents_page(), view.stretches));
         self.surveyor.send(ViewMail::Reply { connection, frame: Box::new(ResponseFrame { id, response }) }).await;
     }
 
+    /// Each host first sends its own latest incidents. If that fills the list, the hosts may have left out different
+    /// ones, so a second round asks all of them about the same services. Itemized totals need that round too.
     async fn build_history(
         &self,
         service: Option<&str>,
         since_ms: u64,
-        itemized: Vec<String>,
+        itemize: bool,
         peers: Peers,
     ) -> Result<HistoryView, Failure> {
         let (service, period) = (service.map(parse).transpose()?.map(|name| name.to_string()), Period::of(since_ms));
-        let scope = Scope::History { service, period, itemized };
-        self.build(scope, None, peers, move |reports| history::view(reports, period)).await
+        let build = |listed: Vec<String>| {
+            let scope = Scope::History { service: service.clone(), period, itemized: listed.clone() };
+            self.build(scope, None, peers, move |reports| history::view(reports, period, &listed))
+        };
+        let began = Instant::now();
+        let first = build(Vec::new()).await?;
+        let has_time = !matches!(peers, Peers::Fresh(within) if began.elapsed() > within / 2);
+        let may_lack_hosts = first.incidents.len() == INCIDENTS_LISTED && first.coverage.answered > 1 && has_time;
+        if first.incidents.is_empty() || !itemize && !may_lack_hosts {
+            return Ok(first);
+        }
+        let second = build(first.services_with_incidents()).await?;
+        Ok(if itemize {
+            HistoryView { departed: first.departed, ..second }
+        } else if second.coverage.answered >= first.coverage.answered {
+            HistoryView { incidents: second.incidents, ..first }
+        } else {
+            first
+        })
     }
 
     /// Gathers the reports and merges them on another thread, because thousands of services take milliseconds.

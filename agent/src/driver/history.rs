@@ -14,7 +14,8 @@ use crate::core::name::ServiceName;
 use crate::core::outage::{IncidentsOf, OutageStats};
 use crate::core::services::Service;
 use crate::core::time::MonoTime;
-use crate::history::host_report::HostHistory;
+use crate::history::host_report::{HostHistory, PAGE_BYTES};
+use crate::history::incidents::NotedIncident;
 use crate::history::series::{self, Series};
 use crate::history::{impact, incidents};
 use crate::mail::{HistoryKind, HistoryRequest};
@@ -55,8 +56,12 @@ impl Driver {
         period: Period,
         itemized: &[String],
     ) -> HostHistory {
-        let incidents = self.incidents(now, service.map_or(IncidentsOf::All, IncidentsOf::ServiceAndInstances));
         let itemized: Vec<ServiceName> = itemized.iter().filter_map(|name| ServiceName::from_peer(name).ok()).collect();
+        let incidents = if itemized.is_empty() {
+            self.incidents(now, service.map_or(IncidentsOf::All, IncidentsOf::ServiceAndInstances))
+        } else {
+            self.itemized_incidents(now, &itemized)
+        };
         self.sample_now(
             now,
             service.into_iter().chain(&itemized),
@@ -82,6 +87,18 @@ impl Driver {
             history.itemized.push(ServiceTotals { service: name.to_string(), totals });
         }
         history
+    }
+
+    /// A page of the incidents of these services, the newest first, and then of those of their instances.
+    fn itemized_incidents(&self, now: MonoTime, services: &[ServiceName]) -> Vec<NotedIncident> {
+        let is_itemized =
+            |noted: &NotedIncident| services.iter().any(|name| name.as_str() == noted.report.incident.service);
+        let own = services.iter().flat_map(|name| self.incidents(now, IncidentsOf::Service(name)));
+        let outermost = services.iter().filter(|name| !services.iter().any(|other| other.is_above(name)));
+        let below = outermost.flat_map(|name| self.incidents(now, IncidentsOf::ServiceAndInstances(name)));
+        let mut incidents: Vec<NotedIncident> = own.chain(below.filter(|noted| !is_itemized(noted))).collect();
+        incidents.sort_by_key(|noted| (!is_itemized(noted), noted.began_ago_ms()));
+        encoding::page(incidents.into_iter(), PAGE_BYTES, usize::MAX).0
     }
 
     /// Samples the services that an answer names, so that their figures agree with their incidents.

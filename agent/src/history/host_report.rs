@@ -59,7 +59,7 @@ pub enum Scope {
     History {
         service: Option<String>,
         period: Period,
-        /// The services whose own totals are wanted.
+        /// The services whose own totals are wanted. If there are any, the answer has only their incidents.
         #[serde(skip)]
         itemized: Vec<String>,
     },

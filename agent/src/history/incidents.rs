@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use breaker_client::wire::{Cost, Incident, IncidentReport};
 use serde::{Deserialize, Serialize};
 
+use crate::core::name::levels;
 use crate::core::outage::Symptom;
 use crate::core::reason::Reason;
 
@@ -80,6 +81,14 @@ impl Origin {
 /// Merges a service's overlapping incidents from different hosts. Returns the newest first, each with the notes of its
 /// parts, the earliest first. The parts are timed from their trips, and the results from their starts.
 pub fn merge_noted(hosts: impl Iterator<Item = Vec<NotedIncident>>) -> Vec<(IncidentReport, Vec<IncidentNote>)> {
+    merge_listed(hosts, |_| true)
+}
+
+/// Like [`merge_noted`], but returns only the incidents of the selected services.
+pub fn merge_listed(
+    hosts: impl Iterator<Item = Vec<NotedIncident>>,
+    is_listed: impl Fn(&str) -> bool,
+) -> Vec<(IncidentReport, Vec<IncidentNote>)> {
     let parts = hosts
         .enumerate()
         .flat_map(|(host, incidents)| incidents.into_iter().rev().map(move |noted| Part { host, noted }));
@@ -93,11 +102,42 @@ pub fn merge_noted(hosts: impl Iterator<Item = Vec<NotedIncident>>) -> Vec<(Inci
             None => groups.push(vec![part]),
         }
     }
-    let mut incidents: Vec<_> =
-        services.into_values().flat_map(|groups| groups.into_iter().rev()).filter_map(merge).collect();
-    incidents.sort_by_key(|(report, _)| report.incident.ago_ms);
+    let groups = services.iter().filter(|(service, _)| is_listed(service)).flat_map(|(_, groups)| groups.iter().rev());
+    let mut incidents: Vec<_> = groups.filter_map(|group| Some((group, merge(group.clone())?))).collect();
+    incidents.sort_by_key(|(_, (report, _))| report.incident.ago_ms);
     incidents.truncate(INCIDENTS_MAX);
-    incidents
+    for (group, (report, _)) in &mut incidents {
+        add_instances(report, group, services.values().flatten().flatten());
+    }
+    incidents.into_iter().map(|(_, incident)| incident).collect()
+}
+
+/// Adds the hosts that recorded a service's incident only for its instances. `all` has ancestors before descendants.
+fn add_instances<'a>(report: &mut IncidentReport, own: &[Part], all: impl Iterator<Item = &'a Part>) {
+    let IncidentReport { incident, cost, .. } = report;
+    let ended_ms = incident.ago_ms.saturating_sub(incident.lasted_ms.unwrap_or(u64::MAX));
+    let period = ended_ms..=incident.ago_ms.saturating_add(SLACK_MS);
+    let is_outage = |part: &Part| part.is_override() != Some(true);
+    let is_within = |part: &&Part| {
+        is_outage(part) && part.is_below(&incident.service) && period.contains(&part.noted.began_ago_ms())
+    };
+    let mut counted: Vec<&Part> = own.iter().collect();
+    for part in all.filter(is_within).filter(|_| own.iter().all(is_outage)) {
+        // The failures of an ancestor include those of its instances.
+        if counted.iter().any(|above| above.host == part.host && part.is_below(&above.incident().service)) {
+            continue;
+        }
+        counted.push(part);
+        // Most failures of an instance that stayed down are later than this incident.
+        if part.noted.ended_ago_ms().unwrap_or(0) >= ended_ms.saturating_sub(END_LAG_MS) {
+            cost.failed = cost.failed.saturating_add(part.noted.report.cost.failed);
+        }
+    }
+    incident.hosts = count_hosts(counted);
+}
+
+fn count_hosts<'a>(parts: impl IntoIterator<Item = &'a Part>) -> u64 {
+    parts.into_iter().map(|part| part.host).collect::<BTreeSet<_>>().len() as u64
 }
 
 /// The parts that may date an incident: those that were recognized first, or a moment later. So a host that needs
@@ -108,6 +148,7 @@ pub fn first_recognized<T>(parts: &[T], recognized_ago_ms: impl Fn(&T) -> u64) -
 }
 
 /// An incident on one host. All times are milliseconds ago.
+#[derive(Clone)]
 struct Part {
     host: usize,
     noted: NotedIncident,
@@ -116,6 +157,10 @@ struct Part {
 impl Part {
     fn incident(&self) -> &Incident {
         &self.noted.report.incident
+    }
+
+    fn is_below(&self, service: &str) -> bool {
+        levels(&self.incident().service).skip(1).any(|ancestor| ancestor == service)
     }
 
     fn latest_end_ms(&self) -> Option<u64> {
@@ -174,7 +219,7 @@ fn merge(mut parts: Vec<Part>) -> Option<(IncidentReport, Vec<IncidentNote>)> {
             .flatten()
             .map(|ended_ms| ago_ms.saturating_sub(ended_ms)),
         recovered: parts.iter().all(|part| part.incident().recovered),
-        hosts: parts.iter().map(|part| part.host).collect::<BTreeSet<_>>().len() as u64,
+        hosts: count_hosts(&parts),
     };
     let first_cause = parts.iter().find_map(|part| part.noted.report.first_cause.clone());
     let cost = parts.iter().map(|part| part.noted.report.cost).fold(Cost::default(), Cost::and);

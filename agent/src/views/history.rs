@@ -8,10 +8,11 @@ use breaker_client::wire::IncidentReport;
 use super::reports::{HostReports, sum};
 use super::wording::{cause_of_incident, with_dependency};
 use crate::history::copies::{IncidentCopy, distinct};
-use crate::history::incidents::{INCIDENTS_MAX, IncidentNote, NotedIncident, Origin, merge_noted};
+use crate::history::incidents::{INCIDENTS_MAX, IncidentNote, NotedIncident, Origin, merge_listed};
 use crate::history::{impact, series};
 
-pub(super) fn view(reports: &HostReports<'_>, period: Period) -> HistoryView {
+/// Lists the incidents of the services in `listed`, or of all if that is empty.
+pub(super) fn view(reports: &HostReports<'_>, period: Period, listed: &[String]) -> HistoryView {
     let histories = || reports.pages().filter_map(|(_, age_ms, page)| Some((age_ms, page.history.as_ref()?)));
     let mut steps: BTreeMap<u64, Step> = BTreeMap::new();
     let mut services: BTreeMap<&str, Impact> = BTreeMap::new();
@@ -40,6 +41,7 @@ pub(super) fn view(reports: &HostReports<'_>, period: Period) -> HistoryView {
     }
     let services = services.into_iter().map(|(service, impact)| ServiceImpact { service: service.to_owned(), impact });
     let (incidents, departed) = incidents_by_host(reports);
+    let is_listed = |service: &str| listed.is_empty() || listed.iter().any(|name| name == service);
     HistoryView {
         coverage: reports.coverage(),
         departed,
@@ -48,7 +50,7 @@ pub(super) fn view(reports: &HostReports<'_>, period: Period) -> HistoryView {
         services: impact::largest(services.collect()),
         stretches: series::sum(histories().flat_map(|(_, history)| history.figures.iter().copied())),
         itemized: itemized.into_iter().map(|(name, totals)| ServiceTotals { service: name.into(), totals }).collect(),
-        incidents: merge_noted(incidents.into_values()).into_iter().map(summary).collect(),
+        incidents: merge_listed(incidents.into_values(), is_listed).into_iter().map(summary).collect(),
     }
 }
 

@@ -1,6 +1,7 @@
 //! An incident is what callers suffered, whether or not a breaker tripped.
 
-use breaker_client::wire::{IncidentReport, Outcome};
+use breaker_client::views::{HistoryQuery, INCIDENTS_LISTED};
+use breaker_client::wire::{IncidentReport, Outcome, Presence};
 
 use super::*;
 use crate::core::breaker::state::StateKind;
@@ -9,8 +10,11 @@ use crate::core::cluster::peers::Channel;
 use crate::core::digest::{FailureDigest, PeerReport};
 use crate::core::name::HostId;
 use crate::core::outage::IncidentsOf;
+use crate::history::host_report::{ReportFormat, ReportPeer};
 use crate::history::incidents::merge_noted;
-use crate::mail::GossipNews;
+use crate::mail::{GossipNews, Roster, RosterHost, ViewMail};
+use crate::runner::Runner;
+use crate::views::Views;
 
 const STEP: Duration = Duration::from_millis(100);
 
@@ -76,6 +80,51 @@ fn the_successes_of_peers_separate_the_outages_of_a_quiet_host() {
         call(&mut stand, &[S], 1, failing(7));
         assert_eq!(stand.driver.incidents(stand.now, IncidentsOf::All).len(), expected);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_list_of_incidents_has_every_hosts_part() {
+    let names: Vec<String> = (0..150).map(|number| format!("service-{number}")).collect();
+    let mut stands = [Stand::new(), Stand::new()];
+    // Each host's latest incidents are the other's earliest.
+    for (host, stand) in stands.iter_mut().enumerate() {
+        let mut client = stand.connect(Some(USER));
+        for number in 0..names.len() {
+            stand.trip(&mut client, &names[if host == 0 { number } else { names.len() - 1 - number }]);
+            stand.pass(Duration::from_millis(1));
+        }
+    }
+    let (mailbox, mut mails) = mpsc::channel(1);
+    tokio::spawn(async move {
+        while let Some(Mail::View(mail)) = mails.recv().await {
+            match mail {
+                ViewMail::Roster { answer } => drop(answer.send(roster_of_two())),
+                ViewMail::Page { peer, question, answer } => {
+                    let stand = &mut stands[usize::from(peer.is_some())];
+                    answer.send(stand.report_page(question.scope, question.cursor)).unwrap();
+                }
+                _ => panic!("a history needs only the roster and pages"),
+            }
+        }
+    });
+    let views = Views::new(&mailbox, Runner::Inline);
+    let polled = views.history(None, 0, true).await.unwrap();
+    for view in [polled, views.full_history(&HistoryQuery::new(None, true)).await.unwrap()] {
+        let hosts: Vec<u64> = view.incidents.iter().map(|summary| summary.report.incident.hosts).collect();
+        assert_eq!(hosts, [2; INCIDENTS_LISTED]);
+    }
+}
+
+fn roster_of_two() -> Roster {
+    let host = |node: &str, presence, address| RosterHost {
+        id: HostId::new(node),
+        node: node.into(),
+        zone: None,
+        presence,
+        address,
+    };
+    let peer = ReportPeer { address: ([127, 0, 0, 1], 1).into(), format: ReportFormat::Tagged };
+    Roster { hosts: vec![host("a", Presence::Myself, None), host("b", Presence::Live, Some(peer))], unix_ms: 0 }
 }
 
 #[test]

@@ -56,6 +56,28 @@ fn a_host_that_recognizes_an_incident_later_does_not_move_its_start() {
 }
 
 #[test]
+fn a_service_includes_the_hosts_that_recorded_only_its_instances() {
+    let of = |service: &str, ago_ms, lasted_ms, failed| {
+        let mut report = report(ago_ms, "a", 0, lasted_ms);
+        (report.incident.service, report.cost.failed) = (service.into(), failed);
+        report
+    };
+    let during = |service, failed| of(service, 59_000, Some(4_000), failed);
+    for (other_host, expected) in [
+        (vec![during("pay/a", 17), during("pay/b", 3)], (2, 47)),
+        (vec![during("pay/a", 17), during("pay/a/x", 17)], (2, 44)),
+        (vec![during("pay", 20), during("pay/a", 17)], (2, 47)),
+        (vec![of("pay/a", 59_000, None, 900)], (2, 27)),
+        (vec![of("pay/a", 90_000, None, 900), of("pay/b", 50_000, Some(1_000), 5), during("payroll", 9)], (1, 27)),
+    ] {
+        let own = vec![of("pay", 60_000, Some(5_000), 27), during("pay/a", 13)];
+        let merged = merge_overlapping(vec![own, other_host.clone()]);
+        let pay = merged.iter().find(|report| report.incident.service == "pay").unwrap();
+        assert_eq!((pay.incident.hosts, pay.cost.failed), expected, "{other_host:?}");
+    }
+}
+
+#[test]
 fn what_one_host_tells_apart_stays_apart() {
     let told = vec![report(1_000, "a", 0, Some(500)), report(2_000, "a", 0, Some(500))];
     assert_eq!(merge_overlapping(vec![told.clone()]), told);
