@@ -46,6 +46,8 @@ pub struct Call {
     pub sequence: Sequence,
     /// Whether a proxy chose the instance. It limits only whole services, so the call belongs to its service's backlog.
     pub is_balanced: bool,
+    /// Whether a proxy failed it without an attempt, because earlier failures had ejected all instances.
+    pub is_unsent: bool,
 }
 
 /// Whether it is known that no success came between a failure and the one reported before it. Counters have no order,
@@ -69,6 +71,7 @@ impl Call {
             retry_after: None,
             sequence: Sequence::Known,
             is_balanced: false,
+            is_unsent: false,
         }
     }
 

@@ -94,6 +94,9 @@ pub trait Breakers {
 
     /// Records calls that a proxy has sent to an instance whatever its state.
     fn record_instance_calls(&mut self, now: MonoTime, proxy: ProxyId, instance: &str, calls: u32);
+
+    /// Records an outcome for an instance's verdict alone. No breaker and no total counts it.
+    fn record_instance_outcome(&mut self, now: MonoTime, instance: &str, call: &Call);
 }
 
 /// Who applies a ramp's share to a call.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::Driver;
 use super::convert::outages as convert;
 use crate::core::breaker::notice::Notice;
-use crate::core::name::{ServiceName, levels};
+use crate::core::name::ServiceName;
 use crate::core::outage::{CallCount, HostState, Incident, IncidentsOf, Ledger};
 use crate::core::outcome::Call;
 use crate::core::services::Service;
@@ -75,10 +75,17 @@ impl Driver {
         ledger.record(host, now, host.services.at(slot), notice);
     }
 
-    /// Records identical errors of calls that began at `began`, at every level of their path.
-    pub(super) fn record_errors(&mut self, now: MonoTime, service: &str, call: &Call, began: MonoTime, calls: u32) {
+    /// Records identical errors of calls that began at `began`, at these levels of their path.
+    pub(super) fn record_errors<'a>(
+        &mut self,
+        now: MonoTime,
+        levels: impl IntoIterator<Item = &'a str>,
+        call: &Call,
+        began: MonoTime,
+        calls: u32,
+    ) {
         let services = self.engine.services();
-        for view in levels(service).filter_map(|path| services.view(path)) {
+        for view in levels.into_iter().filter_map(|path| services.view(path)) {
             let are_stragglers = self.ledger.record_failed(now, view, call, began, calls);
             self.failures.record(services, now, view, call, calls, are_stragglers);
         }

@@ -12,6 +12,7 @@ use super::{Asker, Driver};
 use crate::config::Naming;
 use crate::core::backlog::InFlightChange;
 use crate::core::name::ServiceName;
+use crate::core::outage::Failures;
 use crate::core::outcome::Call;
 use crate::core::policy::PolicyResolver;
 use crate::core::proxy::{
@@ -163,6 +164,13 @@ impl Breakers for Driver {
         let (registry, mut context) = self.engine.context_for(now, proxy.caller());
         registry.record_instance_calls(&mut context, instance, calls);
     }
+
+    fn record_instance_outcome(&mut self, now: MonoTime, instance: &str, call: &Call) {
+        self.engine.registry.count_ended_alone(instance, call);
+        if Failures::is_error(call) {
+            self.record_errors(now, [instance], call, now.before(call.duration.unwrap_or_default()), 1);
+        }
+    }
 }
 
 fn as_user(proxy: ProxyId) -> Asker<'static> {
@@ -181,9 +189,9 @@ fn local(naming: &Naming, gates: &Gates) -> Gates {
 
 /// Returns `None` for a report that a client could not send either.
 fn observed(naming: &Naming, proxied: ProxiedCalls) -> Option<ObservedCalls> {
-    let ProxiedCalls { target, call, calls, sequence, is_stream } = proxied;
+    let ProxiedCalls { target, call, calls, sequence, is_stream, is_unsent } = proxied;
     let service = naming.service(target.service)?;
     let instance = target.instance.and_then(|instance| naming.service(instance));
     let target = Target { instance: instance.filter(|instance| service.is_above(instance)), service };
-    Some(ObservedCalls { target, call: Call { sequence, ..answers::call(&call).ok()? }, calls, is_stream })
+    Some(ObservedCalls { target, call: Call { sequence, is_unsent, ..answers::call(&call).ok()? }, calls, is_stream })
 }

@@ -14,6 +14,7 @@ use super::queries::Selection;
 use super::reload::ReplyTo;
 use super::{Asker, Driver, Watcher};
 use crate::core::calls::answer_times::BURST;
+use crate::core::name::levels;
 use crate::core::outage::Failures;
 use crate::core::outcome::{Call, Outcome};
 use crate::core::registry::{Answer, Ask, ReportFate};
@@ -315,7 +316,7 @@ impl Driver {
         }
         if Failures::is_error(&call) {
             let began = straggling_since.unwrap_or(now.before(call.duration.unwrap_or(elapsed)));
-            self.record_errors(now, service, &call, began, calls);
+            self.record_errors(now, levels(service), &call, began, calls);
         }
         Ok(match counted {
             Some(counted) => Receipt { counted: counted.into(), dropped: (calls - counted).into(), untracked: 0 },

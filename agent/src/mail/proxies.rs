@@ -45,12 +45,14 @@ pub struct ProxiedCalls {
     pub sequence: Sequence,
     /// Whether they asked for a stream, or lasted well beyond their response header.
     pub is_stream: bool,
+    /// Whether the proxy had no instance left to send them to.
+    pub is_unsent: bool,
 }
 
 impl ProxiedCalls {
     /// One ordinary call from a log.
     pub fn one(target: Target, call: CallReport) -> Self {
-        Self { target, call, calls: 1, sequence: Sequence::Known, is_stream: false }
+        Self { target, call, calls: 1, sequence: Sequence::Known, is_stream: false, is_unsent: false }
     }
 }
 

@@ -131,7 +131,10 @@ impl ErrorRate {
     /// Starts an episode if this host's calls show one that began by `until`.
     pub(super) fn detect(&mut self, until: MonoTime, ended: u64) {
         let is_proven = |onset: &Onset| self.count(ended).since(onset.before).surprise(self.usual_before(onset)) >= 1.0;
-        if self.candidates.iter().any(|onset| onset.at <= until && is_proven(onset)) {
+        // Failures from before the end of the last episode show that the service has never recovered.
+        let streak = self.streak(ended);
+        let continues = |onset: &Onset| streak >= UNRECOVERED_STREAK && onset.before.calls + streak > ended;
+        if self.candidates.iter().any(|onset| onset.at <= until && (is_proven(onset) || continues(onset))) {
             self.begin(self.onset(ended).cloned());
         }
     }
@@ -262,6 +265,9 @@ const RECENT_CALLS: f64 = 200.0;
 
 /// This many consecutive failures continue an episode, however many calls succeeded before them.
 const RELAPSE_STREAK: u64 = 5;
+
+/// This many start an episode, if they began before the last one ended.
+const UNRECOVERED_STREAK: u64 = 3;
 
 /// The fewest calls that show the cluster's present rate.
 const POOLED_CALLS_MIN: u64 = 40;

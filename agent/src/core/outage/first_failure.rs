@@ -272,7 +272,9 @@ impl ServiceFailures {
     }
 
     fn record_kind(&mut self, now: MonoTime, policy: &Policy, label: &str, call: &Call, calls: u32, counts: bool) {
-        let in_outage = if counts { u64::from(calls) } else { 0 };
+        // The failures that ejected the instances are the cause of an unsent call.
+        let is_consequence = call.is_unsent && self.kinds.iter().any(|kind| kind.in_outage > 0);
+        let in_outage = if counts && !is_consequence { u64::from(calls) } else { 0 };
         let met = call.cause();
         let seen = named(policy).enumerate().filter(|(_, kind)| call.is_of(kind));
         self.seen.extend(seen.map(|(index, _)| index));

@@ -95,9 +95,17 @@ impl ProxyHandler<'_> {
                 handler.release(now, proxy, permit);
             } else {
                 handler.breakers.report(now, proxy, permit, &calls.call);
+                handler.note_instance_outcome(now, calls);
             }
         });
         true
+    }
+
+    /// A proxy's permit is for the service alone. Without this, a dead instance would seem healthy throughout a ramp.
+    pub(super) fn note_instance_outcome(&mut self, now: MonoTime, attempt: &ObservedCalls) {
+        if let Some(instance) = &attempt.target.instance {
+            self.breakers.record_instance_outcome(now, instance.as_str(), &attempt.call);
+        }
     }
 
     /// Counts a call of a ramp as a probe of its instance, if one is due. Every call of a ramp has a permit for the

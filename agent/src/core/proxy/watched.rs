@@ -100,7 +100,7 @@ impl ProxyHandler<'_> {
         self.proxies.watched.insert(key, now + wait, permit, is_stream);
     }
 
-    pub fn end_watched(&mut self, now: MonoTime, proxy: ProxyId, call: WatchedCall, attempts: Vec<ObservedCalls>) {
+    pub fn end_watched(&mut self, now: MonoTime, proxy: ProxyId, call: WatchedCall, mut attempts: Vec<ObservedCalls>) {
         let WatchedCall { request, service, is_stream } = call;
         let key = (proxy, request, service.clone());
         let watched = &mut self.proxies.watched;
@@ -115,7 +115,9 @@ impl ProxyHandler<'_> {
                 let permit = *permit;
                 watched.remove(&key);
                 // Only the last attempt counts, because that is what the caller got.
-                match attempts.into_iter().next_back() {
+                let last = attempts.pop();
+                attempts.iter().for_each(|retried| self.note_instance_outcome(now, retried));
+                match last {
                     Some(call) => self.take_once(now, proxy, permit, call),
                     None => self.release(now, proxy, permit),
                 }

@@ -185,9 +185,16 @@ impl Registry {
         }
     }
 
+    /// Counts a completed call for one level of its path, without its ancestors.
+    pub fn count_ended_alone(&mut self, name: &str, call: &Call) {
+        if let Some(slot) = self.services.find(name).filter(|_| has_ended(call)) {
+            self.services.at_mut(slot).ended_total += 1;
+        }
+    }
+
     #[inline]
     fn count_ended(&mut self, path: Path, call: &Call, calls: u32) {
-        if !matches!(call.outcome, Outcome::Cancelled | Outcome::Abandoned) {
+        if has_ended(call) {
             path.slots().iter().for_each(|slot| self.services.at_mut(*slot).ended_total += u64::from(calls));
         }
     }
@@ -380,6 +387,10 @@ impl CompletedCalls<'_> {
             },
         }
     }
+}
+
+fn has_ended(call: &Call) -> bool {
+    !matches!(call.outcome, Outcome::Cancelled | Outcome::Abandoned)
 }
 
 /// Most calls of one report that are recorded one by one; the rest are dropped. Clients may not report more failures

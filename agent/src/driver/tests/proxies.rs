@@ -8,6 +8,7 @@ use crate::core::breaker::state::StateKind;
 use crate::core::outcome::Sequence;
 use crate::core::policy::Rate;
 use crate::core::proxy::{Guidance, ProxyId, ProxyKind, Target, WaitingCalls, WatchedCall};
+use crate::history::host_report::{Condition, Cursor, Scope};
 use crate::mail::{PermittedCall, ProxiedCalls, ProxyMail};
 
 const HAPROXY: ProxyId = ProxyId { kind: ProxyKind::HaProxy, uid: Some(AGENT) };
@@ -567,4 +568,49 @@ fn a_queue_behind_a_proxy_ramps_the_service_and_not_its_instance() {
     let guidance = stand.guide("payments/web1").unwrap();
     assert_eq!((guidance.state, guidance.own_state), (StateKind::Ramping, StateKind::Closed));
     assert!(stand.gate().is_some_and(|share| share < Rate::ALL));
+}
+
+#[test]
+fn calls_without_a_live_upstream_keep_the_cause_of_the_ejection() {
+    let unsent = ProxiedCalls {
+        call: CallReport::failure("connect"),
+        calls: 40,
+        is_unsent: true,
+        ..call_to(S, Outcome::Failure)
+    };
+    for (timeouts, cause) in [(2, "timeout"), (0, "connect")] {
+        let mut stand = Stand::new();
+        stand.pass_as(NGINX, "payments/a", &vec![(Outcome::Timeout, 1); timeouts]);
+        stand.mail_from(NGINX, ProxyMail::Calls(vec![unsent.clone()]));
+        let trouble = stand.reported().trouble.unwrap();
+        let kinds: Vec<&str> = trouble.failures.iter().map(|(kind, _)| kind.as_str()).collect();
+        assert_eq!((kinds, trouble.origin.unwrap().kind.as_deref()), (vec![cause], Some(cause)));
+    }
+}
+
+#[test]
+fn an_instance_that_stays_dead_after_an_outage_is_not_healthy() {
+    for (outcome, is_retried) in [(Outcome::Failure, false), (Outcome::Failure, true), (Outcome::Success, false)] {
+        let mut stand = Stand::with("circuit_breaker: {recovery_timeout: 5s, backoff: {jitter: none}}");
+        stand.pass_as(NGINX, "payments/a", &[(Outcome::Success, 5_000), (Outcome::Failure, 2)]);
+        stand.pass_as(NGINX, S, &[(Outcome::Failure, 10)]);
+        stand.pass(5 * SECOND);
+        stand.mail_from(NGINX, ProxyMail::Gated(BTreeMap::from([(ServiceName::parse(S).unwrap(), 50)])));
+        let mut requests = 0..;
+        let mut send = |stand: &mut Stand, attempts: Vec<ProxiedCalls>| {
+            let call = watched(requests.next().unwrap(), false);
+            stand.mail_from(NGINX, ProxyMail::Started(call.clone()));
+            stand.mail_from(NGINX, ProxyMail::Ended(call, attempts));
+            stand.pass(SECOND / 10);
+        };
+        let served = call_to("payments/b", Outcome::Success);
+        (0..10).for_each(|_| send(&mut stand, vec![served.clone()]));
+        assert_eq!(stand.guide(S).unwrap().state, StateKind::Ramping);
+        let retry = is_retried.then(|| served.clone());
+        send(&mut stand, std::iter::once(call_to("payments/a", outcome)).chain(retry).collect());
+        stand.pass(2 * SECOND);
+        let instance = stand.report_page(Scope::Service("payments/a".into()), Cursor::default()).services.remove(0);
+        let expected = (outcome == Outcome::Failure).then_some(Condition::Failing);
+        assert_eq!(instance.trouble.map(|trouble| trouble.condition), expected, "retried: {is_retried}");
+    }
 }

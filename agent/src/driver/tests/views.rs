@@ -7,7 +7,7 @@ use crate::history::host_report::{Condition, Cursor, Question, ReportPage, Scope
 use crate::mail::ViewMail;
 
 impl Stand {
-    fn report_page(&mut self, scope: Scope, cursor: Cursor) -> ReportPage {
+    pub(super) fn report_page(&mut self, scope: Scope, cursor: Cursor) -> ReportPage {
         let (answer, mut answered) = tokio::sync::oneshot::channel();
         self.driver
             .apply(self.now, Mail::View(ViewMail::Page { peer: None, question: Question { scope, cursor }, answer }));

@@ -151,7 +151,8 @@ impl<'a> Upstreams<'a> {
             let instance = Some(address).filter(|address| address.parse::<SocketAddr>().is_ok());
             let call = report(attempt, header.or(whole), retry_after);
             let is_stream = header.zip(whole).is_some_and(|(header, whole)| whole.saturating_sub(header) >= STREAM_MIN);
-            ProxiedCalls { is_stream, ..ProxiedCalls::one(Target::new(service, instance), call) }
+            let is_unsent = attempt == Attempt::ConnectFailed && instance.is_none() && !address.starts_with("unix:");
+            ProxiedCalls { is_stream, is_unsent, ..ProxiedCalls::one(Target::new(service, instance), call) }
         })
     }
 }

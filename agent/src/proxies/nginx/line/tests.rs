@@ -41,6 +41,14 @@ fn each_attempt_counts_against_its_instance() {
 }
 
 #[test]
+fn only_a_call_without_a_live_upstream_is_unsent() {
+    for (address, is_unsent) in [("payments", true), ("10.0.0.5:80", false), ("unix:/run/pay.sock", false)] {
+        let entry = entries(&end("~pay~/", &format!("{address}|502|-|0.000|--|-"))).unwrap().pop();
+        assert!(matches!(entry, Some(LogEntry::Passed(call)) if call.is_unsent == is_unsent), "{address}");
+    }
+}
+
+#[test]
 fn an_internal_redirect_counts_each_group_for_its_own_service() {
     let groups = "10.0.0.5:80 : 10.0.0.9:80|502 : 200|- : 0.001|0.000 : 0.001|--|-";
     assert_eq!(summary(&end("~pay~/", groups)), ["pay/10.0.0.5:80 Failure"]);
