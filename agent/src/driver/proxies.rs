@@ -132,7 +132,9 @@ impl Breakers for Driver {
     }
 
     fn report_unasked(&mut self, now: MonoTime, proxy: ProxyId, service: &str, call: &Call, calls: u32) {
-        self.report_entry(now, as_user(proxy), service, call, calls).ok();
+        if self.report_entry(now, as_user(proxy), service, call, calls).is_ok() {
+            self.engine.registry.count_forwarded(service, call, calls);
+        }
     }
 
     fn track_waiting(&mut self, now: MonoTime, proxy: ProxyId, service: &str, before: u32, after: u32) {

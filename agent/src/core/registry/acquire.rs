@@ -6,6 +6,7 @@ use super::{Answer, Ask, Granted, Registry};
 use crate::core::breaker::state::StateKind;
 use crate::core::breaker::{Admission, Grant, Refusal};
 use crate::core::name::SEGMENTS_MAX;
+use crate::core::outcome::{Call, Outcome};
 use crate::core::policy::{PolicyResolver, Rate};
 use crate::core::reason::Reason;
 use crate::core::recovery::ramp::CallLimits;
@@ -178,6 +179,14 @@ impl Registry {
         totals.rejected += u64::from(rejected);
         self.services.touch(slot);
         Ok(())
+    }
+
+    /// Counts calls that a proxy has forwarded without a permit as allowed, for the instance and for its service.
+    pub fn count_forwarded(&mut self, name: &str, call: &Call, calls: u32) {
+        let Some(slot) = self.services.find(name).filter(|_| call.outcome != Outcome::Cancelled) else { return };
+        for slot in self.services.path(slot).slots().iter().take(1 + usize::from(call.is_balanced)) {
+            self.services.at_mut(*slot).totals.granted += u64::from(calls);
+        }
     }
 
     /// Records calls that reach an instance even while it is open. They earn its probes, as rejected calls would.

@@ -614,3 +614,12 @@ fn an_instance_that_stays_dead_after_an_outage_is_not_healthy() {
         assert_eq!(instance.trouble.map(|trouble| trouble.condition), expected, "retried: {is_retried}");
     }
 }
+
+#[test]
+fn forwarded_calls_count_as_allowed() {
+    let mut stand = Stand::new();
+    stand.pass_as(NGINX, "payments/a", &[(Outcome::Success, 30), (Outcome::Failure, 2), (Outcome::Cancelled, 5)]);
+    stand.pass_as(NGINX, "payments/b", &[(Outcome::Success, 8)]);
+    let allowed = |name| stand.driver.engine.services().view(name).unwrap().totals.granted;
+    assert_eq!([S, "payments/a", "payments/b"].map(allowed), [40, 32, 8]);
+}
