@@ -10,7 +10,7 @@
 //!
 //! **Invariant:** a host moves to higher numbers only, and leaves the last one only by closing it.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::peers::{CallingPeer, Cutoff, OpeningNumbers};
@@ -46,8 +46,8 @@ pub(super) struct EligibleCallers<'a> {
     tripped_pools: u32,
     numbers: OpeningNumbers,
     cutoff: Cutoff,
-    /// How many are in each opening, this host included.
-    inside: BTreeMap<u64, usize>,
+    /// The openings that have a caller in them, this host included.
+    occupied: BTreeSet<u64>,
 }
 
 /// The action that a judgement calls for.
@@ -87,11 +87,8 @@ impl<'a> EligibleCallers<'a> {
         };
         let is_overridden = service.is_some_and(|service| service.state().is_overridden());
         let is_fit = !is_overridden && !cluster.is_outlier();
-        let mut inside = BTreeMap::new();
         let ours = opening.filter(|_| is_fit).map(Opening::number);
-        for number in callers.iter().filter_map(|caller| caller.stay()).map(|stay| stay.number).chain(ours) {
-            *inside.entry(number).or_default() += 1;
-        }
+        let occupied = callers.iter().filter_map(|caller| caller.stay()).map(|stay| stay.number).chain(ours).collect();
         let (default, breaker) = (Policy::default(), service.map(|service| &service.breaker));
         let (settings, policy) = (&cluster.settings, breaker.map_or(&default, |breaker| breaker.policy()));
         let (criteria, cutoff) = (criteria::of(now, settings, policy, breaker), numbers.cutoff(now));
@@ -111,7 +108,7 @@ impl<'a> EligibleCallers<'a> {
             tripped_pools,
             numbers,
             cutoff,
-            inside,
+            occupied,
         }
     }
 
@@ -318,13 +315,17 @@ impl<'a> EligibleCallers<'a> {
 
     /// Returns how many callers in the judged scope match `is_such`, and the size of that scope.
     fn count(&self, is_such: impl Fn(&CallingPeer<'_>) -> bool) -> (usize, usize) {
-        let is_near = |caller: &&CallingPeer<'_>| caller.status.zone.as_deref() == self.own.zone;
+        let is_near = |caller: &&CallingPeer<'_>| self.is_near(caller);
         let here = self.callers.iter().filter(is_near).count() + usize::from(self.is_fit);
         let such = self.callers.iter().filter(|caller| is_such(caller));
         match Scope::of(here, self.size()) {
             Scope::Zone => (such.filter(is_near).count(), here),
             Scope::All => (such.count(), self.size()),
         }
+    }
+
+    fn is_near(&self, caller: &CallingPeer<'_>) -> bool {
+        caller.status.zone.as_deref() == self.own.zone
     }
 
     /// Whether own calls have failed since others entered this opening.
@@ -345,7 +346,9 @@ impl<'a> EligibleCallers<'a> {
         let own_failed = self.own_calls(judged.span).failed > 0 || self.own.standing;
         let before = self.opening.map(|opening| opening.entering.on_hearsay);
         let on_hearsay = before.unwrap_or(!own_failed);
-        let hosts = u32::try_from(self.inside.get(&number).copied().unwrap_or(0)).unwrap_or(u32::MAX);
+        let in_scope = self.callers.iter().filter(|caller| judged.scope == Scope::All || self.is_near(caller));
+        let inside = in_scope.filter(|caller| caller.stay().is_some_and(|stay| stay.number == number));
+        let hosts = u32::try_from(inside.count()).unwrap_or(u32::MAX);
         OpeningEntry { number, how, hosts, judged, on_hearsay, been: self.been(number), tripped_pools: 0 }
     }
 
@@ -369,7 +372,7 @@ impl<'a> EligibleCallers<'a> {
     fn enterable(&self) -> impl DoubleEndedIterator<Item = u64> + '_ {
         let own = self.opening.map(Opening::number);
         let is_over = |number: u64| self.criteria.guards.reentry && self.is_over(number);
-        self.inside.keys().copied().filter(move |number| Some(*number) > own && !is_over(*number))
+        self.occupied.iter().copied().filter(move |number| Some(*number) > own && !is_over(*number))
     }
 
     /// Whether an opening is over for this host.

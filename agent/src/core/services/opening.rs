@@ -40,7 +40,7 @@ pub struct Opening {
 pub struct OpeningEntry {
     pub number: u64,
     pub how: WayIn,
-    /// How many of the callers are in it.
+    /// How many of the judged callers are in it.
     pub hosts: u32,
     pub judged: Judgement,
     /// Whether none of the host's own calls had failed.

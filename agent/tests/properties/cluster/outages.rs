@@ -3,9 +3,10 @@
 use breaker_agent::core::breaker::notice::HostNotice;
 
 use breaker_agent::core::breaker::state::StateKind;
+use breaker_agent::core::cluster::ClusterSettings;
 use breaker_agent::core::time::MonoTime;
 
-use super::world::{World, keep_the_pace, without_ramp};
+use super::world::{World, id, keep_the_pace, without_ramp};
 use crate::support::S;
 
 /// Every host calls ten times a second; after two seconds all fail until `up`, then none.
@@ -145,6 +146,20 @@ fn a_newcomer_adopts_what_most_are_in_on_its_first_ask() {
     assert_eq!(world.number(5, S), None);
     assert!(matches!(world.hosts[5].refused(S).state, StateKind::Open | StateKind::HalfOpen));
     assert_eq!(world.number(5, S), Some(1));
+}
+
+#[test]
+fn an_adopted_opening_counts_the_hosts_of_the_judged_zone() {
+    let zone =
+        |cluster: &mut ClusterSettings| cluster.zone = Some(if cluster.me < id(6) { "east" } else { "west" }.into());
+    let mut world = World::with(10, &without_ramp(), zone);
+    world.still = vec![9];
+    outage(&mut world, 3_200, 3_200);
+    world.still.clear();
+    world.run_to(3_900, |_, _| {});
+    world.hosts[9].refused(S);
+    let reason = world.hosts[9].registry.services().view(S).unwrap().breaker.reason().unwrap().to_string();
+    assert!(reason.starts_with("open on 3 of "), "{reason}");
 }
 
 #[test]
