@@ -47,6 +47,8 @@ pub struct Backlog {
     /// Since when there has been a stall or a full pile.
     holds_since: Option<MonoTime>,
     limit: Option<Box<Limit>>,
+    /// When a limit last had a cause.
+    limited_at: Option<MonoTime>,
     past_hang: Option<PastHang>,
     delay: Option<Box<Delay>>,
     throttling: Option<Box<Throttling>>,

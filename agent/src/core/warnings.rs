@@ -167,6 +167,11 @@ impl Warnings {
         Some(Warning { first_cause: self.first_cause(service, now).into(), ..warning })
     }
 
+    /// When a call to the service last ended.
+    pub fn last_called(&self, service: &str) -> Option<MonoTime> {
+        self.services.get(service).map(|service| service.last_called)
+    }
+
     /// The services that have a warning.
     pub fn warned(&self) -> impl Iterator<Item = &str> {
         self.warned.iter().map(|name| &**name)

@@ -50,7 +50,8 @@ impl Driver {
             return;
         }
         let (services, without_permit) = (self.engine.services(), self.waiting.by_service());
-        let waiting = |view: &Service| view.in_flight + without_permit.get(&view.name).copied().unwrap_or(0);
+        let in_flight = |view: &Service| view.in_flight + without_permit.get(&view.name).copied().unwrap_or(0);
+        let waiting = |view: &Service| in_flight(view).saturating_sub(view.backlogs.stuck_in_past_hang());
         let warned = self.warnings.warned().filter_map(|name| services.find(name));
         let suspects = self.symptoms.sample(now, services, waiting).into_iter().chain(warned);
         let suspects = suspects.map(|slot| services.name_at(slot)).chain(self.failures.watched());

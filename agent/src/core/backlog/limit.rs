@@ -92,6 +92,17 @@ impl Backlog {
         Some((first.map_or(limit.since, |cohort| cohort.began.min(limit.since)), limit.lifted))
     }
 
+    /// Whether a call that began then belongs to a hang which has limited calls, and is over.
+    pub fn is_of_past_hang(&self, began: MonoTime) -> bool {
+        Some(began) <= self.limited_at && self.holds_since.is_none() && self.answered_run >= RECOVERED_RUN
+    }
+
+    /// The number of calls that are still stuck in such a hang.
+    pub fn stuck_in_past_hang(&self) -> u64 {
+        let overdue = self.ages.overdue();
+        count(&overdue[..overdue.partition_point(|cohort| self.is_of_past_hang(cohort.began))])
+    }
+
     /// Allows a trial at once.
     pub fn advance_trial(&mut self) {
         if let Some(limit) = self.limit.as_mut().filter(|limit| limit.early_trial == EarlyTrial::Available) {
@@ -127,6 +138,7 @@ impl Backlog {
             }
             None => self.cause_on_peers(around),
         };
+        self.limited_at = self.limited_at.max(cause.as_ref().map(|_| now));
         self.apply(now, cause, rng);
         self.limit.take_if(|_| !around.may_limit);
         if let Some(limit) = &mut self.limit {
@@ -272,6 +284,9 @@ const PILE_MAX: u64 = 100;
 /// The bounds on the run of answers that writes off a pile.
 const RUN_MIN: u64 = 20;
 const RUN_MAX: u64 = 300;
+
+/// This many answers without a new overdue call show that a hang is over.
+const RECOVERED_RUN: u64 = 10;
 
 /// Up to this many calls a second, each wait between trials is twice the last.
 const DOUBLING_RATE: u64 = 24;

@@ -60,7 +60,8 @@ impl Registry {
         if is_excused || is_returned && !is_closed {
             self.return_to_ramps(context.now, &permit);
         }
-        let result = if is_excused { CallResult::Withheld } else { CallResult::Reported(&call) };
+        let is_outdated = self.is_outdated(permit.caller, path, &call, permit.since);
+        let result = if is_excused || is_outdated { CallResult::Withheld } else { CallResult::Reported(&call) };
         let fate = self.settle_permit(context, &permit, result);
         if permit.is_probe {
             path.slots().iter().for_each(|slot| self.close_if_unrefuted(context, *slot));
@@ -89,11 +90,13 @@ impl Registry {
         self.note_end(context, path, &call, calls);
         self.end_unpermitted(context, path, &call, calls);
         self.note_unenforced(context.now, path, &call, calls);
+        let began = context.now.before(call.duration.unwrap_or_default());
+        let one_by_one = if self.is_outdated(context.caller, path, &call, began) { 0 } else { ONE_BY_ONE_MAX };
         let service = self.services.at_mut(slot);
         service.totals.unasked += u64::from(calls);
         // Successes arrive by the million and are recorded in batches; other outcomes one by one.
         let is_good = call.outcome == Outcome::Success;
-        let taken = if is_good { calls } else { calls.min(ONE_BY_ONE_MAX) };
+        let taken = if is_good { calls } else { calls.min(one_by_one) };
         if calls > taken {
             service.note_dropped(context.now, &call, calls - taken);
         }
@@ -114,6 +117,14 @@ impl Registry {
         }
         self.services.touch(slot);
         Ok(Some(counted))
+    }
+
+    /// Whether a failure says nothing about the present. The stuck calls of a past hang end together, long after it.
+    #[inline]
+    fn is_outdated(&self, caller: Caller, path: Path, call: &Call, began: MonoTime) -> bool {
+        let level = path.slots().get(usize::from(call.is_balanced));
+        matches!(call.outcome, Outcome::Timeout | Outcome::Failure)
+            && level.is_some_and(|slot| self.services.at(*slot).is_of_past_hang(caller, began))
     }
 
     /// Records calls that the page allowed in an earlier state. They count in the totals, and no breaker learns of them.

@@ -48,6 +48,11 @@ impl Backlogs {
         self.direct().map(Backlog::overdue).sum()
     }
 
+    /// Those of them that are left over from a hang that has ended.
+    pub fn stuck_in_past_hang(&self) -> u64 {
+        self.direct().map(Backlog::stuck_in_past_hang).sum()
+    }
+
     /// The share of calls that become overdue, while that limits new ones.
     pub fn overdue_share(&self) -> Option<Rate> {
         self.all().filter(|backlog| backlog.limit().is_some()).map(Backlog::piling_share).max()
@@ -99,8 +104,15 @@ impl Service {
         self.backlogs.all().find_map(Backlog::limit).filter(|_| self.may_limit()).map(|(reason, _)| reason.clone())
     }
 
-    /// Whether a timeout belongs to a past hang. Such calls end together, so they would look like a new outage, both as
-    /// consecutive failures and in the short spans that the cluster judges.
+    /// Whether a call that began then got stuck in a hang from which the service has since recovered.
+    pub fn is_of_past_hang(&self, caller: Caller, began: MonoTime) -> bool {
+        self.may_limit()
+            && self.state() == StateKind::Closed
+            && self.backlogs.get(caller, false).is_some_and(|backlog| backlog.is_of_past_hang(began))
+    }
+
+    /// Whether a timeout may belong to a hang that is not known to be over. Such calls end together, so they would look
+    /// like a new outage, both as consecutive failures and in the short spans that the cluster judges.
     pub fn is_stale_timeout(&self, now: MonoTime, waited: Option<Duration>) -> bool {
         self.may_limit()
             && self.state() == StateKind::Closed

@@ -166,6 +166,39 @@ fn a_hang_is_an_incident_and_its_late_timeouts_start_no_other() {
 }
 
 #[test]
+fn a_slowdown_ends_with_its_last_call_if_calls_stop() {
+    let mut stand = Stand::with("circuit_breaker: {adaptive_concurrency: false}");
+    call(&mut stand, &[S], 30, failing(0));
+    call(&mut stand, &[S], 10, |_| CallReport::success().took(STEP * 4));
+    (0..90).for_each(|_| stand.pass(SECOND));
+    let (IncidentReport { incident, .. }, _) = only_incident(&stand);
+    assert!(incident.lasted_ms.unwrap().abs_diff(10_000) <= 2_000, "{incident:?}");
+}
+
+#[test]
+fn the_timeouts_of_a_past_hang_open_nothing_after_calls_have_stopped() {
+    for (answered_seconds, expected) in [(12, StateKind::Closed), (0, StateKind::Open)] {
+        let mut stand = Stand::new();
+        call(&mut stand, &[S], 30, failing(0));
+        let mut client = stand.connect(Some(USER));
+        let mut stuck: Vec<u64> = (0..20).map(|_| stand.granted(&mut client, S)).collect();
+        for _ in 0..30 {
+            if let Response::Granted(permit) = stand.acquire(&mut client, S) {
+                stuck.extend(permit.id);
+            }
+            stand.pass(STEP);
+        }
+        call(&mut stand, &[S], answered_seconds, failing(0));
+        (answered_seconds..25).for_each(|_| stand.pass(SECOND));
+        stuck.iter().for_each(|permit| _ = stand.report(&mut client, *permit, CallReport::of(Outcome::Timeout)));
+        stand.pass(2 * SECOND);
+        assert_eq!(stand.driver.engine.services().view(S).unwrap().state(), expected);
+        assert_eq!(stand.reported().trouble.is_some(), expected == StateKind::Open);
+        assert_eq!(only_incident(&stand).0.cost.failed, stuck.len() as u64);
+    }
+}
+
+#[test]
 fn failures_belong_to_one_instance_or_to_their_service() {
     let names: Vec<String> = (0..50).map(|number| format!("{S}/{number}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();

@@ -33,10 +33,12 @@ impl Ledger {
                 || Some(warning.since) >= changed_at.max(symptoms.slow_until) && !symptoms.is_quick()
         });
         let since = warning.map(|warning| symptoms.slow_since().unwrap_or(now).min(warning.since));
+        // A warning outlasts the last call by a minute.
+        let last_called = host.warnings.last_called(view.name.as_str()).unwrap_or(now);
         let warning = since.map(|since| Finding {
             symptom: Symptom::Slow,
             since,
-            until: if view.breaker.ramp().is_some() { since } else { now },
+            until: if view.breaker.ramp().is_some() { since } else { last_called },
         });
         let mut findings: Vec<Finding> =
             sampled.chain([self.overload(now, view), hang, failing, warning].into_iter().flatten()).collect();
