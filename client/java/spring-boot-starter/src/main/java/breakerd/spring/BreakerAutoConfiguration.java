@@ -53,4 +53,13 @@ public class BreakerAutoConfiguration {
       return new BreakerInterceptor(client);
     }
   }
+
+  @Configuration(proxyBeanMethods = false)
+  @ConditionalOnClass(name = "org.springframework.cloud.client.loadbalancer.LoadBalancerClientsProperties")
+  static class LoadBalancer {
+    @Bean
+    static LoadBalancerFailover breakerLoadBalancerFailover() {
+      return new LoadBalancerFailover();
+    }
+  }
 }

@@ -7,6 +7,7 @@ import breakerd.BreakerClient;
 import breakerd.Outcome;
 import breakerd.RejectedException;
 import breakerd.Service;
+import java.io.EOFException;
 import java.io.IOException;
 import java.net.StandardProtocolFamily;
 import java.net.UnixDomainSocketAddress;
@@ -21,7 +22,9 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
+import org.springframework.boot.autoconfigure.context.ConfigurationPropertiesAutoConfiguration;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.cloud.client.loadbalancer.LoadBalancerClientsProperties;
 
 @Timeout(60)
 class PropertiesTest {
@@ -41,6 +44,19 @@ class PropertiesTest {
         }
       });
     }
+  }
+
+  @Test
+  void loadBalancerRetriesRejectionsBesideItsOwnExceptions() {
+    runner.withConfiguration(AutoConfigurations.of(ConfigurationPropertiesAutoConfiguration.class))
+        .withBean(LoadBalancerClientsProperties.class)
+        .withPropertyValues("spring.cloud.loadbalancer.clients.pay.retry.retryable-exceptions=java.io.EOFException")
+        .run(context -> {
+          LoadBalancerClientsProperties properties = context.getBean(LoadBalancerClientsProperties.class);
+          assertThat(properties.getRetry().getRetryableExceptions()).contains(IOException.class, RejectedException.class);
+          assertThat(properties.getClients().get("pay").getRetry().getRetryableExceptions())
+              .contains(EOFException.class, RejectedException.class).doesNotContain(IOException.class);
+        });
   }
 
   @Test
