@@ -59,6 +59,12 @@ final class Classifier {
   /** The socket of a virtual thread, OkHttp and the JDK's HTTP client show a cancellation only in their messages. */
   private static final Set<String> CANCELLED_IO = Set.of("Closed by interrupt", "interrupted", "Canceled", "Request cancelled");
 
+  /**
+   * The JDK's HTTP/2 client fails calls that other clients queue or finish: those above the server's limit on streams, and
+   * all that are in flight when a healthy server retires the connection.
+   */
+  private static final Pattern DROPPED_STREAM = Pattern.compile("^too many concurrent streams$|: GOAWAY received$");
+
   /** The JDK's HTTP clients and Apache's refuse a method, or a body that exceeds its length, with these messages. */
   private static final Pattern INVALID_REQUEST = Pattern.compile("^Invalid HTTP method|^HTTP method TRACE doesn't"
       + "|^TRACE requests may not|^too many bytes written|Too many bytes in request body");
@@ -84,6 +90,15 @@ final class Classifier {
   /** Returns whether the exception comes from closing a stalled body, as a caller's own timer does. */
   static boolean isClosedStall(Throwable error) {
     return causes(error).map(CAUSED_BY_CALLER::get).anyMatch(Outcome.ABANDONED::equals);
+  }
+
+  /** Returns whether the HTTP client has abandoned a call whose result the caller still wants. */
+  static boolean isDropped(Throwable error) {
+    return causes(error).anyMatch(Classifier::isDroppedStream);
+  }
+
+  private static boolean isDroppedStream(Throwable cause) {
+    return cause instanceof IOException && DROPPED_STREAM.matcher(String.valueOf(cause.getMessage())).find();
   }
 
   private static Stream<Throwable> causes(Throwable error) {
@@ -172,7 +187,7 @@ final class Classifier {
     String name = cause.getClass().getSimpleName();
     if (name.contains("Timeout") || cause instanceof InterruptedIOException && "timeout".equals(cause.getMessage())) {
       return Optional.of(Outcome.TIMEOUT);
-    } else if (isInterruption(cause)) {
+    } else if (isInterruption(cause) || isDroppedStream(cause)) {
       return Optional.of(Outcome.ABANDONED);
     } else if (isUnresolved || cause instanceof SocketException) {
       boolean isOwn = isUnresolved || OWN_FAULTS.matcher(String.valueOf(cause.getMessage())).find();

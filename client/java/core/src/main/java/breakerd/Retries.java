@@ -23,7 +23,12 @@ public final class Retries {
 
   /** Returns whether to retry after this exception. If so, it takes a retry from the service's budget. */
   public boolean allows(Throwable error) {
-    return Futures.unwrap(error) instanceof Exception && spendOn(Outcome.ofException(error));
+    if (!(Futures.unwrap(error) instanceof Exception)) {
+      return false;
+    }
+    Outcome outcome = Outcome.ofException(error);
+    boolean isDropped = outcome.result() == Outcome.Result.ABANDONED && Classifier.isDropped(error);
+    return isDropped ? service.agent.spendRetry(service) : spendOn(outcome);
   }
 
   /** Like {@link #allows}, for a result that may be an HTTP response. */

@@ -222,7 +222,8 @@ public final class Service {
 
   static boolean needsFallback(Throwable error) {
     Outcome outcome = Outcome.ofException(error);
-    boolean gaveUp = outcome.result() == Outcome.Result.ABANDONED && Classifier.isClosedStall(error);
+    boolean gaveUp = outcome.result() == Outcome.Result.ABANDONED
+        && (Classifier.isClosedStall(error) || Classifier.isDropped(error));
     return error instanceof Exception && (outcome.isFailure() || gaveUp || outcome.result() == Outcome.Result.CANCELLED);
   }
 

@@ -15,6 +15,7 @@ import io.opentelemetry.api.trace.Span;
 import io.opentelemetry.context.Context;
 import io.opentelemetry.sdk.trace.ReadableSpan;
 import io.opentelemetry.sdk.trace.SdkTracerProvider;
+import java.io.IOException;
 import java.io.InputStream;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -59,6 +60,18 @@ public class EssentialsTest {
     assertSame(failure, assertThrows(Unavailable.class, () -> retry.executeSupplier(() -> payments.execute(this::fail))));
     assertThrows(RejectedException.class, () -> retry.executeSupplier(() -> payments.execute(this::fail)));
     assertEquals(List.of(50L, 50L), waits);
+  }
+
+  @Test
+  void streamDroppedByTheJdkIsAbandonedButIsRetriedAndRunsTheFallback() throws Exception {
+    for (String message : List.of("too many concurrent streams", "/127.0.0.1:50000: GOAWAY received")) {
+      Exception dropped = new IllegalStateException(new IOException(message));
+      assertEquals(Outcome.ABANDONED, Outcome.ofException(dropped));
+      assertTrue(payments.retries(Duration.ZERO, Duration.ZERO).allows(dropped));
+      assertEquals("cached", payments.call(() -> {
+        throw dropped;
+      }, error -> "cached"));
+    }
   }
 
   @Test
