@@ -91,6 +91,8 @@ func answer(kind string, isFault bool) Outcome {
 	return Outcome{Result: Ignored, Kind: kind}
 }
 
+var malformed = regexp.MustCompile(`bind message| in message|invalid message format`)
+
 func outcomeOfSQLState(state, message string) Outcome {
 	kind, class := "sql_"+strings.ToLower(state), state[:2]
 	switch {
@@ -100,8 +102,8 @@ func outcomeOfSQLState(state, message string) Outcome {
 		return Outcome{Result: Cancelled}
 	case state == "57014" || state == "HYT00" || state == "HYT01":
 		return Outcome{Result: Timeout}
-	// PostgreSQL uses 08P01 for wrong parameters, and PgBouncer for a lost server.
-	case state == "53400" || state == "57P05" || state == "08P01" && strings.Contains(message, "bind message"):
+	// PostgreSQL uses 08P01 for wrong parameters or a NUL in a statement, and PgBouncer for a lost server.
+	case state == "53400" || state == "57P05" || state == "08P01" && malformed.MatchString(message):
 		return answer(kind, false)
 	case class == "08":
 		return lostConnection
@@ -161,19 +163,26 @@ var driverErrors = []struct {
 		`sql: (Scan (error|called)|expected \d+|converting argument|driver does not support|RawBytes|Tx\.Stmt|unknown driver).*`,
 		`sql: ((database is|statement is|Rows are|connection is already) closed|no Rows available|transaction has already been .*)`,
 		`missing destination name .*`, `(non-struct|scannable) dest type .*`, `LastInsertId is not supported by this driver`,
+		`name ".*" does not begin with a letter`, `no (LastInsertId|RowsAffected) available.*`,
 		// pgx
 		`too many rows in result set`, `(tx|rows) is closed`, `conn busy`, `closed pool`, `commit unexpectedly resulted in rollback`,
 		`expected \d+ arguments, got \d+`, `mismatched param and argument count`, `(can't scan into dest|failed to encode args)\[.*`,
 		`number of field descriptions must equal .*`, `cannot find field \S+ in returned row`, `struct doesn't have corresponding row field .*`,
 		`argument \S+ (found in sql query|of StrictNamedArgs) .*`, `expected \d+ values, got .*`, `no more results in batch`,
+		`extended protocol limited to \d+ parameters`, `insufficient arguments`, `unused argument: \d+`, `first sql argument must be > 0`,
+		`invalid arg type: .*`, `unsupported isolation: .*`, `batch already closed`, `(duplicate )?StructArgs (requires|key) .*`,
 		// lib/pq, MySQL and ent
 		`pq: (got \d+ parameters|[Cc]ould not complete operation in a failed|there is already a query) .*`,
+		`pq: (isolation level not supported|COPY (TO is not|is only)|only text format|too many columns|message too large|copyin statement).*`,
+		`pq: (cannot convert|unable to convert|encode: unknown type|multidimensional arrays).*`,
 		`packet for query is too large.*`, `busy buffer`, `ent: (\w+ not singular|(validator failed for|missing required) .*)`,
 		// GORM
 		`(WHERE conditions|primary key|model value|model accessible fields|sub query) required`, `empty slice found`,
 		`invalid (transaction|field|value, should be pointer to struct or slice)`, `unsupported (relations|data|data type)`,
 		// go-redis
 		`redis: (client is closed|can't (un)?marshal .*|unexpected type=.*)`, `(redis(: |\.)Scan|cannot scan redis\.result ).*`,
+		`redis: (invalid bitcount index|please enter the command to be executed)`, `too many arguments`,
+		`GeoRadius\w* (does not support|requires) Store.*`, `BitFieldRO: invalid number of arguments.*`, `MemoryUsage expects single sample count`,
 		// An argument that cannot be encoded. An error of parsing is not listed, because a failing service can cause it.
 		`json: unsupported (type|value): .*`,
 	)},

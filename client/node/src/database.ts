@@ -9,6 +9,7 @@ const MYSQL_TIMEOUTS = [1969, 3024];
 const MYSQL_INTERRUPTED = 1317;
 /** The classes that identify a bare `code` as a SQLSTATE. */
 const SQL_CLASSES = /^(0[28A]|2[1-8]|3[DF]|4[024]|5[34578]|HY|P0|XX)/;
+const MALFORMED = /bind message| in message|invalid message format/;
 const SQL_FAILURES = /^(?!53400|57P05)(53|57|58|XX|HY001)/;
 /** By the primary result code. */
 const SQLITE_MISTAKES = { error: 1, readonly: 8, toobig: 18, constraint: 19, mismatch: 20, misuse: 21, range: 25 };
@@ -95,8 +96,8 @@ function outcomeOfSqlstate(state: string, message: string): Outcome | undefined 
   const kind = `sql_${state.toLowerCase()}`;
   if (state === "57014" && message.includes("user request")) return ABANDONED;
   if (state === "57014" || state.startsWith("HYT")) return { ...TIMEOUT, classes: [kind] };
-  // PostgreSQL uses 08P01 for a wrong number of parameters, and PgBouncer for a lost server.
-  if (state.startsWith("08") && !message.includes("bind message")) return { ...CONNECT, classes: [kind] };
+  // PostgreSQL uses 08P01 for wrong parameters or a NUL in a statement, and PgBouncer for a lost server.
+  if (state.startsWith("08") && !MALFORMED.test(message)) return { ...CONNECT, classes: [kind] };
   return { result: SQL_FAILURES.test(state) ? "failure" : "ignored", kind };
 }
 

@@ -60,8 +60,9 @@ def _of_sqlstate(state: str, message: str) -> Verdict:
     kind = f"sql_{state.lower()}"
     if state in ("57014", "HYT00", "HYT01"):
         return (ABANDONED, None) if "user request" in message else TIMED_OUT
-    # PgBouncer reports a lost server as a protocol violation, and PostgreSQL a wrong number of parameters.
-    if state in ("53400", "57P05") or (state == "08P01" and "bind message" in message):
+    # PgBouncer reports a lost server as a protocol violation, and PostgreSQL wrong parameters or a NUL in a statement.
+    is_malformed = any(text in message for text in ("bind message", " in message", "invalid message format"))
+    if state in ("53400", "57P05") or (state == "08P01" and is_malformed):
         return IGNORED, kind
     if state.startswith("08"):
         return LOST

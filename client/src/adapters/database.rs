@@ -18,11 +18,12 @@ impl CallReport {
     pub fn of_sqlstate(sqlstate: &str, message: &str) -> Self {
         let state = sqlstate.to_ascii_lowercase();
         let kind = format!("sql_{state}");
+        let malformed = ["bind message", " in message", "invalid message format"];
         match (state.get(..2).filter(|_| state.len() == 5), state.as_str()) {
             (_, "57014") if message.contains("user request") => Self::of(Outcome::Abandoned),
             (_, "57014" | "hyt00" | "hyt01") => Self::of(Outcome::Timeout),
-            // PostgreSQL uses this state for wrong parameters, and PgBouncer for a lost server.
-            (_, "08p01") if message.contains("bind message") => ignored(kind),
+            // PostgreSQL uses this state for wrong parameters or a NUL in a statement, and PgBouncer for a lost server.
+            (_, "08p01") if malformed.iter().any(|text| message.contains(text)) => ignored(kind),
             (_, "53400" | "57p05") => ignored(kind),
             (Some("08"), _) => Self::failure("connect"),
             (Some("53" | "57" | "58" | "xx"), _) | (_, "hy001") => Self::failure(kind),

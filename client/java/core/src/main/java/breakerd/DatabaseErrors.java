@@ -30,6 +30,8 @@ final class DatabaseErrors {
   private static final Set<String> REDIS_ERRORS = Set.of("io.lettuce.core.RedisException", "org.redisson.client.RedisException");
 
   private static final Pattern SQLSTATE = Pattern.compile("[0-9A-Z]{5}");
+  /** PostgreSQL uses 08P01 for wrong parameters or a NUL in a statement, and PgBouncer for a lost server. */
+  private static final Pattern MALFORMED = Pattern.compile("bind message| in message|invalid message format");
   private static final Pattern SQL_FAULTS = Pattern.compile("(?!53400|57P05)(53|57|58|XX)...|HY001");
   private static final Pattern VENDOR_STATES = Pattern.compile("[6-9HS]....");
   private static final Pattern MYSQL_CLASSES = Pattern.compile("^java\\.sql\\.|mysql|mariadb");
@@ -165,7 +167,7 @@ final class DatabaseErrors {
     } else if (state.equals("57014") || state.startsWith("HYT")) {
       return Optional.of(message(error).contains("due to user request") ? Outcome.ABANDONED : Outcome.TIMEOUT);
     } else if (state.startsWith("08")) {
-      return Optional.of(state.equals("08P01") && message(error).contains("bind message") ? ignored(kind) : CONNECT);
+      return Optional.of(state.equals("08P01") && MALFORMED.matcher(message(error)).find() ? ignored(kind) : CONNECT);
     } else if (SQL_FAULTS.matcher(state).matches()) {
       return Optional.of(Outcome.of(Result.FAILURE, kind));
     }
