@@ -137,7 +137,7 @@ impl Driver {
             return Ok(None);
         }
         let own = self.history_report(now, service.as_ref(), Period::of(0), &[]);
-        let merged = incidents::merge_noted(std::iter::once(own.incidents));
+        let merged = incidents::merge_noted(std::iter::once(own.incidents), &[]);
         let incidents = merged.into_iter().map(|(report, _)| report).collect();
         Ok(Some(kind.response(IncidentsPage { hosts, answered: 1, incidents }, own.figures)))
     }

@@ -80,14 +80,10 @@ impl Origin {
 
 /// Merges a service's overlapping incidents from different hosts. Returns the newest first, each with the notes of its
 /// parts, the earliest first. The parts are timed from their trips, and the results from their starts.
-pub fn merge_noted(hosts: impl Iterator<Item = Vec<NotedIncident>>) -> Vec<(IncidentReport, Vec<IncidentNote>)> {
-    merge_listed(hosts, |_| true)
-}
-
-/// Like [`merge_noted`], but returns only the incidents of the selected services.
-pub fn merge_listed(
+/// If `listed` names any services, only their incidents are returned.
+pub fn merge_noted(
     hosts: impl Iterator<Item = Vec<NotedIncident>>,
-    is_listed: impl Fn(&str) -> bool,
+    listed: &[String],
 ) -> Vec<(IncidentReport, Vec<IncidentNote>)> {
     let parts = hosts
         .enumerate()
@@ -102,7 +98,8 @@ pub fn merge_listed(
             None => groups.push(vec![part]),
         }
     }
-    let groups = services.iter().filter(|(service, _)| is_listed(service)).flat_map(|(_, groups)| groups.iter().rev());
+    let wanted = services.iter().filter(|(service, _)| listed.is_empty() || listed.contains(service));
+    let groups = wanted.flat_map(|(_, groups)| groups.iter().rev());
     let mut incidents: Vec<_> = groups.filter_map(|group| Some((group, merge(group.clone())?))).collect();
     incidents.sort_by_key(|(_, (report, _))| report.incident.ago_ms);
     incidents.truncate(INCIDENTS_MAX);

@@ -8,7 +8,7 @@ use breaker_client::wire::IncidentReport;
 use super::reports::{HostReports, sum};
 use super::wording::{cause_of_incident, with_dependency};
 use crate::history::copies::{IncidentCopy, distinct};
-use crate::history::incidents::{INCIDENTS_MAX, IncidentNote, NotedIncident, Origin, merge_listed};
+use crate::history::incidents::{INCIDENTS_MAX, IncidentNote, NotedIncident, Origin, merge_noted};
 use crate::history::{impact, series};
 
 /// Lists the incidents of the services in `listed`, or of all if that is empty.
@@ -41,7 +41,6 @@ pub(super) fn view(reports: &HostReports<'_>, period: Period, listed: &[String])
     }
     let services = services.into_iter().map(|(service, impact)| ServiceImpact { service: service.to_owned(), impact });
     let (incidents, departed) = incidents_by_host(reports);
-    let is_listed = |service: &str| listed.is_empty() || listed.iter().any(|name| name == service);
     HistoryView {
         coverage: reports.coverage(),
         departed,
@@ -50,7 +49,7 @@ pub(super) fn view(reports: &HostReports<'_>, period: Period, listed: &[String])
         services: impact::largest(services.collect()),
         stretches: series::sum(histories().flat_map(|(_, history)| history.figures.iter().copied())),
         itemized: itemized.into_iter().map(|(name, totals)| ServiceTotals { service: name.into(), totals }).collect(),
-        incidents: merge_listed(incidents.into_values(), is_listed).into_iter().map(summary).collect(),
+        incidents: merge_noted(incidents.into_values(), listed).into_iter().map(summary).collect(),
     }
 }
 

@@ -91,12 +91,18 @@ impl Registry {
         self.end_unpermitted(context, path, &call, calls);
         self.note_unenforced(context.now, path, &call, calls);
         let began = context.now.before(call.duration.unwrap_or_default());
-        let one_by_one = if self.is_outdated(context.caller, path, &call, began) { 0 } else { ONE_BY_ONE_MAX };
+        let is_outdated = self.is_outdated(context.caller, path, &call, began);
         let service = self.services.at_mut(slot);
         service.totals.unasked += u64::from(calls);
         // Successes arrive by the million and are recorded in batches; other outcomes one by one.
         let is_good = call.outcome == Outcome::Success;
-        let taken = if is_good { calls } else { calls.min(one_by_one) };
+        let taken = if is_good {
+            calls
+        } else if is_outdated {
+            0
+        } else {
+            calls.min(ONE_BY_ONE_MAX)
+        };
         if calls > taken {
             service.note_dropped(context.now, &call, calls - taken);
         }

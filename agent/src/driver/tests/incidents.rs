@@ -42,7 +42,7 @@ fn failing(of_seven: usize) -> impl Fn(usize) -> CallReport {
 
 /// The only incident, and the code of its origin.
 fn only_incident(stand: &Stand) -> (IncidentReport, String) {
-    let mut all = merge_noted(std::iter::once(stand.driver.incidents(stand.now, IncidentsOf::All)));
+    let mut all = merge_noted(std::iter::once(stand.driver.incidents(stand.now, IncidentsOf::All)), &[]);
     assert_eq!(all.len(), 1, "{all:#?}");
     let (report, mut notes) = all.remove(0);
     (report, notes.remove(0).origin.unwrap().code)
@@ -218,7 +218,7 @@ fn a_service_that_trips_after_its_instance_keeps_the_first_failure_as_its_start(
     let (of_instance, _) = call(&mut stand, &["payments/a"], 5, failing(7));
     let (direct, _) = call(&mut stand, &[S], 5, failing(7));
     let own = stand.driver.incidents(stand.now, IncidentsOf::Service(&ServiceName::parse(S).unwrap()));
-    let (report, _) = merge_noted(std::iter::once(own)).remove(0);
+    let (report, _) = merge_noted(std::iter::once(own), &[]).remove(0);
     assert_eq!((report.incident.ago_ms, report.cost.failed), (10_000, of_instance + direct));
 }
 

@@ -6,7 +6,7 @@ use super::*;
 
 fn merge_overlapping(hosts: Vec<Vec<IncidentReport>>) -> Vec<IncidentReport> {
     let bare = |report| NotedIncident { report, note: IncidentNote::default(), undetected_ms: 1 };
-    let merged = merge_noted(hosts.into_iter().map(|reports| reports.into_iter().map(bare).collect()));
+    let merged = merge_noted(hosts.into_iter().map(|reports| reports.into_iter().map(bare).collect()), &[]);
     merged.into_iter().map(|(report, _)| report).collect()
 }
 
@@ -51,7 +51,7 @@ fn a_host_that_recognizes_an_incident_later_does_not_move_its_start() {
     let part = |ago_ms, undetected_ms| {
         vec![NotedIncident { report: report(ago_ms, "a", 0, None), note: IncidentNote::default(), undetected_ms }]
     };
-    let merged = merge_noted([part(60_000, 40_000), part(50_000, 3_000)].into_iter());
+    let merged = merge_noted([part(60_000, 40_000), part(50_000, 3_000)].into_iter(), &[]);
     assert_eq!(merged[0].0.incident.ago_ms, 50_000);
 }
 
