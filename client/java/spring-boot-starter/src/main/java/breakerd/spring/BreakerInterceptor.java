@@ -51,8 +51,8 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
   }
 
   /**
-   * Returns a factory whose requests are guarded. Use it for a client without interceptors, because Spring holds the
-   * whole body of a request in memory once a client has any.
+   * Returns a factory whose requests are guarded, after all interceptors and load balancing. It keeps uploads streamed,
+   * whereas Spring holds the whole body of a request in memory once a client has any interceptor.
    */
   public ClientHttpRequestFactory around(ClientHttpRequestFactory factory) {
     // RestTemplateBuilder looks through this class of wrapper to set the timeouts.
