@@ -31,8 +31,8 @@ async fn a_pause_of_any_length_is_followed_by_no_flood() {
         let baseline = sent_in_a_second(&agents).await;
         advance(Duration::from_secs(away)).await;
         let after = sent_in_a_second(&agents).await;
-        // After a long silence, a handshake doubles the datagrams of each first exchange.
-        let factor = if away < 40 { 2 } else { 4 };
+        // A new incarnation repeats its handshakes. Making up for the missed turns would give a factor above `away`.
+        let factor = if lives == 1 { 2 } else { 4 };
         assert!(after <= baseline * factor, "{after} datagrams after {away} s away, {baseline} before");
         agents[0].until(|seen| seen.member("b").filter(|b| b.incarnation == lives)).await;
         agents[0].until(|seen| seen.live(["b", "c"])).await;
