@@ -49,6 +49,8 @@ pub struct Backlog {
     limit: Option<Box<Limit>>,
     /// When a limit last had a cause.
     limited_at: Option<MonoTime>,
+    /// When a call last became overdue while several others were.
+    stuck_at: Option<MonoTime>,
     past_hang: Option<PastHang>,
     delay: Option<Box<Delay>>,
     throttling: Option<Box<Throttling>>,

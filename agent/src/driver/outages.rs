@@ -51,7 +51,7 @@ impl Driver {
         }
         let (services, without_permit) = (self.engine.services(), self.waiting.by_service());
         let in_flight = |view: &Service| view.in_flight + without_permit.get(&view.name).copied().unwrap_or(0);
-        let waiting = |view: &Service| in_flight(view).saturating_sub(view.backlogs.stuck_in_past_hang());
+        let waiting = |view: &Service| in_flight(view).saturating_sub(view.backlogs.stuck_in_past_hang(now));
         let warned = self.warnings.warned().filter_map(|name| services.find(name));
         let suspects = self.symptoms.sample(now, services, waiting).into_iter().chain(warned);
         let suspects = suspects.map(|slot| services.name_at(slot)).chain(self.failures.watched());

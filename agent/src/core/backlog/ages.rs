@@ -103,8 +103,8 @@ impl Ages {
     }
 }
 
-pub(super) fn count(cohorts: &[Cohort]) -> u64 {
-    cohorts.iter().map(|cohort| cohort.calls).sum()
+pub(super) fn count<'a>(cohorts: impl IntoIterator<Item = &'a Cohort>) -> u64 {
+    cohorts.into_iter().map(|cohort| cohort.calls).sum()
 }
 
 /// Returns the cohorts that began at or after `then`.

@@ -92,15 +92,26 @@ impl Backlog {
         Some((first.map_or(limit.since, |cohort| cohort.began.min(limit.since)), limit.lifted))
     }
 
-    /// Whether a call that began then belongs to a hang which has limited calls, and is over.
-    pub fn is_of_past_hang(&self, began: MonoTime) -> bool {
-        Some(began) <= self.limited_at && self.holds_since.is_none() && self.answered_run >= RECOVERED_RUN
+    /// Whether a call that began then belongs to a hang that is over.
+    pub fn is_of_past_hang(&self, now: MonoTime, began: MonoTime) -> bool {
+        let has_recovered = Some(began) <= self.limited_at && self.answered_run >= RECOVERED_RUN;
+        self.holds_since.is_none() && (has_recovered || self.has_stayed_calm(now, began))
+    }
+
+    /// Whether the service has answered since a call last got stuck, and that was in the first half of this call's wait.
+    /// That is rare while a share of the calls keeps hanging.
+    fn has_stayed_calm(&self, now: MonoTime, began: MonoTime) -> bool {
+        let Some(stuck_at) = self.stuck_at.filter(|at| began <= *at && *at < self.answered_in_time_at) else {
+            return false;
+        };
+        // The calls of a silent caller are marked late.
+        let is_late = |oldest: &Cohort| now.since(oldest.began) > self.baseline.overdue_after();
+        now.since(stuck_at) >= stuck_at.since(began).max(CALM_MIN) && !self.ages.on_time().first().is_some_and(is_late)
     }
 
     /// The number of calls that are still stuck in such a hang.
-    pub fn stuck_in_past_hang(&self) -> u64 {
-        let overdue = self.ages.overdue();
-        count(&overdue[..overdue.partition_point(|cohort| self.is_of_past_hang(cohort.began))])
+    pub fn stuck_in_past_hang(&self, now: MonoTime) -> u64 {
+        count(self.ages.overdue().iter().filter(|cohort| self.is_of_past_hang(now, cohort.began)))
     }
 
     /// Allows a trial at once.
@@ -188,6 +199,8 @@ impl Backlog {
             }
             self.baseline.record_overdue(count(marked));
             (self.answered_run, self.cancelled_run) = (0, 0);
+            let newest = self.ages.overdue().last().filter(|_| self.overdue() >= PILE_MIN);
+            self.stuck_at = newest.map(|newest| newest.began + after);
             if let Some(Limit { early_trial, .. }) = self.limit.as_deref_mut() {
                 *early_trial = if *early_trial == EarlyTrial::Due { EarlyTrial::Used } else { EarlyTrial::Available };
             }
@@ -287,6 +300,9 @@ const RUN_MAX: u64 = 300;
 
 /// This many answers without a new overdue call show that a hang is over.
 const RECOVERED_RUN: u64 = 10;
+
+/// One answer shows it too, if no call has become overdue for at least this long.
+const CALM_MIN: Duration = Duration::from_secs(3);
 
 /// Up to this many calls a second, each wait between trials is twice the last.
 const DOUBLING_RATE: u64 = 24;

@@ -60,7 +60,7 @@ impl Registry {
         if is_excused || is_returned && !is_closed {
             self.return_to_ramps(context.now, &permit);
         }
-        let is_outdated = self.is_outdated(permit.caller, path, &call, permit.since);
+        let is_outdated = self.is_outdated(context.now, permit.caller, path, &call, permit.since);
         let result = if is_excused || is_outdated { CallResult::Withheld } else { CallResult::Reported(&call) };
         let fate = self.settle_permit(context, &permit, result);
         if permit.is_probe {
@@ -91,7 +91,7 @@ impl Registry {
         self.end_unpermitted(context, path, &call, calls);
         self.note_unenforced(context.now, path, &call, calls);
         let began = context.now.before(call.duration.unwrap_or_default());
-        let is_outdated = self.is_outdated(context.caller, path, &call, began);
+        let is_outdated = self.is_outdated(context.now, context.caller, path, &call, began);
         let service = self.services.at_mut(slot);
         service.totals.unasked += u64::from(calls);
         // Successes arrive by the million and are recorded in batches; other outcomes one by one.
@@ -127,10 +127,10 @@ impl Registry {
 
     /// Whether a failure says nothing about the present. The stuck calls of a past hang end together, long after it.
     #[inline]
-    fn is_outdated(&self, caller: Caller, path: Path, call: &Call, began: MonoTime) -> bool {
+    fn is_outdated(&self, now: MonoTime, caller: Caller, path: Path, call: &Call, began: MonoTime) -> bool {
         let level = path.slots().get(usize::from(call.is_balanced));
         matches!(call.outcome, Outcome::Timeout | Outcome::Failure)
-            && level.is_some_and(|slot| self.services.at(*slot).is_of_past_hang(caller, began))
+            && level.is_some_and(|slot| self.services.at(*slot).is_of_past_hang(now, caller, began))
     }
 
     /// Records calls that the page allowed in an earlier state. They count in the totals, and no breaker learns of them.

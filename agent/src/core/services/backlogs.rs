@@ -49,8 +49,8 @@ impl Backlogs {
     }
 
     /// Those of them that are left over from a hang that has ended.
-    pub fn stuck_in_past_hang(&self) -> u64 {
-        self.direct().map(Backlog::stuck_in_past_hang).sum()
+    pub fn stuck_in_past_hang(&self, now: MonoTime) -> u64 {
+        self.direct().map(|backlog| backlog.stuck_in_past_hang(now)).sum()
     }
 
     /// The share of calls that become overdue, while that limits new ones.
@@ -105,10 +105,10 @@ impl Service {
     }
 
     /// Whether a call that began then got stuck in a hang from which the service has since recovered.
-    pub fn is_of_past_hang(&self, caller: Caller, began: MonoTime) -> bool {
+    pub fn is_of_past_hang(&self, now: MonoTime, caller: Caller, began: MonoTime) -> bool {
         self.may_limit()
             && self.state() == StateKind::Closed
-            && self.backlogs.get(caller, false).is_some_and(|backlog| backlog.is_of_past_hang(began))
+            && self.backlogs.get(caller, false).is_some_and(|backlog| backlog.is_of_past_hang(now, began))
     }
 
     /// Whether a timeout may belong to a hang that is not known to be over. Such calls end together, so they would look

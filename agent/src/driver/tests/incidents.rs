@@ -198,6 +198,37 @@ fn the_timeouts_of_a_past_hang_open_nothing_after_calls_have_stopped() {
     }
 }
 
+/// Thirty calls get stuck and the next is answered, so nothing is limited. Few calls follow.
+#[test]
+fn the_timeouts_of_a_brief_hang_open_nothing_if_it_is_known_to_be_over() {
+    for (answered_at, hangs_at, expected) in [
+        (Some(10), None, StateKind::Closed),
+        (Some(25), None, StateKind::Closed),
+        (None, None, StateKind::Open),
+        (Some(10), Some(20), StateKind::Open),
+        (Some(25), Some(20), StateKind::Open),
+    ] {
+        let mut stand = Stand::new();
+        call(&mut stand, &[S], 30, failing(0));
+        let mut client = stand.connect(Some(USER));
+        let stuck: Vec<u64> = (0..30).map(|_| stand.granted(&mut client, S)).collect();
+        stand.pass(STEP);
+        for second in 0..30 {
+            if second == 0 || answered_at == Some(second) {
+                let permit = stand.granted(&mut client, S);
+                stand.report(&mut client, permit, failing(0)(0));
+            } else if hangs_at == Some(second) {
+                stand.granted(&mut client, S);
+            }
+            (0..10).for_each(|_| stand.pass(STEP));
+            assert_eq!(stand.driver.engine.services().view(S).unwrap().backlog_reason(), None);
+        }
+        stuck.iter().for_each(|permit| _ = stand.report(&mut client, *permit, CallReport::of(Outcome::Timeout)));
+        let state = stand.driver.engine.services().view(S).unwrap().state();
+        assert_eq!(state, expected, "answered at {answered_at:?}, hangs at {hangs_at:?}");
+    }
+}
+
 #[test]
 fn failures_belong_to_one_instance_or_to_their_service() {
     let names: Vec<String> = (0..50).map(|number| format!("{S}/{number}")).collect();
