@@ -97,7 +97,8 @@ function outcomeOfSqlstate(state: string, message: string): Outcome | undefined 
   if (state === "57014" && message.includes("user request")) return ABANDONED;
   if (state === "57014" || state.startsWith("HYT")) return { ...TIMEOUT, classes: [kind] };
   // PostgreSQL uses 08P01 for wrong parameters or a NUL in a statement, and PgBouncer for a lost server.
-  if (state.startsWith("08") && !MALFORMED.test(message)) return { ...CONNECT, classes: [kind] };
+  const isMalformed = state === "08P01" && MALFORMED.test(message);
+  if (state.startsWith("08") && !isMalformed) return { ...CONNECT, classes: [kind] };
   return { result: SQL_FAILURES.test(state) ? "failure" : "ignored", kind };
 }
 
