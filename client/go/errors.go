@@ -142,6 +142,17 @@ var invalidRequest = regexp.MustCompile(`^(net/http: (invalid (header|trailer|me
 var invalidRPC = regexp.MustCompile(`^rpc error: code = (Internal|ResourceExhausted) desc = (grpc: )?(error while marshaling|` +
 	`(trying to send|received) message (after decompression )?larger than max|header key "|there is an empty key|SendMsg called after)`)
 
+// isGoAway returns whether a healthy server has retired its HTTP/2 connection, and net/http could not repeat the request.
+func isGoAway(cause error) bool {
+	defer ignorePanic()
+	return strings.HasPrefix(cause.Error(), "http2: Transport: cannot retry err [http2: Transport received Server's graceful shutdown")
+}
+
+// isUnserved returns whether an error with this outcome calls for a retry or a fallback.
+func isUnserved(outcome Outcome, err error) bool {
+	return outcome.isFailure() || outcome.Result == Abandoned && slices.ContainsFunc(causes(err), isGoAway)
+}
+
 func outcomeOfCause(cause error) (Outcome, bool) {
 	if status := statusOf(cause); status >= 300 {
 		return OutcomeOfStatus(status, nil), true
@@ -165,7 +176,7 @@ func outcomeOfCause(cause error) (Outcome, bool) {
 	if late, ok := cause.(interface{ Timeout() bool }); ok && late.Timeout() && !errors.As(cause, &lookup) {
 		return Outcome{Result: Timeout}, true
 	}
-	if cause == context.Canceled {
+	if cause == context.Canceled || isGoAway(cause) {
 		return Outcome{Result: Abandoned}, true
 	}
 	if outcome, ok := outcomeOfGRPC(cause); ok {

@@ -145,6 +145,17 @@ func TestNoRetryBeyondTheDeadline(t *testing.T) {
 	}
 }
 
+func TestGracefulGoAwayIsAbandonedButIsRetriedAndRunsTheFallback(t *testing.T) {
+	goAway := errors.New("http2: Transport: cannot retry err [http2: Transport received Server's graceful shutdown GOAWAY] after")
+	pay := breakerd.NewFake().Service("pay")
+	call := func(context.Context) (int, error) { return 0, goAway }
+	_, err := breakerd.DoWithFallback(context.Background(), pay, call, func(error) (int, error) { return 0, nil })
+	isRetried := breakerd.Retries{Service: pay}.Allows(context.Background(), goAway)
+	if result := breakerd.OutcomeOfError(goAway).Result; result != breakerd.Abandoned || err != nil || !isRetried {
+		t.Error(result, err, isRetried)
+	}
+}
+
 func TestPolicyFollowsInnerGuards(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(testkit.Must(strconv.Atoi(r.URL.RawQuery)))

@@ -159,7 +159,7 @@ func needsFallback(ctx context.Context, err error, outcome ended, began time.Dur
 	// The call has given up on the service, but its caller still waits for a result.
 	gaveUp := outcome.Result == Abandoned &&
 		(ctx.Err() == nil && now()-began >= stallMin || context.Cause(ctx) == context.DeadlineExceeded)
-	return errors.As(err, new(*RejectedError)) || outcome.isFailure() || gaveUp
+	return errors.As(err, new(*RejectedError)) || isUnserved(outcome.Outcome, err) || gaveUp
 }
 
 func fallBack[T any](service *Service, cause error, fallback func(error) (T, error)) (T, error) {

@@ -22,7 +22,7 @@ type Retries struct {
 func (r Retries) Allows(ctx context.Context, err error) bool {
 	outcome := OutcomeOfError(err)
 	hasTime := ctx.Err() == nil && outcome.RetryAfter <= r.longestWait() && !endsWithin(ctx, outcome.RetryAfter)
-	return outcome.isFailure() && hasTime && r.Service.agent.spendRetry(r.Service)
+	return isUnserved(outcome, err) && hasTime && r.Service.agent.spendRetry(r.Service)
 }
 
 // Wait returns the backoff with jitter, or the error's Retry-After if that is longer. The first retry is number 1.

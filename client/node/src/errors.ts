@@ -7,6 +7,7 @@ import {
   CALLERS_ACT,
   CANCELLED,
   CONNECT,
+  GOAWAY,
   isFailure,
   type Outcome,
   outcomeOfStatus,
@@ -21,6 +22,9 @@ import { isObject, namesOf, property, text } from "./shape";
 const OWN_FAULTS =
   /\b(ENOTFOUND|EAI_AGAIN|EMFILE|ENFILE|EADDRNOTAVAIL|ENETDOWN|ENETUNREACH|EHOSTUNREACH|ENOBUFS|Name resolution)\b/;
 const NETWORK_ERRORS = /^(ECONNREFUSED|ECONNRESET|EPIPE|EHOSTDOWN|UND_ERR_SOCKET)$/;
+/** The messages of undici and of `node:http2` for a graceful `GOAWAY`. */
+const GOAWAYS =
+  /^(HTTP\/2: "GOAWAY" frame received with code 0|New streams cannot be created after receiving a GOAWAY)$/;
 const TIMEOUTS = /TIMEOUT$|^(ETIMEDOUT|ESOCKETTIMEDOUT|ECONNABORTED)$/;
 const TIMEOUT_WORDS = /\b(timeout|timed out|deadline)\b/i;
 const AWS_THROTTLING = new Set([
@@ -115,6 +119,7 @@ function outcomeOfCause(cause: object, names: readonly string[], depth: number):
     return { result: "throttled", kind: "http_429", classes: status === 503 ? ["http_503"] : [] };
   if (typeof status === "number" && status >= 300) return outcomeOfStatus(status, property(response, "headers"));
   if (OWN_FAULTS.test(code)) return { ...CONNECT, ownFault: true };
+  if (GOAWAYS.test(text(cause, "message"))) return GOAWAY;
   if (NETWORK_ERRORS.test(code)) return CONNECT;
   const ofDatabase = outcomeOfDatabaseError(cause, names);
   if (ofDatabase) return ofDatabase;

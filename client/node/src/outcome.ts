@@ -27,6 +27,8 @@ export const TIMEOUT: Outcome = { result: "timeout" };
 export const CONNECT: Outcome = { result: "failure", kind: "connect" };
 /** An `AbortError`, which does not say whether a timer or a user has aborted the call. */
 export const ABORTED: Outcome = { result: "abandoned" };
+/** A healthy server has retired its HTTP/2 connection, and the client has dropped the call. */
+export const GOAWAY: Outcome = { result: "abandoned" };
 /** The caller has ended the call while the service kept up. It counts by its response, if any, and runs no fallback. */
 export const CALLERS_ACT: Outcome = { result: "cancelled" };
 
@@ -45,6 +47,11 @@ export function isOutcome(value: unknown): value is Outcome {
 /** Whether an outcome counts against the service. */
 export function isFailure({ result }: Outcome): boolean {
   return result === "failure" || result === "timeout" || result === "throttled";
+}
+
+/** Whether an outcome calls for a retry or a fallback. */
+export function isUnserved(outcome: Outcome): boolean {
+  return isFailure(outcome) || outcome === GOAWAY;
 }
 
 /** Classifies an HTTP status. `headers` is a `Headers` or a plain object with lower-case keys. */

@@ -1,7 +1,7 @@
 // A predicate for a retry library.
 
 import { outcomeOfError } from "./errors";
-import { isFailure, type Outcome } from "./outcome";
+import { isUnserved, type Outcome } from "./outcome";
 import type { Agent } from "./permit";
 import { isObject, property } from "./shape";
 import { sleep } from "./timers";
@@ -36,7 +36,7 @@ export function retryPredicate(
     const outcome = (isObject(error) ? outcomes.get(error) : undefined) ?? outcomeOfError(error);
     const waitMs = Math.ceil(outcome.retryAfterMs ?? 0);
     const isInTime = waitMs <= Math.min(maxWaitMs, deadline - Date.now(), TIMER_MAX_MS) && !signal?.aborted;
-    if (!isFailure(outcome) || !isInTime || !agent.takeRetry(service)) return false;
+    if (!isUnserved(outcome) || !isInTime || !agent.takeRetry(service)) return false;
     // A timer can fire a millisecond early.
     return waitMs <= 0 || sleep(waitMs + 1, true, { signal }).catch(() => false);
   };

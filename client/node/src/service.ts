@@ -12,6 +12,7 @@ import {
   CALLERS_ACT,
   CANCELLED,
   isFailure,
+  isUnserved,
   isOutcome,
   type Outcome,
   outcomeOfValue,
@@ -163,7 +164,7 @@ export class Service {
     const outcome = (classify && !isRejection ? this.classified(error, classify) : undefined) ?? byDefault;
     const deadline = outcome === ABORTED && !signal?.aborted ? permit.missedDeadline() : undefined;
     permit.report(deadline ?? outcome);
-    const hasFailed = deadline !== undefined || (signal?.aborted ? outcome.result === "timeout" : isFailure(outcome));
+    const hasFailed = deadline !== undefined || (signal?.aborted ? outcome.result === "timeout" : isUnserved(outcome));
     const wasNotMade = outcome.result === "cancelled" && outcome !== CALLERS_ACT;
     if (!isRejection) rememberOutcome(error, hasFailed ? (deadline ? TIMEOUT : outcome) : CALLERS_ACT);
     const hidesFailure = outcome.result === "ignored" && !signal?.aborted && permit.innerCalls?.hasFailed;

@@ -82,6 +82,21 @@ test("the fallback follows inner guards", async (context) => {
   }
 });
 
+test("only a graceful GOAWAY is abandoned, and any is retried and runs the fallback", async () => {
+  for (const [code, expected] of Object.entries({ 0: "abandoned", 2: "failure" })) {
+    const message = `HTTP/2: "GOAWAY" frame received with code ${code}`;
+    const cause = Object.assign(new Error(message), { code: "UND_ERR_SOCKET" });
+    const fake = new FakeClient();
+    const pay = fake.service("pay");
+    const send = () => Promise.reject(new TypeError("fetch failed", { cause }));
+    const options = { retries: 1, minTimeout: 0, shouldRetry: pay.shouldRetry() };
+    await assert.rejects(pRetry(() => pay.guard(send), options));
+    assert.equal(await pay.guard(send, { fallback: () => "later" }), "later");
+    const results = fake.outcomes("pay").map(({ result }) => result);
+    assert.deepEqual(results, [expected, expected, expected]);
+  }
+});
+
 test("retries follow classify, the deadline and the signal", async () => {
   const attempts = async (error, guardOptions, options) => {
     const fake = new FakeClient();

@@ -13,6 +13,7 @@ from contextlib import suppress
 
 from .causes import GROUPS_MAX, attribute, causes, frames, leaves, members, stems_from, text_of, wrapped
 from .databases import of_database_error
+from .goaway import is_goaway
 from .marks import mark_of
 from .rejected import Rejected
 from .responses import is_response
@@ -32,6 +33,8 @@ def of_error(error: BaseException, depth: int = 0) -> Outcome:
     for cause in wrapped(error):
         if isinstance(cause, Rejected):
             return _of_hidden_failure(cause, depth) or NOT_MADE
+        if is_goaway(cause):
+            return ABANDONED, None, SERVICE
         if _is_invalid_request(cause) and not has_network_error:
             return NOT_MADE
         has_network_error |= _is_network_error(cause)
@@ -59,9 +62,10 @@ def of_error(error: BaseException, depth: int = 0) -> Outcome:
 
 
 def is_failure(error: BaseException) -> bool:
-    """Whether an exception that has left its guard counts against the service."""
+    """Whether an exception that has left its guard calls for a retry or a fallback."""
     is_callers = any(mark.is_callers for mark in map(mark_of, wrapped(error)) if mark)
-    return isinstance(error, Exception) and not is_callers and of_error(error)[0] in FAILURES
+    has_failed = of_error(error)[0] in FAILURES or any(map(is_goaway, leaves(error)))
+    return isinstance(error, Exception) and not is_callers and has_failed
 
 
 def _of_verdict(error: BaseException, cause: BaseException, result: int, kind: str | None) -> Outcome:

@@ -43,7 +43,8 @@ impl CallReport {
     ///
     /// Another breaker's rejection means that the call was not made, and so does an error of the caller's own request
     /// body. A request that hyper or reqwest refuses to send is ignored, as is a query of tokio-postgres or sqlx that
-    /// finds no row or uses a wrong type. A timeout is a timeout, and with the feature
+    /// finds no row or uses a wrong type. A request that meets a graceful HTTP/2 `GOAWAY` is abandoned, but is retried
+    /// and runs the fallback. A timeout is a timeout, and with the feature
     /// `reqwest`, an error for an HTTP status counts as that status. Any other error is a failure of this `kind`, marked
     /// as this host's fault if [`is_own_fault`] says so.
     #[must_use]
@@ -52,6 +53,8 @@ impl CallReport {
             Self::of(Outcome::Cancelled)
         } else if has_cause(error, &|cause| begins_with(cause, &NOT_SENT)) {
             Self::of(Outcome::Ignored)
+        } else if has_cause(error, &|cause| begins_with(cause, &[GOAWAY_RECEIVED])) {
+            Self { kind: Some(GOAWAY.to_owned()), ..Self::of(Outcome::Abandoned) }
         } else if has_cause(error, &|cause| begins_with(cause, &NO_ROWS)) {
             ignored("no_rows".to_owned())
         } else if has_cause(error, &|cause| begins_with(cause, &WRONG_TYPE)) {
@@ -65,6 +68,12 @@ impl CallReport {
         } else {
             Self::failure(kind)
         }
+    }
+
+    /// Whether the caller has got no usable answer, so that a retry or a fallback applies.
+    pub(crate) fn is_unserved(&self) -> bool {
+        matches!(self.outcome, Outcome::Failure | Outcome::Timeout | Outcome::Throttled)
+            || self.outcome == Outcome::Abandoned && self.kind.as_deref() == Some(GOAWAY)
     }
 
     /// Classifies an HTTP status.
@@ -175,6 +184,10 @@ const UPLOAD_FAILED: [&str; 3] =
 /// The messages of hyper and reqwest for an invalid request, and for a redirect that the caller's policy forbids.
 const NOT_SENT: [&str; 4] = ["client error (User", "invalid URL, ", "builder error", "error following redirect"];
 
+/// The message of h2 for a request that was sent while a healthy server retired the connection, and its kind.
+const GOAWAY_RECEIVED: &str = "connection error received: not a result of an error";
+const GOAWAY: &str = "goaway";
+
 /// Bounds the search, in case an error is its own source.
 const CAUSES_MAX: usize = 16;
 
@@ -241,6 +254,18 @@ mod tests {
             assert!(is_of_a_request(&wrapped));
         }
         assert!(!is_of_a_request(&Wrapped("cache", Some(system(Errno::NOENT).into()))));
+    }
+
+    #[test]
+    fn only_a_graceful_goaway_is_abandoned_and_any_is_retried() {
+        for (message, expected) in [
+            ("connection error received: not a result of an error", Outcome::Abandoned),
+            ("connection error received: unexpected internal error encountered", Outcome::Failure),
+        ] {
+            let report = CallReport::of_error(&Wrapped("http2 error", Some(message.into())), "connect");
+            assert_eq!((report.outcome, report.is_unserved()), (expected, true));
+        }
+        assert!(!CallReport::of(Outcome::Abandoned).is_unserved());
     }
 
     #[test]

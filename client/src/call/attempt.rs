@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::service::Service;
 use crate::deadline;
 use crate::error::CallError;
-use crate::wire::{CallReport, Outcome, split_retry_after};
+use crate::wire::{CallReport, split_retry_after};
 
 pub(crate) struct Attempt<T, E> {
     pub(crate) result: Result<T, CallError<E>>,
@@ -21,9 +21,7 @@ impl<T, E> Attempt<T, E> {
 
     /// Whether the service gave no usable answer. An error such as a declined card is one.
     pub(crate) fn has_failed(&self) -> bool {
-        self.report
-            .as_ref()
-            .is_none_or(|of| matches!(of.outcome, Outcome::Failure | Outcome::Timeout | Outcome::Throttled))
+        self.report.as_ref().is_none_or(CallReport::is_unserved)
     }
 
     /// The wait that the service has asked for.
