@@ -75,8 +75,9 @@ func TestReportsCarryWhatAPolicyCanList(t *testing.T) {
 		want string
 	}{
 		{&pgError{code: "23505"}, "ignored|sql_23505|breakerd_test.pgError"},
-		{&pgError{code: "HY000"}, "failure||"},
-		{codedError{"EPIPE"}, "failure||"},
+		{&pgError{code: "HY000"}, "failure|breakerd_test.pgError|breakerd_test.pgError"},
+		{fmt.Errorf("order: %w", codedError{"EPIPE"}), "failure|breakerd_test.codedError|breakerd_test.codedError"},
+		{fmt.Errorf("order: %w", own), "failure||"},
 		{sqliteError{19, 2067}, "ignored|sqlite_19|breakerd_test.sqliteError"},
 		{sqliteError{13, 13}, "failure|sqlite_13|breakerd_test.sqliteError"},
 		{driver.ErrBadConn, "failure|connect|errors.errorString"},

@@ -89,17 +89,22 @@ func isRejection(err error) bool {
 	})
 }
 
+// unnamed matches the types that only carry a text or wrap another error, so that they do not identify a failure.
+var unnamed = regexp.MustCompile(`^(errors|xerrors|fmt|url|http|breakerd)\.`)
+
 // classesOf returns the further names by which a policy can list an error: its types, and the status behind a throttling
-// code. An error without a kind gets none, because it would then stop counting under a list that does not name them.
+// code. A failure with neither a kind nor a type of its own gets none, so it counts under any list.
 func classesOf(outcome Outcome, chain []error) string {
-	if outcome.Kind == "" {
+	if outcome.Kind == "" && outcome.Result != Failure {
 		return ""
 	}
 	defer ignorePanic()
 	var names []string
 	for _, cause := range chain {
 		name, _, _ := strings.Cut(strings.TrimLeft(reflect.TypeOf(cause).String(), "*"), "[")
-		names = append(names, name)
+		if outcome.Kind != "" || !unnamed.MatchString(name) {
+			names = append(names, name)
+		}
 		if status := statusOf(cause); status >= 500 && outcome.Result == Throttled {
 			names = append(names, OutcomeOfStatus(status, nil).Kind)
 		}

@@ -126,6 +126,9 @@ func reportLine(service, ticket string, call ended) string {
 	if call.Result == Ignored && (call.isChosen || !databaseKind.MatchString(call.Kind)) {
 		call.Kind = ""
 	}
+	if call.Result == Failure && call.Kind == "" {
+		call.Kind, _, _ = strings.Cut(call.classes, ",")
+	}
 	return fmt.Sprintf("report\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", service, ticket, call.Result, micros(call.took),
 		wireText(call.Kind, 64), origin, micros(call.RetryAfter), wireText(call.classes, 1024))
 }
