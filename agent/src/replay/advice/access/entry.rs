@@ -17,6 +17,8 @@ pub(super) struct Entry<'a> {
     pub(super) service: Cow<'a, str>,
     /// The field that named the service.
     pub(super) named_by: Option<Role>,
+    /// For an inbound call of Istio, the field that supplied the host in that name.
+    pub(super) inbound_by: Option<Role>,
     pub(super) router: Option<&'a str>,
     /// The time as the line has it, which may be the start or the end.
     pub(super) logged_ms: u64,
@@ -74,10 +76,12 @@ impl<'a> Entry<'a> {
         let attempted = last(Role::UpstreamTime).or(took).map(|last| last + retried);
         let lasted = total.filter(|_| !record.has_earlier_upstreams()).or(attempted);
         let began_ms = start.unwrap_or_else(|| logged_ms.saturating_sub(whole(lasted).into()));
-        let (named_by, service) = service(record).unzip();
+        let (inbound_by, inbound) = inbound_service(record).unzip();
+        let (named_by, service) = inbound.map(|name| (Role::Upstream, name.into())).or_else(|| service(record)).unzip();
         Ok(Self {
             service: service.unwrap_or_default(),
             named_by,
+            inbound_by,
             router: record.value(Role::Router),
             logged_ms,
             began_ms: began_ms + u64::from(whole(Some(retried))),
@@ -231,9 +235,6 @@ fn is_stream(record: &Record<'_>, attempt: Attempt) -> bool {
 }
 
 fn service<'a>(record: &'a Record<'_>) -> Option<(Role, Cow<'a, str>)> {
-    if let Some(name) = inbound_service(record) {
-        return Some((Role::Upstream, name.into()));
-    }
     [Role::Upstream, Role::Router, Role::Host].into_iter().find_map(|role| {
         let name = match (role, record.value(role)?) {
             // Istio sends all calls to hosts outside the mesh through this cluster.
@@ -246,8 +247,9 @@ fn service<'a>(record: &'a Record<'_>) -> Option<(Role, Cow<'a, str>)> {
     })
 }
 
-/// Istio names an inbound cluster only by its port, as `inbound|8080||`. This appends the host that the caller asked for.
-fn inbound_service(record: &Record<'_>) -> Option<String> {
+/// Istio names an inbound cluster only by its port, as `inbound|8080||`. This appends the host that the caller asked for,
+/// and returns the field that has it.
+fn inbound_service(record: &Record<'_>) -> Option<(Role, String)> {
     let cluster = record.value(Role::Upstream)?.trim_end_matches(';');
     let separator = match cluster {
         _ if cluster.starts_with("inbound|") && cluster.ends_with('|') => "",
@@ -257,9 +259,12 @@ fn inbound_service(record: &Record<'_>) -> Option<String> {
     // Under mutual TLS, the server name is `outbound_.PORT_.SUBSET_.HOST`, however the caller spelled the host.
     let in_mesh =
         record.value(Role::ServerName).and_then(|name| name.strip_prefix("outbound_.")?.splitn(3, "_.").nth(2));
-    let is_name = |host: &&str| !host.starts_with('[') && host.contains(char::is_alphabetic);
-    let host = in_mesh.or_else(|| record.value(Role::Host)?.split([':', '/']).next().filter(is_name))?;
-    Some([cluster, separator, host].concat())
+    let (role, host) = match (in_mesh, record.value(Role::Host).unwrap_or_default()) {
+        (Some(host), _) => (Role::ServerName, host),
+        (None, ipv6) if ipv6.starts_with('[') => (Role::Host, ipv6.split_inclusive(']').next()?),
+        (None, authority) => (Role::Host, authority.split([':', '/']).next()?),
+    };
+    Some((role, [cluster, if host.is_empty() { "" } else { separator }, host].concat()))
 }
 
 /// Returns the instance as the agent names it. The path of a Unix socket is none, because of its slashes.

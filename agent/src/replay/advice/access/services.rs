@@ -15,8 +15,9 @@ use crate::proxies::uploads::RequestSizes;
 #[derive(Debug, Default)]
 pub(super) struct Services {
     by_name: BTreeMap<String, Collected>,
-    /// The service of each of Traefik's routers. Traefik logs only the router while a service has no healthy instance.
-    by_router: BTreeMap<String, String>,
+    /// The latest service of each of Traefik's routers and Istio's pods. Traefik logs only the router while a service has
+    /// no healthy instance, and Istio does not log the service of an inbound call without mutual TLS.
+    by_alias: BTreeMap<String, String>,
     /// Calls dropped with rarely called services.
     pub(super) evicted: u64,
 }
@@ -35,15 +36,18 @@ struct Collected {
 
 impl Services {
     pub(super) fn add(&mut self, entry: &Entry<'_>) {
-        if let (Some(Role::Upstream), Some(router)) = (entry.named_by, entry.router)
-            && !self.by_router.contains_key(router)
-            && self.by_router.len() < SERVICES_MAX
-            && ServiceName::parse_plain(router).and(ServiceName::parse_plain(&entry.service)).is_ok()
+        let (alias, is_certain) = match entry.inbound_by {
+            Some(role) => (entry.instance, role == Role::ServerName),
+            None => (entry.router, entry.named_by == Some(Role::Upstream)),
+        };
+        if let Some(alias) = alias.filter(|_| is_certain)
+            && self.by_alias.get(alias).map_or(self.by_alias.len() < SERVICES_MAX, |known| *known != entry.service)
+            && ServiceName::parse_plain(alias).and(ServiceName::parse_plain(&entry.service)).is_ok()
         {
-            self.by_router.insert(router.to_owned(), entry.service.to_string());
+            self.by_alias.insert(alias.to_owned(), entry.service.to_string());
         }
-        let routed = self.by_router.get(&*entry.service).filter(|_| entry.named_by == Some(Role::Router));
-        let name = routed.map_or(&*entry.service, String::as_str);
+        let known = alias.filter(|_| !is_certain).and_then(|alias| self.by_alias.get(alias));
+        let name = known.map_or(&*entry.service, String::as_str);
         if let Some(service) = self.by_name.get_mut(name) {
             service.add(entry);
             return;

@@ -20,6 +20,8 @@ pub struct Summary {
     truncated_files: Vec<String>,
     /// Calls that nginx had first sent to another upstream.
     redirected: u64,
+    /// Inbound calls of Istio without a TLS server name.
+    inbound_plaintext: u64,
     pub(super) untimed: Untimed,
 }
 
@@ -52,6 +54,7 @@ impl Summary {
     pub(super) fn note_call(&mut self, matched: &Matched<'_>, entry: &Entry<'_>, wrappers: &[Wrapper]) {
         let Matched { title, record, doubt, usually_seconds, .. } = matched;
         self.redirected += u64::from(record.has_earlier_upstreams());
+        self.inbound_plaintext += u64::from(entry.inbound_by == Some(Role::Host));
         let format = self.formats.entry(title).or_default();
         format.calls += 1;
         format.wrappers.extend(wrappers);
@@ -137,6 +140,14 @@ impl fmt::Display for Summary {
             writeln!(
                 f,
                 "skipped the attempts before an internal redirect in {calls}: $proxy_host names only the last upstream"
+            )?;
+        }
+        if self.inbound_plaintext > 0 {
+            writeln!(
+                f,
+                "assumed: the pod's earlier calls, or else the authority, name the service of {} without a TLS server \
+                 name; if services share an authority, replay each one's log separately",
+                counted(self.inbound_plaintext, "inbound call")
             )?;
         }
         for file in &self.truncated_files {

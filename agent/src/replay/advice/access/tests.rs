@@ -208,12 +208,21 @@ fn inbound_services_of_istio_are_named_by_their_host() {
     for (authority, server_name, host) in [
         ("shop.example", "outbound_.80_.v1_.pay.shop.svc", "pay.shop.svc"),
         ("pay:80", "-", "pay"),
-        ("10.0.0.5:80", "-", ""),
+        ("10.0.0.5:80", "-", "10.0.0.5"),
+        ("[fd00::5]:80", "-", "[fd00::5]"),
     ] {
         for line in [text, json].map(|line| line.replace("HOST", authority).replace("SNI", server_name)) {
             check(&line, &format!("inbound|80||{host}/10.0.0.5:80"), 0, 5, Http(200));
         }
     }
+
+    let line = |pod: &str, server_name: &str| {
+        text.replace("10.0.0.5", pod).replace("HOST", "shop.example").replace("SNI", server_name) + "\n"
+    };
+    let mixed = read(&(line("10.0.0.5", "outbound_.80_._.pay") + &line("10.0.0.5", "-") + &line("10.0.0.6", "-")));
+    let calls: Vec<_> = mixed.services.iter().map(|service| (service.service.as_str(), service.calls.len())).collect();
+    assert_eq!(calls, [("inbound|80||pay", 2), ("inbound|80||shop.example", 1)]);
+    assert!(mixed.summary.to_string().contains("2 inbound calls without a TLS server name"), "{}", mixed.summary);
 }
 
 #[test]
