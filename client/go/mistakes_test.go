@@ -36,7 +36,7 @@ func TestMistakeAffectsOneCallAndIsLoggedOnce(t *testing.T) {
 func TestFakeRejectsTheNamesThatTheAgentRejects(t *testing.T) {
 	for isValid, names := range map[bool][]string{
 		true:  {"a/b/c/d", "outbound|80||pay", "größe", "\u2764\ufe0f", "\u0645\u200c\u062e", strings.Repeat("a", 200)},
-		false: {"", "GET /users", "/api/users", "http://pay", "a/b/c/d/e", "a*", "a\n", "pay\u200b", "a\u200db", strings.Repeat("a", 201)},
+		false: {"", "GET /users", "/api/users", "http://pay", "a/b/c/d/e", "a*", "a\n", "pay\u200b", "\ufdd0", "a\u200db", strings.Repeat("a", 201)},
 	} {
 		for _, name := range names {
 			fake, call := breakerd.NewFake(), func(context.Context) (int, error) { return 0, nil }

@@ -19,7 +19,7 @@ pub(crate) fn fault(name: &str) -> Option<&'static str> {
 
 /// The agent allows joiners and selectors in the scripts that use them. Here they may follow any non-ASCII character.
 fn has_invisible(name: &str) -> bool {
-    name.match_indices(|c| is_hidden(c) || c == '\u{2800}').any(|(at, found)| {
+    name.match_indices(|c| is_hidden(c) || matches!(c, '\u{2800}' | '\u{fdd0}')).any(|(at, found)| {
         let is_modifier = found.starts_with(|c| {
             matches!(c, '\u{180b}'..='\u{180f}' | '\u{200c}' | '\u{200d}' | '\u{fe00}'..='\u{fe0f}' | '\u{e0020}'..='\u{e01ef}')
         });

@@ -3,7 +3,7 @@
 const BYTES_MAX = 200;
 const SEGMENTS_MAX = 4;
 
-const INVISIBLE = /[\p{Default_Ignorable_Code_Point}\u2800\ufff9-\ufffb]/u;
+const INVISIBLE = /[\p{Default_Ignorable_Code_Point}\u2800\ufdd0\ufff9-\ufffb]/u;
 const ARABIC = String.raw`[\u0600-\u08ff\ufb50-\ufdff\ufe70-\ufefc\u{1e900}-\u{1e95f}]`;
 const INDIC = String.raw`(?:[\u0900-\u109f\u1700-\u17ff\u1900-\u1cff\ua800-\uabff]|[\u{11000}-\u{11fff}])`;
 const SYMBOL = String.raw`[\ufe0f\xa9\xae\u203c\u2049\u2100-\u2bff\u3030\u303d\u3297\u3299\u{1f000}-\u{1faff}]`;

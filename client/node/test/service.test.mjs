@@ -128,7 +128,18 @@ test("mock timers do not stop the client", { timeout: 20_000 }, async (context) 
 
 test("the fake rejects the names that the agent rejects", () => {
   const fake = new FakeClient();
-  for (const name of ["", "GET /users", "/api", "http://a", "a/b/c/d/e", "a*", "ö".repeat(101), "a\u200db", "a\n"]) {
+  for (const name of [
+    "",
+    "GET /users",
+    "/api",
+    "http://a",
+    "a/b/c/d/e",
+    "a*",
+    "ö".repeat(101),
+    "a\u200db",
+    "a\n",
+    "\ufdd0",
+  ]) {
     assert.throws(() => fake.service(name), RangeError, name);
     assert.throws(() => fake.openBreaker(name), RangeError, name);
   }

@@ -27,7 +27,18 @@ class Mistakes(Stage):
 
     def test_the_double_rejects_the_names_that_the_agent_rejects(self) -> None:
         agent, fake = self.agent(), FakeClient()
-        for name in ("GET /users", "/api", "http://a", "a/b/c/d/e", "é" * 101, "a\u200b", "\ufeffa", "a\u200db", "a\ufe0f"):
+        for name in (
+            "GET /users",
+            "/api",
+            "http://a",
+            "a/b/c/d/e",
+            "é" * 101,
+            "a\u200b",
+            "\ufeffa",
+            "a\u200db",
+            "a\ufe0f",
+            "\ufdd0",
+        ):
             self.assertFalse(agent.ask("force-open", name), name)
             for method in (fake.service, fake.open_breaker, fake.close_breaker, fake.outcomes, fake.rejections):
                 self.assertRaisesRegex(ValueError, "not a valid service name", method, name)

@@ -192,8 +192,16 @@ async fn the_fake_rejects_the_names_that_the_agent_rejects() {
     let (fake, long) = (FakeAgent::new(), "a".repeat(201));
     let client = fake.client();
     let plain = ["", "GET /users", "/api", "api/", "http://pay", "pay*", "a/b/c/d", "a/b/c/d/e", &long, &long[1..]];
-    let unicode =
-        ["größe", "pay\u{200b}", "ö\u{200b}", "a\u{200d}b", "a\u{2800}", "\u{2764}\u{fe0f}", "1\u{fe0f}\u{20e3}"];
+    let unicode = [
+        "größe",
+        "pay\u{200b}",
+        "ö\u{200b}",
+        "a\u{200d}b",
+        "a\u{2800}",
+        "a\u{fdd0}",
+        "\u{2764}\u{fe0f}",
+        "1\u{fe0f}\u{20e3}",
+    ];
     for name in plain.into_iter().chain(unicode) {
         let is_invalid = ServiceName::parse(name).is_err();
         let permit = client.acquire(name).await.expect("it is not open");

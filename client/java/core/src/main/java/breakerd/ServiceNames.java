@@ -10,7 +10,7 @@ final class ServiceNames {
   private static final Pattern PATH = Pattern.compile(SEGMENT + "(/" + SEGMENT + "){0,3}");
 
   private static final Pattern INVISIBLE = codePoints("[00ad 034f 061c 115f 1160 17b4 17b5 180b-180f 200b-200f 2028-202e"
-      + " 2060-206f 2800 3164 fe00-fe0f feff ffa0 fff0-fffb 1bca0-1bca3 1d173-1d17a e0000-e0fff]");
+      + " 2060-206f 2800 3164 fdd0 fe00-fe0f feff ffa0 fff0-fffb 1bca0-1bca3 1d173-1d17a e0000-e0fff]");
   private static final String ARABIC = "[0600-08ff fb50-fdff fe70-fefc 1e900-1e95f]";
   private static final String INDIC = "[0900-109f 1700-17ff 1900-1cff a800-abff 11000-11fff]";
   private static final String SYMBOL = "[00a9 00ae 203c 2049 2100-2bff 3030 303d 3297 3299 fe0f 1f000-1faff]";

@@ -108,7 +108,8 @@ class ServiceTest {
 
   @Test
   void fakeRejectsTheNamesThatTheAgentRejects() {
-    for (String name : List.of("", "GET /users", "/api", "http://pay", "a/b/c/d/e", "pay/*", "ö".repeat(101), "a\u200db")) {
+    for (String name : List.of("", "GET /users", "/api", "http://pay", "a/b/c/d/e", "pay/*", "ö".repeat(101), "a\u200db",
+        "a\ufdd0")) {
       assertThrows(IllegalArgumentException.class, () -> fake.service(name), name);
       assertThrows(IllegalArgumentException.class, () -> fake.openBreaker(name), name);
     }
