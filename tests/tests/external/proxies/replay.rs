@@ -176,8 +176,10 @@ impl Drop for Site {
         let _ = kill_process(Pid::from_child(&self.process), Signal::TERM);
         let _ = self.process.wait();
         if std::thread::panicking() {
-            let errors = fs::read_to_string(self.folder.join("errors")).unwrap_or_default();
-            let _ = writeln!(std::io::stderr(), "--- the proxy:\n{errors}");
+            let [errors, log] =
+                ["errors", "access.log"].map(|name| fs::read_to_string(self.folder.join(name)).unwrap_or_default());
+            let (lines, answered) = (log.lines().count(), self.instances.iter().map(Web::requests).sum::<u64>());
+            let _ = writeln!(std::io::stderr(), "--- the proxy logged {lines} lines for {answered} answers:\n{errors}");
         }
     }
 }
@@ -210,6 +212,8 @@ impl Proxy {
             }
             Self::Haproxy => {
                 let config = config.replacen("mode http", "log stdout local0\n    option httplog\n    mode http", 1);
+                // HAProxy drops a line for standard output if another thread is writing one.
+                let config = config.replacen("global", "global\n    nbthread 1", 1);
                 command.args(["-db", "-f"]).arg(folder.write("haproxy.cfg", config));
                 command.stdout(File::create(log).expect("the folder is writable"));
             }
