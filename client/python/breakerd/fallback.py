@@ -15,7 +15,7 @@ from . import mistakes
 from .cache import Cache, Limits
 from .causes import leaves
 from .inner import InnerCalls
-from .outcomes import FAILURES, GOOD, is_failure, of_answer, of_error
+from .outcomes import FAILURES, GOOD, is_unserved, of_answer, of_error
 from .rejected import Rejected
 from .results import IGNORED
 from .wire import CACHED, DEFAULT, DEGRADED
@@ -187,7 +187,7 @@ async def _resolved(value: Any) -> Any:
 def _needs_fallback(error: Exception, inner: InnerCalls) -> bool:
     if inner.has_failed and of_error(error)[0] == IGNORED:
         return True
-    return is_failure(error) or any(isinstance(cause, Rejected) for cause in leaves(error))
+    return is_unserved(error) or any(isinstance(cause, Rejected) for cause in leaves(error))
 
 
 def _is_drill(error: Exception | None) -> bool:

@@ -61,7 +61,7 @@ def of_error(error: BaseException, depth: int = 0) -> Outcome:
     return outcome or (FAILURE, _kind(error), HOST if _is_own_fault(error) else SERVICE)
 
 
-def is_failure(error: BaseException) -> bool:
+def is_unserved(error: BaseException) -> bool:
     """Whether an exception that has left its guard calls for a retry or a fallback."""
     is_callers = any(mark.is_callers for mark in map(mark_of, wrapped(error)) if mark)
     has_failed = of_error(error)[0] in FAILURES or any(map(is_goaway, leaves(error)))

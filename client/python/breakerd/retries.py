@@ -10,7 +10,7 @@ from typing import Any
 
 from .causes import attribute, leaves
 from .names import SERVICES_MAX
-from .outcomes import FAILURES, is_failure, of_answer, of_error
+from .outcomes import FAILURES, is_unserved, of_answer, of_error
 from .rejected import Rejected
 from .retry_after import seconds_of, wait_in_error, wait_in_headers
 
@@ -76,7 +76,7 @@ def _asked_wait(attempt: Any) -> float | None:
     if error is None:
         outcome, kind, _ = of_answer(attempt.result())
         return seconds_of(wait_in_headers(kind, attribute(attempt.result(), "headers"))) if outcome in FAILURES else None
-    if not is_failure(error) or any(isinstance(cause, Rejected) for cause in leaves(error)):
+    if not is_unserved(error) or any(isinstance(cause, Rejected) for cause in leaves(error)):
         return None
     return seconds_of(wait_in_error(of_error(error)[1], error))
 
