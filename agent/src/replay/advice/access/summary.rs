@@ -145,8 +145,8 @@ impl fmt::Display for Summary {
         if self.inbound_plaintext > 0 {
             writeln!(
                 f,
-                "assumed: the pod's earlier calls, or else the authority, name the service of {} without a TLS server \
-                 name; if services share an authority, replay each one's log separately",
+                "assumed: the service of {} without a TLS server name is the pod's last known one, or else the \
+                 authority; if services share an authority, replay each one's log separately",
                 counted(self.inbound_plaintext, "inbound call")
             )?;
         }
