@@ -5,11 +5,12 @@
 //! bytes of clients, `gossip` and `seal` the datagrams of peers. `daemon` wires them together, in the same way for the
 //! real daemon and for the simulator.
 
+pub use breaker_core as core;
+
 pub mod checks;
 pub mod clock;
 mod commands;
 pub mod config;
-pub mod core;
 pub mod counters;
 pub mod daemon;
 pub mod datagram;

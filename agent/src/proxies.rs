@@ -2,7 +2,7 @@
 //!
 //! HAProxy's agent checks are answered here. Outcomes are read from HAProxy's statistics and the logs of Envoy and nginx
 //! (`attempt`, `log_batch`), and sent to the driver. nginx reads the decisions from files. Envoy's requests arrive over
-//! HTTP (`http/proxies`). The decisions are in `core/proxy`.
+//! HTTP (`http/proxies`). The decisions are in `core/src/proxy`.
 //!
 //! It runs as a separate task: if it fails, the breakers keep working.
 

@@ -9,7 +9,7 @@ use breaker_tests::circles::{Module, circles};
 use breaker_tests::links::{ManualPage, pages};
 use breaker_tests::tidy::{Ban, Fault, Source, root, sources, without_header};
 
-const CORE: &str = "agent/src/core";
+const CORE: &str = "agent/core/src";
 
 const BANS: &[Ban] = &[
     Ban { within: CORE, but: &[], word: "tokio", why: "the core is not async and has no clock" },
@@ -18,7 +18,7 @@ const BANS: &[Ban] = &[
     Ban { within: CORE, but: &[], word: "SystemTime", why: "time is an argument of the core" },
     Ban {
         within: CORE,
-        but: &["agent/src/core/services/index.rs"],
+        but: &["agent/core/src/services/index.rs"],
         word: "HashMap",
         why: "its order is a hidden roll of dice",
     },
@@ -53,10 +53,10 @@ const BANS: &[Ban] = &[
 
 /// Tests hand the core a seeded generator.
 const TESTS_OF_CORE: &[&str] = &[
-    "agent/src/core/breaker/backoff/tests.rs",
-    "agent/src/core/checks/tests.rs",
-    "agent/src/core/outage/error_rate/tests.rs",
-    "agent/src/core/breaker/adaptive/tests.rs",
+    "agent/core/src/breaker/backoff/tests.rs",
+    "agent/core/src/checks/tests.rs",
+    "agent/core/src/outage/error_rate/tests.rs",
+    "agent/core/src/breaker/adaptive/tests.rs",
 ];
 
 #[test]
@@ -143,7 +143,7 @@ fn every_source_file_that_the_manual_names_exists() {
     assert!(found.is_empty(), "{found:#?}");
 
     let page =
-        ManualPage { path: "made_up.md".to_owned(), text: "`core/policy.rs`, `ore/policy.rs`, `gone.rs`".to_owned() };
+        ManualPage { path: "made_up.md".to_owned(), text: "`src/policy.rs`, `rc/policy.rs`, `gone.rs`".to_owned() };
     assert_eq!(page.missing_sources(&sources).len(), 2);
 }
 
@@ -163,7 +163,7 @@ fn every_alert_has_a_runbook_and_every_runbook_an_alert() {
 
 #[test]
 fn dependency_versions_are_named_only_in_the_workspace() {
-    for package in ["agent", "client", "sim", "tests"] {
+    for package in ["agent", "agent/core", "client", "sim", "tests"] {
         let manifest = fs::read_to_string(root().join(package).join("Cargo.toml")).expect("a manifest can be read");
         let versions = manifest.lines().filter(|line| line.contains("version = \"") || line.contains(" = \"="));
         assert_eq!(versions.count(), 0, "{package}/Cargo.toml names a version of its own");

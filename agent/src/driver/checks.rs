@@ -1,4 +1,4 @@
-//! Connects `core/checks` to the configuration, the task that sends pings, and gossip.
+//! Connects `core/src/checks` to the configuration, the task that sends pings, and gossip.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Connects `core/drill` to operators' requests, acquires and gossip.
+//! Connects `core/src/drill` to operators' requests, acquires and gossip.
 
 use std::time::Duration;
 

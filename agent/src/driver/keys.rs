@@ -1,4 +1,4 @@
-//! Connects `core/keys` and the keyring to operators' changes, made here or on a peer.
+//! Connects `core/src/keys` and the keyring to operators' changes, made here or on a peer.
 //!
 //! A change is used and published only after the attempt to save it, so a peer that lists a key also has it after a
 //! restart.

@@ -1,4 +1,4 @@
-//! Feeds `core/outage` with failures, notices and rejections, and reads its incidents.
+//! Feeds `core/src/outage` with failures, notices and rejections, and reads its incidents.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Connects `core/proxy` to the proxies' mail and to the requests of a client.
+//! Connects `core/src/proxy` to the proxies' mail and to the requests of a client.
 //!
 //! Proxies use plain names in the agent's namespace. A service whose name is too long for that is not guarded.
 

@@ -1,4 +1,4 @@
-//! Connects `core/warnings` to reported calls, and announces its changes.
+//! Connects `core/src/warnings` to reported calls, and announces its changes.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Counts a proxy's attempts against the instances of a service, by the rules of `core/proxy/reports.rs`.
+//! Counts a proxy's attempts against the instances of a service, by the rules of `core/src/proxy/reports.rs`.
 //!
 //! One failing instance then opens its own breaker and leaves the service closed, as it does live.
 

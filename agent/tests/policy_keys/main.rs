@@ -6,10 +6,10 @@
 mod cases;
 mod run;
 mod scenarios;
-#[path = "../support/mod.rs"]
+#[path = "../../core/tests/support/mod.rs"]
 mod support;
 #[allow(dead_code, reason = "the property tests use the rest")]
-#[path = "../properties/cluster/world.rs"]
+#[path = "../../core/tests/properties/cluster/world.rs"]
 mod world;
 
 use std::collections::BTreeSet;

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use breaker_agent::config::Config;
-use breaker_agent::core::breaker::state::StateKind;
-use breaker_agent::core::cluster::other_pools::{Outage, Outages};
-use breaker_agent::core::name::ServiceName;
-use breaker_agent::core::outcome::{Call, Outcome};
-use breaker_agent::core::registry::Answer;
-use breaker_agent::core::services::permits::PermitId;
+use breaker_core::breaker::state::StateKind;
+use breaker_core::cluster::other_pools::{Outage, Outages};
+use breaker_core::name::ServiceName;
+use breaker_core::outcome::{Call, Outcome};
+use breaker_core::registry::Answer;
+use breaker_core::services::permits::PermitId;
 
 use crate::scenarios::{Scenario, success};
 use crate::support::S;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use breaker_agent::core::outcome::{Call, Kind, Outcome};
+use breaker_core::outcome::{Call, Kind, Outcome};
 
 #[derive(Clone, Copy)]
 pub(crate) struct Scenario {

@@ -1,0 +1,317 @@
+//! Decides when overdue calls limit new ones, and which trial calls pass meanwhile.
+//!
+//! A *stall* is a few overdue calls with no answer since they began. A *pile* is many more overdue calls than the
+//! baseline explains, although the service answers others.
+
+use std::time::Duration;
+
+use rand_core::Rng;
+
+use super::ages::{Cohort, count, since};
+use super::{Backlog, Circumstances, STREAM_RELEASE};
+use crate::policy::Rate;
+use crate::reason::Reason;
+use crate::time::MonoTime;
+
+/// The overdue calls that the baseline does not explain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Pile {
+    /// In millionths of a call.
+    excess: u64,
+    first: Cohort,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Limit {
+    pub(super) reason: Reason,
+    pub(super) since: MonoTime,
+    /// When its cause ended. It then rejects nothing, but is kept for a moment so that it does not flap.
+    lifted: Option<MonoTime>,
+    /// The factor on this host's waits between trials, in percent, so that hosts take turns.
+    jitter: u32,
+    /// The size of the quorum of peers with overdue calls, or 0.
+    peers: u32,
+    /// The oldest call that counts.
+    from: MonoTime,
+    early_trial: EarlyTrial,
+    /// The start of the latest trial whose response began but did not end.
+    unfinished_trial: MonoTime,
+}
+
+/// A trial ahead of its time, because a peer has recovered. Two never follow each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum EarlyTrial {
+    Available,
+    Due,
+    Used,
+}
+
+impl Backlog {
+    /// Checks whether a call may start. A rejection has the time of the next trial, if known.
+    pub fn admits(&self, now: MonoTime) -> Result<(), (Reason, Option<MonoTime>)> {
+        let Some(limit) = self.limit.as_deref().filter(|limit| limit.lifted.is_none()) else { return Ok(()) };
+        // The last trial may not be marked yet, if the caller has been silent since.
+        let on_time = since(self.ages.on_time(), now.before(self.baseline.overdue_after()));
+        let overdue = since(&self.ages.all()[..self.ages.all().len() - on_time.len()], limit.from);
+        let mut room = 1 + self.answered_run / 2 + self.cancelled_run * 2;
+        if matches!(limit.reason, Reason::OverdueOnPeers { .. }) && overdue.is_empty() {
+            room += 1;
+        }
+        let next = self.next_trial(limit, overdue).filter(|at| now < *at && limit.early_trial != EarlyTrial::Due);
+        if next.is_none() && count(on_time) < room { Ok(()) } else { Err((limit.reason.clone(), next)) }
+    }
+
+    /// Each trial may hold a thread for good, so the waits grow with the age of the oldest overdue call. They grow
+    /// faster for a quiet caller, which tends to have fewer threads.
+    fn next_trial(&self, limit: &Limit, overdue: &[Cohort]) -> Option<MonoTime> {
+        let (oldest, newest) = (overdue.first()?.began, overdue.last()?.began.max(limit.unfinished_trial));
+        let (rate, age) = (self.activity.rate().max(1), newest.since(oldest));
+        let wait = age * (DOUBLING_RATE * 100 / rate).clamp(25, 100) as u32 / 100;
+        // Only the first trial comes quickly, in case the calls were stuck by chance.
+        let least = if age < QUICK_TRIAL_UNTIL { 0 } else { CALLS_PER_TRIAL * 1_000 / rate.max(8) };
+        // Quiet hosts share the trials, because the first to succeed advances those of its peers.
+        let hosts = if rate < DOUBLING_RATE && least > 0 { 1 + limit.peers.min(6) / 2 } else { 1 };
+        Some(newest + (wait.max(Duration::from_millis(least)) * hosts * limit.jitter / 100).min(TRIAL_WAIT_MAX))
+    }
+
+    /// Treats a response that is still open as a trial that hangs, because stalled bodies may have caused the limit. Returns
+    /// whether it does. That ends in time, or a caller that only opens streams would stay limited.
+    pub(super) fn record_unfinished_trial(&mut self, now: MonoTime, began: MonoTime) -> bool {
+        let is_own = |limit: &&mut Limit| {
+            matches!(limit.reason, Reason::CallsOverdue { .. }) && now < limit.since + UNFINISHED_TRIALS_FOR
+        };
+        let Some(limit) = self.limit.as_deref_mut().filter(is_own) else { return false };
+        limit.unfinished_trial = began;
+        true
+    }
+
+    /// When the first call that caused the limit began, and when that cause ended if it has.
+    pub fn hang(&self) -> Option<(MonoTime, Option<MonoTime>)> {
+        let limit = self.limit.as_deref()?;
+        let first = since(self.ages.overdue(), limit.from).first();
+        Some((first.map_or(limit.since, |cohort| cohort.began.min(limit.since)), limit.lifted))
+    }
+
+    /// Whether a call that began then belongs to a hang that is over.
+    pub fn is_of_past_hang(&self, now: MonoTime, began: MonoTime) -> bool {
+        let has_recovered = Some(began) <= self.limited_at && self.answered_run >= RECOVERED_RUN;
+        self.holds_since.is_none() && (has_recovered || self.has_stayed_calm(now, began))
+    }
+
+    /// Whether the service has answered since a call last got stuck, and that was in the first half of this call's wait.
+    /// That is rare while a share of the calls keeps hanging.
+    fn has_stayed_calm(&self, now: MonoTime, began: MonoTime) -> bool {
+        let Some(stuck_at) = self.stuck_at.filter(|at| began <= *at && *at < self.answered_in_time_at) else {
+            return false;
+        };
+        // The calls of a silent caller are marked late.
+        let is_late = |oldest: &Cohort| now.since(oldest.began) > self.baseline.overdue_after();
+        now.since(stuck_at) >= stuck_at.since(began).max(CALM_MIN) && !self.ages.on_time().first().is_some_and(is_late)
+    }
+
+    /// The number of calls that are still stuck in such a hang.
+    pub fn stuck_in_past_hang(&self, now: MonoTime) -> u64 {
+        count(self.ages.overdue().iter().filter(|cohort| self.is_of_past_hang(now, cohort.began)))
+    }
+
+    /// Allows a trial at once.
+    pub fn advance_trial(&mut self) {
+        if let Some(limit) = self.limit.as_mut().filter(|limit| limit.early_trial == EarlyTrial::Available) {
+            limit.early_trial = EarlyTrial::Due;
+        }
+    }
+
+    /// Stops counting the calls that are overdue now.
+    pub fn write_off(&mut self, now: MonoTime) {
+        (self.pile, self.limit, self.holds_since, self.past_hang) = (None, None, None, None);
+        self.answered_at = Some(now);
+    }
+
+    /// Marks overdue calls, and starts or ends the limit. Returns when to do so again if nothing is reported.
+    pub fn review(&mut self, now: MonoTime, around: &Circumstances, rng: &mut dyn Rng) -> Option<MonoTime> {
+        self.end_undated();
+        if self.baseline.latency.is_some() || around.is_suspect() {
+            self.mark_overdue(now, around);
+        }
+        self.expire_past_hang(now);
+        let own = self.piled_since().or_else(|| self.stalled_since(now, around));
+        let own = own.map(|from| self.start_of_hang(from));
+        if let Some(limit) = self.limit.as_ref().filter(|_| own.is_none() && self.holds_since.is_some()) {
+            self.remember_hang(now, limit.from);
+        }
+        self.holds_since = own.map(|_| self.holds_since.unwrap_or(now));
+        let due = self.holds_since.map(|since| since + around.sustained);
+        let cause = match own.filter(|_| due <= Some(now)) {
+            Some(from) => {
+                self.baseline.settle();
+                let calls = count(since(self.ages.overdue(), from));
+                Some((Reason::CallsOverdue { calls, after: self.baseline.overdue_after() }, from))
+            }
+            None => self.cause_on_peers(around),
+        };
+        self.limited_at = self.limited_at.max(cause.as_ref().map(|_| now));
+        self.apply(now, cause, rng);
+        self.limit.take_if(|_| !around.may_limit);
+        if let Some(limit) = &mut self.limit {
+            limit.peers = around.peers.map_or(0, |peers| peers.hosts);
+        }
+        let ends = self.limit.as_ref().and_then(|limit| limit.lifted).map(|lifted| lifted + LINGER);
+        [Some(self.activity.caught_up), due, ends].into_iter().flatten().filter(|at| *at > now).min()
+    }
+
+    fn apply(&mut self, now: MonoTime, cause: Option<(Reason, MonoTime)>, rng: &mut dyn Rng) {
+        match (cause, &mut self.limit) {
+            (Some((reason, from)), Some(limit)) => (limit.reason, limit.from, limit.lifted) = (reason, from, None),
+            (Some((reason, from)), None) => {
+                let (jitter, early_trial) = (60 + rng.next_u32() % 81, EarlyTrial::Available);
+                self.limit = Some(Box::new(Limit {
+                    reason,
+                    since: now,
+                    lifted: None,
+                    jitter,
+                    peers: 0,
+                    from,
+                    early_trial,
+                    unfinished_trial: from,
+                }));
+                (self.answered_run, self.cancelled_run) = (0, 0);
+            }
+            (None, limit) => {
+                let is_drained = self.pile.is_none();
+                limit.take_if(|limit| is_drained || now >= *limit.lifted.get_or_insert(now) + LINGER);
+            }
+        }
+    }
+
+    fn mark_overdue(&mut self, now: MonoTime, around: &Circumstances) {
+        let after = self.baseline.overdue_after().max(if now < self.streams_until {
+            STREAM_RELEASE.end
+        } else {
+            Duration::ZERO
+        });
+        let marked = self.ages.mark_overdue(self.activity.confirmed(now).before(after));
+        if let Some(first) = marked.first() {
+            let pile = self.pile.get_or_insert(Pile { excess: 0, first: *first });
+            pile.excess = pile.excess.saturating_add(count(marked).saturating_mul(CALL));
+            // A single burst may queue at a healthy service.
+            if marked.last().is_some_and(|last| last.began.since(pile.first.began) < BURST_TIME) {
+                pile.excess = pile.excess.min(STALL_MIN.max(self.activity.rate() / 10) * CALL);
+            }
+            self.baseline.record_overdue(count(marked));
+            (self.answered_run, self.cancelled_run) = (0, 0);
+            let newest = self.ages.overdue().last().filter(|_| self.overdue() >= PILE_MIN);
+            self.stuck_at = newest.map(|newest| newest.began + after);
+            if let Some(Limit { early_trial, .. }) = self.limit.as_deref_mut() {
+                *early_trial = if *early_trial == EarlyTrial::Due { EarlyTrial::Used } else { EarlyTrial::Available };
+            }
+        }
+        let unanswered = count(self.unanswered());
+        let is_usual = !around.is_suspect() && self.baseline.measure_long_share(now, self.ages.begun, unanswered);
+        // Calls that stay stuck stop counting after a run of answers that their share cannot explain.
+        let needed = (10 * CALL / u64::from(self.piling_share().ppm().max(1))).clamp(RUN_MIN, RUN_MAX);
+        // A call that hangs is noticed only later, so the answers meanwhile prove nothing.
+        let needed = needed + self.activity.rate() * after.as_millis() as u64 / 2_000;
+        let is_prompt = self.ages.on_time().first().is_none_or(|oldest| now.since(oldest.began) < after / 2);
+        let written_off = self.pile.take_if(|_| is_usual || is_prompt && self.answered_run >= needed);
+        let is_large = |pile: &Pile| pile.excess / CALL >= PILE_MIN + self.baseline.unlikely_run();
+        if let Some(pile) = written_off.filter(|pile| !is_usual && is_large(pile)) {
+            self.remember_hang(now, pile.first.began);
+        }
+    }
+
+    /// Takes overdue calls that have ended off the pile, and twice the usual long share of those that have begun.
+    #[inline]
+    pub(super) fn reduce_pile(&mut self, ended: u64, begun: u64) {
+        let explained =
+            ended.saturating_mul(CALL).saturating_add(begun * 2 * u64::from(self.baseline.long_share.ppm()));
+        self.pile.take_if(|pile| {
+            pile.excess = pile.excess.saturating_sub(explained);
+            pile.excess == 0
+        });
+    }
+
+    /// Undoes that for failed calls from before the pile. In a steady hang they would offset the new ones.
+    pub(super) fn restore_pile(&mut self, began: MonoTime, failed: u32) {
+        if let Some(pile) = self.pile.as_mut().filter(|pile| began + BURST_TIME < pile.first.began) {
+            let most = count(since(self.ages.overdue(), pile.first.began)) * CALL;
+            pile.excess = (pile.excess + u64::from(failed) * CALL).min(most.max(pile.excess));
+        }
+    }
+
+    /// The share of calls that have stayed on the pile since it began.
+    pub fn piling_share(&self) -> Rate {
+        let Some((pile, newest)) = self.pile.zip(self.ages.overdue().last()) else { return Rate::default() };
+        if self.answered_in_time_at <= pile.first.began + self.baseline.overdue_after() / 2 {
+            return Rate::ALL;
+        }
+        Rate::of(pile.excess / CALL, newest.position.saturating_sub(pile.first.position) + 1).unwrap_or(Rate::ALL)
+    }
+
+    fn piled_since(&self) -> Option<MonoTime> {
+        let (pile, after) = (self.pile.filter(|_| self.children.is_none())?, self.baseline.overdue_after());
+        let calls_in = |time: Duration| self.activity.rate().saturating_mul(time.as_millis() as u64) / 1_000;
+        let budget = calls_in(PILE_TIME.max(after * 2 / 3)).clamp(PILE_MIN, PILE_MAX.max(calls_in(after / 4)));
+        let budget = if self.past_hang.is_some() { (budget / 2).max(PILE_MIN) } else { budget };
+        let budget = budget + self.baseline.unlikely_run();
+        let calls = pile.excess / CALL;
+        let expected = calls + count(self.ages.on_time()) * u64::from(self.piling_share().ppm()) / CALL;
+        let has_grown = self.ages.overdue().last()?.began.since(pile.first.began) >= after;
+        (has_grown && calls * 2 >= budget && expected >= budget).then_some(pile.first.began)
+    }
+
+    fn stalled_since(&self, now: MonoTime, around: &Circumstances) -> Option<MonoTime> {
+        let unanswered = self.relapsed(now).unwrap_or_else(|| self.unanswered());
+        let needed = self.baseline.unlikely_run().max(STALL_MIN) - u64::from(around.peers.is_some());
+        let is_wide = self.children.is_none_or(|children| !children.contains(&0));
+        unanswered.first().filter(|_| is_wide && count(unanswered) >= needed).map(|oldest| oldest.began)
+    }
+
+    /// Peers decide for a caller only until it gets an answer of its own.
+    fn cause_on_peers(&self, around: &Circumstances) -> Option<(Reason, MonoTime)> {
+        let peers = around.peers.filter(|peers| peers.is_binding)?;
+        let is_refuted = self.answered_at.is_some_and(|at| at + ANSWER_REFUTES_FOR > peers.since);
+        let reason = Reason::OverdueOnPeers { hosts: peers.hosts, callers: peers.callers };
+        (!is_refuted).then_some((reason, self.answered_at.unwrap_or_default()))
+    }
+
+    /// The overdue calls that began after the latest answer.
+    fn unanswered(&self) -> &[Cohort] {
+        since(self.ages.overdue(), self.answered_at.unwrap_or_default())
+    }
+}
+
+/// One call, in millionths.
+const CALL: u64 = 1_000_000;
+
+/// Fewer calls may hang for reasons of their own.
+pub(super) const STALL_MIN: u64 = 3;
+
+/// A pile may hold the calls of this time. The caller's pool is unknown, but it must already absorb a pause of 0.5 s.
+const PILE_TIME: Duration = Duration::from_millis(800);
+const PILE_MIN: u64 = 5;
+const BURST_TIME: Duration = Duration::from_millis(100);
+
+/// Half of Tomcat's default pool. It is exceeded only where the usual calls in flight need a larger pool.
+const PILE_MAX: u64 = 100;
+
+/// The bounds on the run of answers that writes off a pile.
+const RUN_MIN: u64 = 20;
+const RUN_MAX: u64 = 300;
+
+/// This many answers without a new overdue call show that a hang is over.
+const RECOVERED_RUN: u64 = 10;
+
+/// One answer shows it too, if no call has become overdue for at least this long.
+const CALM_MIN: Duration = Duration::from_secs(3);
+
+/// Up to this many calls a second, each wait between trials is twice the last.
+const DOUBLING_RATE: u64 = 24;
+const CALLS_PER_TRIAL: u64 = 64;
+const QUICK_TRIAL_UNTIL: Duration = Duration::from_millis(1_200);
+const TRIAL_WAIT_MAX: Duration = Duration::from_secs(300);
+
+/// Peers report a stall after 0.5 s at the earliest, so an answer this shortly before is newer than its start.
+const ANSWER_REFUTES_FOR: Duration = Duration::from_millis(300);
+
+const UNFINISHED_TRIALS_FOR: Duration = Duration::from_secs(300);
+const LINGER: Duration = Duration::from_secs(2);

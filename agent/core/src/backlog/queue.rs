@@ -1,0 +1,130 @@
+//! Recognizes a growing queue by the latency of answers.
+//!
+//! After a slowdown, a pause or a burst, the first delayed calls are as slow as any that follow. In an overload, later
+//! calls take ever longer. So the calls that begin a delay are the reference for the rest.
+
+use std::time::Duration;
+
+use super::baseline::UsualLatency;
+use crate::policy::Rate;
+use crate::reason::Overload;
+use crate::recovery::ramp::OverloadEntry;
+use crate::time::MonoTime;
+
+/// A period in which most answers are delayed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Delay {
+    first: Answer,
+    latest: Answer,
+    /// The longest latency of the calls that began first.
+    reference: Duration,
+    reference_calls: u32,
+    /// The shortest latency of a delayed call.
+    fastest: Duration,
+    /// Delayed answers less prompt ones. The period ends at zero.
+    score: u32,
+    /// The consecutive answers well above the reference: the first one, and their number.
+    run: Option<(Answer, u32)>,
+    /// The duration of a call that has timed out in this period.
+    pub(super) timeout: Option<Duration>,
+    /// Since when it has been a queue.
+    pub(super) queue_since: Option<MonoTime>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Answer {
+    began: MonoTime,
+    ended: MonoTime,
+}
+
+impl Delay {
+    /// Begins, continues or ends the period with an answer.
+    #[inline]
+    pub(super) fn record(period: &mut Option<Box<Self>>, now: MonoTime, took: Duration, usual: UsualLatency) {
+        let answer = Answer { began: now.before(took), ended: now };
+        period.take_if(|delay| now.since(delay.latest.ended) > IDLE_MAX);
+        if took > (usual.p90 * 2).min(usual.median * 6).max(DELAY_MIN) {
+            period.get_or_insert_with(|| Box::new(Self::new(answer, took))).record_delayed(answer, took, usual);
+        } else if let Some(delay) = period {
+            // Cache hits bypass a queue, so a few prompt answers do not refute it.
+            delay.score -= 1;
+            delay.run.take_if(|_| took > usual.p90);
+            period.take_if(|delay| delay.score == 0);
+        }
+    }
+
+    /// Whether more than a stray answer was delayed, and recently.
+    pub(super) fn is_current(&self, now: MonoTime) -> bool {
+        self.score > 1 && now.since(self.latest.ended) < IDLE_MAX
+    }
+
+    /// Returns where a ramp starts to control this delay.
+    pub(super) fn entry(&self, usual: UsualLatency) -> OverloadEntry {
+        let latency = self.latest.ended.since(self.latest.began);
+        // The service took `served` to answer the calls that were sent in `sent`.
+        let (sent, served) = (self.latest.began.since(self.first.began), self.latest.ended.since(self.first.ended));
+        let share = Rate::of(sent.as_millis() as u64 * 5 / 4, served.as_millis() as u64).unwrap_or(Rate::ALL);
+        OverloadEntry {
+            cause: Overload::Queue { latency, usual: usual.median },
+            share: share.max(SHARE_MIN),
+            baseline: self.fastest.min(usual.overdue_after / 2),
+            usual: usual.median,
+            timeout: Some(self.timeout.unwrap_or(Duration::MAX).min(usual.overdue_after * 2)),
+            drain: (latency * 6).min(DRAIN_MAX),
+        }
+    }
+
+    fn new(first: Answer, took: Duration) -> Self {
+        Self {
+            first,
+            latest: first,
+            reference: took,
+            reference_calls: 0,
+            fastest: took,
+            score: 0,
+            run: None,
+            timeout: None,
+            queue_since: None,
+        }
+    }
+
+    fn record_delayed(&mut self, answer: Answer, took: Duration, usual: UsualLatency) {
+        (self.latest, self.fastest, self.score) = (answer, self.fastest.min(took), (self.score + 1).min(RUN));
+        if answer.began <= self.first.began + SPREAD || self.reference_calls < RUN / 2 {
+            (self.reference, self.reference_calls) = (self.reference.max(took), self.reference_calls.saturating_add(1));
+        }
+        let long = usual.overdue_after * 2;
+        let tolerated = (usual.p90 * 9).clamp(QUEUE_MIN, long).min(self.timeout.map_or(long, |timeout| timeout / 2));
+        // Once calls take seconds, clear growth is enough.
+        let tolerated = tolerated.min((self.reference * 2).max(Duration::from_secs(1)));
+        if took <= tolerated.max(self.reference * 13 / 10) {
+            (self.run, self.queue_since) = (None, self.queue_since.filter(|_| took > tolerated));
+            return;
+        }
+        let (from, length) = self.run.get_or_insert((answer, 0));
+        *length = length.saturating_add(if took > long { 2 } else { 1 });
+        // The calls of a burst begin together, and those of a paused caller end together.
+        let is_spread = answer.began.since(from.began).min(answer.ended.since(from.ended)) >= SPREAD;
+        // Calls that follow one another build no queue.
+        let overlaps = took.saturating_mul(*length) >= answer.ended.since(from.ended) * 3;
+        if *length >= RUN && is_spread && overlaps {
+            self.queue_since.get_or_insert(answer.ended);
+        }
+    }
+}
+
+/// The answers in a row that show a queue. Very late ones count twice, because a quiet host has few.
+const RUN: u32 = 8;
+
+/// Calls within this time count as simultaneous.
+const SPREAD: Duration = Duration::from_millis(100);
+
+/// Scheduling alone explains a shorter latency.
+const DELAY_MIN: Duration = Duration::from_millis(20);
+
+/// A shorter queue is harmless, unless calls time out.
+const QUEUE_MIN: Duration = Duration::from_millis(250);
+
+const IDLE_MAX: Duration = Duration::from_secs(5);
+const DRAIN_MAX: Duration = Duration::from_secs(10);
+const SHARE_MIN: Rate = Rate::percent(10);

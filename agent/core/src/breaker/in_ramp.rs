@@ -1,0 +1,211 @@
+//! The breaker's Ramping state, after its own Open, the cluster's, or an overload in Closed.
+//!
+//! Calls are counted as in Closed, and any condition trips. The ramp (`core/src/recovery/ramp`) decides which calls are
+//! admitted.
+
+use std::time::Duration;
+
+use rand_core::Rng;
+
+use super::notice::Notice;
+use super::state::State;
+use super::{Breaker, Grant, RampInputs, Settled};
+use crate::calls::counts::Classified;
+use crate::policy::{RampPlan, Rate, Recovery};
+use crate::reason::Reason;
+use crate::recovery::ramp::{CallEnd, DWELL, OverloadEntry, PeerRamp, Ramp, RampStart, RampStep};
+use crate::time::MonoTime;
+
+impl Breaker {
+    /// Counts an acquire while calls may be refused. `is_picked` means the client has already applied the share.
+    pub fn asked(&mut self, now: MonoTime, is_picked: bool) {
+        self.demand.asked(now, 1);
+        let wanted = self.wanted(now);
+        if let State::Ramping(ramp) = &mut self.state {
+            ramp.asked(now, is_picked, wanted);
+        }
+    }
+
+    /// The local demand in calls per 1,000 s. A short outage is not enough to measure it.
+    pub fn wanted(&self, now: MonoTime) -> u32 {
+        self.demand.rate(now).max(self.before.rate)
+    }
+
+    pub fn ramp(&self) -> Option<&Ramp> {
+        match &self.state {
+            State::Ramping(ramp) => Some(ramp),
+            _ => None,
+        }
+    }
+
+    /// Lets the ramp, if there is one, start without regard to peers.
+    pub fn ramp_apart(&mut self) {
+        if let State::Ramping(ramp) = &mut self.state {
+            ramp.presume_unaffected();
+        }
+    }
+
+    /// Adjusts the ramp by local and peer delays. Call it at each [`Breaker::deadline`].
+    pub fn steer(&mut self, now: MonoTime, peer_ramps: &[PeerRamp], rng: &mut dyn Rng) -> Option<Notice> {
+        let State::Ramping(ramp) = &mut self.state else { return None };
+        if now < ramp.next_look() {
+            return self.look_again(now, rng);
+        }
+        match ramp.look(now, peer_ramps)? {
+            RampStep::To { share, why } => Some(Notice::Share { share, why }),
+            RampStep::Done => self.close(now, Reason::RampOver),
+            RampStep::Failed => self.trip(now, Reason::RampFailed, rng),
+        }
+    }
+
+    /// Starts a ramp at `share`, because most peers are ramping.
+    pub fn follow(
+        &mut self,
+        now: MonoTime,
+        number: u64,
+        ramp_inputs: RampInputs,
+        share: Rate,
+        rng: &mut dyn Rng,
+    ) -> Option<Notice> {
+        let start = self.start(now, ramp_inputs, Some(share), rng)?;
+        let notice = self.enter_ramp(now, start, Reason::RampAdopted { number });
+        self.measure_failures(now, false);
+        notice
+    }
+
+    /// Starts an adaptive ramp from Closed. The policy's `ramp` applies only to recoveries.
+    pub fn ramp_for_overload(
+        &mut self,
+        now: MonoTime,
+        entry: OverloadEntry,
+        ramp_inputs: RampInputs,
+        rng: &mut dyn Rng,
+    ) -> Option<Notice> {
+        let start = self.start_at(entry.share, ramp_inputs.demand + u64::from(self.before.rate), ramp_inputs, rng);
+        let ramp = Ramp::begin_overloaded(now, RampStart { before: entry.baseline, ..start }, entry);
+        self.empty();
+        let notice = self.enter(now, State::Ramping(Box::new(ramp)), Reason::Overloaded(entry.cause));
+        self.measure_failures(now, false);
+        notice
+    }
+
+    /// Starts the recovery after local probes succeeded. Does nothing outside HalfOpen.
+    pub(super) fn recover_after_probes(&mut self, now: MonoTime, rng: &mut dyn Rng) -> Option<Notice> {
+        let State::HalfOpen { probes, answered, fastest, .. } = &self.state else { return None };
+        let probes =
+            (probes.counts().total + answered).max(if self.may_degrade() { self.probed.successes() } else { 0 });
+        let (reason, baseline) = (Reason::ProbesSucceeded { probes }, fastest.unwrap_or_default());
+        let demand = self.ramp_inputs.demand.max(self.demand.rate(now).into());
+        self.recover(
+            now,
+            reason,
+            RampInputs { baseline, demand, are_probes_mixed: self.probed.is_mixed(), ..self.ramp_inputs },
+            rng,
+        )
+    }
+
+    /// Starts a ramp after successful probes, or closes if no ramp is needed.
+    pub fn recover(
+        &mut self,
+        now: MonoTime,
+        reason: Reason,
+        ramp_inputs: RampInputs,
+        rng: &mut dyn Rng,
+    ) -> Option<Notice> {
+        let notice = match self.start(now, ramp_inputs, None, rng) {
+            Some(start) => self.enter_ramp(now, start, reason),
+            None => self.close(now, reason),
+        };
+        self.measure_failures(now, ramp_inputs.are_probes_mixed);
+        notice
+    }
+
+    fn enter_ramp(&mut self, now: MonoTime, start: RampStart, reason: Reason) -> Option<Notice> {
+        self.empty();
+        self.enter(now, State::Ramping(Box::new(Ramp::begin(now, start))), reason)
+    }
+
+    /// Ends a call of the ramp whose permit was returned unused.
+    pub fn return_to_ramp(&mut self, now: MonoTime, grant: Grant) {
+        if let (State::Ramping(ramp), Grant::Ramped(number)) = (&mut self.state, grant) {
+            ramp.returned(now, number.into());
+        }
+    }
+
+    pub(super) fn settle_ramped(&mut self, now: MonoTime, number: u32, call: Classified, rng: &mut dyn Rng) -> Settled {
+        let State::Ramping(ramp) = &mut self.state else { return Settled::uncounted(call) };
+        let met = match call {
+            // A host fault is no evidence of the service's capacity.
+            Classified::Counts(sample) if sample.is_host_fault() => CallEnd::Nothing,
+            Classified::Counts(sample) if sample.is_throttled() => CallEnd::Throttled,
+            Classified::Counts(sample) if sample.is_failure() => CallEnd::Failure,
+            Classified::Counts(_) => CallEnd::Success,
+            Classified::Answered => CallEnd::Answer,
+            Classified::Nowhere | Classified::Vanished(_) => CallEnd::Nothing,
+        };
+        if ramp.ended(now, number.into(), met) {
+            self.settle_in_window(now, call, rng)
+        } else {
+            Settled::uncounted(call)
+        }
+    }
+
+    /// Returns the ramp's parameters, or `None` if no ramp is needed. The default share depends on the outage's length.
+    fn start(
+        &self,
+        now: MonoTime,
+        ramp_inputs: RampInputs,
+        share: Option<Rate>,
+        rng: &mut dyn Rng,
+    ) -> Option<RampStart> {
+        let steps = match &self.policy.ramp {
+            RampPlan::Off => return None,
+            RampPlan::Adaptive => None,
+            RampPlan::Steps(steps) => Some(steps.clone()),
+        };
+        let away = self.tripped_at.map_or(Duration::ZERO, |since| now.since(since));
+        // A cold service is slower than before, even without load.
+        let is_warm = !ramp_inputs.baseline.is_zero()
+            && (self.before.latency / 4..=self.before.latency).contains(&ramp_inputs.baseline);
+        let cooled_for = if is_warm && !ramp_inputs.are_probes_mixed && !ramp_inputs.is_shared {
+            away.min(WARM_OUTAGE)
+        } else {
+            away
+        };
+        let share = share.unwrap_or_else(|| RampStart::first_share(cooled_for, ramp_inputs.demand, steps.as_deref()));
+        let share = self.quota_share.map_or(share, |most| most.min(share));
+        // Demand is averaged over a second at least, which understates it after a shorter outage.
+        let stretch = 1_000 / u64::try_from(away.as_millis()).unwrap_or(u64::MAX).clamp(100, 1_000);
+        let demand = ramp_inputs.demand.saturating_mul(stretch).max(self.before.rate.into());
+        // A short outage may have been an overload, which would return without the ramp's limit on calls in flight.
+        let needs_limit = self.policy.recovery == Recovery::Adaptive && RampStart::may_be_overload(away, demand);
+        if share == Rate::ALL && !needs_limit {
+            return None;
+        }
+        Some(RampStart { steps, ..self.start_at(share, demand, ramp_inputs, rng) })
+    }
+
+    fn start_at(&self, share: Rate, demand: u64, ramp_inputs: RampInputs, rng: &mut dyn Rng) -> RampStart {
+        let [credit, jitter] = [rng.next_u32(), rng.next_u32()];
+        let dwell = DWELL * (900 + jitter % 201) / 1_000;
+        // Most calls are slower than the fastest probe, but a larger margin on a slow probe would hide a queue.
+        let baseline = ramp_inputs.baseline * 13 / 10;
+        RampStart {
+            share,
+            steps: None,
+            baseline,
+            before: self.before.latency,
+            is_shared: ramp_inputs.is_shared,
+            failing: self.before.failing,
+            usually_failing: self.before.usually_failing,
+            harmless: RampStart::harmless_share(demand),
+            dwell,
+            credit,
+            guards: ramp_inputs.guards,
+        }
+    }
+}
+
+/// A service whose probes are as fast as its usual calls starts as after an outage of this length: at half of its traffic.
+/// Much faster probes may be cache hits, and show nothing.
+const WARM_OUTAGE: Duration = Duration::from_secs(2);

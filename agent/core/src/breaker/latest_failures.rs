@@ -1,0 +1,47 @@
+//! What the latest sixteen failures say about a service and its callers: whether they are slow, and after how long
+//! callers give up.
+
+use std::time::Duration;
+
+use crate::calls::counts::Sample;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct LatestFailures {
+    known: u32,
+    /// A bit for each failure that kept its caller waiting, the latest lowest.
+    slow: u16,
+    /// The same for each timeout whose duration is known.
+    timeouts: u16,
+    /// The longest duration of a timeout since there were none among them.
+    longest: Duration,
+}
+
+impl LatestFailures {
+    /// `latency` is that of the faster calls before the trip, or zero.
+    pub(super) fn record(&mut self, sample: Sample, latency: Duration) {
+        let limit = if latency.is_zero() { SLOW_IF_UNKNOWN } else { (latency * 3).max(SLOW_MIN) };
+        let is_slow = sample.is_timeout() || sample.duration().is_some_and(|took| took > limit);
+        let timeout = sample.duration().filter(|_| sample.is_timeout());
+        let longest = if self.timeouts == 0 { Duration::ZERO } else { self.longest };
+        *self = Self {
+            known: (self.known + 1).min(u16::BITS),
+            slow: self.slow << 1 | u16::from(is_slow),
+            timeouts: self.timeouts << 1 | u16::from(timeout.is_some()),
+            longest: longest.max(timeout.unwrap_or_default()),
+        };
+    }
+
+    /// Whether three fifths were slow: ten of sixteen, so a service that begins to hang trips after ten failures.
+    pub(super) fn are_slow(self) -> bool {
+        self.known > 0 && 5 * self.slow.count_ones() >= 3 * self.known
+    }
+
+    /// Returns the callers' timeout, if timeouts are more than outliers among the failures.
+    pub(super) fn timeout(self) -> Option<Duration> {
+        (self.timeouts != 0 && 5 * self.timeouts.count_ones() >= self.known).then_some(self.longest)
+    }
+}
+
+/// A failure is slow if it takes three times the latency before the trip, and at least this long.
+const SLOW_MIN: Duration = Duration::from_millis(250);
+const SLOW_IF_UNKNOWN: Duration = Duration::from_secs(2);

@@ -1,0 +1,48 @@
+//! The wait that a service asks for with `Retry-After`.
+//!
+//! One such answer may concern a single user or route, so it refuses nothing by itself. It sets the wait of a breaker
+//! that trips anyway, and holds back the probes of an opening.
+
+use std::time::Duration;
+
+use rand_core::Rng;
+
+use super::Breaker;
+use super::backoff::with_equal_jitter;
+use super::state::StateKind;
+use crate::outcome::{Call, Outcome};
+use crate::policy::Recovery;
+use crate::time::MonoTime;
+
+impl Breaker {
+    /// Remembers what the latest call asked for. The wait is capped at `recovery_timeout`, and then extended by up
+    /// to a tenth, so that hosts do not return together.
+    #[inline]
+    pub fn note_retry_after(&mut self, now: MonoTime, call: &Call, rng: &mut dyn Rng) {
+        if matches!(call.outcome, Outcome::Failure | Outcome::Timeout | Outcome::Throttled) {
+            let wait = call.retry_after.filter(|_| self.policy.recovery == Recovery::Adaptive);
+            let wait = wait.map(|wait| wait.min(self.policy.recovery_timeout)).filter(|wait| *wait >= WAIT_MIN);
+            self.retry_at = wait.map(|wait| now + (wait * 9 / 10 + with_equal_jitter(wait / 5, rng)));
+        } else if call.outcome == Outcome::Success && self.retry_at.is_some() && !self.is_waiting() {
+            self.retry_at = None;
+        }
+    }
+
+    /// Whether calls are refused or probed. A success may then be from before the wait was asked for.
+    fn is_waiting(&self) -> bool {
+        matches!(self.state.kind(), StateKind::Open | StateKind::HalfOpen)
+    }
+
+    /// As [`Breaker::retry_at`], but only while calls are refused.
+    pub fn waits_until(&self, now: MonoTime) -> Option<MonoTime> {
+        self.retry_at(now).filter(|_| self.is_waiting())
+    }
+
+    /// Returns the end of the wait that the service asked for, while it lasts.
+    pub fn retry_at(&self, now: MonoTime) -> Option<MonoTime> {
+        self.retry_at.filter(|at| *at > now)
+    }
+}
+
+/// A shorter wait is ignored, because early probes pause as long anyway.
+const WAIT_MIN: Duration = Duration::from_millis(100);

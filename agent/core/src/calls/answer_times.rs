@@ -1,0 +1,129 @@
+//! Recent response times, used to tell a hanging service from an impatient caller.
+//!
+//! An abandoned call alone proves nothing: a user may leave, and one of two hedged calls is always dropped. It counts
+//! as a timeout if it lasted several times the usual latency. That is the third longest of the last sixteen answers, so
+//! two outliers change nothing, but one long call in five is usual. While few answers are known, the caller must have
+//! waited at least a tenth of a second. A closed breaker counts a short wait only within a [run](super::abandonments).
+//!
+//! Clients report how long a call took with its permit, and for other calls once in a while.
+
+use std::time::Duration;
+
+use super::abandonments::{Abandonments, LONG_WAIT, Silence};
+use crate::outcome::Outcome;
+use crate::time::MonoTime;
+
+/// How long the last answers of a service took.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AnswerTimes {
+    /// A ring buffer, in microseconds.
+    latest: [u32; KEPT],
+    /// The number of answers. It wraps from twice `KEPT` back to `KEPT`.
+    seen: u8,
+    /// When the latest success was reported.
+    succeeded: MonoTime,
+    /// Timeouts since then.
+    timeouts: u32,
+    pub abandonments: Abandonments,
+    pub silence: Silence,
+}
+
+impl AnswerTimes {
+    /// Records a response time.
+    #[inline]
+    pub fn note(&mut self, took: Duration) {
+        self.latest[usize::from(self.seen) % KEPT] = u32::try_from(took.as_micros()).unwrap_or(u32::MAX);
+        self.seen = if self.seen + 1 == 2 * KEPT as u8 { KEPT as u8 } else { self.seen + 1 };
+    }
+
+    /// Records `calls` equal outcomes, for [`AnswerTimes::is_burst`].
+    #[inline]
+    pub fn note_order(&mut self, now: MonoTime, outcome: Outcome, calls: u32) {
+        if matches!(outcome, Outcome::Success | Outcome::Ignored) {
+            self.abandonments.record_answers(calls);
+            self.silence.record_answer();
+        }
+        match outcome {
+            Outcome::Success => (self.succeeded, self.timeouts) = (now, 0),
+            Outcome::Timeout => self.timeouts = self.timeouts.saturating_add(calls),
+            _ => {}
+        }
+    }
+
+    /// Whether an abandoned call belongs to a burst, as when clients close their long polls: the service answered
+    /// later calls while it waited, and several others have already counted as timeouts since the latest answer.
+    #[cold]
+    pub fn is_burst(&self, now: MonoTime, waited: Duration) -> bool {
+        self.timeouts >= BURST && self.succeeded > now.before(waited) + self.patience()
+    }
+
+    /// Whether a timeout is stale: the call waited for seconds, and the service has just answered another.
+    pub fn is_stale_timeout(&self, now: MonoTime, waited: Duration) -> bool {
+        waited >= STALE && waited >= self.patience() && now.since(self.succeeded) < STALE / 5
+    }
+
+    /// Classifies a call abandoned after `waited` as timed out or cancelled.
+    pub fn given_up_after(&self, waited: Duration) -> Outcome {
+        if waited >= self.patience() { Outcome::Timeout } else { Outcome::Cancelled }
+    }
+
+    /// Like [`AnswerTimes::given_up_after`], for a service with no other sign of trouble.
+    pub fn given_up_alone_after(&self, waited: Duration) -> Outcome {
+        if waited >= LONG_WAIT { self.given_up_after(waited) } else { Outcome::Cancelled }
+    }
+
+    /// Whether a wait was clearly longer than the usual latency. Where callers leave early, only fast calls are answered,
+    /// so a smaller margin would count every one of them.
+    pub fn is_unusual(&self, waited: Duration) -> bool {
+        waited >= self.patience().min(self.usual_times(1) * 3 / 2)
+    }
+
+    pub fn exceeds_usual(&self, waited: Duration) -> bool {
+        waited > self.usual_times(1)
+    }
+
+    /// Whether a probe that was abandoned after `waited` shows that the service still hangs. The usual latency is
+    /// enough, because the service is already known to be sick, unless it answered another call meanwhile.
+    pub fn is_hung_probe(&self, now: MonoTime, waited: Duration) -> bool {
+        self.exceeds_usual(waited) && self.succeeded <= now.before(waited)
+    }
+
+    /// How long a caller must wait for an abandoned call to count as a timeout.
+    pub fn patience(&self) -> Duration {
+        self.usual_times(SEVERAL)
+    }
+
+    fn usual_times(&self, factor: u32) -> Duration {
+        let known = usize::from(self.seen).min(KEPT);
+        let mut sorted = self.latest;
+        let sorted = &mut sorted[..known];
+        sorted.sort_unstable();
+        // With few samples, the longest is the best estimate.
+        let (slow, least) = if known < KEPT / 2 { (0, UNKNOWN) } else { (SLOW_ONES, SOON) };
+        let baseline = sorted.iter().rev().nth(slow).map_or(Duration::ZERO, |us| Duration::from_micros((*us).into()));
+        (baseline * factor).max(least)
+    }
+}
+
+/// Response times kept. Clients report about one a second, so they cover the last minute or less.
+const KEPT: usize = 16;
+
+/// How many of them are treated as outliers.
+const SLOW_ONES: usize = 2;
+
+/// The timeouts of a burst that count. A service that leaves most of its calls unanswered still exceeds 50 %.
+pub const BURST: u32 = 3;
+
+/// Of two hedged calls the slower one is dropped after twice the usual time or so, and three times is more than that.
+const SEVERAL: u32 = 3;
+
+/// The shortest wait that counts while there are few samples: people perceive anything faster as immediate.
+const UNKNOWN: Duration = Duration::from_millis(100);
+
+/// Shorter waits never count, because clients may measure with a coarse clock.
+const SOON: Duration = Duration::from_millis(25);
+
+const STALE: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests;

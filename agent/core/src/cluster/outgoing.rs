@@ -1,0 +1,133 @@
+//! What this host sends to its peers: failure digests, alerts, and its own status.
+//!
+//! A digest holds the state of a service and the host's own calls, never what peers reported. An alert is a digest that
+//! should not wait. A single failure raises one too, and the cluster's budget decides how far it travels.
+
+use std::time::Duration;
+
+use super::outlier::LOOK_EVERY;
+use super::{Authority, Cluster};
+use crate::breaker::state::StateKind;
+use crate::calls::spans::{SPANS, Span, Spans, coarse};
+use crate::digest::{Alert, FailureDigest, Flags, HostStatus, RampStatus, Urgency};
+use crate::reason::Reason;
+use crate::services::SlotId;
+use crate::services::{Service, Services};
+use crate::time::MonoTime;
+
+impl Cluster {
+    /// Returns up to `most` digests of services that are not plainly healthy, worst state first, then by name.
+    /// Overrides are local and are not reported.
+    pub fn digests(&mut self, now: MonoTime, services: &Services, most: usize) -> Vec<FailureDigest> {
+        let (mut unwell, mut digests) = (std::mem::take(&mut self.unwell), Vec::new());
+        unwell.retain(|slot| {
+            let reported =
+                services.get(*slot).and_then(|service| self.digest(now, service, services.seen(now, service)));
+            let ill = reported.is_some();
+            digests.extend(reported);
+            ill
+        });
+        self.unwell = unwell;
+        digests.sort_by(|a: &FailureDigest, b| (priority(a), &a.service).cmp(&(priority(b), &b.service)));
+        digests.truncate(most);
+        digests.iter_mut().for_each(|digest| digest.sequence = self.next_sequence());
+        self.promises.renew(now, services);
+        digests
+    }
+
+    /// Notes a failed call of this host. Returns how urgently peers must learn of it, if they must.
+    pub fn call_failed(&mut self, now: MonoTime, slot: SlotId, service: &mut Service) -> Option<Urgency> {
+        self.unwell.insert(slot);
+        self.promises.check(now, slot, service);
+        // A host can only find itself an outlier by comparison with others.
+        self.examine_at = self.examine_at.or(self.peers.is_anybody_known().then(|| now + LOOK_EVERY));
+        // An open breaker has already raised its alert.
+        if service.state() == StateKind::Open || service.evidence.alerted.is_some_and(|at| now.since(at) < ALERT_EVERY)
+        {
+            return None;
+        }
+        service.evidence.alerted = Some(now);
+        Some(if service.evidence.row > 1 { Urgency::Failing } else { Urgency::Lone })
+    }
+
+    /// The alert about a service, unless there is nothing to report.
+    pub fn alert(&mut self, now: MonoTime, services: &Services, slot: SlotId, urgency: Urgency) -> Option<Alert> {
+        self.unwell.insert(slot);
+        let service = services.at(slot);
+        let mut digest = self.digest(now, service, services.seen(now, service))?;
+        digest.sequence = self.next_sequence();
+        (self.settings.guards.alerts && !self.settings.is_alone).then_some(Alert { urgency, digest })
+    }
+
+    /// This host's status. Its rates are those of the last [`Cluster::digests`].
+    pub fn status(&self) -> HostStatus {
+        let (zone, rates) = (self.settings.zone.clone(), self.promises.rates());
+        HostStatus { zone, rates, outlier: self.health.is_outlier(), isolated: self.is_isolated }
+    }
+
+    fn next_sequence(&mut self) -> u64 {
+        self.sequence += 1;
+        self.sequence
+    }
+
+    /// Returns a service's digest, or `None` if it is plainly healthy, forced open or disabled.
+    fn digest(&self, now: MonoTime, service: &Service, spans: Spans) -> Option<FailureDigest> {
+        let state = match service.state() {
+            StateKind::ForcedOpen | StateKind::Disabled => return None,
+            // MetricsOnly lets calls through, so its report is valid. The override itself is not reported.
+            StateKind::MetricsOnly | StateKind::Closed => StateKind::Closed,
+            state @ (StateKind::Open | StateKind::HalfOpen | StateKind::Ramping) => state,
+        };
+        let (total, failed) = if service.opening().is_some() {
+            let Span { calls, failed } = service.evidence.unjudged(now);
+            (calls.into(), failed.into())
+        } else {
+            let counts = *service.breaker.tally(now).counts();
+            (counts.total, counts.failed - counts.host_faults)
+        };
+        let since = service.breaker.since();
+        let stay = service.reported_opening().map(|opening| opening.published(now, &service.breaker));
+        // Peers learn of failed health checks from the pings, and no local call backs this state.
+        let by_checks = state == StateKind::Open && matches!(service.breaker.reason(), Some(Reason::ChecksFail { .. }));
+        let overdue = service.may_limit() && service.is_wanted(now) && service.backlogs.are_overdue(now);
+        let is_quiet = (state == StateKind::Closed || by_checks) && !overdue;
+        if is_quiet && failed == 0 && spans[SPANS - 1].failed == 0 && stay.is_none() {
+            return None;
+        }
+        Some(FailureDigest {
+            age: now.since(since),
+            total,
+            failed,
+            flags: Flags {
+                standing: service.evidence.is_standing(&service.breaker),
+                outlier: self.health.is_outlier(),
+                isolated: self.is_isolated,
+                advisory: self.settings.authority_over(service.breaker.policy()) == Authority::Advisory,
+                wanted: service.is_wanted(now),
+                waiting: service.breaker.waits_until(now).is_some(),
+                overdue,
+                overloaded: service.breaker.ramp().is_some_and(|ramp| ramp.is_overloaded()),
+            },
+            spans,
+            stay,
+            demand: if state == StateKind::Closed { 0 } else { coarse(service.breaker.demand.rate(now)) },
+            ramp: service.breaker.ramp().map(|ramp| {
+                Box::new(RampStatus { share: ramp.share(), seen: ramp.seen(now), baseline: ramp.baseline() })
+            }),
+            ..FailureDigest::of(service.name.clone(), state)
+        })
+    }
+}
+
+/// Services that stopped calls come first where there is no room for all.
+fn priority(digest: &FailureDigest) -> u8 {
+    match digest.state {
+        StateKind::Open => 0,
+        StateKind::HalfOpen | StateKind::Ramping => 1,
+        StateKind::Closed | StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly => 2,
+    }
+}
+
+/// The shortest time between two failure alerts for one service. Alerts are batched into datagrams for a millisecond or
+/// two, and the newest supersedes the others.
+const ALERT_EVERY: Duration = Duration::from_millis(5);

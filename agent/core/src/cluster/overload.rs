@@ -1,0 +1,96 @@
+//! What a quorum of peers reports about overdue calls and overload.
+
+use std::time::Duration;
+
+use super::decision::NEWCOMER;
+use super::quorum::quorum;
+use super::{Authority, Cluster};
+use crate::backlog::{Backlog, OverduePeers};
+use crate::digest::FailureDigest;
+use crate::judgement::Scope;
+use crate::reason::{Overload, Reason};
+use crate::recovery::ramp::OverloadEntry;
+use crate::services::Service;
+use crate::time::MonoTime;
+
+/// The peers in the judged scope that report something.
+pub(super) struct Votes {
+    hosts: u32,
+    /// All callers in that scope, this host included.
+    callers: u32,
+}
+
+impl Votes {
+    pub(super) fn are_quorum(&self) -> bool {
+        self.hosts as usize >= quorum(self.callers as usize)
+    }
+}
+
+impl Cluster {
+    /// Counts the peers whose latest digest and its age match.
+    pub(super) fn votes(
+        &self,
+        now: MonoTime,
+        service: &Service,
+        matches: impl Fn(&FailureDigest, Duration) -> bool,
+    ) -> Votes {
+        let [mut zone, mut all] = [(); 2].map(|()| Votes { hosts: 0, callers: 1 });
+        for caller in self.fit_callers(now, &service.name) {
+            let vote = u32::from(caller.latest.is_some_and(|(latest, age)| matches(&latest.digest, age)));
+            all = Votes { hosts: all.hosts + vote, callers: all.callers + 1 };
+            if caller.status.zone == self.settings.zone {
+                zone = Votes { hosts: zone.hosts + vote, callers: zone.callers + 1 };
+            }
+        }
+        if Scope::of(zone.callers as usize, all.callers as usize) == Scope::Zone { zone } else { all }
+    }
+
+    /// Returns the number of peers with overdue calls, and their quorum if they are one.
+    pub(crate) fn overdue_peers(&self, now: MonoTime, service: &Service) -> (u32, Option<OverduePeers>) {
+        let authority = self.settings.authority_over(service.breaker.policy());
+        let votes = self.votes(now, service, |digest, _| digest.flags.overdue && authority != Authority::Advisory);
+        let peers = OverduePeers {
+            hosts: votes.hosts,
+            callers: votes.callers,
+            since: service.backlogs.peers.map_or(now, |peers| peers.since),
+            is_binding: authority == Authority::Authoritative,
+        };
+        (votes.hosts, votes.are_quorum().then_some(peers))
+    }
+
+    /// Returns where to join the peers' ramp, if this host's calls are delayed too, or it has just begun to call.
+    pub(crate) fn shared_overload(&self, now: MonoTime, service: &Service) -> Option<OverloadEntry> {
+        let authority = self.settings.authority_over(service.breaker.policy());
+        let has_just_left = matches!(service.breaker.reason(), Some(Reason::RampOver | Reason::Operator(_)))
+            && now.since(service.breaker.since()) < REJOIN_AFTER;
+        let votes = self.votes(now, service, |digest, _| digest.flags.overloaded);
+        if authority == Authority::Advisory || has_just_left || votes.hosts == 0 {
+            return None;
+        }
+        // The first host to slow down relieves the others, and would bear a shared quota alone.
+        let throttled = service.backlogs.overload(now, Backlog::throttled);
+        if throttled.is_some() || !votes.are_quorum() {
+            return throttled;
+        }
+        let mut ramps = self.peer_ramps(now, &service.name);
+        ramps.sort_by_key(|ramp| ramp.share);
+        let median = ramps.get(ramps.len() / 2)?;
+        let (cause, share) = (Overload::Peers { hosts: votes.hosts, callers: votes.callers }, median.share);
+        if let Some(own) = service.backlogs.overload(now, |backlog| backlog.delayed(now)) {
+            return Some(OverloadEntry { cause, share, ..own });
+        }
+        let is_new = service.is_wanted(now) && service.evidence.spans.calling_for(now) < NEWCOMER;
+        let entry = OverloadEntry {
+            cause,
+            share,
+            baseline: median.baseline,
+            usual: median.baseline,
+            timeout: None,
+            drain: Duration::ZERO,
+        };
+        (is_new && authority == Authority::Authoritative).then_some(entry)
+    }
+}
+
+/// Hosts leave their ramps at different times, and must not pull each other back in.
+const REJOIN_AFTER: Duration = Duration::from_secs(30);

@@ -1,0 +1,99 @@
+//! One peer as a caller of a service: its calls, its opening, and whether it counts.
+//!
+//! Calls from before this host closed an opening are stale, because probes have succeeded since. As evidence they would
+//! reopen the service as soon as it closed, and again for each peer that learns late. So they are filtered out of a
+//! peer's report.
+
+use std::time::Duration;
+
+use super::Cutoff;
+use crate::calls::spans::{SPANS, Span, Spans, span};
+use crate::digest::{HostStatus, PeerReport, Stay};
+use crate::name::HostId;
+use crate::policy::Rate;
+
+#[derive(Clone, Copy, Debug)]
+pub struct CallingPeer<'a> {
+    pub host: &'a HostId,
+    pub status: &'a HostStatus,
+    /// How often it calls, in calls per 1,000 s; 0 if it does not say.
+    pub rate: u32,
+    /// Its latest report, with its age.
+    pub latest: Option<(&'a PeerReport, Duration)>,
+}
+
+impl<'a> CallingPeer<'a> {
+    /// Returns its reported calls since this host last closed an opening, and the report's age.
+    pub fn spans(self, cutoff: Cutoff) -> (Spans, Duration) {
+        let Some((latest, age)) = self.latest else { return (Spans::default(), Duration::ZERO) };
+        let mut spans = latest.digest.spans;
+        match &latest.digest.stay {
+            // It is still in an opening that is closed here: all of them are from before.
+            Some(stay) if stay.is_in() && stay.number <= cutoff.left_number => return (Spans::default(), age),
+            // It is in a later one, or has closed this one too, and forgot what was before.
+            Some(stay) if stay.is_in() || stay.number >= cutoff.left_number => {}
+            // It was not in the opening, and still counts calls from before: a span that reaches back so far takes the calls of
+            // the longest that does not.
+            Some(_) | None => {
+                let mut since = Span::default();
+                for (index, counted) in spans.iter_mut().enumerate() {
+                    let reaches_back = span(index).saturating_add(age) > cutoff.closed_ago;
+                    since = if reaches_back { since } else { *counted };
+                    *counted = since;
+                }
+            }
+        }
+        (spans, age)
+    }
+
+    /// Estimates its successful calls in the trailing `period`. A healthy peer publishes only its rate, and a peer that
+    /// has recently failed only its report.
+    pub fn succeeded_within(self, period: Duration) -> u64 {
+        let reported = self.latest.and_then(|(latest, age)| {
+            let longest = (0..SPANS).rfind(|index| span(*index).saturating_add(age) <= period)?;
+            Some(latest.digest.spans[longest])
+        });
+        let Span { calls, failed } = reported.unwrap_or_default();
+        (u64::from(self.rate).saturating_mul(period.as_secs()) / 1_000).max(calls.saturating_sub(failed).into())
+    }
+
+    /// Its stay in an opening, if it is in one.
+    pub fn stay(self) -> Option<&'a Stay> {
+        self.latest.and_then(|(latest, _)| latest.digest.stay.as_ref()).filter(|stay| stay.is_in())
+    }
+
+    /// Whether it says that it fails where others do not.
+    pub fn is_outlier(self) -> bool {
+        self.status.outlier || self.latest.is_some_and(|(latest, _)| latest.digest.flags.outlier)
+    }
+
+    /// Whether its own breaker is Open on the service's failures. A trip is ignored if it belongs to an opening that
+    /// this host has left, or predates the last close here.
+    pub fn is_standing(self, cutoff: Cutoff) -> bool {
+        let Some((latest, age)) = self.latest.filter(|(latest, _)| latest.digest.flags.standing) else { return false };
+        match self.stay() {
+            Some(stay) => stay.number > cutoff.left_number,
+            None => latest.digest.age.saturating_add(age) <= cutoff.closed_ago,
+        }
+    }
+
+    /// Whether any of its recent calls failed.
+    pub fn fails(self, cutoff: Cutoff) -> bool {
+        let (spans, age) = self.spans(cutoff);
+        age < span(SPANS - 1) && (self.is_standing(cutoff) || spans[SPANS - 1].failed > 0)
+    }
+
+    /// The ramp it is on, with the number of the opening that it followed.
+    pub fn ramp(self) -> Option<(u64, Rate)> {
+        let digest = &self.latest?.0.digest;
+        Some((digest.stay?.number, digest.ramp.as_ref()?.share))
+    }
+
+    /// Whether the peer's breaker is forced open or disabled.
+    pub fn is_overridden(self) -> bool {
+        self.latest.is_some_and(|(latest, _)| latest.digest.state.is_overridden())
+    }
+}
+
+#[cfg(test)]
+mod tests;

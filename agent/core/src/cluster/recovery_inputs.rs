@@ -1,0 +1,174 @@
+//! What peers contribute to a recovery: whose turn it is to probe, their health and demand, and the delays in their ramps.
+//!
+//! Probes are a budget of the whole cluster. The next one goes to a real call on the host that is first in the order of
+//! probers, among those in the same opening whose callers want it; should that one not take it, twice as many hosts may every
+//! tenth of a second. That favours busy hosts, so one that has had no probe for long takes one out of turn. An outlier
+//! gets only those.
+
+use std::time::Duration;
+
+use super::Cluster;
+use super::outlier::{SEEN_IN, too_many};
+use super::peers::{CallingPeer, Cutoff};
+use super::quorum::QUORUM_MIN;
+use crate::breaker::RampInputs;
+use crate::breaker::state::StateKind;
+use crate::calls::spans::{SPANS, aged};
+use crate::digest::{FailureDigest, Flags};
+use crate::name::ServiceName;
+use crate::policy::Recovery;
+use crate::recovery::ramp::{Delays, PeerRamp, SPAN};
+use crate::services::opening::Opening;
+use crate::services::own_probes::own_probe_interval;
+use crate::services::{Elsewhere, Service};
+use crate::time::MonoTime;
+
+impl Cluster {
+    /// Whether it is this host's turn to probe; if not, when it will be, if known.
+    pub(crate) fn probe_turn(
+        &self,
+        now: MonoTime,
+        service: &Service,
+        opening: &Opening,
+    ) -> Result<(), Option<MonoTime>> {
+        if !self.settings.guards.probe_budget {
+            return Ok(());
+        }
+        let own_turn = self.own_turn(now, service, opening);
+        if self.is_outlier() {
+            return if own_turn.is_some_and(|at| now >= at) { Ok(()) } else { Err(own_turn) };
+        }
+        // If Open has expired with no acquire since, HalfOpen would begin with this call.
+        let is_open = service.breaker.state().refuses_until().is_some();
+        let due = if is_open { now } else { opening.probes.due(service.breaker.since()) };
+        let earliest = |at: MonoTime| own_turn.map_or(at, |own| own.min(at));
+        if now < earliest(due) {
+            return Err(Some(earliest(due)));
+        }
+        let (order, probe) = (opening.order, opening.probes.next());
+        let mine = (order.rank(probe, &self.settings.me), &self.settings.me);
+        let callers = self.peers.callers(now, &service.name);
+        let ahead = callers.filter(|caller| {
+            let before = || (order.rank(probe, caller.host), caller.host) < mine;
+            !caller.is_outlier() && self.may_probe(*caller, opening) && before()
+        });
+        let at = earliest(due + opening.probes.wait_of(ahead.count()));
+        if now < at { Err(Some(at)) } else { Ok(()) }
+    }
+
+    /// When this host may probe out of turn. The first time differs between hosts, because they enter together.
+    fn own_turn(&self, now: MonoTime, service: &Service, opening: &Opening) -> Option<MonoTime> {
+        let interval = own_probe_interval(self.fit_callers(now, &service.name).count() + 1);
+        let first = || {
+            let per_mille = 750 + (opening.order.rank(0, &self.settings.me) % 250) as u32;
+            let wait = self.settings.opening_wait(service.breaker.policy());
+            now.before(opening.been(now)) + wait + interval * per_mille / 1_000
+        };
+        self.settings.guards.own_probes.then(|| opening.own.granted_at.map_or_else(first, |at| at + interval))
+    }
+
+    /// Whether the service has asked a quorum of callers to wait. Fewer may have rate limits of their own. Even a quorum
+    /// may, so it binds this host for no longer than one wait can last.
+    pub(crate) fn waits_with_peers(&self, now: MonoTime, service: &Service, opening: &Opening) -> bool {
+        let policy = service.breaker.policy();
+        let unprobed_for = opening.own.granted_at.map_or(opening.been(now), |at| now.since(at));
+        if policy.recovery == Recovery::Fixed || unprobed_for >= policy.recovery_timeout * 11 / 10 {
+            return false;
+        }
+        self.votes(now, service, |digest, age| digest.flags.waiting && age < policy.recovery_timeout).are_quorum()
+    }
+
+    /// Whether a peer may take the next probe. It must have demand, and be in this opening or failing and about to
+    /// enter it.
+    fn may_probe(&self, caller: CallingPeer<'_>, opening: &Opening) -> bool {
+        let Some((latest, _)) = caller.latest.filter(|_| !caller.is_overridden()) else { return false };
+        let Flags { wanted, advisory, waiting, .. } = latest.digest.flags;
+        let number = opening.number();
+        let is_there = match &latest.digest.stay {
+            Some(stay) if stay.is_in() => stay.number == number,
+            Some(stay) if stay.number >= number => false,
+            Some(_) | None => caller.fails(Cutoff::NONE),
+        };
+        wanted && !advisory && !waiting && is_there
+    }
+
+    /// How a service fares on the peers that call it. Peers without recent calls say nothing, or idle hosts would keep
+    /// each other open.
+    pub(crate) fn health_elsewhere(&self, now: MonoTime, service: &Service) -> Elsewhere {
+        let (mut healthy, mut failing, mut in_opening) = (0, 0, 0);
+        for caller in self.fit_callers(now, &service.name) {
+            let Some((latest, age)) = caller.latest else {
+                healthy += 1;
+                continue;
+            };
+            let (digest, spans) = (&latest.digest, aged(&latest.digest.spans, age));
+            let is_open = matches!(digest.state, StateKind::Open | StateKind::HalfOpen);
+            // The shortest span that has calls is the most recent evidence.
+            let recent = spans[SEEN_IN..].iter().find(|span| span.calls > 0);
+            if is_open && (digest.flags.wanted || spans[SPANS - 1].failed > 0) {
+                failing += 1;
+                in_opening += usize::from(caller.stay().is_some());
+            } else if let Some(recent) = recent.filter(|_| !is_open) {
+                *(if too_many(service, *recent) { &mut failing } else { &mut healthy }) += 1;
+            }
+        }
+        match (healthy, failing) {
+            (0, 0) => Elsewhere::Unknown,
+            _ if healthy > failing && in_opening < QUORUM_MIN => Elsewhere::Healthy,
+            _ => Elsewhere::Failing,
+        }
+    }
+
+    /// Collects the inputs for a ramp, given the latency of the fastest probe.
+    pub(crate) fn ramp_inputs(&self, now: MonoTime, service: &Service, fastest: Option<Duration>) -> RampInputs {
+        let theirs = self.peer_digests(now, &service.name).map(|(digest, _)| u64::from(digest.demand));
+        let demand = u64::from(service.breaker.demand.rate(now)) + theirs.sum::<u64>();
+        // The other pools' ramps go to the same service.
+        let elsewhere = self.outage_elsewhere(now, service).demand;
+        RampInputs {
+            baseline: fastest.unwrap_or_default(),
+            demand: demand.saturating_add(elsewhere),
+            are_probes_mixed: false,
+            is_shared: elsewhere > 0,
+            guards: self.settings.guards,
+        }
+    }
+
+    /// The latest calls of this host's ramp and of the peers that it hears.
+    pub fn pool_delays(&self, now: MonoTime, name: &ServiceName, service: Option<&Service>) -> Delays {
+        let own = service.and_then(|service| Some(service.breaker.ramp()?.seen(now))).unwrap_or_default();
+        self.peer_ramps(now, name).iter().filter(|peer| peer.age < SPAN).fold(own, |all, peer| all + peer.seen)
+    }
+
+    /// The ramps of a global service in the other pools, as if they were one more peer. Without them, a pool with few
+    /// calls would notice too late that all pools together overload the service.
+    pub(super) fn fleet_ramp(&self, now: MonoTime, service: &Service) -> Option<PeerRamp> {
+        let ramp = service.breaker.ramp().filter(|_| service.breaker.policy().is_global)?;
+        let (seen, age) = self.other_pools.delays(now, &service.name)?;
+        // Their baseline reflects their distance from the service.
+        Some(PeerRamp { share: ramp.share(), seen, baseline: ramp.baseline(), age })
+    }
+
+    /// Returns the reports of ramping peers.
+    pub(super) fn peer_ramps(&self, now: MonoTime, name: &ServiceName) -> Vec<PeerRamp> {
+        let latest = self.peer_digests(now, name).filter_map(|(digest, age)| Some((digest.ramp.as_deref()?, age)));
+        latest
+            .map(|(ramp_report, age)| PeerRamp {
+                share: ramp_report.share,
+                seen: ramp_report.seen,
+                baseline: ramp_report.baseline,
+                age,
+            })
+            .collect()
+    }
+
+    /// Returns the latest digest of each eligible peer, with its age.
+    pub(super) fn peer_digests(
+        &self,
+        now: MonoTime,
+        name: &ServiceName,
+    ) -> impl Iterator<Item = (&FailureDigest, Duration)> {
+        let callers = self.fit_callers(now, name);
+        callers.filter_map(|caller| caller.latest).map(|(latest, age)| (&latest.digest, age))
+    }
+}

@@ -1,0 +1,382 @@
+//! Starts and ends the incidents of all services. An incident lasts while a breaker is not closed, or the service has a
+//! symptom (`findings`). `cost` counts the calls that it affects.
+
+mod cost;
+mod findings;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::time::Duration;
+
+use super::first_failure::Failures;
+use super::incident::{Cost, Finding, Incident, Incidents, Symptom, Trigger};
+use super::limited::LimitedCalls;
+use super::ramp_progress::RampProgress;
+use super::significance::CallCount;
+use super::stats::{OutageStats, RefusalCause, STATES};
+use super::symptoms::Symptoms;
+use crate::breaker::notice::{ClusterNotice, Notice, Transition};
+use crate::breaker::state::{State, StateKind};
+use crate::cluster::peers::Peers;
+use crate::name::ServiceName;
+use crate::reason::Reason;
+use crate::recovery::ramp::{Ramp, StepCause};
+use crate::services::{Service, Services};
+use crate::time::{Moment, MonoTime};
+use crate::warnings::Warnings;
+use cost::{UnconfirmedSpared, share};
+
+/// The accounts of all services that have one.
+#[derive(Clone, Debug, Default)]
+pub struct Ledger {
+    accounts: BTreeMap<ServiceName, Account>,
+    /// The services that are in an incident.
+    ongoing: BTreeSet<ServiceName>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Account {
+    limited: LimitedCalls,
+    outage_stats: OutageStats,
+    incidents: Incidents,
+    /// When the breaker tripped, until it closes.
+    tripped: Option<Moment>,
+    ramp: Option<RampProgress>,
+    /// The service's failed calls at the end of the last incident.
+    failed_before: u64,
+    /// The latest rejections outside an incident: the time of the last, and their number.
+    refused_before: (MonoTime, u64),
+    /// Why calls were last refused, and when that ended.
+    cause: Option<RefusalCause>,
+    ended: Option<MonoTime>,
+    /// The failure rate at the trip, if known.
+    failed_ppm: u64,
+    /// The service's counts when the outage began, or at the restart if that was later.
+    before: CallCount,
+    unconfirmed: UnconfirmedSpared,
+}
+
+/// The services whose incidents are wanted.
+#[derive(Clone, Copy, Debug)]
+pub enum IncidentsOf<'a> {
+    All,
+    Service(&'a ServiceName),
+    ServiceAndInstances(&'a ServiceName),
+}
+
+/// What a host knows about its services.
+#[derive(Clone, Copy, Debug)]
+pub struct HostState<'a> {
+    pub services: &'a Services,
+    pub failures: &'a Failures,
+    pub warnings: &'a Warnings,
+    pub symptoms: &'a Symptoms,
+    pub peers: &'a Peers,
+    /// This host.
+    pub node: &'a str,
+}
+
+impl Ledger {
+    pub fn outage_stats_of(&self, service: &ServiceName) -> Option<OutageStats> {
+        self.accounts.get(service).map(|account| account.outage_stats)
+    }
+
+    pub fn restore(&mut self, services: &Services, service: &ServiceName, outage_stats: OutageStats) {
+        self.account(services, service).outage_stats = outage_stats;
+    }
+
+    /// A service's current or last incident.
+    pub fn latest(&self, service: &ServiceName) -> Option<&Incident> {
+        self.accounts.get(service)?.incidents.list.back()
+    }
+
+    pub fn last_ended(&self, service: &ServiceName) -> Option<&Incident> {
+        self.accounts.get(service)?.incidents.list.iter().rfind(|incident| incident.lasted.is_some())
+    }
+
+    /// At most `limit` recent incidents, newest first.
+    pub fn incidents(&self, of: IncidentsOf<'_>, limit: usize) -> Vec<(&ServiceName, Incident)> {
+        let accounts: Vec<(&ServiceName, &Account)> = match of {
+            IncidentsOf::All => self.accounts.iter().collect(),
+            IncidentsOf::Service(service) => self.accounts.get_key_value(service).into_iter().collect(),
+            IncidentsOf::ServiceAndInstances(service) => {
+                let from = self.accounts.range::<ServiceName, _>((Bound::Included(service), Bound::Unbounded));
+                let alike = from.take_while(|(name, _)| name.as_str().starts_with(service.as_str()));
+                alike.filter(|(name, _)| *name == service || service.is_above(name)).collect()
+            }
+        };
+        let mut found = Vec::new();
+        for (name, account) in accounts {
+            found.extend(account.incidents.list.iter().map(|incident| (name, incident)));
+        }
+        let newest = |(_, incident): &(&ServiceName, &Incident)| std::cmp::Reverse(incident.at);
+        if found.len() > limit {
+            found.select_nth_unstable_by_key(limit, newest);
+            found.truncate(limit);
+        }
+        found.sort_by_key(newest);
+        found.into_iter().map(|(service, incident)| (service, incident.clone())).collect()
+    }
+
+    /// Restores a service's incidents, oldest first, which were saved `away` before the agent's start.
+    pub fn restore_incidents(
+        &mut self,
+        services: &Services,
+        service: &ServiceName,
+        away: Duration,
+        incidents: Vec<Incident>,
+    ) {
+        for incident in incidents {
+            if incident.lasted.is_none() {
+                self.ongoing.insert(service.clone());
+                let account = self.account(services, service);
+                let to_trip = incident.noticed.as_ref().map(|(_, after)| *after).unwrap_or_default();
+                let tripped = Moment::before(MonoTime::START, incident.at.age(MonoTime::START).saturating_sub(to_trip));
+                let is_closed = services.view(service.as_str()).is_none_or(|view| view.state() == StateKind::Closed);
+                account.tripped = (incident.symptom().is_none() && !is_closed).then_some(tripped);
+                // An estimate until the next probe. If no call was refused yet, assume that all would fail.
+                let Cost { refused, spared_ppm, .. } = incident.cost;
+                account.failed_ppm = spared_ppm.checked_div(refused).unwrap_or(1_000_000).min(1_000_000);
+                account.incidents.affected_at = Some(Moment::before(MonoTime::START, away));
+            }
+            self.account(services, service).incidents.push(incident);
+        }
+    }
+
+    /// Records how often a client tried a fallback and how often that gave an answer. `kind` is an index into
+    /// [`FALLBACKS`](super::FALLBACKS).
+    pub fn fell_back(&mut self, services: &Services, service: &ServiceName, kind: usize, tried: u64, answered: u64) {
+        let counts = &mut self.account(services, service).outage_stats.fallbacks[kind];
+        *counts = [counts[0].saturating_add(tried), counts[1].saturating_add(answered)];
+    }
+
+    fn account(&mut self, services: &Services, service: &ServiceName) -> &mut Account {
+        services.prune(&mut self.accounts);
+        self.accounts.entry(service.clone()).or_default()
+    }
+
+    pub fn ongoing(&self) -> &BTreeSet<ServiceName> {
+        &self.ongoing
+    }
+
+    /// Updates a service's account from a notice.
+    pub fn record(&mut self, host: HostState<'_>, now: MonoTime, view: &Service, notice: &Notice) {
+        let account = self.account(host.services, &view.name);
+        match notice {
+            Notice::Changed(change) => {
+                if change.to == StateKind::Open && account.tripped.is_none() {
+                    account.before = host.failures.before_opening(change.at, view);
+                }
+                let has_recovered = account.has_recovered_before(change);
+                account.changed(change);
+                if change.to == StateKind::Open {
+                    self.trip(host, now, view, change.at, &change.reason);
+                } else if matches!(change.reason, Reason::Overloaded(_)) {
+                    self.begin(host, now, view, change.at, Trigger::new(&change.reason, host.kind(view)));
+                } else if change.to.is_overridden() || change.to == StateKind::Closed && !is_by_itself(change) {
+                    self.end(now, &view.name, has_recovered, host.failures.count(view));
+                } else if change.to == StateKind::Closed {
+                    self.review(host, now, &view.name);
+                }
+            }
+            Notice::Cluster(ClusterNotice::Entered { judged, .. }) => {
+                account.failed_ppm = share(judged.failed, judged.calls);
+            }
+            Notice::Exceeded(reason) => self.trip(host, now, view, now, reason),
+            Notice::Share { why, .. } => {
+                account.ramp.iter_mut().for_each(|ramp| ramp.was_cut |= *why != StepCause::Borne);
+            }
+            Notice::Cluster(_) => {}
+        }
+    }
+
+    /// Starts, continues or ends a service's incident.
+    pub fn review(&mut self, host: HostState<'_>, now: MonoTime, service: &ServiceName) {
+        let Some(slot) = host.services.find(service.as_str()) else {
+            return self.end(now, service, true, CallCount::default());
+        };
+        let (view, findings) = (host.services.at(slot), self.findings(host, now, slot));
+        let first = findings.iter().min_by_key(|finding| finding.since).filter(|_| !self.ongoing.contains(service));
+        if let Some(first) = first.filter(|first| !self.is_recorded_nearby(host, now, slot, first)) {
+            self.begin(host, now, view, first.since, first.symptom.trigger(host.kind(view)));
+        }
+        let Some(account) = self.accounts.get_mut(service) else { return };
+        let Some(incident) = account.incidents.current() else { return };
+        if let Some(cause) = host.warnings.cause(now, service.as_str()) {
+            incident.first_cause = Some(cause.to_owned());
+        }
+        if let Some(finding) = findings.first().filter(|finding| finding.describes(now, incident)) {
+            incident.trigger = Some(finding.symptom.trigger(host.kind(view)));
+        }
+        findings.iter().for_each(|finding| account.incidents.extend_to(finding.until));
+        account.follow_breaker(now, view);
+        let is_at_rest = matches!(
+            view.breaker.state(),
+            State::Closed | State::Disabled(_) | State::MetricsOnly { is_notified: false, .. }
+        );
+        if is_at_rest && findings.is_empty() {
+            self.end(now, service, true, host.failures.count(view));
+        }
+    }
+
+    /// Records a trip, or one that `metrics-only` has withheld.
+    fn trip(&mut self, host: HostState<'_>, now: MonoTime, view: &Service, at: MonoTime, reason: &Reason) {
+        let trigger = Trigger::new(reason, host.kind(view));
+        self.begin(host, now, view, at, trigger.clone());
+        let Some(incident) = self.account(host.services, &view.name).incidents.current() else { return };
+        let has_symptom = incident.symptom().is_some();
+        let is_first =
+            has_symptom || incident.at.after(incident.undetected) >= now && host.failures.onset(view).is_some();
+        if is_first && incident.noticed.is_none() {
+            incident.noticed = Some((host.node.to_owned(), incident.at.age(at)));
+            incident.trigger = Some(trigger);
+        }
+    }
+
+    /// Starts an incident at `since`, or at the first failure if that was earlier, unless one is in progress.
+    fn begin(&mut self, host: HostState<'_>, now: MonoTime, view: &Service, since: MonoTime, trigger: Trigger) {
+        if !self.ongoing.insert(view.name.clone()) {
+            return;
+        }
+        let is_related =
+            |began: MonoTime| host.failures.episode(view).is_some() || since.since(began) <= RELATED_WITHIN;
+        let onset = host.failures.onset(view).filter(|onset| is_related(onset.began));
+        let count = host.failures.count(view);
+        let before = onset.map_or(count, |onset| onset.before);
+        let mut incident = Incident::new(now, onset.map_or(since, |onset| onset.began.min(since)), trigger);
+        incident.first_cause = host.warnings.cause(now, view.name.as_str()).map(str::to_owned);
+        let account = self.account(host.services, &view.name);
+        // No failure belongs to two incidents. The count restarts if the service was evicted.
+        let counted = if account.failed_before <= count.failed { account.failed_before } else { 0 };
+        incident.cost.failed = count.failed - before.failed.max(counted);
+        let (refused_at, refused) = std::mem::take(&mut account.refused_before);
+        incident.cost.refused = if refused_at >= since { refused } else { 0 };
+        let of_peers = |period| host.successes_of_peers(now, view, period);
+        account.incidents.begin(now, incident, before.calls.saturating_sub(before.failed), of_peers);
+        account.incidents.extend_to(since.max(refused_at));
+    }
+
+    fn end(&mut self, now: MonoTime, service: &ServiceName, recovered: bool, count: CallCount) {
+        if self.ongoing.remove(service)
+            && let Some(account) = self.accounts.get_mut(service)
+        {
+            account.incidents.end(now, recovered, count.calls.saturating_sub(count.failed));
+            account.failed_before = count.failed;
+            account.tripped = None;
+            account.ramp = None;
+        }
+    }
+}
+
+impl<'a> HostState<'a> {
+    /// Estimates the peers' successful calls in a trailing period. Those to an instance that has opened are only in the
+    /// reports on that instance.
+    fn successes_of_peers(self, now: MonoTime, view: &Service, period: Duration) -> u64 {
+        let below = self.services.find(view.name.as_str()).into_iter().flat_map(|slot| self.services.below(slot));
+        let of = |name| self.peers.callers(now, name).map(|caller| caller.succeeded_within(period)).sum();
+        below.map(|slot| of(self.services.name_at(slot))).fold(of(&view.name), u64::max)
+    }
+
+    /// The most frequent kind of a service's recent failures.
+    fn kind(self, view: &Service) -> Option<&'a str> {
+        self.failures.onset(view)?;
+        Some(self.failures.of_outage(view)?.kinds.first()?.0)
+    }
+}
+
+impl Finding {
+    /// Whether it is a better name for an incident: it is more serious, and has made up most of it. Only a lasting
+    /// overload replaces the reason of a trip. Calls that seemed to hang, but were all answered, were slow.
+    fn describes(self, now: MonoTime, incident: &Incident) -> bool {
+        let lasted = now.since(self.since);
+        let is_overload = self.symptom == Symptom::Overloaded && lasted >= LASTING_OVERLOAD;
+        let was_only_slow = self.symptom == Symptom::Slow
+            && incident.cost.failed == 0
+            && self.until.since(self.since) >= LASTING_SLOWNESS;
+        let replaces = |known| self.symptom < known || known == Symptom::Hanging && was_only_slow;
+        incident.symptom().map_or(is_overload, replaces) && lasted * 2 >= incident.at.age(now)
+    }
+}
+
+impl Account {
+    fn follow_breaker(&mut self, now: MonoTime, view: &Service) {
+        let ramp = view.breaker.ramp();
+        let allowed = ramp.map(Ramp::allowed_share);
+        if let Some(progress) = &mut self.ramp {
+            progress.was_cut |= allowed < ramp.map(Ramp::share);
+            progress.record(now, allowed);
+        }
+        if matches!(view.breaker.state(), State::MetricsOnly { is_notified: true, .. }) {
+            self.incidents.extend_to(now);
+        }
+    }
+
+    /// Whether an operator has only cut short a ramp that no longer affected callers.
+    fn has_recovered_before(&self, change: &Transition) -> bool {
+        let is_quiet = self.incidents.affected_at.is_some_and(|at| at.age(change.at) >= QUIET_RAMP);
+        is_quiet && change.from == StateKind::Ramping && matches!(change.reason, Reason::Operator(_))
+    }
+
+    fn changed(&mut self, change: &Transition) {
+        if let Some(index) = STATES.iter().position(|state| *state == change.to) {
+            self.outage_stats.entered[index] += 1;
+        }
+        self.cause = match change.to {
+            StateKind::ForcedOpen => Some(RefusalCause::Operator),
+            StateKind::Open => None,
+            _ => self.cause,
+        };
+        if matches!(change.to, StateKind::Closed | StateKind::Disabled | StateKind::MetricsOnly) {
+            self.ended = Some(change.at);
+        }
+        // A ramp ends well after its last rejection, and an unused breaker closes long after its last call.
+        if !matches!(change.reason, Reason::RampOver | Reason::Unused | Reason::RecoveredElsewhere)
+            && !self.has_recovered_before(change)
+        {
+            self.incidents.extend_to(change.at);
+        }
+        match change.to {
+            StateKind::Open => {
+                self.outage_stats.trips += u64::from(self.tripped.is_none());
+                self.tripped.get_or_insert(Moment::before(change.at, Duration::ZERO));
+                match &change.reason {
+                    Reason::Rate { part, total, .. } => self.failed_ppm = share(*part, *total),
+                    Reason::ConsecutiveFailures { .. } => self.failed_ppm = 1_000_000,
+                    // The cluster's rate comes with its own notice, and a failed probe adds nothing.
+                    _ => {}
+                }
+            }
+            StateKind::HalfOpen => {}
+            StateKind::Ramping if matches!(change.reason, Reason::Overloaded(_)) => {
+                self.ramp = Some(RampProgress::new(change.at, true));
+            }
+            StateKind::Ramping => self.ramp = self.ramp.or(Some(RampProgress::new(change.at, false))),
+            StateKind::Closed => {
+                if let Some(tripped) =
+                    self.tripped.take().filter(|_| is_by_itself(change) && change.reason != Reason::Unused)
+                {
+                    self.outage_stats.recovered += 1;
+                    self.outage_stats.recovering += tripped.age(change.at);
+                }
+            }
+            // An override does not count as a recovery.
+            StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly => self.tripped = None,
+        }
+    }
+}
+
+/// Whether a breaker has closed without an operator's help.
+fn is_by_itself(change: &Transition) -> bool {
+    change.from != StateKind::MetricsOnly && !matches!(change.reason, Reason::Operator(_))
+}
+
+/// Unconfirmed failures this shortly before another symptom are a part of its incident.
+const RELATED_WITHIN: Duration = Duration::from_secs(2);
+
+/// Rejections and symptoms extend an incident every second.
+const QUIET_RAMP: Duration = Duration::from_secs(2);
+
+const LASTING_SLOWNESS: Duration = Duration::from_secs(10);
+
+/// A cold service may hold a ramp for less than this.
+const LASTING_OVERLOAD: Duration = Duration::from_secs(30);

@@ -1,0 +1,221 @@
+//! Counts the failed and rejected calls of incidents, and estimates how many failures the rejections avoided.
+
+use std::time::Duration;
+
+use super::{Account, HostState, Ledger};
+use crate::breaker::state::{LocalOverride, StateKind};
+use crate::name::levels;
+use crate::outage::incident::{Incident, Trigger};
+use crate::outage::significance::CallCount;
+use crate::outage::stats::RefusalCause;
+use crate::outcome::{Call, Outcome};
+use crate::reason::Reason;
+use crate::services::{Service, Services};
+use crate::time::{Moment, MonoTime};
+
+/// Calls refused since the last sign that the service is failing. It may have recovered at any time since, so half of
+/// them count as spared at once, and the other half at the next sign of failure.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct UnconfirmedSpared {
+    /// The half that does not count yet, in millionths of a call.
+    ppm: u64,
+    /// The number of failed calls and probes known at the last refusal.
+    signs: u64,
+    /// The trip that caused that refusal.
+    since: Option<Moment>,
+}
+
+impl Ledger {
+    /// Adds failed calls that began at `began` to the incident in which they were in flight, if any. Returns whether
+    /// that has ended since.
+    pub fn record_failed(&mut self, now: MonoTime, view: &Service, call: &Call, began: MonoTime, calls: u32) -> bool {
+        let Some(account) = self.accounts.get_mut(&view.name) else { return false };
+        if !matches!(view.breaker.policy().classify(call), Outcome::Failure | Outcome::Timeout | Outcome::Throttled) {
+            return false;
+        }
+        let incident = account.incidents.covering(now, now.since(began).min(STRAGGLER_MAX));
+        let Some(incident) = incident.filter(|incident| incident.lasted.is_none() || began < now) else { return false };
+        incident.cost.failed = incident.cost.failed.saturating_add(calls.into());
+        incident.lasted.is_some()
+    }
+
+    /// Records identical completed calls that a fully enforced policy would have rejected. Each took `took`.
+    pub fn record_unenforced(
+        &mut self,
+        services: &Services,
+        now: MonoTime,
+        service: &str,
+        call: &Call,
+        took: Duration,
+        calls: u32,
+    ) {
+        let Some(view) = services.view(service) else { return };
+        let is_failure = match view.breaker.policy().classify(call) {
+            Outcome::Cancelled | Outcome::Abandoned => return,
+            Outcome::Success | Outcome::Ignored => false,
+            Outcome::Failure | Outcome::Timeout | Outcome::Throttled => true,
+        };
+        let stats = &mut self.account(services, &view.name).outage_stats;
+        stats.unenforced += u64::from(calls);
+        if is_failure {
+            let took_us = u64::try_from(took.saturating_mul(calls).as_micros()).unwrap_or(u64::MAX);
+            stats.unenforced_failed += u64::from(calls);
+            stats.unenforced_failed_us = stats.unenforced_failed_us.saturating_add(took_us);
+        }
+        // A call can outlast its incident.
+        let began = now.before(took.saturating_add(REPORT_DELAY_MAX));
+        let is_its = |incident: &Incident| incident.lasted.is_none_or(|lasted| incident.at.after(lasted) >= began);
+        let mut path = levels(service).filter_map(|path| services.view(path));
+        let by = path.find(|view| self.latest(&view.name).is_some_and(is_its));
+        if let Some(account) = by.and_then(|by| self.accounts.get_mut(&by.name))
+            && let Some(incident) = account.incidents.list.back_mut()
+        {
+            incident.unenforced += u64::from(calls);
+            account.incidents.extend_to(now.before(took));
+        }
+    }
+
+    /// Records a call that a drill rejected. That is an operator's doing, spares nothing, and is no incident.
+    pub fn record_drilled(&mut self, services: &Services, service: &str) {
+        if let Some(view) = services.view(service) {
+            self.account(services, &view.name).outage_stats.refused[RefusalCause::Operator as usize] += 1;
+        }
+    }
+
+    /// Adds rejections to the estimate for the limit on overdue calls. Returns the newly spared failures, in millionths.
+    pub fn record_limited(&mut self, services: &Services, now: MonoTime, service: &str, calls: u32) -> u64 {
+        let Some(asked) = services.view(service) else { return 0 };
+        let share =
+            asked.backlogs.overdue_share().filter(|_| !services.is_interrupted(now, service)).unwrap_or_default();
+        let account = self.account(services, &asked.name);
+        let spared_ppm =
+            account.limited.record(now, u64::from(share.ppm()) * u64::from(calls), asked.totals.ended.timed_out);
+        account.outage_stats.prevented_ppm += spared_ppm;
+        account.outage_stats.estimated += spared_ppm / 1_000_000;
+        account.add_refused(now, 0, spared_ppm);
+        spared_ppm
+    }
+
+    /// Records refused calls and estimates how many failures that spared, in millionths of a call.
+    pub fn record_refused(
+        &mut self,
+        host @ HostState { services, failures, .. }: HostState<'_>,
+        now: MonoTime,
+        service: &str,
+        calls: u32,
+    ) -> u64 {
+        let path = || levels(service).filter_map(|path| services.view(path));
+        let refuses = |view: &&Service| view.state() != StateKind::Closed && !view.never_refuses();
+        let by = path().find(|view| view.state() == StateKind::ForcedOpen).or_else(|| path().find(refuses));
+        let Some(asked) = services.view(service) else { return 0 };
+        let Some(by) = by else {
+            // A limit may be over before the next review.
+            if asked.backlog_reason().is_some() && !self.ongoing.contains(&asked.name) {
+                self.review(host, now, &asked.name);
+            }
+            self.record_refused_while_closed(services, now, asked, calls.into());
+            return 0;
+        };
+        let opening = services.opening_view(now, by.name.as_str());
+        let state = by.state();
+        let cause = RefusalCause::of(state, opening.as_ref());
+        let count = failures.count(by);
+        let failed_ppm = match state {
+            StateKind::Open | StateKind::HalfOpen => self.accounts.get(&by.name).map_or(0, |by| by.failing(count)),
+            _ => 0,
+        };
+        let calls = u64::from(calls);
+        let probes_failed = opening.map_or(0, |opening| u64::from(opening.stay.probes.failures));
+        let since = self.accounts.get(&by.name).and_then(|by| by.tripped);
+        let account = self.account(services, &asked.name);
+        let spared_ppm = account.unconfirmed.spared(failed_ppm * calls, count.failed + probes_failed, since);
+        account.outage_stats.refused[cause as usize] += calls;
+        let stats = &mut account.outage_stats;
+        stats.prevented_ppm += spared_ppm;
+        stats.estimated += if failed_ppm > 0 { calls } else { 0 };
+        if let Some(mean) = failures.mean_duration(by) {
+            let saved_us = u64::try_from(mean.as_micros() * u128::from(spared_ppm) / 1_000_000).unwrap_or(u64::MAX);
+            stats.timed_prevented_ppm += spared_ppm;
+            stats.prevented_us = stats.prevented_us.saturating_add(saved_us);
+        }
+        if !self.ongoing.contains(&by.name) {
+            // An override, or a ramp that follows the peers, is an incident only on the hosts where it refuses calls.
+            let operator = Reason::Operator(by.breaker.state().local_override().map(LocalOverride::operator));
+            let reason = by.breaker.reason().filter(|_| state != StateKind::ForcedOpen).unwrap_or(&operator);
+            self.begin(host, now, by, by.breaker.since(), Trigger::new(reason, None));
+        }
+        let account = self.account(services, &by.name);
+        account.cause = Some(cause);
+        account.add_refused(now, calls, spared_ppm);
+        spared_ppm
+    }
+
+    /// Records refusals that no current state explains. Either a client reports them just after their cause has ended,
+    /// or they exceeded this host's limit on calls in flight.
+    fn record_refused_while_closed(&mut self, services: &Services, now: MonoTime, asked: &Service, calls: u64) {
+        let (mut cause, mut is_in_incident) = (None, false);
+        for view in levels(asked.name.as_str()).filter_map(|path| services.view(path)) {
+            let Some(account) = self.accounts.get_mut(&view.name) else { continue };
+            let has_just_ended = account.ended.is_some_and(|ended| now.since(ended) <= REPORT_DELAY_MAX);
+            cause = cause.or(account.cause.filter(|_| has_just_ended));
+            is_in_incident = is_in_incident || account.add_refused(now, calls, 0);
+        }
+        let account = self.account(services, &asked.name);
+        account.outage_stats.refused[cause.unwrap_or(RefusalCause::Own) as usize] += calls;
+        if !is_in_incident {
+            let (last, earlier) = account.refused_before;
+            account.refused_before = (now, calls + if now.since(last) <= REFUSAL_GAP_MAX { earlier } else { 0 });
+        }
+    }
+}
+
+impl UnconfirmedSpared {
+    /// Adds refused calls that were expected to fail (`ppm`) after the trip at `since`. Returns how
+    /// much now counts as spared in addition.
+    fn spared(&mut self, ppm: u64, signs: u64, since: Option<Moment>) -> u64 {
+        if ppm == 0 || since != self.since {
+            // The service recovered in between.
+            self.ppm = 0;
+        }
+        let confirmed = if signs > self.signs { std::mem::take(&mut self.ppm) } else { 0 };
+        (self.signs, self.since) = (signs, since);
+        self.ppm += ppm / 2;
+        confirmed + ppm - ppm / 2
+    }
+}
+
+impl Account {
+    /// The failure rate of the calls that ended since the outage began. That includes probes, and calls that were in
+    /// flight at the trip.
+    fn failing(&self, count: CallCount) -> u64 {
+        match count.calls.saturating_sub(self.before.calls) {
+            0 => self.failed_ppm,
+            calls => share(count.failed.saturating_sub(self.before.failed), calls),
+        }
+    }
+
+    /// Adds rejections to the current incident, or to one that has just ended. Returns whether there is one.
+    fn add_refused(&mut self, now: MonoTime, calls: u64, spared_ppm: u64) -> bool {
+        let Some(incident) = self.incidents.covering(now, REPORT_DELAY_MAX) else { return false };
+        incident.cost.refused = incident.cost.refused.saturating_add(calls);
+        incident.cost.spared_ppm = incident.cost.spared_ppm.saturating_add(spared_ppm);
+        if calls > 0 {
+            self.incidents.extend_to(now);
+        }
+        true
+    }
+}
+
+/// `part / of` in millionths.
+pub(super) fn share(part: u64, of: u64) -> u64 {
+    (part.min(of) * 1_000_000).checked_div(of).unwrap_or_default()
+}
+
+/// Clients report the calls that the page refused within a tenth of a second. The rest allows for a busy host.
+const REPORT_DELAY_MAX: Duration = Duration::from_secs(1);
+
+/// Rejections that are further apart are unrelated.
+const REFUSAL_GAP_MAX: Duration = Duration::from_secs(5);
+
+/// A call that fails later than this after an incident is a stream, which has outlived it.
+const STRAGGLER_MAX: Duration = Duration::from_secs(120);

@@ -1,0 +1,88 @@
+//! Collects a service's symptoms. Incidents and verdicts both follow from them.
+
+use std::time::Duration;
+
+use super::{HostState, Ledger};
+use crate::breaker::state::StateKind;
+use crate::outage::incident::{Finding, Symptom};
+use crate::services::{Service, SlotId};
+use crate::time::MonoTime;
+
+impl Ledger {
+    /// The symptoms of a service whose breaker allows calls, the most serious first.
+    pub fn findings(&self, host: HostState<'_>, now: MonoTime, slot: SlotId) -> Vec<Finding> {
+        let view = host.services.at(slot);
+        if matches!(view.state(), StateKind::Open | StateKind::HalfOpen | StateKind::ForcedOpen) {
+            return Vec::new();
+        }
+        let failing = host.failures.episode(view).map(|episode| Finding {
+            symptom: Symptom::Failing,
+            since: episode.onset.began,
+            until: episode.last_at,
+        });
+        let hang = view.backlogs.hang().filter(|_| view.may_limit());
+        let hang = hang.map(|(since, until)| Finding { symptom: Symptom::Hanging, since, until: until.unwrap_or(now) });
+        // What began and ended before the last transition is left over from an outage.
+        let changed_at = view.breaker.reason().map(|_| view.breaker.since());
+        let symptoms = host.symptoms.at(now, slot, view);
+        let sampled = symptoms.findings(now).filter(|finding| Some(finding.until) >= changed_at);
+        // A warning lags the calls, so the samples time it where they can.
+        let warning = host.warnings.warning(now, view.name.as_str()).filter(|warning| !warning.failing);
+        let warning = warning.filter(|warning| {
+            warning.exceeded.is_some()
+                || Some(warning.since) >= changed_at.max(symptoms.slow_until) && !symptoms.is_quick()
+        });
+        let since = warning.map(|warning| symptoms.slow_since().unwrap_or(now).min(warning.since));
+        // A warning outlasts the last call by a minute.
+        let last_called = host.warnings.last_called(view.name.as_str()).unwrap_or(now);
+        let warning = since.map(|since| Finding {
+            symptom: Symptom::Slow,
+            since,
+            until: if view.breaker.ramp().is_some() { since } else { last_called },
+        });
+        let mut findings: Vec<Finding> =
+            sampled.chain([self.overload(now, view), hang, failing, warning].into_iter().flatten()).collect();
+        findings.sort_by_key(|finding| finding.symptom);
+        findings.dedup_by_key(|finding| finding.symptom);
+        findings
+    }
+
+    /// A held ramp is an overload, unless the allowed calls keep failing. Its rejections extend the incident.
+    fn overload(&self, now: MonoTime, view: &Service) -> Option<Finding> {
+        let (ramp, since) = (view.breaker.ramp()?, self.accounts.get(&view.name)?.ramp?.held_since?);
+        let window = *view.breaker.tally(now).counts();
+        let keeps_failing = window.failed >= 5 && window.failed * 7 >= window.total;
+        (!keeps_failing || ramp.is_throttled() || ramp.is_overloaded()).then_some(Finding {
+            symptom: Symptom::Overloaded,
+            since,
+            until: since,
+        })
+    }
+
+    /// Whether the incident of an ancestor, or those of descendants, already cover a symptom.
+    pub(super) fn is_recorded_nearby(
+        &self,
+        host: HostState<'_>,
+        now: MonoTime,
+        slot: SlotId,
+        finding: &Finding,
+    ) -> bool {
+        let (services, view) = (host.services, host.services.at(slot));
+        let is_recent =
+            |ended_ago: Duration| ended_ago <= now.since(finding.since).min(now.since(finding.until) + LAG_MAX);
+        let covering = |slot: SlotId| {
+            self.latest(&services.at(slot).name).filter(|incident| incident.ended_ago(now).is_none_or(is_recent))
+        };
+        let failed = host
+            .failures
+            .episode(view)
+            .map_or(0, |episode| host.failures.count(view).failed - episode.onset.before.failed);
+        let failed_below =
+            services.below(slot).filter_map(covering).map(|incident| incident.cost.failed).reduce(u64::saturating_add);
+        failed_below.is_some_and(|below| below >= failed / 2)
+            || services.path(slot).slots()[1..].iter().any(|slot| covering(*slot).is_some())
+    }
+}
+
+/// The levels of a path may see the same trouble end this far apart.
+const LAG_MAX: Duration = Duration::from_secs(15);

@@ -1,0 +1,74 @@
+//! The totals of a service's outages.
+
+use std::time::Duration;
+
+use crate::breaker::state::StateKind;
+use crate::services::OpeningView;
+
+/// The cumulative outage statistics of a service.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct OutageStats {
+    /// How often it entered each state, in the order of [`STATES`].
+    pub entered: [u64; STATES.len()],
+    /// Refused calls by whose evidence they were refused on, in the order of [`CAUSES`].
+    pub refused: [u64; CAUSES.len()],
+    /// How often it came back from Open to Closed by itself.
+    pub recovered: u64,
+    /// The total duration of those recoveries.
+    pub recovering: Duration,
+    /// Refused calls that would have failed, in millionths of a call.
+    pub prevented_ppm: u64,
+    /// The rejected calls for which that estimate has a basis. Nothing is known about the others.
+    pub estimated: u64,
+    /// How often its calls began to be refused.
+    pub trips: u64,
+    /// How often each kind of fallback was tried, and had an answer.
+    pub fallbacks: [[u64; 2]; FALLBACKS.len()],
+    /// Completed calls that a fully enforced policy would have rejected.
+    pub unenforced: u64,
+    /// Those of them that failed, and their total duration in microseconds.
+    pub unenforced_failed: u64,
+    pub unenforced_failed_us: u64,
+    /// The part of `prevented_ppm` from outages whose failed calls were timed, and how long it would have taken.
+    pub timed_prevented_ppm: u64,
+    pub prevented_us: u64,
+}
+
+/// The evidence on which a call is refused, in the order of [`CAUSES`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RefusalCause {
+    Own,
+    Cluster,
+    /// Reports of peers alone.
+    Hearsay,
+    Operator,
+}
+
+impl RefusalCause {
+    /// The cause, given the refusing service's state and its opening, if any.
+    pub fn of(state: StateKind, opening: Option<&OpeningView>) -> Self {
+        match opening {
+            _ if state == StateKind::ForcedOpen => Self::Operator,
+            Some(opening) if opening.on_hearsay => Self::Hearsay,
+            Some(_) => Self::Cluster,
+            None => Self::Own,
+        }
+    }
+}
+
+/// All states, in the order in which they are counted.
+pub const STATES: [StateKind; 7] = [
+    StateKind::Closed,
+    StateKind::Open,
+    StateKind::HalfOpen,
+    StateKind::Ramping,
+    StateKind::ForcedOpen,
+    StateKind::Disabled,
+    StateKind::MetricsOnly,
+];
+
+/// The kinds of fallback, in the order in which they are counted.
+pub const FALLBACKS: [&str; 5] = ["cached", "default", "degraded", "alternative", "off"];
+
+/// On whose evidence calls are refused, in the order in which they are counted.
+pub const CAUSES: [&str; 4] = ["own", "cluster", "hearsay", "operator"];

@@ -1,0 +1,494 @@
+//! The way from the last probe to all calls: recovery as congestion control.
+//!
+//! A recovering service has cold caches and no connections, and full load at once can keep it down. So a growing share
+//! of the calls is admitted, and their outcomes control the growth. Failures signal overload too late: the queue is as
+//! long as the callers' timeout before the first call fails. The timely signal is *delay*: latency above that of the
+//! fastest early calls, as a fraction of the tolerable delay. A call in flight counts with its delay so far.
+//!
+//! The ramp controls a *level*, which sets both the share and a limit on calls in flight. The limit clocks itself: a
+//! call starts when another ends, so an overloaded service gets what it can serve and the queue cannot grow. The share
+//! does that job for proxies, and for hosts with less than one call in flight.
+//!
+//! The time at one level is a *stage*, and lasts at least one dwell. The level first *climbs* by half in each stage. The
+//! first delay undoes a little more than the last stage. From then on, each stage steers towards a target delay, which
+//! keeps the service busy. If more calls fail than the baseline explains, local ones included, each stage cuts the share
+//! by a fifth. With no call in flight the level grows, and no stage lasts longer than [`STAY_MAX`], whatever peers report.
+//! The ramp ends after [`FULL_FOR`] at nearly full share, once the limit refuses nothing.
+//!
+//! The input is the last quarter of a second of calls, local and from ramping peers. So hosts rise together without
+//! comparing their shares.
+//!
+//! The numbers below were found with a model of 20 and 100 hosts that call a cold service, a warm one, and one that
+//! loses half of its capacity, and hold in the simulator with whole agents. The exact values are not critical.
+
+mod baseline;
+mod delays;
+mod drain;
+mod late_returns;
+mod level;
+mod outstanding;
+mod overload;
+mod own_delays;
+mod quota;
+mod refusals;
+mod signals;
+
+use std::time::Duration;
+
+use crate::calls::trailing::Trailing;
+use crate::policy::Rate;
+use crate::reason::Reason;
+use crate::time::MonoTime;
+use baseline::RampBaseline;
+use delays::{BUCKET, BUCKETS, DELAY_NONE, DELAY_TARGET};
+use drain::Drain;
+use level::Level;
+use outstanding::{Outstanding, tolerable_latency};
+use own_delays::OwnDelays;
+use quota::QuotaTest;
+use refusals::Refusals;
+use signals::SHARE_COLD;
+
+pub use delays::{DELAY_CLASSES, Delays, SPAN};
+pub use outstanding::CallLimits;
+pub use signals::{CallEnd, OverloadEntry, PeerRamp, RampStart, RampStep, StepCause};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ramp {
+    start: RampStart,
+    /// Set if no trip came before.
+    overload: Option<OverloadEntry>,
+    drain: Option<Drain>,
+    /// The delay of calls that began earlier does not count.
+    drained_at: MonoTime,
+    level: Level,
+    /// The level to fall back to: that of the previous stage if it was lower, because the service tolerated it.
+    before: Level,
+    stage: RampStage,
+    /// When the share became nearly full, if it is.
+    full_since: Option<MonoTime>,
+    /// Whether there is no sign of overload, so that the level rises by the largest step.
+    is_climbing: bool,
+    /// Consecutive stages without delay or failures.
+    calm: u32,
+    /// The delay at the last decision.
+    delay: u32,
+    /// When the level was last decided on.
+    decided: MonoTime,
+    looked: MonoTime,
+    /// Credit towards the next call, in millionths of a call.
+    credit: u32,
+    out: Outstanding,
+    refusals: Refusals,
+    /// When the limit last rejected a call, or a share below 100 % last ended.
+    limited_at: Option<MonoTime>,
+    baseline: RampBaseline,
+    own_delays: OwnDelays,
+    /// The delays and failures of recently completed calls.
+    recent: Trailing<Delays, BUCKETS>,
+    /// Local successes since the last local failure.
+    successes: u32,
+    /// Whether more calls fail than the baseline explains, and this host is affected.
+    is_failing: bool,
+    /// Whether the latest local failure was a throttled call.
+    is_throttled: bool,
+    quota: QuotaTest,
+    /// Whether a call has ended with an ignored answer or without a verdict since the last decision.
+    is_answered: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct RampStage {
+    /// Its number: the first is 1.
+    number: u32,
+    since: MonoTime,
+}
+
+impl Ramp {
+    pub fn begin(now: MonoTime, start: RampStart) -> Self {
+        let level = Level::of(start.share);
+        Self {
+            level,
+            before: level.changed_by(HALF).max(level.min(Level::of(SHARE_COLD))),
+            stage: RampStage { number: 1, since: now },
+            full_since: (start.share >= NEARLY_ALL).then_some(now),
+            is_climbing: true,
+            calm: 0,
+            delay: 0,
+            decided: now,
+            // Hosts start their ramps together, so their checks are staggered.
+            looked: MonoTime::from_nanos(now.as_nanos().saturating_sub(u64::from(start.credit) % LOOKS_NANOS)),
+            credit: start.credit % Rate::ALL.ppm(),
+            out: Outstanding::default(),
+            refusals: Refusals::default(),
+            limited_at: None,
+            own_delays: OwnDelays::default(),
+            baseline: RampBaseline::of(&start),
+            recent: Trailing::default(),
+            successes: 0,
+            is_failing: false,
+            is_throttled: false,
+
+            is_answered: false,
+            overload: None,
+            drain: None,
+            quota: QuotaTest::default(),
+            drained_at: now,
+            start,
+        }
+    }
+
+    /// Adds the share to the credit for one acquire. A call that the client has already picked earns full credit.
+    pub fn asked(&mut self, now: MonoTime, is_picked: bool, demand: u32) {
+        let part = if is_picked { Rate::ALL } else { self.share() };
+        self.credit = self.credit.min(Rate::ALL.ppm()) + part.ppm();
+        match self.admits(demand) {
+            Err(Reason::Ramping { .. }) => {}
+            Err(_) => {
+                self.refusals.record(now, true);
+                self.limited_at = Some(now);
+            }
+            Ok(()) => self.refusals.record(now, false),
+        }
+    }
+
+    /// Whether calls may have been rejected since `then`.
+    pub fn has_limited_since(&self, then: MonoTime) -> bool {
+        self.share() < Rate::ALL || self.limited_at >= Some(then)
+    }
+
+    /// Checks whether a call is admitted, given the local `demand` in calls per 1,000 s. Changes nothing.
+    pub fn admits(&self, demand: u32) -> Result<(), Reason> {
+        let (share, in_flight) = (self.share(), self.out.counted());
+        if share < Rate::ALL && self.credit < Rate::ALL.ppm() {
+            return Err(Reason::Ramping { share });
+        }
+        if self.limit(demand).is_some_and(|most| in_flight >= most) {
+            return Err(Reason::RampBusy { in_flight });
+        }
+        Ok(())
+    }
+
+    /// Returns the limit on calls in flight, if there is one. By Little's law, it is the number in flight if the
+    /// level's part of the demand took half the target latency. So it binds before the share does.
+    fn limit(&self, demand: u32) -> Option<u64> {
+        let (baseline, tolerable) = (self.baseline.time(), self.out.tolerable);
+        let target = baseline + tolerable.saturating_sub(baseline) * DELAY_TARGET / delays::TOLERABLE;
+        let time = if self.start.steps.is_some() { tolerable } else { (target / 2).max(baseline * 2) };
+        let time = self.drain.and(self.overload).map_or(time, |entry| entry.usual);
+        let calls = u128::from(demand) * u128::from(self.level.ppm()) * time.as_micros() / 1_000 / 1_000_000;
+        // Hosts round differently, so that their limits do not all step at the same level.
+        let rounding = u128::from(self.start.credit % Rate::ALL.ppm());
+        let most = u64::try_from((calls + rounding) / 1_000_000).unwrap_or(u64::MAX);
+        // While it climbs, a second call must not be refused just because it overlaps the first.
+        let spare = if self.is_climbing { 2 } else { 1 };
+        (self.start.guards.outstanding && self.level < self.start.highest()).then_some(most.saturating_add(spare))
+    }
+
+    /// Records a granted call. `number` must be unique in this ramp.
+    pub fn granted(&mut self, now: MonoTime, number: u64, limits: CallLimits) {
+        self.credit = self.credit.saturating_sub(Rate::ALL.ppm());
+        let timeout = limits.timeout.into_iter().chain(self.assumed_timeout()).min();
+        self.out.begin(now, number, self.baseline.time(), CallLimits { timeout, ..limits });
+    }
+
+    /// Records the end of a call. Returns whether its outcome belongs to this ramp.
+    pub fn ended(&mut self, now: MonoTime, number: u64, met: CallEnd) -> bool {
+        let Some(call) = self.out.end(number, met) else { return false };
+        self.out.late_returns.record_end();
+        let (delay, took) = (call.delay(now, self.baseline.time()), now.since(call.at));
+        if self.drain.is_some() || call.at < self.drained_at {
+            return self.end_queued(now, took, met);
+        }
+        let has_failed = matches!(met, CallEnd::Failure | CallEnd::Throttled);
+        if has_failed {
+            self.is_throttled = met == CallEnd::Throttled;
+        }
+        if met == CallEnd::Throttled {
+            self.baseline.doubt_usual_failures();
+        }
+        if met == CallEnd::Success {
+            self.baseline.took(took, self.is_quiet());
+        }
+        let newest = self.recent.at(now.count_of(BUCKET));
+        // A cancelled or ignored call counts only if it was already too late.
+        if met == CallEnd::Success || has_failed || delay >= delays::TOLERABLE {
+            *newest = *newest + Delays::delayed_by(delay);
+            self.own_delays.record(met == CallEnd::Success && delay < DELAY_NONE);
+        }
+        newest.failed = newest.failed.saturating_add(u32::from(has_failed));
+        self.successes = if has_failed { 0 } else { self.successes.saturating_add(u32::from(met == CallEnd::Success)) };
+        self.is_answered |= met == CallEnd::Answer || met == CallEnd::Nothing && delay < DELAY_NONE;
+        true
+    }
+
+    /// Records a permit that was returned unused. If it was mistaken for a delayed call, the climb resumes.
+    pub fn returned(&mut self, now: MonoTime, number: u64) {
+        let Some(call) = self.out.end(number, CallEnd::Nothing) else { return };
+        self.is_answered = true;
+        if call.delay(now, self.baseline.time()) >= DELAY_NONE {
+            let was_counted = self.out.late_returns.grace(now).is_zero();
+            self.out.late_returns.record_return(now, now.since(call.at));
+            self.is_climbing |= was_counted && !self.out.late_returns.grace(now).is_zero();
+        }
+    }
+
+    /// Returns the tolerable latency of a call with this timeout.
+    pub fn slow_limit(&self, timeout: Option<Duration>) -> Duration {
+        tolerable_latency(self.baseline.time(), timeout)
+    }
+
+    /// Returns the recent local delays and failures, including calls in flight.
+    pub fn seen(&self, now: MonoTime) -> Delays {
+        let ended = self.recent.left(now.count_of(BUCKET)).iter().fold(Delays::default(), |sum, seen| sum + *seen);
+        if self.start.guards.early_signal && self.drain.is_none() {
+            ended + self.out.so_far(now, self.baseline.time(), self.drained_at)
+        } else {
+            ended
+        }
+    }
+
+    /// The estimated latency without a queue.
+    pub fn baseline(&self) -> Duration {
+        self.baseline.time()
+    }
+
+    pub fn share(&self) -> Rate {
+        self.level.share()
+    }
+
+    /// The share without the calls that the limit has recently refused.
+    pub fn allowed_share(&self) -> Rate {
+        self.share().times(self.refusals.share(self.looked).rest())
+    }
+
+    /// When the next decision is due; at nearly full share, when the ramp ends.
+    pub fn next_step(&self) -> MonoTime {
+        let full_since = self.full_since.filter(|_| self.refusals.share(self.looked) == Rate::default());
+        full_since.map_or(self.decided + self.start.dwell, |since| since + FULL_FOR)
+    }
+
+    pub fn next_look(&self) -> MonoTime {
+        self.looked + self.start.dwell / LOOKS
+    }
+
+    /// Evaluates local and peer delays. Returns the resulting step, if any.
+    pub fn look(&mut self, now: MonoTime, peer_ramps: &[PeerRamp]) -> Option<RampStep> {
+        self.looked = now;
+        self.out.look(now);
+        if self.is_draining(now) {
+            return None;
+        }
+        peer_ramps.iter().for_each(|peer| self.baseline.lower_to(peer.baseline));
+        let own = self.seen(now);
+        let fresh = peer_ramps.iter().filter(|peer| peer.age < SPAN);
+        let all = fresh.fold(own, |all, peer| all + peer.seen.at_most(OF_ONE_PEER));
+        self.own_delays.is_pool_delayed =
+            all.delay() >= DELAY_TARGET || self.is_failing && !self.own_delays.was_affected;
+        let (all, peer_ramps) = if self.is_apart() { (own, &[][..]) } else { (all, peer_ramps) };
+        let is_unlimited = self.level == self.start.highest();
+        let is_delayed = if is_unlimited { all.is_a_queue() } else { all.ends_a_climb() };
+        // Half of the calls may be slow outer guards, so the fastest third must be delayed too.
+        let is_delayed = is_delayed && (self.out.late_returns.grace(now).is_zero() || all.delay() >= DELAY_NONE);
+        if self.is_climbing && is_delayed {
+            (self.is_climbing, self.calm) = (false, 0);
+            let back = self.start.lower(self.level, self.before.changed_by(BACK));
+            if back < self.level {
+                return self.go_to(now, back, StepCause::Delay);
+            }
+        }
+        let is_full = self.full_since.is_some_and(|since| now.since(since) >= FULL_FOR);
+        if is_full && self.refusals.share(now) == Rate::default() {
+            return Some(RampStep::Done);
+        }
+        self.decide(now, own, all, peer_ramps)
+    }
+
+    /// Returns the share of their demand that this host and its peers have sent together.
+    fn pooled_share(&self, own: Delays, peer_ramps: &[PeerRamp]) -> Rate {
+        let peers =
+            peer_ramps.iter().filter(|peer| peer.age < SPAN).map(|peer| (peer.seen.at_most(OF_ONE_PEER), peer.share));
+        let (sent, demand) = peers.chain([(own, self.share())]).fold((0, 0), |(sent, demand), (seen, share)| {
+            let calls = u64::from(seen.calls()) * 1_000;
+            (sent + calls, demand + calls * u64::from(Rate::ALL.ppm()) / u64::from(share.max(SHARE_LEAST).ppm()))
+        });
+        Rate::of(sent, demand).unwrap_or(self.share())
+    }
+
+    /// Adjusts the level once per dwell. Without any outcome yet, it waits for the calls in flight.
+    fn decide(&mut self, now: MonoTime, own: Delays, all: Delays, peer_ramps: &[PeerRamp]) -> Option<RampStep> {
+        let has_stayed = now.since(self.stage.since) >= STAY_MAX;
+        // Under a small quota, most stages would have no call.
+        let is_idle = self.out.is_empty() && !(self.is_failing && self.may_be_quota());
+        let is_reported = all.calls() > 0 || self.is_answered || is_idle;
+        if now < self.decided + self.dwell() || !is_reported && !has_stayed {
+            return None;
+        }
+        let is_learned = self.judge_failures(own, all, peer_ramps);
+        let fails = self.is_failing;
+        self.calm = if fails || all.delay() >= DELAY_NONE { 0 } else { self.calm.saturating_add(1) };
+        // The climb resumes when failures turn out not to depend on load, or when capacity is clearly back.
+        self.is_climbing = !fails && (self.is_climbing || is_learned || self.calm > CALM_STAGES);
+        if self.baseline.test_delay(self.level, all.delay() >= DELAY_TARGET && !fails) {
+            (self.is_climbing, self.recent) = (true, Trailing::default());
+            self.out.rebase(self.baseline.time());
+        }
+        let level = if has_stayed {
+            self.start.above(self.level)
+        } else {
+            let most = match fails {
+                false => Level::UNLIMITED,
+                // Under a small quota, a host has few calls in a stage.
+                true if own.failed == 0 && (!self.may_be_quota() || all.failed == 0 || self.successes > 2) => {
+                    self.level
+                }
+                true => self.start.lower(self.level, Level::of(self.share()).changed_by(FAILING)),
+            };
+            self.next_level(all.delay(), all.calls()).min(most)
+        };
+        // A host needs calls of its own to find out whether it is affected.
+        let is_untested = self.start.steps.is_none() && !self.own_delays.was_affected && self.out.is_empty();
+        self.own_delays.was_held_back |= is_untested && level < self.level.min(Level::of(SHARE_COLD));
+        let level = if is_untested { level.max(self.level.min(Level::of(SHARE_COLD))) } else { level };
+        (self.decided, self.is_answered) = (now, false);
+        let floor = (fails && self.may_be_quota()).then(|| self.quota_floor());
+        let level = floor.map_or(level, |floor| level.max(floor.min(self.level)));
+        if self.start.steps.is_none() && floor.is_none() && level < self.level.min(Level::of(SHARE_LEAST)) {
+            return Some(RampStep::Failed);
+        }
+        let why = match level < self.level {
+            false => StepCause::Borne,
+            true if fails => StepCause::Failures,
+            true => StepCause::Delay,
+        };
+        if level == self.level { None } else { self.go_to(now, level, why) }
+    }
+
+    /// Updates `is_failing` for a stage. Returns whether failures have just become the baseline.
+    fn judge_failures(&mut self, own: Delays, all: Delays, peer_ramps: &[PeerRamp]) -> bool {
+        let pooled = self.pooled_share(own, peer_ramps);
+        self.baseline.see(all);
+        // Once begun, the cuts continue until the failures are nearly gone. Otherwise a failure rate close to the margin
+        // would keep the share hovering, and never be learned.
+        let fails = if self.is_failing { !self.baseline.is_restored() } else { self.baseline.is_exceeded() };
+        // Peers that keep a high share must not push this one down to nothing, so twice its own share also counts.
+        let share = pooled.min(Level::of(self.share()).changed_by(1_000_000).share());
+        // A service that throttles says that its failures depend on load, so it takes a test to doubt that.
+        let may_be_quota = self.may_be_quota();
+        let is_light = !may_be_quota && share <= self.start.lightest();
+        if is_light {
+            self.baseline.learn_failures(all);
+        }
+        let is_unrelated = may_be_quota && self.test_quota(all, peer_ramps);
+        let is_learned = fails && (is_light || is_unrelated) && !self.baseline.is_exceeded();
+        self.is_failing = fails && !is_learned && self.successes < UNAFFECTED && !self.is_apart();
+        is_learned
+    }
+
+    /// Ignores the reports of peers until a local call is late or fails.
+    pub fn presume_unaffected(&mut self) {
+        self.own_delays.presume_unaffected();
+    }
+
+    /// Whether the reports of peers are ignored.
+    fn is_apart(&self) -> bool {
+        self.start.guards.own_probes && self.own_delays.contradict_peers()
+    }
+
+    /// Whether the ramp is in its first stages, before any overload.
+    fn is_quiet(&self) -> bool {
+        self.is_climbing && self.stage.number <= QUIET_STAGES
+    }
+
+    /// Returns the next level for a `delay` measured over `calls` calls.
+    fn next_level(&mut self, delay: u32, calls: u32) -> Level {
+        if self.start.steps.is_some() {
+            return if delay < DELAY_TARGET {
+                self.start.above(self.level)
+            } else {
+                self.start.lower(self.level, self.level)
+            };
+        }
+        // Even a slight overload keeps a queue growing, so steering by length alone would oscillate.
+        let growth = i64::from(delay) - i64::from(std::mem::replace(&mut self.delay, delay));
+        if self.is_climbing && delay < DELAY_NONE {
+            // Having no calls does not slow the ramp, and in the first stage peers have had no time to report.
+            let says_enough = calls == 0 || calls >= ENOUGH || self.stage.number == 1;
+            return self.level.changed_by(if says_enough { STEP_MAX } else { STEP_MAX / 2 });
+        }
+        let gap = i64::from(DELAY_TARGET) - i64::from(delay);
+        self.level.changed_by(gap * if gap > 0 { GAIN_UP } else { GAIN_DOWN } - growth * DAMPING)
+    }
+
+    /// Begins a stage. Returns the step if the share has changed.
+    fn go_to(&mut self, now: MonoTime, level: Level, why: StepCause) -> Option<RampStep> {
+        let (before, share) = (self.share(), level.share());
+        if before < Rate::ALL {
+            self.limited_at = Some(now);
+        }
+        self.before = self.level.min(level);
+        self.level = level;
+        self.full_since = (share >= NEARLY_ALL).then(|| self.full_since.unwrap_or(now));
+        self.decided = now;
+        self.stage = RampStage { number: self.stage.number.saturating_add(1), since: now };
+        (share != before).then_some(RampStep::To { share, why })
+    }
+}
+
+/// Below this share the ramp fails, and the service is probed again.
+const SHARE_LEAST: Rate = Rate::percent(2);
+
+/// The shortest stage, before jitter: long enough that the last quarter of a second reflects only this stage.
+pub const DWELL: Duration = Duration::from_millis(300);
+
+/// The longest stage, so that peers with problems of their own cannot stall a ramp.
+pub const STAY_MAX: Duration = Duration::from_secs(10);
+
+/// The breaker closes after this long at nearly full share.
+pub const FULL_FOR: Duration = Duration::from_secs(10);
+
+/// Counts as full, because a service whose normal latency is close to its callers' timeout always shows some delay.
+const NEARLY_ALL: Rate = Rate::percent(95);
+
+/// Checks per dwell: one every 50 ms, a fifth of the observed span.
+const LOOKS: u32 = 6;
+const LOOKS_NANOS: u64 = DWELL.as_nanos() as u64 / LOOKS as u64;
+
+/// The first stages have no queue yet, so their latency is the baseline.
+const QUIET_STAGES: u32 = 2;
+
+/// The largest step, as a part of the share in parts per million. Doubling overshoots a cold service by a third.
+pub const STEP_MAX: i64 = 500_000;
+
+/// The change of the level, in parts per million, for each thousandth of the tolerable delay: below the target, above
+/// it, and of growth since the last stage. Without any delay the level rises by a tenth a stage.
+const GAIN_UP: i64 = 300;
+const GAIN_DOWN: i64 = 150;
+const DAMPING: i64 = 100;
+
+/// Most calls counted per peer, enough for a host with a thousand a second. One bad report must not outweigh all
+/// others.
+const OF_ONE_PEER: u32 = 500;
+
+/// Fewer calls may miss a delay by chance. Without this a service that can serve 30 calls a second is sent 1.5 times
+/// that.
+const ENOUGH: u32 = 6;
+
+/// The extra cut below the previous stage when a climb ends, because a queue has already formed.
+const BACK: i64 = -150_000;
+
+/// After this many stages without a sign of overload, the level has risen by half, and climbs again.
+const CALM_STAGES: u32 = 4;
+
+/// A host with this many successes in a row ignores the failures of its peers, which may be outliers.
+const UNAFFECTED: u32 = 20;
+
+/// The cut per stage while more calls fail than the baseline explains, in parts per million of the share.
+const FAILING: i64 = -200_000;
+
+/// The cut to a first share that was too large. That share is large after a short outage, which is typical of a service
+/// that has lost half its capacity. Without this cut its calls wait in vain for 3 s.
+const HALF: i64 = -500_000;
+
+#[cfg(test)]
+mod tests;

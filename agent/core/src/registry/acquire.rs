@@ -1,0 +1,308 @@
+//! Admission of a call along its service's path: every level grants it, or none does.
+
+use std::time::Duration;
+
+use super::{Answer, Ask, Granted, Registry};
+use crate::breaker::state::StateKind;
+use crate::breaker::{Admission, Grant, Refusal};
+use crate::name::SEGMENTS_MAX;
+use crate::outcome::{Call, Outcome};
+use crate::policy::{PolicyResolver, Rate};
+use crate::reason::Reason;
+use crate::recovery::ramp::CallLimits;
+use crate::services::SlotId;
+use crate::services::permits::Permit;
+use crate::services::users::Caller;
+use crate::services::{Context, Located, Path, Rejected, Unserved};
+use crate::time::MonoTime;
+
+impl Registry {
+    /// May this call go ahead?
+    pub fn acquire(&mut self, context: &mut Context<'_>, ask: Ask<'_>) -> Result<Answer, Unserved> {
+        self.advance(context);
+        self.reclaim(context.now, HAND_STEPS);
+        let (slot, has_room) = match self.resolve(context, ask.service)? {
+            Some(slot) => (Some(slot), self.permits.has_room(self.permits_max)),
+            // A service that is not tracked is still refused if an ancestor is.
+            None => (self.services.nearest(ask.service, context.policies)?, false),
+        };
+        let answer = slot.map_or(Answer::Untracked, |slot| self.admit(context, slot, ask, has_room));
+        self.untracked += u64::from(answer == Answer::Untracked);
+        Ok(answer)
+    }
+
+    fn admit(&mut self, context: &mut Context<'_>, slot: SlotId, ask: Ask<'_>, has_room: bool) -> Answer {
+        let path = self.services.path(slot);
+        self.register_user(context, path);
+        self.note_asked(context, path, ask.is_picked);
+        let answer = match self.admission_along(context, path, ask.is_picked, has_room) {
+            Err(rejected) => {
+                self.services.at_mut(slot).totals.rejected += 1;
+                self.update_backlogs(context.now, path, context.caller, |backlog, _, _| {
+                    backlog.record_rejection(context.now);
+                });
+                Answer::Rejected(rejected)
+            }
+            Ok(how) if has_room => Answer::Granted(self.grant_along(context, path, how, ask)),
+            Ok(_) => Answer::Untracked,
+        };
+        path.slots().iter().for_each(|slot| self.publish_probe_wait(context, *slot));
+        self.services.touch(slot);
+        answer
+    }
+
+    /// Records demand on every level of the path.
+    fn note_asked(&mut self, context: &mut Context<'_>, path: Path, is_picked: bool) {
+        for (level, slot) in path.slots().iter().enumerate() {
+            let service = self.services.at_mut(*slot);
+            service.last_asked = Some(context.now);
+            if service.state() != StateKind::Closed {
+                // In shadow mode a client picks every call, so the ramp must apply its share itself.
+                let is_picked = is_picked && path.enforced_share(&self.services, level) != Some(Rate::percent(0));
+                self.services.at_mut(*slot).breaker.asked(context.now, is_picked);
+                self.earn_probe(context, *slot, 1);
+                self.take_part(context, *slot, |part| part.asked());
+            }
+        }
+    }
+
+    /// Counts calls towards an early probe. Those of an exempt user wait for none.
+    fn earn_probe(&mut self, context: &mut Context<'_>, slot: SlotId, calls: u32) {
+        let service = self.services.at_mut(slot);
+        if !service.exempts(context.caller) && service.breaker.earn_probe(context.now, calls) {
+            self.propagate(context, slot, None);
+        }
+    }
+
+    /// Checks each level from the top down, and stops at the first enforced refusal.
+    fn admission_along(
+        &mut self,
+        context: &Context<'_>,
+        path: Path,
+        is_picked: bool,
+        has_room: bool,
+    ) -> Result<[Admission; SEGMENTS_MAX], Rejected> {
+        let mut how = [Admission::Allowed; SEGMENTS_MAX];
+        for (level, slot) in path.slots().iter().enumerate().rev() {
+            if let Err(refusal) = self.admission(*slot, context.now, context.caller, has_room) {
+                self.services.at_mut(*slot).round.note_limited();
+                if let Some(by) = path.enforced_by(&self.services, level) {
+                    let breaker = &mut self.services.at_mut(by).breaker;
+                    // A client that picked the call has already applied the enforced share.
+                    let is_unenforced = is_picked && breaker.policy().enforce < Rate::ALL;
+                    if !is_unenforced && breaker.enforce() {
+                        return Err(Rejected { service: self.services.name_at(*slot).clone(), refusal });
+                    }
+                }
+                how[level] = Admission::WouldRefuse;
+            }
+        }
+        // No published share stands for this limit, so `enforce` applies to picked calls too.
+        if let Some((rejected, by)) = self.backlog_rejection(context.now, path, context.caller)
+            && !how.contains(&Admission::WouldRefuse)
+            && self.services.at_mut(by).breaker.enforce()
+        {
+            return Err(rejected);
+        }
+        path.saturation(&self.services).map_or(Ok(how), Err)
+    }
+
+    /// Returns whether and how a call would be admitted. Changes nothing. An untracked service counts as Closed.
+    pub fn query(
+        &self,
+        now: MonoTime,
+        caller: Caller,
+        name: &str,
+        policies: &dyn PolicyResolver,
+    ) -> Result<Result<Admission, Rejected>, Unserved> {
+        let Some(slot) = self.services.nearest(name, policies)? else { return Ok(Ok(Admission::Allowed)) };
+        let has_room = self.permits.has_room(self.permits_max);
+        let (path, mut how) = (self.services.path(slot), Admission::Allowed);
+        for (level, slot) in path.slots().iter().enumerate().rev() {
+            let Err(refusal) = self.admission(*slot, now, caller, has_room) else { continue };
+            if path.enforced_by(&self.services, level).is_some_and(|by| self.services.at(by).breaker.would_enforce()) {
+                return Ok(Err(Rejected { service: self.services.name_at(*slot).clone(), refusal }));
+            }
+            how = Admission::WouldRefuse;
+        }
+        if let Some((rejected, by)) = self.backlog_rejection(now, path, caller)
+            && how == Admission::Allowed
+        {
+            if self.services.at(by).breaker.would_enforce() {
+                return Ok(Err(rejected));
+            }
+            how = Admission::WouldRefuse;
+        }
+        Ok(path.saturation(&self.services).map_or(Ok(how), Err))
+    }
+
+    /// Finds or creates a service. Returns `None` if there is no room, or if its path has different slow-call
+    /// thresholds, because a client can count against only one.
+    pub fn locate(&mut self, context: &mut Context<'_>, name: &str) -> Result<Option<Located>, Unserved> {
+        self.advance(context);
+        let Some(slot) = self.resolve(context, name)? else { return Ok(None) };
+        self.services.touch(slot);
+        let path = self.services.path(slot);
+        self.register_user(context, path);
+        let mut limits = path.slots().iter().flat_map(|slot| self.services.at(*slot).breaker.policy().slow_limits());
+        let slow = limits.next();
+        if limits.any(|limit| Some(limit) != slow) {
+            return Ok(None);
+        }
+        for slot in path.slots() {
+            self.services.at_mut(*slot).is_located = true;
+            self.publish_probe_wait(context, *slot);
+        }
+        let timeout = self.services.at(slot).call_timeout();
+        Ok(Some(Located { slot, timeout, slow }))
+    }
+
+    /// Records calls that a client granted and rejected by itself, following the published outlook.
+    pub fn used(&mut self, context: &mut Context<'_>, name: &str, granted: u32, rejected: u32) -> Result<(), Unserved> {
+        self.advance(context);
+        let Some(slot) = self.resolve(context, name)? else { return Ok(()) };
+        let path = self.services.path(slot);
+        for slot in path.slots() {
+            let service = self.services.at_mut(*slot);
+            service.last_asked = Some(context.now);
+            if service.state() != StateKind::Closed {
+                service.breaker.demand.asked(context.now, granted.saturating_add(rejected).min(WANTED_MAX));
+                if rejected > 0 && service.state() == StateKind::HalfOpen && service.probe_wait.is_none() {
+                    service.round.note_missed_turn();
+                }
+                self.earn_probe(context, *slot, granted.saturating_add(rejected));
+                self.take_part(context, *slot, |part| part.asked());
+            }
+        }
+        let totals = &mut self.services.at_mut(slot).totals;
+        totals.granted += u64::from(granted);
+        totals.rejected += u64::from(rejected);
+        self.services.touch(slot);
+        Ok(())
+    }
+
+    /// Counts calls that a proxy has forwarded without a permit as allowed, for the instance and for its service.
+    pub fn count_forwarded(&mut self, name: &str, call: &Call, calls: u32) {
+        let Some(slot) = self.services.find(name).filter(|_| call.outcome != Outcome::Cancelled) else { return };
+        for slot in self.services.path(slot).slots().iter().take(1 + usize::from(call.is_balanced)) {
+            self.services.at_mut(*slot).totals.granted += u64::from(calls);
+        }
+    }
+
+    /// Records calls that reach an instance even while it is open. They earn its probes, as rejected calls would.
+    pub fn record_instance_calls(&mut self, context: &mut Context<'_>, instance: &str, calls: u32) {
+        if let Some(slot) = self.services.find(instance) {
+            self.services.at_mut(slot).last_asked = Some(context.now);
+            self.earn_probe(context, slot, calls);
+        }
+    }
+
+    /// Checks the breaker and, in an opening, the probe order. When permits run out, only states that need none admit a
+    /// call.
+    pub(super) fn admission(&self, slot: SlotId, now: MonoTime, caller: Caller, has_room: bool) -> Result<(), Refusal> {
+        let service = self.services.at(slot);
+        if service.exempts(caller) {
+            return Ok(());
+        }
+        match service.breaker.admission(now) {
+            Err(Refusal { reason: Reason::ProbesOut { .. }, .. }) if service.round.has_room(now) => {}
+            admission => admission?,
+        }
+        let refused = |reason, until: Option<MonoTime>| {
+            Err(Refusal { state: service.state(), reason, retry_after: until.map(|until| until.since(now)) })
+        };
+        if let Some(opening) = service.opening() {
+            if let Some(at) = service.breaker.retry_at(now) {
+                return refused(Reason::RetryAfter, Some(at));
+            }
+            if !service.round.has_room(now) {
+                if self.cluster.waits_with_peers(now, service, opening) {
+                    return refused(Reason::RetryAfter, None);
+                }
+                if let Err(at) = self.cluster.probe_turn(now, service, opening) {
+                    return refused(Reason::NotOurProbe { number: opening.number() }, at);
+                }
+            }
+        }
+        let lacks_permit = !has_room && matches!(service.state(), StateKind::Open | StateKind::HalfOpen);
+        if lacks_permit { refused(Reason::PermitsOut, None) } else { Ok(()) }
+    }
+
+    fn grant_along(
+        &mut self,
+        context: &mut Context<'_>,
+        path: Path,
+        how: [Admission; SEGMENTS_MAX],
+        ask: Ask<'_>,
+    ) -> Granted {
+        let called = self.services.at(path.slots()[0]);
+        let (policy, timeout) = (called.breaker.policy(), ask.timeout.or(called.call_timeout()));
+        // A lease is never shorter than the call's timeout.
+        let lease = policy.half_open.permit_lease.max(timeout.unwrap_or(Duration::ZERO));
+        let known_for = if ask.holder.is_connected() { Duration::MAX } else { lease };
+        let limits = CallLimits { timeout, lease: known_for };
+        let mut grants = [Grant::Unenforced; SEGMENTS_MAX];
+        let mut is_probe = false;
+        for (level, slot) in path.slots().iter().enumerate() {
+            let service = self.services.at_mut(*slot);
+            // An exempt user's calls bypass the state, and need no grant.
+            if how[level] == Admission::WouldRefuse || service.exempts(context.caller) {
+                continue;
+            }
+            if service.opening().is_some() {
+                is_probe = true;
+                grants[level] = self.take_part(context, *slot, |part| part.grant_probe());
+                continue;
+            }
+            let (grant, notice) = service.breaker.grant(context.now, limits);
+            is_probe |= service.state() == StateKind::HalfOpen;
+            grants[level] = grant;
+            if notice.is_some() {
+                self.own_change(context, *slot, notice);
+            }
+        }
+        if is_probe {
+            path.compare_with_siblings(&mut self.services, context.now);
+        }
+        let slot = path.slots()[0];
+        let refused = how.contains(&Admission::WouldRefuse)
+            || self.backlog_rejection(context.now, path, context.caller).is_some();
+        self.update_backlogs(context.now, path, context.caller, |backlog, child, _| {
+            backlog.begin(context.now, 1, child);
+        });
+        let service = self.services.at_mut(slot);
+        service.totals.granted += 1;
+        service.totals.would_refuse += u64::from(refused);
+        path.call_began(&mut self.services);
+        let until = context.now + lease;
+        let permit = self.permits.issue(Permit {
+            holder: ask.holder,
+            caller: context.caller,
+            since: context.now,
+            until,
+            service: slot,
+            grants,
+            is_probe,
+            is_unenforced: refused,
+        });
+        if is_probe {
+            self.begin_probe(context.now, permit, path, &grants);
+        }
+        let how = if refused { Admission::WouldRefuse } else { Admission::Allowed };
+        Granted {
+            permit,
+            how,
+            lease,
+            timeout,
+            slow: path.slow(&self.services, timeout),
+            may_retry: path.may_retry(&self.services, context.now, context.caller),
+            is_shadowed: self.services.at(slot).is_shadowed(),
+        }
+    }
+}
+
+/// Most calls that one client report adds to the demand: two million a second at the clients' reporting rate.
+const WANTED_MAX: u32 = 10_000;
+
+/// Permit cells swept per acquire. With two, the sweep completes before the table can double.
+const HAND_STEPS: usize = 2;

@@ -1,0 +1,75 @@
+//! Routes what gossip brings to the cluster, and the decisions of the cluster to the services.
+
+use ::core::net::SocketAddr;
+
+use super::Registry;
+use super::in_flight::REVIEW_AFTER;
+use crate::calls::spans::SPANS;
+use crate::cluster::peers::Channel;
+use crate::digest::{FailureDigest, HostStatus, HostView, PeerReport};
+use crate::fleet::Outages;
+use crate::name::{HostId, ServiceName};
+use crate::services::Context;
+use crate::services::SlotId;
+
+impl Registry {
+    /// A digest of a peer reached us. Idempotent, in any order.
+    pub fn receive(&mut self, context: &mut Context<'_>, peer_report: &PeerReport, way: Channel) {
+        self.advance(context);
+        let cluster = &mut self.cluster;
+        if peer_report.host == cluster.settings.me {
+            return;
+        }
+        let news = cluster.peers.receive(context.now, peer_report, way);
+        if let Some(slot) = self.services.find(peer_report.digest.service.as_str()).filter(|_| news) {
+            self.take_part(context, slot, |part| part.learn(peer_report));
+            let FailureDigest { spans, flags, stay, ramp, .. } = &peer_report.digest;
+            if flags.overdue || flags.overloaded && self.services.at(slot).breaker.ramp().is_none() {
+                self.schedule_review(slot, context.now + REVIEW_AFTER);
+            }
+            if ramp.is_some() && !flags.standing {
+                // Ramp reports are frequent and not urgent.
+                self.cluster.judge_soon(context.now, slot);
+            } else if flags.standing || stay.is_some() || spans[SPANS - 1].failed > 0 {
+                self.consider(context, slot);
+            }
+        }
+    }
+
+    /// Takes a gateway's list of outages in other pools, and judges the services that have tripped there.
+    pub fn receive_outages(&mut self, context: &mut Context<'_>, gateway: Option<SocketAddr>, outages: Outages) {
+        self.advance(context);
+        let tripped = outages.iter().filter(|(_, outage)| outage.tripped_pools > 0);
+        let slots: Vec<_> = tripped.filter_map(|(service, _)| self.services.find(service.as_str())).collect();
+        self.cluster.other_pools.receive(context.now, gateway, outages);
+        slots.into_iter().for_each(|slot| self.consider(context, slot));
+    }
+
+    /// Withdraws a peer's report: the service is plainly healthy there, or the peer is gone.
+    pub fn withdrawn(&mut self, context: &mut Context<'_>, host: &HostId, name: &ServiceName) {
+        self.advance(context);
+        self.cluster.peers.withdrawn(context.now, host, name);
+    }
+
+    /// Replaces a peer's status, unless the stored one is from a later incarnation.
+    pub fn receive_status(&mut self, context: &mut Context<'_>, host: &HostId, incarnation: u64, status: HostStatus) {
+        self.advance(context);
+        if *host != self.cluster.settings.me {
+            self.cluster.peers.record_status(host, incarnation, status);
+        }
+    }
+
+    /// Replaces the list of members, and reviews unused services against what they report.
+    pub fn update_members(&mut self, context: &mut Context<'_>, hosts: Vec<HostView>) {
+        self.advance(context);
+        self.effects.host.extend(self.cluster.update_members(context.now, hosts));
+        self.review_some(context);
+    }
+
+    /// Has the cluster judge a service, and follows its decision.
+    pub(super) fn consider(&mut self, context: &mut Context<'_>, slot: SlotId) {
+        if let Some(decision) = self.cluster.judge(context.now, &mut self.services, slot) {
+            self.take_part(context, slot, |part| part.follow(decision));
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! Keeps the [backlogs](crate::backlog) of a path current, and acts on them.
+//!
+//! Reports only record. A review follows a moment later, when the rest of the client's batch has arrived. A service
+//! whose calls end in time needs none.
+
+use std::time::Duration;
+
+use super::Registry;
+use crate::backlog::{Backlog, Circumstances, InFlightChange};
+use crate::breaker::Refusal;
+use crate::breaker::state::StateKind;
+use crate::digest::Urgency;
+use crate::outcome::Call;
+use crate::services::permits::Permit;
+use crate::services::users::Caller;
+use crate::services::{Context, Path, Rejected, SlotId};
+use crate::time::MonoTime;
+
+impl Registry {
+    /// Records calls that begin and end without a permit. Even without any, it shows that the caller is running.
+    pub fn track_in_flight(&mut self, context: &mut Context<'_>, name: &str, change: InFlightChange) {
+        self.advance(context);
+        let Some(path) = self.services.find(name).map(|slot| self.services.path(slot)) else { return };
+        self.update_backlogs(context.now, path, context.caller, |backlog, child, _| {
+            backlog.track(context.now, change, child);
+        });
+    }
+
+    /// Forgets calls without a permit whose source is gone.
+    pub fn drop_in_flight(&mut self, context: &mut Context<'_>, name: &str, calls: u32) {
+        self.advance(context);
+        let Some(path) = self.services.find(name).map(|slot| self.services.path(slot)) else { return };
+        self.update_backlogs(context.now, path, context.caller, |backlog, _, _| {
+            backlog.end(MonoTime::START, calls.into());
+        });
+    }
+
+    /// Records the average latency of answers whose outcomes have no durations.
+    pub fn learn_latency(&mut self, context: &Context<'_>, name: &str, average: Duration, calls: u32) {
+        let Some(slot) = self.services.find(name) else { return };
+        let backlog = self.services.at_mut(slot).backlogs.get_or_create(context.now, context.caller, false);
+        backlog.learn_latency(context.now, average, calls);
+    }
+
+    /// Ends the call of a permit, with its outcome if there is one.
+    #[inline]
+    pub(super) fn end_permitted(&mut self, now: MonoTime, permit: &Permit, call: Option<&Call>) {
+        let policy = self.services.at(permit.service).breaker.policy();
+        let ended = call.map(|call| (policy.classify(call), call.duration.unwrap_or(now.since(permit.since))));
+        self.update_backlogs(now, self.services.path(permit.service), permit.caller, |backlog, _, around| {
+            backlog.end(permit.since, 1);
+            if let Some((outcome, took)) = ended {
+                backlog.record_permit(now, permit.since, outcome, took, around);
+            }
+        });
+    }
+
+    /// Records the outcome of calls without a permit.
+    #[inline]
+    pub(super) fn end_unpermitted(&mut self, context: &Context<'_>, path: Path, call: &Call, calls: u32) {
+        let path = path.slots().get(1).filter(|_| call.is_balanced).map_or(path, |slot| self.services.path(*slot));
+        let (now, outcome) = (context.now, self.services.at(path.slots()[0]).breaker.policy().classify(call));
+        self.update_backlogs(now, path, context.caller, |backlog, _, around| {
+            if let Some(took) = call.duration {
+                backlog.date_ended(now.before(took), calls);
+            }
+            backlog.record_outcome(now, outcome, call.duration, calls, around);
+        });
+    }
+
+    /// Updates a caller's backlog on each level. `update` also gets the serial number of the child below that level.
+    #[inline]
+    pub(super) fn update_backlogs(
+        &mut self,
+        now: MonoTime,
+        path: Path,
+        caller: Caller,
+        update: impl Fn(&mut Backlog, u32, &Circumstances),
+    ) {
+        let mut child = 0;
+        for (level, slot) in path.slots().iter().enumerate() {
+            let service = self.services.at_mut(*slot);
+            let around = service.circumstances();
+            let is_new = around.peers.is_some() && service.backlogs.get(caller, level > 0).is_none();
+            let backlog = service.backlogs.get_or_create(now, caller, level > 0);
+            update(backlog, child, &around);
+            let soon = backlog.needs_review(now).then(|| now + REVIEW_AFTER);
+            child = service.serial;
+            let slow = service.count_slow_in_flight(now);
+            if let Some(at) = [is_new.then_some(now), soon, slow].into_iter().flatten().min() {
+                self.schedule_review(*slot, at);
+            }
+        }
+    }
+
+    /// Returns the rejection by the first limited level of a path, and the slot whose `enforce` applies to it.
+    #[inline]
+    pub(super) fn backlog_rejection(&self, now: MonoTime, path: Path, caller: Caller) -> Option<(Rejected, SlotId)> {
+        path.slots().iter().enumerate().find_map(|(level, slot)| {
+            let service = self.services.at(*slot);
+            let (reason, next) = service.backlogs.get(caller, level > 0)?.admits(now).err()?;
+            let by = path.enforced_by(&self.services, level).filter(|_| service.may_limit())?;
+            let refusal = Refusal { state: service.state(), reason, retry_after: next.map(|at| at.since(now)) };
+            Some((Rejected { service: service.name.clone(), refusal }, by))
+        })
+    }
+
+    pub(super) fn schedule_review(&mut self, slot: SlotId, at: MonoTime) {
+        let planned = &mut self.services.at_mut(slot).backlogs.review_at;
+        if planned.is_none_or(|planned| at < planned) {
+            if let Some(later) = planned.replace(at) {
+                self.reviews.remove(&(later, slot));
+            }
+            self.reviews.insert((at, slot));
+        }
+    }
+
+    /// Runs the first review, if it is due. Returns whether it was.
+    pub(super) fn run_due_review(&mut self, context: &mut Context<'_>) -> bool {
+        let Some((at, slot)) = self.reviews.first().copied().filter(|(at, _)| *at <= context.now) else { return false };
+        self.reviews.pop_first();
+        // The service may have been evicted.
+        if self.services.get(slot).is_some_and(|service| service.backlogs.review_at == Some(at)) {
+            self.services.at_mut(slot).backlogs.review_at = None;
+            self.review_limits(context, slot);
+            self.review_slow_calls(context, slot);
+            self.review_overload(context, slot);
+        }
+        true
+    }
+
+    /// Lifts a service's limits, because an operator has closed it.
+    pub(super) fn write_off_backlogs(&mut self, context: &mut Context<'_>, slot: SlotId) {
+        let service = self.services.at_mut(slot);
+        if service.backlogs.limited_since().is_some() {
+            service.backlogs.all_mut().for_each(|backlog| backlog.write_off(context.now));
+            self.effects.limits.push((service.name.clone(), None));
+            self.propagate(context, slot, None);
+        }
+    }
+
+    pub(super) fn review_limits(&mut self, context: &mut Context<'_>, slot: SlotId) {
+        let (now, service) = (context.now, self.services.at_mut(slot));
+        let (was_limited, was_overdue) =
+            (service.backlogs.limited_since().is_some(), service.backlogs.are_overdue(now));
+        let (hosts, peers) = self.cluster.overdue_peers(now, service);
+        if hosts < service.backlogs.overdue_peers {
+            service.backlogs.all_mut().for_each(Backlog::advance_trial);
+        }
+        (service.backlogs.overdue_peers, service.backlogs.peers) = (hosts, peers);
+        let around = service.circumstances();
+        let next = service.backlogs.all_mut().filter_map(|backlog| backlog.review(now, &around, context.rng));
+        let next = next.chain(peers.map(|_| now + PEERS_EVERY)).min();
+        let (reason, is_overdue) = (service.backlog_reason(), service.backlogs.are_overdue(now));
+        if reason.is_some() != was_limited {
+            self.effects.limits.push((service.name.clone(), reason));
+            self.propagate(context, slot, None);
+        }
+        if is_overdue && (self.cluster.unwell.insert(slot) || !was_overdue) {
+            self.alert(context, slot, Urgency::Failing);
+        }
+        next.into_iter().for_each(|at| self.schedule_review(slot, at));
+    }
+
+    fn review_slow_calls(&mut self, context: &mut Context<'_>, slot: SlotId) {
+        let service = self.services.at_mut(slot);
+        let next = service.count_slow_in_flight(context.now);
+        let is_counting = matches!(service.state(), StateKind::Closed | StateKind::Ramping | StateKind::MetricsOnly);
+        if is_counting && service.breaker.slow_in_flight > 0 {
+            let notice = service.breaker.look_again(context.now, context.rng);
+            let notice = notice.or_else(|| self.services.trip_unless_child_to_blame(context, slot));
+            self.own_change(context, slot, notice);
+        }
+        next.into_iter().for_each(|at| self.schedule_review(slot, at));
+    }
+
+    /// Starts a ramp if a closed service is overloaded.
+    fn review_overload(&mut self, context: &mut Context<'_>, slot: SlotId) {
+        let (now, service) = (context.now, self.services.at_mut(slot));
+        if service.state() != StateKind::Closed || !service.may_limit() {
+            return;
+        }
+        let sustained = service.circumstances().sustained;
+        let own = service.backlogs.overload(now, |backlog| backlog.overload(now, sustained));
+        let Some(entry) = own.or_else(|| self.cluster.shared_overload(now, service)) else { return };
+        service.remember_calls(now);
+        let ramp_inputs = self.cluster.ramp_inputs(now, service, None);
+        let notice = service.breaker.ramp_for_overload(now, entry, ramp_inputs, context.rng);
+        self.own_change(context, slot, notice);
+        if own.is_some() {
+            self.alert(context, slot, Urgency::Failing);
+        }
+    }
+}
+
+/// The time from a report to its review.
+pub(super) const REVIEW_AFTER: Duration = Duration::from_millis(10);
+
+/// How often a quorum of peers is checked, because their reports can lapse without a message.
+const PEERS_EVERY: Duration = Duration::from_millis(250);

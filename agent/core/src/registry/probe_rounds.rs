@@ -1,0 +1,88 @@
+//! Tells the [probe rounds](crate::recovery::probe_round) and ramps of a path which calls end without a verdict.
+
+use super::Registry;
+use crate::breaker::Grant;
+use crate::breaker::state::StateKind;
+use crate::calls::counts::{Classified, Sample};
+use crate::outcome::Call;
+use crate::reason::Reason;
+use crate::recovery::probe_round::is_early;
+use crate::services::own_probes::is_good_probe;
+use crate::services::permits::{Permit, PermitId};
+use crate::services::users::Caller;
+use crate::services::{Context, Path, SlotId};
+use crate::time::MonoTime;
+
+impl Registry {
+    /// Adds a granted probe to its rounds.
+    #[cold]
+    pub(super) fn begin_probe(&mut self, now: MonoTime, id: PermitId, path: Path, grants: &[Grant]) {
+        let patience = self.services.at(path.slots()[0]).answer_times.patience();
+        for (slot, _) in path.slots().iter().zip(grants).filter(|(_, grant)| **grant != Grant::Unenforced) {
+            if self.services.at(*slot).state() == StateKind::HalfOpen {
+                self.services.at_mut(*slot).round.begin(now, id.as_u64(), patience);
+                if self.admission(*slot, now, Caller::Nobody, true).is_err() {
+                    self.services.at_mut(*slot).round.note_limited();
+                }
+            }
+        }
+    }
+
+    /// Ends a call in its rounds. Returns whether its failure may be a rejection, and so must not count.
+    #[cold]
+    pub(super) fn end_probe(&mut self, now: MonoTime, id: PermitId, permit: &Permit, call: &Call) -> bool {
+        let (guards, probe) = (self.cluster.settings.guards, id.as_u64());
+        let (took, patience) = (now.since(permit.since), self.services.at(permit.service).answer_times.patience());
+        let is_excused = guards.fresh_evidence && took < patience && self.may_be_rejection(now, probe, permit, call);
+        for slot in self.services.path(permit.service).slots() {
+            let service = self.services.at_mut(*slot);
+            match if is_excused { Classified::Nowhere } else { Sample::judge(service.breaker.policy(), call) } {
+                Classified::Answered => service.round.succeeded(probe),
+                Classified::Counts(sample) if is_good_probe(service.breaker.policy(), sample) => {
+                    service.round.succeeded(probe);
+                }
+                Classified::Nowhere if guards.fresh_evidence && permit.is_probe => {
+                    service.round.inconclusive(now, probe, took, patience);
+                }
+                Classified::Counts(_) | Classified::Nowhere | Classified::Vanished(_) => service.round.failed(probe),
+            }
+        }
+        is_excused
+    }
+
+    /// Takes a permit that was returned unused out of its ramps.
+    #[cold]
+    pub(super) fn return_to_ramps(&mut self, now: MonoTime, permit: &Permit) {
+        if is_early(now.since(permit.since), self.services.at(permit.service).answer_times.patience()) {
+            for (slot, grant) in self.services.path(permit.service).slots().iter().zip(permit.grants) {
+                self.services.at_mut(*slot).breaker.return_to_ramp(now, grant);
+            }
+        }
+    }
+
+    /// Whether a call failed opaquely while a probe budget or a ramp was rejecting others.
+    fn may_be_rejection(&mut self, now: MonoTime, probe: u64, permit: &Permit, call: &Call) -> bool {
+        let path = self.services.path(permit.service);
+        let levels = || path.slots().iter().map(|slot| self.services.at(*slot));
+        let limits = levels().filter(|level| level.opaque.is_doubtful(now, call));
+        let was_limited = limits
+            .filter_map(|level| match level.breaker.ramp() {
+                Some(ramp) => ramp.has_limited_since(permit.since).then_some(true),
+                None => level.round.was_limited(probe),
+            })
+            .max();
+        if was_limited == Some(false) {
+            path.slots().iter().for_each(|slot| self.services.at_mut(*slot).opaque.confirm(now));
+        }
+        was_limited == Some(true)
+    }
+
+    /// Closes a service whose probes have ended without a verdict for `half_open.max_wait`.
+    pub(super) fn close_if_unrefuted(&mut self, context: &mut Context<'_>, slot: SlotId) {
+        let service = self.services.at(slot);
+        let max_wait = service.breaker.policy().half_open.max_wait;
+        if service.round.inconclusive_since(context.now).is_some_and(|since| context.now >= since + max_wait) {
+            self.take_part(context, slot, |part| part.close_without_verdict(Reason::NoFailures));
+        }
+    }
+}

@@ -1,0 +1,415 @@
+//! Records the outcome of a call along its service's path, deepest level first.
+
+use std::time::Duration;
+
+use super::{Registry, ReportFate, UnknownPermit};
+use crate::breaker::notice::Notice;
+use crate::breaker::state::{State, StateKind};
+use crate::breaker::{Disposition, Grant, Settled};
+use crate::calls::counts::{Classified, Lineage, Sample};
+use crate::outcome::{Call, Outcome, Sequence};
+use crate::policy::Policy;
+use crate::services::SlotId;
+use crate::services::permits::{Holder, Permit, PermitId};
+use crate::services::users::Caller;
+use crate::services::{Context, Path, Unserved};
+use crate::time::MonoTime;
+
+/// One completed call with a permit, or several identical ones without.
+#[derive(Clone, Copy, Debug)]
+struct CompletedCalls<'a> {
+    permit: Option<&'a Permit>,
+    calls: u16,
+    result: CallResult<'a>,
+}
+
+/// What is known about their outcome.
+#[derive(Clone, Copy, Debug)]
+enum CallResult<'a> {
+    Reported(&'a Call),
+    /// The lease expired and the caller is gone.
+    Vanished,
+    /// The outcome does not count: it may be a rejection, or a lower level has just opened or did not count it.
+    Withheld,
+}
+
+impl Registry {
+    /// Records the outcome of a permitted call, and consumes the permit.
+    pub fn report(
+        &mut self,
+        context: &mut Context<'_>,
+        id: PermitId,
+        call: &Call,
+    ) -> Result<ReportFate, UnknownPermit> {
+        self.advance(context);
+        let permit = self.permits.take_valid(id, context.now).ok_or(UnknownPermit)?;
+        // Root may report for others.
+        if let Holder::User(uid) = permit.holder {
+            context.caller = Caller::User(uid);
+        }
+        let path = self.services.path(permit.service);
+        // An abandoned call may count as cancelled too, but it did wait for the service.
+        let is_returned = call.outcome == Outcome::Cancelled;
+        let (reported, out) = (call, context.now.since(permit.since));
+        let call = path.interpret(&self.services, context.now, reported, out);
+        path.record_abandoned(&mut self.services, context.now, reported, out, 1);
+        self.note_end(context, path, &call, 1);
+        self.end_permitted(context.now, &permit, Some(&call));
+        let is_closed = path.slots().iter().all(|slot| self.services.at(*slot).state() == StateKind::Closed);
+        let is_excused = !is_closed && self.end_probe(context.now, id, &permit, &call);
+        if is_excused || is_returned && !is_closed {
+            self.return_to_ramps(context.now, &permit);
+        }
+        let is_outdated = self.is_outdated(context.now, permit.caller, path, &call, permit.since);
+        let result = if is_excused || is_outdated { CallResult::Withheld } else { CallResult::Reported(&call) };
+        let fate = self.settle_permit(context, &permit, result);
+        if permit.is_probe {
+            path.slots().iter().for_each(|slot| self.close_if_unrefuted(context, *slot));
+        }
+        Ok(fate)
+    }
+
+    /// Records `calls` identical, consecutive calls made without permits. Returns how many were counted (the rest were
+    /// dropped), or `None` if the service is not tracked.
+    pub fn report_unasked(
+        &mut self,
+        context: &mut Context<'_>,
+        name: &str,
+        call: &Call,
+        calls: u32,
+    ) -> Result<Option<u32>, Unserved> {
+        self.advance(context);
+        let Some(slot) = self.resolve(context, name)? else {
+            self.untracked += u64::from(calls);
+            return Ok(None);
+        };
+        let path = self.services.path(slot);
+        let (reported, call) = (call, path.interpret(&self.services, context.now, call, Duration::ZERO));
+        path.record_abandoned(&mut self.services, context.now, reported, Duration::ZERO, calls);
+        self.register_user(context, path);
+        self.note_end(context, path, &call, calls);
+        self.end_unpermitted(context, path, &call, calls);
+        self.note_unenforced(context.now, path, &call, calls);
+        let began = context.now.before(call.duration.unwrap_or_default());
+        let is_outdated = self.is_outdated(context.now, context.caller, path, &call, began);
+        let service = self.services.at_mut(slot);
+        service.totals.unasked += u64::from(calls);
+        // Successes arrive by the million and are recorded in batches; other outcomes one by one.
+        let is_good = call.outcome == Outcome::Success;
+        let taken = if is_good {
+            calls
+        } else if is_outdated {
+            0
+        } else {
+            calls.min(ONE_BY_ONE_MAX)
+        };
+        if calls > taken {
+            service.note_dropped(context.now, &call, calls - taken);
+        }
+        let (mut left, mut counted) = (taken, 0);
+        while left > 0 {
+            let some = if is_good { path.at_once(&self.services, context.now, left) } else { 1 };
+            let calls = CompletedCalls { permit: None, calls: some, result: CallResult::Reported(&call) };
+            match self.settle_along(context, path, calls) {
+                ReportFate::Counted => counted += u32::from(some),
+                // If one success is dropped, the rest would be too.
+                ReportFate::Dropped | ReportFate::Untracked if is_good => {
+                    self.services.at_mut(slot).note_dropped(context.now, &call, left - u32::from(some));
+                    break;
+                }
+                ReportFate::Dropped | ReportFate::Untracked => {}
+            }
+            left -= u32::from(some);
+        }
+        self.services.touch(slot);
+        Ok(Some(counted))
+    }
+
+    /// Whether a failure says nothing about the present. The stuck calls of a past hang end together, long after it.
+    #[inline]
+    fn is_outdated(&self, now: MonoTime, caller: Caller, path: Path, call: &Call, began: MonoTime) -> bool {
+        let level = path.slots().get(usize::from(call.is_balanced));
+        matches!(call.outcome, Outcome::Timeout | Outcome::Failure)
+            && level.is_some_and(|slot| self.services.at(*slot).is_of_past_hang(now, caller, began))
+    }
+
+    /// Records calls that the page allowed in an earlier state. They count in the totals, and no breaker learns of them.
+    pub fn report_late(&mut self, context: &mut Context<'_>, name: &str, call: &Call, calls: u32) {
+        self.advance(context);
+        let now = context.now;
+        let Some(slot) = self.services.find(name) else { return };
+        let path = self.services.path(slot);
+        self.note_unenforced(now, path, call, calls);
+        self.end_unpermitted(context, path, call, calls);
+        self.count_ended(path, call, calls);
+        for (level, slot) in path.slots().iter().enumerate() {
+            let service = self.services.at_mut(*slot);
+            if level == 0 {
+                service.totals.unasked += u64::from(calls);
+                service.note_end(now, call, calls);
+            }
+            if level == 0 || service.state() != StateKind::Closed {
+                service.note_dropped(now, call, calls);
+            }
+        }
+        self.services.touch(slot);
+    }
+
+    /// Takes back the permit of a call that a drill rejects, and counts the call as rejected.
+    pub fn revoke(&mut self, context: &mut Context<'_>, permit: PermitId) {
+        let Some(slot) = self.permits.peek(permit).map(|permit| permit.service) else { return };
+        if self.report(context, permit, &Call::of(Outcome::Cancelled)).is_ok() {
+            let totals = &mut self.services.at_mut(slot).totals;
+            (totals.granted, totals.rejected) = (totals.granted.saturating_sub(1), totals.rejected + 1);
+        }
+    }
+
+    /// The lease of a probe is over. A caller that is still connected keeps its permit, and another probe may go.
+    pub(super) fn end_lease(&mut self, context: &mut Context<'_>, id: PermitId) {
+        let Some(mut permit) = self.permits.peek(id).copied() else { return };
+        for slot in self.services.path(permit.service).slots() {
+            self.services.at_mut(*slot).round.failed(id.as_u64());
+        }
+        match permit.holder {
+            Holder::Connection(_) => {
+                for (grant, slot) in permit.grants.iter_mut().zip(self.services.path(permit.service).slots()) {
+                    *grant = self.services.at_mut(*slot).breaker.mark_overdue(*grant);
+                    self.publish_probe_wait(context, *slot);
+                }
+                self.permits.outlive_lease(id, permit.grants);
+            }
+            Holder::User(uid) => {
+                self.permits.take(id);
+                self.end_permitted(context.now, &permit, None);
+                context.caller = Caller::User(uid);
+                self.settle_permit(context, &permit, CallResult::Vanished);
+            }
+        }
+    }
+
+    /// Sweeps the next `slots` cells of the permit table, and releases expired permits without recording an outcome.
+    pub fn reclaim(&mut self, now: MonoTime, slots: usize) {
+        for _ in 0..slots {
+            if let Some(permit) = self.permits.take_stale(now, self.permits_max) {
+                let path = self.services.path(permit.service);
+                for (grant, slot) in permit.grants.iter().zip(path.slots()) {
+                    self.services.at_mut(*slot).breaker.release_overdue(*grant);
+                }
+                path.call_ended(&mut self.services);
+                self.end_permitted(now, &permit, None);
+                self.services.touch(permit.service);
+            }
+        }
+    }
+
+    /// Counts a completed call for one level of its path, without its ancestors.
+    pub fn count_ended_alone(&mut self, name: &str, call: &Call) {
+        if let Some(slot) = self.services.find(name).filter(|_| has_ended(call)) {
+            self.services.at_mut(slot).ended_total += 1;
+        }
+    }
+
+    #[inline]
+    fn count_ended(&mut self, path: Path, call: &Call, calls: u32) {
+        if has_ended(call) {
+            path.slots().iter().for_each(|slot| self.services.at_mut(*slot).ended_total += u64::from(calls));
+        }
+    }
+
+    /// Records what completed calls show in any state, even if no window counts them.
+    #[inline]
+    fn note_end(&mut self, context: &mut Context<'_>, path: Path, call: &Call, calls: u32) {
+        self.count_ended(path, call, calls);
+        let called = self.services.at_mut(path.slots()[0]);
+        called.note_end(context.now, call, calls);
+        if let (Outcome::Success | Outcome::Ignored, Some(took)) = (call.outcome, call.duration) {
+            called.answer_times.note(took);
+        }
+        for slot in path.slots() {
+            let service = self.services.at_mut(*slot);
+            service.answer_times.note_order(context.now, call.outcome, calls);
+            let has_failed = matches!(call.outcome, Outcome::Failure | Outcome::Timeout | Outcome::Throttled);
+            if has_failed && service.state() == StateKind::Closed {
+                service.opaque.record(context.now, call);
+            }
+            service.breaker.note_retry_after(context.now, call, context.rng);
+            if call.retry_after.is_some() && service.opening().is_some() {
+                self.propagate(context, *slot, None);
+            }
+        }
+    }
+
+    /// Counts calls without a permit that a fully enforced policy would have rejected. The page or a proxy allowed
+    /// them, so their report is the first that the agent knows of them.
+    #[inline]
+    fn note_unenforced(&mut self, now: MonoTime, path: Path, call: &Call, calls: u32) {
+        if path.is_unenforced(&self.services, now, call) {
+            self.services.at_mut(path.slots()[0]).totals.would_refuse += u64::from(calls);
+            self.unenforced += u64::from(calls);
+        }
+    }
+
+    fn settle_permit(&mut self, context: &mut Context<'_>, permit: &Permit, result: CallResult<'_>) -> ReportFate {
+        let path = self.services.path(permit.service);
+        path.call_ended(&mut self.services);
+        let fate = self.settle_along(context, path, CompletedCalls { permit: Some(permit), calls: 1, result });
+        path.slots().iter().for_each(|slot| self.publish_probe_wait(context, *slot));
+        self.services.touch(permit.service);
+        fate
+    }
+
+    /// Records the outcome on every level of a path, the deepest first. Once one opens by this outcome, or has dropped
+    /// it while it was Open, HalfOpen, Ramping or Disabled, the outcome is not counted above it.
+    fn settle_along(&mut self, context: &mut Context<'_>, path: Path, mut ended: CompletedCalls<'_>) -> ReportFate {
+        let mut fate = ReportFate::Counted;
+        for level in 0..path.slots().len() {
+            let (disposition, has_opened) = self.settle_at(context, path, level, ended);
+            let service = self.services.at_mut(path.slots()[level]);
+            if disposition == Disposition::Dropped {
+                match ended.result {
+                    CallResult::Reported(call) => service.note_dropped(context.now, call, ended.calls.into()),
+                    CallResult::Vanished | CallResult::Withheld => service.totals.dropped += u64::from(ended.calls),
+                }
+                if level == 0 {
+                    fate = ReportFate::Dropped;
+                }
+            }
+            if has_opened || service.withholds(disposition) {
+                ended.result = CallResult::Withheld;
+            }
+        }
+        fate
+    }
+
+    /// Records the outcome on one level. Returns how it was counted, and whether it opened that level.
+    #[inline]
+    fn settle_at(
+        &mut self,
+        context: &mut Context<'_>,
+        path: Path,
+        level: usize,
+        ended: CompletedCalls<'_>,
+    ) -> (Disposition, bool) {
+        let slot = path.slots()[level];
+        let judged = ended.judged(self.services.at(slot).breaker.policy(), path.lineage(&self.services, level));
+        let grant = ended.permit.map(|permit| permit.grants[level]);
+        if let Some(Grant::Probe(serial)) = grant {
+            let fate = self.take_part(context, slot, |part| part.settle_probe(serial, judged));
+            let service = self.services.at_mut(slot);
+            if let (Disposition::Probe(sample), Some(_)) = (fate, service.opening()) {
+                service.evidence.record_unjudged(context.now, sample, 1);
+            }
+            return (fate, matches!(fate, Disposition::Probe(sample) if sample.is_failure()));
+        }
+        if matches!(self.services.at(slot).breaker.state(), State::HalfOpen { .. }) {
+            let ramp_inputs = self.cluster.ramp_inputs(context.now, self.services.at(slot), None);
+            self.services.at_mut(slot).breaker.ramp_inputs = ramp_inputs;
+        }
+        let is_exempt = self.services.at(slot).exempts(context.caller);
+        let breaker = &mut self.services.at_mut(slot).breaker;
+        let was_degraded = breaker.degradation(context.now).is_some();
+        let Settled { fate, mut notice } = match grant {
+            _ if is_exempt => self.settle_exempt(context, slot, judged),
+            Some(grant) => breaker.settle(context.now, grant, judged, context.rng),
+            None => breaker.settle_unasked(context.now, judged, context.rng),
+        };
+        if let Disposition::InWindow(sample) = fate
+            && !is_exempt
+        {
+            if sample.is_failure() {
+                self.cluster.unwell.insert(slot);
+            }
+            path.note_in_window(&mut self.services, context.now, level, sample);
+            notice = self.services.at_mut(slot).count_for_user(context, sample, notice);
+        }
+        if notice.is_none() && self.services.at(slot).breaker.would_trip.is_some() {
+            notice = self.services.trip_unless_child_to_blame(context, slot);
+        }
+        let opens = notice.as_ref().and_then(Notice::opening).is_some();
+        let testified = match fate {
+            Disposition::InWindow(sample) | Disposition::Probe(sample) => {
+                path.record_own(&mut self.services, context.now, level, sample)
+            }
+            Disposition::Answered | Disposition::Nowhere | Disposition::Dropped => None,
+        };
+        // Without a notice, only degraded mode or a sustained condition can have changed the outlook or the deadline.
+        let breaker = &self.services.at(slot).breaker;
+        let is_degraded = was_degraded || breaker.degradation(context.now).is_some();
+        if notice.is_some() || is_degraded || breaker.policy().conditions.sustained.is_some() {
+            self.own_change(context, slot, notice);
+        }
+        let fails = testified.is_some_and(|calls| calls.failed > 0);
+        (fate, fails && self.judge_failure(context, slot) || opens)
+    }
+
+    /// Judges the service and alerts peers after a local failure. Returns whether the service opened.
+    #[cold]
+    fn judge_failure(&mut self, context: &mut Context<'_>, slot: SlotId) -> bool {
+        let before = self.services.at(slot).state();
+        self.consider(context, slot);
+        if let Some(urgency) = self.cluster.call_failed(context.now, slot, self.services.at_mut(slot)) {
+            self.alert(context, slot, urgency);
+        }
+        before != StateKind::Open && self.services.at(slot).state() == StateKind::Open
+    }
+
+    /// Registers the caller as a user of every service on the path.
+    #[inline]
+    pub(super) fn register_user(&mut self, context: &mut Context<'_>, path: Path) {
+        for slot in path.slots() {
+            let service = self.services.at_mut(*slot);
+            self.unisolated += u64::from(service.users.is_beyond_limit(context.caller));
+            if service.users.register_user(context.now, context.caller, &service.breaker) && service.goes_on_for_some()
+            {
+                self.propagate(context, *slot, None);
+            }
+        }
+    }
+
+    /// Records the outcome of an exempt user's call while other users are refused.
+    #[cold]
+    fn settle_exempt(&mut self, context: &mut Context<'_>, slot: SlotId, judged: Classified) -> Settled {
+        let sample = match judged {
+            Classified::Counts(sample) => sample,
+            Classified::Answered => return Settled::quietly(Disposition::Answered),
+            Classified::Nowhere | Classified::Vanished(_) => return Settled::quietly(Disposition::Nowhere),
+        };
+        let service = self.services.at_mut(slot);
+        service.users.note(context.now, context.caller, sample, context.rng);
+        let good = service.users.good_calls(context.now, context.caller);
+        let notice = service.breaker.close_unprobed(context.now, good);
+        if notice.is_none() && !service.exempts(context.caller) {
+            self.propagate(context, slot, None);
+        }
+        Settled { fate: Disposition::InWindow(sample), notice }
+    }
+}
+
+impl CompletedCalls<'_> {
+    fn judged(self, policy: &Policy, lineage: Lineage) -> Classified {
+        match self.result {
+            CallResult::Withheld => Classified::Nowhere,
+            CallResult::Vanished => Classified::Vanished(lineage),
+            CallResult::Reported(call) => match Sample::judge(policy, call) {
+                Classified::Counts(mut sample) => {
+                    sample.lineage = lineage;
+                    sample = match call.sequence {
+                        Sequence::Known => sample,
+                        Sequence::KnownForInstance if lineage == Lineage::default() => sample,
+                        Sequence::KnownForInstance | Sequence::Unknown => sample.unordered(),
+                    };
+                    Classified::Counts(sample.times(self.calls))
+                }
+                judged => judged,
+            },
+        }
+    }
+}
+
+fn has_ended(call: &Call) -> bool {
+    !matches!(call.outcome, Outcome::Cancelled | Outcome::Abandoned)
+}
+
+/// Most calls of one report that are recorded one by one; the rest are dropped. Clients may not report more failures
+/// than this, but a million slow successes can turn into timeouts and would stall the agent.
+const ONE_BY_ONE_MAX: u32 = 16_384;

@@ -1,0 +1,165 @@
+//! The backlogs of a service. Each user has its own, so that one user's stuck calls do not limit another.
+
+use std::time::Duration;
+
+use super::Service;
+use super::users::{Caller, USERS_MAX};
+use crate::backlog::{Backlog, Circumstances, OverduePeers};
+use crate::breaker::state::StateKind;
+use crate::policy::{Rate, WindowShape};
+use crate::reason::Reason;
+use crate::recovery::ramp::OverloadEntry;
+use crate::time::MonoTime;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Backlogs {
+    /// A user's direct calls and its calls through children are kept apart.
+    each: Vec<(Caller, Backlog)>,
+    pub peers: Option<OverduePeers>,
+    /// The number of peers with overdue calls at the last review, even below a quorum.
+    pub overdue_peers: u32,
+    /// The mean latency before a restart of the agent.
+    pub saved_latency: Option<Duration>,
+    pub review_at: Option<MonoTime>,
+}
+
+impl Backlogs {
+    #[inline]
+    pub fn get(&self, caller: Caller, is_for_children: bool) -> Option<&Backlog> {
+        self.find(caller, is_for_children).map(|index| &self.each[index].1)
+    }
+
+    #[inline]
+    pub fn get_or_create(&mut self, now: MonoTime, caller: Caller, is_for_children: bool) -> &mut Backlog {
+        let index = self.find(caller, is_for_children).unwrap_or_else(|| {
+            self.each.reserve_exact(1);
+            self.each.push((caller, Backlog::new(now, is_for_children, self.saved_latency)));
+            self.each.len() - 1
+        });
+        &mut self.each[index].1
+    }
+
+    pub fn all_mut(&mut self) -> impl Iterator<Item = &mut Backlog> {
+        self.each.iter_mut().map(|(_, backlog)| backlog)
+    }
+
+    /// The number of overdue direct calls.
+    pub fn overdue(&self) -> u64 {
+        self.direct().map(Backlog::overdue).sum()
+    }
+
+    /// Those of them that are left over from a hang that has ended.
+    pub fn stuck_in_past_hang(&self, now: MonoTime) -> u64 {
+        self.direct().map(|backlog| backlog.stuck_in_past_hang(now)).sum()
+    }
+
+    /// The share of calls that become overdue, while that limits new ones.
+    pub fn overdue_share(&self) -> Option<Rate> {
+        self.all().filter(|backlog| backlog.limit().is_some()).map(Backlog::piling_share).max()
+    }
+
+    pub fn limited_since(&self) -> Option<MonoTime> {
+        self.all().filter_map(Backlog::limit).map(|(_, since)| since).min()
+    }
+
+    /// When the calls that cause a limit began to hang, and when they stopped if they have.
+    pub fn hang(&self) -> Option<(MonoTime, Option<MonoTime>)> {
+        self.all().filter_map(Backlog::hang).min()
+    }
+
+    /// Whether this host's own calls are overdue, and no user's calls contradict that.
+    pub fn are_overdue(&self, now: MonoTime) -> bool {
+        let is_overdue = |backlog: &Backlog| matches!(backlog.limit(), Some((Reason::CallsOverdue { .. }, _)));
+        self.all().any(is_overdue) && !self.all().any(|backlog| !is_overdue(backlog) && backlog.is_served(now))
+    }
+
+    /// Returns the first overload that `find` sees in direct calls, unless a user's calls contradict it.
+    pub fn overload(&self, now: MonoTime, find: impl Fn(&Backlog) -> Option<OverloadEntry>) -> Option<OverloadEntry> {
+        self.direct().find_map(find).filter(|_| !self.all().any(|backlog| backlog.is_served(now)))
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Backlog> {
+        self.each.iter().map(|(_, backlog)| backlog)
+    }
+
+    fn direct(&self) -> impl Iterator<Item = &Backlog> {
+        self.all().filter(|backlog| !backlog.is_for_children())
+    }
+
+    /// Users beyond the limit share the last one's backlog.
+    #[inline]
+    fn find(&self, caller: Caller, is_for_children: bool) -> Option<usize> {
+        let alike = (0..self.each.len()).filter(|index| self.each[*index].1.is_for_children() == is_for_children);
+        alike
+            .zip(1..)
+            .find(|(index, users)| self.each[*index].0 == caller || *users == USERS_MAX)
+            .map(|(index, _)| index)
+    }
+}
+
+impl Service {
+    /// Why overdue calls limit new ones, if they do.
+    #[inline]
+    pub fn backlog_reason(&self) -> Option<Reason> {
+        self.backlogs.all().find_map(Backlog::limit).filter(|_| self.may_limit()).map(|(reason, _)| reason.clone())
+    }
+
+    /// Whether a call that began then got stuck in a hang from which the service has since recovered.
+    pub fn is_of_past_hang(&self, now: MonoTime, caller: Caller, began: MonoTime) -> bool {
+        self.may_limit()
+            && self.state() == StateKind::Closed
+            && self.backlogs.get(caller, false).is_some_and(|backlog| backlog.is_of_past_hang(now, began))
+    }
+
+    /// Whether a timeout may belong to a hang that is not known to be over. Such calls end together, so they would look
+    /// like a new outage, both as consecutive failures and in the short spans that the cluster judges.
+    pub fn is_stale_timeout(&self, now: MonoTime, waited: Option<Duration>) -> bool {
+        self.may_limit()
+            && self.state() == StateKind::Closed
+            && waited.is_some_and(|waited| self.answer_times.is_stale_timeout(now, waited))
+    }
+
+    /// Whether the policy and the overrides allow adaptive limits.
+    #[inline]
+    pub fn may_limit(&self) -> bool {
+        self.breaker.policy().adaptive_concurrency && self.breaker.state().local_override().is_none()
+    }
+
+    #[inline]
+    pub fn circumstances(&self) -> Circumstances {
+        Circumstances {
+            may_limit: self.may_limit(),
+            sustained: self.breaker.policy().conditions.sustained.unwrap_or_default(),
+            is_tripped: matches!(self.state(), StateKind::Open | StateKind::HalfOpen),
+            is_ramping: self.state() == StateKind::Ramping,
+            peers: self.backlogs.peers,
+        }
+    }
+
+    /// Tells the breaker how many direct calls in flight have become slow within its window. Returns when that may next
+    /// change its verdict.
+    #[inline]
+    pub fn count_slow_in_flight(&mut self, now: MonoTime) -> Option<MonoTime> {
+        let policy = self.breaker.policy();
+        policy.conditions.slow_call_rate?;
+        let slow = policy.conditions.slow_call_duration + Duration::from_nanos(1);
+        let window = match policy.window {
+            WindowShape::Time { bucket, buckets } => bucket * buckets as u32,
+            WindowShape::Count { .. } => COUNT_WINDOW_TIME,
+        };
+        let fast_from = now.before(policy.conditions.slow_call_duration);
+        let from = fast_from.before(window).max(self.breaker.since());
+        let begun_since = |then| self.backlogs.direct().map(move |backlog| backlog.begun_since(then));
+        let calls_since = |then| begun_since(then).map(|(calls, _)| calls).sum::<u64>();
+        let calls = calls_since(from).saturating_sub(calls_since(fast_from));
+        let next = begun_since(fast_from).filter_map(|(_, first)| first).min().map(|first| first + slow);
+        self.breaker.slow_in_flight = calls;
+        next.into_iter().chain((calls > 0).then(|| now + WINDOW_CHECK)).min()
+    }
+}
+
+/// How long a slow call in flight stays in a count window, so that calls that never end do not add up.
+const COUNT_WINDOW_TIME: Duration = Duration::from_secs(60);
+
+/// The slow share also rises as fast calls leave the window.
+const WINDOW_CHECK: Duration = Duration::from_millis(250);

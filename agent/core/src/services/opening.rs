@@ -1,0 +1,143 @@
+//! One stay in an opening: from the entry to Closed, numbered and shared by hosts.
+//!
+//! Evidence can start an opening; only time, then probes, end it. The breaker is Open until its time is over, and
+//! HalfOpen until enough probes of the whole cluster have succeeded; then it ramps. The closed stay is reported for a
+//! while, because others may still need its probes. A failed probe starts no new number.
+//!
+//! Open ends on all hosts together: one that comes later waits only for the rest.
+//!
+//! **Invariant:** a stay never changes its number; a host that moves to another begins another stay.
+
+use std::time::Duration;
+
+use super::own_probes::OwnProbes;
+use crate::breaker::Breaker;
+use crate::breaker::notice::WayIn;
+use crate::breaker::state::Blame;
+use crate::digest::{Phase, Stay};
+use crate::judgement::Judgement;
+use crate::reason::Reason;
+use crate::recovery::probe_order::ProbeOrder;
+use crate::recovery::probes::ProbeBudget;
+use crate::time::MonoTime;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Opening {
+    pub entering: OpeningEntry,
+    pub order: ProbeOrder,
+    pub probes: ProbeBudget,
+    pub own: OwnProbes,
+    /// The child whose failed probes are excused on this host.
+    pub blame: Blame,
+    /// When the first host entered it.
+    began: MonoTime,
+    /// When it was left by closing, if it was.
+    closed: Option<MonoTime>,
+}
+
+/// How and why a host enters an opening.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OpeningEntry {
+    pub number: u64,
+    pub how: WayIn,
+    /// How many of the judged callers are in it.
+    pub hosts: u32,
+    pub judged: Judgement,
+    /// Whether none of the host's own calls had failed.
+    pub on_hearsay: bool,
+    /// How long ago the first peer entered it.
+    pub been: Duration,
+    /// The other pools whose trip was needed to reach the judgement.
+    pub tripped_pools: u32,
+}
+
+/// A host's stay in an opening, for display.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OpeningView {
+    /// The opening, and how long it has been in its phase.
+    pub stay: Stay,
+    /// Whether none of the host's own calls had failed on entry.
+    pub on_hearsay: bool,
+    /// The judgement on entry.
+    pub entered_by: Judgement,
+    /// How long until its phase ends, if known.
+    pub ends_in: Option<Duration>,
+}
+
+impl Opening {
+    pub fn enter(now: MonoTime, entering: OpeningEntry, order: ProbeOrder) -> Self {
+        let began = now.before(entering.been);
+        Self {
+            entering,
+            order,
+            probes: ProbeBudget::default(),
+            own: OwnProbes::default(),
+            blame: Blame::default(),
+            began,
+            closed: None,
+        }
+    }
+
+    /// The time since the first host entered it.
+    pub fn been(&self, now: MonoTime) -> Duration {
+        now.since(self.began)
+    }
+
+    pub fn number(&self) -> u64 {
+        self.entering.number
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.closed.is_some()
+    }
+
+    /// When reporting it stops, if it is closed.
+    pub fn reported_until(&self) -> Option<MonoTime> {
+        self.closed.map(|at| at + REPORTED_FOR)
+    }
+
+    /// The stay as it is sent to peers.
+    pub fn published(&self, now: MonoTime, breaker: &Breaker) -> Stay {
+        let (phase, since) = match (self.closed, breaker.state().refuses_until()) {
+            (Some(closed), _) => (Phase::Closed, closed),
+            (None, Some(_)) => (Phase::Open, breaker.since()),
+            (None, None) => (Phase::HalfOpen, breaker.since()),
+        };
+        Stay { number: self.number(), phase, age: now.since(since), probes: self.probes.published() }
+    }
+
+    pub fn view(&self, now: MonoTime, breaker: &Breaker) -> OpeningView {
+        let until = breaker.state().refuses_until().filter(|_| !self.is_closed());
+        OpeningView {
+            stay: self.published(now, breaker),
+            on_hearsay: self.entering.on_hearsay,
+            entered_by: self.entering.judged,
+            ends_in: until.map(|until| until.since(now)),
+        }
+    }
+
+    pub fn close(&mut self, now: MonoTime) {
+        self.closed = Some(now);
+    }
+}
+
+impl OpeningEntry {
+    pub fn reason(&self) -> Reason {
+        let Judgement { failed, calls, failing_hosts, callers, span, .. } = self.judged;
+        match self.how {
+            _ if self.tripped_pools > 0 => {
+                Reason::FleetHastened { failed, calls, pools: self.tripped_pools, is_opening: true }
+            }
+            WayIn::Started | WayIn::Joined => {
+                Reason::ClusterOpened { number: self.number, failed, calls, failing_hosts, callers, span }
+            }
+            WayIn::Adopted => Reason::ClusterAdopted { number: self.number, hosts: self.hosts, callers },
+        }
+    }
+}
+
+/// How long a closed stay is reported: twenty gossip rounds, so that no peer has to repeat its probes.
+const REPORTED_FOR: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests;

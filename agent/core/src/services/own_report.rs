@@ -1,0 +1,111 @@
+//! A service's cluster state on this host: the host's own report, and its stay in an opening.
+//!
+//! It counts the host's own calls and nothing else: what peers say never gets in here, and being in an opening is no
+//! evidence. It is emptied when the breaker closes and when an opening is left, because calls from before that say
+//! nothing about the service as it is now: a service called once a minute would otherwise be opened again by the same
+//! failures.
+
+use super::opening::Opening;
+use crate::breaker::Breaker;
+use crate::breaker::state::StateKind;
+use crate::calls::counts::Sample;
+use crate::calls::spans::{OwnSpans, SPANS, Span};
+use crate::reason::{RateOf, Reason};
+use crate::time::MonoTime;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OwnEvidence {
+    pub spans: OwnSpans,
+    /// The calls that are shown but never judged: the probes of an opening, and outcomes that the breaker dropped.
+    unjudged: Option<Box<OwnSpans>>,
+    pub row: u32,
+    /// Whether the breaker is open on failures of the service: not by an operator's doing, slowness, or the host's own fault.
+    pub standing: bool,
+    /// Its stay in an opening, if it is in one or has lately left one.
+    pub opening: Option<Box<Opening>>,
+    /// Whether this host's last probe in the opening that it has left succeeded.
+    pub left_after_success: bool,
+    /// The consecutive openings in which this host had demand, but no failure of its own.
+    pub openings_without_failure: u32,
+    /// Since when the pooled calls have met the trip condition, for policies with `sustained`.
+    pub tripping_since: Option<MonoTime>,
+    /// When the last failure alert was sent.
+    pub alerted: Option<MonoTime>,
+    /// When the last ramp report was sent.
+    pub polled: Option<MonoTime>,
+}
+
+impl OwnEvidence {
+    /// Records a local call, unless it failed by the host's own fault.
+    #[inline]
+    pub fn record_own(&mut self, now: MonoTime, sample: Sample) -> Option<Span> {
+        if sample.is_host_fault() {
+            return None;
+        }
+        let span = sample.span();
+        self.spans.record(now, span);
+        self.row = if sample.is_failure() { self.row.saturating_add(1) } else { 0 };
+        Some(span)
+    }
+
+    /// Records `calls` calls like `sample` for display only, unless they failed by the host's own fault.
+    pub fn record_unjudged(&mut self, now: MonoTime, sample: Sample, calls: u32) {
+        if !sample.is_host_fault() {
+            let failed = if sample.is_failure() { calls } else { 0 };
+            self.unjudged.get_or_insert_default().record(now, Span { calls, failed });
+        }
+    }
+
+    /// Returns the calls of the longest span that are not judged.
+    pub fn unjudged(&self, now: MonoTime) -> Span {
+        self.unjudged.as_ref().map(|spans| spans.counted(now)[SPANS - 1]).unwrap_or_default()
+    }
+
+    /// Updates the evidence after a local transition of the breaker.
+    pub fn follow(&mut self, now: MonoTime, breaker: &Breaker) {
+        match breaker.state().kind() {
+            StateKind::Open => self.standing = self.stands(now, breaker),
+            StateKind::Closed | StateKind::Ramping => self.forget(),
+            // HalfOpen keeps the `standing` of the trip before it.
+            StateKind::HalfOpen => {}
+            StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly => self.standing = false,
+        }
+    }
+
+    /// Whether this host has repeatedly rejected calls for failures that it did not have. Once is normal, because an
+    /// opening protects most hosts before they fail.
+    pub fn has_followed_needlessly(&self) -> bool {
+        self.openings_without_failure >= 2
+    }
+
+    /// Clears the report.
+    pub fn forget(&mut self) {
+        self.spans = OwnSpans::default();
+        self.unjudged = None;
+        self.row = 0;
+        self.left_after_success = false;
+        self.tripping_since = None;
+        self.standing = false;
+    }
+
+    /// Whether the breaker is Open on the service's failures, or was when it entered an opening that is still Open, so
+    /// that peers judge by the same evidence. It ends with HalfOpen, so that old evidence cannot reopen the service;
+    /// a failed early probe renews it.
+    pub fn is_standing(&self, breaker: &Breaker) -> bool {
+        self.standing && breaker.is_failing()
+    }
+
+    fn stands(&self, now: MonoTime, breaker: &Breaker) -> bool {
+        let failures = match breaker.reason() {
+            Some(Reason::ConsecutiveFailures { .. } | Reason::Count { .. } | Reason::Unusual { .. }) => true,
+            Some(Reason::Rate { of: RateOf::Failures | RateOf::Timeouts | RateOf::Kind(_), .. }) => true,
+            Some(Reason::ClusterHastened { .. } | Reason::FleetHastened { is_opening: false, .. }) => true,
+            // It reopens for the reason it had before.
+            Some(Reason::ProbeFailed | Reason::ProbeLeaseOver | Reason::MaxWaitOver) => return self.standing,
+            _ => false,
+        };
+        let own_fault = breaker.tally(now).counts().host_faults;
+        let failed = self.spans.counted(now)[SPANS - 1].failed;
+        failures && failed > 0 && u64::from(failed) >= own_fault
+    }
+}

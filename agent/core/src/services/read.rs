@@ -1,0 +1,83 @@
+//! Read-only queries on services.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use super::service::Service;
+use super::{OpeningView, Services, SlotId, Unserved};
+use crate::calls::answer_times::AnswerTimes;
+use crate::calls::durations::Durations;
+use crate::latency::Exceeded;
+use crate::name::{ServiceName, levels};
+use crate::outcome::{Call, Outcome};
+use crate::policy::PolicyResolver;
+use crate::time::MonoTime;
+
+impl Services {
+    pub fn view(&self, name: &str) -> Option<&Service> {
+        self.find(name).map(|slot| self.at(slot))
+    }
+
+    /// Services whose name sorts after `after`, in order.
+    pub fn views_after(&self, after: Option<&ServiceName>) -> impl Iterator<Item = &Service> + use<'_> {
+        self.after(after).map(|slot| self.at(slot))
+    }
+
+    /// A service, if it is tracked, and all below it.
+    pub fn views_from(&self, name: &str) -> impl Iterator<Item = &Service> + use<'_> {
+        let slots = self.find(name).into_iter();
+        slots.flat_map(|own| std::iter::once(own).chain(self.below(own))).map(|slot| self.at(slot))
+    }
+
+    /// Returns the latency histogram of a service and its descendants over the last minute or two.
+    pub fn latency_of(&self, now: MonoTime, name: &ServiceName) -> Durations {
+        let mut sum = Durations::default();
+        self.views_from(name.as_str()).for_each(|service| service.latency.add_to(now, &mut sum));
+        sum
+    }
+
+    /// Whether the calls of this host to a service take longer than its policy says.
+    pub fn exceeded(&self, now: MonoTime, name: &ServiceName) -> Option<Exceeded> {
+        let policy = self.at(self.find(name.as_str())?).breaker.policy();
+        let limits = [(policy.latency_critical, true), (policy.latency_warn, false)];
+        let mut limits = limits.into_iter().filter_map(|(limit, is_critical)| Some((limit?, is_critical))).peekable();
+        limits.peek()?;
+        let calls = self.latency_of(now, name);
+        limits.find_map(|(limit, is_critical)| {
+            limit.exceeded_by(&calls).map(|found| Exceeded { limit, is_critical, found })
+        })
+    }
+
+    pub fn name_at(&self, slot: SlotId) -> &ServiceName {
+        &self.at(slot).name
+    }
+
+    /// As [`Path::interpret`](super::Path::interpret), by name. The service need not be tracked.
+    pub fn interpret<'c>(&self, now: MonoTime, name: &str, call: &'c Call, out: Duration) -> Cow<'c, Call> {
+        match self.find(name) {
+            Some(slot) => self.path(slot).interpret(self, now, call, out),
+            None if call.outcome == Outcome::Abandoned => {
+                let waited = call.duration.unwrap_or(out);
+                let outcome = AnswerTimes::default().given_up_alone_after(waited);
+                Cow::Owned(Call { outcome, duration: Some(waited), ..call.clone() })
+            }
+            None => Cow::Borrowed(call),
+        }
+    }
+
+    /// The opening that refuses or probes a service; `None` if this host or an operator decides alone.
+    pub fn opening_view(&self, now: MonoTime, name: &str) -> Option<OpeningView> {
+        let service = self.view(name)?;
+        service.opening().map(|opening| opening.view(now, &service.breaker))
+    }
+
+    /// The slot of a service or of its nearest tracked ancestor.
+    pub(crate) fn nearest(&self, name: &str, policies: &dyn PolicyResolver) -> Result<Option<SlotId>, Unserved> {
+        if let Some(slot) = self.find(name) {
+            return Unserved::unless(self.at(slot).is_admitted).map(|()| Some(slot));
+        }
+        let name = ServiceName::parse(name).map_err(Unserved::Name)?;
+        Unserved::unless(policies.resolve_policy(&name).is_admitted)?;
+        Ok(levels(name.as_str()).skip(1).find_map(|name| self.find(name)))
+    }
+}

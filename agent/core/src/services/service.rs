@@ -1,0 +1,446 @@
+//! One tracked service: its breaker, its users and its counters.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use rand_core::Rng;
+
+use super::Context;
+use super::SlotId;
+use super::backlogs::Backlogs;
+use super::opening::Opening;
+use super::own_report::OwnEvidence;
+use super::users::{Caller, Users};
+use crate::breaker::notice::{Notice, Transition};
+use crate::breaker::state::{State, StateKind};
+use crate::breaker::{BeforeTrip, Breaker, Disposition};
+use crate::calls::answer_times::AnswerTimes;
+use crate::calls::contribution::Contribution;
+use crate::calls::counts::{Classified, Sample};
+use crate::calls::durations::Durations;
+use crate::calls::spans::{SPANS, Span, Spans, index_of};
+use crate::calls::totals::Totals;
+use crate::latency::Latency;
+use crate::name::ServiceName;
+use crate::outcome::{Call, Outcome, Sequence};
+use crate::policy::{DEFAULT_ERROR_RATE, Rate, ResolvedPolicy};
+use crate::recovery::opaque_failures::OpaqueFailures;
+use crate::recovery::probe_round::ProbeRound;
+use crate::time::MonoTime;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Service {
+    pub name: ServiceName,
+    pub breaker: Breaker,
+    /// Whether clients may call it directly.
+    pub is_admitted: bool,
+    /// Its part in each ancestor's window, the nearest first.
+    pub contributions: Vec<Contribution>,
+    /// Unique in this incarnation; never 0.
+    pub serial: u32,
+    pub parent: Option<SlotId>,
+    /// The child that is to blame for most of its failures, as far as is known: its slot and its serial number.
+    pub suspect: Option<(SlotId, u32)>,
+    pub children: u32,
+    pub users: Users,
+    pub answer_times: AnswerTimes,
+    pub backlogs: Backlogs,
+    /// Empty unless it is half-open.
+    pub round: ProbeRound,
+    pub opaque: OpaqueFailures,
+    /// The recent latency of direct calls.
+    pub latency: Latency,
+    /// Outstanding permits for direct calls.
+    pub in_flight: u64,
+    /// Outstanding permits, including those of its descendants.
+    pub in_flight_total: u64,
+    /// Completed calls since it has been tracked, including those to its descendants.
+    pub ended_total: u64,
+    /// When it was last asked for.
+    pub last_asked: Option<MonoTime>,
+    /// When its health check was last found failing.
+    pub check_failed: Option<MonoTime>,
+    /// How long it had been waiting for a probe when it was restored, including the agent's downtime.
+    pub unused_before: Duration,
+    /// The number of its last use, among those of all services.
+    pub last_use: u64,
+    /// Its key in the eviction queue, if it is queued.
+    pub queued_at: Option<u64>,
+    /// The level that was last published.
+    pub decided: Option<Level>,
+    /// Whether a client follows its outlook, or that of a descendant.
+    pub is_located: bool,
+    /// Set while it is located and half-open, and no probe may start.
+    pub probe_wait: Option<ProbeWait>,
+    /// Its currently scheduled deadline.
+    pub armed: Option<MonoTime>,
+    pub totals: Totals,
+    pub evidence: Box<OwnEvidence>,
+}
+
+/// How one level of a path admits calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Level {
+    pub state: StateKind,
+    /// The share of calls admitted.
+    pub share: Rate,
+    /// Whether those need a permit.
+    pub needs_permit: bool,
+    pub purpose: PermitPurpose,
+    /// When refusing ends, if known.
+    pub until: Option<MonoTime>,
+    pub may_retry: bool,
+}
+
+/// What a permit enforces, from the least to the most restrictive.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PermitPurpose {
+    /// Nothing: every call that asks is allowed.
+    #[default]
+    Tracking,
+    /// A ramp, a limit on calls in flight, or a refusal of some users.
+    Limit,
+    /// The probe budget.
+    Probe,
+}
+
+/// The wait for the next probe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProbeWait {
+    /// `None` if it ends with an event, such as the outcome of a probe.
+    pub until: Option<MonoTime>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OpenEnds {
+    /// Only on the next acquire.
+    OnAcquire,
+    /// Also on a timer, for a service that was asked for in the last `DEMAND_SECONDS` seconds.
+    InTime,
+}
+
+impl Service {
+    pub fn new(
+        now: MonoTime,
+        name: ServiceName,
+        ResolvedPolicy { policy, is_admitted }: ResolvedPolicy,
+        serial: u32,
+        parent: Option<SlotId>,
+    ) -> Self {
+        let ancestors = name.as_str().matches('/').count();
+        Self {
+            name,
+            breaker: Breaker::new(policy, now),
+            is_admitted,
+            contributions: vec![Contribution::default(); ancestors],
+            serial,
+            parent,
+            suspect: None,
+            children: 0,
+            users: Users::default(),
+            answer_times: AnswerTimes::default(),
+            backlogs: Backlogs::default(),
+            round: ProbeRound::default(),
+            opaque: OpaqueFailures::default(),
+            latency: Latency::default(),
+            in_flight: 0,
+            in_flight_total: 0,
+            ended_total: 0,
+            last_asked: None,
+            check_failed: None,
+            unused_before: Duration::ZERO,
+            last_use: 0,
+            queued_at: None,
+            decided: None,
+            is_located: false,
+            probe_wait: None,
+            armed: None,
+            totals: Totals::default(),
+            evidence: Box::default(),
+        }
+    }
+
+    /// Returns `max_concurrent` if that limit is reached.
+    pub fn saturated(&self) -> Option<u64> {
+        self.breaker.policy().max_concurrent.filter(|most| self.in_flight_total >= *most)
+    }
+
+    #[inline]
+    pub fn state(&self) -> StateKind {
+        self.breaker.state().kind()
+    }
+
+    #[inline]
+    pub fn opening(&self) -> Option<&Opening> {
+        self.is_together().then_some(self.evidence.opening.as_deref()).flatten()
+    }
+
+    /// The opening to report: the one it is in, or has just left.
+    pub fn reported_opening(&self) -> Option<&Opening> {
+        self.evidence.opening.as_deref().filter(|opening| opening.is_closed() || self.is_together())
+    }
+
+    pub fn opening_mut(&mut self) -> Option<&mut Opening> {
+        self.is_together().then_some(self.evidence.opening.as_deref_mut()).flatten()
+    }
+
+    fn is_together(&self) -> bool {
+        matches!(self.breaker.state(), State::ClusterOpening { .. })
+    }
+
+    /// Whether it is Open, HalfOpen or Ramping outside a cluster opening.
+    fn is_tripped_locally(&self) -> bool {
+        matches!(self.breaker.state(), State::Open { .. } | State::HalfOpen { .. } | State::Ramping(_))
+    }
+
+    /// Whether other users' calls opened it, and `caller` is exempt.
+    #[inline]
+    pub fn exempts(&self, caller: Caller) -> bool {
+        self.users.exempts(caller) && self.is_tripped_locally()
+    }
+
+    /// Whether it has opened and some users are exempt.
+    pub fn goes_on_for_some(&self) -> bool {
+        self.users.exempts_any() && self.is_tripped_locally()
+    }
+
+    /// Whether an operator lets all of its calls through.
+    pub fn never_refuses(&self) -> bool {
+        matches!(self.state(), StateKind::Disabled | StateKind::MetricsOnly)
+    }
+
+    /// Whether its policy is shadow mode, which changes no call.
+    pub fn is_shadowed(&self) -> bool {
+        self.breaker.policy().enforce == Rate::percent(0)
+    }
+
+    /// The timeout that clients apply to its calls.
+    pub fn call_timeout(&self) -> Option<Duration> {
+        self.breaker.policy().timeout.filter(|_| !self.is_shadowed())
+    }
+
+    /// Whether it has capacity for second attempts, and they are likely to succeed.
+    pub fn allows_retries(&self, now: MonoTime) -> bool {
+        let allows_all = match self.breaker.state() {
+            State::Closed | State::Disabled(_) | State::MetricsOnly { .. } => true,
+            State::Ramping(ramp) => ramp.allowed_share() == Rate::ALL,
+            State::Open { .. } | State::HalfOpen { .. } | State::ClusterOpening { .. } | State::ForcedOpen(_) => false,
+        };
+        allows_all && self.breaker.degradation(now).is_none() && self.backlog_reason().is_none()
+    }
+
+    /// Whether any client on this host has acquired or reported a call.
+    pub fn was_called(&self) -> bool {
+        let Totals { granted, rejected, unasked, .. } = self.totals;
+        granted > 0 || rejected > 0 || unasked > 0
+    }
+
+    /// What this service lets through, if `enforce` of its refusals are enforced.
+    pub fn level(&self, now: MonoTime, enforce: Rate) -> Level {
+        let (state, until) = (self.state(), self.breaker.state().refuses_until());
+        let (share, permit) = match state {
+            // Only the agent knows which users are exempt.
+            _ if self.goes_on_for_some() => (Rate::ALL, Some(PermitPurpose::Limit)),
+            StateKind::Closed | StateKind::Disabled | StateKind::MetricsOnly => (Rate::ALL, None),
+            StateKind::Open if until.is_none_or(|until| until <= now) => (Rate::ALL, Some(PermitPurpose::Probe)),
+            StateKind::Open | StateKind::ForcedOpen => (Rate::percent(0), None),
+            StateKind::HalfOpen => (Rate::ALL, Some(PermitPurpose::Probe)),
+            StateKind::Ramping => {
+                (self.breaker.ramp().map_or(Rate::ALL, |ramp| ramp.share()), Some(PermitPurpose::Limit))
+            }
+        };
+        let share = share.rest().times(enforce).rest();
+        // Under partial enforcement, the share on the page is all that refuses calls.
+        let permit = permit.map(|purpose| if enforce == Rate::ALL { purpose } else { PermitPurpose::Tracking });
+        // Only the agent knows how many calls the host has in flight.
+        let is_lifted = self.never_refuses() || enforce == Rate::percent(0);
+        let cap = if is_lifted { PermitPurpose::Tracking } else { PermitPurpose::Limit };
+        let is_capped = self.breaker.policy().max_concurrent.is_some() || self.backlog_reason().is_some();
+        let permit = permit.max(is_capped.then_some(cap));
+        let until = until.filter(|until| *until > now);
+        Level {
+            state,
+            share,
+            needs_permit: permit.is_some(),
+            purpose: permit.unwrap_or_default(),
+            until,
+            may_retry: self.allows_retries(now),
+        }
+    }
+
+    /// The level for clients that read the page: they also refuse calls between probes.
+    pub fn page_level(&self, now: MonoTime, enforce: Rate) -> Level {
+        let level = self.level(now, enforce);
+        match self.probe_wait.filter(|_| !self.goes_on_for_some()) {
+            Some(ProbeWait { until }) => Level { share: enforce.rest(), until, ..level },
+            None if level.purpose == PermitPurpose::Probe && self.round.must_all_ask() => {
+                Level { purpose: PermitPurpose::Limit, ..level }
+            }
+            None => level,
+        }
+    }
+
+    /// Updates the report after a local transition. Returns whether the service's failures just opened the breaker.
+    pub fn follow(&mut self, now: MonoTime, change: &Transition) -> bool {
+        // Evidence from a completed ramp is still current.
+        if change.from != StateKind::Ramping || change.to != StateKind::Closed {
+            self.evidence.follow(now, &self.breaker);
+        }
+        if self.users.has_opened_for_one() {
+            self.evidence.standing = false;
+        }
+        change.to == StateKind::Open && self.evidence.standing
+    }
+
+    /// Saves what a ramp needs to know of the calls before a trip, because the outage may outlast their statistics.
+    pub fn remember_calls(&mut self, now: MonoTime) {
+        let spans = self.evidence.spans.counted(now);
+        let second = spans[usize::from(index_of(Duration::from_millis(1_024)))];
+        let failing = Rate::of(second.failed.into(), second.calls.into());
+        self.breaker.before = BeforeTrip {
+            latency: self.latency.third(now).unwrap_or_default(),
+            rate: self.evidence.spans.rate(now),
+            failing: failing
+                .filter(|rate| second.calls >= MANY_CALLS && *rate < DEFAULT_ERROR_RATE)
+                .unwrap_or_default(),
+            usually_failing: usual_failure_rate(&spans).unwrap_or(self.breaker.before.usually_failing),
+        };
+    }
+
+    /// Whether an outcome is hidden from the ancestors: it was not counted here, and the service is tripped or
+    /// disabled.
+    pub fn withholds(&self, fate: Disposition) -> bool {
+        let taken_in = matches!(fate, Disposition::InWindow(_) | Disposition::Probe(_) | Disposition::Answered);
+        // Nothing is recorded of a disabled one, here or above.
+        !taken_in && !matches!(self.state(), StateKind::Closed | StateKind::ForcedOpen | StateKind::MetricsOnly)
+    }
+
+    /// Whether a client has asked for it recently.
+    pub fn is_wanted(&self, now: MonoTime) -> bool {
+        self.last_asked.is_some_and(|at| now.since(at).as_secs() < DEMAND_SECONDS)
+    }
+
+    /// When reporting a closed opening stops. It never stops during the ramp, which a new caller may need to adopt.
+    pub fn reported_until(&self) -> Option<MonoTime> {
+        let opening = self.evidence.opening.as_ref()?;
+        opening.reported_until().filter(|_| self.breaker.ramp().is_none())
+    }
+
+    /// The next time at which its breaker or its opening changes without a call.
+    pub fn deadline(&self, now: MonoTime, ends: OpenEnds) -> Option<MonoTime> {
+        let is_timed = ends == OpenEnds::InTime;
+        let open_until = self.breaker.state().refuses_until().filter(|_| self.state() == StateKind::Open);
+        let next_probe = self.probe_wait.and_then(|wait| wait.until);
+        let retry_at = self.breaker.retry_at(now).filter(|_| self.is_together());
+        let timed = [open_until, next_probe, retry_at]
+            .into_iter()
+            .flatten()
+            .chain(self.reviews())
+            .filter(|at| is_timed && *at > now);
+        timed.chain(self.breaker.deadline()).chain(self.reported_until()).min()
+    }
+
+    /// Fires the local breaker's due timer, outside a ramp.
+    pub fn expire(&mut self, now: MonoTime, rng: &mut dyn Rng) -> Option<Notice> {
+        if self.round.inconclusive_since(now).is_some() {
+            self.breaker.suspend_max_wait(now);
+        }
+        let Some(due) = self.breaker.half_open_due() else { return self.breaker.expire(now, rng) };
+        (due <= now && self.is_wanted(now)).then(|| self.breaker.half_open(now)).flatten()
+    }
+
+    /// Counts a call for its user, and opens the service if that user's calls alone trip the policy.
+    #[inline]
+    pub fn count_for_user(
+        &mut self,
+        context: &mut Context<'_>,
+        sample: Sample,
+        notice: Option<Notice>,
+    ) -> Option<Notice> {
+        let counts = matches!(self.state(), StateKind::Closed | StateKind::Open);
+        let trips = counts.then(|| self.users.note(context.now, context.caller, sample, context.rng)).flatten();
+        let Some(reason) = trips.filter(|_| notice.is_none()) else { return notice };
+        // One of its children may be to blame, which has a breaker of its own.
+        // In degraded mode, each user has many failures.
+        if self.breaker.is_parent || reason.is_of_failures() && self.breaker.tolerance(context.now).is_some() {
+            self.users.excuse(context.now, context.caller);
+            return None;
+        }
+        self.users.for_one = true;
+        self.breaker.trip_for(context.now, reason, context.rng)
+    }
+
+    /// Reclassifies a call. While the critical latency limit is exceeded, a success above it becomes a timeout.
+    #[inline]
+    pub fn interpret<'c>(&self, now: MonoTime, call: &'c Call) -> Cow<'c, Call> {
+        match call.outcome {
+            Outcome::Success if self.is_too_long(now, call.duration) => {
+                Cow::Owned(Call { outcome: Outcome::Timeout, ..call.clone() })
+            }
+            Outcome::Timeout if self.is_stale_timeout(now, call.duration) => {
+                Cow::Owned(Call { sequence: Sequence::Unknown, ..call.clone() })
+            }
+            _ => Cow::Borrowed(call),
+        }
+    }
+
+    /// Adds completed calls to the totals and the latency statistics.
+    #[inline]
+    pub fn note_end(&mut self, now: MonoTime, call: &Call, calls: u32) {
+        let outcome = self.breaker.policy().classify(call);
+        self.totals.ended.count(outcome, calls);
+        match (outcome, call.duration) {
+            (Outcome::Cancelled | Outcome::Abandoned, _) => return,
+            (Outcome::Success, took) => self.latency.note_successes(now, took, calls),
+            (_, Some(took)) => self.latency.note(now, took, calls),
+            (_, None) => {}
+        }
+        if let Some(took) = call.duration {
+            let (calls, took) = (u64::from(calls), u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
+            self.totals.timed += calls;
+            self.totals.took_us = self.totals.took_us.saturating_add(calls.saturating_mul(took));
+        }
+    }
+
+    /// Counts completed calls that the breaker's window did not take.
+    #[cold]
+    pub fn note_dropped(&mut self, now: MonoTime, call: &Call, calls: u32) {
+        self.totals.dropped += u64::from(calls);
+        if let Classified::Counts(sample) = Sample::judge(self.breaker.policy(), call) {
+            self.evidence.record_unjudged(now, sample, calls);
+        }
+    }
+
+    fn is_too_long(&self, now: MonoTime, took: Option<Duration>) -> bool {
+        // In shadow mode, no client applies the timeout.
+        if self.is_shadowed() && self.breaker.policy().timeout.is_some_and(|timeout| took > Some(timeout)) {
+            return true;
+        }
+        let Some((limit, took)) = self.breaker.policy().latency_critical.zip(took) else { return false };
+        took > limit.at_most && {
+            let mut lately = Durations::default();
+            self.latency.add_to(now, &mut lately);
+            limit.exceeded_by(&lately).is_some()
+        }
+    }
+}
+
+/// How long an acquire counts as demand. A service with demand enters HalfOpen when Open expires; any other waits for
+/// the next acquire.
+pub(super) const DEMAND_SECONDS: u64 = 10;
+
+/// Returns the lower failure rate of two periods: from 65 to 16 s ago, and from then to 4 s ago. Either may contain trouble.
+fn usual_failure_rate(spans: &Spans) -> Option<Rate> {
+    let rate = |pair: &[Span]| {
+        let (calls, failed) =
+            (pair[1].calls.saturating_sub(pair[0].calls), pair[1].failed.saturating_sub(pair[0].failed));
+        Rate::of(failed.into(), calls.into()).filter(|_| calls >= USUAL_CALLS_MIN)
+    };
+    spans[SPANS - 3..].windows(2).filter_map(rate).min().filter(|rate| *rate < DEFAULT_ERROR_RATE)
+}
+
+/// Fewer calls do not show a usual failure rate.
+const USUAL_CALLS_MIN: u32 = 20;
+
+/// With fewer calls in a second, the failures that trip the breaker dominate that second's failure rate.
+const MANY_CALLS: u32 = 100;

@@ -1,0 +1,93 @@
+//! What users of one host can do to each other by what they report: nothing.
+
+use breaker_core::outcome::Outcome::{self, Cancelled, Failure, Success, Timeout};
+use breaker_core::outcome::{Call, Kind};
+use breaker_core::services::users::Caller;
+use proptest::prelude::*;
+
+use crate::support::{Stand, half_of, three_in_a_row};
+
+const NAMES: [&str; 4] = ["a", "a/b", "a/c", "d"];
+
+/// The user whose calls all go one way, whatever the others say.
+const HONEST: Caller = Caller::User(7);
+
+#[derive(Clone, Debug)]
+enum Step {
+    /// The honest user calls.
+    Call(usize),
+    /// Another user acquires, and reports this outcome.
+    Permitted(u32, usize, Outcome),
+    /// Another user reports this outcome without a permit.
+    Unasked(u32, usize, Outcome),
+    Wait(u64),
+}
+
+fn any_step() -> impl Strategy<Value = Step> {
+    let name = || 0..NAMES.len();
+    let outcome = || prop_oneof![6 => Just(Failure), 3 => Just(Success), 1 => Just(Timeout), 1 => Just(Cancelled)];
+    prop_oneof![
+        3 => name().prop_map(Step::Call),
+        4 => (0_u32..3, name(), outcome()).prop_map(|(user, at, outcome)| Step::Permitted(user, at, outcome)),
+        4 => (0_u32..3, name(), outcome()).prop_map(|(user, at, outcome)| Step::Unasked(user, at, outcome)),
+        2 => (0_u64..1_500).prop_map(Step::Wait),
+    ]
+}
+
+fn others_do(stand: &mut Stand, step: &Step) {
+    match *step {
+        Step::Permitted(user, at, outcome) => {
+            stand.caller = Caller::User(user);
+            stand.call(NAMES[at], outcome);
+        }
+        Step::Unasked(user, at, outcome) => {
+            stand.caller = Caller::User(user);
+            stand.report_unasked(NAMES[at], outcome);
+        }
+        Step::Wait(ms) => drop(stand.wait_ms(ms).advance()),
+        Step::Call(_) => {}
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(400))]
+
+    #[test]
+    fn whose_calls_all_go_well_is_never_refused_for_what_others_say(
+        steps in prop::collection::vec(any_step(), 1..120),
+        by_rate in any::<bool>(),
+    ) {
+        let mut stand = Stand::new(if by_rate { half_of(8, 4) } else { three_in_a_row() });
+        for step in steps {
+            if let Step::Call(at) = step {
+                stand.caller = HONEST;
+                prop_assert!(stand.would_allow(NAMES[at]), "{} would be refused", NAMES[at]);
+                prop_assert!(stand.call(NAMES[at], Success), "{} is refused", NAMES[at]);
+            }
+            others_do(&mut stand, &step);
+        }
+    }
+
+    #[test]
+    fn whose_calls_all_fail_is_refused_as_soon_as_alone_whatever_others_say(
+        steps in prop::collection::vec(any_step(), 1..120),
+    ) {
+        let mut stand = Stand::new(three_in_a_row());
+        // A probe that fails without a known cause may be excused a few times, as an inner guard's rejection.
+        let failure = Call { kind: Some(Kind::parse("connect").unwrap()), ..Call::of(Failure) };
+        let mut failed = 0;
+        for step in steps {
+            match step {
+                Step::Call(_) => {
+                    stand.caller = HONEST;
+                    failed = if stand.call_of("d", &failure) { failed + 1 } else { 0 };
+                    prop_assert!(failed <= 4, "{failed} calls in a row failed");
+                }
+                // When it is over another's good probe may close it.
+                Step::Wait(_) => failed = 0,
+                _ => {}
+            }
+            others_do(&mut stand, &step);
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! A partial failure trips the breaker once, and then stays partial.
+
+use breaker_core::breaker::state::StateKind::Closed;
+use breaker_core::outcome::Outcome::{Failure, Success};
+use breaker_core::policy::Policy;
+use breaker_core::reason::Reason;
+use breaker_core::registry::Answer;
+
+use crate::support::{S, Stand};
+use crate::traffic::{Behaviour, DEAD, HEALTHY, Traffic};
+
+fn failing(errors: f64) -> Behaviour {
+    Behaviour { errors, ..HEALTHY }
+}
+
+fn degraded(rate: f64, errors: f64) -> Traffic {
+    let mut traffic = Traffic::new(Policy::default(), rate, 1_000);
+    assert!(traffic.run(60, failing(errors)).trips >= 1, "{errors}");
+    traffic
+}
+
+fn degradation(stand: &Stand) -> Option<Reason> {
+    stand.registry.services().view(S).expect("it was called").breaker.degradation(stand.now)
+}
+
+fn may_retry(stand: &mut Stand) -> bool {
+    matches!(stand.ask(S), Answer::Granted(granted) if granted.may_retry)
+}
+
+#[test]
+fn calls_are_allowed_again_without_retries_until_the_failures_end() {
+    for (rate, errors) in [(400.0, 0.45), (10.0, 0.6), (40.0, 0.6), (100.0, 0.75)] {
+        let mut traffic = degraded(rate, errors);
+        let served = traffic.run(60, failing(errors));
+        assert_eq!((served.refused, traffic.stand.state(S)), (0, Closed), "{errors} at {rate}/s");
+        let Some(Reason::Degraded { percent }) = degradation(&traffic.stand) else { panic!("{errors} at {rate}/s") };
+        assert!((f64::from(percent) - 100.0 * errors).abs() < 15.0, "{percent} % for {errors}");
+        assert!(!may_retry(&mut traffic.stand));
+        traffic.run(30, HEALTHY);
+        assert!(degradation(&traffic.stand).is_none() && may_retry(&mut traffic.stand));
+    }
+}
+
+#[test]
+fn a_service_that_dies_or_hangs_while_degraded_is_refused() {
+    for (behaviour, more_max) in [(DEAD, 45), (Behaviour { hangs: 1.0, ..HEALTHY }, 10)] {
+        let from_healthy = Traffic::new(Policy::default(), 40.0, 1_000).run(20, behaviour);
+        let served = degraded(40.0, 0.6).run(20, behaviour);
+        assert!(served.trips == 1 && served.failed <= from_healthy.failed + more_max, "{served:?}, {from_healthy:?}");
+    }
+}
+
+#[test]
+fn few_successes_and_slow_failures_are_no_reason_to_call() {
+    for behaviour in [failing(0.97), Behaviour { hangs: 0.8, ..HEALTHY }] {
+        let served = Traffic::new(Policy::default(), 40.0, 1_000).run(120, behaviour);
+        assert!(served.refused > 4 * served.failed, "{served:?}");
+    }
+}
+
+#[test]
+fn without_degraded_mode_a_partial_failure_keeps_tripping() {
+    let served = Traffic::new(Policy { degraded_mode: false, ..Policy::default() }, 40.0, 1_000).run(60, failing(0.6));
+    assert!(served.refused > 4 * served.good, "{served:?}");
+}
+
+#[test]
+fn degraded_mode_ends_a_minute_after_the_last_call() {
+    let mut traffic = degraded(40.0, 0.6);
+    assert!(degradation(traffic.stand.wait_ms(59_000).advance()).is_some());
+    traffic.stand.effects.decided.clear();
+    assert!(degradation(traffic.stand.wait_ms(2_000).advance()).is_none());
+    assert!(!traffic.stand.effects.decided.is_empty(), "the page allows retries again");
+}
+
+#[test]
+fn an_instance_with_healthy_siblings_stays_refused() {
+    let mut stand = Stand::new(Policy::default());
+    let mut sent = 0;
+    for _ in 0..2_000 {
+        stand.wait_ms(20).advance().call("payments/a", Success);
+        sent += u64::from(stand.call("payments/b", if sent % 3 == 0 { Success } else { Failure }));
+    }
+    assert!(sent < 200, "{sent}");
+}
+
+#[test]
+fn errors_that_begin_in_a_ramp_do_not_keep_it_going() {
+    for (rate, errors) in [(20.0, 0.3), (100.0, 0.15), (100.0, 0.22), (400.0, 0.13), (400.0, 0.17), (40.0, 0.5)] {
+        let mut traffic = Traffic::new(Policy::default(), rate, 1_000);
+        traffic.run(5, DEAD);
+        traffic.run(5, HEALTHY);
+        let served = traffic.run(60, failing(errors));
+        assert!(
+            traffic.stand.state(S) == Closed && served.refused * 5 < served.good,
+            "{errors} at {rate}/s: {served:?}"
+        );
+    }
+}

@@ -1,0 +1,196 @@
+//! Calls in flight as evidence, on one host.
+
+use std::time::Duration;
+
+use breaker_core::backlog::InFlightChange;
+use breaker_core::breaker::state::{Action, StateKind};
+use breaker_core::outcome::{Call, Outcome};
+use breaker_core::policy::{Policy, Rate, WindowShape};
+use breaker_core::registry::Answer;
+use breaker_core::services::permits::PermitId;
+use breaker_core::services::users::Caller;
+
+use crate::support::{S, Stand, local_override};
+
+fn warm_up(stand: &mut Stand, service: &str) {
+    for _ in 0..30 {
+        let permit = stand.permit(service);
+        stand.wait_ms(20).report(permit, Outcome::Success).expect("the permit is outstanding");
+    }
+}
+
+fn warmed_up(policy: Policy) -> Stand {
+    let mut stand = Stand::new(policy);
+    warm_up(&mut stand, S);
+    stand
+}
+
+/// Requests a call every 50 ms, and leaves the granted ones in flight.
+fn hang(stand: &mut Stand, service: &str, calls: usize) -> Vec<PermitId> {
+    let granted = |_| match stand.wait_ms(50).ask(service) {
+        Answer::Granted(granted) => Some(granted.permit),
+        Answer::Rejected(_) | Answer::Untracked => None,
+    };
+    (0..calls).filter_map(granted).collect()
+}
+
+#[test]
+fn overdue_calls_limit_new_ones_and_keep_their_permits() {
+    let mut stand = warmed_up(Policy::default());
+    let permits = hang(&mut stand, S, 20);
+    assert_eq!((permits.len(), stand.refused(S).reason.code()), (14, "calls_overdue"));
+    let outlook = stand.registry.services().outlook_of(stand.now, S).unwrap();
+    assert!(outlook.needs_permit && !outlook.may_retry);
+    for permit in permits {
+        stand.report(permit, Outcome::Success).unwrap();
+    }
+    stand.wait_ms(10).advance();
+    assert!(!stand.registry.services().outlook_of(stand.now, S).unwrap().needs_permit);
+    assert_eq!(stand.effects.limits.iter().map(|(_, reason)| reason.is_some()).collect::<Vec<_>>(), [true, false]);
+}
+
+#[test]
+fn rare_streams_are_not_overdue_before_their_release() {
+    let mut stand = warmed_up(Policy::default());
+    for _ in 0..2 {
+        let stream = stand.permit(S);
+        stand.wait_ms(1_000).report(stream, Outcome::Cancelled).unwrap();
+        warm_up(stand.wait_ms(7_000), S);
+    }
+    assert_eq!(hang(&mut stand, S, 20).len(), 20);
+    assert!(hang(&mut stand, S, 20).len() < 20, "a hang is still limited");
+}
+
+#[test]
+fn a_pause_of_the_caller_is_no_evidence() {
+    let mut stand = warmed_up(Policy::default());
+    let permits = hang(&mut stand, S, 6);
+    stand.wait_ms(5_000);
+    assert_eq!(hang(&mut stand, S, 3).len(), 3);
+    for permit in permits {
+        stand.report(permit, Outcome::Success).unwrap();
+    }
+    assert_eq!(stand.wait_ms(200).advance().effects.limits, []);
+}
+
+#[test]
+fn calls_without_permits_count_until_their_source_is_gone() {
+    let mut stand = warmed_up(Policy::default());
+    for _ in 0..20 {
+        stand
+            .wait_ms(50)
+            .context(|registry, context| registry.track_in_flight(context, S, InFlightChange { began: 1, ended: 0 }));
+    }
+    assert!(!stand.would_allow(S));
+    stand.context(|registry, context| registry.drop_in_flight(context, S, 20));
+    assert_eq!(hang(&mut stand, S, 5).len(), 5);
+}
+
+#[test]
+fn an_agent_that_restarts_during_a_hang_uses_the_saved_latency() {
+    let mut before = Stand::new(Policy::default());
+    before.call_of(S, &Call { duration: Some(Duration::from_millis(20)), ..Call::of(Outcome::Success) });
+    let services = before.registry.services();
+    let saved = services.snapshot(before.now, &services.view(S).unwrap().name).unwrap();
+    let mut after = Stand::new(Policy::default());
+    after.wait_ms(100).context(|registry, context| registry.restore(context, saved, Duration::ZERO));
+    assert_eq!(hang(&mut after, S, 40).len(), 29);
+}
+
+#[test]
+fn a_trial_whose_body_stalls_does_not_lift_the_limit() {
+    let mut stand = warmed_up(Policy::default());
+    hang(&mut stand, S, 20);
+    let headers = Call { duration: Some(Duration::from_millis(20)), ..Call::of(Outcome::Success) };
+    let mut trials = 0;
+    for _ in 0..25 {
+        for permit in hang(&mut stand, S, 20) {
+            stand.wait_ms(1_000).report_call(permit, &headers).unwrap();
+            trials += 1;
+        }
+    }
+    assert!((1..=6).contains(&trials), "{trials}");
+}
+
+#[test]
+fn shadow_mode_only_counts_the_rejections() {
+    let mut stand = warmed_up(Policy { enforce: Rate::percent(0), ..Policy::default() });
+    assert_eq!(hang(&mut stand, S, 20).len(), 20);
+    assert_eq!(stand.registry.services().view(S).unwrap().totals.would_refuse, 6);
+}
+
+#[test]
+fn an_override_lifts_the_limit() {
+    for action in
+        [Action::Disable(local_override(None)), Action::MetricsOnly(local_override(None)), Action::ForceClose(None)]
+    {
+        let mut stand = warmed_up(Policy::default());
+        assert!(hang(&mut stand, S, 40).len() < 20);
+        assert_eq!(hang(stand.operate(S, action), S, 10).len(), 10);
+    }
+}
+
+#[test]
+fn sustained_delays_the_limit() {
+    let mut policy = Policy::default();
+    policy.conditions.sustained = Some(Duration::from_secs(2));
+    assert_eq!(hang(&mut warmed_up(policy), S, 60).len(), 14 + 40);
+}
+
+#[test]
+fn the_overdue_calls_of_one_user_do_not_limit_another() {
+    let mut stand = warmed_up(Policy::default());
+    hang(&mut stand, S, 20);
+    stand.caller = Caller::User(2);
+    assert_eq!(hang(&mut stand, S, 10).len(), 10);
+}
+
+#[test]
+fn a_parent_is_limited_only_if_several_children_hang() {
+    let mut stand = Stand::new(Policy::default());
+    warm_up(&mut stand, "db/0");
+    assert_eq!(hang(&mut stand, "db/0", 20).len(), 14);
+    assert!(stand.call("db/1", Outcome::Success));
+    let granted: usize = (2..22).map(|child| hang(&mut stand, &format!("db/{child}"), 1).len()).sum();
+    assert!(granted < 20, "{granted}");
+}
+
+#[test]
+fn a_fan_out_that_cancels_its_siblings_gets_past_stuck_calls() {
+    let mut stand = warmed_up(Policy::default());
+    hang(&mut stand, S, 20);
+    stand.wait_ms(2_000).call(S, Outcome::Cancelled);
+    let mut request = || {
+        stand.wait_ms(200);
+        let permits: Vec<_> = (0..20).map_while(|_| stand.advance().would_allow(S).then(|| stand.permit(S))).collect();
+        permits.iter().filter(|permit| stand.report(**permit, Outcome::Cancelled).is_ok()).count()
+    };
+    assert_eq!([(); 4].map(|()| request()), [1, 3, 9, 20]);
+}
+
+#[test]
+fn a_call_counts_as_slow_when_it_passes_the_duration() {
+    for window in [WindowShape::Count { size: 30 }, Policy::default().window] {
+        let mut policy = Policy { window, adaptive_concurrency: false, ..Policy::default() };
+        policy.conditions.slow_call_rate = Some(Rate::percent(50));
+        policy.conditions.slow_call_duration = Duration::from_secs(2);
+        let mut stand = warmed_up(policy);
+        (0..30).for_each(|_| _ = stand.permit(S));
+        assert_eq!(stand.wait_ms(2_000).advance().state(S), StateKind::Closed);
+        assert_eq!(stand.wait_ms(20).refused(S).reason.code(), "slow_call_rate");
+    }
+}
+
+#[test]
+fn a_slow_call_counts_once() {
+    let mut policy = Policy::default();
+    policy.conditions.slow_call_rate = Some(Rate::percent(50));
+    let mut stand = warmed_up(policy);
+    let permits: Vec<_> = (0..29).map(|_| stand.permit(S)).collect();
+    let slow = Call { duration: Some(Duration::from_secs(6)), ..Call::of(Outcome::Success) };
+    stand.wait_ms(6_000);
+    for permit in permits {
+        stand.report_call(permit, &slow).unwrap();
+    }
+    assert_eq!((stand.state(S), stand.counts(S).slow), (StateKind::Closed, 29));
+}

@@ -1,0 +1,52 @@
+//! A breaker that trips on calls with `Retry-After` waits for that time, up to a cap.
+
+use std::time::Duration;
+
+use breaker_core::breaker::state::StateKind::Closed;
+use breaker_core::outcome::Call;
+use breaker_core::outcome::Outcome::{Success, Throttled};
+use breaker_core::policy::{Policy, Recovery};
+
+use crate::support::{S, Stand};
+
+fn asking(seconds: u64) -> Call {
+    Call { retry_after: Some(Duration::from_secs(seconds)), ..Call::of(Throttled) }
+}
+
+fn tripped(recovery: Recovery, seconds: u64) -> Stand {
+    let mut stand = Stand::new(Policy { recovery, ..Policy::default() });
+    while stand.call_of(S, &asking(seconds)) {}
+    stand
+}
+
+/// Asks every `gap_ms` until a call is allowed, and returns how long that took.
+fn waited_ms(stand: &mut Stand, gap_ms: u64, call: &Call) -> u64 {
+    (1..).find(|_| stand.wait_ms(gap_ms).call_of(S, call)).expect("it is endless") * gap_ms
+}
+
+#[test]
+fn the_wait_is_what_the_service_asked_for_however_many_calls_there_are() {
+    for gap_ms in [1, 550] {
+        let mut stand = tripped(Recovery::Adaptive, 2);
+        assert!((2_000..=2_200).contains(&waited_ms(&mut stand, gap_ms, &asking(5))));
+        assert!((5_000..=5_500).contains(&waited_ms(&mut stand, gap_ms, &Call::of(Success))));
+    }
+}
+
+#[test]
+fn the_wait_is_capped_and_a_fixed_one_is_kept() {
+    for (recovery, seconds, expected) in
+        [(Recovery::Adaptive, u64::MAX, 30_000..=33_000), (Recovery::Fixed, 2, 15_000..=30_000)]
+    {
+        assert!(expected.contains(&waited_ms(&mut tripped(recovery, seconds), 100, &Call::of(Success))));
+    }
+}
+
+#[test]
+fn one_answer_refuses_nothing_and_does_not_delay_a_later_outage() {
+    let mut stand = Stand::new(Policy::default());
+    stand.call_of(S, &asking(30));
+    assert!(stand.call(S, Success) && stand.state(S) == Closed);
+    while stand.call(S, Throttled) {}
+    assert!(waited_ms(&mut stand, 10, &Call::of(Success)) <= 200);
+}
