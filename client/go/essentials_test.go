@@ -2,6 +2,7 @@ package breakerd_test
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"io"
 	"net/http"
@@ -63,6 +64,51 @@ func TestUnsuitableValuesAreNotCached(t *testing.T) {
 	}
 	if answer := testkit.Must(cache(plain, nil)()); answer.Source != breakerd.SourceCached {
 		t.Error("nil gave", answer)
+	}
+}
+
+// caching returns a function that makes a call with the policy's fallback, and says whether the cache has answered.
+func caching() func(key string, call func() error) bool {
+	fake := breakerd.NewFake()
+	fake.CacheResponses("pay", time.Hour)
+	return func(key string, call func() error) bool {
+		answer, _ := breakerd.DoWithPolicy(context.Background(), fake.Service("pay"), breakerd.Fallback[int]{Key: key},
+			func(context.Context) (int, error) { return 1, call() })
+		return answer.Source == breakerd.SourceCached
+	}
+}
+
+func TestOnlyNegativeAnswersEvict(t *testing.T) {
+	call := caching()
+	for err, isKept := range map[error]bool{
+		statusError(403): false, statusError(404): false, sql.ErrNoRows: false,
+		breakerd.WithOutcome(io.EOF, breakerd.Outcome{Result: breakerd.Success}): false,
+		statusError(408): true, statusError(429): true, context.Canceled: true, &breakerd.RejectedError{}: true,
+	} {
+		call("key", func() error { return nil })
+		call("key", func() error { return err })
+		if call("key", func() error { return io.EOF }) != isKept {
+			t.Errorf("after %#v, kept is %t", err, !isKept)
+		}
+	}
+}
+
+func TestEarlierCallDoesNotUndoAnEviction(t *testing.T) {
+	for _, each := range []struct {
+		key       string
+		evictions int
+		isCached  bool
+	}{{"0", 1, false}, {"0", 2_000, false}, {"other", 1, true}} {
+		call := caching()
+		call(each.key, func() error {
+			for key := range each.evictions {
+				call(strconv.Itoa(key), func() error { return statusError(403) })
+			}
+			return nil
+		})
+		if call(each.key, func() error { return io.EOF }) != each.isCached {
+			t.Errorf("expected %+v", each)
+		}
 	}
 }
 
@@ -164,8 +210,9 @@ func TestPolicyFollowsInnerGuards(t *testing.T) {
 	defer server.Close()
 	// The answer, and what the cache has afterwards.
 	for calls, want := range map[string]string{
-		"pay?503": "200 200", "pay/a?503": "200 200", "pay?404": "404 200", "pay/a?503 pay/b?201": "201 201",
+		"pay?503": "200 200", "pay/a?503": "200 200", "pay?404": "404 500", "pay/a?503 pay/b?201": "201 201",
 		"host?503": "503 200", "host?503 host?201": "201 201", "host?503 pay?201": "201 200",
+		"host?403": "403 500", "pay?403 pay?503": "503 500", "pay?401 pay?201": "201 201", "pay?408": "408 200", "pay?429": "200 200",
 	} {
 		fake := breakerd.NewFake()
 		fake.CacheResponses("pay", time.Hour)

@@ -12,7 +12,7 @@ import (
 // Fallback is a call's part of the policy's fallback.
 type Fallback[T any] struct {
 	// Key identifies the result among the service's results of type T. It must contain all that the result depends on,
-	// such as the user.
+	// such as the operation and the user.
 	Key string
 	// Func provides the result if the policy has none. It is optional.
 	Func func(error) (T, error)
@@ -63,8 +63,12 @@ func DoWithPolicy[T any](
 	}, &outcome)
 	hasFailed, haveSucceeded := inner.verdict()
 	rule := store.ruleFor(service)
+	// An error that the application counts as a success is an answer too.
+	isExcused := outcome.isChosen && outcome.Result == Success
 	if err == nil && haveSucceeded && rule.strategy == cachedResponse {
-		fallback.remember(service, store, rule, value)
+		fallback.remember(service, store, rule, value, began)
+	} else if outcome.isNegative() || isExcused || inner.hasNegativeAnswer.Load() {
+		store.invalidate(fallback.cacheKey())
 	}
 	hidesFailure := err == nil && outcome.Result == Success && hasFailed
 	if !hidesFailure && (err == nil || !needsFallback(ctx, err, outcome, began)) {
@@ -94,9 +98,9 @@ func discard(value any) {
 	}
 }
 
-func (f Fallback[T]) remember(service *Service, store *fallbackStore, rule fallbackRule, value T) {
+func (f Fallback[T]) remember(service *Service, store *fallbackStore, rule fallbackRule, value T, began time.Duration) {
 	var entry *cacheEntry
-	defer func() { store.replace(f.cacheKey(), entry) }()
+	defer func() { store.replace(f.cacheKey(), entry, began) }()
 	defer service.logFallbackPanic()
 	bytes, err := f.measure(value, max(rule.bytesMax, cachedBytes))
 	if err != nil {

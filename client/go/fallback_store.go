@@ -2,6 +2,7 @@ package breakerd
 
 import (
 	"container/list"
+	"hash/maphash"
 	"reflect"
 	"sync"
 	"sync/atomic"
@@ -11,7 +12,10 @@ import (
 const (
 	cachedResponse, defaultValue = "cached_response", "default_value"
 	cachedEntries, cachedBytes   = 1_000, 16 << 20 // The agent's default limits.
+	invalidationsMax             = 1_024
 )
+
+var keySeed = maphash.MakeSeed()
 
 // fallbackRule is a policy's fallback.
 type fallbackRule struct {
@@ -35,11 +39,24 @@ type fallbackStore struct {
 	entries   map[cacheKey]*list.Element
 	recency   list.List // Of *cacheEntry, the most recently used first.
 	bytes     int64
+
+	invalidated map[hashedKey]time.Duration
+	forgotten   time.Duration // Stands in for the times that have been dropped.
 }
 
 type cacheKey struct {
 	result reflect.Type
 	key    string
+}
+
+// hashedKey has a fixed size.
+type hashedKey struct {
+	result reflect.Type
+	hash   uint64
+}
+
+func (k cacheKey) hashed() hashedKey {
+	return hashedKey{k.result, maphash.String(keySeed, k.key)}
 }
 
 type cacheEntry struct {
@@ -79,10 +96,13 @@ func (s *fallbackStore) canFollow(rule fallbackRule) bool {
 	return rule.hasValues() && s.hasKeys.Load() || rule.strategy == "degraded_function" && s.hasFunction.Load()
 }
 
-// replace only removes the key's result if the entry is nil.
-func (s *fallbackStore) replace(key cacheKey, entry *cacheEntry) {
+// replace only removes the key's result if the entry is nil. It does nothing if the key was invalidated since the call began.
+func (s *fallbackStore) replace(key cacheKey, entry *cacheEntry, began time.Duration) {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
+	if began < max(s.invalidated[key.hashed()], s.forgotten) {
+		return
+	}
 	if s.remove(s.entries[key]); entry == nil {
 		return
 	}
@@ -92,6 +112,20 @@ func (s *fallbackStore) replace(key cacheKey, entry *cacheEntry) {
 	s.entries[key] = s.recency.PushFront(entry)
 	s.bytes += entry.bytes
 	s.evict()
+}
+
+// invalidate removes the key's result, and keeps the calls in flight from restoring it.
+func (s *fallbackStore) invalidate(key cacheKey) {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	s.remove(s.entries[key])
+	if s.invalidated == nil {
+		s.invalidated = map[hashedKey]time.Duration{}
+	}
+	s.invalidated[key.hashed()] = now()
+	if len(s.invalidated) > invalidationsMax {
+		s.invalidated, s.forgotten = nil, now()
+	}
 }
 
 // find returns nil unless the key has a recent result.

@@ -3,6 +3,7 @@ package breakerd
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 )
 
 // otherServicesMax bounds the memory of a call. Once it is reached, the call's result is not cached.
@@ -13,6 +14,8 @@ const otherServicesMax = 64
 type innerCalls struct {
 	service *Service
 	parent  *innerCalls
+
+	hasNegativeAnswer atomic.Bool // Of any service. A later call does not reset it.
 
 	mutex   sync.Mutex
 	related Outcome         // Of the service, its ancestors and its descendants.
@@ -29,6 +32,9 @@ func (c *innerCalls) attach(ctx context.Context) {
 // note takes a success when a call begins, and any other outcome when it ends. The receiver may be nil.
 func (c *innerCalls) note(name string, outcome Outcome) {
 	for ; c != nil; c = c.parent {
+		if outcome.isNegative() {
+			c.hasNegativeAnswer.Store(true)
+		}
 		c.mutex.Lock()
 		switch {
 		case isBelow(name, c.service.name) || isBelow(c.service.name, name):

@@ -78,7 +78,7 @@ func FuzzLinesKeepTheCacheWithinItsRule(f *testing.F) {
 		l, pay := unconnected()
 		store := l.fallbacks(pay)
 		for _, line := range strings.Split(text, "\n") {
-			store.replace(cacheKey{key: line}, &cacheEntry{key: cacheKey{key: line}, bytes: int64(len(line))})
+			store.replace(cacheKey{key: line}, &cacheEntry{key: cacheKey{key: line}, bytes: int64(len(line))}, now())
 			l.receive(strings.Split(line, "\t"))
 			if store.bytes > max(store.rule.bytesMax, 0) || int64(len(store.entries)) > max(store.rule.entriesMax, 0) {
 				t.Fatal(len(store.entries), "entries of", store.bytes, "bytes under", store.rule)

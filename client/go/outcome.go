@@ -37,6 +37,11 @@ func (o Outcome) isFailure() bool {
 	return o.Result == Failure || o.Result == Timeout || o.Result == Throttled
 }
 
+// isNegative returns whether it is an answer such as "forbidden" or "not found", which outdates a cached result.
+func (o Outcome) isNegative() bool {
+	return o.Result == Ignored && o.Kind != "http_408"
+}
+
 // bySeverity has all results, the most severe one last.
 var bySeverity = []Result{Cancelled, Success, Ignored, Abandoned, Throttled, Timeout, Failure}
 
@@ -78,6 +83,8 @@ func OutcomeOfStatus(status int, header http.Header) Outcome {
 		return Outcome{Result: Success}
 	case status == http.StatusTooManyRequests:
 		outcome.Result = Throttled
+	case status == http.StatusRequestTimeout:
+		outcome.Result = Ignored
 	case status < 500:
 		return Outcome{Result: Ignored}
 	}

@@ -45,7 +45,11 @@ pub(crate) fn limit(own: Option<Duration>) -> Option<Duration> {
 /// without one, was slow. A caller with almost no time left must not trip a healthy service's breaker.
 pub(crate) fn cut_off(limit: Duration, own: Option<Duration>, slow_after: Option<Duration>) -> CallReport {
     let fair = own.map(|time| time / 2).or(slow_after).unwrap_or(FAIR);
-    CallReport::of(if limit >= fair { Outcome::Timeout } else { Outcome::Ignored })
+    if limit >= fair {
+        return CallReport::of(Outcome::Timeout);
+    }
+    // The kind tells a fallback's cache that this is not an answer.
+    CallReport { kind: Some("timeout".to_owned()), ..CallReport::of(Outcome::Ignored) }
 }
 
 /// The time that counts as enough for a call with no timeout and no slow-call threshold.

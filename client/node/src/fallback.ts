@@ -11,6 +11,9 @@ export type Answer<T> =
   | { readonly source: "fresh" | "default" | "fallback"; readonly value: T }
   | { readonly source: "cached"; readonly value: T; readonly ageMs: number };
 
+/** Identifies a cached result. A number must be a safe integer, because larger ones round to each other. */
+export type Key = string | number | bigint;
+
 export interface Rule {
   readonly strategy: string;
   readonly maxAgeMs: number;
@@ -21,11 +24,18 @@ export interface Rule {
 
 export const NO_RULE: Rule = { strategy: "off", maxAgeMs: 0, maxEntries: 0, maxBytes: 0, json: "" };
 
+const INVALIDATED_BYTES_MAX = 65_536;
+const INVALIDATIONS_MAX = 1024;
+
 export class PolicyFallback {
   private rule = NO_RULE;
   /** The least recently used comes first. */
-  private readonly entries = new Map<string, { value: unknown; bytes: number; storedAt: number }>();
+  private readonly entries = new Map<Key, { value: unknown; bytes: number; storedAt: number }>();
   private bytes = 0;
+  private readonly invalidatedAt = new Map<Key, number>();
+  private invalidatedBytes = 0;
+  /** Stands in for the times that have been dropped. */
+  private forgottenAt = 0;
   private loggedStrategy = "off";
 
   constructor(
@@ -53,12 +63,16 @@ export class PolicyFallback {
     return false;
   }
 
-  /** Replaces the key's result. One that cannot be kept still removes the older one. */
-  store(key: string, result: unknown): void {
-    if (this.rule.strategy !== "cached_response") return;
+  /**
+   * Replaces the key's result, unless it was invalidated since the call `began`. One that cannot be kept still removes
+   * the older one.
+   */
+  store(key: Key, result: unknown, began: number): void {
+    if (this.rule.strategy !== "cached_response" || began < (this.invalidatedAt.get(key) ?? this.forgottenAt)) return;
     this.remove(key);
     try {
-      const keyBytes = Buffer.byteLength(key);
+      if (!isKey(key)) throw new TypeError("its key is neither a string nor a safe integer");
+      const keyBytes = Buffer.byteLength(String(key));
       const { value, bytes } = new Snapshot(result, this.rule.maxBytes - keyBytes);
       this.entries.set(key, { value, bytes: keyBytes + bytes, storedAt: performance.now() });
       this.bytes += keyBytes + bytes;
@@ -68,7 +82,20 @@ export class PolicyFallback {
     }
   }
 
-  answer(key: string): Answer<unknown> | undefined {
+  /** Removes the key's result, and keeps the calls in flight from restoring it. */
+  invalidate(key: Key): void {
+    if (!isKey(key)) return;
+    this.remove(key);
+    if (!this.invalidatedAt.has(key)) this.invalidatedBytes += Buffer.byteLength(String(key));
+    this.invalidatedAt.set(key, performance.now());
+    if (this.invalidatedAt.size > INVALIDATIONS_MAX || this.invalidatedBytes > INVALIDATED_BYTES_MAX) {
+      this.forgottenAt = performance.now();
+      this.invalidatedAt.clear();
+      this.invalidatedBytes = 0;
+    }
+  }
+
+  answer(key: Key): Answer<unknown> | undefined {
     try {
       return this.rule.strategy === "default_value"
         ? { source: "default", value: JSON.parse(this.rule.json) }
@@ -79,7 +106,7 @@ export class PolicyFallback {
     }
   }
 
-  private find(key: string): Answer<unknown> | undefined {
+  private find(key: Key): Answer<unknown> | undefined {
     const entry = this.entries.get(key);
     const ageMs = performance.now() - (entry?.storedAt ?? 0);
     if (!entry || ageMs > this.rule.maxAgeMs) return undefined;
@@ -95,8 +122,12 @@ export class PolicyFallback {
     }
   }
 
-  private remove(key: string): void {
+  private remove(key: Key): void {
     this.bytes -= this.entries.get(key)?.bytes ?? 0;
     this.entries.delete(key);
   }
+}
+
+function isKey(key: unknown): boolean {
+  return typeof key === "string" || typeof key === "bigint" || Number.isSafeInteger(key);
 }

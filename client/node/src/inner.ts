@@ -1,11 +1,13 @@
 // Tells a fallback what the guards inside its call have seen, which the call's result may not show.
 
-import { isFailure, type Outcome, SUCCESS } from "./outcome";
+import { isFailure, isNegative, type Outcome, SUCCESS } from "./outcome";
 import { isBelow } from "./permit";
 import { SERVICES_MAX } from "./protocol";
 
 /** A call that does not succeed is remembered until the next call to its service begins, as a retry does. */
 export class InnerCalls {
+  /** Of any service. A later call does not reset it. */
+  hasNegativeAnswer = false;
   private readonly outcomes = new Map<string, Outcome>();
 
   constructor(private readonly service: string) {}
@@ -21,6 +23,7 @@ export class InnerCalls {
 
   /** Notes the end of a call, or without an outcome its start. */
   note(service: string, outcome: Outcome | undefined): void {
+    if (outcome && isNegative(outcome)) this.hasNegativeAnswer = true;
     if (isBelow(service, this.service) || isBelow(this.service, service)) service = this.service;
     if (!outcome) this.outcomes.delete(service);
     else if (this.outcomes.has(service) ? outcome.result !== "cancelled" : this.outcomes.size < SERVICES_MAX)

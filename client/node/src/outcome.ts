@@ -49,6 +49,11 @@ export function isFailure({ result }: Outcome): boolean {
   return result === "failure" || result === "timeout" || result === "throttled";
 }
 
+/** Whether an outcome is an answer such as "forbidden" or "not found", which outdates a cached result. */
+export function isNegative({ result, kind }: Outcome): boolean {
+  return result === "ignored" && kind !== "http_408";
+}
+
 /** Whether an outcome calls for a retry or a fallback. */
 export function isUnserved(outcome: Outcome): boolean {
   return isFailure(outcome) || outcome === GOAWAY;
@@ -56,6 +61,7 @@ export function isUnserved(outcome: Outcome): boolean {
 
 /** Classifies an HTTP status. `headers` is a `Headers` or a plain object with lower-case keys. */
 export function outcomeOfStatus(status: number, headers?: unknown): Outcome {
+  if (status === 408) return { result: "ignored", kind: "http_408" };
   if (status < 500 && status !== 429) return status < 400 ? SUCCESS : { result: "ignored" };
   const retryAfterMs = status === 429 || status === 503 ? retryAfter(headers) : undefined;
   return { result: status === 429 ? "throttled" : "failure", kind: `http_${status}`, retryAfterMs };

@@ -1,10 +1,11 @@
 // Guards the calls to one service.
 
+import { performance } from "node:perf_hooks";
 import { Readable } from "node:stream";
 
 import { outcomeOfError } from "./errors";
 import type { State } from "./events";
-import type { Answer } from "./fallback";
+import type { Answer, Key } from "./fallback";
 import { InnerCalls } from "./inner";
 import { Limit, untilAborted, waitForPermit } from "./limit";
 import {
@@ -12,6 +13,7 @@ import {
   CALLERS_ACT,
   CANCELLED,
   isFailure,
+  isNegative,
   isUnserved,
   isOutcome,
   type Outcome,
@@ -44,9 +46,12 @@ export interface GuardOptions<F> {
 interface RunOptions<F> extends GuardOptions<F> {
   /** Replaces `fallback`, and counts its own attempts. */
   readonly [RECOVER]?: (error: unknown) => Promise<F>;
+  /** Runs after an error, before any fallback. */
+  readonly [ON_ERROR]?: (isNegativeAnswer: boolean) => void;
 }
 
 const RECOVER = Symbol("recover");
+const ON_ERROR = Symbol("onError");
 
 /** Something that the program calls. */
 export class Service {
@@ -99,30 +104,38 @@ export class Service {
 
   /**
    * Like `guard`, but the policy's `fallback` answers a rejection, a failure or a failed response. `key` names the result
-   * in the service's cache. If the policy has no answer, `fallback` runs, or else the call ends as it would have.
+   * in the cache that all calls to the service share, so it must hold the operation and all that the result depends on.
+   * If the policy has no answer, `fallback` runs, or else the call ends as it would have.
    */
   async guardWithPolicy<T, F = never>(
-    key: string,
+    key: Key,
     call: (call: Call) => T | PromiseLike<T>,
     options: GuardOptions<F> = {},
   ): Promise<Answer<T | F>> {
     const { fallback, ...others } = options;
     let answer: Answer<T | F> | undefined;
+    const began = performance.now();
+    const inner = new InnerCalls(this.name);
+    const invalidateIfNegative = (isNegativeAnswer: boolean): void => {
+      if (inner.hasNegativeAnswer || (isNegativeAnswer && !inner.hasFailed))
+        this.agent.usePolicy(this.name, fallback).invalidate(key);
+    };
     const recovering: RunOptions<T | F> = {
       ...others,
+      [ON_ERROR]: invalidateIfNegative,
       [RECOVER]: async (error) => {
         answer = await this.answer<T | F>(key, error, fallback);
         if (!answer) throw error;
         return answer.value;
       },
     };
-    const inner = new InnerCalls(this.name);
     // A plain call may not propagate its context, and would miss inner guards.
     const value = await this.guardWithPermit(call, recovering, inner);
     if (answer) return answer;
     const outcome = outcomeOfValue(value);
     const policy = this.agent.usePolicy(this.name, fallback);
-    if (outcome === SUCCESS && inner.haveSucceeded) policy.store(key, value);
+    if (outcome === SUCCESS && inner.haveSucceeded) policy.store(key, value, began);
+    else invalidateIfNegative(isNegative(outcome));
     if (isFailure(outcome) || inner.hasFailed) {
       const error = Object.assign(new Error(`${this.name} returned a failed response`), { response: value });
       answer = await this.answer<T | F>(key, error, fallback);
@@ -146,7 +159,7 @@ export class Service {
   }
 
   private async answer<T>(
-    key: string,
+    key: Key,
     error: unknown,
     fallback: GuardOptions<T>["fallback"],
   ): Promise<Answer<T> | undefined> {
@@ -164,6 +177,9 @@ export class Service {
     const outcome = (classify && !isRejection ? this.classified(error, classify) : undefined) ?? byDefault;
     const deadline = outcome === ABORTED && !signal?.aborted ? permit.missedDeadline() : undefined;
     permit.report(deadline ?? outcome);
+    // An error that `classify` counts as a success is an answer too.
+    const isExcused = outcome.result === "success" && byDefault.result !== "success";
+    options[ON_ERROR]?.(!signal?.aborted && (isNegative(outcome) || isExcused));
     const hasFailed = deadline !== undefined || (signal?.aborted ? outcome.result === "timeout" : isUnserved(outcome));
     const wasNotMade = outcome.result === "cancelled" && outcome !== CALLERS_ACT;
     if (!isRejection) rememberOutcome(error, hasFailed ? (deadline ? TIMEOUT : outcome) : CALLERS_ACT);

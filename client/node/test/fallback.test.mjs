@@ -50,7 +50,7 @@ test("a failed response is replaced and released", async (context) => {
   const failed = new Response("a", { status: 503 });
   assert.deepEqual([(await call(failed)).source, failed.bodyUsed], ["fresh", false]);
   await call(7);
-  assert.equal((await call({ status: 404, headers: {} })).source, "fresh");
+  assert.equal((await call({ status: 408, headers: {} })).source, "fresh");
   assert.deepEqual([(await call(failed)).value, failed.bodyUsed], [7, true]);
 });
 
@@ -70,7 +70,8 @@ test("the fallback follows inner guards", async (context) => {
     for (const [name, statuses, returned, kept] of [
       ["pay", [503], "good", "good"],
       ["pay/a", [200, 503], "good", "good"],
-      ["pay", [503, 404], 404, "good"],
+      ["pay", [503, 408], 408, "good"],
+      ["pay", [401, 200], 200, 200],
       ["host", [503], 503, "good"],
       ["pay", [503, 200], 200, 200],
       ["host", [503, 200], 200, 200],
@@ -79,6 +80,54 @@ test("the fallback follows inner guards", async (context) => {
       const { value } = await pay.guardWithPolicy("k", () => run(name, statuses));
       assert.deepEqual([value, (await call(DOWN)).value], [returned, kept], `${name} ${statuses}`);
     }
+  }
+});
+
+test("integers are keys of their own", async (context) => {
+  const { fake } = caching(context);
+  const call = async (key) => (await fake.service("pay").guardWithPolicy(key, () => key)).value;
+  const valid = [0, 1, "1", 2n ** 53n];
+  const invalid = [true, 1.5, NaN, 2 ** 53, undefined, {}];
+  for (const key of [...valid, ...invalid]) assert.equal(await call(key), key);
+  fake.openBreaker("pay");
+  for (const key of valid) assert.equal(await call(key), key);
+  for (const key of invalid) await assert.rejects(call(key));
+});
+
+test("only a negative answer evicts", async (context) => {
+  const { fake, call } = caching(context);
+  const pay = fake.service("pay");
+  const check = async (run, isKept, options) => {
+    await call("good");
+    const answer = await pay.guardWithPolicy("k", run, options).catch(() => undefined);
+    assert.ok(isKept || answer?.source !== "cached");
+    assert.equal(await call(DOWN).then(Boolean, () => false), isKept, String(run));
+  };
+  for (const status of [401, 403, 404, 408, 429, 503]) {
+    const respond = () => new Response("text", { status });
+    for (const run of [
+      respond,
+      () => Promise.reject(Object.assign(new Error(), { status })),
+      async () => (await fake.service("host").guard(respond)).text(),
+      () => pay.guard(async () => (await pay.guard(respond)).json()),
+    ])
+      await check(run, status >= 408);
+  }
+  const classify = () => ({ result: "ignored" });
+  await check(() => Promise.reject(DOWN), false, { classify });
+  await check(() => Promise.reject(DOWN), false, { classify: () => ({ result: "success" }) });
+  await check(() => 1, true, { classify, signal: AbortSignal.abort() });
+});
+
+test("an earlier call does not undo an eviction", async (context) => {
+  const { fake, call } = caching(context);
+  for (const keys of [["k"], ["k", ...Array(1024).keys()], ["other"]]) {
+    let finish;
+    const slow = call(new Promise((resolve) => (finish = resolve)));
+    for (const key of keys) await fake.service("pay").guardWithPolicy(key, () => ({ status: 403, headers: {} }));
+    finish("good");
+    await slow;
+    assert.equal(await call(DOWN).then(Boolean, () => false), !keys.includes("k"));
   }
 });
 

@@ -25,6 +25,13 @@ class Limits(NamedTuple):
     size: int = 0
 
 
+class Key(NamedTuple):
+    """Identifies a result. `scope` is the name of a shared cache, or an object that only one decorated function has."""
+
+    scope: object
+    value: str | int
+
+
 class _Entry(NamedTuple):
     frozen: str | bytes | tuple[bytes, list[object]]
     size: int
@@ -36,7 +43,9 @@ class Cache:
 
     def __init__(self) -> None:
         self._limits = Limits()
-        self._entries: OrderedDict[str, _Entry] = OrderedDict()
+        self._entries: OrderedDict[Key, _Entry] = OrderedDict()
+        self._invalidated_at: dict[int, float] = {}  # By the hash of the key.
+        self._forgotten_at = 0.0  # Stands in for the times that have been dropped.
         self.forked()
 
     def forked(self) -> None:
@@ -50,23 +59,36 @@ class Cache:
             self._limits = limits
             self._evict()
 
-    def store(self, key: str, value: object) -> None:
-        """Replaces the key's result. One that cannot be kept still removes the older one."""
+    def store(self, key: Key, value: object, began: float) -> None:
+        """Replaces the key's result, unless it was invalidated since the call `began`.
+
+        One that cannot be kept still removes the older one.
+        """
         try:
             frozen = value if type(value) is str or type(value) is bytes else _freeze(value)
-            entry = _Entry(frozen, len(key) + len(frozen[0] if isinstance(frozen, tuple) else frozen), monotonic())
+            entry = _Entry(frozen, len(str(key.value)) + len(frozen[0] if isinstance(frozen, tuple) else frozen), monotonic())
         except Exception as error:
             mistakes.warn("result for cached_response", error, "it is not cached")
             entry = None
         with self._lock:
-            if older := self._entries.pop(key, None):
-                self._size -= older.size
+            if began < self._invalidated_at.get(hash(key), self._forgotten_at):
+                return
+            self._remove(key)
             if entry and entry.size <= self._limits.size:
                 self._entries[key] = entry
                 self._size += entry.size
                 self._evict()
 
-    def find(self, key: str) -> tuple[Any, float] | None:
+    def invalidate(self, key: Key) -> None:
+        """Removes the key's result, and keeps the calls in flight from restoring it."""
+        with self._lock:
+            self._remove(key)
+            self._invalidated_at[hash(key)] = monotonic()
+            if len(self._invalidated_at) > INVALIDATIONS_MAX:
+                self._forgotten_at = monotonic()
+                self._invalidated_at.clear()
+
+    def find(self, key: Key) -> tuple[Any, float] | None:
         """Returns a copy of the key's result, and its age."""
         with self._lock:
             entry = self._entries.get(key)
@@ -78,6 +100,10 @@ class Cache:
         except Exception as error:
             mistakes.warn("result for cached_response", error, "it cannot be restored")
             return None
+
+    def _remove(self, key: Key) -> None:
+        if entry := self._entries.pop(key, None):
+            self._size -= entry.size
 
     def _evict(self) -> None:
         while len(self._entries) > self._limits.entries or self._size > self._limits.size:
@@ -120,3 +146,6 @@ class _Unpickler(pickle.Unpickler):
 
     def persistent_load(self, index: int) -> object:
         return self._definitions[index]
+
+
+INVALIDATIONS_MAX = 1_024

@@ -12,12 +12,12 @@ from dataclasses import dataclass
 from typing import Any, Generic, Literal, Protocol, TypeVar
 
 from . import mistakes
-from .cache import Cache, Limits
+from .cache import Cache, Key, Limits
 from .causes import leaves
 from .inner import InnerCalls
-from .outcomes import FAILURES, GOOD, is_unserved, of_answer, of_error
+from .outcomes import FAILURES, GOOD, is_negative, is_unserved, of_answer, of_error
 from .rejected import Rejected
-from .results import IGNORED
+from .results import IGNORED, Outcome
 from .wire import CACHED, DEFAULT, DEGRADED
 
 T = TypeVar("T")
@@ -74,6 +74,7 @@ class Fallbacks:
     guard: Callable[[Function, None, tuple[Any, ...], dict[str, Any]], Any]
     function: Function
     key: Callable[..., object] | None
+    scope: object
     fallback: Function | None
 
     def call(self, /, *args: Any, **kwargs: Any) -> Answer[Any]:
@@ -82,6 +83,7 @@ class Fallbacks:
         try:
             value = self.guard(inner.run, None, args, kwargs)
         except Exception as error:
+            self._invalidate_if_negative(key, of_error(error), inner)
             if not _needs_fallback(error, inner) or (answer := self._instead(key, error, args, kwargs)) is None:
                 raise
             return answer
@@ -101,6 +103,7 @@ class Fallbacks:
         try:
             value = await self.guard(inner.run_async, None, args, kwargs)
         except Exception as error:
+            self._invalidate_if_negative(key, of_error(error), inner)
             if not _needs_fallback(error, inner) or (answer := await self._instead_async(key, error, args, kwargs)) is None:
                 raise
             return answer
@@ -110,41 +113,51 @@ class Fallbacks:
             await _resolved(value.aclose() if hasattr(value, "aclose") else value.close())
         return answer
 
-    def _key(self, args: Any, kwargs: Any) -> str | None:
+    def _key(self, args: Any, kwargs: Any) -> Key | None:
+        if self.key is None:
+            return None
         try:
-            key = self.key and self.key(*args, **kwargs)
+            key = self.key(*args, **kwargs)
         except Exception as error:
             key = error
-        if self.key and not isinstance(key, str):
-            mistakes.warn("key of a fallback", key, "expected a string, so the call does not use the cache")
-        return key if isinstance(key, str) else None
+        if isinstance(key, (str, int)) and not isinstance(key, bool):
+            return Key(self.scope, key)
+        mistakes.warn("key of a fallback", key, "expected a string or an integer, so the call does not use the cache")
+        return None
 
-    def _accepts(self, key: str | None, value: object, inner: InnerCalls) -> bool:
-        """Returns whether a result needs no fallback, and caches a success."""
+    def _invalidate_if_negative(self, key: Key | None, outcome: Outcome, inner: InnerCalls) -> None:
+        if key is not None and (inner.has_negative_answer or (is_negative(*outcome[:2]) and not inner.has_failed)):
+            self.client._rule(self.path, is_awaited=False).cache.invalidate(key)
+
+    def _accepts(self, key: Key | None, value: object, inner: InnerCalls) -> bool:
+        """Returns whether a result needs no fallback, and updates the cache."""
         outcome = of_answer(value)
+        is_good = outcome == GOOD and inner.have_succeeded
+        if not is_good:
+            self._invalidate_if_negative(key, outcome, inner)
         if outcome[0] in FAILURES or inner.has_failed:
             return False
         if self.key:
             cache, strategy, *_ = self._policy(is_awaited=False)
-            if strategy == "cached_response" and key is not None and outcome == GOOD and inner.have_succeeded:
-                cache.store(key, value)
+            if strategy == "cached_response" and key is not None and is_good:
+                cache.store(key, value, inner.began)
         return True
 
-    def _instead(self, key: str | None, error: Exception | None, args: Any, kwargs: Any) -> Answer[Any] | None:
+    def _instead(self, key: Key | None, error: Exception | None, args: Any, kwargs: Any) -> Answer[Any] | None:
         answer = self._by_policy(key, error)
         if answer or self.fallback is None:
             return answer
         with falling_back(self.client, self.path, error):
             return Answer(self.fallback(*args, **kwargs), "fallback")
 
-    async def _instead_async(self, key: str | None, error: Exception | None, args: Any, kwargs: Any) -> Answer[Any] | None:
+    async def _instead_async(self, key: Key | None, error: Exception | None, args: Any, kwargs: Any) -> Answer[Any] | None:
         answer = self._by_policy(key, error)
         if answer or self.fallback is None:
             return answer
         with falling_back(self.client, self.path, error):
             return Answer(await _resolved(self.fallback(*args, **kwargs)), "fallback")
 
-    def _by_policy(self, key: str | None, error: Exception | None) -> Answer[Any] | None:
+    def _by_policy(self, key: Key | None, error: Exception | None) -> Answer[Any] | None:
         if self.key is None:
             return None
         cache, strategy, *fields = self._policy(is_awaited=True)

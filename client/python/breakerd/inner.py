@@ -6,10 +6,11 @@ import functools
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from contextvars import ContextVar
+from time import monotonic
 from typing import Any
 
 from .names import SERVICES_MAX
-from .outcomes import FAILURES
+from .outcomes import FAILURES, is_negative
 from .permit import Permit, is_related
 from .results import CANCELLED
 
@@ -22,6 +23,8 @@ class InnerCalls:
         self._function = function
         self._outcomes: dict[str, int] = {}
         self._has_ended = False
+        self.began = monotonic()
+        self.has_negative_answer = False  # Of any service. A later call does not reset it.
 
     @property
     def has_failed(self) -> bool:
@@ -57,7 +60,9 @@ class InnerCalls:
             observers.reset(self._token)
         del self._token
 
-    def _note(self, path: str, outcome: int | None) -> None:
+    def _note(self, path: str, outcome: int | None, kind: str | None) -> None:
+        if is_negative(outcome, kind):
+            self.has_negative_answer = True
         path = self._path if is_related(path, self._path) else path
         if outcome is None:
             self._outcomes.pop(path, None)
@@ -73,9 +78,9 @@ def observe(path: str, permit: Permit | None) -> None:
             permit._unless_success = functools.partial(_tell, enclosing, path)
 
 
-def _tell(enclosing: tuple[InnerCalls, ...], path: str, outcome: int | None) -> None:
+def _tell(enclosing: tuple[InnerCalls, ...], path: str, outcome: int | None, kind: str | None = None) -> None:
     for calls in enclosing:
-        calls._note(path, outcome)
+        calls._note(path, outcome, kind)
 
 
 observers: ContextVar[tuple[InnerCalls, ...]] = ContextVar("breakerd_observers", default=())

@@ -135,7 +135,12 @@ def of_status(status: int) -> Outcome:
         return FAILURE, f"http_{status}", SERVICE
     if status == 429:
         return THROTTLED, "http_429", SERVICE
-    return (IGNORED, None, SERVICE) if status >= 400 else GOOD
+    return (IGNORED, "http_408" if status == 408 else None, SERVICE) if status >= 400 else GOOD
+
+
+def is_negative(result: int | None, kind: str | None) -> bool:
+    """Whether an outcome is an answer such as "forbidden" or "not found", which outdates a cached result."""
+    return result == IGNORED and kind != "http_408"
 
 
 def is_stream(status: int, headers: object) -> bool:

@@ -67,7 +67,7 @@ class Permit:
         "_was_guard",
         "_watched_since",
     )
-    _unless_success: Callable[[int], None]  # Set only inside a call with a fallback.
+    _unless_success: Callable[[int, str | None], None]  # Set only inside a call with a fallback.
 
     def __init__(
         self,
@@ -279,7 +279,7 @@ class Permit:
         if outcome != SUCCESS:
             self._note_hang(outcome)
             if hasattr(self, "_unless_success"):
-                self._unless_success(outcome)
+                self._unless_success(outcome, kind)
         call = (outcome, self._took_us() if took_us is None else took_us, fitting(kind), origin, classes)
         scope = self._scope
         is_repeated = outcome in FAILURES and self._repeats_inner_failure()

@@ -172,7 +172,7 @@ class Service:
         if function is None:
             return functools.partial(self.guard, fallback=fallback, on_failure=on_failure)
         if on_failure and fallback is not None:
-            return self._with_fallbacks(None, fallback, function)
+            return self._with_fallbacks(None, None, fallback, function)
         run = self._run_async if _is_async(function) else self._run
 
         def call(*args: Any, **kwargs: Any) -> Any:
@@ -183,15 +183,20 @@ class Service:
 
         return _disguised(function, call, call_async)
 
-    def policy_fallback(self, *, key: Callable[..., str], fallback: Callable[..., Any] | None = None) -> PolicyDecorator:
+    def policy_fallback(
+        self, *, key: Callable[..., str | int], fallback: Callable[..., Any] | None = None, cache: str | None = None
+    ) -> PolicyDecorator:
         """Like `guard`, but the policy's `fallback` answers rejected and failed calls. The function then returns an `Answer`.
 
-        `key` gets the call's arguments, and names its result in the service's cache. If the policy has no answer,
-        `fallback` runs, or else the call ends as it would have.
+        `key` gets the call's arguments, including a method's `self`, and must return all that the result depends on.
+        Each decorated function has its own keys, unless functions of the service give the same name as `cache`.
+        If the policy has no answer, `fallback` runs, or else the call ends as it would have.
         """
         if not callable(key):
             raise TypeError(f"the key must be a function of the call's arguments, not {key!r}")
-        return functools.partial(self._with_fallbacks, key, fallback)
+        if cache is not None and not isinstance(cache, str):
+            raise TypeError(f"the name of a cache must be a string, not {cache!r}")
+        return functools.partial(self._with_fallbacks, key, cache, fallback)
 
     def retries(
         self, attempts: int = 3, *, backoff: float = 0.1, max_wait: float = 10.0, deadline: float = math.inf
@@ -211,9 +216,11 @@ class Service:
         self._client._events.follow(self.path)
         return self._client._known_state(self.path)[0]
 
-    def _with_fallbacks(self, key: Callable[..., str] | None, fallback: Function | None, function: Function) -> Any:
+    def _with_fallbacks(
+        self, key: Callable[..., str | int] | None, cache: str | None, fallback: Function | None, function: Function
+    ) -> Any:
         run = self._run_async if _is_async(function) else self._run
-        fallbacks = Fallbacks(self._client, self.path, run, function, key, fallback)
+        fallbacks = Fallbacks(self._client, self.path, run, function, key, object() if cache is None else cache, fallback)
 
         def call(*args: Any, **kwargs: Any) -> Any:
             answer = fallbacks.call(*args, **kwargs)

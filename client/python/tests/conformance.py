@@ -116,7 +116,9 @@ class Application:
         return describe(lambda: str(retrying(session.get, url, timeout=20).status_code))
 
     def fallback(self, name: str, key: str, action: str, value: str, own: str) -> str:
-        decorate = self.client.service(name).policy_fallback(key=lambda: key, fallback=str if own == "own" else None)
+        decorate = self.client.service(name).policy_fallback(
+            key=lambda: key, cache="values", fallback=str if own == "own" else None
+        )
 
         def run() -> str:
             answer = decorate(lambda: act(action) or value)()

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import io
 import unittest
+from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -13,6 +15,7 @@ import requests
 import tenacity
 
 import breakerd
+from breakerd.cache import INVALIDATIONS_MAX
 from breakerd.testing import FakeClient
 
 
@@ -37,8 +40,78 @@ class Fallbacks(unittest.TestCase):
         self.client = FakeClient()
         self.client.cache_responses("pay", 600)
         self.pay = self.client.service("pay")
-        self.decorate = self.pay.policy_fallback(key=lambda _: "key")
+        self.decorate = self.pay.policy_fallback(key=lambda _: "key", cache="shared")
         self.call = self.decorate(give)
+
+    def is_cached(self) -> bool:
+        return self.call(response(503)).source == "cached"
+
+    def test_a_function_gets_only_its_own_results(self) -> None:
+        def closure(name: str) -> Callable[[str], str]:
+            return lambda _: name
+
+        @dataclass
+        class Account:
+            name: str
+
+            async def read(self, _: str) -> str:
+                return self.name
+
+        def results() -> list[str]:
+            answers = (call("7") for call in calls)
+            return [(asyncio.run(answer) if asyncio.iscoroutine(answer) else answer).value for answer in answers]
+
+        calls = list(map(self.pay.policy_fallback(key=str), (closure("a"), closure("b"), Account("c").read, Account("d").read)))
+        calls += [self.pay.policy_fallback(key=str, cache=name)(closure(name)) for name in "ef"]
+        results()
+        self.client.open_breaker("pay")
+        self.assertEqual(results(), list("abcdef"))
+        self.assertEqual(self.pay.policy_fallback(key=str, cache="e")(give)("7").value, "e")
+        self.assertRaises(TypeError, self.pay.policy_fallback, key=str, cache=False)
+        self.client.cache_responses("pay", 600, max_entries=5)
+        self.assertRaises(breakerd.Rejected, calls[0], "7")
+
+    def test_integers_are_keys_of_their_own(self) -> None:
+        call = self.pay.policy_fallback(key=give)(repr)
+        for key in (0, 1, "1", True, 1.0):
+            call(key)
+        self.client.open_breaker("pay")
+        self.assertEqual([call(key).value for key in (0, 1, "1")], ["0", "1", "'1'"])
+        for key in (True, 1.0):
+            self.assertRaises(breakerd.Rejected, call, key)
+
+    def test_only_a_negative_answer_evicts(self) -> None:
+        host = self.client.service("host")
+        calls = {
+            "returned": self.call,
+            "raised": self.decorate(requests.Response.raise_for_status),
+            "async": lambda answer: asyncio.run(self.decorate(give_async)(requests.HTTPError(response=answer))),
+            "inner": self.decorate(lambda answer: host.call(give, answer).text),
+            "unparsable": self.decorate(self.pay.guard(lambda answer: self.pay.call(give, answer).json())),
+        }
+        for name, call in calls.items():
+            for status in (401, 403, 404, 408, 429, 503):
+                self.call("good")
+                with suppress(requests.RequestException):
+                    self.assertTrue(call(response(status)).source == "fresh" or status >= 408, (name, status))
+                self.assertEqual(self.is_cached(), status >= 408, (name, status))
+        for error, is_kept in ((asyncio.CancelledError, True), (type("ObjectDoesNotExist", (Exception,), {}), False)):
+            self.assertRaises(error, self.call, error())
+            self.assertEqual(self.is_cached(), is_kept)
+
+    def test_an_earlier_call_does_not_undo_an_eviction(self) -> None:
+        deny = self.pay.policy_fallback(key=give, cache="shared")(lambda _: response(403))
+
+        async def overtake(keys: list[str | int]) -> None:
+            slow = asyncio.create_task(self.decorate(asyncio.sleep)(0))
+            await asyncio.sleep(0)
+            for key in keys:
+                deny(key)
+            await slow
+
+        for keys in (["key"], ["key", *range(INVALIDATIONS_MAX)], ["other"]):
+            asyncio.run(overtake(keys))
+            self.assertEqual(self.is_cached(), "key" not in keys)
 
     def test_callers_cannot_change_a_cached_or_default_value(self) -> None:
         @dataclass
@@ -65,7 +138,7 @@ class Fallbacks(unittest.TestCase):
         for good in (response(200), httpx.Response(200, content=b"body")):
             self.assertEqual(good.content, b"body")
             self.call(good)
-            self.assertEqual(self.call(response(404)).source, "fresh")
+            self.assertEqual(self.call(response(408)).source, "fresh")
             self.assertEqual(self.call(failed := response(503)).value.content, b"body")
             self.assertTrue(failed.raw.closed)
 
@@ -85,8 +158,9 @@ class Fallbacks(unittest.TestCase):
             for calls, source, kept in (
                 ("pay 503", "cached", "good"),
                 ("pay/a 200 503", "cached", "good"),
-                ("pay 503 404", "fresh", "good"),
+                ("pay 503 408", "fresh", "good"),
                 ("host 503", "fresh", "good"),
+                ("pay 401 200", "fresh", "pay 401 200"),
                 ("pay 503 200", "fresh", "pay 503 200"),
                 ("host 503 200", "fresh", "host 503 200"),
             ):

@@ -76,11 +76,18 @@ impl CallReport {
             || self.outcome == Outcome::Abandoned && self.kind.as_deref() == Some(GOAWAY)
     }
 
+    /// Whether it is an answer such as "forbidden" or "not found", which outdates a cached response.
+    #[cfg(feature = "fallback")]
+    pub(crate) fn is_negative(&self) -> bool {
+        self.outcome == Outcome::Ignored && !matches!(self.kind.as_deref(), Some("http_408" | "timeout"))
+    }
+
     /// Classifies an HTTP status.
     pub(crate) fn of_status(status: u16) -> Self {
         match status {
             429 => Self { kind: Some("http_429".to_owned()), ..Self::of(Outcome::Throttled) },
             500.. => Self::failure(format!("http_{status}")),
+            408 => ignored("http_408".to_owned()),
             400..=499 => Self::of(Outcome::Ignored),
             _ => Self::success(),
         }

@@ -90,7 +90,7 @@ impl<T: Clone> WithFallback<T> {
         classify: impl Fn(&Result<T, E>) -> CallReport,
     ) -> Result<Answer<T>, CallError<E>> {
         self.service.thread.wait_for(self.fallbacks.refresh());
-        let inner = InnerOutcome::default();
+        let inner = InnerOutcome::begin();
         let attempt = |service: &Service| service.attempt(|| inner.observe_blocking(|| call(service)), &classify);
         let alternative = |service| ready(attempt(&Service { service, thread: Arc::clone(&self.service.thread) }));
         let answer = self.fallbacks.answer(key, attempt(&self.service), &inner, alternative);

@@ -24,7 +24,7 @@
 //!     Ok(_) => CallReport::success(),
 //!     Err(error) => CallReport::of_error(error, "connect"),
 //! };
-//! match prices.call("article-7", |service| fetch_price(service.path().to_owned()), classify).await? {
+//! match prices.call("price:7", |service| fetch_price(service.path().to_owned()), classify).await? {
 //!     Answer::Fresh(price) => println!("{price}"),
 //!     Answer::Cached(price, age) => println!("{price}, as of {age:?} ago"),
 //!     _ => println!("no price is available"),
@@ -178,7 +178,8 @@ impl<T: Clone> WithFallback<T> {
     }
 
     /// Calls the service, and tries the fallbacks if the call is refused, times out or fails according to `classify`.
-    /// `make` builds the call for the service it is given. `question` is the cache key.
+    /// `make` builds the call for the service it is given. `question` is the cache key, and must hold all that the
+    /// answer depends on. An ignored answer, such as "forbidden" or "not found", evicts its entry.
     ///
     /// # Errors
     /// The primary service's [`CallError`], if no fallback has an answer. An `Ok` response classified as a failure is
@@ -191,7 +192,7 @@ impl<T: Clone> WithFallback<T> {
     ) -> Result<Answer<T>, CallError<E>> {
         self.refresh().await;
         let (make, classify) = (&make, &classify);
-        let inner = InnerOutcome::default();
+        let inner = InnerOutcome::begin();
         let primary = self.service.attempt(|| inner.observe(make(&self.service)), classify).await;
         let alternative = |service: Service| async move { service.attempt(|| make(&service), classify).await };
         self.answer(question, primary, &inner, alternative).await
@@ -214,7 +215,7 @@ impl<T: Clone> WithFallback<T> {
         }
     }
 
-    /// Caches the result of the primary call, or tries the fallbacks. `alternative` calls another service.
+    /// Updates the caches, and tries the fallbacks if the primary call has failed. `alternative` calls another service.
     pub(crate) async fn answer<E, F: Future<Output = Attempt<T, E>>>(
         &self,
         key: &str,
@@ -222,10 +223,8 @@ impl<T: Clone> WithFallback<T> {
         inner: &InnerOutcome,
         alternative: impl Fn(Service) -> F,
     ) -> Result<Answer<T>, CallError<E>> {
+        self.update_caches(key, &primary, inner);
         if !primary.has_failed() {
-            if inner.allows_caching() {
-                self.remember(key, &primary);
-            }
             return primary.result.map(Answer::Fresh);
         }
         let is_drill = matches!(&primary.result, Err(CallError::Rejected(rejected)) if rejected.is_drill());
@@ -252,14 +251,18 @@ impl<T: Clone> WithFallback<T> {
         primary.result.map(Answer::Fresh)
     }
 
-    fn remember<E>(&self, key: &str, attempt: &Attempt<T, E>) {
-        let (Ok(answer), Some(CallReport { outcome: Outcome::Success, .. })) = (&attempt.result, &attempt.report)
-        else {
-            return;
-        };
+    fn update_caches<E>(&self, key: &str, attempt: &Attempt<T, E>, inner: &InnerOutcome) {
+        let has_succeeded = attempt.report.as_ref().is_some_and(|report| report.outcome == Outcome::Success);
+        // An error that `classify` counts as a success is an answer too.
+        let is_negative = has_succeeded && attempt.result.is_err()
+            || attempt.report.as_ref().is_some_and(CallReport::is_negative)
+            || inner.has_negative_answer();
         for strategy in self.instead.iter().filter_map(Source::strategy) {
-            if let Strategy::Cached(cache) = &*strategy {
-                cache.insert(key, answer);
+            let Strategy::Cached(cache) = &*strategy else { continue };
+            match &attempt.result {
+                Ok(answer) if has_succeeded && inner.allows_caching() => cache.insert(key, answer, inner.began),
+                _ if is_negative => cache.invalidate(key),
+                _ => {}
             }
         }
     }

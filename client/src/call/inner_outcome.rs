@@ -1,45 +1,64 @@
-//! Tells a fallback whether the last guard inside its call has succeeded.
+//! Tells a fallback whether the last guard inside its call has succeeded, and whether any got a negative answer.
 //!
 //! A function may parse a response without checking its status. Only the adapter inside it then knows that the result is
 //! an error page, which must not replace a good one in the cache.
 
-use std::cell::Cell;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
 
-use crate::wire::Outcome;
+use crate::wire::{CallReport, Outcome};
 
 tokio::task_local! {
-    static IS_UNSUCCESSFUL: Cell<bool>;
+    static INNERMOST: Arc<InnerOutcome>;
 }
 
-#[derive(Default)]
 pub(crate) struct InnerOutcome {
+    pub(crate) began: Instant,
+    outer: Option<Arc<Self>>,
     is_unsuccessful: AtomicBool,
+    has_negative_answer: AtomicBool,
 }
 
 impl InnerOutcome {
-    pub(crate) async fn observe<T>(&self, call: impl Future<Output = T>) -> T {
-        IS_UNSUCCESSFUL.scope(Cell::new(false), async { self.end(call.await) }).await
+    pub(crate) fn begin() -> Arc<Self> {
+        Arc::new(Self {
+            began: Instant::now(),
+            outer: INNERMOST.try_with(Arc::clone).ok(),
+            is_unsuccessful: AtomicBool::new(false),
+            has_negative_answer: AtomicBool::new(false),
+        })
     }
 
-    pub(crate) fn observe_blocking<T>(&self, call: impl FnOnce() -> T) -> T {
-        IS_UNSUCCESSFUL.sync_scope(Cell::new(false), || self.end(call()))
+    pub(crate) async fn observe<T>(self: &Arc<Self>, call: impl Future<Output = T>) -> T {
+        INNERMOST.scope(Arc::clone(self), call).await
+    }
+
+    pub(crate) fn observe_blocking<T>(self: &Arc<Self>, call: impl FnOnce() -> T) -> T {
+        INNERMOST.sync_scope(Arc::clone(self), call)
     }
 
     pub(crate) fn allows_caching(&self) -> bool {
         !self.is_unsuccessful.load(Ordering::Relaxed)
     }
 
-    fn end<T>(&self, result: T) -> T {
-        self.is_unsuccessful.store(IS_UNSUCCESSFUL.with(Cell::get), Ordering::Relaxed);
-        result
+    pub(crate) fn has_negative_answer(&self) -> bool {
+        self.has_negative_answer.load(Ordering::Relaxed)
+    }
+
+    fn note(&self, call: &CallReport) {
+        self.is_unsuccessful.store(call.outcome != Outcome::Success, Ordering::Relaxed);
+        self.has_negative_answer.fetch_or(call.is_negative(), Ordering::Relaxed);
+        if let Some(outer) = &self.outer {
+            outer.note(call);
+        }
     }
 }
 
-/// Records a guard's outcome for the fallback around it, if there is one. A dropped call has no part in the result.
+/// Records a guard's outcome for the fallbacks around it. A dropped call has no part in the result.
 #[inline]
-pub(crate) fn record(outcome: Outcome) {
-    if !matches!(outcome, Outcome::Cancelled | Outcome::Abandoned) {
-        IS_UNSUCCESSFUL.try_with(|last| last.set(outcome != Outcome::Success)).ok();
+pub(crate) fn record(call: &CallReport) {
+    if !matches!(call.outcome, Outcome::Cancelled | Outcome::Abandoned) {
+        INNERMOST.try_with(|inner| inner.note(call)).ok();
     }
 }

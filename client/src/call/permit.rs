@@ -507,7 +507,7 @@ impl HeldPermit {
     pub(crate) fn report(self, call: CallReport) {
         holder::guard_ended(self.entry(), call.outcome);
         #[cfg(feature = "fallback")]
-        super::inner_outcome::record(call.outcome);
+        super::inner_outcome::record(&call);
         match self {
             Self::Passed(passage) => passage.report(call),
             Self::Boxed(permit) => permit.deliver(call),

@@ -43,6 +43,7 @@ macro_rules! suite {
                 events::an_idle_breaker_reads_half_open_once_a_probe_is_due,
                 events::the_last_release_of_the_agent_gives_states_and_events,
                 fallbacks::the_last_good_response_is_served_within_its_limits,
+                fallbacks::a_negative_answer_evicts_its_entry,
                 fallbacks::the_default_value_follows_reloads,
                 http::statuses_count_as_the_table_says,
                 http::a_call_ends_with_its_body_and_a_stream_with_its_headers,

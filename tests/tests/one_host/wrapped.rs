@@ -3,7 +3,8 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use breaker_client::fallback::{Answer, FallbackCount, FallbackKind};
+use breaker_client::classify::http_answer;
+use breaker_client::fallback::{Answer, FallbackCount, FallbackKind, WithFallback};
 use breaker_client::wire::{CallReport, Outcome, State};
 use breaker_client::{
     AcquireOptions, CallError, Client, Connector, LocalBreaker, OnAgentLoss, Options, Reach, RetryPolicy, Service,
@@ -300,7 +301,7 @@ async fn only_what_fails_by_the_callers_own_word_is_asked_for_elsewhere_and_its_
 }
 
 #[tokio::test]
-async fn a_reload_keeps_cached_responses_and_an_ignored_one_replaces_none() {
+async fn a_reload_keeps_cached_responses_and_a_cancelled_call_replaces_none() {
     let cached = |entries: u32| {
         policy(&format!(
             "failure_threshold: off, failure_criteria: {{error_rate: off}}, fallback: {{strategy: cached_response, max_age: 10m, max_entries: {entries}}}"
@@ -315,7 +316,7 @@ async fn a_reload_keeps_cached_responses_and_an_ignored_one_replaces_none() {
         })
     };
     for (key, status, outcome) in
-        [("a", 200, Outcome::Success), ("b", 200, Outcome::Success), ("b", 404, Outcome::Ignored)]
+        [("a", 200, Outcome::Success), ("b", 200, Outcome::Success), ("b", 499, Outcome::Cancelled)]
     {
         assert_eq!(call(key, status, outcome).await.unwrap(), Ok(Answer::Fresh(status)));
     }
@@ -353,11 +354,65 @@ async fn a_result_whose_inner_guard_did_not_succeed_is_not_cached() {
     let client = agent.client();
     let pages = client.service("pages").with_fallback().or_cached(Duration::from_secs(600), 10, (1_000, |_: &u16| 2));
     for (inner, status, outcome) in
-        [("pages", 200, Outcome::Success), ("pages", 404, Outcome::Ignored), ("host", 503, Outcome::Failure)]
+        [("pages", 200, Outcome::Success), ("pages", 429, Outcome::Throttled), ("host", 503, Outcome::Failure)]
     {
         let fetch = || client.call(inner, std::future::ready(Ok::<_, ()>(status)), |_| CallReport::of(outcome));
         pages.call("key", |_| fetch(), |_| CallReport::success()).await.unwrap();
     }
     let answer = pages.call("key", |_| async { Err(()) }, |_| CallReport::failure("connect")).await;
     assert!(matches!(answer, Ok(Answer::Cached(200, _))), "{answer:?}");
+}
+
+fn by_status<E>(ended: &Result<u16, E>) -> CallReport {
+    http_answer((*ended.as_ref().unwrap_or(&500)).try_into().expect("a status"), &axum::http::HeaderMap::new())
+}
+
+/// Makes a call that ends with this status, and returns whether the cache has answered it.
+async fn respond(pages: &WithFallback<u16>, key: &str, status: u16) -> bool {
+    matches!(pages.call(key, |_| async { Ok::<_, ()>(status) }, by_status).await, Ok(Answer::Cached(200, _)))
+}
+
+#[tokio::test]
+async fn only_a_negative_answer_evicts() {
+    let agent = breaker_client::testing::FakeAgent::new();
+    let client = agent.client();
+    let pages = client.service("pages").with_fallback().or_cached(Duration::from_secs(600), 10, (1_000, |_: &u16| 2));
+    for status in [401, 403, 404, 408, 429, 503] {
+        for key in ["own", "inner", "outer"] {
+            respond(&pages, key, 200).await;
+        }
+        respond(&pages, "own", status).await;
+        let unparsable = async || client.call("host", async { Ok::<_, ()>(status) }, by_status).await.map(|_| 500);
+        let nested = async || pages.call("inner", |_| unparsable(), by_status).await.map(|_| 500);
+        let answer = pages.call("outer", |_| nested(), by_status).await;
+        assert_eq!(matches!(answer, Ok(Answer::Cached(..))), status >= 408, "{status}");
+        for key in ["own", "inner"] {
+            assert_eq!(respond(&pages, key, 503).await, status >= 408, "{key} {status}");
+        }
+    }
+    let hang = || client.call("host", std::future::pending::<Result<u16, ()>>(), by_status);
+    let late = pages.call("own", |_| deadline::within(Duration::from_millis(20), hang()), by_status).await;
+    assert!(matches!(late, Ok(Answer::Cached(200, _))), "{late:?}");
+    pages.call("own", |_| async { Err("forbidden") }, |_| CallReport::success()).await.unwrap_err();
+    assert!(!respond(&pages, "own", 503).await);
+}
+
+#[tokio::test]
+async fn an_earlier_call_does_not_undo_an_eviction() {
+    let agent = breaker_client::testing::FakeAgent::new();
+    let service = agent.client().service("pages");
+    let pages = service.with_fallback().or_cached(Duration::from_secs(600), 10, (1_000, |_: &u16| 2));
+    for (key, evictions, is_cached) in [("0", 1, false), ("0", 1_100, false), ("other", 1, true)] {
+        let overtaken = async || {
+            let pages = pages.clone();
+            let others = tokio::spawn(async move {
+                for denied in 0..evictions {
+                    respond(&pages, &denied.to_string(), 403).await;
+                }
+            });
+            others.await.map(|()| 200)
+        };
+        pages.call(key, |_| overtaken(), by_status).await.unwrap();
+        assert_eq!(respond(&pages, key, 503).await, is_cached, "{key} {evictions}");
+    }
 }

@@ -1,6 +1,7 @@
 //! The last good responses by key. It evicts the least recently used one, so its limits are exact.
 
 use std::collections::{BTreeMap, HashMap};
+use std::hash::BuildHasher;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -25,6 +26,10 @@ struct Store<T> {
     by_use: BTreeMap<u64, Arc<str>>,
     uses: u64,
     bytes: u128,
+    /// By the hash of the key. These times order calls, so they do not use tokio's clock, which can be paused.
+    invalidated_at: HashMap<u64, std::time::Instant>,
+    /// Stands in for the times that have been dropped.
+    forgotten_at: Option<std::time::Instant>,
 }
 
 struct Cached<T> {
@@ -37,7 +42,15 @@ struct Cached<T> {
 
 impl<T: Clone> ResponseCache<T> {
     pub(super) fn new(limits: Limits, measure: fn(&T) -> usize) -> Self {
-        let store = Store { limits, by_key: HashMap::new(), by_use: BTreeMap::new(), uses: 0, bytes: 0 };
+        let store = Store {
+            limits,
+            by_key: HashMap::new(),
+            by_use: BTreeMap::new(),
+            uses: 0,
+            bytes: 0,
+            invalidated_at: HashMap::new(),
+            forgotten_at: None,
+        };
         Self { measure, store: Mutex::new(store) }
     }
 
@@ -47,15 +60,32 @@ impl<T: Clone> ResponseCache<T> {
         store.evict();
     }
 
+    /// Does nothing if the key was invalidated since the call `began`.
     /// A response that is too large still removes the one that it outdates.
-    pub(super) fn insert(&self, key: &str, response: &T) {
+    pub(super) fn insert(&self, key: &str, response: &T, began: std::time::Instant) {
         let bytes = key.len().saturating_add((self.measure)(response)) as u64;
         let cached = Cached { response: Arc::new(response.clone()), stored_at: Instant::now(), bytes, last_use: 0 };
         let mut store = self.store();
+        let hash = store.by_key.hasher().hash_one(key);
+        if store.invalidated_at.get(&hash).copied().or(store.forgotten_at).is_some_and(|at| began < at) {
+            return;
+        }
         let key = store.remove(key).map_or_else(|| key.into(), |(key, _)| key);
         if bytes <= store.limits.bytes {
             store.push(key, cached);
             store.evict();
+        }
+    }
+
+    /// Removes the key's response, and keeps the calls in flight from restoring it.
+    pub(super) fn invalidate(&self, key: &str) {
+        let mut store = self.store();
+        store.remove(key);
+        let (hash, now) = (store.by_key.hasher().hash_one(key), std::time::Instant::now());
+        store.invalidated_at.insert(hash, now);
+        if store.invalidated_at.len() > INVALIDATIONS_MAX {
+            store.forgotten_at = Some(now);
+            store.invalidated_at.clear();
         }
     }
 
@@ -98,3 +128,5 @@ impl<T> Store<T> {
         }
     }
 }
+
+const INVALIDATIONS_MAX: usize = 1_024;

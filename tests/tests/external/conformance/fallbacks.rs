@@ -61,7 +61,6 @@ pub(crate) fn the_last_good_response_is_served_within_its_limits(language: Langu
     let began = Instant::now();
     application.store("pay", "a", "2");
     assert!(application.ask("fallback pay a timeout - own").starts_with("cached 2 "));
-    assert_eq!(application.ask("fallback pay a ignored - own"), "failed");
     assert_eq!(application.ask("fallback pay b fail - own"), "own");
     assert_eq!([application.recall("pay", "b"), application.recall("few", "a")], ["", ""]);
     assert_eq!(application.call("pay", "fail"), "failed", "a call must opt in");
@@ -92,6 +91,22 @@ pub(crate) fn the_last_good_response_is_served_within_its_limits(language: Langu
     application.flush();
     application.until_rejected("pay");
     assert_eq!(application.recall("pay", "a"), "2");
+}
+
+pub(crate) fn a_negative_answer_evicts_its_entry(language: Language) {
+    let agent = Agent::alone(&config(&[("pay", "strategy: cached_response, max_age: 10m")]));
+    let mut application = Application::connected(language, &agent);
+    let actions = ["ignored", "cancelled", "timeout", "fail"];
+    for action in actions {
+        application.store("pay", action, "1");
+    }
+    for action in actions {
+        application.ask(&format!("fallback pay {action} {action} - -"));
+    }
+    assert_eq!(actions.map(|key| application.recall("pay", key)), ["", "1", "1", "1"]);
+    assert_eq!(application.ask("fallback pay ignored ignored - own"), "failed");
+    application.store("pay", "ignored", "2");
+    assert_eq!(application.recall("pay", "ignored"), "2");
 }
 
 pub(crate) fn the_default_value_follows_reloads(language: Language) {

@@ -59,7 +59,9 @@ pub(crate) fn statuses_count_as_the_table_says(language: Language) {
         application.flush();
         let service = format!("localhost:{port}");
         assert_eq!(ended(&agent, &service, case["outcome"].as_str().unwrap()), 1.0, "{case}");
-        case["kind"].as_str().into_iter().for_each(|kind| assert_has_kind(&agent, &service, kind));
+        if let Some(kind) = case["kind"].as_str().filter(|_| case["outcome"] != "ignored") {
+            assert_has_kind(&agent, &service, kind);
+        }
     }
 }
 

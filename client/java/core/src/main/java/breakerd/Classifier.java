@@ -31,13 +31,16 @@ final class Classifier {
   private static final Set<String> RESPONSES = Set.of(
       "java.net.http.HttpResponse", "org.springframework.http.ResponseEntity", "okhttp3.Response", "retrofit2.Response");
 
+  /** The application's own caller has left. */
+  private static final Set<String> DISCONNECTIONS = Set.of(
+      "org.apache.catalina.connector.ClientAbortException",
+      "org.springframework.web.context.request.async.AsyncRequestNotUsableException");
+
   /**
-   * The application's own caller has left, has sent invalid input, or is denied. Spring Security's other exceptions may
+   * The application's own caller has sent invalid input, or is denied. Spring Security's other exceptions may
    * mean that an identity provider is down.
    */
   private static final Set<String> CALLER_FAULTS = Set.of(
-      "org.apache.catalina.connector.ClientAbortException",
-      "org.springframework.web.context.request.async.AsyncRequestNotUsableException",
       "org.springframework.web.multipart.MaxUploadSizeExceededException",
       "org.springframework.security.access.AccessDeniedException",
       "org.springframework.security.authentication.AccountStatusException",
@@ -132,8 +135,10 @@ final class Classifier {
     for (Throwable cause : causes) {
       if (cause instanceof RejectedException) {
         return Outcome.CANCELLED;
-      } else if (Reflection.isAny(cause, CALLER_FAULTS) || isInvalidRequest(cause) || CAUSED_BY_CALLER.containsKey(cause)) {
-        return CAUSED_BY_CALLER.getOrDefault(cause, Outcome.IGNORED);
+      } else if (Reflection.isAny(cause, DISCONNECTIONS) || CAUSED_BY_CALLER.containsKey(cause)) {
+        return CAUSED_BY_CALLER.getOrDefault(cause, Outcome.CALLERS_ACT);
+      } else if (Reflection.isAny(cause, CALLER_FAULTS) || isInvalidRequest(cause)) {
+        return Outcome.IGNORED;
       }
       Optional<Outcome> meaning = ofCause(cause);
       Optional<Outcome> coded = DatabaseErrors.ofCode(cause).or(() -> ofAws(cause));

@@ -1,5 +1,6 @@
 package breakerd;
 
+import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.Map;
 
@@ -9,6 +10,13 @@ final class FallbackStore {
   private static final long ENTRIES = 1_000;
 
   private static final long BYTES = 16 << 20;
+  private static final int INVALIDATIONS_MAX = 1_024;
+
+  /** By the hash of the key. */
+  private final Map<Integer, Long> invalidatedAt = new HashMap<>();
+
+  /** Stands in for the times that have been dropped. */
+  private long forgottenAt = System.nanoTime();
 
   private final Map<Object, Entry> entries = new LinkedHashMap<>(16, 0.75f, true);
   private long bytes;
@@ -72,12 +80,26 @@ final class FallbackStore {
     return isDue;
   }
 
-  synchronized void put(Object key, Entry entry) {
+  /** Does nothing if the key was invalidated since the call began. */
+  synchronized void put(Object key, Entry entry, long began) {
+    if (began - invalidatedAt.getOrDefault(key.hashCode(), forgottenAt) < 0) {
+      return;
+    }
     remove(key);
     if (entry.bytes() <= rule.bytesMax()) {
       entries.put(key, entry);
       bytes += entry.bytes();
       evict();
+    }
+  }
+
+  /** Removes the key's result, and keeps the calls in flight from restoring it. */
+  synchronized void invalidate(Object key) {
+    remove(key);
+    invalidatedAt.put(key.hashCode(), System.nanoTime());
+    if (invalidatedAt.size() > INVALIDATIONS_MAX) {
+      forgottenAt = System.nanoTime();
+      invalidatedAt.clear();
     }
   }
 

@@ -12,6 +12,8 @@ final class InnerCalls {
   /** Once it is reached, the call's result is not cached. */
   private static final int OTHERS_MAX = 64;
 
+  final long began = System.nanoTime();
+
   private final String service;
   private final Permit scope;
 
@@ -21,6 +23,7 @@ final class InnerCalls {
   /** The outcome of the service, its ancestors and its descendants. */
   private Outcome related = Outcome.SUCCESS;
 
+  private boolean hasNegativeAnswer;
   private InnerCalls parent;
 
   InnerCalls(Service service) {
@@ -36,6 +39,7 @@ final class InnerCalls {
 
   /** Takes a success when a call begins, and any other outcome when it ends. */
   synchronized void note(String name, Outcome outcome) {
+    hasNegativeAnswer |= outcome.isNegative();
     boolean begins = outcome.result() == Result.SUCCESS;
     if (Permit.isBelow(name, service) || Permit.isBelow(service, name)) {
       related = begins || !related.isFailure() ? outcome : related;
@@ -49,6 +53,11 @@ final class InnerCalls {
     if (parent != null) {
       parent.note(name, outcome);
     }
+  }
+
+  /** Covers all services, and superseded calls too. */
+  synchronized boolean hasNegativeAnswer() {
+    return hasNegativeAnswer;
   }
 
   /** Returns the service's outcome. A success counts as ignored unless the other services have succeeded too. */

@@ -24,6 +24,9 @@ public record Outcome(Result result, String kind, boolean ownFault, Duration ret
   public static final Outcome CANCELLED = of(Result.CANCELLED, "");
   public static final Outcome ABANDONED = of(Result.ABANDONED, "");
 
+  /** Ignored because of the caller's own connection or stream. Only its identity tells it from an answer. */
+  static final Outcome CALLERS_ACT = of(Result.IGNORED, "");
+
   /** How a call ended. */
   public enum Result {
     SUCCESS,
@@ -57,6 +60,9 @@ public record Outcome(Result result, String kind, boolean ownFault, Duration ret
 
   /** Classifies an HTTP response. {@code header} returns the value of a header, or null. */
   public static Outcome ofStatus(int status, UnaryOperator<String> header) {
+    if (status == 408) {
+      return of(Result.IGNORED, "http_408");
+    }
     if (status < 500 && status != 429) {
       return status < 400 ? SUCCESS : IGNORED;
     }
@@ -67,6 +73,11 @@ public record Outcome(Result result, String kind, boolean ownFault, Duration ret
   /** Returns whether the outcome counts against the service. */
   public boolean isFailure() {
     return result == Result.FAILURE || result == Result.TIMEOUT || result == Result.THROTTLED;
+  }
+
+  /** Returns whether it is an answer such as "forbidden" or "not found", which outdates a cached result. */
+  boolean isNegative() {
+    return result == Result.IGNORED && this != CALLERS_ACT && !kind.equals("http_408");
   }
 
   /** Reads Retry-After as seconds or as a date. A date counts from the response's own, because clocks differ. */

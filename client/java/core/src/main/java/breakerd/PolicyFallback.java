@@ -16,7 +16,8 @@ import java.util.function.UnaryOperator;
 /**
  * Makes calls that the policy's {@code fallback} answers if they are rejected or fail. It is immutable.
  *
- * <p>The client caches results by service, type and key. A key must contain all that the result depends on, such as the user.
+ * <p>The client caches results by service, type and key. A key must contain all that the result depends on, such as the
+ * operation and the user.
  *
  * @param <T> the result of the calls
  */
@@ -76,6 +77,7 @@ public final class PolicyFallback<T> {
       value = inner.run(guarded);
     } catch (Throwable error) {
       inner.end();
+      invalidateIfNegative(store, key, Outcome.ofException(error), inner);
       if (!Service.needsFallback(error)) {
         throw error;
       }
@@ -85,7 +87,7 @@ public final class PolicyFallback<T> {
       }
       return answer != null ? answer : new Answer<>(service.fallBack(error, fallback), Source.FUNCTION, Duration.ZERO);
     }
-    return accept(store, key, value, inner.end());
+    return accept(store, key, value, inner);
   }
 
   /** Like {@link Service#callAsync(Supplier)}, with the policy's fallback. */
@@ -101,11 +103,12 @@ public final class PolicyFallback<T> {
     CompletableFuture<T> guarded = Futures.start(() -> inner.run(start::get)).toCompletableFuture();
     CompletableFuture<Answer<T>> result = guarded.newIncompleteFuture();
     guarded.handle((value, error) -> {
-      Outcome reported = inner.end();
       if (error == null) {
-        return CompletableFuture.completedFuture(accept(store, key, value, reported));
+        return CompletableFuture.completedFuture(accept(store, key, value, inner));
       }
+      inner.end();
       Throwable cause = Futures.unwrap(error);
+      invalidateIfNegative(store, key, Outcome.ofException(cause), inner);
       boolean isNeeded = !result.isDone() && Service.needsFallback(cause);
       Answer<T> answer = isNeeded ? substitute(store, key, cause) : null;
       if (answer != null) {
@@ -137,22 +140,32 @@ public final class PolicyFallback<T> {
     return store;
   }
 
-  /** Caches a success, and replaces a failed response if the policy can. */
-  private Answer<T> accept(FallbackStore store, String key, T value, Outcome reported) {
+  /** Updates the cache, and replaces a failed response if the policy can. */
+  private Answer<T> accept(FallbackStore store, String key, T value, InnerCalls inner) {
+    Outcome reported = inner.end();
     Outcome own = Classifier.ofValue(value);
     Outcome outcome = own.result() == Outcome.Result.SUCCESS ? reported : own;
+    if (outcome.result() != Outcome.Result.SUCCESS) {
+      invalidateIfNegative(store, key, own, inner);
+    }
     Answer<T> answer = outcome.isFailure() ? substitute(store, key, null) : null;
     if (answer != null) {
       CachedValues.discard(value);
       return answer;
     }
     if (ruleOf(store).caches() && outcome.result() == Outcome.Result.SUCCESS) {
-      remember(store, key, value);
+      remember(store, key, value, inner.began);
     }
     return new Answer<>(value, Source.FRESH, Duration.ZERO);
   }
 
-  private void remember(FallbackStore store, String key, T value) {
+  private void invalidateIfNegative(FallbackStore store, String key, Outcome own, InnerCalls inner) {
+    if (own.isNegative() || inner.hasNegativeAnswer()) {
+      store.invalidate(new Key(type, key));
+    }
+  }
+
+  private void remember(FallbackStore store, String key, T value, long began) {
     String problem;
     try {
       if (key == null) {
@@ -161,7 +174,7 @@ public final class PolicyFallback<T> {
         problem = "it can be read only once; return its content instead";
       } else {
         long bytes = key.length() + Math.min(Math.max(sizer.applyAsLong(value), 0), Long.MAX_VALUE / 2);
-        store.put(new Key(type, key), new Entry(copier.apply(value), bytes, System.nanoTime()));
+        store.put(new Key(type, key), new Entry(copier.apply(value), bytes, System.nanoTime()), began);
         return;
       }
     } catch (RuntimeException error) {

@@ -17,10 +17,12 @@ import io.opentelemetry.sdk.trace.ReadableSpan;
 import io.opentelemetry.sdk.trace.SdkTracerProvider;
 import java.io.IOException;
 import java.io.InputStream;
+import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.UnaryOperator;
 import org.junit.jupiter.api.Test;
@@ -115,6 +117,46 @@ public class EssentialsTest {
   }
 
   @Test
+  void onlyNegativeAnswerEvicts() {
+    client.cacheResponses("payments", Duration.ofHours(1));
+    PolicyFallback<String> texts = payments.policyFallback(String.class, json -> json);
+    IOException closed = new IOException("the caller has closed the body");
+    payments.acquire().blameCaller(closed);
+    Map.of(new SQLException("denied", "42501"), "none", new CancellationException(), "good", closed, "good")
+        .forEach((error, expected) -> {
+          texts.execute("sync", () -> "good");
+          texts.execute("async", () -> "good");
+          assertThrows(error.getClass(), () -> texts.execute("sync", () -> {
+            throw error;
+          }));
+          assertTrue(texts.callAsync("async", () -> CompletableFuture.failedFuture(error)).isCompletedExceptionally());
+          for (String key : List.of("sync", "async")) {
+            assertEquals(expected, texts.execute(key, this::fail, cause -> "none").value(), key + " " + error);
+          }
+        });
+    assertThrows(Unavailable.class, () -> {
+      texts.execute("key", () -> "good");
+      texts.execute("key", () -> lastBody("host:403") + fail());
+    });
+  }
+
+  @Test
+  void earlierCallDoesNotUndoAnEviction() {
+    client.cacheResponses("payments", Duration.ofHours(1));
+    PolicyFallback<String> texts = payments.policyFallback(String.class, json -> json);
+    Map.of("0", 1, "1", 2_000, "other", 1).forEach((key, evictions) -> {
+      CompletableFuture<String> pending = new CompletableFuture<>();
+      CompletableFuture<Answer<String>> slow = texts.callAsync(key, () -> pending);
+      for (int denied = 0; denied < evictions; denied++) {
+        texts.execute(String.valueOf(denied), () -> lastBody("payments:403"));
+      }
+      pending.complete("good");
+      slow.join();
+      assertEquals(key.equals("other") ? "good" : "none", texts.execute(key, this::fail, cause -> "none").value(), key);
+    });
+  }
+
+  @Test
   void unsuitableValueRemovesTheOlderOne() {
     client.cacheResponses("payments", Duration.ofHours(1));
     PolicyFallback<Object> any = payments.policyFallback(Object.class, json -> json);
@@ -160,7 +202,8 @@ public class EssentialsTest {
     client.cacheResponses("payments", Duration.ofHours(1));
     PolicyFallback<String> bodies = payments.policyFallback(String.class, json -> json);
     // The answer, and what the cache has afterwards.
-    Map.of("payments:503", "200 200", "payments:404", "404 200", "payments/a:503 payments/b:201", "201 201",
+    Map.of("payments:503", "200 200", "payments:404", "404 500", "payments/a:503 payments/b:201", "201 201",
+        "host:403", "403 500", "host:401 host:201", "201 201", "payments:408", "408 200", "payments:429", "200 200",
         "host:503", "503 200", "host:503 host:201", "201 201", "host:503 payments:201", "201 200").forEach((key, expected) -> {
           for (UnaryOperator<String> get : List.<UnaryOperator<String>>of(
               calls -> bodies.execute(key, () -> lastBody(calls)).value(),
