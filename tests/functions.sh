@@ -5,6 +5,9 @@
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 # Where the cargo tools, Kubernetes and the agents of released commits are kept.
 cache=$(realpath -m "${BREAKERD_TEST_CACHE:-$target}")
+# Cargo's arguments for the optimized build. The long tests and the simulations share it.
+# shellcheck disable=SC2034 # The scripts that source this file use it.
+optimized=(--locked --profile sim --package breaker-core --package breaker-agent --package breaker-sim)
 
 # Prints a command as a heading, runs it, and prints how long it took.
 step() {
@@ -103,4 +106,5 @@ build_releases() {
   build_release 29c3c7d
   build_release acdfae3
   build_release bae63d9
+  build_release 2753efd7
 }

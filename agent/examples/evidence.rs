@@ -1,7 +1,7 @@
 //! The figures of the judgement alone: how often it opens a service that is well, and how many calls fail before it opens
 //! one that is dead.
 //!
-//! `cargo run --release -p breaker-agent --example evidence -- --seeds 5`
+//! `cargo run --release -p breaker-agent --features benchmarks --example evidence -- --seeds 5`
 //!
 //! It drives `core` directly: calls of all hosts come by chance (Poisson), each host counts its own, one of them judges
 //! after every failed call, and there is nothing else: no gossip, no openings, no own breakers. Of the two views,

@@ -1,6 +1,6 @@
 //! Measures the ramp alone: how well a service recovers under ramping hosts.
 //!
-//! `cargo run --release -p breaker-agent --example recovery -- --seeds 10`
+//! `cargo run --release -p breaker-agent --features benchmarks --example recovery -- --seeds 10`
 //!
 //! It drives `core::recovery::ramp` directly: one ramp per host, random calls (Poisson), a service that is a queue with
 //! one server, and lossless reports: five times a second each host sends its delays to five others. There are no

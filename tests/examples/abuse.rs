@@ -1,6 +1,6 @@
 //! The full size of the abuse the tests do a little of: prints its figures, and fails as they do.
 //!
-//! `cargo run --release -p breaker-tests --example abuse -- --bytes 1G --frames 10000 --datagrams 1000000`
+//! `cargo run --release -p breaker-tests --features examples --example abuse -- --bytes 1G --frames 10000 --datagrams 1000000`
 //!
 //! Every kind has an agent of its own in a process of its own, but for the last, which has peers with news of an outage;
 //! each ends at the latest when its time is over.

@@ -1,6 +1,6 @@
 //! HTTP behind the breaker, in the two ways that most Rust programs make it: reqwest with a middleware, and a service with
 //! a layer of tower. Start an agent first (`cargo run --release --bin breakerd`), then
-//! `cargo run -p breaker-tests --example guarded_http`.
+//! `cargo run -p breaker-tests --features examples --example guarded_http`.
 //!
 //! A little server answers `/well` well and `/ill` with 503. After ten failures in a row the breaker of `ill` opens, and from
 //! then on its calls end here, at once.

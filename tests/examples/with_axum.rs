@@ -1,5 +1,5 @@
 //! A server of axum that does not make its callers wait for a handler that only fails. Start an agent first
-//! (`cargo run --release --bin breakerd`), then `cargo run -p breaker-tests --example with_axum`.
+//! (`cargo run --release --bin breakerd`), then `cargo run -p breaker-tests --features examples --example with_axum`.
 //!
 //! The handler of `/pay` answers with 502, as if what it depends on were gone. After ten failures in a row its breaker
 //! opens, and callers get a refusal with a retry time, without the handler running. `/health` has a breaker of its own.

@@ -1,5 +1,5 @@
 //! hyper's client with a breaker before it. Start an agent first (`cargo run --release --bin breakerd`), then
-//! `cargo run -p breaker-tests --example with_hyper`.
+//! `cargo run -p breaker-tests --features examples --example with_hyper`.
 //!
 //! The server answers with 503. After ten failures in a row the breaker opens, and calls end here, at once.
 

@@ -1,4 +1,4 @@
-//! Marks the OpenTelemetry span of a rejected call: `cargo run -p breaker-tests --example with_opentelemetry`.
+//! Marks the OpenTelemetry span of a rejected call: `cargo run -p breaker-tests --features examples --example with_opentelemetry`.
 //!
 //! Each checkout calls a service that is down, until the breaker opens. Without an agent, the local breaker does.
 

@@ -1,5 +1,5 @@
 //! A gRPC client of tonic with a breaker before its channel. Start an agent first (`cargo run --release --bin breakerd`), then
-//! `cargo run -p breaker-tests --example with_tonic`.
+//! `cargo run -p breaker-tests --features examples --example with_tonic`.
 //!
 //! The server answers every question with `UNAVAILABLE`. After ten in a row the breaker opens, and calls end here, at once.
 

@@ -4,7 +4,7 @@
 //! Each kind is done twice, first a little, then in full, while a witness, a well-formed client, makes calls throughout.
 //! The memory after the first time is what the kind of abuse takes; that it takes no more with more of it is what
 //! "level" means. The tests do this in a size for every change, the example `abuse` in the size that was promised:
-//! `cargo run --release -p breaker-tests --example abuse -- --bytes 1G`.
+//! `cargo run --release -p breaker-tests --features examples --example abuse -- --bytes 1G`.
 //!
 //! **Invariant:** all of it comes from a seed, and every count is exact: what was sent is what the agent counted.
 

@@ -20,6 +20,7 @@ mod ledger;
 mod namespaces;
 mod relay;
 mod terminal;
+mod timing;
 mod wait;
 mod web;
 
@@ -37,5 +38,6 @@ pub use isolation::{require_root, without_system_agent};
 pub use ledger::Ledger;
 pub use namespaces::{Network, Space};
 pub use relay::{Relay, RelayedDatagram};
+pub use timing::Timing;
 pub use wait::{PATIENCE, eventually, flush, wait_for, wait_until};
 pub use web::{Web, WebHealth};

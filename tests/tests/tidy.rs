@@ -183,7 +183,7 @@ fn packages_and_the_manual_have_the_workspaces_version() {
         ("agent/docs/installation.md", "./breakerd_"),
         ("agent/docs/kubernetes.md", "/breakerd:"),
     ] {
-        let text = fs::read_to_string(root().join(path)).unwrap();
+        let text = fs::read_to_string(root().join(path)).unwrap().replace("\n## Unreleased", "");
         let first = text.split_once(before).and_then(|(_, rest)| rest.split(['-', '"', ' ', '\n']).next());
         assert_eq!(first, Some(version), "{path}, after {before:?}");
     }

@@ -6,7 +6,7 @@
 //! client, how many outcomes the agent takes in, what a crowd of clients does to an acquire, and a real HTTP client
 //! with each breaker before it (`web`).
 //!
-//! `cargo bench -p breaker-agent --bench calls` runs all of it; a prefix after `--` selects parts: `calls`, `system`,
+//! `cargo bench -p breaker-agent --features benchmarks --bench calls` runs all of it; a prefix after `--` selects parts: `calls`, `system`,
 //! `decision`, `outcomes`, `crowd`, `web`.
 #![expect(
     clippy::disallowed_methods,

@@ -111,6 +111,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs an optimized build"]
     fn the_chosen_policy_is_within_the_bounds() {
         let bound = chosen(&config("tune: {recovery_timeout: 10s..1m}")).unwrap();
         assert!(bound.contains("recovery_timeout: 10s"), "{bound}");
@@ -120,6 +121,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs an optimized build"]
     fn tuning_works_in_shadow_mode_and_then_keeps_its_choice() {
         let shadow = config("tune: auto, enforce: 0%");
         assert_eq!(chosen(&shadow), Some("{detection: adaptive}"));

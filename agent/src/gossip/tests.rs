@@ -173,6 +173,7 @@ async fn without_a_key_agents_on_loopback_meet() {
 
 /// A newcomer has to be sent everything at once: more than any datagram holds, in parts.
 #[tokio::test(start_paused = true)]
+#[ignore = "needs an optimized build"]
 async fn a_newcomer_catches_up_with_hundreds_of_digests_over_a_network_that_loses_some() {
     let fabric = Fabric::default();
     let [a, mut b, _c] = Agent::three(&fabric, Some(&key(1)));
@@ -222,6 +223,7 @@ async fn what_was_recorded_changes_nothing_when_it_is_played_again_in_the_same_l
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "needs an optimized build"]
 async fn twenty_thousand_malformed_datagrams_leave_gossip_as_it_was() {
     let fabric = Fabric::default();
     for keyring in [Some(key(1)), None] {

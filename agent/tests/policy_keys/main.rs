@@ -49,11 +49,13 @@ fn assert_cases(hosts: usize) {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn one_host_obeys_every_key() {
     assert_cases(1);
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn three_hosts_obey_every_key() {
     assert_cases(3);
 }

@@ -245,11 +245,9 @@ async fn a_client_over_one_stream_works_as_long_as_the_stream() {
     agent.ear.next().await;
     agent.ear.next().await;
     agent.die().await;
-    loop {
-        let permit = client.acquire_with("a", long).await.unwrap();
-        if matches!(permit.standing(), Standing::Unguarded(_)) {
-            break;
-        }
+    let died = std::time::Instant::now();
+    while !matches!(client.acquire_with("a", long).await.unwrap().standing(), Standing::Unguarded(_)) {
+        assert!(died.elapsed() < crate::fake::PATIENCE, "calls are still guarded");
     }
 }
 

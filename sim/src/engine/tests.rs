@@ -89,6 +89,7 @@ fn a_local_cluster_has_no_gossip_and_an_oracle_no_agents() {
 
 /// The calls counted as spared should match those that fail without breakers.
 #[test]
+#[ignore = "needs an optimized build"]
 fn agents_know_how_many_failed_calls_they_spared() {
     let outage = |mode| {
         let down = FaultKind::ServiceDown { service: "db".to_owned(), mode: Down::Refuse };

@@ -10,7 +10,6 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
-use std::time::Duration;
 
 use breaker_client::views::{ServiceView, ServicesView};
 use breaker_client::wire::{BatchEntry, CallReport, Member, Reason, Request, Response, ServiceStatus, StatusPage};
@@ -22,7 +21,7 @@ use super::folder::Folder;
 use super::frames::Frames;
 use super::http::HttpClient;
 use super::namespaces::Space;
-use super::wait::{PATIENCE, wait_for, wait_until};
+use super::wait::wait_for;
 use super::web::Web;
 
 /// How an agent is started.
@@ -332,14 +331,14 @@ impl Agent {
     ///
     /// # Panics
     /// If it does not end in time.
-    pub fn wait_end(&mut self, within: Duration) -> ExitStatus {
-        wait_until("the end of the agent", within, || self.child.try_wait().expect("it is our child"))
+    pub fn wait_end(&mut self) -> ExitStatus {
+        wait_for("the end of the agent", || self.child.try_wait().expect("it is our child"))
     }
 
     /// Kills it, as a crash would.
     pub fn kill(&mut self) {
         self.signal(Signal::KILL);
-        self.wait_end(PATIENCE);
+        self.wait_end();
     }
 
     /// From its next start on it gossips at the address it has now, as a host does that comes back.

@@ -48,7 +48,7 @@ pub fn binaries() -> &'static Binaries {
 /// # Panics
 /// If cargo cannot build it, with what it says.
 pub fn example(name: &str) -> PathBuf {
-    program(&build(&["--example", name]).join("examples"), name)
+    program(&build(&["--features", "examples", "--example", name]).join("examples"), name)
 }
 
 /// A file that `tests/libraries` has built from the Java, Node or Go library.

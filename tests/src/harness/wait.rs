@@ -17,7 +17,7 @@ pub fn wait_for<T>(what: &str, look: impl FnMut() -> Option<T>) -> T {
     wait_until(what, PATIENCE, look)
 }
 
-/// The same with a deadline that is part of what is tested.
+/// The same with another deadline. The first tier measures a [`Timing`](super::Timing) instead.
 ///
 /// # Panics
 /// If the deadline passes.

@@ -1,10 +1,11 @@
 //! An agent is killed and restarted: all peers notice within ten gossip intervals, and forget the reports of its
 //! previous incarnation.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use breaker_client::wire::State;
-use breaker_tests::harness::{Agent, Cluster, INTERVAL, policy, wait_for, wait_until};
+use breaker_tests::harness::{Agent, Cluster, INTERVAL, Timing, policy, wait_for};
+use breaker_tests::timed;
 
 /// Ten intervals are what is promised; each may be a tenth longer by chance.
 const TEN_INTERVALS: Duration = INTERVAL.saturating_mul(11);
@@ -26,8 +27,7 @@ fn speakers(agent: &Agent, service: &str) -> Vec<String> {
     speakers
 }
 
-#[test]
-fn an_agent_killed_and_started_again_is_known_anew_and_its_old_state_stays_dead() {
+fn restart_replaces_the_previous_incarnation() -> [Timing; 1] {
     let mut cluster = Cluster::start(3, &policy("failure_threshold: 1, recovery_timeout: 10m"));
     trip(&cluster.agents[0], "shop");
     trip(&cluster.agents[1], "cart");
@@ -43,7 +43,9 @@ fn an_agent_killed_and_started_again_is_known_anew_and_its_old_state_stays_dead(
         let old_is_gone = [a, c].iter().all(|agent| speakers(agent, "cart").is_empty());
         cluster.is_whole() && old_is_gone && speakers(b, "shop") == ["a"] && speakers(c, "shop") == ["a"]
     };
-    wait_until("membership and digests to be right", TEN_INTERVALS + MACHINE, || is_right().then_some(()));
+    let restarted = Instant::now();
+    wait_for("membership and digests to be right", || is_right().then_some(()));
+    let took = restarted.elapsed();
 
     let [a, b, c] = &cluster.agents[..] else { panic!("there are three") };
     let own = b.status().agent.incarnation;
@@ -65,12 +67,12 @@ fn an_agent_killed_and_started_again_is_known_anew_and_its_old_state_stays_dead(
     });
     assert_eq!(b.status().agent.incarnation, own, "nobody claimed its name, so it did not have to rise");
     assert_eq!(a.counter("gossip_deaths") + b.counter("gossip_deaths") + c.counter("gossip_deaths"), 0);
+    [Timing { step: "convergence", took, limit: TEN_INTERVALS + MACHINE }]
 }
 
-#[test]
-fn an_agent_whose_peers_are_all_gone_is_a_circuit_breaker_still() {
+fn breaker_works_after_all_peers_are_lost() -> [Timing; 1] {
     let mut cluster =
-        Cluster::start(3, &policy("failure_threshold: 2, recovery_timeout: 1s, success_threshold: 1, ramp: off"));
+        Cluster::start(3, &policy("failure_threshold: 2, recovery_timeout: 4s, success_threshold: 1, ramp: off"));
     for lost in &mut cluster.agents[1..] {
         lost.kill();
     }
@@ -82,7 +84,6 @@ fn an_agent_whose_peers_are_all_gone_is_a_circuit_breaker_still() {
             agent.members().iter().filter(|member| member.presence == breaker_client::wire::Presence::Silent).count();
         if silent == 2 { slowest } else { None }
     });
-    assert!(slowest < Duration::from_millis(500), "a well-formed client waited {slowest:?}");
     for _ in 0..2 {
         assert_eq!(agent.ctl(&["run", "shop", "--", "false"]).code, 1);
     }
@@ -90,4 +91,7 @@ fn an_agent_whose_peers_are_all_gone_is_a_circuit_breaker_still() {
     wait_for("a probe", || (agent.ctl(&["run", "shop", "--", "true"]).code == 0).then_some(()));
     assert_eq!(agent.service("shop").state, State::Closed);
     assert!(agent.ctl(&["status"]).well().out.contains("gossip running"));
+    [Timing { step: "the slowest call", took: slowest, limit: Duration::from_millis(500) }]
 }
+
+timed!(restart_replaces_the_previous_incarnation, breaker_works_after_all_peers_are_lost);

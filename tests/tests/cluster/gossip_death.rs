@@ -3,12 +3,13 @@
 
 use std::io::ErrorKind;
 use std::net::UdpSocket;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use breaker_agent::seal::keyring::Keyring;
 use breaker_client::wire::{GossipHealth, Member, Presence, State};
 use breaker_tests::abuse::{Insider, deadly_acknowledgement, forgeries, refused};
-use breaker_tests::harness::{Agent, Cluster, policy, wait_for, wait_until};
+use breaker_tests::harness::{Agent, Cluster, Timing, policy, wait_for};
+use breaker_tests::timed;
 
 const SEED: u64 = 7;
 
@@ -45,8 +46,7 @@ fn an_acknowledgement_that_kills_gossip_does_nothing_without_the_key() {
     assert!(cluster.is_whole());
 }
 
-#[test]
-fn gossip_that_dies_is_missed_within_a_second_and_comes_back_while_breakers_work_on() {
+fn failed_gossip_is_reported_and_restarts_while_breakers_work() -> [Timing; 1] {
     let cluster = Cluster::start(2, &policy("failure_threshold: 1, recovery_timeout: 10m"));
     let victim = &cluster.agents[0];
     assert_eq!(victim.ctl(&["run", "shop", "--", "false"]).code, 1);
@@ -56,12 +56,14 @@ fn gossip_that_dies_is_missed_within_a_second_and_comes_back_while_breakers_work
     let address = victim.gossip_address();
     let deadly = deadly_acknowledgement(&former);
     let mut client = victim.connect();
-    std::thread::scope(|scope| {
+    let sent = Instant::now();
+    let took = std::thread::scope(|scope| {
         scope.spawn(|| insider.send(address, &deadly));
-        wait_until("the word that gossip is degraded", A_SECOND, || {
+        wait_for("the word that gossip is degraded", || {
             client.call("well");
             (client.status().agent.gossip == GossipHealth::Degraded).then_some(())
         });
+        sent.elapsed()
     });
     assert_eq!(victim.ctl(&["run", "shop", "--", "true"]).code, 75, "the breaker is as it was");
     wait_for("gossip to come back", || {
@@ -74,4 +76,7 @@ fn gossip_that_dies_is_missed_within_a_second_and_comes_back_while_breakers_work
         let told = cluster.agents[1].service("shop").peers;
         told.iter().any(|digest| digest.node == "a" && digest.state == State::Open).then_some(())
     });
+    [Timing { step: "the notice", took, limit: A_SECOND }]
 }
+
+timed!(failed_gossip_is_reported_and_restarts_while_breakers_work);

@@ -1,7 +1,5 @@
 //! History is summed over all hosts, survives restarts, and shows which fallbacks helped.
 
-use std::time::Duration;
-
 use breaker_client::wire::{Request, Response};
 use breaker_tests::harness::{Agent, Cluster, policy, wait_for};
 use rustix::process::Signal;
@@ -63,7 +61,7 @@ fn the_history_of_a_cluster_is_the_sum_of_its_hosts_also_after_a_restart() {
 
     let last = cluster.agents.last_mut().expect("there are three");
     last.signal(Signal::TERM);
-    last.wait_end(Duration::from_secs(5));
+    last.wait_end();
     assert_eq!(week(&cluster.agents[0], &["fine"]).0["calls"], 3, "who does not answer is left out");
     let last = cluster.agents.last_mut().expect("there are three");
     last.start_again();

@@ -1,7 +1,5 @@
 //! Key rotation on running agents: no host is lost, even one that was down, and none is locked out unless forced.
 
-use std::time::Duration;
-
 use breaker_client::wire::Presence;
 use breaker_tests::harness::{Agent, Cluster, keyring, wait_for};
 use rustix::process::Signal;
@@ -48,7 +46,7 @@ fn two_rotations_lose_nothing_and_a_restart_keeps_them() {
     let seals = sealing(&cluster.agents[0]);
     let mut last = cluster.agents.pop().expect("there are three");
     last.signal(Signal::TERM);
-    last.wait_end(Duration::from_secs(5));
+    last.wait_end();
     last.start_again();
     wait_for("the restarted agent to gossip with the new key", || (sealing(&last) == seals).then_some(()));
     assert_eq!(unopened(&last), 0);
@@ -63,7 +61,7 @@ fn a_change_right_before_the_end_outlives_it() {
         agent.ctl(&["keys", "install", &file]).well();
         agent.ctl(&["keys", "use", &new]).well();
         agent.signal(Signal::TERM);
-        agent.wait_end(Duration::from_secs(5));
+        agent.wait_end();
         agent.start_again();
         assert_eq!(sealing(agent), new, "in round {round}");
     }

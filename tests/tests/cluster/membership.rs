@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::time::Duration;
 
 use breaker_client::wire::{Member, Presence, State};
 use breaker_tests::harness::{Agent, Cluster, Folder, Plan, keyring, member, policy, wait_for};
@@ -66,7 +65,7 @@ fn peers_see_a_stopped_agent_as_left_and_forget_what_it_said() {
             });
         }
         cluster.agents[1].signal(signal);
-        assert_eq!(cluster.agents[1].wait_end(Duration::from_secs(5)).code(), Some(0), "{}", cluster.agents[1].log());
+        assert_eq!(cluster.agents[1].wait_end().code(), Some(0), "{}", cluster.agents[1].log());
         assert!(!cluster.agents[1].socket().exists(), "the socket is removed");
         for number in [0, 2] {
             let agent = &cluster.agents[number];

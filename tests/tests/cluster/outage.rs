@@ -10,7 +10,7 @@ fn peers(agent: &Agent) -> Vec<PeerDigest> {
 
 #[test]
 fn what_one_agent_learns_of_an_outage_the_others_show_until_it_is_over() {
-    let cluster = Cluster::start(3, &policy("failure_threshold: 4, recovery_timeout: 3s, success_threshold: 2"));
+    let cluster = Cluster::start(3, &policy("failure_threshold: 4, recovery_timeout: 8s, success_threshold: 2"));
     let (caller, others) = cluster.agents.split_first().expect("there are three");
     let mut web = Web::start();
     assert_eq!(caller.call("shop", &web).well().out, "well\n");

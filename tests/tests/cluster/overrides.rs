@@ -30,7 +30,7 @@ fn a_word_for_all_reaches_who_starts_later_and_outlives_the_host_where_it_was_sa
 
     let seed = cluster.agents[1].gossip_address();
     cluster.agents[0].signal(Signal::TERM);
-    cluster.agents[0].wait_end(std::time::Duration::from_secs(5));
+    cluster.agents[0].wait_end();
     let late = member("late", Some(&cluster.ring), &[seed], &policy("failure_threshold: 5")).start();
     wait_for("the newcomer to refuse it", || is(&late, "pay", State::ForcedOpen));
     assert!(is(&cluster.agents[2], "pay", State::Closed).is_some(), "it was followed once");

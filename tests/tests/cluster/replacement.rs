@@ -3,13 +3,13 @@
 use std::fs;
 
 use breaker_client::wire::{CallReport, State};
-use breaker_tests::harness::{Agent, Cluster, Folder, PATIENCE, Plan, free_address, keyring, member, policy, wait_for};
+use breaker_tests::harness::{Agent, Cluster, Folder, Plan, free_address, keyring, member, policy, wait_for};
 use rustix::process::Signal;
 use serde_json::Value;
 
 fn stop(agent: &mut Agent) {
     agent.signal(Signal::TERM);
-    agent.wait_end(PATIENCE);
+    agent.wait_end();
 }
 
 fn incidents(agent: &Agent, flags: &[&str]) -> Vec<Value> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use breaker_client::views::{CallCounts, ServiceSummary, ServicesView, Verdict};
 use breaker_client::wire::{CallReport, State};
-use breaker_tests::harness::{Agent, Cluster, PATIENCE, policy, wait_for};
+use breaker_tests::harness::{Agent, Cluster, policy, wait_for};
 
 /// What must be the same everywhere.
 fn facts(view: &ServicesView) -> Vec<String> {
@@ -90,7 +90,7 @@ fn shadow_mode_counts_what_enforcing_would_have_changed_across_a_restart() {
             assert!(text.contains("HTTP 503") && text.contains("would have rejected 175 calls"), "{text}");
         }
         agent.signal(rustix::process::Signal::TERM);
-        agent.wait_end(PATIENCE);
+        agent.wait_end();
         agent.start_again();
     }
     assert_eq!(agent.service_view("pay").totals, CallCounts::default(), "restored totals are not recent calls");

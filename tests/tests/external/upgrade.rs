@@ -56,6 +56,12 @@ fn agents_of_bae63d9_trip_and_recover_with_current_ones() {
 }
 
 #[test]
+#[ignore = "needs the agent of release 2753efd7"]
+fn agents_of_2753efd7_trip_and_recover_with_current_ones() {
+    trip_and_recover_together("2753efd7", "4 of 4 hosts");
+}
+
+#[test]
 #[ignore = "needs the released agents"]
 fn override_falls_back_to_the_binary_protocol() {
     for commit in ["acdfae3", "bae63d9"] {
@@ -122,6 +128,12 @@ fn overrides_pass_between_agents_of_acdfae3_and_current_ones() {
 #[ignore = "needs the agent of release bae63d9"]
 fn overrides_pass_between_agents_of_bae63d9_and_current_ones() {
     exchange_overrides("bae63d9");
+}
+
+#[test]
+#[ignore = "needs the agent of release 2753efd7"]
+fn overrides_pass_between_agents_of_2753efd7_and_current_ones() {
+    exchange_overrides("2753efd7");
 }
 
 #[test]

@@ -3,8 +3,26 @@
 //! What one host learns is refused on all: that is tested here as its users have it, with real processes on real
 //! addresses, and again on loopback. Figures and odd cases belong to the simulator.
 
-/// Runs each of these functions as two tests: on loopback, and in network namespaces.
+/// Runs each of these functions as two tests: on loopback, and in network namespaces. A `timed` one returns its
+/// timings, which the test in namespaces and a benchmark on loopback assert.
 macro_rules! on_each_ground {
+    (timed $test:ident) => {
+        mod $test {
+            use breaker_tests::harness::{Ground, Timing};
+
+            fn on_loopback() -> impl IntoIterator<Item = Timing> {
+                super::$test(Ground::Loopback)
+            }
+
+            breaker_tests::timed!(on_loopback);
+
+            #[test]
+            #[ignore = "needs root and iproute2"]
+            fn in_namespaces() {
+                super::$test(Ground::Namespaces).into_iter().for_each(Timing::assert_within_limit);
+            }
+        }
+    };
     ($($test:ident),+ $(,)?) => {$(
         mod $test {
             use breaker_tests::harness::Ground;

@@ -1,9 +1,9 @@
 //! A service dies for everybody: the host that never called it refuses too, and all let calls through when it is back.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use breaker_client::wire::State;
-use breaker_tests::harness::{Ground, Hosts, Impairment, wait_for, wait_until};
+use breaker_tests::harness::{Ground, Hosts, Impairment, Timing, wait_for};
 
 use super::{callers_trip, config, peers, recover};
 
@@ -11,21 +11,23 @@ use super::{callers_trip, config, peers, recover};
 /// busy machine with two cores takes to see it; the agents need a few milliseconds.
 const SECONDS: Duration = Duration::from_secs(5);
 
-fn a_host_that_never_called_a_dead_service_refuses_it_and_all_let_calls_through_when_it_is_back(ground: Ground) {
-    // Open for 3 s at least: time to look at it before the first probe.
-    let hosts = Hosts::start(ground, &config("6s"));
+fn host_without_calls_trips_and_recovers_with_its_peers(ground: Ground) -> [Timing; 1] {
+    // Open for 5 s at least: time to look at it before the first probe.
+    let hosts = Hosts::start(ground, &config("10s"));
     hosts.suffer(Impairment { delay_ms: 2, loss_percent: 5 });
     let (mut web, third) = (hosts.web(), &hosts.agents[2]);
     callers_trip(&hosts, &mut web);
-    let told = wait_until("the third host to hear of both callers", SECONDS, || {
+    let tripped = Instant::now();
+    let told = wait_for("the third host to hear of both callers", || {
         let told = peers(third, "shop");
         (told.len() == 2).then_some(told)
     });
     assert_eq!(told, ["a", "b"]);
-    let refused = wait_until("the third host to refuse", SECONDS, || {
+    let refused = wait_for("the third host to refuse", || {
         let asked = third.ctl(&["--format", "json", "check", "shop"]);
         (asked.code == 10).then_some(asked)
     });
+    let took = tripped.elapsed();
     assert_eq!(refused.json()["rejection"]["evidence"], "hearsay", "peers are all it knows of it: {refused:?}");
     assert_eq!(third.service("shop").state, State::Open);
     let shown = third.ctl(&["status", "shop", "--peers"]).well().out;
@@ -37,6 +39,7 @@ fn a_host_that_never_called_a_dead_service_refuses_it_and_all_let_calls_through_
 
     web.start_again();
     recover(&hosts, &web);
+    [Timing { step: "the third host's rejection", took, limit: SECONDS }]
 }
 
 /// The stage's partition, in the middle of an outage.
@@ -92,8 +95,8 @@ fn after_a_partition_and_an_outage_all_hosts_are_closed(ground: Ground) {
     }
 }
 
+on_each_ground!(timed host_without_calls_trips_and_recovers_with_its_peers);
 on_each_ground!(
-    a_host_that_never_called_a_dead_service_refuses_it_and_all_let_calls_through_when_it_is_back,
     a_host_cut_off_goes_on_by_itself_and_takes_the_clusters_place_once_it_is_back,
     after_a_partition_and_an_outage_all_hosts_are_closed
 );

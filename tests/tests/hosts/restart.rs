@@ -1,8 +1,8 @@
 //! A host is killed during an outage and comes back: it joins the cluster's opening without a failed call of its own.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use breaker_tests::harness::{Ground, Hosts, INTERVAL, wait_for, wait_until};
+use breaker_tests::harness::{Ground, Hosts, INTERVAL, Timing, wait_for};
 
 use super::{callers_trip, config};
 
@@ -11,7 +11,7 @@ use super::{callers_trip, config};
 const PROMISED: Duration = Duration::from_millis(3_000 + INTERVAL.as_millis() as u64 * 22 / 10);
 const MACHINE: Duration = Duration::from_secs(1);
 
-fn a_host_killed_in_an_outage_refuses_again_without_failing_calls_of_its_own(ground: Ground) {
+fn a_host_killed_in_an_outage_refuses_again_without_failing_calls_of_its_own(ground: Ground) -> [Timing; 1] {
     let mut hosts = Hosts::start(ground, &config("60s"));
     let mut web = hosts.web();
     // A caller, too, so that most of the callers are in the opening when one of them comes back.
@@ -24,12 +24,15 @@ fn a_host_killed_in_an_outage_refuses_again_without_failing_calls_of_its_own(gro
     hosts.agents[0].kill();
     hosts.agents[0].start_again();
     let agent = &hosts.agents[0];
-    wait_until("it to refuse again", PROMISED + MACHINE, || (agent.ctl(&["check", "shop"]).code == 10).then_some(()));
+    let restarted = Instant::now();
+    wait_for("it to refuse again", || (agent.ctl(&["check", "shop"]).code == 10).then_some(()));
+    let took = restarted.elapsed();
     assert!(agent.status().agent.incarnation > former);
     let refused = agent.ctl(&["--format", "json", "check", "shop"]);
     assert_eq!(refused.json()["rejection"]["evidence"], "hearsay", "{refused:?}");
     assert_eq!(agent.service("shop").window.total, 0, "no call of its own in this life");
     assert_eq!(hosts.call(0, "shop", &web).code, 75);
+    [Timing { step: "the first rejection", took, limit: PROMISED + MACHINE }]
 }
 
-on_each_ground!(a_host_killed_in_an_outage_refuses_again_without_failing_calls_of_its_own);
+on_each_ground!(timed a_host_killed_in_an_outage_refuses_again_without_failing_calls_of_its_own);

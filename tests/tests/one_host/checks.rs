@@ -17,7 +17,9 @@ async fn a_service_that_nobody_calls_is_known_dead_and_comes_back_by_real_calls(
     reporter.set_service_status("pay.v1.Pay", ServingStatus::Serving).await;
     let file = folder.write("is-well", "");
     let check = |check: String| {
-        format!("{{circuit_breaker: {{ramp: off, health_check: {{{check}, interval: 200ms, timeout: 100ms}}}}}}")
+        format!(
+            "{{circuit_breaker: {{recovery_timeout: 5m, ramp: off, health_check: {{{check}, interval: 2s, timeout: 1900ms}}}}}}"
+        )
     };
     let agent = Agent::alone(&format!(
         "services:\n  by-http: {}\n  by-grpc: {}\n  by-command: {}\n",
@@ -42,7 +44,7 @@ async fn a_service_that_nobody_calls_is_known_dead_and_comes_back_by_real_calls(
     reporter.set_service_status("pay.v1.Pay", ServingStatus::Serving).await;
     folder.write("is-well", "");
     for service in services {
-        // Long before the 30 seconds of Open are over; but only real calls close it.
+        // Long before the five minutes of Open are over; but only real calls close it.
         wait_for(service, || (agent.ctl(&["run", service, "--", "true"]).code == 0).then_some(()));
         assert_ne!(agent.service(service).state, State::Closed);
         (0..2).for_each(|_| drop(agent.ctl(&["run", service, "--", "true"]).well()));

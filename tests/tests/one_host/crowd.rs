@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use breaker_agent::socket::server::{CONNECTIONS_MAX, KEPT_FOR_ROOT};
 use breaker_client::wire::{Greeting, Request, WithPeers};
 use breaker_client::{AskError, Client, Connector, Options, Standing};
-use breaker_tests::harness::{Agent, Frames, Plan, policy, wait_until};
+use breaker_tests::harness::{Agent, Frames, Plan, Timing, policy, wait_for};
+use breaker_tests::timed;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The soft limit of open files that most systems give a process.
@@ -24,7 +25,7 @@ fn make_room() {
 
 /// The agent starts with the usual limit of open files, which is less than it needs for so many connections.
 #[tokio::test]
-async fn as_many_as_it_takes_are_answered_and_one_more_is_told_so() {
+async fn connection_beyond_limit_is_refused() {
     make_room();
     let plan = Plan::new("crowded", "").flags(&["--gossip-listen", "off"]).files_max(FILES_USUAL);
     let agent = plan.start();
@@ -51,7 +52,7 @@ async fn as_many_as_it_takes_are_answered_and_one_more_is_told_so() {
     assert_eq!(counted, 3);
 
     crowd.truncate(places - 1);
-    wait_until("room for one more", Duration::from_secs(5), || match Frames::try_connect(&agent.socket()) {
+    wait_for("room for one more", || match Frames::try_connect(&agent.socket()) {
         Ok((mut client, Greeting::Welcome { .. })) => Some(client.call("demo")),
         _ => None,
     });
@@ -59,25 +60,31 @@ async fn as_many_as_it_takes_are_answered_and_one_more_is_told_so() {
 }
 
 /// The agent waits 5 s for such a client; until then, and after, another one is served as if it were alone.
-#[test]
-fn a_client_that_does_not_read_is_cut_off_and_no_other_one_notices() {
+fn client_that_does_not_read_is_disconnected_and_blocks_no_other() -> [Timing; 2] {
     let agent = Agent::alone(&policy("failure_threshold: off"));
     let mut deaf = agent.connect();
     deaf.stream().set_write_timeout(Some(Duration::from_millis(200))).expect("a socket takes a timeout");
     let status = || Request::Status { service: None, after: None, limit: 100, peers: WithPeers::No };
+    let began = Instant::now();
     // Until neither side's buffers take more: then the agent waits for it.
     while deaf.send(status()).is_ok() {}
 
     let mut other = agent.connect();
     let mut slowest = Duration::ZERO;
-    let began = Instant::now();
-    wait_until("the deaf client to be cut off", Duration::from_secs(15), || {
+    other.call("demo");
+    assert_eq!(other.counter("connections_cut_off_slow"), 0, "it is answered while the agent waits for the first");
+    wait_for("the deaf client to be cut off", || {
         for _ in 0..20 {
             slowest = slowest.max(other.call("demo"));
         }
         (other.counter("connections_cut_off_slow") == 1).then_some(())
     });
     assert!(began.elapsed() > Duration::from_secs(3), "it is given some time");
-    assert!(slowest < Duration::from_millis(500), "the other one waited {slowest:?}");
     assert_eq!(other.status().agent.connections, 1);
+    [
+        Timing { step: "the slowest call", took: slowest, limit: Duration::from_millis(500) },
+        Timing { step: "the disconnection", took: began.elapsed(), limit: Duration::from_secs(15) },
+    ]
 }
+
+timed!(client_that_does_not_read_is_disconnected_and_blocks_no_other);

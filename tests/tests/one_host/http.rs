@@ -3,8 +3,10 @@
 use std::io::{BufRead, BufReader, Read};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
+use std::time::{Duration, Instant};
 
-use breaker_tests::harness::{Agent, Ended, Folder, HttpClient, Plan, policy, require_root, wait_for};
+use breaker_tests::harness::{Agent, Ended, Folder, HttpClient, Plan, Timing, policy, require_root, wait_for};
+use breaker_tests::timed;
 use serde_json::{Value, json};
 
 /// Some other user, whom the socket lets in, and one whom nothing does.
@@ -202,13 +204,16 @@ fn a_stream_asks_proxies_not_to_buffer_it() {
     assert_eq!(response.headers()["x-accel-buffering"], "no");
 }
 
-#[test]
-fn a_stream_ends_with_its_agent_and_does_not_keep_it() {
+fn a_stream_ends_with_its_agent_and_does_not_keep_it() -> [Timing; 1] {
     let mut agent = agent(&policy("failure_threshold: 3"));
     let mut stream = Stream::begin(&agent, Some("1-1"));
     agent.ctl(&["force-open", "a"]).well();
     stream.next();
     agent.signal(rustix::process::Signal::TERM);
-    assert!(agent.wait_end(std::time::Duration::from_secs(3)).success());
+    let signalled = Instant::now();
+    assert!(agent.wait_end().success());
     stream.0.read_to_end(&mut Vec::new()).expect("the stream ends");
+    [Timing { step: "the shutdown", took: signalled.elapsed(), limit: Duration::from_secs(3) }]
 }
+
+timed!(a_stream_ends_with_its_agent_and_does_not_keep_it);

@@ -192,6 +192,7 @@ fn of_calls_refused_by_half_exactly_half_go_however_they_are_made() {
 
 /// Each runs with an agent of its own. What its first line says, and its last ones.
 #[test]
+#[ignore = "needs a build of the examples"]
 fn the_examples_do_what_they_say() {
     let said: [(&str, &[&str]); 5] = [
         ("guarded_http", &["503", "rejected", "200", "rejected"]),

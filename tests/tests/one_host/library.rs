@@ -6,11 +6,12 @@ use breaker_agent::core::name::ServiceName;
 use breaker_client::testing::FakeAgent;
 use breaker_client::wire::{CallReport, State};
 use breaker_client::{AcquireOptions, AskError, CallError, Client, Connector, Options, Standing};
-use breaker_tests::harness::{Agent, eventually, flush, policy};
+use breaker_tests::harness::{Agent, Timing, eventually, flush, policy};
+use breaker_tests::timed;
 use rustix::process::Signal;
 
 /// The library's own 5 ms are about a machine that does something else than these tests; they are tried in one of them.
-const DEADLINE: Duration = Duration::from_millis(500);
+const DEADLINE: Duration = Duration::from_secs(5);
 
 /// What a busy machine with two cores may add to a deadline.
 const SLACK: Duration = Duration::from_millis(500);
@@ -88,8 +89,8 @@ async fn a_permit_dropped_or_lost_with_its_process_counts_nowhere() {
 }
 
 /// The agent is killed in the middle of calls and comes back; the application sees neither an error nor a delay.
-#[tokio::test]
-async fn an_agent_killed_and_back_again_costs_no_call() {
+#[tokio::main(flavor = "current_thread")]
+async fn an_agent_killed_and_back_again_costs_no_call() -> [Timing; 1] {
     let mut agent = Agent::alone("");
     let client = client(&agent);
     for _ in 0..20 {
@@ -104,7 +105,6 @@ async fn an_agent_killed_and_back_again_costs_no_call() {
         assert_eq!(call(&client, Ok(1)).await, Ok(1), "a call needs no agent");
         slowest = slowest.max(began.elapsed());
     }
-    assert!(slowest < SLACK, "nobody listens, which is known at once: {slowest:?}");
     let counters = client.counters();
     assert_eq!((counters.granted, counters.unguarded), (21, 200), "{counters:?}");
     assert!(counters.connects_failed < 50, "not every call tries to connect: {counters:?}");
@@ -119,20 +119,23 @@ async fn an_agent_killed_and_back_again_costs_no_call() {
     })
     .await;
     assert!(client.counters().reports_lost >= 1, "what was known of the old life is lost, and counted");
+    [Timing { step: "the slowest call without an agent", took: slowest, limit: SLACK }]
 }
 
-#[tokio::test]
-async fn an_agent_that_does_not_answer_costs_the_deadline_and_no_more() {
+#[tokio::main(flavor = "current_thread")]
+async fn an_agent_that_does_not_answer_costs_the_deadline_and_no_more() -> Vec<Timing> {
     let agent = Agent::alone("");
     let client = client(&agent);
     assert_eq!(call(&client, Ok(1)).await, Ok(1));
     agent.signal(Signal::STOP);
+    let mut timings = Vec::new();
     for deadline in [Duration::from_millis(5), Duration::from_millis(100)] {
         let options = AcquireOptions { deadline: Some(deadline), ..AcquireOptions::default() };
         let began = Instant::now();
         let permit = client.acquire_with("demo", options).await.expect("fails open");
         let took = began.elapsed();
-        assert!(took >= deadline && took < deadline + SLACK, "{took:?} of {deadline:?}");
+        assert!(took >= deadline, "{took:?} of {deadline:?}");
+        timings.push(Timing { step: "a call", took, limit: deadline + SLACK });
         assert_eq!(permit.standing(), &Standing::Unguarded(AskError::Late(deadline)));
     }
     assert_eq!(client.counters().late, 2);
@@ -142,6 +145,7 @@ async fn an_agent_that_does_not_answer_costs_the_deadline_and_no_more() {
     })
     .await;
     eventually("late grants to be given back", || async { (agent.counter("permits_out") == 0).then_some(()) }).await;
+    timings
 }
 
 #[tokio::test]
@@ -163,7 +167,7 @@ async fn a_blip_while_the_agent_is_away_does_not_trip_it_on_return() {
 #[tokio::test]
 async fn an_ignored_database_error_counts_only_if_it_is_listed() {
     let agent = Agent::alone(&policy("exceptions: [sql_40001]"));
-    let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(10 * DEADLINE));
+    let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(DEADLINE));
     let fail = async |state| client.acquire("db").await.expect("closed").report(CallReport::of_sqlstate(state, ""));
     while client.counters().by_page < 20 {
         fail("23505").await;
@@ -210,3 +214,5 @@ async fn the_fake_rejects_the_names_that_the_agent_rejects() {
         assert_eq!((says_why, panics), (is_invalid, is_invalid), "{name:?}");
     }
 }
+
+timed!(an_agent_killed_and_back_again_costs_no_call, an_agent_that_does_not_answer_costs_the_deadline_and_no_more);

@@ -10,9 +10,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use breaker_client::wire::{Action, Request, Response};
-use breaker_tests::harness::{
-    Agent, Ended, Folder, Frames, PATIENCE, Plan, policy, require_root, wait_for, wait_until,
-};
+use breaker_tests::harness::{Agent, Ended, Folder, Frames, PATIENCE, Plan, Timing, policy, require_root, wait_for};
+use breaker_tests::timed;
 use rustix::process::{Pid, Signal, kill_process};
 
 /// A service manager's patience, and the promise made to it.
@@ -115,9 +114,8 @@ fn without_other_words_owner_and_group_may_connect() {
     assert_eq!(mode & 0o777, 0o660);
 }
 
-#[test]
-fn a_signal_ends_it_well_whoever_is_connected() {
-    for signal in [Signal::TERM, Signal::INT] {
+fn a_signal_ends_it_well_whoever_is_connected() -> [Timing; 2] {
+    [Signal::TERM, Signal::INT].map(|signal| {
         let mut agent = Agent::alone("");
         let idle: Vec<_> = (0..50).map(|_| agent.connect()).collect();
         let mut watcher = agent.connect();
@@ -125,18 +123,18 @@ fn a_signal_ends_it_well_whoever_is_connected() {
         let silent = UnixStream::connect(agent.socket()).expect("it listens");
         let began = Instant::now();
         agent.signal(signal);
-        let ended = agent.wait_end(STOP_MAX);
+        let ended = agent.wait_end();
         assert_eq!(ended.code(), Some(0), "{signal:?} after {:?}:\n{}", began.elapsed(), agent.log());
         assert!(!agent.socket().exists(), "the socket is removed");
         assert!(agent.log().contains("stopped"), "{}", agent.log());
         drop((idle, watcher, silent));
-    }
+        Timing { step: "the shutdown", took: began.elapsed(), limit: STOP_MAX }
+    })
 }
 
 /// Four clients ask as fast as they can when the signal comes. What is answered must be whole, right and in order, and
 /// the end must come between two answers; what was never read may stay unanswered.
-#[test]
-fn what_is_in_flight_at_the_end_is_answered_whole() {
+fn what_is_in_flight_at_the_end_is_answered_whole() -> [Timing; 1] {
     let mut agent = Agent::alone(&policy("failure_threshold: off"));
     let answered: Arc<[AtomicU32; 4]> = Arc::default();
     let askers: Vec<_> = (0..4)
@@ -150,12 +148,13 @@ fn what_is_in_flight_at_the_end_is_answered_whole() {
     });
     let began = Instant::now();
     agent.signal(Signal::TERM);
-    assert_eq!(agent.wait_end(STOP_MAX).code(), Some(0), "{}", agent.log());
-    assert!(began.elapsed() < Duration::from_secs(2), "nobody holds it up: {:?}", began.elapsed());
+    assert_eq!(agent.wait_end().code(), Some(0), "{}", agent.log());
+    let took = began.elapsed();
     for asker in askers {
         let end = asker.join().expect("every answer was right");
         assert!(matches!(end, ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe), "{end}");
     }
+    [Timing { step: "the shutdown", took, limit: Duration::from_secs(2) }]
 }
 
 /// Asks in batches, each sent whole before its first answer is taken; what ended it.
@@ -194,7 +193,7 @@ fn an_agent_whose_log_nobody_takes_goes_on_and_can_be_stopped() {
         }
         let pid = Pid::from_child(&agent);
         kill_process(pid, Signal::TERM).expect("it runs");
-        let ended = wait_until("the end of the agent", STOP_MAX, || agent.try_wait().expect("it is our child"));
+        let ended = wait_for("the end of the agent", || agent.try_wait().expect("it is our child"));
         assert!(ended.success(), "{ended}");
     }
 }
@@ -202,7 +201,7 @@ fn an_agent_whose_log_nobody_takes_goes_on_and_can_be_stopped() {
 #[test]
 fn it_says_where_it_listens_and_what_to_try_next() {
     let agent = Agent::alone("");
-    let log = wait_until("the whole greeting", STOP_MAX, || Some(agent.log()).filter(|log| log.contains("run demo")));
+    let log = wait_for("the whole greeting", || Some(agent.log()).filter(|log| log.contains("run demo")));
     for words in ["is ready", "a.sock", "clients ", "config.yaml", "gossip  off", "a.sock status", "a.sock run demo"] {
         assert!(log.contains(words), "{words:?} is missing:\n{log}");
     }
@@ -236,3 +235,5 @@ fn every_flag_can_be_a_variable_and_the_flag_goes_first() {
     let fields = first["fields"].to_string();
     assert!(fields.contains("ready") && fields.contains("2 seeds") && fields.contains("v.sock"), "{fields}");
 }
+
+timed!(a_signal_ends_it_well_whoever_is_connected, what_is_in_flight_at_the_end_is_answered_whole);

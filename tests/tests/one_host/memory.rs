@@ -9,7 +9,7 @@ use rustix::process::Signal;
 
 fn restart(agent: &mut Agent) {
     agent.signal(Signal::TERM);
-    assert!(agent.wait_end(Duration::from_secs(5)).success());
+    assert!(agent.wait_end().success());
     agent.start_again();
 }
 
@@ -54,7 +54,7 @@ fn what_held_is_over_if_it_ended_while_the_agent_was_away() {
     }
     agent.ctl(&["force-open", "held", "--for", "3s"]).well();
     agent.signal(Signal::TERM);
-    agent.wait_end(Duration::from_secs(5));
+    agent.wait_end();
     let ended = std::time::Instant::now();
     wait_for("the times to be over", || (ended.elapsed() > Duration::from_millis(3_200)).then_some(()));
     agent.start_again();
@@ -68,7 +68,7 @@ fn a_damaged_file_is_set_aside_and_another_hosts_is_not_taken() {
     let mut agent = Agent::alone(&policy("failure_threshold: 1, recovery_timeout: 10m"));
     assert_eq!(agent.ctl(&["run", "dead", "--", "false"]).code, 1);
     agent.signal(Signal::TERM);
-    agent.wait_end(Duration::from_secs(5));
+    agent.wait_end();
     let file = agent.plan().folder().join("a.state");
     let bytes = fs::read(&file).expect("it was written");
     fs::write(&file, &bytes[..bytes.len() / 2]).expect("it is ours");

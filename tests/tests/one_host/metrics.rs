@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use breaker_client::wire::{BatchEntry, CallReport, Request};
-use breaker_tests::harness::{HttpClient, Plan};
+use breaker_tests::harness::{HttpClient, Plan, Timing};
+use breaker_tests::timed;
 
 #[test]
 fn metrics_show_shadow_mode_and_unguarded_calls_in_both_formats() {
@@ -27,8 +28,7 @@ fn metrics_show_shadow_mode_and_unguarded_calls_in_both_formats() {
 }
 
 /// Ten thousand services are read in a fraction of the time between two readings, and calls go on meanwhile.
-#[test]
-fn many_services_are_read_without_keeping_a_call_waiting() {
+fn many_services_are_read_without_keeping_a_call_waiting() -> [Timing; 1] {
     let flags = ["--gossip-listen", "off", "--http-listen", "127.0.0.1:0"];
     let agent = Plan::new("web-07", "").flags(&flags).start();
     let mut client = agent.connect();
@@ -52,5 +52,8 @@ fn many_services_are_read_without_keeping_a_call_waiting() {
     }
     let (text, took) = (read.join().expect("the scrape succeeds"), started.elapsed());
     assert_eq!(text.matches(r#"state="closed"} 1"#).count(), 9_900);
-    assert!(text.ends_with("# EOF\n") && asked > 20 && slowest < took / 5, "{asked} answers, {slowest:?} of {took:?}");
+    assert!(text.ends_with("# EOF\n") && asked > 20, "{asked} answers during the scrape");
+    [Timing { step: "the slowest call", took: slowest, limit: took / 5 }]
 }
+
+timed!(many_services_are_read_without_keeping_a_call_waiting);

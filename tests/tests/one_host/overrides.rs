@@ -24,12 +24,12 @@ fn json_command_is_applied_only_if_all_its_fields_are_known() {
 #[test]
 fn forced_open_refuses_says_why_and_ends_in_half_open() {
     let agent = Agent::alone(&policy("recovery_timeout: 1m"));
-    agent.ctl(&["force-open", "demo", "--for", "1500ms", "--reason", "deploy of shop"]).well();
+    agent.ctl(&["force-open", "demo", "--for", "5s", "--reason", "deploy of shop"]).well();
     let held = agent.service("demo");
     let operator = held.operator.expect("an operator did it");
     assert_eq!((held.state, operator.reason.as_deref()), (State::ForcedOpen, Some("deploy of shop")));
     assert_eq!(operator.uid, rustix::process::geteuid().as_raw());
-    assert!(operator.ends_in_ms.is_some_and(|ms| (1..=1_500).contains(&ms)), "{operator:?}");
+    assert!(operator.ends_in_ms.is_some_and(|ms| (1..=5_000).contains(&ms)), "{operator:?}");
     let refused = agent.ctl(&["check", "demo"]);
     assert_eq!(refused.code, 10);
     let why = format!("set by an operator (uid {}: deploy of shop)", operator.uid);

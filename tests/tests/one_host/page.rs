@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use breaker_client::wire::{Evidence, Outcome, State};
 use breaker_client::{Client, Connector, Counters, Options, Service, Standing};
-use breaker_tests::harness::{Agent, eventually, flush, policy, wait_for};
+use breaker_tests::harness::{Agent, Timing, eventually, flush, policy, wait_for};
+use breaker_tests::timed;
 use rustix::process::Signal;
 use tokio::runtime::Builder;
 
@@ -185,8 +186,8 @@ async fn the_page_decides_as_the_agent_does() {
 }
 
 /// Threads call without a pause while the agent is killed and comes back.
-#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
-async fn an_agent_killed_in_the_middle_of_a_million_calls_costs_none_of_them() {
+#[tokio::main(flavor = "multi_thread", worker_threads = 3)]
+async fn an_agent_killed_in_the_middle_of_a_million_calls_costs_none_of_them() -> Vec<Timing> {
     let mut agent = Agent::alone("");
     let deadline = Duration::from_millis(100);
     let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(deadline));
@@ -222,14 +223,17 @@ async fn an_agent_killed_in_the_middle_of_a_million_calls_costs_none_of_them() {
     let before = client.counters().by_page;
     eventually("calls by the new page", || async { (client.counters().by_page > before + 1_000).then_some(()) }).await;
     stop.store(true, Ordering::Relaxed);
+    let mut timings = Vec::new();
     for caller in callers {
         let (calls, slowest) = caller.await.expect("no caller dies");
-        assert!(calls >= 500_000 && slowest <= deadline + SLACK, "{calls} calls, the slowest waited {slowest:?}");
+        assert!(calls >= 500_000, "{calls} calls");
+        timings.push(Timing { step: "the slowest call", took: slowest, limit: deadline + SLACK });
     }
+    timings
 }
 
-#[tokio::test]
-async fn an_agent_that_stands_still_is_missed_within_two_seconds() {
+#[tokio::main(flavor = "current_thread")]
+async fn calls_become_unguarded_while_the_agent_is_stopped() -> [Timing; 1] {
     let agent = Agent::alone("");
     let options = Options::with_deadline(Duration::from_millis(50));
     let client = Client::connect_with(Connector::path(&agent.socket()), &options);
@@ -242,9 +246,10 @@ async fn an_agent_that_stands_still_is_missed_within_two_seconds() {
         matches!(permit.standing(), Standing::Unguarded(_)).then_some(())
     })
     .await;
-    assert!(began.elapsed() < Duration::from_secs(4), "{:?}, on a busy machine", began.elapsed());
+    let took = began.elapsed();
     agent.signal(Signal::CONT);
     by_page(&client, &service).await;
+    [Timing { step: "the detection", took, limit: Duration::from_secs(4) }]
 }
 
 /// Where a policy judges by how long calls take, they are timed, by the library or by who makes them.
@@ -398,3 +403,8 @@ fn a_page_that_nobody_watches_does_not_decide() {
     let permit = other.block_on(client.acquire("payments")).expect("there is no agent");
     assert!(matches!(permit.standing(), Standing::Unguarded(_)), "{permit:?}");
 }
+
+timed!(
+    an_agent_killed_in_the_middle_of_a_million_calls_costs_none_of_them,
+    calls_become_unguarded_while_the_agent_is_stopped
+);

@@ -4,7 +4,8 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use breaker_client::wire::State;
-use breaker_tests::harness::{Agent, policy, wait_for};
+use breaker_tests::harness::{Agent, Timing, policy, wait_for};
+use breaker_tests::timed;
 
 fn check(agent: &Agent) -> String {
     let document = agent.ctl(&["--format", "json", "check", "demo"]).well().json();
@@ -27,8 +28,7 @@ fn a_permit_outlives_its_connection_and_is_used_once() {
 }
 
 /// Killed, not ended: nothing of it is left that could say good-bye.
-#[test]
-fn a_client_killed_in_its_call_gives_back_its_place_within_a_second() {
+fn killed_client_releases_its_permit() -> [Timing; 1] {
     let agent = Agent::alone(&policy("max_concurrent: 1, half_open: {permit_lease: 1h}"));
     let mut holds = agent.ctl_command(&["run", "reports", "--", "cat"]);
     // The call lasts for as long as we keep the other end.
@@ -39,10 +39,11 @@ fn a_client_killed_in_its_call_gives_back_its_place_within_a_second() {
     holds.kill().expect("it runs");
     let killed = Instant::now();
     wait_for("the place", || (agent.service("reports").in_flight == 0).then_some(()));
-    assert!(killed.elapsed() < Duration::from_secs(1), "{:?}", killed.elapsed());
+    let took = killed.elapsed();
     agent.ctl(&["run", "reports", "--", "true"]).well();
     holds.wait().expect("it was ours");
     drop(input);
+    [Timing { step: "the release", took, limit: Duration::from_secs(1) }]
 }
 
 /// The service never answered anybody, and this caller has waited long enough to say so.
@@ -103,8 +104,7 @@ fn a_lease_that_runs_out_counts_nowhere_in_closed_and_its_permit_is_no_more() {
 
 #[test]
 fn a_lease_that_runs_out_in_half_open_is_a_failed_probe() {
-    let agent =
-        Agent::alone(&policy("failure_threshold: 1, recovery_timeout: 300ms, half_open: {permit_lease: 300ms}"));
+    let agent = Agent::alone(&policy("failure_threshold: 1, recovery_timeout: 3s, half_open: {permit_lease: 300ms}"));
     assert_eq!(agent.ctl(&["run", "demo", "--", "false"]).code, 1);
     wait_for("the probes", || (agent.service("demo").state == State::HalfOpen).then_some(()));
     check(&agent);
@@ -126,3 +126,5 @@ fn a_report_from_an_earlier_state_is_dropped() {
     assert!(late.out.starts_with("not counted"), "{late:?}");
     assert_eq!(agent.service("demo").state, State::Closed, "late bad news opens nothing");
 }
+
+timed!(killed_client_releases_its_permit);

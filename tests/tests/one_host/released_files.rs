@@ -8,6 +8,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use breaker_agent::storage::peers::SavedPeers;
 use breaker_client::wire::State;
 use breaker_tests::harness::{Agent, Plan, member};
 use breaker_tests::tidy::root;
@@ -22,6 +23,7 @@ struct Release {
 
 const ACDFAE3: Release = Release { commit: "acdfae3", saved_at: 1_798_229_880 };
 const BAE63D9: Release = Release { commit: "bae63d9", saved_at: 1_798_372_876 };
+const V0_1_1: Release = Release { commit: "2753efd7", saved_at: 1_798_585_438 };
 
 impl Release {
     fn fixture(&self, name: &str) -> PathBuf {
@@ -50,7 +52,7 @@ impl Release {
 
 fn restart(agent: &mut Agent) {
     agent.signal(Signal::TERM);
-    assert!(agent.wait_end(breaker_tests::harness::PATIENCE).success());
+    assert!(agent.wait_end().success());
     agent.start_again();
 }
 
@@ -93,6 +95,25 @@ fn overrides_keys_and_records_of_bae63d9_are_kept() {
     assert_kept(&BAE63D9);
 }
 
+#[test]
+fn overrides_keys_and_records_of_2753efd7_are_kept() {
+    assert_eq!(assert_kept(&V0_1_1).service("staging*pay").state, State::ForcedOpen);
+}
+
+#[test]
+fn saved_peers_and_gateways_of_2753efd7_are_read() {
+    for (file, cluster, address) in
+        [("agent.peers", "breakerd", "127.0.0.1:27376"), ("agent.gateways", "breakerd-fleet", "127.0.0.1:27378")]
+    {
+        let expected = SavedPeers {
+            cluster: cluster.to_owned(),
+            seeds: [address.to_owned()].into(),
+            addresses: [address.parse().unwrap()].into(),
+        };
+        assert_eq!(SavedPeers::read(V0_1_1.read(file).as_bytes()), Some(expected));
+    }
+}
+
 /// Checks what does not depend on the age of the files.
 fn assert_kept(release: &Release) -> Agent {
     let mut agent = release.plan().start();
@@ -122,6 +143,12 @@ fn at_the_time_of_the_files_every_answer_is_that_of_acdfae3() {
 #[ignore = "needs faketime"]
 fn at_the_time_of_the_files_every_answer_is_that_of_bae63d9() {
     assert_same_answers(&BAE63D9);
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn at_the_time_of_the_files_every_answer_is_that_of_2753efd7() {
+    assert_same_answers(&V0_1_1);
 }
 
 fn assert_same_answers(release: &Release) {

@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use breaker_tests::harness::{Agent, Ended, Plan, policy, wait_for};
+use breaker_tests::harness::{Agent, Ended, Plan, Timing, policy, wait_for};
+use breaker_tests::timed;
 use serde_json::Value;
 
 #[test]
@@ -104,8 +105,7 @@ fn exit_statuses_are_those_of_the_manual() {
     assert_eq!(agent.ctl(&["run", "known", "--", "true"]).code, 75);
 }
 
-#[test]
-fn without_an_agent_run_warns_and_runs_and_everything_else_says_so() {
+fn without_an_agent_run_warns_and_runs_and_everything_else_says_so() -> [Timing; 1] {
     let mut agent = Agent::alone("");
     agent.kill();
     let began = Instant::now();
@@ -126,11 +126,11 @@ fn without_an_agent_run_warns_and_runs_and_everything_else_says_so() {
     let ended = agent.ctl(&["run", "demo", "--", "sh", "-c", "echo ran; exit 5"]);
     assert_eq!((ended.code, ended.out.as_str()), (5, "ran\n"), "{ended:?}");
     assert!(ended.err.contains("warning") && ended.err.contains("unguarded"), "{ended:?}");
-    assert!(began.elapsed() < Duration::from_secs(10), "a dead socket is known at once, whatever the deadline");
+    // A dead socket is detected without waiting for the deadline.
+    [Timing { step: "all commands", took: began.elapsed(), limit: Duration::from_secs(10) }]
 }
 
-#[test]
-fn a_stopped_agent_costs_the_command_line_its_deadline_and_no_more() {
+fn a_stopped_agent_costs_the_command_line_its_deadline_and_no_more() -> [Timing; 1] {
     let agent = Agent::alone("");
     agent.signal(rustix::process::Signal::STOP);
     let began = Instant::now();
@@ -139,7 +139,7 @@ fn a_stopped_agent_costs_the_command_line_its_deadline_and_no_more() {
     agent.signal(rustix::process::Signal::CONT);
     assert_eq!((ended.code, ended.out.as_str()), (0, "ran\n"), "{ended:?}");
     assert!(ended.err.contains("did not respond within 200ms"), "{ended:?}");
-    assert!(took < Duration::from_secs(5), "{took:?}");
+    [Timing { step: "the command", took, limit: Duration::from_secs(5) }]
 }
 
 #[test]
@@ -280,3 +280,8 @@ fn every_command_prints_the_same_verdict() {
         assert_eq!([&document["state"], &document["health"]["verdict"]], [state, verdict]);
     }
 }
+
+timed!(
+    without_an_agent_run_warns_and_runs_and_everything_else_says_so,
+    a_stopped_agent_costs_the_command_line_its_deadline_and_no_more
+);

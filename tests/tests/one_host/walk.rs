@@ -1,16 +1,17 @@
 //! The README's walk: a command that really fails opens its breaker, and one that succeeds closes it again.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use breaker_client::wire::State;
-use breaker_tests::harness::{Agent, Web, WebHealth, policy, wait_for, wait_until};
+use breaker_tests::harness::{Agent, Timing, Web, WebHealth, policy, wait_for};
+use breaker_tests::timed;
 
 /// Long beside the few processes that are started while the breaker must be Open.
-const RECOVERY: Duration = Duration::from_secs(2);
+const RECOVERY: Duration = Duration::from_secs(5);
 
 #[test]
 fn ten_failures_in_a_row_open_the_breaker_and_three_successes_close_it_again() {
-    let agent = Agent::alone(&policy("recovery_timeout: 2s, ramp: off"));
+    let agent = Agent::alone(&policy("recovery_timeout: 5s, ramp: off"));
     assert!(agent.ctl(&["status"]).well().out.contains("No service has been called"));
     for _ in 0..10 {
         assert_eq!(agent.ctl(&["run", "demo", "--", "false"]).code, 1, "the command's own status");
@@ -37,9 +38,8 @@ fn ten_failures_in_a_row_open_the_breaker_and_three_successes_close_it_again() {
     assert_eq!((closed.granted, closed.rejected), (13, 3), "{closed:?}");
 }
 
-#[test]
-fn a_real_service_that_dies_and_comes_back_is_called_no_more_than_it_should_be() {
-    let agent = Agent::alone(&policy("failure_threshold: 4, recovery_timeout: 2s, success_threshold: 2, ramp: off"));
+fn a_real_service_that_dies_and_comes_back_is_called_no_more_than_it_should_be() -> [Timing; 1] {
+    let agent = Agent::alone(&policy("failure_threshold: 4, recovery_timeout: 5s, success_threshold: 2, ramp: off"));
     let mut web = Web::start();
     assert_eq!(agent.call("shop", &web).well().out, "well\n");
 
@@ -59,24 +59,25 @@ fn a_real_service_that_dies_and_comes_back_is_called_no_more_than_it_should_be()
     web.start_again();
     assert_eq!(agent.call("shop", &web).code, 75, "the service is well, and nobody knows yet");
     assert_eq!(web.requests(), 3, "a refused call does not happen");
-    wait_until("the end of Open", RECOVERY + Duration::from_secs(2), || {
-        (agent.call("shop", &web).code == 0).then_some(())
-    });
+    let returned = Instant::now();
+    wait_for("the end of Open", || (agent.call("shop", &web).code == 0).then_some(()));
+    let took = returned.elapsed();
     assert_eq!(agent.call("shop", &web).well().out, "well\n");
     assert_eq!(agent.service("shop").state, State::Closed);
     assert_eq!(web.requests(), 5);
+    [Timing { step: "the first probe", took, limit: RECOVERY + Duration::from_secs(2) }]
 }
 
 #[test]
 fn one_failed_probe_opens_again_for_twice_as_long() {
-    let agent = Agent::alone(&policy("failure_threshold: 1, recovery_timeout: 500ms"));
+    let agent = Agent::alone(&policy("failure_threshold: 1, recovery_timeout: 2s"));
     assert_eq!(agent.ctl(&["run", "demo", "--", "false"]).code, 1);
     wait_for("the probes", || (agent.service("demo").state == State::HalfOpen).then_some(()));
     assert_eq!(agent.ctl(&["run", "demo", "--", "false"]).code, 1);
     let opened = agent.service("demo");
     let left = opened.retry_after_ms.expect("it is Open") + opened.since_ms;
     assert_eq!(opened.state, State::Open);
-    assert!((999..=1_001).contains(&left), "{left} ms in all: {opened:?}");
+    assert!((3_999..=4_001).contains(&left), "{left} ms in all: {opened:?}");
     assert_eq!(opened.reason.expect("there is one").code, "probe_failed");
 }
 
@@ -91,3 +92,5 @@ fn a_path_counts_for_itself_and_for_what_is_above_it() {
     assert!(refused.out.starts_with("rejected: parent shop is open"), "{refused:?}");
     assert_eq!(agent.service("shop/10.0.0.5:80").state, State::Closed);
 }
+
+timed!(a_real_service_that_dies_and_comes_back_is_called_no_more_than_it_should_be);

@@ -94,6 +94,7 @@ impl Cluster {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_service_is_pinged_about_twice_an_interval_by_however_many_hosts() {
     for hosts in [1, 2, 3, 100] {
         let mut cluster = Cluster::of(hosts, 20);

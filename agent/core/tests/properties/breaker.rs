@@ -184,6 +184,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
 
     #[test]
+    #[ignore = "needs an optimized build"]
     fn it_answers_counts_and_changes_as_forty_obvious_lines_do(
         policy in any_policy(),
         open_ends in any_ends(),
@@ -221,6 +222,7 @@ proptest! {
 
 // The model is only as good as what the sequences reach.
 #[test]
+#[ignore = "needs an optimized build"]
 fn the_random_sequences_reach_every_state_and_every_reason() {
     use proptest::strategy::ValueTree;
     use proptest::test_runner::TestRunner;

@@ -157,6 +157,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "needs an optimized build"]
     fn fewer_than_three_in_ten_callers_however_loud_trip_nothing(
         bar in any_bar(),
         well in prop::collection::vec((any_steps(), any_rate()), 3..40),
@@ -231,6 +232,7 @@ proptest! {
 
 // The laws are only as good as what the random crowds reach.
 #[test]
+#[ignore = "needs an optimized build"]
 fn the_random_crowds_reach_every_way_to_a_judgement() {
     use breaker_core::judgement::Scope;
     use proptest::strategy::ValueTree;

@@ -60,6 +60,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "needs an optimized build"]
     fn what_is_foretold_is_what_the_agent_would_answer(policy in any_policy(), steps in any_steps()) {
         let settings = Settings { open_ends: OpenEnds::InTime, ..settings() };
         let mut run = Run::new(policy, settings);

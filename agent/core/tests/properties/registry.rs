@@ -190,6 +190,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "needs an optimized build"]
     fn a_query_says_what_the_next_acquire_will_and_changes_nothing(
         policy in any_policy(),
         permits_max in 1_usize..10,

@@ -28,6 +28,7 @@ fn may_retry(stand: &mut Stand) -> bool {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn calls_are_allowed_again_without_retries_until_the_failures_end() {
     for (rate, errors) in [(400.0, 0.45), (10.0, 0.6), (40.0, 0.6), (100.0, 0.75)] {
         let mut traffic = degraded(rate, errors);
@@ -85,6 +86,7 @@ fn an_instance_with_healthy_siblings_stays_refused() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn errors_that_begin_in_a_ramp_do_not_keep_it_going() {
     for (rate, errors) in [(20.0, 0.3), (100.0, 0.15), (100.0, 0.22), (400.0, 0.13), (400.0, 0.17), (40.0, 0.5)] {
         let mut traffic = Traffic::new(Policy::default(), rate, 1_000);

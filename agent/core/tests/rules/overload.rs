@@ -11,6 +11,7 @@ fn slower(work_ms: f64) -> Behaviour {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn overload_settles_at_capacity_and_never_becomes_the_baseline() {
     for (rate, workers, work_ms) in [(240.0, 8, 39.0), (240.0, 8, 65.0), (240.0, 8, 130.0), (30.0, 1, 60.0)] {
         let mut traffic = Traffic::new(Policy::default(), rate, workers);

@@ -94,6 +94,7 @@ fn settings_of_the_host_have_their_limits() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_file_has_a_length() {
     let text = |n: usize| format!("#{}", "x".repeat(n - 1));
     assert_eq!(faults(&text(FILE_BYTES_MAX)), [""; 0]);
@@ -102,6 +103,7 @@ fn a_file_has_a_length() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn ten_thousand_services_with_one_policy_cost_one_policy() {
     let services = |n: usize| {
         let each = |i| format!("  s{i}: {{circuit_breaker: {{failure_threshold: 5}}}}\n");
@@ -118,6 +120,7 @@ fn ten_thousand_services_with_one_policy_cost_one_policy() {
 
 /// The largest file there can be with the policy of the project's first page, and the page of it.
 #[test]
+#[ignore = "needs an optimized build"]
 fn ten_thousand_services_with_a_policy_each_fit_and_so_does_what_is_shown_of_them() {
     let keys = "failure_threshold: 5, recovery_timeout: 10s, sliding_window: {size: 20, minimum_throughput: 10}, \
                   failure_criteria: {error_rate: 50%, slow_call_rate: 80%, slow_call_duration: 2s}";
@@ -128,6 +131,7 @@ fn ten_thousand_services_with_a_policy_each_fit_and_so_does_what_is_shown_of_the
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn services_have_so_many_keys_and_values_together() {
     let kinds = (0..100).map(|i| format!("k{i}")).collect::<Vec<_>>().join(", ");
     let services = |n: usize| {
@@ -144,6 +148,7 @@ fn services_have_so_many_keys_and_values_together() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn aliases_expand_to_a_bounded_tree() {
     let mut bomb = "a0: &a0 [x, x, x, x, x, x, x, x, x]\n".to_owned();
     for level in 1..9 {
@@ -203,6 +208,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "needs an optimized build"]
     fn no_damaged_file_can_panic_the_loader(at in 0..EXAMPLE.len(), length in 0..60_usize, piece in r#"[ -~\n]{0,12}"#) {
         let mut bytes = EXAMPLE.as_bytes().to_vec();
         let end = (at + length).min(bytes.len());

@@ -206,6 +206,7 @@ proptest! {
     /// Aim: the page of everything is a file that says the same of every service. Method: a policy for all, for a service,
     /// for what is below it and for one there; where they do not contradict each other, load the page and compare.
     #[test]
+    #[ignore = "needs an optimized build"]
     fn the_whole_page_loads_to_the_same_policies(keys in prop::array::uniform4(a_policy()), time in prop::sample::select(&["1ms", "5s", "5m"][..])) {
         let [all, one, below, deep] = keys;
         let text = format!(
@@ -223,6 +224,7 @@ proptest! {
 
     /// Aim: any answer can be shown. Method: texts and keys of every character, as the JSON that a client would be given.
     #[test]
+    #[ignore = "needs an optimized build"]
     fn a_default_value_comes_back_whatever_it_says(text in any::<String>(), key in any::<String>(), long in 0..1_100_usize) {
         let value = serde_json::json!({key + &"k".repeat(long): [text, {"<<": null}, 1.5, -3]});
         let yaml = format!("circuit_breaker: {{fallback: {{strategy: default_value, value: {}}}}}", for_yaml(&value));

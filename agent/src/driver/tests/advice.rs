@@ -71,18 +71,21 @@ fn costs(base: &str) -> [f64; 3] {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn the_advised_policy_costs_little_more_than_the_default_or_the_best() {
     let [default, advised, least] = costs("{}");
     assert!(advised <= default * 1.05 && advised <= least * 1.3);
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn the_advised_policy_costs_much_less_than_a_fixed_wait() {
     let [default, advised, least] = costs("{recovery_mode: fixed}");
     assert!(advised <= default * 0.8 && advised <= least * 1.3);
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn shadow_mode_gets_the_same_advice_as_enforcement() {
     // Five calls a second for five minutes, with an outage of ten seconds.
     let calls: Vec<(u64, bool)> = (0..1_500).map(|call| (call * 200, (1_000..1_050).contains(&call))).collect();

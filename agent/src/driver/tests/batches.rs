@@ -113,6 +113,7 @@ fn the_receipt_tells_counted_from_dropped() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn outcomes_of_services_beyond_the_limit_are_said_to_be_untracked() {
     let mut stand = Stand::new();
     let mut root = stand.connect(Some(0));

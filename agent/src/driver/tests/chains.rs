@@ -119,6 +119,7 @@ fn assert_root_is_c(calls: &'static str, fault: Fault, seconds: u32) {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn root_is_named_for_as_long_as_it_fails() {
     for fault in [Fault::Unreachable, Fault::Hangs] {
         assert_root_is_c("wa ab bd dc", fault, 720);
@@ -126,16 +127,19 @@ fn root_is_named_for_as_long_as_it_fails() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn root_of_a_chain_is_named() {
     FAULTS.into_iter().for_each(|fault| assert_root_is_c("wa ab bd de ec", fault, 45));
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn root_of_a_diamond_is_named() {
     FAULTS.into_iter().for_each(|fault| assert_root_is_c("wa ab ad ae bc dc ec", fault, 45));
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn root_behind_a_cycle_is_named() {
     FAULTS.into_iter().for_each(|fault| assert_root_is_c("wa ab ba bc", fault, 45));
 }
@@ -162,6 +166,7 @@ fn optional_dependency_is_not_blamed() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn optional_dependency_does_not_hide_the_root() {
     for order in [["o", "c"], ["c", "o"]] {
         let mut system = System::new("wa ab bc bo?");

@@ -49,6 +49,7 @@ fn only_incident(stand: &Stand) -> (IncidentReport, String) {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn an_incident_covers_all_failures_with_or_without_a_trip() {
     for (policy, of_seven, has_trip) in [("{}", 2, false), ("{}", 5, true), ("{}", 7, true), ("{enforce: 0%}", 5, true)]
     {

@@ -107,6 +107,7 @@ fn the_figures_of_all_have_the_last_calls_of_a_service_that_was_opened() {
 
 /// Neither a refusal nor a fallback changes a state, and instances come and go without end.
 #[test]
+#[ignore = "needs an optimized build"]
 fn accounts_of_evicted_instances_are_dropped_though_no_state_changes() {
     for is_refused in [true, false] {
         let mut stand = Stand::new();

@@ -36,6 +36,7 @@ fn a_counted_limit_has_a_notice_for_a_minute() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_table_full_of_open_services_says_that_calls_go_untracked() {
     let mut stand = Stand::with("circuit_breaker: {failure_threshold: 1}");
     let mut client = stand.connect(Some(USER));

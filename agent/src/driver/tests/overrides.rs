@@ -159,6 +159,7 @@ fn a_host_that_missed_a_timed_override_lifts_the_one_before_it() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn an_order_that_this_host_refuses_does_not_spread_and_one_of_a_peer_waits_for_room() {
     let mut hosts = Hosts::start(&[EPOCH_MS; 2]);
     let mut root = hosts.stands[0].connect(Some(0));

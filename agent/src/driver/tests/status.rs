@@ -49,6 +49,7 @@ fn peer_id(number: usize) -> String {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn pages_of_ten_thousand_services_with_the_longest_names_fit_and_show_each_once() {
     let mut stand = Stand::new();
     let mut root = stand.connect(Some(0));

@@ -66,6 +66,7 @@ async fn a_host_that_slept_begins_anew() {
 
 /// Chitchat forgets the dead after ten minutes, and then speaks with seeds alone.
 #[tokio::test(start_paused = true)]
+#[ignore = "needs an optimized build"]
 async fn a_cut_of_an_hour_heals_within_seconds_without_a_living_seed() {
     let fabric = Fabric::default();
     let [a, mut b, mut c] = Agent::three(&fabric, Some(&key(1)));

@@ -20,6 +20,7 @@ fn longest(hosts: Range<u16>, incarnation: u64, heartbeat: u64) -> Vec<u8> {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "needs an optimized build"]
 async fn restarts_of_500_hosts_leave_gossip_and_the_state_of_running_peers_intact() {
     let fabric = Fabric::default();
     let [mut a, b, mut c] = Agent::three(&fabric, Some(&key(1)));

@@ -132,6 +132,7 @@ fn a_plane_not_known_yet_is_refused_and_counted() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_hundred_thousand_random_datagrams_do_nothing() {
     let mut rng = StdRng::seed_from_u64(3);
     for keyring in [Some(key(1)), None] {

@@ -337,7 +337,7 @@ async fn a_private_directory_that_is_not_ours_alone_is_refused() {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn a_private_directory_of_another_user_is_refused() {
+async fn as_root_a_private_directory_of_another_user_is_refused() {
     let scratch = Scratch::new();
     let location = scratch.location_within("private", Directory::Private);
     let directory = location.path.parent().unwrap();

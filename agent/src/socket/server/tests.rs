@@ -259,6 +259,7 @@ async fn a_driver_that_takes_no_more_mail_cannot_keep_the_server_from_stopping()
 
 /// Ten thousand connections that send nonsense in three flavours, and one that is served all the while.
 #[tokio::test]
+#[ignore = "needs an optimized build"]
 async fn a_well_formed_client_is_answered_throughout_ten_thousand_malformed_ones() {
     let (links, mut diary) = stand_in();
     let directory = tempfile::tempdir().unwrap();

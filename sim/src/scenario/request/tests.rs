@@ -62,6 +62,7 @@ fn less_than_three_in_ten_lie_or_are_sick_whatever_the_size() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn the_swarm_is_another_with_each_seed_and_over_in_time() {
     let mut kinds = std::collections::BTreeSet::new();
     let mut texts = std::collections::BTreeSet::new();

@@ -5,7 +5,7 @@
 //! entering.
 //!
 //! The check is skipped where the host's count may differ from the ledger. The oldest quarter of a span counts only
-//! partly, so successes must lie in the other three, and failures more than 1.25 spans back (`core/calls/spans.rs`).
+//! partly, so successes must lie in the other three, and failures more than 1.25 spans back (`core/src/calls/spans.rs`).
 //! Testimony is cleared on leaving an opening and on restart. A breaker in the middle of a path depends on its
 //! children. And the calls of a host that considers itself sick count nowhere.
 

@@ -2,7 +2,7 @@
 //!
 //! S1 checks an opening against the ledger: enough hosts had failures or were Open on their own. The window is the
 //! judged span, plus three seconds for a failure digest in transit, plus the three quarters of a span for which
-//! reported counts stay in use (`core/calls/spans.rs`). S2 is the converse: while the service is healthy and sick or
+//! reported counts stay in use (`core/src/calls/spans.rs`). S2 is the converse: while the service is healthy and sick or
 //! lying hosts are short of a quorum, no other host trips. It looks back over the longest span, to rule out earlier
 //! faults.
 

@@ -30,9 +30,33 @@ fn envoy_without_runtime_discovery() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
+fn nginx_of_2753efd7() {
+    let config = include_str!("../../../data/2753efd7/nginx.conf").replace(" http_500;", ";");
+    a_service_is_refused_until_probes_succeed(&Ground::start(|places| nginx_with(places, &config)), 502);
+}
+
+#[test]
+#[ignore = "needs Envoy"]
+fn envoy_of_2753efd7() {
+    let ground = Ground::start(|places| envoy_with(places, include_str!("../../../data/2753efd7/envoy.yaml")));
+    a_service_is_refused_until_probes_succeed(&ground, 429);
+}
+
+#[test]
+#[ignore = "needs HAProxy"]
+fn haproxy_of_2753efd7() {
+    assert_haproxy_obeys(include_str!("../../../data/2753efd7/haproxy.cfg"));
+}
+
+#[test]
 #[ignore = "needs HAProxy"]
 fn haproxy_with_a_second_backend() {
-    let mut ground = Ground::start(|places| haproxy_with(places, include_str!("../../../data/acdfae3/haproxy.cfg")));
+    assert_haproxy_obeys(include_str!("../../../data/acdfae3/haproxy.cfg"));
+}
+
+fn assert_haproxy_obeys(config: &str) {
+    let mut ground = Ground::start(|places| haproxy_with(places, config));
     ground.agent.ctl(&["force-open", "payments"]).well();
     wait_for("calls to be refused", || (ground.call().status == 503).then_some(()));
     ground.agent.kill();

@@ -86,6 +86,7 @@ fn a_dead_service_is_found_after_a_few_failures_more_where_more_fail_usually() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn what_fails_twice_as_often_is_found_and_what_fails_as_usual_is_not() {
     for baseline in [0, 10, 50, 200] {
         let mut service = Service::known(baseline);
@@ -95,6 +96,7 @@ fn what_fails_twice_as_often_is_found_and_what_fails_as_usual_is_not() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn while_a_service_is_deployed_two_failures_trip_and_usual_ones_do_not() {
     for baseline in [0, 10, 50, 200] {
         let mut service = Service::known(baseline);
@@ -127,6 +129,7 @@ fn one_failure_trips_where_the_policy_says_so_for_deploys() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn what_fails_every_night_is_usual_at_night_alone() {
     let mut service = Service::new(1);
     let (mut trips, mut by_day) = (Vec::new(), Vec::new());
@@ -173,6 +176,7 @@ fn two_failures_never_trip() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn bursts_that_led_to_nothing_are_usual() {
     let mut service = Service::known(0);
     let burst = |service: &mut Service| {

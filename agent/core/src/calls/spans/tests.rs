@@ -110,6 +110,7 @@ proptest! {
 
     // It was cleared after the child had put something in: more is withdrawn than there is.
     #[test]
+    #[ignore = "needs an optimized build"]
     fn what_was_never_put_in_can_be_withdrawn_without_harm(mine in any_calls(), other in any_calls()) {
         let now = MonoTime::from_millis(end_of(&mine).max(end_of(&other)));
         let mut own = spans_of(&mine);

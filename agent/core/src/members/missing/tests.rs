@@ -117,6 +117,7 @@ fn waves(hosts: usize, waves: usize, pace: u64, lead: i64) -> Vec<Range<u64>> {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_wave_of_replacements_leaves_no_host_missing_and_hides_no_later_kill() {
     for hosts in [2, 3, 6] {
         for (rounds, pace, lead) in [

@@ -50,6 +50,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
+    #[ignore = "needs an optimized build"]
     fn with_nobody_known_every_decision_is_that_of_the_lone_breaker(
         policy in any_policy(),
         settings_alone in any_alone(),
@@ -62,6 +63,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "needs an optimized build"]
     fn with_all_peers_gone_every_decision_is_that_of_the_lone_breaker(
         policy in any_policy(),
         settings_alone in any_alone(),

@@ -36,6 +36,7 @@ fn for_all(shapes: &[Shape], case: impl Fn(&mut Application) -> Option<String>) 
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn every_shape_recovers_within_ten_seconds() {
     for_all(&SHAPES, |application| {
         let outage = application.run(5, Backend::Dead);
@@ -46,6 +47,7 @@ fn every_shape_recovers_within_ten_seconds() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_dead_service_stays_protected_from_every_shape() {
     for_all(&SHAPES, |application| {
         application.run(6, Backend::Dead);

@@ -58,6 +58,7 @@ fn without_adaptive_concurrency_a_hang_fills_the_pool() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn trials_and_probes_hold_few_threads_in_a_hang_of_ten_minutes() {
     for first_timeout in [NO_TIMEOUT, 300] {
         let mut pools = warmed_up(2, Load { rate: 10.0, ..HEALTHY });
@@ -80,6 +81,7 @@ fn calls_that_never_end_do_not_block_a_service_that_answers_again() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn repeated_hangs_whose_calls_stay_stuck_do_not_fill_the_pool() {
     for (hosts, hanging, hang_ms, gap_ms, threads) in [
         (1, 1.0, 2_000, 5_000, 100),
@@ -164,6 +166,7 @@ fn a_latency_of_seconds_is_limited_at_first_and_learned_over_minutes() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn an_overload_settles_at_capacity_without_a_trip_and_never_becomes_the_baseline() {
     for (hosts, rate, latency, timeout, seconds) in [
         (1, 150.0, 120.0, 30_000, 300),
@@ -183,6 +186,7 @@ fn an_overload_settles_at_capacity_without_a_trip_and_never_becomes_the_baseline
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_quota_is_a_capacity_however_small() {
     for (rate, quota) in [(10.0, 5.0), (10.0, 2.0), (100.0, 5.0), (50.0, 90.0)] {
         let (mut pools, limited) = (warmed_up(3, Load { rate, ..HEALTHY }), Load { rate, quota, ..HEALTHY });

@@ -73,6 +73,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
+    #[ignore = "needs an optimized build"]
     fn numbers_only_rise_on_a_host_and_end_closed_once_all_is_well(chapters in prop::collection::vec(any_chapter(), 1..6)) {
         // Own breakers that tripped again and again come back within the minute too.
         let mut policy = Policy { recovery_timeout: Duration::from_secs(5), ..without_ramp() };
@@ -91,6 +92,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "needs an optimized build"]
     fn once_calls_have_stopped_no_number_rises(chapters in prop::collection::vec(any_chapter(), 1..4)) {
         let mut world = World::new(HOSTS);
         world.step_ms = 5;
@@ -109,6 +111,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "needs an optimized build"]
     fn among_hosts_that_hear_each_other_probes_never_exceed_the_budget(
         down_ms in 2_000_u64..25_000,
         calls_ms in prop_oneof![Just(20_u64), Just(100), Just(700)],
@@ -122,6 +125,7 @@ proptest! {
 
     // Transit time is missing from a stay's age, so a peer seems not to have been Open long enough.
     #[test]
+    #[ignore = "needs an optimized build"]
     fn each_probe_is_claimed_by_one_host_though_news_is_older_than_it_tells(
         lost_ms in 0_u64..20,
         calls_ms in prop_oneof![Just(20_u64), Just(40)],

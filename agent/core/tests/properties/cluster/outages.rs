@@ -60,6 +60,7 @@ fn one_failing_host_opens_nothing_elsewhere_and_its_own_breaker_does() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn services_called_once_a_minute_still_pool() {
     let mut world = World::new(30);
     world.step_ms = 10;

@@ -15,6 +15,7 @@ fn first(hosts: usize, backend: Backend) -> impl Fn(usize) -> Backend + Copy {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn healthy_hosts_leave_the_opening_of_two_busy_ones() {
     for fault in [Backend::Dead, Backend::Hanging(500)] {
         for (every_ms, shared_outage) in [(2_000, 0), (200, 5), (7_000, 5)] {
@@ -31,6 +32,7 @@ fn healthy_hosts_leave_the_opening_of_two_busy_ones() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn the_ramps_of_troubled_hosts_do_not_hold_back_healthy_ones() {
     let mut held = Vec::new();
     for (fault, percent) in

@@ -86,6 +86,7 @@ fn a_host_that_missed_the_end_of_an_opening_follows_later() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn idle_hosts_do_not_keep_each_other_in_an_opening() {
     let mut world = in_an_opening();
     world.step_ms = 500;

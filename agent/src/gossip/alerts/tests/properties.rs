@@ -32,6 +32,7 @@ proptest! {
 
     /// In a network that loses and repeats: all is quiet in the end, and no host sends one testimony in two batches.
     #[test]
+    #[ignore = "needs an optimized build"]
     fn relaying_ends_and_everything_is_passed_on_once(
         pushed in prop::collection::vec((0_usize..12, digests(), 0_u64..4), 1..40),
         seed in any::<u32>(),

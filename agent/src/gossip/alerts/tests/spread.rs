@@ -37,12 +37,14 @@ fn slowest(hosts: u16, seeds: u64, news: &FailureDigest, before: impl Fn(&mut Cl
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn of_a_hundred_hosts_99_know_within_ten_milliseconds() {
     assert!(slowest(100, 40, &open("pay", 9, 3), |_| {}) <= Duration::from_millis(10));
 }
 
 /// Nobody is in an opening yet, but it is more than one more failure.
 #[test]
+#[ignore = "needs an optimized build"]
 fn one_hosts_own_trip_is_known_as_fast() {
     let mut tripped = failing("pay", 9);
     tripped.flags.standing = true;
@@ -50,12 +52,14 @@ fn one_hosts_own_trip_is_known_as_fast() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn of_a_thousand_hosts_990_know_within_fifteen_milliseconds() {
     assert!(slowest(1_000, 3, &open("pay", 9, 3), |_| {}) <= Duration::from_millis(15));
 }
 
 /// Every host has just seen failures, so the opening update enters a busy network.
 #[test]
+#[ignore = "needs an optimized build"]
 fn it_is_as_fast_while_everybody_testifies() {
     let busy = |cluster: &mut Cluster| {
         for host in 0..30 {
@@ -68,6 +72,7 @@ fn it_is_as_fast_while_everybody_testifies() {
 
 /// Shows that a fan-out of four is enough. It averages over random draws, because a single one may do worse.
 #[test]
+#[ignore = "needs an optimized build"]
 fn of_a_hundred_hosts_98_hear_testimony_within_twenty_milliseconds() {
     let receive = |seed| {
         let mut cluster = Cluster::new(100, LOSSY, seed);

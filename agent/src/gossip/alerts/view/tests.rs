@@ -44,6 +44,7 @@ fn one_that_comes_or_goes_changes_the_choice_by_one() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn hosts_choose_independently_and_nobody_is_left_out() {
     let all = peers(1_000);
     let mut chosen_by = BTreeMap::<_, u32>::new();

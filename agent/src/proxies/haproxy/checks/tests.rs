@@ -100,8 +100,14 @@ async fn an_agent_that_cannot_say_leaves_haproxy_as_it_is() {
     assert_eq!(ask(port, b"payments\n").await, "");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn silent_connections_hold_nobody_up_for_long() {
+    // A paused clock jumps to the next timer whenever the test waits for a socket. This keeps each jump short.
+    tokio::spawn(async {
+        loop {
+            sleep(Duration::from_millis(1)).await;
+        }
+    });
     let port = port().await;
     let mut silent = Vec::new();
     for _ in 0..CHECKS_MAX + 50 {

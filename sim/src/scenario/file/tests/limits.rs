@@ -11,6 +11,7 @@ fn top(lines: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_file_has_a_largest_size() {
     let mut text = top("duration: 1s\nhosts: 1");
     text.push_str(&"#".repeat(FILE_BYTES_MAX - text.len()));

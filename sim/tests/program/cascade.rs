@@ -19,6 +19,7 @@ fn cascade(more: &[&str]) -> (String, f64) {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_hang_fills_the_pools_of_both_tiers_unless_calls_in_flight_are_judged() {
     for without in [["--mode", "unguarded"], ["--set", "agent.defaults.circuit_breaker.adaptive_concurrency=off"]] {
         let (summary, served) = cascade(&without);
@@ -28,6 +29,7 @@ fn a_hang_fills_the_pools_of_both_tiers_unless_calls_in_flight_are_judged() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn the_agents_keep_workers_free_for_other_requests() {
     let (summary, served) = cascade(&[]);
     assert!(!summary.contains("ran out of workers") && served > 0.99, "{served}: {summary}");

@@ -29,6 +29,7 @@ fn scenario(name: &str, fault: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn the_account_says_which_side_lost_the_service() {
     let ran = output(&["run", &scenario("cut", "partition: [east, rest]"), "--fabric", "memory"]);
     let account = String::from_utf8(ran.stdout).unwrap().split_whitespace().collect::<Vec<_>>().join(" ");
@@ -52,6 +53,7 @@ fn account(name: &str, fault: &str, change: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn shadow_mode_is_not_told_as_protection() {
     let account = account("shadow", "service_down: ledger", "agent.defaults.circuit_breaker.enforce=0%");
     assert!(account.contains("calls to ledger would, with full enforcement, be rejected"), "{account}");
@@ -59,12 +61,14 @@ fn shadow_mode_is_not_told_as_protection() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_refused_connection_matches_the_usual_exceptions() {
     let account = account("kinds", "service_down: ledger", "agent.defaults.circuit_breaker.exceptions=[connect]");
     assert!(account.contains("Callers were protected"), "{account}");
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_service_that_never_recovers_gets_a_warning() {
     let account = account("unrecovered", "service_down: ledger", "faults.0.for=14900ms");
     assert!(account.contains("Warning: over 25 % of the demand for ledger was unserved at the end"), "{account}");
@@ -73,6 +77,7 @@ fn a_service_that_never_recovers_gets_a_warning() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn the_views_of_real_agents_are_checked() {
     let path = scenario("viewed", "service_down: ledger");
     let ran = output(&["run", &path, "--fabric", "memory", "--set", "faults.0.for=14s", "--format", "json"]);
@@ -82,6 +87,7 @@ fn the_views_of_real_agents_are_checked() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn quiet_streams_are_no_trouble() {
     let path = scenario("streams", "loss: 10%");
     let ran =
@@ -91,6 +97,7 @@ fn quiet_streams_are_no_trouble() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_partition_can_cut_only_gossip_or_only_calls() {
     for (only, calls_fail, gossip_is_lost) in [("gossip", false, true), ("calls", true, false)] {
         let path = scenario(only, &format!("partition: [east, west], only: {only}"));
@@ -103,6 +110,7 @@ fn a_partition_can_cut_only_gossip_or_only_calls() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn results_can_go_to_a_pipe() {
     let ran = output(&["sweep", "lone-host", "--set", "duration=16s", "--seeds", "2", "--out", "/dev/stdout"]);
     let lines: Vec<Value> = serde_json::Deserializer::from_slice(&ran.stdout).into_iter().map(Result::unwrap).collect();

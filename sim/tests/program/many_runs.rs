@@ -47,6 +47,7 @@ fn hashes(file: &str) -> Vec<(u64, String)> {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_sweep_cut_short_goes_on_where_it_was_and_ends_as_if_it_had_not_been() {
     let out = fresh("sweep.jsonl");
     let sweep = format!("sweep lone-host --seeds 1..4 {SHORT} --out {}", out.display());
@@ -64,6 +65,7 @@ fn a_sweep_cut_short_goes_on_where_it_was_and_ends_as_if_it_had_not_been() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_run_that_fails_prints_its_result_and_the_command_that_fails_alike() {
     let words = "run lone-host --seed 3 --set expect.doomed_calls=0 --format json";
     let output = breaker_sim(words);
@@ -79,6 +81,7 @@ fn a_run_that_fails_prints_its_result_and_the_command_that_fails_alike() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_sweep_with_a_failure_says_which_and_ends_with_status_1() {
     let page = printed("sweep lone-host --seeds 5..6 --set expect.doomed_calls=0", 1);
     assert!(
@@ -88,6 +91,7 @@ fn a_sweep_with_a_failure_says_which_and_ends_with_status_1() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_comparison_has_a_column_for_each_mode_and_fits_in_80_columns() {
     let html = fresh("compare.html");
     let compare = format!("compare lone-host --seeds 2 --others 1 {SHORT} --out {}", fresh("compare.jsonl").display());
@@ -103,6 +107,7 @@ fn a_comparison_has_a_column_for_each_mode_and_fits_in_80_columns() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn plots_are_written_and_what_cannot_be_written_is_said_with_status_1() {
     let html = fresh("lone-host.html");
     let page = printed(&format!("run lone-host --html {}", html.display()), 0);

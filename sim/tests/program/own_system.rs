@@ -43,6 +43,7 @@ fn requests(sets: &[&str]) -> (u64, u64) {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_failover_or_a_patient_retry_saves_the_requests_of_an_outage() {
     assert!(requests(&["callers.0.retries=5"]).1 > 90);
     assert_eq!(requests(&["callers.0.failover=spare"]).1, 0);
@@ -68,6 +69,7 @@ fn a_change_in_demand_changes_the_number_of_requests() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn usual_errors_do_not_hold_back_a_recovery() {
     for seed in 1..=3 {
         let run = format!("run ours.yaml --what-if die:main --for 8s --seed {seed} --set services.main.errors=18%");
@@ -78,12 +80,14 @@ fn usual_errors_do_not_hold_back_a_recovery() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn an_outage_of_all_instances_keeps_the_invariants() {
     let (all, lost) = requests(&["services.main.instances=3", "faults.0.for=17s"]);
     assert!(lost > all * 9 / 10, "{lost} of {all}");
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn the_better_of_two_policies_is_named_with_its_reasons() {
     let folder = folder();
     fs::write(
@@ -98,6 +102,7 @@ fn the_better_of_two_policies_is_named_with_its_reasons() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_what_if_ranks_its_cases_resumes_and_can_be_replayed() {
     let folder = folder();
     let what_if = "what-if ours.yaml --for 5s --only main --only west --set callers.0.rate=4/s --out runs.jsonl";

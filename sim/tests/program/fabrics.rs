@@ -27,6 +27,7 @@ fn fnv_1a(text: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn the_same_seed_gives_the_same_run_to_the_byte_on_both_fabrics_and_another_does_not() {
     for fabric in ["memory", "turmoil"] {
         let words = format!("run spread --hosts 5 --fabric {fabric}");

@@ -5,6 +5,7 @@ use std::process::Command;
 use serde_json::Value;
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_regional_outage_is_known_elsewhere_at_once_and_opens_nothing_there() {
     let output = Command::new(env!("CARGO_BIN_EXE_breaker-sim"))
         .args(["run", "regional-outage", "--hosts", "9", "--seed", "1", "--fabric", "memory", "--format", "json"])

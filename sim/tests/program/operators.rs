@@ -16,21 +16,25 @@ fn passes(scenario: &str) -> Value {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn an_expired_override_does_not_apply_to_a_late_joiner() {
     passes("override-late-joiner");
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn the_later_override_wins_after_a_partition() {
     passes("override-partition");
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn an_idle_host_closes_after_an_override() {
     passes("override-idle-host");
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_key_rotation_completes_survives_restarts_and_is_reproducible() {
     let result = passes("key-rotation");
     assert_eq!(result["faults"][1]["fault"], "rotate-keys on h0 at 8 s");

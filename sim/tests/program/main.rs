@@ -1,0 +1,11 @@
+//! The simulator as users start it. These tests share one program, because each further one must be linked.
+
+mod accounts;
+mod cascade;
+mod command_line;
+mod fabrics;
+mod many_runs;
+mod operators;
+mod own_system;
+mod pools;
+mod released_files;

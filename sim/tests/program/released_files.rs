@@ -1,0 +1,31 @@
+//! Files that a released simulator wrote open whole in this one. Never regenerate them.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::Value;
+
+#[test]
+fn capture_and_what_if_journal_of_2753efd7_resume_without_a_new_run() {
+    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/data/2753efd7");
+    let folder = tempfile::tempdir().unwrap();
+    for name in ["capture.yaml", "what-if.jsonl"] {
+        fs::copy(released.join(name), folder.path().join(name)).unwrap();
+    }
+    let output = Command::new(env!("CARGO_BIN_EXE_breaker-sim"))
+        .args("what-if capture.yaml --for 5s --only catalog --out what-if.jsonl --resume --format json".split(' '))
+        .current_dir(&folder)
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+
+    let journal = fs::read_to_string(released.join("what-if.jsonl")).unwrap();
+    assert_eq!(fs::read_to_string(folder.path().join("what-if.jsonl")).unwrap(), journal);
+    let runs: Vec<Value> = journal.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let ranking: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let worst = &ranking["cases"][0]["with_breakerd"];
+    let recorded = runs.iter().find(|run| run["run"] == worst["command"]).expect("the journal has this run");
+    assert!(worst["callers"]["total"]["lost"].as_u64().unwrap() > 0, "{worst}");
+    assert_eq!(worst["callers"]["total"]["lost"], recorded["outcome"]["callers"]["total"]["lost"]);
+}
