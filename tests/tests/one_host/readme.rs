@@ -74,7 +74,13 @@ fn agrees(step: &Step, printed: &str, file: &Path) {
     }
     let printed: Vec<String> = printed.lines().map(plain).collect();
     // A shorter time may leave room for another word on its line.
-    assert_eq!(printed.join(" "), expected.join(" "), "after `{}`", step.command);
+    // The last failure is shown only if the ten calls were slow to start, as on a busy machine.
+    assert_eq!(
+        printed.join(" ").replace("last failure TIME ago, ", ""),
+        expected.join(" "),
+        "after `{}`",
+        step.command
+    );
 }
 
 #[test]
