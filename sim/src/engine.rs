@@ -298,6 +298,7 @@ impl<'a> Engine<'a> {
             }),
             summary: findings.summary,
             callers: findings.callers,
+twin_figures: findings.twin_figures,
             warnings: findings.warnings,
             wrong_views: findings.wrong_views,
             timeline: findings.timeline,

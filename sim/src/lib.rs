@@ -30,4 +30,5 @@ pub mod scenario;
 pub mod seeds;
 pub mod series;
 pub mod trace;
+pub mod twin;
 pub mod world;

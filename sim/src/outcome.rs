@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::metric::plain;
 use crate::plan::Mode;
 use crate::series::Series;
+use crate::twin::TwinFigures;
 
 pub use callers::{CallerFigures, Latency, RequestFigures, ServiceFigures};
 
@@ -35,6 +36,8 @@ pub struct Outcome {
     /// What happened to the callers. A run from the journal of an earlier release lacks it.
     #[serde(default)]
     pub callers: CallerFigures,
+    #[serde(skip)]
+    pub twin_figures: TwinFigures,
     /// Bad results that do not fail the run.
     #[serde(default)]
     pub warnings: Vec<String>,

@@ -55,6 +55,8 @@ pub struct Scenario {
     pub gone_guards: Vec<&'static str>,
     /// Whether each host has a disk, from which its agent restores its state after a restart.
     pub saved_state: bool,
+    /// Whether a run is compared with its unguarded twin.
+    pub has_twin: bool,
     /// The callers' figures count the requests from this time on.
     pub measured_from: Duration,
     /// Whether the run ends once the services have recovered.
@@ -327,6 +329,7 @@ impl Scenario {
             guards: Guards::ON,
             gone_guards: Vec::new(),
             saved_state: false,
+            has_twin: false,
             measured_from: Duration::ZERO,
             may_end_early: true,
             has_fixed_arrivals: false,

@@ -9,6 +9,7 @@ pub mod month;
 pub mod notes;
 pub mod request;
 pub mod swarm;
+pub mod systems;
 pub mod what_if;
 
 use std::fmt;

@@ -52,6 +52,7 @@ mod state;
 mod timeline;
 mod trace_events;
 pub(crate) mod truth;
+mod twin_figures;
 mod views;
 
 pub use facts::{Findings, IncarnationFacts, NetworkFacts, Spent, Status};
@@ -238,6 +239,7 @@ impl World {
         let metrics = metrics.chain(views.metrics()).chain(caller_log::metrics(&callers.total)).collect();
         Findings {
             callers,
+            twin_figures: state.facts.twin_figures(),
             summary: state.timeline.summary(&state.facts, &milestones),
             timeline: state.timeline.moments(&state.facts, &milestones),
             partitions: state.watch.partitions(&state.facts, state.timeline.names(), at),

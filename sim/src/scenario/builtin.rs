@@ -3,8 +3,8 @@
 //! Each opens with a comment whose first line is what `list` shows. Hosts are named by shares, and sizes relative to the
 //! demand, so that all of them work with 10 to 100 hosts.
 
-use super::month;
 use super::swarm::{self, Draw};
+use super::{month, systems};
 
 /// A scenario that comes with the program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +20,8 @@ enum Content {
     Swarm,
     /// It draws the incidents of a month.
     Month,
+    /// It draws an ordinary system.
+    Systems,
 }
 
 impl BuiltIn {
@@ -34,12 +36,13 @@ impl BuiltIn {
             Content::File(text) => text.to_owned(),
             Content::Swarm => swarm::text(draw),
             Content::Month => month::text(draw.seed),
+            Content::Systems => systems::text(draw),
         }
     }
 
     /// Returns whether the scenario is generated from the seed.
     pub fn is_drawn(&self) -> bool {
-        matches!(self.content, Content::Swarm | Content::Month)
+        matches!(self.content, Content::Swarm | Content::Month | Content::Systems)
     }
 
     /// What it shows, in a line.
@@ -48,6 +51,7 @@ impl BuiltIn {
             Content::File(text) => text.lines().next().unwrap_or_default().trim_start_matches(['#', ' ']),
             Content::Swarm => swarm::ABOUT,
             Content::Month => month::ABOUT,
+            Content::Systems => systems::ABOUT,
         }
     }
 }
@@ -65,6 +69,7 @@ macro_rules! files {
             },)+
             BuiltIn { name: "swarm", content: Content::Swarm },
             BuiltIn { name: "month", content: Content::Month },
+            BuiltIn { name: "systems", content: Content::Systems },
         ]
     };
 }
@@ -79,7 +84,7 @@ pub const BUILT_IN: &[BuiltIn] = files! {
     "recovery-patient" "recovery-hang" "override-late-joiner" "override-partition" "override-idle-host" "override-restarts"
     "key-rotation" "retry-after" "regional-outage" "global-outage" "cut-link"
     "fan-out" "nested-guards" "quiet-streams" "host-quota" "busy-hosts-fail" "hang-impatient" "cascade"
-    "climbing-errors" "lasting-overload" "usual-errors" "thin-errors";
+    "climbing-errors" "lasting-overload" "usual-errors" "thin-errors" "two-speeds";
     "outage" "hang" "blip" "brownout" "cold" "mild-overload" "errors-35"
     "errors-60" "hang-30" "quota" "slower-after" "cache-hits" "long-calls"
     "one-host-glitch" "one-caller-blip" "lone-blip" "lone-brownout" "busy-errors-40"

@@ -12,6 +12,7 @@ use breaker_client::wire::State;
 
 use crate::outcome::{CallerFigures, InvariantOutcome, Moment, OpeningOutcome, PartitionOutcome};
 use crate::series::Series;
+use crate::twin::TwinFigures;
 
 use super::HostChange;
 use super::agents::{AgentStates, BreakerState};
@@ -75,6 +76,7 @@ pub struct Status {
 pub struct Findings {
     pub summary: String,
     pub callers: CallerFigures,
+    pub twin_figures: TwinFigures,
     pub warnings: Vec<String>,
     pub wrong_views: Vec<Moment>,
     pub timeline: Vec<Moment>,

@@ -4,10 +4,11 @@
 //! from its attempts (the first call and its retries). Both go in the bin where the demand arrived, so that a bin's
 //! demand and its served part refer to the same calls, however long they took.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::series::BIN;
+use crate::twin::Fraction;
 
 use super::roster::PathId;
 
@@ -27,6 +28,8 @@ pub(crate) struct Ledger {
     pub(crate) requests: BTreeMap<usize, Requests>,
     /// Those that arrived during a fault, and needed no call that it affects.
     pub(crate) unrelated: Requests,
+    /// Those of them that the twin's comparison covers, by the services that they call.
+    pub(crate) unrelated_by_services: BTreeMap<BTreeSet<String>, Fraction>,
 }
 
 /// A count of users' requests.

@@ -1,5 +1,6 @@
 //! The requests of applications: which services each one needs, and whether its user was served.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rand::rngs::StdRng;
@@ -14,6 +15,7 @@ use super::truth::Window;
 use crate::partition::blocks_calls;
 use crate::plan::application::{Application, Step};
 use crate::plan::{Callers, FaultKind};
+use crate::twin::SETTLING_TIME;
 
 /// Decides which calls a request makes, at every depth, like the path of a URL. So they are also known for a request
 /// that never gets a worker. It travels in the upper half of a call's number.
@@ -41,6 +43,15 @@ impl Route {
         })
     }
 
+    /// Returns the services that the request calls, at any depth.
+    fn services(self, facts: &Facts, application: &Application) -> BTreeSet<String> {
+        let with_deeper = |(_, callers, route): (_, &Callers, Self)| {
+            let next = facts.roster.applications.iter().find(|it| it.name == callers.service);
+            next.map(|next| route.services(facts, next)).into_iter().flatten().chain([callers.service.clone()])
+        };
+        self.calls(application).flat_map(with_deeper).collect()
+    }
+
     /// Returns whether the request needs a call that a fault can affect directly.
     fn meets(self, facts: &Facts, application: &Application, fault: &FaultKind) -> bool {
         self.calls(application).any(|(_, callers, route)| {
@@ -62,6 +73,8 @@ pub(super) struct UserRequest {
     came: Duration,
     deadline: Duration,
     is_unrelated: bool,
+    /// The services that it calls, if the twin's comparison covers it.
+    services: Option<BTreeSet<String>>,
 }
 
 impl World {
@@ -84,7 +97,12 @@ impl World {
                 .any(|fault| matches!(fault, FaultKind::Demand { .. }) || route.meets(facts, application, fault));
         facts.ledger.requests_at(came).all += 1;
         facts.ledger.unrelated.all += u64::from(is_unrelated);
-        UserRequest { open, came, deadline, is_unrelated }
+        let is_compared = is_unrelated && came >= facts.trouble().start + SETTLING_TIME;
+        let services = is_compared.then(|| route.services(facts, application));
+        if let Some(services) = &services {
+            facts.ledger.unrelated_by_services.entry(services.clone()).or_default().all += 1;
+        }
+        UserRequest { open, came, deadline, is_unrelated, services }
     }
 
     /// Records a response, which counts if its user is still waiting.
@@ -96,6 +114,9 @@ impl World {
             ledger.requests_at(request.came).served += u64::from(is_served);
             ledger.requests_at(request.came).excused += u64::from(verdict == Verdict::Error);
             ledger.unrelated.served += u64::from(is_served && request.is_unrelated);
+            if let Some(services) = request.services {
+                ledger.unrelated_by_services.entry(services).or_default().part += u64::from(is_served);
+            }
         }
     }
 

@@ -32,7 +32,7 @@ use breaker_sim::output::html;
 use breaker_sim::output::report::Report;
 use breaker_sim::output::table::{Indent, wrapped};
 use breaker_sim::output::wrong_views::WrongViews;
-use breaker_sim::plan::Run;
+use breaker_sim::plan::{Mode, Run};
 use breaker_sim::scenario::Failure;
 use breaker_sim::scenario::builtin::{BUILT_IN, BuiltIn};
 use breaker_sim::scenario::request::Request;
@@ -97,8 +97,14 @@ fn run(words: &RunArgs) -> Result<(), CommandError> {
     }
     watchdog::bound_memory();
     let page = words.html.as_deref().map(Page::create).transpose()?;
-    let progress = if words.supervised { Progress::hidden() } else { Progress::new() };
-    let mut outcome = simulate(planned, &request, words.trace.as_deref(), progress)?;
+    let progress = || if words.supervised { Progress::hidden() } else { Progress::new() };
+    let twin = (planned.scenario.has_twin && planned.mode == Mode::Gossip)
+        .then(|| Run { mode: Mode::Unguarded, ..planned.clone() });
+    let mut outcome = simulate(planned, &request, words.trace.as_deref(), progress())?;
+    if let Some(twin) = twin {
+        let twin = simulate(twin, &request, None, progress())?;
+        outcome.invariants.extend(outcome.twin_figures.compare(&twin.twin_figures));
+    }
     if words.advise {
         let advised = outcome.remembered.as_ref().and_then(advice::advice);
         outcome.advised = advised.map(str::to_owned);

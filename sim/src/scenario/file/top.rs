@@ -55,8 +55,10 @@ pub(super) fn scenario(tree: &Node, changes: &Changes, findings: &mut Findings) 
         faults::Stage { endpoints: &places, entries: &entries, duration: scenario.duration, seed: changes.seed };
     scenario.faults = top.found("faults").map(|found| faults::faults(&found, stage, findings)).unwrap_or_default();
     scenario.measured_from = scenario.faults.first().map_or(Duration::ZERO, |fault| fault.at);
+    scenario.has_twin = top.found("twin").map_or(Some(false), |found| switch(&found, findings))?;
     // The share served of a shortened run assumes a constant demand, and no further losses.
-    scenario.may_end_early = !scenario.faults.iter().any(|fault| matches!(fault.what, FaultKind::Demand { .. }))
+    scenario.may_end_early = !scenario.has_twin
+        && !scenario.faults.iter().any(|fault| matches!(fault.what, FaultKind::Demand { .. }))
         && scenario.services.values().all(|service| service.errors == 0.0);
     let has_operators = scenario.faults.iter().any(|fault| matches!(fault.what, FaultKind::Operator { .. }));
     scenario.saved_state = top.found("saved_state").map_or(Some(has_operators), |found| switch(&found, findings))?;
@@ -282,6 +284,7 @@ const KEYS: &[&str] = &[
     "faults",
     "expect",
     "guards",
+    "twin",
     "saved_state",
 ];
 

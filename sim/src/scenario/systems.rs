@@ -1,0 +1,116 @@
+//! An ordinary system drawn from the seed, with one fault, to be compared with its [twin](crate::twin).
+//!
+//! A busy and a quiet application call `leaf` through up to three more tiers, and `other` directly. Pools and timeouts
+//! suit the latencies, so the system is healthy until `leaf` has its fault.
+//!
+//! **Invariant:** no value here depends on a constant of the agent.
+
+use std::time::Duration;
+
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use super::swarm::Draw;
+use crate::twin::recovery_time;
+
+/// What `list` says of it.
+pub const ABOUT: &str =
+    "The seed draws tiers, pools, latencies, timeouts and a fault. An unguarded twin is the reference.";
+
+/// The scenario of a draw.
+pub fn text(draw: Draw) -> String {
+    let rng = &mut StdRng::seed_from_u64(draw.seed);
+    let hosts = draw.hosts.unwrap_or(one_of(rng, [1, 3, 3, 4]));
+    let (leaf, tiers) = (Leaf::draw(rng), one_of(rng, [0, 0, 1, 1, 2, 3]));
+    let (busy, quiet) = (one_of(rng, [10.0, 20.0, 40.0]), one_of(rng, [0.5, 2.0, 5.0]));
+    let rate = busy + quiet * hosts as f64;
+    let name = |tier: usize| if tier < tiers { format!("tier-{}", tier + 1) } else { "leaf".to_owned() };
+
+    let (at, lasts) = (40.0 + 4.0 * leaf.median, one_of(rng, [5.0, 50.0]));
+    let duration = at + lasts + recovery_time(Duration::from_secs_f64(leaf.median)).as_secs_f64() + OBSERVED_S;
+    let mut lines = vec![
+        format!("name: systems\ntwin: on\nduration: {duration:.0}s\nhosts: {hosts}\nservices:"),
+        format!("  leaf: {{{}}}", leaf.keys(rate)),
+        "  other: {capacity: 1000/s, latency: 10ms}".to_owned(),
+    ];
+    lines.extend((0..tiers).map(|tier| format!("  {}: {{capacity: 10000/s, latency: 1ms}}", name(tier))));
+    lines.push("applications:".to_owned());
+    for (application, on, rate) in [("busy", "h0", busy), ("quiet", "100%", quiet)] {
+        lines.push(format!(
+            "  {application}: {{hosts: {on}, workers: {}, users: {{rate: {rate}/s, timeout: {:.0}s}}, \
+             calls: [{{service: other, share: 50%, timeout: 30s}}, {}]}}",
+            leaf.pool(rng, rate),
+            2.0 + leaf.slowest(),
+            leaf.call(rng, &name(0)),
+        ));
+    }
+    for tier in 0..tiers {
+        let (workers, call) = (leaf.pool(rng, rate / hosts as f64), leaf.call(rng, &name(tier + 1)));
+        lines.push(format!("  {}: {{workers: {workers}, calls: [{call}]}}", name(tier)));
+    }
+    lines.push(format!("faults:\n  - {{at: {at:.0}s, for: {lasts}s, {}}}\n", one_of(rng, FAULTS)));
+    lines.join("\n")
+}
+
+/// The service at the bottom. Times are in seconds.
+struct Leaf {
+    median: f64,
+    spread: f64,
+    cache_hits_percent: u32,
+    errors_percent: u32,
+}
+
+impl Leaf {
+    fn draw(rng: &mut StdRng) -> Self {
+        let median = one_of(rng, [0.001, 0.005, 0.02, 0.02, 0.08, 0.2, 0.2, 1.0, 5.0, 20.0]);
+        let (spread, cache_hits_percent) = one_of(rng, [(0.3, 0), (0.3, 40), (0.3, 80), (0.7, 0), (1.2, 0)]);
+        Self { median, spread, cache_hits_percent, errors_percent: one_of(rng, [0, 0, 1, 5]) }
+    }
+
+    fn keys(&self, rate: f64) -> String {
+        let Self { median, spread, cache_hits_percent, errors_percent } = self;
+        format!(
+            "workers: {:.0}, latency: {:.0}ms, spread: {spread}, cache_hits: {cache_hits_percent}%, errors: {errors_percent}%",
+            self.workers_needed(rate),
+            median * 1e3,
+        )
+    }
+
+    /// The latency that about one call in a thousand exceeds.
+    fn slowest(&self) -> f64 {
+        self.median * (3.0 * self.spread).exp()
+    }
+
+    /// Twice the mean number of calls in flight, and room for chance.
+    fn workers_needed(&self, rate: f64) -> f64 {
+        3.0 + 2.0 * rate * self.median * (self.spread.powi(2) / 2.0).exp()
+    }
+
+    /// Draws the size of a pool that suffices. The largest stands for an event loop.
+    fn pool(&self, rng: &mut StdRng, rate: f64) -> f64 {
+        self.workers_needed(rate).ceil().max(one_of(rng, [4.0, 16.0, 32.0, 200.0, 10_000.0]))
+    }
+
+    /// Draws a call whose timeout suffices. The longest outlasts the run, and stands for none.
+    fn call(&self, rng: &mut StdRng, service: &str) -> String {
+        let timeout_ms = 1e3 * self.slowest().max(one_of(rng, [0.5, 1.0, 5.0, 30.0, 600.0]));
+        let (share, declares) = (one_of(rng, [30, 55, 100]), one_of(rng, ["on", "off"]));
+        format!("{{service: {service}, share: {share}%, timeout: {timeout_ms:.0}ms, declares_timeout: {declares}}}")
+    }
+}
+
+fn one_of<T: Copy, const N: usize>(rng: &mut StdRng, all: [T; N]) -> T {
+    all[rng.random_range(0..N)]
+}
+
+const FAULTS: [&str; 6] = [
+    "service_down: leaf",
+    "service_down: leaf",
+    "service_down: leaf, mode: hang",
+    "service_errors: {service: leaf, rate: 60%}",
+    "service_slow: {service: leaf, by: 1500ms}",
+    "capacity: {service: leaf, to: 20%}",
+];
+
+/// How long a run continues once its traffic is due back.
+const OBSERVED_S: f64 = 30.0;

@@ -1,0 +1,144 @@
+//! Compares a run with its twin: the same scenario without a breaker.
+//!
+//! **Invariant:** the bounds here are what a user may expect. None derives from a constant of the agent.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::outcome::InvariantOutcome;
+
+/// What the comparison needs of one run.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct TwinFigures {
+    /// The allowed calls before the first fault.
+    pub allowed_before: Fraction,
+    /// The successful calls to each service during the faults, from [`SETTLING_TIME`] on.
+    pub successes_during: BTreeMap<String, Fraction>,
+    /// The served requests in that time that need nothing faulty, by the services that they call at any depth.
+    pub unrelated_during: BTreeMap<BTreeSet<String>, Fraction>,
+    /// The allowed calls from [`recovery_time`] after the last fault.
+    pub allowed_after: Fraction,
+    /// The successful calls in that time.
+    pub successes_after: Fraction,
+}
+
+/// A part of some calls or requests.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Fraction {
+    pub part: u64,
+    pub all: u64,
+}
+
+impl TwinFigures {
+    /// Returns the verdicts on this run.
+    pub fn compare(&self, twin: &Self) -> [InvariantOutcome; 3] {
+        // If the twin has not recovered, the trouble has outlasted its fault.
+        let has_twin_recovered = twin.successes_after.all > 0 && twin.successes_after.share() >= HEALTHY;
+        [
+            ("T1", "without trouble, calls are not rejected", rejections(self.allowed_before)),
+            ("T2", "after trouble, traffic returns", rejections(self.allowed_after).filter(|_| has_twin_recovered)),
+            ("T3", "requests that need nothing faulty do about as well as unguarded", self.unrelated_losses(twin)),
+        ]
+        .map(|(name, says, first_violation)| InvariantOutcome {
+            name: name.to_owned(),
+            says: says.to_owned(),
+            held: first_violation.is_none(),
+            first_violation,
+        })
+    }
+
+    fn unrelated_losses(&self, twin: &Self) -> Option<String> {
+        self.unrelated_during.iter().find_map(|(services, guarded)| {
+            let unguarded = twin.unrelated_during.get(services)?;
+            let successes = services.iter().filter_map(|service| twin.successes_during.get(service));
+            let least = match successes.map(|calls| calls.share()).fold(1.0, f64::min) {
+                HEALTHY.. => SERVED,
+                WORTH_CALLING.. => SERVED_BESIDE_FAILURES,
+                _ => return None,
+            };
+            // The two runs draw different requests.
+            let chance = 2.0 * (guarded.variance() + unguarded.variance()).sqrt();
+            (guarded.share() + chance < least * unguarded.share()).then(|| {
+                format!(
+                    "{} of {} requests that call {services:?} were served, and {} of {} without a breaker",
+                    guarded.part, guarded.all, unguarded.part, unguarded.all
+                )
+            })
+        })
+    }
+}
+
+impl Fraction {
+    fn share(self) -> f64 {
+        if self.all == 0 { 1.0 } else { self.part as f64 / self.all as f64 }
+    }
+
+    fn variance(self) -> f64 {
+        self.share() * (1.0 - self.share()) / self.all.max(1) as f64
+    }
+}
+
+fn rejections(allowed: Fraction) -> Option<String> {
+    (allowed.share() < ALLOWED)
+        .then(|| format!("{} of {} calls were rejected", allowed.all - allowed.part, allowed.all))
+}
+
+/// Returns the time within which traffic is back, for calls of this median latency.
+pub fn recovery_time(latency: Duration) -> Duration {
+    Duration::from_secs(15) + latency * 10
+}
+
+/// How long a fault may affect requests that do not need its service.
+pub const SETTLING_TIME: Duration = Duration::from_secs(20);
+
+/// The least share of calls that a healthy system allows.
+const ALLOWED: f64 = 0.999;
+
+/// The shares of successful calls from which a service is healthy, and from which it must still be called.
+const HEALTHY: f64 = 0.9;
+const WORTH_CALLING: f64 = 0.4;
+
+/// The least part of the twin's result for unrelated requests, and for those that share a breaker with failing ones.
+const SERVED: f64 = 0.95;
+const SERVED_BESIDE_FAILURES: f64 = 0.85;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn percent(percent: u64) -> Fraction {
+        Fraction { part: percent * 100, all: 10_000 }
+    }
+
+    #[test]
+    fn rejections_count_before_a_fault_and_once_the_twin_has_recovered() {
+        for (before, after, twin, expected) in [
+            (100, 100, 95, [true, true]),
+            (99, 100, 95, [false, true]),
+            (100, 99, 95, [true, false]),
+            (100, 20, 50, [true, true]),
+        ] {
+            let run = TwinFigures {
+                allowed_before: percent(before),
+                allowed_after: percent(after),
+                ..TwinFigures::default()
+            };
+            let [t1, t2, _] = run.compare(&TwinFigures { successes_after: percent(twin), ..TwinFigures::default() });
+            assert_eq!([t1.held, t2.held], expected, "{before} {after} {twin}");
+        }
+    }
+
+    #[test]
+    fn bound_on_unrelated_requests_depends_on_the_failures_beside_them() {
+        let run = |served, successes| TwinFigures {
+            unrelated_during: [(["tier".to_owned()].into(), percent(served))].into(),
+            successes_during: [("tier".to_owned(), percent(successes))].into(),
+            ..TwinFigures::default()
+        };
+        for (served, successes, holds) in
+            [(95, 100, true), (94, 100, false), (85, 40, true), (84, 40, false), (0, 39, true)]
+        {
+            assert_eq!(run(served, 0).compare(&run(100, successes))[2].held, holds, "{served} {successes}");
+        }
+    }
+}

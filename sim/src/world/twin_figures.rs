@@ -1,0 +1,45 @@
+//! Counts the calls before, during and after a run's faults, for the comparison with its twin.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use super::facts::Facts;
+use super::ledger::{Bin, bin_of};
+use super::roster::PathId;
+use crate::twin::{Fraction, SETTLING_TIME, TwinFigures, recovery_time};
+
+impl Facts {
+    /// Returns the time from the start of the first fault to the end of the last.
+    pub(super) fn trouble(&self) -> Range<Duration> {
+        let (faults, end) = (|| self.truth.faults().map(|(fault, ..)| fault), self.roster.duration);
+        let last = faults().map(|fault| fault.lasts.map_or(end, |lasts| fault.at + lasts)).max();
+        faults().map(|fault| fault.at).min().unwrap_or(end)..last.unwrap_or(end)
+    }
+
+    pub(super) fn twin_figures(&self) -> TwinFigures {
+        let services: Vec<PathId> = self.roster.services().map(|(service, _)| service).collect();
+        let slowest = services.iter().map(|service| self.roster.response_time(*service)).max().unwrap_or_default();
+        let trouble = self.trouble();
+        let during = trouble.start + SETTLING_TIME..trouble.end;
+        let after = trouble.end + recovery_time(slowest)..self.roster.duration;
+        let (allowed, successes) = (|bin: &Bin| (bin.granted, bin.refused), |bin: &Bin| (bin.good, bin.failed));
+        let of_service =
+            |service: &PathId| (self.roster.name(*service).to_owned(), self.fraction(&[*service], &during, successes));
+        TwinFigures {
+            allowed_before: self.fraction(&services, &(Duration::ZERO..trouble.start), allowed),
+            successes_during: services.iter().map(of_service).collect(),
+            unrelated_during: self.ledger.unrelated_by_services.clone(),
+            allowed_after: self.fraction(&services, &after, allowed),
+            successes_after: self.fraction(&services, &after, successes),
+        }
+    }
+
+    /// `split` returns the calls of a bin that are in the fraction, and the others.
+    fn fraction(&self, services: &[PathId], time: &Range<Duration>, split: fn(&Bin) -> (u32, u32)) -> Fraction {
+        let bins = |service: &PathId| self.ledger.bins(*service).iter().take(bin_of(time.end)).skip(bin_of(time.start));
+        services.iter().flat_map(bins).map(split).fold(Fraction::default(), |sum, (part, others)| Fraction {
+            part: sum.part + u64::from(part),
+            all: sum.all + u64::from(part + others),
+        })
+    }
+}
