@@ -30,5 +30,4 @@ pub mod scenario;
 pub mod seeds;
 pub mod series;
 pub mod trace;
-pub mod twin;
 pub mod world;

@@ -1,6 +1,7 @@
 //! The result of a run, as one JSON document.
 
 mod callers;
+pub mod twin;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,10 +9,10 @@ use std::fmt;
 use breaker_client::wire::{HistoryPage, IncidentsPage};
 use serde::{Deserialize, Serialize};
 
+use self::twin::TwinFigures;
 use crate::metric::plain;
 use crate::plan::Mode;
 use crate::series::Series;
-use crate::twin::TwinFigures;
 
 pub use callers::{CallerFigures, Latency, RequestFigures, ServiceFigures};
 

@@ -25,6 +25,8 @@ use queue::Delay;
 use relapse::PastHang;
 use throttling::Throttling;
 
+pub use baseline::UsualLatency;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Backlog {
     ages: Ages,
@@ -104,6 +106,10 @@ impl Backlog {
 
     pub fn is_for_children(&self) -> bool {
         self.children.is_some()
+    }
+
+    pub fn usual_latency(&self) -> Option<UsualLatency> {
+        self.baseline.latency
     }
 
     /// Records calls that begin. `child` is the serial number of the child that they go through, if any.
@@ -220,7 +226,7 @@ impl Backlog {
     fn record_latency(&mut self, now: MonoTime, took: Duration, calls: u32, around: &Circumstances) {
         if around.is_ramping {
             self.delay = None;
-            if self.baseline.latency.is_some() {
+            if self.baseline.knows_p90() {
                 return;
             }
         }

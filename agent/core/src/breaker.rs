@@ -28,6 +28,7 @@ use std::time::Duration;
 
 use rand_core::Rng;
 
+use super::backlog::UsualLatency;
 use super::calls::contribution::Contribution;
 use super::calls::counts::{Classified, Sample, Streak, Tally};
 use super::calls::demand::Demand;
@@ -115,8 +116,8 @@ pub enum Grant {
 /// The calls of this host before the breaker left Closed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BeforeTrip {
-    /// The latency of the faster calls; zero if unknown.
-    pub latency: Duration,
+    /// Zero if unknown.
+    pub latency: UsualLatency,
     /// Calls per 1,000 s.
     pub rate: u32,
     /// The failure rate of the last second, if it had many calls and stayed below the threshold. At such a rate a run of

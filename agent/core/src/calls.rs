@@ -2,6 +2,7 @@
 
 pub mod abandonments;
 pub mod answer_times;
+pub mod completion_order;
 pub mod contribution;
 pub mod counts;
 pub mod demand;

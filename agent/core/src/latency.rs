@@ -54,14 +54,6 @@ impl Latency {
         self.minutes[0].note(took, calls);
     }
 
-    /// Returns the 33rd percentile of the faster minute, because the outage may have begun in the other. `None` if
-    /// there are too few calls.
-    pub fn third(&self, now: MonoTime) -> Option<Duration> {
-        let known = self.minutes.iter().filter(|minute| minute.total() >= LEAST_CALLS);
-        let third = known.filter_map(|minute| minute.quantile(333)).min();
-        third.filter(|_| now.since(self.since) < MINUTE * 2)
-    }
-
     pub fn add_to(&self, now: MonoTime, sum: &mut Durations) {
         let age = now.since(self.since);
         if age < MINUTE * 2 {

@@ -29,6 +29,7 @@ mod overload;
 mod overrides;
 mod proxies;
 mod reload;
+mod slow_services;
 mod status;
 mod totals;
 mod verdicts;

@@ -1,4 +1,4 @@
-//! An ordinary system drawn from the seed, with one fault, to be compared with its [twin](crate::twin).
+//! An ordinary system drawn from the seed, with one fault, to be compared with its [twin](crate::outcome::twin).
 //!
 //! A busy and a quiet application call `leaf` through up to three more tiers, and `other` directly. Pools and timeouts
 //! suit the latencies, so the system is healthy until `leaf` has its fault.
@@ -11,7 +11,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::swarm::Draw;
-use crate::twin::recovery_time;
+use crate::outcome::twin::recovery_time;
 
 /// What `list` says of it.
 pub const ABOUT: &str =

@@ -10,9 +10,9 @@ use breaker_agent::core::breaker::notice::{HostNotice, Notice};
 use breaker_agent::core::digest::PeerReport;
 use breaker_client::wire::State;
 
+use crate::outcome::twin::TwinFigures;
 use crate::outcome::{CallerFigures, InvariantOutcome, Moment, OpeningOutcome, PartitionOutcome};
 use crate::series::Series;
-use crate::twin::TwinFigures;
 
 use super::HostChange;
 use super::agents::{AgentStates, BreakerState};

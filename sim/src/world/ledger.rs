@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use crate::outcome::twin::Fraction;
 use crate::series::BIN;
-use crate::twin::Fraction;
 
 use super::roster::PathId;
 

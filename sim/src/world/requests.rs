@@ -12,10 +12,10 @@ use super::facts::Facts;
 use super::roster::PathId;
 use super::service::{Note, Verdict};
 use super::truth::Window;
+use crate::outcome::twin::SETTLING_TIME;
 use crate::partition::blocks_calls;
 use crate::plan::application::{Application, Step};
 use crate::plan::{Callers, FaultKind};
-use crate::twin::SETTLING_TIME;
 
 /// Decides which calls a request makes, at every depth, like the path of a URL. So they are also known for a request
 /// that never gets a worker. It travels in the upper half of a call's number.

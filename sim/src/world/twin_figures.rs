@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::facts::Facts;
 use super::ledger::{Bin, bin_of};
 use super::roster::PathId;
-use crate::twin::{Fraction, SETTLING_TIME, TwinFigures, recovery_time};
+use crate::outcome::twin::{Fraction, SETTLING_TIME, TwinFigures, recovery_time};
 
 impl Facts {
     /// Returns the time from the start of the first fault to the end of the last.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use breaker_client::wire::{CallReport, Faults, State};
 use breaker_client::{Client, Connector, Options, Permit};
-use breaker_tests::harness::{Agent, Cluster, eventually, member, policy, wait_for};
+use breaker_tests::harness::{Agent, Cluster, eventually, flush, member, policy, wait_for};
 use serde_json::json;
 
 fn run(agent: &Agent, namespace: &str, service: &str, command: &str) -> i32 {
@@ -100,6 +100,10 @@ async fn a_chain_is_followed_within_its_namespace() {
         shop.report_unasked("cart", took(ms + 10));
     };
     (0..10).for_each(|_| call(5));
+    flush(&cart).await;
+    flush(&shop).await;
+    // The slow calls must begin well after the fast ones, or the services have been slow from the start.
+    tokio::time::sleep(Duration::from_millis(1_100)).await;
     eventually("the first cause", || async {
         call(500);
         cluster.agents[0].ctl(&["status", "test*cart"]).out.contains("caused by test*stock").then_some(())

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use breaker_client::wire::CallReport;
 use breaker_client::{Client, Connector, Options};
-use breaker_tests::harness::{Agent, Cluster, Ended, eventually};
+use breaker_tests::harness::{Agent, Cluster, Ended, eventually, flush};
 
 /// A process that is a service itself.
 fn client(agent: &Agent, service: &str) -> Client {
@@ -23,6 +23,10 @@ async fn the_first_cause_is_known_on_hosts_that_never_call_it() {
     for _ in 0..10 {
         call(5);
     }
+    flush(&cart).await;
+    flush(&shop).await;
+    // The slow calls must begin well after the fast ones, or the services have been slow from the start.
+    tokio::time::sleep(Duration::from_millis(1_100)).await;
     let ctl = |words: &[&str]| Ended::well(cluster.agents[0].ctl(words)).out;
     let shown = eventually("the warning", || async {
         call(500);

@@ -25,10 +25,10 @@ pub(super) struct Baseline {
     sample: Sample,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct UsualLatency {
-    pub(super) median: Duration,
-    pub(super) p90: Duration,
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct UsualLatency {
+    pub median: Duration,
+    pub p90: Duration,
     /// The age at which a call is overdue.
     pub(super) overdue_after: Duration,
 }
@@ -54,6 +54,10 @@ impl Baseline {
 
     pub(super) fn overdue_after(&self) -> Duration {
         self.latency.map_or(OVERDUE_MAX, |usual| usual.overdue_after)
+    }
+
+    pub(super) fn knows_p90(&self) -> bool {
+        self.is_settled || self.sample.latencies.total() >= ANSWERS_FOR_P90
     }
 
     pub(super) fn is_settled(&self) -> bool {
@@ -173,6 +177,9 @@ const OVERDUE_MAX: Duration = Duration::from_millis(2_500);
 
 /// The answers that make a first baseline.
 const ANSWERS_MIN: u64 = 10;
+
+/// Fewer answers may all be cache hits by chance.
+const ANSWERS_FOR_P90: u64 = 50;
 
 /// The least extent of the initial measurement.
 const ANSWERS_INITIAL: u64 = 100;

@@ -16,7 +16,8 @@ use crate::time::MonoTime;
 pub(super) struct Delay {
     first: Answer,
     latest: Answer,
-    /// The longest latency of the calls that began first.
+    /// The longest latency of the calls that began before the delay showed. The long calls of a burst end in the order
+    /// of their latency, which would otherwise look like growth.
     reference: Duration,
     reference_calls: u32,
     /// The shortest latency of a delayed call.
@@ -90,7 +91,7 @@ impl Delay {
 
     fn record_delayed(&mut self, answer: Answer, took: Duration, usual: UsualLatency) {
         (self.latest, self.fastest, self.score) = (answer, self.fastest.min(took), (self.score + 1).min(RUN));
-        if answer.began <= self.first.began + SPREAD || self.reference_calls < RUN / 2 {
+        if answer.began <= self.first.ended.max(self.first.began + SPREAD) || self.reference_calls < RUN / 2 {
             (self.reference, self.reference_calls) = (self.reference.max(took), self.reference_calls.saturating_add(1));
         }
         let long = usual.overdue_after * 2;
@@ -122,8 +123,8 @@ const SPREAD: Duration = Duration::from_millis(100);
 /// Scheduling alone explains a shorter latency.
 const DELAY_MIN: Duration = Duration::from_millis(20);
 
-/// A shorter queue is harmless, unless calls time out.
-const QUEUE_MIN: Duration = Duration::from_millis(250);
+/// A shorter queue is harmless, unless calls time out. A pause of this length, as for garbage collection, costs no call.
+const QUEUE_MIN: Duration = Duration::from_millis(400);
 
 const IDLE_MAX: Duration = Duration::from_secs(5);
 const DRAIN_MAX: Duration = Duration::from_secs(10);

@@ -38,9 +38,16 @@ impl Breaker {
         }
     }
 
+    pub fn ramp_mut(&mut self) -> Option<&mut Ramp> {
+        match &mut self.state {
+            State::Ramping(ramp) => Some(ramp),
+            _ => None,
+        }
+    }
+
     /// Lets the ramp, if there is one, start without regard to peers.
     pub fn ramp_apart(&mut self) {
-        if let State::Ramping(ramp) = &mut self.state {
+        if let Some(ramp) = self.ramp_mut() {
             ramp.presume_unaffected();
         }
     }
@@ -166,7 +173,7 @@ impl Breaker {
         let away = self.tripped_at.map_or(Duration::ZERO, |since| now.since(since));
         // A cold service is slower than before, even without load.
         let is_warm = !ramp_inputs.baseline.is_zero()
-            && (self.before.latency / 4..=self.before.latency).contains(&ramp_inputs.baseline);
+            && (self.before.latency.median / 4..=self.before.latency.median).contains(&ramp_inputs.baseline);
         let cooled_for = if is_warm && !ramp_inputs.are_probes_mixed && !ramp_inputs.is_shared {
             away.min(WARM_OUTAGE)
         } else {
@@ -194,7 +201,9 @@ impl Breaker {
             share,
             steps: None,
             baseline,
-            before: self.before.latency,
+            // The ramp judges the fastest third of the calls. The median itself would hide a short queue from far hosts.
+            before: self.before.latency.median * 4 / 5,
+            usual_p90: self.before.latency.p90,
             is_shared: ramp_inputs.is_shared,
             failing: self.before.failing,
             usually_failing: self.before.usually_failing,

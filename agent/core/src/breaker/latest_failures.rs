@@ -17,7 +17,7 @@ pub(super) struct LatestFailures {
 }
 
 impl LatestFailures {
-    /// `latency` is that of the faster calls before the trip, or zero.
+    /// `latency` is the usual median, or zero.
     pub(super) fn record(&mut self, sample: Sample, latency: Duration) {
         let limit = if latency.is_zero() { SLOW_IF_UNKNOWN } else { (latency * 3).max(SLOW_MIN) };
         let is_slow = sample.is_timeout() || sample.duration().is_some_and(|took| took > limit);

@@ -301,6 +301,9 @@ impl Participant<'_> {
     pub fn steer(&mut self) -> Option<Notice> {
         let mut peer_ramps = self.cluster.peer_ramps(self.now, &self.service.name);
         peer_ramps.extend(self.cluster.fleet_ramp(self.now, self.service));
+        if let Some((ramp, usual)) = self.service.breaker.ramp_mut().zip(self.service.backlogs.usual_latency()) {
+            ramp.learn_usual_p90(usual.p90);
+        }
         let notice = self.service.breaker.steer(self.now, &peer_ramps, self.rng);
         let ramps = self.service.breaker.ramp().is_some();
         if ramps && self.service.evidence.polled.is_none_or(|at| self.now.since(at) >= REPORT_EVERY) {

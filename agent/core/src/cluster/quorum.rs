@@ -116,6 +116,8 @@ impl Criteria {
         let left = calls.saturating_mul(MILLION).saturating_sub(at_threshold);
         // 1.5 x sqrt(calls), in thousandths.
         let root = calls.saturating_mul(2_250_000).isqrt();
+        // In an hour of 20 % and of 30 % errors, a model of twenty hosts opened 28 and 827 times without the margin, and
+        // never with it.
         let margin = if self.guards.margin { root.saturating_mul(1_000).min(left / 4 * 3) } else { 0 };
         at_threshold.saturating_add(margin).div_ceil(MILLION)
     }

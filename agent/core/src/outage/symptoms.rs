@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::incident::{Finding, Symptom};
 use crate::breaker::state::StateKind;
+use crate::calls::completion_order::CompletionOrder;
 use crate::calls::totals::Totals;
 use crate::services::{Service, Services, SlotId};
 use crate::time::MonoTime;
@@ -84,7 +85,7 @@ impl Symptoms {
             if calls.rejected > 0 && !is_rejected_by_max_concurrent(services, slot, began) {
                 calls.rejected = 0;
             }
-            symptoms.record(began, now, calls, waiting(service));
+            symptoms.record(began, now, calls, waiting(service), &service.completions);
             if symptoms.findings(now).next().is_some() || service.backlog_reason().is_some() {
                 suspects.push(slot);
             }
@@ -152,7 +153,7 @@ impl ServiceSymptoms {
         self.before.succeeded > 0 && now.since(self.succeeded_at) < PAUSE_MAX || self.succeeded_at == now
     }
 
-    fn record(&mut self, began: MonoTime, now: MonoTime, calls: Counts, waiting: u64) {
+    fn record(&mut self, began: MonoTime, now: MonoTime, calls: Counts, waiting: u64, order: &CompletionOrder) {
         self.waiting = waiting;
         self.stalled_since = (waiting >= CALLS_MIN).then(|| self.stalled_since.unwrap_or(began));
         self.record_progress(now, calls);
@@ -164,7 +165,13 @@ impl ServiceSymptoms {
         // Timeouts and quick errors are not the latency of the service.
         let is_typical = calls.timed_out.saturating_mul(50) < completed && calls.failed <= calls.succeeded;
         if let Some(mean_us) = calls.took_us.checked_div(calls.timed).filter(|_| is_typical) {
-            self.record_latency(now, completed, mean_us.min(u32::MAX.into()));
+            let mean_us = mean_us.min(u32::MAX.into());
+            let mean = Duration::from_micros(mean_us);
+            if order.is_early(now, mean) {
+                self.learn(mean_us);
+            } else if !order.was_straggler() {
+                self.record_latency(now, completed, mean_us);
+            }
         }
         self.slow.take_if(|run| now.since(run.last) >= SILENCE);
     }
@@ -284,6 +291,7 @@ mod tests {
                 now,
                 Counts { succeeded: calls, timed: calls, took_us: mean_ms * 10_000, ..Counts::default() },
                 waiting,
+                &CompletionOrder::default(),
             );
         }
         symptoms.findings(now).next().map(|finding| finding.symptom)

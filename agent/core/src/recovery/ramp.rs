@@ -4,6 +4,7 @@
 //! of the calls is admitted, and their outcomes control the growth. Failures signal overload too late: the queue is as
 //! long as the callers' timeout before the first call fails. The timely signal is *delay*: latency above that of the
 //! fastest early calls, as a fraction of the tolerable delay. A call in flight counts with its delay so far.
+//! Only calls beyond the usual 90th percentile have a delay, so a healthy service shows none, whatever its latencies.
 //!
 //! The ramp controls a *level*, which sets both the share and a limit on calls in flight. The limit clocks itself: a
 //! call starts when another ends, so an overloaded service gets what it can serve and the queue cannot grow. The share
@@ -119,7 +120,7 @@ impl Ramp {
             // Hosts start their ramps together, so their checks are staggered.
             looked: MonoTime::from_nanos(now.as_nanos().saturating_sub(u64::from(start.credit) % LOOKS_NANOS)),
             credit: start.credit % Rate::ALL.ppm(),
-            out: Outstanding::default(),
+            out: Outstanding::new(start.usual_p90),
             refusals: Refusals::default(),
             limited_at: None,
             own_delays: OwnDelays::default(),
@@ -329,7 +330,7 @@ impl Ramp {
         self.calm = if fails || all.delay() >= DELAY_NONE { 0 } else { self.calm.saturating_add(1) };
         // The climb resumes when failures turn out not to depend on load, or when capacity is clearly back.
         self.is_climbing = !fails && (self.is_climbing || is_learned || self.calm > CALM_STAGES);
-        if self.baseline.test_delay(self.level, all.delay() >= DELAY_TARGET && !fails) {
+        if self.baseline.test_delay(self.level, all, fails) {
             (self.is_climbing, self.recent) = (true, Trailing::default());
             self.out.rebase(self.baseline.time());
         }
@@ -383,6 +384,14 @@ impl Ramp {
         let is_learned = fails && (is_light || is_unrelated) && !self.baseline.is_exceeded();
         self.is_failing = fails && !is_learned && self.successes < UNAFFECTED && !self.is_apart();
         is_learned
+    }
+
+    /// Takes the host's first answers as the usual latency, if it had none before the outage.
+    pub fn learn_usual_p90(&mut self, p90: Duration) {
+        if self.start.usual_p90.is_zero() && self.overload.is_none() {
+            self.out.usual_p90 = p90;
+            self.baseline.raise_to(p90 / 2);
+        }
     }
 
     /// Ignores the reports of peers until a local call is late or fails.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Service;
 use super::users::{Caller, USERS_MAX};
-use crate::backlog::{Backlog, Circumstances, OverduePeers};
+use crate::backlog::{Backlog, Circumstances, OverduePeers, UsualLatency};
 use crate::breaker::state::StateKind;
 use crate::policy::{Rate, WindowShape};
 use crate::reason::Reason;
@@ -41,6 +41,11 @@ impl Backlogs {
 
     pub fn all_mut(&mut self) -> impl Iterator<Item = &mut Backlog> {
         self.each.iter_mut().map(|(_, backlog)| backlog)
+    }
+
+    /// The usual latency of the user with the slowest calls, because all users share a ramp.
+    pub fn usual_latency(&self) -> Option<UsualLatency> {
+        self.all().filter_map(Backlog::usual_latency).max_by_key(|usual| usual.p90)
     }
 
     /// The number of overdue direct calls.

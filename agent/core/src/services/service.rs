@@ -15,6 +15,7 @@ use crate::breaker::notice::{Notice, Transition};
 use crate::breaker::state::{State, StateKind};
 use crate::breaker::{BeforeTrip, Breaker, Disposition};
 use crate::calls::answer_times::AnswerTimes;
+use crate::calls::completion_order::CompletionOrder;
 use crate::calls::contribution::Contribution;
 use crate::calls::counts::{Classified, Sample};
 use crate::calls::durations::Durations;
@@ -50,6 +51,7 @@ pub struct Service {
     pub opaque: OpaqueFailures,
     /// The recent latency of direct calls.
     pub latency: Latency,
+    pub completions: CompletionOrder,
     /// Outstanding permits for direct calls.
     pub in_flight: u64,
     /// Outstanding permits, including those of its descendants.
@@ -143,6 +145,7 @@ impl Service {
             round: ProbeRound::default(),
             opaque: OpaqueFailures::default(),
             latency: Latency::default(),
+            completions: CompletionOrder::default(),
             in_flight: 0,
             in_flight_total: 0,
             ended_total: 0,
@@ -298,7 +301,7 @@ impl Service {
         let second = spans[usize::from(index_of(Duration::from_millis(1_024)))];
         let failing = Rate::of(second.failed.into(), second.calls.into());
         self.breaker.before = BeforeTrip {
-            latency: self.latency.third(now).unwrap_or_default(),
+            latency: self.backlogs.usual_latency().unwrap_or_default(),
             rate: self.evidence.spans.rate(now),
             failing: failing
                 .filter(|rate| second.calls >= MANY_CALLS && *rate < DEFAULT_ERROR_RATE)
@@ -396,6 +399,7 @@ impl Service {
             (_, None) => {}
         }
         if let Some(took) = call.duration {
+            self.completions.record(now, took);
             let (calls, took) = (u64::from(calls), u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
             self.totals.timed += calls;
             self.totals.took_us = self.totals.took_us.saturating_add(calls.saturating_mul(took));

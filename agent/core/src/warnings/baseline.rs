@@ -50,10 +50,11 @@ struct Limit {
 }
 
 impl LinkBaseline {
-    pub(super) fn learn(&mut self, now: MonoTime, calls: &Observation<'_>) {
+    /// Calls are learned after a delay, unless `is_early` says that the baseline has been too young to include them.
+    pub(super) fn learn(&mut self, now: MonoTime, calls: &Observation<'_>, is_early: bool) {
         // The first calls are learned at once, to get a baseline quickly. Not every client reports durations.
         let known = if self.fresh.durations.total() > 0 { self.timed() } else { self.calls() };
-        if now.since(self.fresh_since) > SOON || known < FEW {
+        if now.since(self.fresh_since) > SOON || known < FEW || is_early {
             if now.since(self.since) > DAY {
                 self.days[1] = std::mem::take(&mut self.days[0]);
                 (self.since, self.limit) = (now, None);
@@ -107,7 +108,8 @@ impl LinkBaseline {
         // A few samples are unreliable, so the threshold is doubled.
         let longest = all.quantile(NINE_IN_TEN)? * if known < FEW { 2 } else { 1 };
         let at_this_time = self.at_this_time(hour).map(|baseline| baseline.took).max().unwrap_or(0);
-        let at = longest.max(Duration::from_micros(at_this_time.into())) + HARMLESS;
+        let usual = longest.max(Duration::from_micros(at_this_time.into()));
+        let at = usual + HARMLESS.max(usual / 4);
         self.limit = Some(Limit { at, hour, known });
         Some(at)
     }
@@ -173,5 +175,5 @@ const HOURS: usize = 25;
 /// The delay before calls are learned, so that a slowdown is detected before it enters the baseline.
 const SOON: Duration = Duration::from_secs(20);
 
-/// Extra latency that is too small to warn about.
+/// Extra latency that is too small to warn about. So is a quarter of the usual latency.
 const HARMLESS: Duration = Duration::from_millis(25);

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::baseline::{LEAST, LinkBaseline, per_mille};
 use super::losses::{HALF_SECOND, Losses};
 use super::{Observation, SCORE_MAX};
+use crate::calls::completion_order::CompletionOrder;
 use crate::calls::trailing::Trailing;
 use crate::time::MonoTime;
 
@@ -12,6 +13,7 @@ use crate::time::MonoTime;
 #[derive(Clone, Debug, Default)]
 pub(super) struct CallLink {
     pub(super) baseline: LinkBaseline,
+    completions: CompletionOrder,
     current: HalfSecond,
     latest: LatestCalls,
     pub(super) losses: Losses,
@@ -72,8 +74,14 @@ impl CallLink {
     /// Records calls, and updates the service's score.
     pub(super) fn note(&mut self, now: MonoTime, calls: &Observation<'_>, learns: bool, score: &mut Score) {
         self.last_call = now;
+        let answered_in = calls.took.filter(|_| !calls.failed);
+        if let Some(took) = answered_in {
+            self.completions.record(now, took);
+        }
+        let is_early = answered_in.is_some_and(|took| self.completions.is_early(now, took));
+        let is_biased = is_early || answered_in.is_some() && self.completions.was_straggler();
         if self.baseline.calls() >= LEAST {
-            let limit = self.baseline.limit(now);
+            let limit = self.baseline.limit(now).filter(|_| !is_biased);
             let slow = calls.took.zip(limit).map(|(took, limit)| took > limit);
             if calls.failed || slow.is_some() {
                 self.latest.note(now, calls.failed || slow == Some(true));
@@ -84,7 +92,7 @@ impl CallLink {
             self.current.counted = self.current.counted.plus(score.minus(before));
         }
         if learns {
-            self.baseline.learn(now, calls);
+            self.baseline.learn(now, calls, is_early);
         }
     }
 

@@ -15,5 +15,6 @@ mod probing;
 mod ramps;
 mod strategies;
 mod uneven_hosts;
+mod uneven_latency;
 mod unused;
 mod world;

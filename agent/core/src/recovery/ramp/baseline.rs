@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use super::{Delays, Level, RampStart};
+use super::{DELAY_TARGET, Delays, Level, RampStart};
 use crate::policy::Rate;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +58,8 @@ impl RampBaseline {
     /// If other pools may have loaded the service first, no call since the outage shows its latency without a queue.
     pub(super) fn of(start: &RampStart) -> Self {
         let RampStart { baseline: probes, before, failing, .. } = *start;
+        // The faster calls may be cache hits. The limit on calls in flight must leave room for the other calls.
+        let before = before.max(start.usual_p90 / 2);
         let is_loaded = start.is_shared && !before.is_zero();
         Self {
             time: if is_loaded { before } else { probes.max(before) },
@@ -133,6 +135,11 @@ impl RampBaseline {
         }
     }
 
+    /// Raises the estimate to at least `time`, for good.
+    pub(super) fn raise_to(&mut self, time: Duration) {
+        (self.time, self.least) = (self.time.max(time), self.least.max(time));
+    }
+
     /// Lowers the estimate to `time`, but not below `least`.
     pub(super) fn lower_to(&mut self, time: Duration) {
         if !time.is_zero() && (self.time.is_zero() || time < self.time) {
@@ -142,9 +149,11 @@ impl RampBaseline {
 
     /// Continues the test for a queue at each decision, while calls are delayed but succeed. Returns whether it has
     /// found none, and raised the baseline.
-    pub(super) fn test_delay(&mut self, level: Level, is_delayed: bool) -> bool {
+    pub(super) fn test_delay(&mut self, level: Level, all: Delays, fails: bool) -> bool {
         let begun = DelayTest { from: level, is_cut: false, before_cut: Mean::default(), after_cut: Mean::default() };
-        let Some(mut test) = is_delayed.then(|| self.test.unwrap_or(begun)) else {
+        // The delay of one stage is noisy, and cuts leave few calls to measure it. Neither may end the test.
+        let kept = self.test.filter(|_| !all.is_relieved());
+        let Some(mut test) = kept.or((all.delay() >= DELAY_TARGET).then_some(begun)).filter(|_| !fails) else {
             self.test = None;
             return false;
         };

@@ -48,6 +48,11 @@ impl Delays {
         if self.calls() < FEW { third.min(DELAY_TARGET - 1) } else { third }
     }
 
+    /// Whether enough calls show a delay well below the target.
+    pub(super) fn is_relieved(self) -> bool {
+        self.calls() >= FEW && self.delay() < 2 * DELAY_NONE
+    }
+
     /// Whether the median delay ends a climb, which is fast and must stop in time. Fewer than six calls need a
     /// proportionally larger delay.
     pub(super) fn ends_a_climb(self) -> bool {

@@ -28,11 +28,15 @@ pub(super) struct Outstanding {
     /// The number of the latest call that succeeded.
     answered: u64,
     pub(super) late_returns: LateReturns,
+    /// No faster call counts as delayed.
+    pub(super) usual_p90: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct PendingCall {
     pub(super) at: MonoTime,
+    /// Until when it has no delay.
+    due: MonoTime,
     timeout: Option<Duration>,
     /// How much later than usual it may end.
     tolerable_delay: Duration,
@@ -45,6 +49,10 @@ pub(super) struct PendingCall {
 }
 
 impl Outstanding {
+    pub(super) fn new(usual_p90: Duration) -> Self {
+        Self { usual_p90, ..Self::default() }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.calls.is_empty()
     }
@@ -59,6 +67,7 @@ impl Outstanding {
         self.tolerable = if self.calls.is_empty() { tolerable } else { self.tolerable.max(tolerable) };
         let call = PendingCall {
             at: now,
+            due: now + self.usual_p90,
             timeout: limits.timeout,
             tolerable_delay: tolerable.saturating_sub(baseline),
             hangs_at: now + tolerable * 2,
@@ -113,6 +122,9 @@ impl Outstanding {
 impl PendingCall {
     /// Returns its time above the baseline at `now`, in thousandths of the tolerable delay.
     pub(super) fn delay(&self, now: MonoTime, baseline: Duration) -> u32 {
+        if now <= self.due {
+            return 0;
+        }
         let late = now.since(self.at).saturating_sub(baseline).as_nanos();
         u32::try_from(late * u128::from(TOLERABLE) / self.tolerable_delay.as_nanos().max(1)).unwrap_or(u32::MAX)
     }

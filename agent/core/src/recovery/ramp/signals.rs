@@ -17,6 +17,8 @@ pub struct RampStart {
     pub baseline: Duration,
     /// The latency of the faster calls before the outage. Any queueing in it was tolerable.
     pub before: Duration,
+    /// The 90th percentile before the outage. No faster call counts as delayed.
+    pub usual_p90: Duration,
     /// Whether other pools ramp too. They may have built a queue before the first probe from here.
     pub is_shared: bool,
     /// The failure rate before the trip, if it was below the threshold.

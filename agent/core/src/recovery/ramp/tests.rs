@@ -28,6 +28,7 @@ fn start(share: Rate) -> RampStart {
         steps: None,
         baseline: Duration::from_millis(20),
         before: Duration::ZERO,
+        usual_p90: Duration::ZERO,
         failing: Rate::default(),
         usually_failing: Rate::default(),
         harmless: Rate::default(),

@@ -36,6 +36,8 @@ pub(crate) struct Load {
     pub(crate) quota: f64,
     /// Calls that each host starts at once, every 5 s.
     pub(crate) burst: usize,
+    /// Whether all calls fail at once.
+    pub(crate) is_down: bool,
 }
 
 pub(crate) const NO_TIMEOUT: u64 = 1 << 40;
@@ -53,6 +55,7 @@ pub(crate) const HEALTHY: Load = Load {
     throttled: 0.0,
     quota: 1e9,
     burst: 0,
+    is_down: false,
 };
 
 /// What happened during one [`Pools::run`].
@@ -178,6 +181,10 @@ impl Pools {
         let normal = (-2.0 * (1.0 - self.uniform()).ln()).sqrt() * (std::f64::consts::TAU * self.uniform()).cos();
         let work = (load.sigma * normal).exp();
         self.after(load.timeout, Event::End(id, Outcome::Timeout));
+        if load.is_down {
+            self.after(1, Event::End(id, Outcome::Failure));
+            return 0;
+        }
         if self.tokens < 1.0 || self.uniform() < load.throttled {
             self.after(load.latency as u64, Event::End(id, Outcome::Throttled));
             return 0;

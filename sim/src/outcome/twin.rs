@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::outcome::InvariantOutcome;
+use super::InvariantOutcome;
 
 /// What the comparison needs of one run.
 #[derive(Clone, Debug, Default, PartialEq)]
