@@ -177,8 +177,8 @@ fn ask_until_the_end(mut client: Frames, answered: &AtomicU32) -> ErrorKind {
 }
 
 /// What reads the log stops reading it, or is gone, as a collector that hangs or a disk that is full.
-#[test]
-fn an_agent_whose_log_nobody_takes_goes_on_and_can_be_stopped() {
+fn an_agent_whose_log_nobody_takes_goes_on_and_can_be_stopped() -> Vec<Timing> {
+    let mut timings = Vec::new();
     for is_gone in [false, true] {
         let plan = Plan::new("alone", "").flags(&["--gossip-listen", "off"]);
         let mut agent = plan.command().stderr(Stdio::piped()).spawn().expect("breakerd starts");
@@ -193,9 +193,12 @@ fn an_agent_whose_log_nobody_takes_goes_on_and_can_be_stopped() {
         }
         let pid = Pid::from_child(&agent);
         kill_process(pid, Signal::TERM).expect("it runs");
+        let signalled = Instant::now();
         let ended = wait_for("the end of the agent", || agent.try_wait().expect("it is our child"));
+        timings.push(Timing { step: "the shutdown", took: signalled.elapsed(), limit: STOP_MAX });
         assert!(ended.success(), "{ended}");
     }
+    timings
 }
 
 #[test]
@@ -236,4 +239,8 @@ fn every_flag_can_be_a_variable_and_the_flag_goes_first() {
     assert!(fields.contains("ready") && fields.contains("2 seeds") && fields.contains("v.sock"), "{fields}");
 }
 
-timed!(a_signal_ends_it_well_whoever_is_connected, what_is_in_flight_at_the_end_is_answered_whole);
+timed!(
+    an_agent_whose_log_nobody_takes_goes_on_and_can_be_stopped,
+    a_signal_ends_it_well_whoever_is_connected,
+    what_is_in_flight_at_the_end_is_answered_whole
+);
