@@ -80,6 +80,7 @@ impl Cluster {
                     given: given.clone(),
                     guards: run.scenario.guards,
                     clock_ahead_ms: scenario.clock_ahead_ms(number),
+                    has_batches: scenario.has_batches,
                     is_polled: scenario.is_operated(),
                 }),
             };

@@ -48,7 +48,7 @@ use crate::fabric::{Clock, Ended, Port, node_name};
 use crate::listener::{self, Dialer};
 use crate::news::News;
 use crate::outcome::Remembered;
-use crate::world::{HostChange, IncarnationFacts, Spent, World};
+use crate::world::{Batches, HostChange, IncarnationFacts, Spent, World};
 
 /// A host, across all restarts of its agent.
 pub struct Host {
@@ -106,6 +106,8 @@ pub struct AgentSetup {
     pub clock_ahead_ms: i64,
     /// Whether the agent's status is read with its counters.
     pub is_polled: bool,
+    /// Whether its applications report in batches.
+    pub has_batches: bool,
 }
 
 /// What all hosts share.
@@ -307,7 +309,18 @@ impl Host {
     async fn applications(&self, client: Option<Client>) -> Ended {
         let (calls, seed) = (self.port.bind_calls()?, self.lock().rng.random());
         let (services, seed) = (Arc::clone(&self.around.services), self.setup.arrivals.unwrap_or(seed));
-        self.around.world.callers(self.number, client, calls, services, seed).await?;
+        let batches = self.setup.agent.as_ref().filter(|agent| agent.has_batches).map(|_| Arc::<Batches>::default());
+        let reports = async {
+            match &batches {
+                Some(batches) => batches.run(|| self.dial(APPLICATION_USER)).await,
+                None => pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            () = reports => {}
+            ended = self.around.world.callers(self.number, client, batches.clone(), calls, services, seed) => ended?,
+        }
         pending().await
     }
 
@@ -443,10 +456,13 @@ impl Host {
     fn connector(self: &Arc<Self>, user: u32) -> Connector {
         let host = Arc::downgrade(self);
         Connector::new(move || {
-            let door = host.upgrade().and_then(|host| host.lock().door.clone());
-            let opening = door.map(|door| door.dial(Some(user)));
+            let opening = host.upgrade().map(|host| host.dial(user));
             async move { opening.unwrap_or_else(|| Err(io::ErrorKind::NotFound.into())) }
         })
+    }
+
+    fn dial(&self, user: u32) -> io::Result<tokio::io::DuplexStream> {
+        self.lock().door.as_ref().ok_or(io::ErrorKind::NotFound)?.dial(Some(user))
     }
 
     fn begin_machine_life(&self) -> u64 {

@@ -57,6 +57,8 @@ pub struct Scenario {
     pub saved_state: bool,
     /// Whether a run is compared with its unguarded twin.
     pub has_twin: bool,
+    /// Whether calls that need no permit are reported in batches.
+    pub has_batches: bool,
     /// The callers' figures count the requests from this time on.
     pub measured_from: Duration,
     /// Whether the run ends once the services have recovered.
@@ -330,6 +332,7 @@ impl Scenario {
             gone_guards: Vec::new(),
             saved_state: false,
             has_twin: false,
+            has_batches: false,
             measured_from: Duration::ZERO,
             may_end_early: true,
             has_fixed_arrivals: false,

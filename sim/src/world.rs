@@ -21,6 +21,7 @@ use breaker_client::Client;
 use breaker_client::wire::Action;
 use tokio::time::sleep;
 
+pub use self::callers::batches::Batches;
 use crate::fabric::Ended;
 use crate::plan::Run;
 use crate::trace::Recorder;
@@ -121,13 +122,22 @@ impl World {
         &self,
         host: usize,
         client: Option<Client>,
+        batches: Option<Arc<Batches>>,
         socket: Arc<dyn Datagrams>,
         services: Arc<BTreeMap<String, SocketAddr>>,
         seed: u64,
     ) -> impl Future<Output = Ended> + use<> {
         let open = Mutex::new(CallsInFlight { next: seed, waiting: BTreeMap::new() });
-        let applications =
-            Applications { world: self.clone(), host, client, rivals: Mutex::default(), socket, services, open };
+        let applications = Applications {
+            world: self.clone(),
+            host,
+            client,
+            batches,
+            rivals: Mutex::default(),
+            socket,
+            services,
+            open,
+        };
         async move { applications.run(seed).await }
     }
 

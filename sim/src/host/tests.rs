@@ -38,6 +38,7 @@ fn agent() -> AgentSetup {
         zone: Some("east".to_owned()),
         keyring: Arc::new(Mutex::new(Keyring::generate(&mut StdRng::seed_from_u64(1)))),
         clock_ahead_ms: 0,
+        has_batches: false,
         is_polled: false,
         given: None,
         guards: Guards::ON,

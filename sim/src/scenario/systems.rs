@@ -29,7 +29,7 @@ pub fn text(draw: Draw) -> String {
     let (at, lasts) = (40.0 + 4.0 * leaf.median, one_of(rng, [5.0, 50.0]));
     let duration = at + lasts + recovery_time(Duration::from_secs_f64(leaf.median)).as_secs_f64() + OBSERVED_S;
     let mut lines = vec![
-        format!("name: systems\ntwin: on\nduration: {duration:.0}s\nhosts: {hosts}\nservices:"),
+        format!("name: systems\ntwin: on\nbatches: on\nduration: {duration:.0}s\nhosts: {hosts}\nservices:"),
         format!("  leaf: {{{}}}", leaf.keys(rate)),
         "  other: {capacity: 1000/s, latency: 10ms}".to_owned(),
     ];

@@ -8,6 +8,7 @@
 //! A host's calls are futures of one parent rather than tasks, so pausing or dropping the parent stops them all.
 
 mod arrivals;
+pub(super) mod batches;
 mod guard;
 mod pool;
 mod request;
@@ -40,6 +41,7 @@ use super::rivals::Rival;
 use super::roster::PathId;
 use super::service::{ANSWER_BYTES, Answer, Verdict, asked, question};
 use arrivals::Arrivals;
+use batches::Batches;
 use pool::{Job, WorkerPool};
 
 /// The applications of one host.
@@ -48,6 +50,7 @@ pub(super) struct Applications {
     pub(super) host: usize,
     /// Its way to the agent, if the mode has agents.
     pub(super) client: Option<Client>,
+    pub(super) batches: Option<Arc<Batches>>,
     /// The rule of each service, in the modes of rivals.
     pub(super) rivals: Mutex<BTreeMap<PathId, Rival>>,
     /// Where calls leave.

@@ -7,6 +7,7 @@ use breaker_client::wire::{CallReport, Outcome};
 use breaker_client::{AcquireOptions, Permit, Rejected};
 use rand::rngs::StdRng;
 
+use super::batches::BatchedCall;
 use super::{Applications, CallResult, Destination, Request, Wait};
 use crate::plan::Mode;
 use crate::world::kinds::SERVER_ERROR;
@@ -17,11 +18,16 @@ use crate::world::roster::PathId;
 /// The permission for one call, by who gave it.
 pub(super) enum Pass<'c> {
     Agent(Permit<'c>),
+    Batched(BatchedCall<'c>),
     Rival(Ticket),
     Oracle,
 }
 
 impl Pass<'_> {
+    pub(super) fn may_retry(&self) -> bool {
+        if let Self::Batched(call) = self { call.terms.may_retry } else { self.permit().is_none_or(Permit::may_retry) }
+    }
+
     pub(super) fn permit(&self) -> Option<&Permit<'_>> {
         if let Self::Agent(permit) = self { Some(permit) } else { None }
     }
@@ -36,6 +42,9 @@ impl Applications {
         rng: &mut StdRng,
     ) -> Option<Pass<'_>> {
         let (Request { callers, wait, .. }, service) = (request, &to.service);
+        if let Some(call) = self.batches.as_ref().and_then(|batches| batches.allow(to.name)) {
+            return Some(Pass::Batched(call));
+        }
         if let Some(client) = &self.client {
             // A declared timeout would replace a shorter one of the policy.
             let is_shortest = self.world.policy_timeout(to.service).is_none_or(|policy| callers.timeout <= policy);
@@ -77,6 +86,7 @@ impl Applications {
         }
         match pass {
             Pass::Oracle => {}
+            Pass::Batched(call) => call.report(came, |usual| self.world.failure_kind(service, usual)),
             Pass::Rival(ticket) => {
                 let now = self.world.now();
                 self.rivals().entry(service).and_modify(|rival| match ending {

@@ -144,7 +144,7 @@ impl Applications {
             self.world.refused(&asked);
             return Ok(None);
         };
-        let (may_retry, own_timeout) = (pass.permit().is_none_or(Permit::may_retry), request.callers.timeout);
+        let (may_retry, own_timeout) = (pass.may_retry(), request.callers.timeout);
         let policy_timeout = self.world.policy_timeout(to.service).filter(|timeout| *timeout < own_timeout);
         let limit = policy_timeout.and(pass.permit().and_then(Permit::call_timeout)).unwrap_or(own_timeout);
         let (mut attempt, began) = (self.world.grant(&asked, pass.permit().map(Permit::standing)), Instant::now());

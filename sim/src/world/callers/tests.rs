@@ -109,7 +109,7 @@ async fn lived(run: &Run) -> (super::super::ledger::Bin, Vec<u64>, World) {
     let end = |end| Arc::new(WireEnd { wire: Arc::clone(&wire), end });
     let services = Arc::new(BTreeMap::from([("payments".to_owned(), end(1).local_addr().unwrap())]));
     let software =
-        async { tokio::join!(world.service("payments", end(1)), world.callers(0, None, end(0), services, 7)).0 };
+        async { tokio::join!(world.service("payments", end(1)), world.callers(0, None, None, end(0), services, 7)).0 };
     assert!(timeout(Duration::from_secs(100), software).await.is_err(), "nobody stops by himself");
     let findings = world.finish(Duration::from_secs(100), &Default::default());
     let mut sum = super::super::ledger::Bin::default();

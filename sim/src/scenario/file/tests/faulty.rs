@@ -34,7 +34,7 @@ fn all_faults_are_listed_in_the_order_of_the_file() {
     let expected = [
         "name: expected a name of 1 to 64 letters, digits, dots, dashes or underscores, got 'a b'",
         "duration: expected a duration such as 30s, up to 24h, got '60'",
-        "lenght: unknown key, expected name, duration, hosts, zones, pools, link, agent, services, callers, applications, faults, expect, guards, twin or saved_state",
+        "lenght: unknown key, expected name, duration, hosts, zones, pools, link, agent, services, callers, applications, faults, expect, guards, twin, batches or saved_state",
         "hosts: expected a whole number from 1 to 1000, got 'many'",
         "link.latency: expected a latency such as 2ms or 1ms..3ms, up to 10s, got '3ms..1ms'",
         "link.loss: expected a percentage from 0% to 100% such as 30%, got '101%'",
