@@ -376,6 +376,9 @@ impl Driver {
             Mail::Policy { service, answer } => {
                 drop(answer.send(convert::answers::name(&service).map(|name| self.engine.config.show_service(&name))));
             }
+            Mail::Baseline { service, answer } => {
+                answer.send(convert::answers::latency_baseline(self.engine.services(), &service)).ok();
+            }
             Mail::Config { answer } => drop(answer.send(Arc::clone(&self.engine.config))),
             Mail::Lines { connection, exchange } => self.serve_lines(now, connection, exchange),
             Mail::Reading => self.reload_in_progress.append(&mut self.reload_requested),

@@ -13,6 +13,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use breaker_client::commands::Override;
+use breaker_client::views::LatencyBaseline;
 use breaker_client::wire::{
     Failure, GossipHealth, ProxyKind, ProxyState, Request, RequestFrame, Response, ResponseFrame,
 };
@@ -79,6 +80,8 @@ pub enum Mail {
     Override { uid: Option<u32>, request: Override, answer: oneshot::Sender<Response> },
     /// Requests the settings in effect for a service.
     Policy { service: String, answer: oneshot::Sender<Result<Listing, Failure>> },
+    /// Requests a service's usual latency.
+    Baseline { service: String, answer: oneshot::Sender<Option<LatencyBaseline>> },
     /// Asks for the configuration in effect.
     Config { answer: oneshot::Sender<Arc<Config>> },
     /// Requests state to save.

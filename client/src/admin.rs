@@ -378,6 +378,11 @@ impl Source for &Client {
     }
 
     #[cfg(feature = "_internal")]
+    async fn latency_baseline(&self, service: &str) -> Result<Option<crate::views::LatencyBaseline>, AskError> {
+        Ok(self.command(&crate::commands::Command::Baseline { service: service.to_owned() }).await?.flatten())
+    }
+
+    #[cfg(feature = "_internal")]
     async fn verdicts(&self, service: Option<&str>) -> Result<Option<Vec<crate::views::HostVerdict>>, AskError> {
         self.view(&crate::views::ViewRequest::Verdicts { service: service.map(str::to_owned) }).await
     }

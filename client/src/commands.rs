@@ -19,6 +19,11 @@ pub enum Command {
     },
     /// Answered by the written settings that decide about calls on any host, as a configuration without secrets.
     Policies,
+    /// Answered by this host's [`LatencyBaseline`](crate::views::LatencyBaseline), or `null` if it has none.
+    Baseline {
+        /// The service's name.
+        service: String,
+    },
 }
 
 /// An operator's action on a service.

@@ -8,7 +8,7 @@ mod status;
 use std::time::Duration;
 
 use crate::error::AskError;
-use crate::views::HostVerdict;
+use crate::views::{HostVerdict, LatencyBaseline};
 use crate::wire::{
     DetailsPage, DrillReport, EventsPage, IncidentsPage, Member, Mesh, PeerDigest, Reason, Request, Response,
     ServiceBaseline, ServiceLatency, StatusPage, Verdict, WithPeers,
@@ -26,6 +26,14 @@ pub trait Source {
         &self,
         _service: Option<&str>,
     ) -> impl Future<Output = Result<Option<Vec<HostVerdict>>, AskError>> + Send {
+        async { Ok(None) }
+    }
+
+    /// A service's usual latency; `None` if it is unknown, or the agent is too old to give it.
+    fn latency_baseline(
+        &self,
+        _service: &str,
+    ) -> impl Future<Output = Result<Option<LatencyBaseline>, AskError>> + Send {
         async { Ok(None) }
     }
 }

@@ -1,4 +1,4 @@
-# A known limit, so it fails: a leaf slows beyond the timeout of the tier above, which then rejects too much.
+# A leaf slows beyond the timeout of the tier above, which must still serve its other requests.
 name: slow-leaf
 twin: on
 duration: 150s

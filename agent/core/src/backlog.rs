@@ -5,33 +5,35 @@
 
 mod activity;
 mod ages;
-mod baseline;
 mod limit;
+mod long_calls;
 mod queue;
 mod relapse;
 mod throttling;
 
 use std::time::Duration;
 
+use super::baseline::Baseline;
+use super::calls::durations::Durations;
 use super::outcome::Outcome;
+use super::policy::Rate;
 use super::reason::{Overload, Reason};
 use super::recovery::ramp::OverloadEntry;
 use super::time::MonoTime;
 use activity::Activity;
 use ages::{Ages, count, since};
-use baseline::Baseline;
 use limit::{Limit, Pile};
+use long_calls::LongCalls;
 use queue::Delay;
 use relapse::PastHang;
 use throttling::Throttling;
-
-pub use baseline::UsualLatency;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Backlog {
     ages: Ages,
     activity: Activity,
     baseline: Baseline,
+    long: LongCalls,
     /// Calls that have ended according to a client's counts. They stay in `ages` until their durations follow.
     undated: u64,
     answered_at: Option<MonoTime>,
@@ -66,6 +68,8 @@ pub struct Circumstances {
     pub sustained: Duration,
     pub is_tripped: bool,
     pub is_ramping: bool,
+    /// The share of calls whose timeouts the breaker tolerates.
+    pub tolerated: Rate,
     pub peers: Option<OverduePeers>,
 }
 
@@ -94,11 +98,13 @@ impl Circumstances {
 }
 
 impl Backlog {
-    pub fn new(now: MonoTime, is_for_children: bool, saved_latency: Option<Duration>) -> Self {
+    pub fn new(now: MonoTime, is_for_children: bool, saved: &Durations) -> Self {
+        let baseline = Baseline::new(now, saved);
         Self {
-            baseline: Baseline::new(now, saved_latency),
-            // The saved latency does not tell whether there are streams.
-            streams_until: saved_latency.map_or(MonoTime::START, |_| now + STREAMS_FOR),
+            long: LongCalls::new(now, &baseline),
+            // The saved baseline does not tell whether there are streams.
+            streams_until: baseline.usual().map_or(MonoTime::START, |_| now + STREAMS_FOR),
+            baseline,
             children: is_for_children.then_some([0; 3]),
             ..Self::default()
         }
@@ -108,8 +114,8 @@ impl Backlog {
         self.children.is_some()
     }
 
-    pub fn usual_latency(&self) -> Option<UsualLatency> {
-        self.baseline.latency
+    pub fn baseline(&self) -> &Baseline {
+        &self.baseline
     }
 
     /// Records calls that begin. `child` is the serial number of the child that they go through, if any.
@@ -169,7 +175,7 @@ impl Backlog {
     ) {
         let held = now.since(began);
         let is_open_body = outcome == Outcome::Success && held.saturating_sub(took) >= STREAM_RELEASE.start;
-        if is_open_body && held > self.baseline.overdue_after() && self.record_unfinished_trial(now, began) {
+        if is_open_body && held > self.long.overdue_after() && self.record_unfinished_trial(now, began) {
             return;
         }
         if STREAM_RELEASE.contains(&held) && (outcome == Outcome::Cancelled || is_open_body) {
@@ -191,13 +197,16 @@ impl Backlog {
         calls: u32,
         around: &Circumstances,
     ) {
-        let is_late = took > Some(self.baseline.overdue_after());
+        let is_late = took > Some(self.long.overdue_after());
         let on_time = if is_late { 0 } else { u64::from(calls) };
+        if matches!(outcome, Outcome::Timeout | Outcome::Failure) {
+            self.baseline.record_failures(calls);
+        }
         match outcome {
             Outcome::Cancelled | Outcome::Abandoned => self.cancelled_run += on_time,
             Outcome::Timeout | Outcome::Failure if is_late || outcome == Outcome::Timeout => {
                 if let Some(took) = took.filter(|_| is_late) {
-                    self.baseline.record_late_failures(calls);
+                    self.long.record_late_failures(calls);
                     self.restore_pile(now.before(took), calls);
                 }
                 if let Some(delay) = &mut self.delay {
@@ -230,27 +239,38 @@ impl Backlog {
                 return;
             }
         }
-        if let Some(usual) = self.baseline.latency {
+        if let Some(usual) = self.baseline.usual() {
             Delay::record(&mut self.delay, now, took, usual);
         }
         let is_queued = self.delay.as_ref().is_some_and(|delay| delay.queue_since.is_some());
-        let is_bad_start =
-            around.peers.is_some() && !self.baseline.is_settled() && took > self.baseline.overdue_after();
+        let is_bad_start = around.peers.is_some() && !self.baseline.is_settled() && took > self.long.overdue_after();
         if !is_queued && !is_bad_start {
-            self.baseline.record_answers(now, took, calls, self.limit.is_some());
+            self.learn_latency(now, took, calls);
         }
     }
 
-    /// Adds an average to the baseline. It lags too much to show a queue.
-    pub fn learn_latency(&mut self, now: MonoTime, average: Duration, calls: u32) {
-        self.baseline.record_answers(now, average, calls, false);
+    /// Adds answers to the baseline. A proxy's average goes only here, because it lags too much to show a queue.
+    #[inline]
+    pub fn learn_latency(&mut self, now: MonoTime, took: Duration, calls: u32) {
+        self.long.record_answers(now, took, calls);
+        if self.baseline.record_answers(now, took, calls, self.limit.is_some()) {
+            self.long.follow(&self.baseline);
+        }
+    }
+
+    /// Whether its answers are delayed about as much as `latency`; `None` if it had none in twice that time.
+    pub fn shares_delay(&self, now: MonoTime, latency: Duration) -> Option<bool> {
+        self.answered_at.filter(|at| now.since(*at) <= latency * 2)?;
+        // Such a delay would not show beside a longer usual latency.
+        self.baseline.usual().filter(|usual| usual.p90 * 2 < latency)?;
+        Some(self.delay.as_ref().is_some_and(|delay| delay.latency() * 4 >= latency))
     }
 
     /// Whether [`Backlog::review`] or [`Backlog::overload`] may find something new.
     #[inline]
     pub fn needs_review(&self, now: MonoTime) -> bool {
         let is_overdue =
-            self.ages.on_time().first().is_some_and(|oldest| now.since(oldest.began) > self.baseline.overdue_after());
+            self.ages.on_time().first().is_some_and(|oldest| now.since(oldest.began) > self.long.overdue_after());
         is_overdue
             || self.pile.is_some()
             || self.limit.is_some()
@@ -274,18 +294,18 @@ impl Backlog {
     pub fn throttled(&self) -> Option<OverloadEntry> {
         let share = self.throttling.as_ref().filter(|throttling| !throttling.is_tested)?.share?;
         let (cause, usual) =
-            (Overload::Throttled { share }, self.baseline.latency.map(|usual| usual.median).unwrap_or_default());
+            (Overload::Throttled { share }, self.baseline.usual().map(|usual| usual.median).unwrap_or_default());
         Some(OverloadEntry { cause, share: share.rest(), baseline: usual, usual, timeout: None, drain: Duration::ZERO })
     }
 
     /// Returns where a ramp starts, if most answers are delayed.
     pub fn delayed(&self, now: MonoTime) -> Option<OverloadEntry> {
-        Some(self.delay.as_ref().filter(|delay| delay.is_current(now))?.entry(self.baseline.latency?))
+        Some(self.delay.as_ref().filter(|delay| delay.is_current(now))?.entry(self.baseline.usual()?))
     }
 
     /// Whether the caller has just been answered, and has no sign of trouble.
     pub fn is_served(&self, now: MonoTime) -> bool {
-        let is_answered = self.answered_at.is_some_and(|at| now.since(at) < self.baseline.overdue_after() * 2);
+        let is_answered = self.answered_at.is_some_and(|at| now.since(at) < self.long.overdue_after() * 2);
         is_answered && self.pile.is_none() && self.delay.is_none() && self.throttling.is_none()
     }
 

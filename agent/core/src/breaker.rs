@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use rand_core::Rng;
 
-use super::backlog::UsualLatency;
+use super::baseline::UsualLatency;
 use super::calls::contribution::Contribution;
 use super::calls::counts::{Classified, Sample, Streak, Tally};
 use super::calls::demand::Demand;

@@ -80,7 +80,7 @@ pub struct Flags {
     pub waiting: bool,
     /// The host limits its calls, because its own are overdue.
     pub overdue: bool,
-    /// The host has entered a ramp without a trip, and the overload lasts.
+    /// The host has entered a ramp without a trip, and the overload lasts. In Closed, it sees a queue that may be its own.
     pub overloaded: bool,
 }
 

@@ -4,7 +4,8 @@
 //! module imports only those listed before it:
 //!
 //! 1. `time`, `name`, `fnv`, `guards`, `judgement` and `outcome` are plain values.
-//! 2. `policy` configures a service, `calls` and `latency` count and time its calls, and `reason` explains its state.
+//! 2. `policy` configures a service, `calls` and `latency` count and time its calls, `baseline` learns their usual
+//!    latency, and `reason` explains its state.
 //! 3. `recovery` has the shared probes and the ramp. `backlog` judges calls in flight. `breaker` is the state machine of
 //!    one service.
 //! 4. `digest` is what hosts send each other, and `members` describes the peers. `services` stores all tracked services,
@@ -18,6 +19,7 @@
 //! no entropy, no logging, no I/O, no hash map that anything iterates. A test in `tests/` reads the files to make sure.
 
 pub mod backlog;
+pub mod baseline;
 pub mod breaker;
 pub mod calls;
 pub mod checks;

@@ -1,6 +1,7 @@
 //! Warnings: calls to a service take longer than usual, or fail more, and which service began it.
 //!
-//! A baseline is learned for each pair of caller and service (`baseline`). A service has two scores, one for slow calls
+//! A call is slow beyond both the service's baseline and its caller's daily history (`baseline`).
+//! A service has two scores, one for slow calls
 //! and one for failed ones (`link`). Each half second in which a caller calls adds the share of such calls, less 35 %.
 //! At three there is a warning. Calls of one half second count as one piece of evidence, because they are slow
 //! together: a request that waits for a lock makes its ten calls wait.
@@ -56,6 +57,8 @@ pub struct Observation<'a> {
     pub service: &'a str,
     /// How long each took, as the caller saw it, where known.
     pub took: Option<Duration>,
+    /// The 90th percentile of the service's baseline; zero if unknown.
+    pub usual: Duration,
     pub failed: bool,
     pub calls: u32,
 }

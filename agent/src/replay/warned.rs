@@ -1,8 +1,12 @@
 //! Which warnings the agent would have given for recorded calls, and which first causes it would have named.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 
 use super::calls::Calls;
+use crate::core::baseline::Baseline;
+use crate::core::calls::durations::Durations;
 use crate::core::time::MonoTime;
 use crate::core::warnings::{Observation, WarningChange, Warnings};
 
@@ -20,11 +24,19 @@ pub struct Warned {
 
 /// Plays calls, and gives what changes as it changes.
 pub fn warned(calls: &Calls) -> impl Iterator<Item = Warned> {
-    let mut warnings = Warnings::default();
+    let (mut warnings, mut baselines) = (Warnings::default(), BTreeMap::new());
     calls.iter().flat_map(move |call| {
         let (caller, service) = calls.parties(call);
-        let ended = Observation { caller, service, took: Some(call.took()), failed: call.failed, calls: 1 };
         let now = MonoTime::from_nanos(call.ended_us().saturating_mul(1_000));
+        let baseline =
+            baselines.entry(service).or_insert_with(|| Baseline::new(now.before(call.took()), &Durations::default()));
+        if call.failed {
+            baseline.record_failures(1);
+        } else {
+            baseline.record_answers(now, call.took(), 1, false);
+        }
+        let usual = baseline.usual().unwrap_or_default().p90;
+        let ended = Observation { caller, service, took: Some(call.took()), usual, failed: call.failed, calls: 1 };
         let mut changes = warnings.silenced(now);
         changes.extend(warnings.ended(now, &ended));
         changes.into_iter().map(|change| Warned::of(call.began_ms, change))

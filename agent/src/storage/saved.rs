@@ -16,6 +16,7 @@ use crate::core::breaker::adaptive::{BaselineSnapshot, Hour};
 use crate::core::breaker::snapshot::{Snapshot, SnapshotState};
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::counts::Counts;
+use crate::core::calls::durations::Durations;
 use crate::core::calls::totals::{OutcomeCounts, Totals};
 use crate::core::cluster::overrides::{ClusterOverride, ShardSnapshot, ShardState, Subject};
 use crate::core::name::{HostId, ServiceName};
@@ -67,6 +68,8 @@ pub struct SavedService {
     calls: [u64; 10],
     /// The number of timed calls, and their total duration in microseconds.
     took: [u64; 2],
+    /// The baseline latency: durations in microseconds, each with its number of calls.
+    latency: Option<Vec<(u64, u32)>>,
     /// Its history over the last weeks.
     #[serde(skip_serializing)]
     pub past: Option<Box<Series>>,
@@ -167,7 +170,7 @@ impl SavedCluster {
 
 impl SavedService {
     pub fn of(kept: &Snapshot, outage_stats: Option<OutageStats>) -> Self {
-        let Snapshot { service, state, reason, openings, row, window, totals, baseline } = kept;
+        let Snapshot { service, state, reason, openings, row, window, totals, latency, baseline } = kept;
         let (mut away_ms, mut held) = (None, None);
         match state {
             SnapshotState::Closed => {}
@@ -206,6 +209,7 @@ impl SavedService {
                 ignored,
             ],
             took: [known, took_us],
+            latency: Some(latency.buckets().map(|(took, calls)| (took.as_micros() as u64, calls)).collect()),
             past: None,
             impact: None,
             notes: Vec::new(),
@@ -267,7 +271,12 @@ impl SavedService {
             self.calls;
         let ended = OutcomeCounts { succeeded, failed: failures, timed_out, throttled, ignored };
         let [known, took_us] = self.took;
+        // Earlier releases saved only the mean. It counts as one call, so the first answers replace it.
+        let buckets = self.latency.unwrap_or_else(|| Vec::from_iter(took_us.checked_div(known).map(|mean| (mean, 1))));
+        let mut latency = Durations::default();
+        buckets.into_iter().for_each(|(micros, calls)| latency.note(Duration::from_micros(micros), calls));
         let kept = Snapshot {
+            latency,
             service: ServiceName::parse(ServiceName::from_peer(&self.name).ok()?.as_str()).ok()?,
             state,
             reason: self.reason.map(Arc::from),

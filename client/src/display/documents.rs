@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::summary::drill_of;
 use crate::namespace::namespace_of;
-use crate::views::{HostVerdict, ServiceSummary};
+use crate::views::{HostVerdict, LatencyBaseline, ServiceSummary};
 use crate::wire::{
     Action, AgentStatus, CheckedService, Deploy, DetailsPage, DrillReport, Event, EventsPage, FirstFailure, HostProxy,
     KeysPage, KindCount, Known, LimitExceeded, Member, Mesh, PeerDigest, Permit, Presence, Quantiles, Reason,
@@ -97,6 +97,9 @@ pub struct ExplainedDocument<'a> {
     /// The service's cluster-wide verdict.
     #[serde(skip_serializing_if = "Option::is_none")]
     summary: Option<&'a ServiceSummary>,
+    /// Its usual latency on this host, once that is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    latency_baseline: Option<LatencyBaseline>,
 }
 
 /// Whether a call is allowed.
@@ -365,7 +368,11 @@ impl<'a> ExplainedDocument<'a> {
         let service = status.services.into_iter().next()?;
         let last = &events[events.len().saturating_sub(EVENTS_SHOWN)..];
         let events = last.iter().map(|recorded| EventDocument::past(recorded, now)).collect();
-        Some(Self { service, explanation, hosts, events, summary: None })
+        Some(Self { service, explanation, hosts, events, summary: None, latency_baseline: None })
+    }
+
+    pub(crate) fn with_latency_baseline(self, latency_baseline: Option<LatencyBaseline>) -> Self {
+        Self { latency_baseline, ..self }
     }
 
     pub(crate) fn with_summary(self, summary: Option<&'a ServiceSummary>) -> Self {

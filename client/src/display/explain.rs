@@ -7,8 +7,8 @@ use super::accounts::user;
 use super::legacy;
 use super::summary::{Summary, drill_notice, kind};
 use crate::namespace::plain_of;
-use crate::text::{brief, percent, plural};
-use crate::views::{ServiceView, Verdict};
+use crate::text::{brief, brief_us, percent, plural};
+use crate::views::{LatencyBaseline, ServiceView, Verdict};
 use crate::wire::{
     Event, OpeningStep, Reason, RecordedEvent, Recovery, Rejection, ServiceDetails, ServiceStatus, ShareChange, State,
 };
@@ -64,6 +64,11 @@ impl Summary<'_> {
         ];
         cluster.into_iter().flat_map(|view| view.summary.sentences()).chain(sentences.into_iter().flatten()).collect()
     }
+}
+
+pub(crate) fn usual_latency(LatencyBaseline { p50_us, p90_us, p99_us }: LatencyBaseline) -> String {
+    let [p50, p90, p99] = [p50_us, p90_us, p99_us].map(brief_us);
+    format!("Baseline latency on this host: p50 {p50}, p90 {p90}, p99 {p99}.")
 }
 
 fn is_open(service: &ServiceStatus) -> bool {

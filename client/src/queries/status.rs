@@ -4,10 +4,11 @@ use std::time::SystemTime;
 
 use super::{Queries, Selection, Source, empty_if_too_old};
 use crate::display::documents::{ExplainedDocument, StatusDocument, details_of, verdict_of};
+use crate::display::explain::usual_latency;
 use crate::display::legacy;
 use crate::display::summary::{Summary, drill_of};
 use crate::error::AskError;
-use crate::views::{HostVerdict, ServiceView};
+use crate::views::{HostVerdict, LatencyBaseline, ServiceView};
 use crate::wire::{
     DetailsPage, DrillReport, DrillState, Incident, Mesh, PeerDigest, Reason, RecordedEvent, Rejection,
     ServiceBaseline, ServiceLatency, ServiceStatus, State, StatusPage, Verdict, WithPeers,
@@ -41,6 +42,7 @@ pub struct FullStatus {
 pub struct Explanation {
     /// Its status.
     pub status: FullStatus,
+    baseline: Option<LatencyBaseline>,
     hosts: Vec<PeerDigest>,
     events: Vec<RecordedEvent>,
     /// What all hosts know, if the caller has fetched that.
@@ -70,7 +72,8 @@ impl<S: Source> Queries<S> {
         let status = self.full_status_of(service, WithPeers::Yes).await?;
         let events = empty_if_too_old(self.events(Some(service), None).await)?.events;
         let hosts = empty_if_too_old(self.hosts(service).await)?;
-        Ok(Explanation { status, hosts, events, cluster: None })
+        let baseline = self.0.latency_baseline(service).await?;
+        Ok(Explanation { status, baseline, hosts, events, cluster: None })
     }
 
     /// The agent's notices after a command. The command has taken effect, so a failure to fetch them is no error. It
@@ -140,7 +143,13 @@ impl Explanation {
     #[must_use]
     pub fn sentences(&self, passwd: &str) -> Vec<String> {
         let Some(service) = self.status.page.services.first() else { return Vec::new() };
-        self.status.summary(service, passwd).explain(self.status.refusal.as_ref(), &self.events, self.cluster.as_ref())
+        let mut sentences = self.status.summary(service, passwd).explain(
+            self.status.refusal.as_ref(),
+            &self.events,
+            self.cluster.as_ref(),
+        );
+        sentences.extend(self.baseline.map(usual_latency));
+        sentences
     }
 
     /// Whether any host calls the service, or has trouble with it.
@@ -153,6 +162,8 @@ impl Explanation {
     #[must_use]
     pub fn document<'a>(&'a self, sentences: &'a [String], now: SystemTime) -> Option<ExplainedDocument<'a>> {
         let document = ExplainedDocument::new(self.status.document(), sentences, &self.hosts, &self.events, now)?;
-        Some(document.with_summary(self.cluster.as_ref().map(|view| &view.summary)))
+        Some(
+            document.with_summary(self.cluster.as_ref().map(|view| &view.summary)).with_latency_baseline(self.baseline),
+        )
     }
 }

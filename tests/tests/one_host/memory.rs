@@ -14,6 +14,22 @@ fn restart(agent: &mut Agent) {
 }
 
 #[test]
+fn baseline_latency_is_explained_and_survives_a_restart() {
+    let mut agent = Agent::alone(&policy("failure_threshold: 5"));
+    for (ms, calls) in [(300, 30), (2, 170)] {
+        agent.report(&["cached"], &breaker_client::CallReport::success().took(Duration::from_millis(ms)), calls);
+    }
+    let shown =
+        |agent: &Agent| agent.http_socket().get("/v1/services/cached").send().json()["latency_baseline"].clone();
+    let expected = serde_json::json!({"p50_us": 2_000, "p90_us": 299_008, "p99_us": 299_008});
+    wait_for("the baseline", || (shown(&agent) == expected).then_some(()));
+    restart(&mut agent);
+    assert_eq!(shown(&agent), expected);
+    let text = agent.ctl(&["explain", "cached"]).well().out;
+    assert!(text.contains("Baseline latency on this host: p50 2") && text.contains("p90 299ms"), "{text}");
+}
+
+#[test]
 fn a_restart_forgets_nothing() {
     let mut agent = Agent::alone(&policy("failure_threshold: 5, recovery_timeout: 10m"));
     for _ in 0..5 {

@@ -51,7 +51,7 @@ impl Backlog {
     pub fn admits(&self, now: MonoTime) -> Result<(), (Reason, Option<MonoTime>)> {
         let Some(limit) = self.limit.as_deref().filter(|limit| limit.lifted.is_none()) else { return Ok(()) };
         // The last trial may not be marked yet, if the caller has been silent since.
-        let on_time = since(self.ages.on_time(), now.before(self.baseline.overdue_after()));
+        let on_time = since(self.ages.on_time(), now.before(self.long.overdue_after()));
         let overdue = since(&self.ages.all()[..self.ages.all().len() - on_time.len()], limit.from);
         let mut room = 1 + self.answered_run / 2 + self.cancelled_run * 2;
         if matches!(limit.reason, Reason::OverdueOnPeers { .. }) && overdue.is_empty() {
@@ -105,7 +105,7 @@ impl Backlog {
             return false;
         };
         // The calls of a silent caller are marked late.
-        let is_late = |oldest: &Cohort| now.since(oldest.began) > self.baseline.overdue_after();
+        let is_late = |oldest: &Cohort| now.since(oldest.began) > self.long.overdue_after();
         now.since(stuck_at) >= stuck_at.since(began).max(CALM_MIN) && !self.ages.on_time().first().is_some_and(is_late)
     }
 
@@ -130,11 +130,11 @@ impl Backlog {
     /// Marks overdue calls, and starts or ends the limit. Returns when to do so again if nothing is reported.
     pub fn review(&mut self, now: MonoTime, around: &Circumstances, rng: &mut dyn Rng) -> Option<MonoTime> {
         self.end_undated();
-        if self.baseline.latency.is_some() || around.is_suspect() {
+        if self.baseline.usual().is_some() || around.is_suspect() {
             self.mark_overdue(now, around);
         }
         self.expire_past_hang(now);
-        let own = self.piled_since().or_else(|| self.stalled_since(now, around));
+        let own = self.piled_since(around).or_else(|| self.stalled_since(now, around));
         let own = own.map(|from| self.start_of_hang(from));
         if let Some(limit) = self.limit.as_ref().filter(|_| own.is_none() && self.holds_since.is_some()) {
             self.remember_hang(now, limit.from);
@@ -143,9 +143,10 @@ impl Backlog {
         let due = self.holds_since.map(|since| since + around.sustained);
         let cause = match own.filter(|_| due <= Some(now)) {
             Some(from) => {
-                self.baseline.settle();
+                self.baseline.settle(now);
+                self.long.settle();
                 let calls = count(since(self.ages.overdue(), from));
-                Some((Reason::CallsOverdue { calls, after: self.baseline.overdue_after() }, from))
+                Some((Reason::CallsOverdue { calls, after: self.long.overdue_after() }, from))
             }
             None => self.cause_on_peers(around),
         };
@@ -184,11 +185,8 @@ impl Backlog {
     }
 
     fn mark_overdue(&mut self, now: MonoTime, around: &Circumstances) {
-        let after = self.baseline.overdue_after().max(if now < self.streams_until {
-            STREAM_RELEASE.end
-        } else {
-            Duration::ZERO
-        });
+        let after =
+            self.long.overdue_after().max(if now < self.streams_until { STREAM_RELEASE.end } else { Duration::ZERO });
         let marked = self.ages.mark_overdue(self.activity.confirmed(now).before(after));
         if let Some(first) = marked.first() {
             let pile = self.pile.get_or_insert(Pile { excess: 0, first: *first });
@@ -197,7 +195,7 @@ impl Backlog {
             if marked.last().is_some_and(|last| last.began.since(pile.first.began) < BURST_TIME) {
                 pile.excess = pile.excess.min(STALL_MIN.max(self.activity.rate() / 10) * CALL);
             }
-            self.baseline.record_overdue(count(marked));
+            self.long.record_overdue(count(marked));
             (self.answered_run, self.cancelled_run) = (0, 0);
             let newest = self.ages.overdue().last().filter(|_| self.overdue() >= PILE_MIN);
             self.stuck_at = newest.map(|newest| newest.began + after);
@@ -206,14 +204,14 @@ impl Backlog {
             }
         }
         let unanswered = count(self.unanswered());
-        let is_usual = !around.is_suspect() && self.baseline.measure_long_share(now, self.ages.begun, unanswered);
+        let is_usual = !around.is_suspect() && self.long.measure(now, self.ages.begun, unanswered);
         // Calls that stay stuck stop counting after a run of answers that their share cannot explain.
         let needed = (10 * CALL / u64::from(self.piling_share().ppm().max(1))).clamp(RUN_MIN, RUN_MAX);
         // A call that hangs is noticed only later, so the answers meanwhile prove nothing.
         let needed = needed + self.activity.rate() * after.as_millis() as u64 / 2_000;
         let is_prompt = self.ages.on_time().first().is_none_or(|oldest| now.since(oldest.began) < after / 2);
         let written_off = self.pile.take_if(|_| is_usual || is_prompt && self.answered_run >= needed);
-        let is_large = |pile: &Pile| pile.excess / CALL >= PILE_MIN + self.baseline.unlikely_run();
+        let is_large = |pile: &Pile| pile.excess / CALL >= PILE_MIN + self.long.unlikely_run(around.tolerated);
         if let Some(pile) = written_off.filter(|pile| !is_usual && is_large(pile)) {
             self.remember_hang(now, pile.first.began);
         }
@@ -222,8 +220,7 @@ impl Backlog {
     /// Takes overdue calls that have ended off the pile, and twice the usual long share of those that have begun.
     #[inline]
     pub(super) fn reduce_pile(&mut self, ended: u64, begun: u64) {
-        let explained =
-            ended.saturating_mul(CALL).saturating_add(begun * 2 * u64::from(self.baseline.long_share.ppm()));
+        let explained = ended.saturating_mul(CALL).saturating_add(begun * 2 * u64::from(self.long.share().ppm()));
         self.pile.take_if(|pile| {
             pile.excess = pile.excess.saturating_sub(explained);
             pile.excess == 0
@@ -241,18 +238,18 @@ impl Backlog {
     /// The share of calls that have stayed on the pile since it began.
     pub fn piling_share(&self) -> Rate {
         let Some((pile, newest)) = self.pile.zip(self.ages.overdue().last()) else { return Rate::default() };
-        if self.answered_in_time_at <= pile.first.began + self.baseline.overdue_after() / 2 {
+        if self.answered_in_time_at <= pile.first.began + self.long.overdue_after() / 2 {
             return Rate::ALL;
         }
         Rate::of(pile.excess / CALL, newest.position.saturating_sub(pile.first.position) + 1).unwrap_or(Rate::ALL)
     }
 
-    fn piled_since(&self) -> Option<MonoTime> {
-        let (pile, after) = (self.pile.filter(|_| self.children.is_none())?, self.baseline.overdue_after());
+    fn piled_since(&self, around: &Circumstances) -> Option<MonoTime> {
+        let (pile, after) = (self.pile.filter(|_| self.children.is_none())?, self.long.overdue_after());
         let calls_in = |time: Duration| self.activity.rate().saturating_mul(time.as_millis() as u64) / 1_000;
         let budget = calls_in(PILE_TIME.max(after * 2 / 3)).clamp(PILE_MIN, PILE_MAX.max(calls_in(after / 4)));
         let budget = if self.past_hang.is_some() { (budget / 2).max(PILE_MIN) } else { budget };
-        let budget = budget + self.baseline.unlikely_run();
+        let budget = budget + self.long.unlikely_run(around.tolerated);
         let calls = pile.excess / CALL;
         let expected = calls + count(self.ages.on_time()) * u64::from(self.piling_share().ppm()) / CALL;
         let has_grown = self.ages.overdue().last()?.began.since(pile.first.began) >= after;
@@ -261,7 +258,7 @@ impl Backlog {
 
     fn stalled_since(&self, now: MonoTime, around: &Circumstances) -> Option<MonoTime> {
         let unanswered = self.relapsed(now).unwrap_or_else(|| self.unanswered());
-        let needed = self.baseline.unlikely_run().max(STALL_MIN) - u64::from(around.peers.is_some());
+        let needed = self.long.unlikely_run(around.tolerated).max(STALL_MIN) - u64::from(around.peers.is_some());
         let is_wide = self.children.is_none_or(|children| !children.contains(&0));
         unanswered.first().filter(|_| is_wide && count(unanswered) >= needed).map(|oldest| oldest.began)
     }

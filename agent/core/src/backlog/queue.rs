@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use super::baseline::UsualLatency;
+use super::long_calls::overdue_after;
+use crate::baseline::UsualLatency;
 use crate::policy::Rate;
 use crate::reason::Overload;
 use crate::recovery::ramp::OverloadEntry;
@@ -59,18 +60,23 @@ impl Delay {
         self.score > 1 && now.since(self.latest.ended) < IDLE_MAX
     }
 
+    /// The latency of the latest delayed answer.
+    pub(super) fn latency(&self) -> Duration {
+        self.latest.ended.since(self.latest.began)
+    }
+
     /// Returns where a ramp starts to control this delay.
     pub(super) fn entry(&self, usual: UsualLatency) -> OverloadEntry {
-        let latency = self.latest.ended.since(self.latest.began);
+        let latency = self.latency();
         // The service took `served` to answer the calls that were sent in `sent`.
         let (sent, served) = (self.latest.began.since(self.first.began), self.latest.ended.since(self.first.ended));
         let share = Rate::of(sent.as_millis() as u64 * 5 / 4, served.as_millis() as u64).unwrap_or(Rate::ALL);
         OverloadEntry {
             cause: Overload::Queue { latency, usual: usual.median },
             share: share.max(SHARE_MIN),
-            baseline: self.fastest.min(usual.overdue_after / 2),
+            baseline: self.fastest.min(overdue_after(usual) / 2),
             usual: usual.median,
-            timeout: Some(self.timeout.unwrap_or(Duration::MAX).min(usual.overdue_after * 2)),
+            timeout: Some(self.timeout.unwrap_or(Duration::MAX).min(overdue_after(usual) * 2)),
             drain: (latency * 6).min(DRAIN_MAX),
         }
     }
@@ -94,7 +100,7 @@ impl Delay {
         if answer.began <= self.first.ended.max(self.first.began + SPREAD) || self.reference_calls < RUN / 2 {
             (self.reference, self.reference_calls) = (self.reference.max(took), self.reference_calls.saturating_add(1));
         }
-        let long = usual.overdue_after * 2;
+        let long = overdue_after(usual) * 2;
         let tolerated = (usual.p90 * 9).clamp(QUEUE_MIN, long).min(self.timeout.map_or(long, |timeout| timeout / 2));
         // Once calls take seconds, clear growth is enough.
         let tolerated = tolerated.min((self.reference * 2).max(Duration::from_secs(1)));

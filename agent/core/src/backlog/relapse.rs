@@ -45,8 +45,8 @@ impl Backlog {
 
     /// Returns the unanswered calls that are old enough to show a relapse, if that is before they are overdue.
     pub(super) fn relapsed(&self, now: MonoTime) -> Option<&[Cohort]> {
-        let usual = self.baseline.latency.filter(|_| self.past_hang.is_some() && now >= self.streams_until)?;
-        let limit = self.activity.confirmed(now).before((usual.p90 * 3).max(AGE_MIN).min(usual.overdue_after));
+        let usual = self.baseline.usual().filter(|_| self.past_hang.is_some() && now >= self.streams_until)?;
+        let limit = self.activity.confirmed(now).before((usual.p90 * 3).max(AGE_MIN).min(self.long.overdue_after()));
         let unanswered = since(self.ages.all(), self.answered_at?);
         Some(&unanswered[..unanswered.partition_point(|cohort| cohort.began < limit)])
     }

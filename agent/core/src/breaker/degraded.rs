@@ -1,4 +1,4 @@
-//! Degraded mode: after a trip, calls are allowed to a service that fails a part of them quickly.
+//! Degraded mode: after a trip, calls are allowed to a service that fails a part of them.
 //!
 //! Refusing such a service turns some failures into all. So from a recovery on, the breaker measures the failure rate.
 //! While that is high, only a run of failures that the rate cannot explain trips it again. The rate is updated only by
@@ -27,6 +27,8 @@ pub(super) struct FailureRate {
     /// Whether the probes have already shown a partial failure.
     is_expected: bool,
     is_degraded: bool,
+    /// Whether the latest failures kept their callers waiting.
+    is_slow: bool,
     latest: MonoTime,
 }
 
@@ -40,15 +42,23 @@ pub struct Tolerance {
 }
 
 impl Breaker {
-    /// Whether a partial failure may end an outage: the policy allows it, failures are fast, and callers have no
-    /// better instance to turn to.
+    /// Whether a partial failure may end an outage: the policy allows it, and callers have no better instance to turn to.
+    /// Slow failures hold threads, so they need the limit on overdue calls.
     pub fn may_degrade(&self) -> bool {
-        self.policy.degraded_mode && !self.failures.are_slow() && !self.has_healthy_siblings
+        let is_safe = self.policy.adaptive_concurrency || !self.failures.are_slow();
+        self.policy.degraded_mode && is_safe && !self.has_healthy_siblings
     }
 
     /// Returns the relaxed thresholds, while they apply.
     pub fn tolerance(&self, now: MonoTime) -> Option<Tolerance> {
         self.measured(now)?.tolerance()
+    }
+
+    /// The tolerated failure rate, if timeouts are among the failures.
+    #[inline]
+    pub fn tolerated_timeouts(&self) -> Rate {
+        let rate = self.failure_rate.as_ref().filter(|_| self.failures.timeout().is_some());
+        rate.and_then(|rate| rate.tolerated()).unwrap_or_default()
     }
 
     /// Returns why the service shows as degraded, if it does. It does not while a ramp refuses calls.
@@ -74,6 +84,7 @@ impl Breaker {
             throttled_since: Some(now),
             is_expected: are_probes_mixed,
             is_degraded: false,
+            is_slow: self.failures.are_slow(),
             latest: now,
         };
         self.failure_rate = self.may_degrade().then(|| Box::new(rate));
@@ -88,6 +99,7 @@ impl Breaker {
         let Some(rate) = &mut self.failure_rate else { return };
         let is_stale = now.since(rate.latest) >= IDLE_MAX;
         rate.record(now, sample);
+        rate.is_slow = self.failures.are_slow();
         let is_healthy = rate.is_known() && rate.tolerance().is_none();
         if is_stale || is_healthy && self.state.kind() == StateKind::Closed {
             self.failure_rate = None;
@@ -136,13 +148,18 @@ impl FailureRate {
         self.calls >= KNOWN
     }
 
-    fn tolerance(&self) -> Option<Tolerance> {
+    fn tolerated(&self) -> Option<Rate> {
         let measured = Rate::of(self.failed, self.calls).unwrap_or_default();
-        let rate = match self.is_known() {
-            true => Some(measured).filter(|rate| self.is_degraded && *rate < USELESS)?,
-            false if self.is_expected => measured.max(EXPECTED).min(USELESS),
-            false => Some(measured.min(EXPECTED)).filter(|rate| *rate >= BEGINS_AT)?,
-        };
+        let useless = if self.is_slow { USELESS_IF_SLOW } else { USELESS };
+        match self.is_known() {
+            true => Some(measured).filter(|rate| self.is_degraded && *rate < useless),
+            false if self.is_expected => Some(measured.max(EXPECTED).min(useless)),
+            false => Some(measured.min(EXPECTED)).filter(|rate| *rate >= BEGINS_AT),
+        }
+    }
+
+    fn tolerance(&self) -> Option<Tolerance> {
+        let rate = self.tolerated()?;
         let chances = std::iter::successors(Some(CERTAIN), |chance| Some(chance * u64::from(rate.ppm()) / 1_000_000));
         let run = chances.take_while(|chance| *chance >= BY_CHANCE).count() as u64;
         Some(Tolerance { run: run.max(RUN_MIN), rate: rate.rest().times(Rate::percent(50)).rest() })
@@ -162,6 +179,7 @@ const ENDS_BELOW: Rate = Rate::percent(15);
 
 /// From this failure rate on, the few successes are not worth the calls.
 const USELESS: Rate = Rate::percent(90);
+const USELESS_IF_SLOW: Rate = Rate::percent(75);
 
 /// The failure rate that is assumed after mixed probes, until it is known.
 const EXPECTED: Rate = Rate::percent(80);

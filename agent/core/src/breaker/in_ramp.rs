@@ -10,10 +10,11 @@ use rand_core::Rng;
 use super::notice::Notice;
 use super::state::State;
 use super::{Breaker, Grant, RampInputs, Settled};
+use crate::baseline::UsualLatency;
 use crate::calls::counts::Classified;
 use crate::policy::{RampPlan, Rate, Recovery};
 use crate::reason::Reason;
-use crate::recovery::ramp::{CallEnd, DWELL, OverloadEntry, PeerRamp, Ramp, RampStart, RampStep};
+use crate::recovery::ramp::{CallEnd, DWELL, OverloadEntry, PeerRamp, Ramp, RampStart, RampStep, with_margin};
 use crate::time::MonoTime;
 
 impl Breaker {
@@ -89,7 +90,8 @@ impl Breaker {
         rng: &mut dyn Rng,
     ) -> Option<Notice> {
         let start = self.start_at(entry.share, ramp_inputs.demand + u64::from(self.before.rate), ramp_inputs, rng);
-        let ramp = Ramp::begin_overloaded(now, RampStart { before: entry.baseline, ..start }, entry);
+        let usual = UsualLatency { p35: entry.baseline, ..start.usual };
+        let ramp = Ramp::begin_overloaded(now, RampStart { usual, ..start }, entry);
         self.empty();
         let notice = self.enter(now, State::Ramping(Box::new(ramp)), Reason::Overloaded(entry.cause));
         self.measure_failures(now, false);
@@ -195,18 +197,15 @@ impl Breaker {
     fn start_at(&self, share: Rate, demand: u64, ramp_inputs: RampInputs, rng: &mut dyn Rng) -> RampStart {
         let [credit, jitter] = [rng.next_u32(), rng.next_u32()];
         let dwell = DWELL * (900 + jitter % 201) / 1_000;
-        // Most calls are slower than the fastest probe, but a larger margin on a slow probe would hide a queue.
-        let baseline = ramp_inputs.baseline * 13 / 10;
+        // Most calls are slower than the fastest probe.
+        let baseline = with_margin(ramp_inputs.baseline);
         RampStart {
             share,
             steps: None,
             baseline,
-            // The ramp judges the fastest third of the calls. The median itself would hide a short queue from far hosts.
-            before: self.before.latency.median * 4 / 5,
-            usual_p90: self.before.latency.p90,
+            usual: self.before.latency,
             is_shared: ramp_inputs.is_shared,
-            failing: self.before.failing,
-            usually_failing: self.before.usually_failing,
+            usually_failing: self.before.usually_failing.max(self.before.failing),
             harmless: RampStart::harmless_share(demand),
             dwell,
             credit,

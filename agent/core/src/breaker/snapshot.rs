@@ -11,6 +11,7 @@ use super::Breaker;
 use super::adaptive::BaselineSnapshot;
 use super::state::{LocalOverride, State, StateKind};
 use crate::calls::counts::Counts;
+use crate::calls::durations::Durations;
 use crate::calls::totals::Totals;
 use crate::name::ServiceName;
 use crate::reason::Reason;
@@ -27,6 +28,8 @@ pub struct Snapshot {
     /// The sums of its window; empty for a parent.
     pub window: Counts,
     pub totals: Totals,
+    /// The baseline latency; empty if it is unknown.
+    pub latency: Durations,
     /// The baseline failure rate, if the policy uses adaptive detection.
     pub baseline: Option<BaselineSnapshot>,
 }

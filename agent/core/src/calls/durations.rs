@@ -35,6 +35,28 @@ impl Durations {
         self.total
     }
 
+    /// Returns the number of calls that took longer.
+    pub fn above(&self, limit: Duration) -> u64 {
+        self.counts.iter().skip((bucket_of(limit) + 1).saturating_sub(self.first)).map(|count| u64::from(*count)).sum()
+    }
+
+    pub fn mean(&self) -> Option<Duration> {
+        let sum: u128 = self.buckets().map(|(took, calls)| took.as_micros() * u128::from(calls)).sum();
+        sum.checked_div(self.total.into()).map(|micros| Duration::from_micros(micros as u64))
+    }
+
+    /// Returns half of the calls. Remainders carry over to the next bucket, so that a sparse tail keeps its share.
+    pub fn halved(&self) -> Self {
+        let (mut half, mut seen) = (Self::default(), 0);
+        for (took, calls) in self.buckets() {
+            seen += u64::from(calls);
+            if seen / 2 > half.total {
+                half.note(took, (seen / 2 - half.total) as u32);
+            }
+        }
+        half
+    }
+
     /// Returns the quantile given in thousandths, or `None` if the histogram is empty.
     pub fn quantile(&self, per_mille: u32) -> Option<Duration> {
         let wanted = (self.total * u64::from(per_mille.min(1_000))).div_ceil(1_000).max(1);
@@ -58,7 +80,8 @@ impl Durations {
         if index >= self.counts.len() {
             self.counts.resize(index + 1, 0);
         }
-        self.counts[index] = self.counts[index].saturating_add(count);
+        let count = count.min(u32::MAX - self.counts[index]);
+        self.counts[index] += count;
         self.total += u64::from(count);
     }
 }

@@ -90,7 +90,8 @@ impl Cluster {
         // Peers learn of failed health checks from the pings, and no local call backs this state.
         let by_checks = state == StateKind::Open && matches!(service.breaker.reason(), Some(Reason::ChecksFail { .. }));
         let overdue = service.may_limit() && service.is_wanted(now) && service.backlogs.are_overdue(now);
-        let is_quiet = (state == StateKind::Closed || by_checks) && !overdue;
+        let is_delayed = state == StateKind::Closed && now < service.backlogs.own_delay_until;
+        let is_quiet = (state == StateKind::Closed || by_checks) && !overdue && !is_delayed;
         if is_quiet && failed == 0 && spans[SPANS - 1].failed == 0 && stay.is_none() {
             return None;
         }
@@ -106,7 +107,7 @@ impl Cluster {
                 wanted: service.is_wanted(now),
                 waiting: service.breaker.waits_until(now).is_some(),
                 overdue,
-                overloaded: service.breaker.ramp().is_some_and(|ramp| ramp.is_overloaded()),
+                overloaded: is_delayed || service.breaker.ramp().is_some_and(|ramp| ramp.is_overloaded()),
             },
             spans,
             stay,

@@ -58,6 +58,11 @@ impl Cluster {
         (votes.hosts, votes.are_quorum().then_some(peers))
     }
 
+    /// Whether any peer reports a queue or overdue calls.
+    pub(crate) fn is_delayed_on_peers(&self, now: MonoTime, service: &Service) -> bool {
+        self.peer_digests(now, &service.name).any(|(digest, _)| digest.flags.overloaded || digest.flags.overdue)
+    }
+
     /// Returns where to join the peers' ramp, if this host's calls are delayed too, or it has just begun to call.
     pub(crate) fn shared_overload(&self, now: MonoTime, service: &Service) -> Option<OverloadEntry> {
         let authority = self.settings.authority_over(service.breaker.policy());

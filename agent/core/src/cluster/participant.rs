@@ -302,7 +302,7 @@ impl Participant<'_> {
         let mut peer_ramps = self.cluster.peer_ramps(self.now, &self.service.name);
         peer_ramps.extend(self.cluster.fleet_ramp(self.now, self.service));
         if let Some((ramp, usual)) = self.service.breaker.ramp_mut().zip(self.service.backlogs.usual_latency()) {
-            ramp.learn_usual_p90(usual.p90);
+            ramp.adopt_baseline(usual);
         }
         let notice = self.service.breaker.steer(self.now, &peer_ramps, self.rng);
         let ramps = self.service.breaker.ramp().is_some();

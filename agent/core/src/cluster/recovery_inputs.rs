@@ -14,7 +14,7 @@ use super::quorum::QUORUM_MIN;
 use crate::breaker::RampInputs;
 use crate::breaker::state::StateKind;
 use crate::calls::spans::{SPANS, aged};
-use crate::digest::{FailureDigest, Flags};
+use crate::digest::{FailureDigest, Flags, RampStatus};
 use crate::name::ServiceName;
 use crate::policy::Recovery;
 use crate::recovery::ramp::{Delays, PeerRamp, SPAN};
@@ -146,20 +146,16 @@ impl Cluster {
         let ramp = service.breaker.ramp().filter(|_| service.breaker.policy().is_global)?;
         let (seen, age) = self.other_pools.delays(now, &service.name)?;
         // Their baseline reflects their distance from the service.
-        Some(PeerRamp { share: ramp.share(), seen, baseline: ramp.baseline(), age })
+        Some(PeerRamp { share: ramp.share(), seen, baseline: ramp.baseline(), age, lasted: Duration::ZERO })
     }
 
     /// Returns the reports of ramping peers.
     pub(super) fn peer_ramps(&self, now: MonoTime, name: &ServiceName) -> Vec<PeerRamp> {
-        let latest = self.peer_digests(now, name).filter_map(|(digest, age)| Some((digest.ramp.as_deref()?, age)));
-        latest
-            .map(|(ramp_report, age)| PeerRamp {
-                share: ramp_report.share,
-                seen: ramp_report.seen,
-                baseline: ramp_report.baseline,
-                age,
-            })
-            .collect()
+        let ramp = |(digest, age): (&FailureDigest, Duration)| {
+            let RampStatus { seen, share, baseline } = *digest.ramp.as_deref()?;
+            Some(PeerRamp { share, seen, baseline, age, lasted: digest.age.saturating_add(age) })
+        };
+        self.peer_digests(now, name).filter_map(ramp).collect()
     }
 
     /// Returns the latest digest of each eligible peer, with its age.

@@ -90,7 +90,7 @@ fn service<'a>(
         match digest.state {
             StateKind::Open => open += 1,
             StateKind::HalfOpen if has_failed => open += 1,
-            _ if digest.flags.overdue || digest.flags.overloaded => limited += 1,
+            _ if digest.flags.overdue || digest.flags.overloaded && digest.ramp.is_some() => limited += 1,
             StateKind::HalfOpen | StateKind::Ramping => ramping += 1,
             _ => {}
         }

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use super::incident::{Finding, Symptom};
+use crate::baseline::UsualLatency;
 use crate::breaker::state::StateKind;
 use crate::calls::completion_order::CompletionOrder;
 use crate::calls::totals::Totals;
@@ -23,10 +24,8 @@ pub struct ServiceSymptoms {
     serial: u32,
     /// The totals at the last sample.
     before: Counts,
-    /// The moving average of the samples' mean latencies, in microseconds.
-    baseline_us: u64,
-    /// The number of samples in it, up to [`WEIGHT`].
-    learned: u64,
+    /// The service's baseline. During a slowdown, it is the one from before.
+    usual: Option<UsualLatency>,
     /// The consecutive samples whose latency no caller would notice.
     quick_samples: u8,
     slow: Option<Run>,
@@ -58,15 +57,13 @@ struct Run {
     samples: u64,
     /// The affected calls.
     calls: u64,
-    /// The sum of the samples' mean latencies, in microseconds.
-    means_us: u64,
 }
 
 impl Symptoms {
     /// Excludes the totals that were restored from the previous run.
     pub fn skip_restored(&mut self, services: &Services) {
         for (slot, service) in services.taken() {
-            self.at_mut(slot, service).before = Counts::from(&service.totals);
+            self.at_mut(slot, service).before = Counts::from(service);
         }
     }
 
@@ -80,12 +77,13 @@ impl Symptoms {
         let began = std::mem::replace(&mut self.sampled_at, now);
         let mut suspects = Vec::new();
         for (slot, service) in services.taken() {
-            let (symptoms, totals) = (self.at_mut(slot, service), Counts::from(&service.totals));
+            let (symptoms, totals) = (self.at_mut(slot, service), Counts::from(service));
             let mut calls = totals.since(std::mem::replace(&mut symptoms.before, totals));
             if calls.rejected > 0 && !is_rejected_by_max_concurrent(services, slot, began) {
                 calls.rejected = 0;
             }
             symptoms.record(began, now, calls, waiting(service), &service.completions);
+            symptoms.follow(now, services.usual_latency(service), &service.completions);
             if symptoms.findings(now).next().is_some() || service.backlog_reason().is_some() {
                 suspects.push(slot);
             }
@@ -97,7 +95,7 @@ impl Symptoms {
     pub fn at(&self, now: MonoTime, slot: SlotId, service: &Service) -> ServiceSymptoms {
         let known = self.by_slot.get(slot.index()).filter(|symptoms| symptoms.serial == service.serial);
         let mut symptoms = known.copied().unwrap_or_default();
-        symptoms.record_progress(now, Counts::from(&service.totals).since(symptoms.before));
+        symptoms.record_progress(now, Counts::from(service).since(symptoms.before));
         symptoms
     }
 
@@ -127,8 +125,7 @@ fn is_rejected_by_max_concurrent(services: &Services, slot: SlotId, since: MonoT
 
 impl ServiceSymptoms {
     pub fn findings(&self, now: MonoTime) -> impl Iterator<Item = Finding> + use<> {
-        let usual_wait =
-            if self.learned == 0 { UNKNOWN_STALLED_FOR } else { Duration::from_micros(self.slow_from_us()) };
+        let usual_wait = self.usual.map_or(UNKNOWN_STALLED_FOR, |usual| (usual.mean * FACTOR).max(usual.p99 * 2));
         let stalled = self.stalled_since.filter(|since| now.since(*since) >= usual_wait.max(STALLED_FOR));
         let finding = |symptom, run: Run| Finding { symptom, since: run.since, until: run.last };
         let findings = [
@@ -159,21 +156,18 @@ impl ServiceSymptoms {
         self.record_progress(now, calls);
         let completed = calls.succeeded + calls.failed;
         if calls.rejected > 0 && calls.rejected.saturating_mul(9) >= completed {
-            Run::extend(&mut self.saturated, began, now, calls.rejected, 0);
+            Run::extend(&mut self.saturated, began, now, calls.rejected);
         }
         self.saturated.take_if(|run| now.since(run.last) > PAUSE_MAX);
         // Timeouts and quick errors are not the latency of the service.
         let is_typical = calls.timed_out.saturating_mul(50) < completed && calls.failed <= calls.succeeded;
         if let Some(mean_us) = calls.took_us.checked_div(calls.timed).filter(|_| is_typical) {
-            let mean_us = mean_us.min(u32::MAX.into());
             let mean = Duration::from_micros(mean_us);
-            if order.is_early(now, mean) {
-                self.learn(mean_us);
-            } else if !order.was_straggler() {
-                self.record_latency(now, completed, mean_us);
+            if !order.is_early(now, mean) && !order.was_straggler() {
+                self.record_latency(now, completed, mean);
             }
         }
-        self.slow.take_if(|run| now.since(run.last) >= SILENCE);
+        self.slow.take_if(|run| now.since(run.last) >= SILENCE || now.since(run.since) >= NEW_BASELINE);
     }
 
     fn record_progress(&mut self, now: MonoTime, calls: Counts) {
@@ -183,43 +177,33 @@ impl ServiceSymptoms {
         self.stalled_since.take_if(|_| calls.succeeded + calls.failed > 0);
     }
 
-    fn record_latency(&mut self, now: MonoTime, calls: u64, mean_us: u64) {
-        let is_quick = mean_us <= (self.baseline_us * 3).min(SLOW_MIN_US / 2);
+    fn record_latency(&mut self, now: MonoTime, calls: u64, mean: Duration) {
+        let Some(usual) = self.usual else { return };
+        let is_quick = mean <= (usual.mean * 3).min(SLOW_MIN / 2);
         self.quick_samples = if is_quick { self.quick_samples.saturating_add(1) } else { 0 };
         let slowdown = self.slow.filter(Run::is_slowdown);
-        let slow_from_us = self.slow_from_us().max(SLOW_MIN_US) / if slowdown.is_some() { 2 } else { 1 };
-        if let Some(run) = self.slow.take_if(|run| now.since(run.since) >= NEW_BASELINE) {
-            self.baseline_us = run.means_us / run.samples;
-        } else if self.learned >= LEARNED_MIN && mean_us >= slow_from_us {
-            let began = now.before(SAMPLE_EVERY + Duration::from_micros(mean_us).min(SILENCE));
-            Run::extend(&mut self.slow, began, now, calls, mean_us);
+        if mean >= (usual.mean * FACTOR).max(SLOW_MIN) / if slowdown.is_some() { 2 } else { 1 } {
+            Run::extend(&mut self.slow, now.before(SAMPLE_EVERY + mean.min(SILENCE)), now, calls);
         } else if slowdown.is_none_or(|run| now.since(run.last) >= PAUSE_MAX) {
-            self.slow_until = slowdown.map(|run| run.last).or(self.slow_until);
-            // A short spike is part of what is normal for the service.
-            if let Some(spike) = self.slow.take().filter(|_| slowdown.is_none()) {
-                (0..spike.samples).for_each(|_| self.learn(spike.means_us / spike.samples));
-            }
-            self.learn(mean_us);
+            (self.slow, self.slow_until) = (None, slowdown.map(|run| run.last).or(self.slow_until));
         }
     }
 
-    fn slow_from_us(&self) -> u64 {
-        self.baseline_us * FACTOR
-    }
-
-    fn learn(&mut self, mean_us: u64) {
-        self.learned = (self.learned + 1).min(WEIGHT);
-        self.baseline_us = (self.baseline_us * (self.learned - 1) + mean_us) / self.learned;
+    fn follow(&mut self, now: MonoTime, usual: Option<UsualLatency>, order: &CompletionOrder) {
+        // The first long calls are no slowdown: the baseline could not include them.
+        self.slow.take_if(|_| usual.is_some_and(|usual| order.is_early(now.before(SAMPLE_EVERY), usual.p99)));
+        if self.slow.is_none() {
+            self.usual = usual;
+        }
     }
 }
 
 impl Run {
-    fn extend(run: &mut Option<Self>, since: MonoTime, now: MonoTime, calls: u64, mean_us: u64) {
-        let run = run.get_or_insert(Self { since, last: now, samples: 0, calls: 0, means_us: 0 });
+    fn extend(run: &mut Option<Self>, since: MonoTime, now: MonoTime, calls: u64) {
+        let run = run.get_or_insert(Self { since, last: now, samples: 0, calls: 0 });
         run.last = now;
         run.samples += 1;
         run.calls = run.calls.saturating_add(calls);
-        run.means_us += mean_us;
     }
 
     fn is_slowdown(&self) -> bool {
@@ -227,8 +211,9 @@ impl Run {
     }
 }
 
-impl From<&Totals> for Counts {
-    fn from(&Totals { ended, rejected, timed, took_us, .. }: &Totals) -> Self {
+impl From<&Service> for Counts {
+    fn from(service: &Service) -> Self {
+        let (Totals { ended, rejected, .. }, (timed, took_us)) = (service.totals, service.answered);
         let succeeded = ended.succeeded + ended.ignored;
         Self { succeeded, failed: ended.unsuccessful(), timed_out: ended.timed_out, rejected, timed, took_us }
     }
@@ -251,15 +236,10 @@ impl Counts {
 const SAMPLE_EVERY: Duration = Duration::from_millis(750);
 
 /// How many times the baseline counts as slow.
-const FACTOR: u64 = 5;
+const FACTOR: u32 = 5;
 
 /// Nobody is woken for less.
-const SLOW_MIN_US: u64 = 200_000;
-
-const LEARNED_MIN: u64 = 5;
-
-/// The baseline follows the last few minutes of calls.
-const WEIGHT: u64 = 160;
+const SLOW_MIN: Duration = Duration::from_millis(200);
 
 /// One or two long calls may be streams or long polls, and as many rejections may be chance.
 const CALLS_MIN: u64 = 3;
@@ -283,6 +263,7 @@ mod tests {
     /// The symptom after seconds of ten calls with these mean latencies. Zero stands for a second without a completed call.
     fn symptom(means_ms: &[u64], waiting: u64) -> Option<Symptom> {
         let (mut symptoms, mut now) = (ServiceSymptoms::default(), MonoTime::START);
+        let mut baseline = crate::baseline::Baseline::default();
         for mean_ms in means_ms {
             let (began, calls) = (now, if *mean_ms == 0 { 0 } else { 10 });
             now = now + Duration::from_secs(1);
@@ -293,6 +274,8 @@ mod tests {
                 waiting,
                 &CompletionOrder::default(),
             );
+            baseline.record_answers(now, Duration::from_millis(*mean_ms), calls as u32, false);
+            symptoms.follow(now, baseline.usual(), &CompletionOrder::default());
         }
         symptoms.findings(now).next().map(|finding| finding.symptom)
     }

@@ -14,6 +14,7 @@
 //! first delay undoes a little more than the last stage. From then on, each stage steers towards a target delay, which
 //! keeps the service busy. If more calls fail than the baseline explains, local ones included, each stage cuts the share
 //! by a fifth. With no call in flight the level grows, and no stage lasts longer than [`STAY_MAX`], whatever peers report.
+//! An `experiment` tests whether the cuts help.
 //! The ramp ends after [`FULL_FOR`] at nearly full share, once the limit refuses nothing.
 //!
 //! The input is the last quarter of a second of calls, local and from ramping peers. So hosts rise together without
@@ -22,41 +23,48 @@
 //! The numbers below were found with a model of 20 and 100 hosts that call a cold service, a warm one, and one that
 //! loses half of its capacity, and hold in the simulator with whole agents. The exact values are not critical.
 
-mod baseline;
+mod belief;
 mod delays;
 mod drain;
+mod experiment;
 mod late_returns;
 mod level;
 mod outstanding;
 mod overload;
 mod own_delays;
-mod quota;
 mod refusals;
+mod sample;
 mod signals;
+mod unloaded;
 
 use std::time::Duration;
 
+use crate::baseline::UsualLatency;
 use crate::calls::trailing::Trailing;
 use crate::policy::Rate;
 use crate::reason::Reason;
 use crate::time::MonoTime;
-use baseline::RampBaseline;
+use belief::Belief;
 use delays::{BUCKET, BUCKETS, DELAY_NONE, DELAY_TARGET};
 use drain::Drain;
+use experiment::LateCall;
 use level::Level;
 use outstanding::{Outstanding, tolerable_latency};
 use own_delays::OwnDelays;
-use quota::QuotaTest;
 use refusals::Refusals;
+use sample::Sample;
 use signals::SHARE_COLD;
+use unloaded::Unloaded;
 
 pub use delays::{DELAY_CLASSES, Delays, SPAN};
 pub use outstanding::CallLimits;
 pub use signals::{CallEnd, OverloadEntry, PeerRamp, RampStart, RampStep, StepCause};
+pub use unloaded::with_margin;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ramp {
     start: RampStart,
+    began: MonoTime,
     /// Set if no trip came before.
     overload: Option<OverloadEntry>,
     drain: Option<Drain>,
@@ -68,6 +76,8 @@ pub struct Ramp {
     stage: RampStage,
     /// When the share became nearly full, if it is.
     full_since: Option<MonoTime>,
+    /// The earlier time at that share. Failures only pause it, or bursts of errors would keep a ramp going forever.
+    was_full_for: Duration,
     /// Whether there is no sign of overload, so that the level rises by the largest step.
     is_climbing: bool,
     /// Consecutive stages without delay or failures.
@@ -79,11 +89,13 @@ pub struct Ramp {
     looked: MonoTime,
     /// Credit towards the next call, in millionths of a call.
     credit: u32,
+    /// The local demand at the latest acquire.
+    demand: u32,
     out: Outstanding,
     refusals: Refusals,
     /// When the limit last rejected a call, or a share below 100 % last ended.
     limited_at: Option<MonoTime>,
-    baseline: RampBaseline,
+    unloaded: Unloaded,
     own_delays: OwnDelays,
     /// The delays and failures of recently completed calls.
     recent: Trailing<Delays, BUCKETS>,
@@ -93,7 +105,7 @@ pub struct Ramp {
     is_failing: bool,
     /// Whether the latest local failure was a throttled call.
     is_throttled: bool,
-    quota: QuotaTest,
+    belief: Belief,
     /// Whether a call has ended with an ignored answer or without a verdict since the last decision.
     is_answered: bool,
 }
@@ -110,21 +122,24 @@ impl Ramp {
         let level = Level::of(start.share);
         Self {
             level,
-            before: level.changed_by(HALF).max(level.min(Level::of(SHARE_COLD))),
+            // A first share is large after a short outage, which is typical of a service with half its capacity.
+            before: level.halved().max(level.min(Level::of(SHARE_COLD))),
             stage: RampStage { number: 1, since: now },
             full_since: (start.share >= NEARLY_ALL).then_some(now),
+            was_full_for: Duration::ZERO,
             is_climbing: true,
             calm: 0,
+            demand: 0,
             delay: 0,
             decided: now,
             // Hosts start their ramps together, so their checks are staggered.
             looked: MonoTime::from_nanos(now.as_nanos().saturating_sub(u64::from(start.credit) % LOOKS_NANOS)),
             credit: start.credit % Rate::ALL.ppm(),
-            out: Outstanding::new(start.usual_p90),
+            out: Outstanding::new(start.usual.p90),
             refusals: Refusals::default(),
             limited_at: None,
             own_delays: OwnDelays::default(),
-            baseline: RampBaseline::of(&start),
+            unloaded: Unloaded::of(&start),
             recent: Trailing::default(),
             successes: 0,
             is_failing: false,
@@ -133,8 +148,9 @@ impl Ramp {
             is_answered: false,
             overload: None,
             drain: None,
-            quota: QuotaTest::default(),
+            belief: Belief::default(),
             drained_at: now,
+            began: now,
             start,
         }
     }
@@ -143,14 +159,9 @@ impl Ramp {
     pub fn asked(&mut self, now: MonoTime, is_picked: bool, demand: u32) {
         let part = if is_picked { Rate::ALL } else { self.share() };
         self.credit = self.credit.min(Rate::ALL.ppm()) + part.ppm();
-        match self.admits(demand) {
-            Err(Reason::Ramping { .. }) => {}
-            Err(_) => {
-                self.refusals.record(now, true);
-                self.limited_at = Some(now);
-            }
-            Ok(()) => self.refusals.record(now, false),
-        }
+        let is_refused = matches!(self.admits(demand), Err(Reason::RampBusy { .. }));
+        self.refusals.record(now, part, is_refused);
+        (self.limited_at, self.demand) = (self.limited_at.max(is_refused.then_some(now)), demand);
     }
 
     /// Whether calls may have been rejected since `then`.
@@ -173,7 +184,7 @@ impl Ramp {
     /// Returns the limit on calls in flight, if there is one. By Little's law, it is the number in flight if the
     /// level's part of the demand took half the target latency. So it binds before the share does.
     fn limit(&self, demand: u32) -> Option<u64> {
-        let (baseline, tolerable) = (self.baseline.time(), self.out.tolerable);
+        let (baseline, tolerable) = (self.unloaded.time(), self.out.tolerable);
         let target = baseline + tolerable.saturating_sub(baseline) * DELAY_TARGET / delays::TOLERABLE;
         let time = if self.start.steps.is_some() { tolerable } else { (target / 2).max(baseline * 2) };
         let time = self.drain.and(self.overload).map_or(time, |entry| entry.usual);
@@ -190,14 +201,20 @@ impl Ramp {
     pub fn granted(&mut self, now: MonoTime, number: u64, limits: CallLimits) {
         self.credit = self.credit.saturating_sub(Rate::ALL.ppm());
         let timeout = limits.timeout.into_iter().chain(self.assumed_timeout()).min();
-        self.out.begin(now, number, self.baseline.time(), CallLimits { timeout, ..limits });
+        self.out.begin(now, number, self.unloaded.time(), CallLimits { timeout, ..limits });
     }
 
     /// Records the end of a call. Returns whether its outcome belongs to this ramp.
     pub fn ended(&mut self, now: MonoTime, number: u64, met: CallEnd) -> bool {
         let Some(call) = self.out.end(number, met) else { return false };
+        let (delay, took) = (call.delay(now, self.unloaded.time()), now.since(call.at));
+        let is_timeout = met == CallEnd::Failure && delay >= DELAY_TARGET;
+        if met == CallEnd::Failure && self.unloaded.times_out {
+            self.successes = 0;
+            self.disregard(now, took);
+            return true;
+        }
         self.out.late_returns.record_end();
-        let (delay, took) = (call.delay(now, self.baseline.time()), now.since(call.at));
         if self.drain.is_some() || call.at < self.drained_at {
             return self.end_queued(now, took, met);
         }
@@ -206,10 +223,14 @@ impl Ramp {
             self.is_throttled = met == CallEnd::Throttled;
         }
         if met == CallEnd::Throttled {
-            self.baseline.doubt_usual_failures();
+            // The usual failures may have been throttled calls too, which depend on load.
+            self.unloaded.usually_failing = Rate::default();
+        }
+        if met == CallEnd::Success && delay >= DELAY_NONE || is_timeout {
+            self.belief.record_late_call(now, if is_timeout { LateCall::Timeout } else { LateCall::Answer(took) });
         }
         if met == CallEnd::Success {
-            self.baseline.took(took, self.is_quiet());
+            self.unloaded.took(took, self.is_quiet());
         }
         let newest = self.recent.at(now.count_of(BUCKET));
         // A cancelled or ignored call counts only if it was already too late.
@@ -219,6 +240,10 @@ impl Ramp {
         }
         newest.failed = newest.failed.saturating_add(u32::from(has_failed));
         self.successes = if has_failed { 0 } else { self.successes.saturating_add(u32::from(met == CallEnd::Success)) };
+        if self.successes == UNAFFECTED {
+            // The failures have stopped, so any that return may depend on load.
+            (self.unloaded.failing, self.unloaded.times_out) = Default::default();
+        }
         self.is_answered |= met == CallEnd::Answer || met == CallEnd::Nothing && delay < DELAY_NONE;
         true
     }
@@ -227,23 +252,28 @@ impl Ramp {
     pub fn returned(&mut self, now: MonoTime, number: u64) {
         let Some(call) = self.out.end(number, CallEnd::Nothing) else { return };
         self.is_answered = true;
-        if call.delay(now, self.baseline.time()) >= DELAY_NONE {
-            let was_counted = self.out.late_returns.grace(now).is_zero();
-            self.out.late_returns.record_return(now, now.since(call.at));
-            self.is_climbing |= was_counted && !self.out.late_returns.grace(now).is_zero();
+        if call.delay(now, self.unloaded.time()) >= DELAY_NONE {
+            self.disregard(now, now.since(call.at));
         }
+    }
+
+    /// Records a call that was late for a reason other than a queue.
+    fn disregard(&mut self, now: MonoTime, held: Duration) {
+        let was_counted = self.out.late_returns.grace(now).is_zero();
+        self.out.late_returns.record_return(now, held);
+        self.is_climbing |= was_counted && !self.out.late_returns.grace(now).is_zero();
     }
 
     /// Returns the tolerable latency of a call with this timeout.
     pub fn slow_limit(&self, timeout: Option<Duration>) -> Duration {
-        tolerable_latency(self.baseline.time(), timeout)
+        tolerable_latency(self.unloaded.time(), timeout)
     }
 
     /// Returns the recent local delays and failures, including calls in flight.
     pub fn seen(&self, now: MonoTime) -> Delays {
         let ended = self.recent.left(now.count_of(BUCKET)).iter().fold(Delays::default(), |sum, seen| sum + *seen);
         if self.start.guards.early_signal && self.drain.is_none() {
-            ended + self.out.so_far(now, self.baseline.time(), self.drained_at)
+            ended + self.out.so_far(now, self.unloaded.time(), self.drained_at)
         } else {
             ended
         }
@@ -251,7 +281,7 @@ impl Ramp {
 
     /// The estimated latency without a queue.
     pub fn baseline(&self) -> Duration {
-        self.baseline.time()
+        self.unloaded.time()
     }
 
     pub fn share(&self) -> Rate {
@@ -280,15 +310,22 @@ impl Ramp {
         if self.is_draining(now) {
             return None;
         }
-        peer_ramps.iter().for_each(|peer| self.baseline.lower_to(peer.baseline));
+        peer_ramps.iter().for_each(|peer| self.unloaded.lower_to(peer.baseline));
         let own = self.seen(now);
         let fresh = peer_ramps.iter().filter(|peer| peer.age < SPAN);
         let all = fresh.fold(own, |all, peer| all + peer.seen.at_most(OF_ONE_PEER));
         self.own_delays.is_pool_delayed =
             all.delay() >= DELAY_TARGET || self.is_failing && !self.own_delays.was_affected;
         let (all, peer_ramps) = if self.is_apart() { (own, &[][..]) } else { (all, peer_ramps) };
+        let hosts = 1 + peer_ramps.iter().filter(|peer| peer.age < SPAN).count() as u64;
+        self.belief.record_check(
+            now,
+            self.level,
+            Sample::of(all, hosts),
+            self.unloaded.newest.max(self.out.tolerable / 2),
+        );
         let is_unlimited = self.level == self.start.highest();
-        let is_delayed = if is_unlimited { all.is_a_queue() } else { all.ends_a_climb() };
+        let is_delayed = if is_unlimited { all.calls() >= ENOUGH && all.is_a_queue() } else { all.ends_a_climb() };
         // Half of the calls may be slow outer guards, so the fastest third must be delayed too.
         let is_delayed = is_delayed && (self.out.late_returns.grace(now).is_zero() || all.delay() >= DELAY_NONE);
         if self.is_climbing && is_delayed {
@@ -305,17 +342,6 @@ impl Ramp {
         self.decide(now, own, all, peer_ramps)
     }
 
-    /// Returns the share of their demand that this host and its peers have sent together.
-    fn pooled_share(&self, own: Delays, peer_ramps: &[PeerRamp]) -> Rate {
-        let peers =
-            peer_ramps.iter().filter(|peer| peer.age < SPAN).map(|peer| (peer.seen.at_most(OF_ONE_PEER), peer.share));
-        let (sent, demand) = peers.chain([(own, self.share())]).fold((0, 0), |(sent, demand), (seen, share)| {
-            let calls = u64::from(seen.calls()) * 1_000;
-            (sent + calls, demand + calls * u64::from(Rate::ALL.ppm()) / u64::from(share.max(SHARE_LEAST).ppm()))
-        });
-        Rate::of(sent, demand).unwrap_or(self.share())
-    }
-
     /// Adjusts the level once per dwell. Without any outcome yet, it waits for the calls in flight.
     fn decide(&mut self, now: MonoTime, own: Delays, all: Delays, peer_ramps: &[PeerRamp]) -> Option<RampStep> {
         let has_stayed = now.since(self.stage.since) >= STAY_MAX;
@@ -325,15 +351,15 @@ impl Ramp {
         if now < self.decided + self.dwell() || !is_reported && !has_stayed {
             return None;
         }
-        let is_learned = self.judge_failures(own, all, peer_ramps);
+        let unloaded = self.unloaded.time();
+        let is_refuted = self.test_belief(now, all.delay(), peer_ramps);
+        // Delays are relative to the unloaded latency.
+        let all = if self.unloaded.time() == unloaded { all } else { Delays::default() };
         let fails = self.is_failing;
-        self.calm = if fails || all.delay() >= DELAY_NONE { 0 } else { self.calm.saturating_add(1) };
-        // The climb resumes when failures turn out not to depend on load, or when capacity is clearly back.
-        self.is_climbing = !fails && (self.is_climbing || is_learned || self.calm > CALM_STAGES);
-        if self.baseline.test_delay(self.level, all, fails) {
-            (self.is_climbing, self.recent) = (true, Trailing::default());
-            self.out.rebase(self.baseline.time());
-        }
+        let is_calm = !fails && all.delay() < DELAY_NONE && !self.is_interrupted();
+        self.calm = if is_calm { self.calm.saturating_add(1) } else { 0 };
+        // The climb resumes when the trouble turns out not to depend on load, or when capacity is clearly back.
+        self.is_climbing = !fails && (self.is_climbing || is_refuted || self.calm > CALM_STAGES);
         let level = if has_stayed {
             self.start.above(self.level)
         } else {
@@ -345,16 +371,16 @@ impl Ramp {
                 }
                 true => self.start.lower(self.level, Level::of(self.share()).changed_by(FAILING)),
             };
-            self.next_level(all.delay(), all.calls()).min(most)
+            let steered = self.next_level(all.delay(), all.calls()).min(most);
+            self.tested_level(steered, all.delay())
         };
         // A host needs calls of its own to find out whether it is affected.
         let is_untested = self.start.steps.is_none() && !self.own_delays.was_affected && self.out.is_empty();
         self.own_delays.was_held_back |= is_untested && level < self.level.min(Level::of(SHARE_COLD));
         let level = if is_untested { level.max(self.level.min(Level::of(SHARE_COLD))) } else { level };
         (self.decided, self.is_answered) = (now, false);
-        let floor = (fails && self.may_be_quota()).then(|| self.quota_floor());
-        let level = floor.map_or(level, |floor| level.max(floor.min(self.level)));
-        if self.start.steps.is_none() && floor.is_none() && level < self.level.min(Level::of(SHARE_LEAST)) {
+        let is_held = fails && self.may_be_quota() || self.belief.has_prompt_calls();
+        if self.start.steps.is_none() && !is_held && level < self.level.min(Level::of(SHARE_LEAST)) {
             return Some(RampStep::Failed);
         }
         let why = match level < self.level {
@@ -365,33 +391,17 @@ impl Ramp {
         if level == self.level { None } else { self.go_to(now, level, why) }
     }
 
-    /// Updates `is_failing` for a stage. Returns whether failures have just become the baseline.
-    fn judge_failures(&mut self, own: Delays, all: Delays, peer_ramps: &[PeerRamp]) -> bool {
-        let pooled = self.pooled_share(own, peer_ramps);
-        self.baseline.see(all);
-        // Once begun, the cuts continue until the failures are nearly gone. Otherwise a failure rate close to the margin
-        // would keep the share hovering, and never be learned.
-        let fails = if self.is_failing { !self.baseline.is_restored() } else { self.baseline.is_exceeded() };
-        // Peers that keep a high share must not push this one down to nothing, so twice its own share also counts.
-        let share = pooled.min(Level::of(self.share()).changed_by(1_000_000).share());
-        // A service that throttles says that its failures depend on load, so it takes a test to doubt that.
-        let may_be_quota = self.may_be_quota();
-        let is_light = !may_be_quota && share <= self.start.lightest();
-        if is_light {
-            self.baseline.learn_failures(all);
+    /// Takes the host's first answers as the usual latency, if it had none before the outage.
+    pub fn adopt_baseline(&mut self, usual: UsualLatency) {
+        if self.start.usual.p90.is_zero() && self.overload.is_none() {
+            self.accept_latency(usual);
         }
-        let is_unrelated = may_be_quota && self.test_quota(all, peer_ramps);
-        let is_learned = fails && (is_light || is_unrelated) && !self.baseline.is_exceeded();
-        self.is_failing = fails && !is_learned && self.successes < UNAFFECTED && !self.is_apart();
-        is_learned
     }
 
-    /// Takes the host's first answers as the usual latency, if it had none before the outage.
-    pub fn learn_usual_p90(&mut self, p90: Duration) {
-        if self.start.usual_p90.is_zero() && self.overload.is_none() {
-            self.out.usual_p90 = p90;
-            self.baseline.raise_to(p90 / 2);
-        }
+    /// Stops counting such latencies as a delay.
+    fn accept_latency(&mut self, usual: UsualLatency) {
+        self.unloaded.raise_to(usual);
+        self.out.rebase(self.unloaded.time(), usual.p90);
     }
 
     /// Ignores the reports of peers until a local call is late or fails.
@@ -420,7 +430,7 @@ impl Ramp {
         }
         // Even a slight overload keeps a queue growing, so steering by length alone would oscillate.
         let growth = i64::from(delay) - i64::from(std::mem::replace(&mut self.delay, delay));
-        if self.is_climbing && delay < DELAY_NONE {
+        if self.is_climbing && (delay < DELAY_NONE || self.level == Level::UNLIMITED) {
             // Having no calls does not slow the ramp, and in the first stage peers have had no time to report.
             let says_enough = calls == 0 || calls >= ENOUGH || self.stage.number == 1;
             return self.level.changed_by(if says_enough { STEP_MAX } else { STEP_MAX / 2 });
@@ -437,7 +447,9 @@ impl Ramp {
         }
         self.before = self.level.min(level);
         self.level = level;
-        self.full_since = (share >= NEARLY_ALL).then(|| self.full_since.unwrap_or(now));
+        let full_for = self.full_since.map_or(self.was_full_for, |since| now.since(since));
+        self.full_since = (share >= NEARLY_ALL).then(|| now.before(full_for));
+        self.was_full_for = if why == StepCause::Delay { Duration::ZERO } else { full_for };
         self.decided = now;
         self.stage = RampStage { number: self.stage.number.saturating_add(1), since: now };
         (share != before).then_some(RampStep::To { share, why })
@@ -492,12 +504,8 @@ const CALM_STAGES: u32 = 4;
 /// A host with this many successes in a row ignores the failures of its peers, which may be outliers.
 const UNAFFECTED: u32 = 20;
 
-/// The cut per stage while more calls fail than the baseline explains, in parts per million of the share.
+/// The cut per stage while more calls fail than without load, in parts per million of the share.
 const FAILING: i64 = -200_000;
-
-/// The cut to a first share that was too large. That share is large after a short outage, which is typical of a service
-/// that has lost half its capacity. Without this cut its calls wait in vain for 3 s.
-const HALF: i64 = -500_000;
 
 #[cfg(test)]
 mod tests;

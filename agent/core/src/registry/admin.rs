@@ -114,7 +114,7 @@ impl Registry {
         }
         let kept = kept.after(away, window);
         service.totals = kept.totals;
-        service.backlogs.saved_latency = kept.totals.took_us.checked_div(kept.totals.timed).map(Duration::from_micros);
+        service.backlogs.saved = kept.latency.clone();
         service.breaker.restore(context.now, &kept, away);
         self.propagate(context, slot, None);
         self.cluster.unwell.insert(slot);

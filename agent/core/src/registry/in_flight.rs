@@ -11,6 +11,7 @@ use crate::breaker::Refusal;
 use crate::breaker::state::StateKind;
 use crate::digest::Urgency;
 use crate::outcome::Call;
+use crate::reason::Overload;
 use crate::services::permits::Permit;
 use crate::services::users::Caller;
 use crate::services::{Context, Path, Rejected, SlotId};
@@ -174,6 +175,24 @@ impl Registry {
         next.into_iter().for_each(|at| self.schedule_review(slot, at));
     }
 
+    /// Whether a queue is in the caller, such as a busy event loop: its other services show it too, and no peer does.
+    /// Peers are told, because services that share an overloaded dependency look the same on every host.
+    fn is_own_delay(&mut self, context: &mut Context<'_>, slot: SlotId, cause: Overload) -> bool {
+        let (now, service) = (context.now, self.services.at(slot));
+        let Overload::Queue { latency, .. } = cause else { return false };
+        if self.cluster.is_delayed_on_peers(now, service) {
+            return false;
+        }
+        if now >= service.backlogs.own_delay_until {
+            if !self.services.is_caller_delayed(now, service, latency) {
+                return false;
+            }
+            self.services.at_mut(slot).backlogs.own_delay_until = now + OWN_DELAY_FOR;
+            self.alert(context, slot, Urgency::Failing);
+        }
+        true
+    }
+
     /// Starts a ramp if a closed service is overloaded.
     fn review_overload(&mut self, context: &mut Context<'_>, slot: SlotId) {
         let (now, service) = (context.now, self.services.at_mut(slot));
@@ -182,6 +201,10 @@ impl Registry {
         }
         let sustained = service.circumstances().sustained;
         let own = service.backlogs.overload(now, |backlog| backlog.overload(now, sustained));
+        if own.is_some_and(|entry| self.is_own_delay(context, slot, entry.cause)) {
+            return;
+        }
+        let service = self.services.at_mut(slot);
         let Some(entry) = own.or_else(|| self.cluster.shared_overload(now, service)) else { return };
         service.remember_calls(now);
         let ramp_inputs = self.cluster.ramp_inputs(now, service, None);
@@ -198,3 +221,6 @@ pub(super) const REVIEW_AFTER: Duration = Duration::from_millis(10);
 
 /// How often a quorum of peers is checked, because their reports can lapse without a message.
 const PEERS_EVERY: Duration = Duration::from_millis(250);
+
+/// How long a delay stays attributed to the caller. Each check reads every service.
+const OWN_DELAY_FOR: Duration = Duration::from_secs(1);

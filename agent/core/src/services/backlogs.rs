@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use super::Service;
 use super::users::{Caller, USERS_MAX};
-use crate::backlog::{Backlog, Circumstances, OverduePeers, UsualLatency};
+use crate::backlog::{Backlog, Circumstances, OverduePeers};
+use crate::baseline::{Baseline, UsualLatency};
 use crate::breaker::state::StateKind;
+use crate::calls::durations::Durations;
 use crate::policy::{Rate, WindowShape};
 use crate::reason::Reason;
 use crate::recovery::ramp::OverloadEntry;
@@ -18,8 +20,10 @@ pub struct Backlogs {
     pub peers: Option<OverduePeers>,
     /// The number of peers with overdue calls at the last review, even below a quorum.
     pub overdue_peers: u32,
-    /// The mean latency before a restart of the agent.
-    pub saved_latency: Option<Duration>,
+    /// The baseline before a restart of the agent.
+    pub saved: Durations,
+    /// Until when a queue is attributed to the caller itself.
+    pub own_delay_until: MonoTime,
     pub review_at: Option<MonoTime>,
 }
 
@@ -33,19 +37,37 @@ impl Backlogs {
     pub fn get_or_create(&mut self, now: MonoTime, caller: Caller, is_for_children: bool) -> &mut Backlog {
         let index = self.find(caller, is_for_children).unwrap_or_else(|| {
             self.each.reserve_exact(1);
-            self.each.push((caller, Backlog::new(now, is_for_children, self.saved_latency)));
+            self.each.push((caller, Backlog::new(now, is_for_children, &self.saved)));
             self.each.len() - 1
         });
         &mut self.each[index].1
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.each.is_empty()
     }
 
     pub fn all_mut(&mut self) -> impl Iterator<Item = &mut Backlog> {
         self.each.iter_mut().map(|(_, backlog)| backlog)
     }
 
-    /// The usual latency of the user with the slowest calls, because all users share a ramp.
+    /// The service's usual latency. With several users it is that of the slowest, because they share ramps and incidents.
     pub fn usual_latency(&self) -> Option<UsualLatency> {
-        self.all().filter_map(Backlog::usual_latency).max_by_key(|usual| usual.p90)
+        self.baseline().map_or_else(|| UsualLatency::of(&self.saved), Baseline::usual)
+    }
+
+    pub fn baseline_to_save(&self) -> Durations {
+        self.baseline().map_or_else(|| self.saved.clone(), Baseline::condensed)
+    }
+
+    fn baseline(&self) -> Option<&Baseline> {
+        self.all().map(Backlog::baseline).max_by_key(|baseline| baseline.usual().map(|usual| usual.p90))
+    }
+
+    /// The first user whose direct calls are delayed.
+    pub fn delayed_user(&self, now: MonoTime) -> Option<Caller> {
+        let is_delayed = |backlog: &Backlog| !backlog.is_for_children() && backlog.delayed(now).is_some();
+        self.each.iter().find(|(_, backlog)| is_delayed(backlog)).map(|(caller, _)| *caller)
     }
 
     /// The number of overdue direct calls.
@@ -137,6 +159,7 @@ impl Service {
             sustained: self.breaker.policy().conditions.sustained.unwrap_or_default(),
             is_tripped: matches!(self.state(), StateKind::Open | StateKind::HalfOpen),
             is_ramping: self.state() == StateKind::Ramping,
+            tolerated: self.breaker.tolerated_timeouts(),
             peers: self.backlogs.peers,
         }
     }

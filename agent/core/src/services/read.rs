@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::service::Service;
 use super::{OpeningView, Services, SlotId, Unserved};
+use crate::baseline::UsualLatency;
 use crate::calls::answer_times::AnswerTimes;
 use crate::calls::durations::Durations;
 use crate::latency::Exceeded;
@@ -34,6 +35,25 @@ impl Services {
         let mut sum = Durations::default();
         self.views_from(name.as_str()).for_each(|service| service.latency.add_to(now, &mut sum));
         sum
+    }
+
+    /// Returns a service's usual latency, or else its parent's: a proxy's calls to an instance count for its service.
+    pub fn usual_latency(&self, service: &Service) -> Option<UsualLatency> {
+        let is_balanced = |_: &SlotId| service.backlogs.is_empty();
+        service
+            .backlogs
+            .usual_latency()
+            .or_else(|| self.at(service.parent.filter(is_balanced)?).backlogs.usual_latency())
+    }
+
+    /// Whether the caller that waits `latency` for this service waits as long for at least half of its other ones.
+    pub(crate) fn is_caller_delayed(&self, now: MonoTime, service: &Service, latency: Duration) -> bool {
+        let Some(caller) = service.backlogs.delayed_user(now) else { return false };
+        let others = self.taken().filter(|(_, other)| other.name.top() != service.name.top());
+        let others = others.filter_map(|(_, other)| other.backlogs.get(caller, false)?.shares_delay(now, latency));
+        let (delayed, all) =
+            others.fold((0, 0), |(delayed, all), is_delayed| (delayed + u32::from(is_delayed), all + 1));
+        delayed > 0 && delayed * 2 >= all
     }
 
     /// Whether the calls of this host to a service take longer than its policy says.

@@ -52,6 +52,8 @@ pub struct Service {
     /// The recent latency of direct calls.
     pub latency: Latency,
     pub completions: CompletionOrder,
+    /// The timed answers to direct calls, and their total duration in microseconds.
+    pub answered: (u64, u64),
     /// Outstanding permits for direct calls.
     pub in_flight: u64,
     /// Outstanding permits, including those of its descendants.
@@ -146,6 +148,7 @@ impl Service {
             opaque: OpaqueFailures::default(),
             latency: Latency::default(),
             completions: CompletionOrder::default(),
+            answered: (0, 0),
             in_flight: 0,
             in_flight_total: 0,
             ended_total: 0,
@@ -403,6 +406,9 @@ impl Service {
             let (calls, took) = (u64::from(calls), u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
             self.totals.timed += calls;
             self.totals.took_us = self.totals.took_us.saturating_add(calls.saturating_mul(took));
+            if matches!(outcome, Outcome::Success | Outcome::Ignored) {
+                self.answered = (self.answered.0 + calls, self.answered.1.saturating_add(calls.saturating_mul(took)));
+            }
         }
     }
 

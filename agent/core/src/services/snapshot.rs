@@ -58,6 +58,7 @@ fn kept(now: MonoTime, service: &Service) -> Option<Snapshot> {
         row: if is_shared { 0 } else { breaker.row(now) },
         window: if is_shared { Counts::default() } else { *breaker.tally(now).counts() },
         totals: service.totals,
+        latency: service.backlogs.baseline_to_save(),
         baseline: breaker.baseline.as_ref().map(|baseline| baseline.kept(now)),
     })
 }

@@ -90,7 +90,7 @@ impl LinkBaseline {
         self.days[0].calls + self.days[1].calls
     }
 
-    /// Returns the latency above which a call is unusual, or `None` with too few samples.
+    /// Returns the caller's own 90th percentile, or `None` with too few samples.
     pub(super) fn limit(&mut self, now: MonoTime) -> Option<Duration> {
         let known = self.timed();
         if known < LEAST {
@@ -108,8 +108,7 @@ impl LinkBaseline {
         // A few samples are unreliable, so the threshold is doubled.
         let longest = all.quantile(NINE_IN_TEN)? * if known < FEW { 2 } else { 1 };
         let at_this_time = self.at_this_time(hour).map(|baseline| baseline.took).max().unwrap_or(0);
-        let usual = longest.max(Duration::from_micros(at_this_time.into()));
-        let at = usual + HARMLESS.max(usual / 4);
+        let at = longest.max(Duration::from_micros(at_this_time.into()));
         self.limit = Some(Limit { at, hour, known });
         Some(at)
     }
@@ -174,6 +173,3 @@ const HOURS: usize = 25;
 
 /// The delay before calls are learned, so that a slowdown is detected before it enters the baseline.
 const SOON: Duration = Duration::from_secs(20);
-
-/// Extra latency that is too small to warn about. So is a quarter of the usual latency.
-const HARMLESS: Duration = Duration::from_millis(25);

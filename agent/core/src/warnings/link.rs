@@ -13,6 +13,8 @@ use crate::time::MonoTime;
 #[derive(Clone, Debug, Default)]
 pub(super) struct CallLink {
     pub(super) baseline: LinkBaseline,
+    /// The 90th percentile of the service's baseline. It stays as it is while calls are slow.
+    usual: Duration,
     completions: CompletionOrder,
     current: HalfSecond,
     latest: LatestCalls,
@@ -81,7 +83,8 @@ impl CallLink {
         let is_early = answered_in.is_some_and(|took| self.completions.is_early(now, took));
         let is_biased = is_early || answered_in.is_some() && self.completions.was_straggler();
         if self.baseline.calls() >= LEAST {
-            let limit = self.baseline.limit(now).filter(|_| !is_biased);
+            let usual = self.baseline.limit(now).filter(|_| !is_biased).map(|own| own.max(self.usual));
+            let limit = usual.map(|usual| usual + HARMLESS.max(usual / 4));
             let slow = calls.took.zip(limit).map(|(took, limit)| took > limit);
             if calls.failed || slow.is_some() {
                 self.latest.note(now, calls.failed || slow == Some(true));
@@ -92,6 +95,9 @@ impl CallLink {
             self.current.counted = self.current.counted.plus(score.minus(before));
         }
         if learns {
+            if !self.was_last_unusual() {
+                self.usual = calls.usual;
+            }
             self.baseline.learn(now, calls, is_early);
         }
     }
@@ -151,3 +157,6 @@ const LATEST: u32 = u16::BITS;
 
 /// Unusual calls per thousand that are tolerated: by definition there are a hundred, and they come in clusters.
 const TOLERATED: i32 = 350;
+
+/// Extra latency that is too small to warn about. So is a quarter of the usual latency.
+const HARMLESS: Duration = Duration::from_millis(25);

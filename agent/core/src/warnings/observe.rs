@@ -35,7 +35,9 @@ impl Warnings {
             return Vec::new();
         }
         let failed = fate != Fate::Served;
-        let ended = Observation { caller, service: top_of(service), took: call.duration, failed, calls };
+        let usual =
+            services.view(top_of(service)).and_then(|view| view.backlogs.usual_latency()).unwrap_or_default().p90;
+        let ended = Observation { caller, usual, service: top_of(service), took: call.duration, failed, calls };
         let mut changes = Vec::from_iter(self.ended(now, &ended));
         if let Some(took) = call.duration
             && let Some(view) = services.view(top_of(service))

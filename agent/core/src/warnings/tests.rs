@@ -26,7 +26,14 @@ impl Calls {
     }
 
     fn call(&mut self, caller: &str, service: &str, ms: u64, failed: bool) -> Vec<String> {
-        let call = Observation { caller, service, took: Some(Duration::from_millis(ms)), failed, calls: 1 };
+        let call = Observation {
+            caller,
+            service,
+            took: Some(Duration::from_millis(ms)),
+            usual: Duration::ZERO,
+            failed,
+            calls: 1,
+        };
         let now = MonoTime::from_millis(self.now_ms);
         let mut changes = self.warnings.silenced(now);
         changes.extend(self.warnings.ended(now, &call));

@@ -2,6 +2,7 @@
 
 mod alone;
 mod application;
+mod busy_callers;
 mod caller_shapes;
 mod cascades;
 mod knowledge;

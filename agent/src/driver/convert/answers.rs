@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use breaker_client::views::LatencyBaseline;
 use breaker_client::wire::{
     CallReport, Failure, FailureCode, FallbackRule, Operator, Permit, Recovery, Rejection, Response, Retry,
     ServiceStatus, Standing, WindowStatus,
@@ -18,7 +19,7 @@ use crate::core::outcome::Call;
 use crate::core::policy::Rate;
 use crate::core::reason::Reason;
 use crate::core::registry::{Granted, ReportFate};
-use crate::core::services::{OpeningView, Rejected, Service, Unserved};
+use crate::core::services::{OpeningView, Rejected, Service, Services, Unserved};
 use crate::core::time::MonoTime;
 use crate::mail::ReportFields;
 
@@ -93,6 +94,12 @@ pub fn standing(how: Admission) -> Standing {
         Admission::Allowed => Standing::Allowed,
         Admission::WouldRefuse => Standing::WouldRefuse,
     }
+}
+
+pub(crate) fn latency_baseline(services: &Services, name: &str) -> Option<LatencyBaseline> {
+    let usual = services.usual_latency(services.view(name)?)?;
+    let [p50_us, p90_us, p99_us] = [usual.median, usual.p90, usual.p99].map(micros);
+    Some(LatencyBaseline { p50_us, p90_us, p99_us })
 }
 
 /// Why calls are limited without a trip: they are overdue, or the service is overloaded.

@@ -55,7 +55,7 @@ fn report(clock: ReportClock, made: Moment, digest: &FailureDigest) -> ServiceRe
     let trouble = |(condition, lasted)| Trouble {
         condition,
         since: clock.ago(millis(lasted)),
-        origin: digest.flags.overloaded.then(overload),
+        origin: (digest.flags.overloaded && digest.state != StateKind::Closed).then(overload),
         failures: Vec::new(),
         dependency: None,
         recovery: digest.ramp.as_ref().map(|ramp| Recovery::Ramping { share_ppm: ramp.share.ppm(), next_ms: 0 }),

@@ -32,7 +32,11 @@ impl Folder {
 }
 
 fn kept(state: SnapshotState) -> Snapshot {
+    let mut latency = crate::core::calls::durations::Durations::default();
+    latency.note(Duration::from_millis(2), 400);
+    latency.note(Duration::from_millis(200), 600);
     Snapshot {
+        latency,
         service: ServiceName::parse("pay/a").unwrap(),
         state,
         reason: Some("10 failures in a row".into()),

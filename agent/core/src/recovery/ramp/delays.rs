@@ -48,9 +48,9 @@ impl Delays {
         if self.calls() < FEW { third.min(DELAY_TARGET - 1) } else { third }
     }
 
-    /// Whether enough calls show a delay well below the target.
-    pub(super) fn is_relieved(self) -> bool {
-        self.calls() >= FEW && self.delay() < 2 * DELAY_NONE
+    /// Returns the sum of the delays, each at the lower bound of its class.
+    pub(super) fn total_delay(self) -> u64 {
+        self.delayed[1..].iter().zip(DELAYS).map(|(calls, delay)| u64::from(*calls) * u64::from(delay)).sum()
     }
 
     /// Whether the median delay ends a climb, which is fast and must stop in time. Fewer than six calls need a

@@ -24,6 +24,10 @@ impl Level {
         Rate::from_ppm(self.0).unwrap_or(Rate::ALL)
     }
 
+    pub(super) fn halved(self) -> Self {
+        Self(self.0 / 2)
+    }
+
     /// Applies a relative change, in parts per million.
     pub(super) fn changed_by(self, change: i64) -> Self {
         let all = i64::from(Rate::ALL.ppm());

@@ -29,7 +29,7 @@ pub(super) struct Outstanding {
     answered: u64,
     pub(super) late_returns: LateReturns,
     /// No faster call counts as delayed.
-    pub(super) usual_p90: Duration,
+    usual_p90: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,8 +88,10 @@ impl Outstanding {
     }
 
     /// Judges the calls in flight by a new baseline latency.
-    pub(super) fn rebase(&mut self, baseline: Duration) {
+    pub(super) fn rebase(&mut self, baseline: Duration, usual_p90: Duration) {
+        self.usual_p90 = self.usual_p90.max(usual_p90);
         for call in self.calls.values_mut() {
+            call.due = call.at + self.usual_p90;
             call.tolerable_delay = tolerable_latency(baseline, call.timeout).saturating_sub(baseline);
         }
     }

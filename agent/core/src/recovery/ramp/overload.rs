@@ -25,21 +25,21 @@ impl Ramp {
 
     /// Keeps the target latency below that at which calls are overdue, where the baseline allows it.
     pub(super) fn assumed_timeout(&self) -> Option<Duration> {
-        Some(self.overload?.timeout?.max(self.baseline.time() * 2))
+        Some(self.overload?.timeout?.max(self.unloaded.time() * 2))
     }
 
     /// The shortest stage. With slow calls, a change takes longer to show in the delay.
     pub(super) fn dwell(&self) -> Duration {
         self.start
             .dwell
-            .max(self.overload.map_or(Duration::ZERO, |_| self.baseline.newest.min(self.baseline.time()) * 2))
+            .max(self.overload.map_or(Duration::ZERO, |_| self.unloaded.newest.min(self.unloaded.time()) * 2))
     }
 
     /// Ends a call that waited behind the old queue. Returns whether its outcome counts: the queue explains a late failure.
     pub(super) fn end_queued(&mut self, now: MonoTime, took: Duration, met: CallEnd) -> bool {
         let Some(entry) = self.overload else { return true };
         if met == CallEnd::Success {
-            self.baseline.took(took, false);
+            self.unloaded.took(took, false);
             if self.drain.take_if(|drain| drain.is_ended_by(now, took, &entry)).is_some() {
                 (self.drained_at, self.decided) = (now, now);
             }

@@ -6,21 +6,23 @@ use crate::calls::trailing::Trailing;
 use crate::policy::Rate;
 use crate::time::MonoTime;
 
-/// For each second, the calls that reached the limit's check, and those that it refused.
+/// For each second, the calls within the share, and those that the limit refused, in millionths.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Refusals(Trailing<(u32, u32), 5>);
+pub(super) struct Refusals(Trailing<(u64, u64), 5>);
 
 impl Refusals {
-    pub(super) fn record(&mut self, now: MonoTime, is_refused: bool) {
+    /// Records an acquire, of which the share allows this `part`.
+    pub(super) fn record(&mut self, now: MonoTime, part: Rate, is_refused: bool) {
         let (asked, refused) = self.0.at(now.count_of(SLICE));
-        (*asked, *refused) = (asked.saturating_add(1), refused.saturating_add(is_refused.into()));
+        *asked += u64::from(part.ppm());
+        *refused += u64::from(part.ppm()) * u64::from(is_refused);
     }
 
     /// Returns the refused share, or zero if bursts explain it.
     pub(super) fn share(&self, now: MonoTime) -> Rate {
-        let add = |(asked, refused), slice: &(u32, u32)| (asked + u64::from(slice.0), refused + u64::from(slice.1));
+        let add = |(asked, refused), slice: &(u64, u64)| (asked + slice.0, refused + slice.1);
         let (asked, refused) = self.0.left(now.count_of(SLICE)).iter().fold((0, 0), add);
-        Rate::of(refused, asked).filter(|share| refused > 1 && *share >= BY_CHANCE).unwrap_or_default()
+        Rate::of(refused, asked).filter(|share| refused > 1_000_000 && *share >= BY_CHANCE).unwrap_or_default()
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Delays, Level, STEP_MAX};
+use crate::baseline::UsualLatency;
 use crate::guards::Guards;
 use crate::policy::Rate;
 use crate::reason::Overload;
@@ -15,15 +16,11 @@ pub struct RampStart {
     pub steps: Option<Arc<[Rate]>>,
     /// The latency without load, estimated from the fastest successful probe.
     pub baseline: Duration,
-    /// The latency of the faster calls before the outage. Any queueing in it was tolerable.
-    pub before: Duration,
-    /// The 90th percentile before the outage. No faster call counts as delayed.
-    pub usual_p90: Duration,
+    /// The service's baseline; zero if unknown.
+    pub usual: UsualLatency,
     /// Whether other pools ramp too. They may have built a queue before the first probe from here.
     pub is_shared: bool,
-    /// The failure rate before the trip, if it was below the threshold.
-    pub failing: Rate,
-    /// The failure rate at full traffic, well before the trouble began.
+    /// The failure rate that Closed tolerated at full traffic.
     pub usually_failing: Rate,
     /// The share that allows five calls a second on all hosts together.
     pub harmless: Rate,
@@ -116,6 +113,8 @@ pub struct PeerRamp {
     /// Its estimate of the latency without a queue.
     pub baseline: Duration,
     pub age: Duration,
+    /// How long it has been ramping.
+    pub lasted: Duration,
 }
 
 /// The result of a check.

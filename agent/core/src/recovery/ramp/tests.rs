@@ -27,9 +27,7 @@ fn start(share: Rate) -> RampStart {
         share,
         steps: None,
         baseline: Duration::from_millis(20),
-        before: Duration::ZERO,
-        usual_p90: Duration::ZERO,
-        failing: Rate::default(),
+        usual: UsualLatency::default(),
         usually_failing: Rate::default(),
         harmless: Rate::default(),
         dwell: DWELL,
@@ -52,6 +50,7 @@ fn heard(delay: u32, failed: u32) -> PeerRamp {
         seen: Delays { failed, ..seen },
         baseline: Duration::from_millis(20),
         age: Duration::from_millis(10),
+        lasted: Duration::ZERO,
     }
 }
 
@@ -194,7 +193,7 @@ fn half_of_three_calls_end_a_climb_only_if_they_were_much_delayed() {
         let mut ramp = ramp(20);
         look(&mut ramp, 0..700, &[heard(0, 0)]);
         let seen = (0..3).fold(Delays::default(), |seen, _| seen + Delays::delayed_by(delay));
-        let few = PeerRamp { share: Rate::percent(20), seen, baseline: Duration::ZERO, age: Duration::ZERO };
+        let few = PeerRamp { seen, baseline: Duration::ZERO, age: Duration::ZERO, ..heard(0, 0) };
         assert_eq!(!look(&mut ramp, 700..800, &[few]).is_empty(), ends, "{delay}");
     }
 }
@@ -226,7 +225,11 @@ fn a_service_that_took_as_long_before_the_trouble_is_not_held_back() {
         let baseline = Duration::from_millis(4);
         let mut ramp = Ramp::begin(
             at(0),
-            RampStart { baseline, before: Duration::from_millis(before), ..start(Rate::percent(30)) },
+            RampStart {
+                baseline,
+                usual: UsualLatency { p35: Duration::from_millis(before), ..UsualLatency::default() },
+                ..start(Rate::percent(30))
+            },
         );
         let mut moves = Vec::new();
         for ms in 0..20_000 {

@@ -12,15 +12,15 @@ const SHAPES: [Load; 4] = [
     Load { latency: 50.0, sigma: 1.2, ..STEADY },
 ];
 
-/// Asserts that no call is rejected from 15 s after an outage. `before` plays what precedes the outage.
-fn assert_traffic_returns(before: impl Fn(&mut Pools, Load)) {
+/// Asserts that no call is rejected from `within_ms` after an outage. `before` plays what precedes the outage.
+fn assert_traffic_returns(within_ms: u64, before: impl Fn(&mut Pools, Load)) {
     let mut losses = Vec::new();
-    for (hosts, seed) in [(1, 1), (1, 2), (1, 3), (3, 1), (3, 2)] {
+    for (hosts, seed) in (1..=10).flat_map(|seed| [(1, seed), (3, seed)]) {
         for (shape, load) in SHAPES.into_iter().enumerate() {
             let mut pools = Pools::new(hosts, &Policy::default(), seed);
             before(&mut pools, load);
             assert!(pools.run(Load { is_down: true, ..load }, 5_000).rejected > 0);
-            pools.run(load, 15_000);
+            pools.run(load, within_ms);
             let rejected = pools.run(load, 10_000).rejected;
             losses.extend((rejected > 0).then_some((hosts, seed, shape, rejected)));
         }
@@ -31,13 +31,67 @@ fn assert_traffic_returns(before: impl Fn(&mut Pools, Load)) {
 #[test]
 #[ignore = "needs an optimized build"]
 fn traffic_returns_with_cache_hits_or_a_long_tail() {
-    assert_traffic_returns(|pools, load| assert_eq!(pools.run(load, 15_000).rejected, 0));
+    assert_traffic_returns(15_000, |pools, load| assert_eq!(pools.run(load, 15_000).rejected, 0));
 }
 
 #[test]
 #[ignore = "needs an optimized build"]
 fn traffic_returns_to_hosts_that_started_during_the_outage() {
-    assert_traffic_returns(|_, _| {});
+    assert_traffic_returns(15_000, |_, _| {});
+}
+
+#[test]
+#[ignore = "needs an optimized build"]
+fn traffic_returns_to_a_service_that_has_lost_most_of_its_cache() {
+    assert_traffic_returns(40_000, |pools, load| _ = pools.run(Load { cached: 0.95, ..load }, 15_000));
+}
+
+#[test]
+#[ignore = "needs an optimized build"]
+fn timeouts_on_part_of_a_service_are_tolerated() {
+    let mut losses = Vec::new();
+    for (hosts, rate, timeout) in [(1, 12.0, 1_000), (2, 6.0, 1_000), (3, 30.0, 500), (3, 30.0, 1_000)] {
+        for seed in 1..=12 {
+            let (mut pools, usual) = (Pools::new(hosts, &Policy::default(), seed), Load { rate, timeout, ..HEALTHY });
+            pools.run(usual, 20_000);
+            pools.run(Load { hanging: 0.58, ..usual }, 20_000);
+            let seen = pools.run(Load { hanging: 0.58, ..usual }, 60_000);
+            losses.extend((seen.rejected * 100 > seen.wanted * 15).then_some((
+                hosts,
+                seed,
+                seen.rejected,
+                seen.wanted,
+            )));
+        }
+    }
+    assert_eq!(losses, [], "hosts, seed, rejected and requested calls");
+}
+
+#[test]
+#[ignore = "needs an optimized build"]
+fn timeouts_of_an_overload_are_not_tolerated_beside_cache_hits() {
+    let mut losses = Vec::new();
+    for (hosts, cached, latency) in [(1, 0.3, 160.0), (3, 0.3, 160.0), (6, 0.25, 120.0)] {
+        for seed in 1..=10 {
+            let usual = Load { rate: 150.0 / hosts as f64, timeout: 1_000, workers: 8, cached, ..HEALTHY };
+            let mut pools = Pools::new(hosts, &Policy::default(), seed);
+            pools.run(usual, 15_000);
+            pools.run(Load { latency, ..usual }, 30_000);
+            let seen = pools.run(Load { latency, ..usual }, 30_000);
+            losses.extend((seen.failed * 4 > seen.served).then_some((hosts, seed, seen.failed, seen.served)));
+        }
+    }
+    assert_eq!(losses, [], "hosts, seed, failed and served calls");
+}
+
+#[test]
+fn bursts_of_errors_do_not_keep_a_ramp_going() {
+    let (mut pools, load) = (Pools::new(1, &Policy::default(), 1), Load { rate: 20.0, ..HEALTHY });
+    pools.run(load, 15_000);
+    pools.run(Load { is_down: true, ..load }, 5_000);
+    let mut cycle = || pools.run(load, 5_000).rejected + pools.run(Load { is_down: true, ..load }, 220).rejected;
+    let rejected = [(); 12].map(|()| cycle());
+    assert_eq!(rejected[6..], [0; 6], "{rejected:?}");
 }
 
 #[test]

@@ -1,0 +1,193 @@
+//! The usual latency of a service. The ramp, the limits, incidents and warnings all judge calls by it.
+//!
+//! It is a histogram of about the last ten minutes of answers. They are learned in samples. An unusual sample is held
+//! back, so that trouble does not become the norm. Held samples are learned if the episode was brief, replace the
+//! baseline if it lasts, and are discarded otherwise.
+
+use std::mem::take;
+use std::time::Duration;
+
+use crate::calls::durations::Durations;
+use crate::time::MonoTime;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Baseline {
+    learned: Durations,
+    /// The summary of `learned`.
+    usual: Option<UsualLatency>,
+    faded_at: MonoTime,
+    first_call: MonoTime,
+    is_restored: bool,
+    /// Whether the initial measurement is over. Until then, the sample has all answers, and each is learned at once.
+    is_settled: bool,
+    sample: Sample,
+    /// The consecutive unusual samples, and the time that they cover.
+    held: Durations,
+    held_for: Duration,
+}
+
+/// The summary of a distribution of latencies.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct UsualLatency {
+    pub p35: Duration,
+    pub median: Duration,
+    pub p90: Duration,
+    pub p99: Duration,
+    pub mean: Duration,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Sample {
+    began: MonoTime,
+    answers: Durations,
+    failures: u64,
+    is_troubled: bool,
+}
+
+impl UsualLatency {
+    /// Returns `None` if there are no calls.
+    pub fn of(calls: &Durations) -> Option<Self> {
+        let [p35, median, p90, p99] = [350, 500, 900, 990].map(|per_mille| calls.quantile(per_mille));
+        Some(Self { p35: p35?, median: median?, p90: p90?, p99: p99?, mean: calls.mean()? })
+    }
+}
+
+impl Baseline {
+    /// Continues from `saved`, which may be empty.
+    pub fn new(now: MonoTime, saved: &Durations) -> Self {
+        let is_restored = saved.total() >= ANSWERS_INITIAL;
+        Self {
+            learned: saved.clone(),
+            usual: UsualLatency::of(saved),
+            faded_at: now,
+            first_call: now,
+            is_restored,
+            is_settled: is_restored,
+            sample: Sample { began: now, ..Sample::default() },
+            ..Self::default()
+        }
+    }
+
+    #[inline]
+    pub fn usual(&self) -> Option<UsualLatency> {
+        self.usual
+    }
+
+    pub fn distribution(&self) -> &Durations {
+        &self.learned
+    }
+
+    pub fn is_settled(&self) -> bool {
+        self.is_settled
+    }
+
+    /// Fewer answers may all be cache hits by chance.
+    pub fn knows_p90(&self) -> bool {
+        self.is_settled || self.learned.total() >= ANSWERS_INITIAL / 2
+    }
+
+    /// Ends the initial measurement, if it has a result.
+    pub fn settle(&mut self, now: MonoTime) {
+        if !self.is_settled && self.usual.is_some() {
+            (self.is_settled, self.sample) = (true, Sample { began: now, ..Sample::default() });
+        }
+    }
+
+    pub fn record_failures(&mut self, calls: u32) {
+        self.sample.failures += u64::from(calls);
+    }
+
+    /// Records answers, and returns whether the baseline may have changed. `is_troubled` makes their sample unusual.
+    #[inline]
+    pub fn record_answers(&mut self, now: MonoTime, took: Duration, calls: u32, is_troubled: bool) -> bool {
+        // Calls of 20 s are missing from the first 20 s of answers. So those of the next 20 s count twice.
+        let is_early = !self.is_restored && !is_troubled && now.since(self.first_call) / 2 < took;
+        if is_early || !self.is_settled {
+            self.learn_at_once(now, took, calls, is_early);
+            return true;
+        }
+        self.sample.answers.note(took, calls);
+        self.sample.is_troubled |= is_troubled;
+        let is_complete = self.sample.answers.total() >= 2 * ANSWERS_MIN && now.since(self.sample.began) >= SAMPLE_MIN;
+        if is_complete {
+            self.end_sample(now);
+        }
+        is_complete
+    }
+
+    #[cold]
+    fn learn_at_once(&mut self, now: MonoTime, took: Duration, calls: u32, is_early: bool) {
+        self.learned.note(took, calls.saturating_mul(1 + u32::from(is_early)));
+        if !self.is_settled {
+            self.sample.answers.note(took, calls);
+        }
+        if self.usual.is_some() || self.sample.answers.total() >= ANSWERS_MIN {
+            self.usual = UsualLatency::of(&self.learned);
+        }
+        if self.sample.answers.total() >= ANSWERS_INITIAL && now.since(self.first_call) >= INITIAL {
+            self.settle(now);
+        }
+    }
+
+    #[cold]
+    fn end_sample(&mut self, now: MonoTime) {
+        let sample = std::mem::replace(&mut self.sample, Sample { began: now, ..Sample::default() });
+        let (usual, slower) = (self.usual.unwrap_or_default(), sample.answers.quantile(850).unwrap_or_default());
+        // While a service fails many calls, its answers may be only those that need no dependency.
+        let is_troubled = sample.is_troubled || sample.failures * 4 > sample.answers.total();
+        let is_fast = slower < usual.p35 / 2;
+        if is_troubled || is_fast || slower > usual.p90 * 3 / 2 {
+            self.held.merge(&sample.answers);
+            self.held_for += now.since(sample.began).min(LASTING / 3);
+            // The first calls may have met a service or a caller that was still warming up.
+            let has_warmed_up = is_fast && !is_troubled && now.since(self.first_call) < LASTING;
+            if has_warmed_up || self.held_for >= LASTING {
+                self.learned = if has_warmed_up { sample.answers } else { take(&mut self.held) };
+                (self.held, self.held_for, self.faded_at) = (Durations::default(), Duration::ZERO, now);
+            }
+        } else {
+            let (held, _) = (take(&mut self.held), take(&mut self.held_for));
+            if held.total() * BRIEF_ONE_IN <= self.learned.total() {
+                self.learned.merge(&held);
+            }
+            self.learned.merge(&sample.answers);
+            if now.since(self.faded_at) >= HALF_LIFE && self.learned.total() >= MEMORY_MIN {
+                (self.learned, self.faded_at) = (self.learned.halved(), now);
+            }
+        }
+        self.usual = UsualLatency::of(&self.learned);
+    }
+
+    /// Returns a small histogram with the same quantiles, to be saved.
+    pub fn condensed(&self) -> Durations {
+        let (mut saved, total) = (Durations::default(), self.learned.total().min(MEMORY_MIN) as u32);
+        for per_mille in SAVED_QUANTILES {
+            let calls = (total * per_mille).div_ceil(1_000) - saved.total() as u32;
+            saved.note(self.learned.quantile(per_mille.min(995)).unwrap_or_default(), calls);
+        }
+        saved
+    }
+}
+
+/// The answers that make a first baseline. A sample has twice as many.
+const ANSWERS_MIN: u64 = 10;
+const SAMPLE_MIN: Duration = Duration::from_secs(1);
+
+/// The least extent of the initial measurement.
+const ANSWERS_INITIAL: u64 = 100;
+const INITIAL: Duration = Duration::from_secs(10);
+
+/// A change that lasts this long, and for three samples, becomes the baseline.
+const LASTING: Duration = Duration::from_secs(180);
+
+/// An episode with fewer of the calls than this cannot become the 90th percentile by itself.
+const BRIEF_ONE_IN: u64 = 12;
+
+/// Older answers fade, unless too few would remain for a 99th percentile.
+const HALF_LIFE: Duration = Duration::from_secs(300);
+const MEMORY_MIN: u64 = 1_000;
+
+const SAVED_QUANTILES: [u32; 13] = [100, 200, 350, 500, 600, 700, 800, 850, 900, 950, 970, 990, 1_000];
+
+#[cfg(test)]
+mod tests;

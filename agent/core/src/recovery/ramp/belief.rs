@@ -1,0 +1,191 @@
+//! When a ramp runs an [`Experiment`], and what it does with the result.
+//!
+//! Failures and long delays cut the level anyway, so an experiment accompanies those cuts. A level that stays near the
+//! target delay is cut on a schedule instead, until the delay halves, and then restored.
+
+use std::time::Duration;
+
+use super::delays::{DELAY_TARGET, TOLERABLE};
+use super::experiment::{Experiment, LateCall, Measurement, Unimproved};
+use super::late_returns::LateReturns;
+use super::sample::{SAMPLE, Sample};
+use super::{Level, PeerRamp, Ramp, SHARE_LEAST, UNAFFECTED};
+use crate::baseline::UsualLatency;
+use crate::policy::Rate;
+use crate::time::MonoTime;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Belief {
+    experiment: Option<Experiment>,
+    /// The calls since the last decision, and the latest sample's worth before it.
+    stage: Sample,
+    recent: Measurement,
+    /// The number of the current period of the schedule.
+    period: u64,
+    /// When the running experiment began, if it is a scheduled one.
+    scheduled_at: Option<MonoTime>,
+    /// The level to return to after it.
+    interrupted: Option<Level>,
+}
+
+impl Belief {
+    pub(super) fn has_prompt_calls(&self) -> bool {
+        self.recent.pooled.has_prompt_calls()
+    }
+
+    pub(super) fn record_check(&mut self, now: MonoTime, level: Level, pooled: Sample, latency: Duration) {
+        self.stage = self.stage + pooled;
+        if let Some(experiment) = &mut self.experiment {
+            experiment.record_check(now, level, pooled, latency);
+        }
+    }
+
+    pub(super) fn record_late_call(&mut self, now: MonoTime, call: LateCall) {
+        self.recent.record(call);
+        if let Some(experiment) = &mut self.experiment {
+            experiment.record_late_call(now, call);
+        }
+    }
+}
+
+impl Ramp {
+    /// Judges a stage with this `delay`, and updates `is_failing`. Returns whether load has proved not to be the cause.
+    pub(super) fn test_belief(&mut self, now: MonoTime, delay: u32, peers: &[PeerRamp]) -> bool {
+        let stage = std::mem::take(&mut self.belief.stage);
+        // Without calls the sample fades, so that old failures do not hold an idle ramp.
+        let kept = if stage.calls == 0 { self.belief.recent.pooled.calls * 75 / 100 } else { SAMPLE };
+        let recent = self.belief.recent.pooled.followed_by(stage, kept);
+        self.belief.recent.pooled = recent;
+        let is_affected = self.successes < UNAFFECTED && !self.is_apart();
+        let fails = is_affected && self.unloaded.is_exceeded_by(recent, self.is_failing);
+        self.schedule_experiment(now, peers);
+        let mut result = match self.belief.scheduled_at {
+            Some(began) => self.run_scheduled_experiment(now, began).unwrap_or_default(),
+            None => self.run_experiment(now, fails, delay),
+        };
+        // The full traffic has failed before the ramp, so a low share needs no second sample.
+        if !self.may_be_quota() && self.share() <= self.start.lightest() {
+            result.failing = Some(recent.failure_rate());
+        }
+        let times_out = self.belief.recent.has_only_timeouts() && self.allowed_share() <= self.start.lightest();
+        result.delay = result.delay.or(times_out.then_some(LateCall::Timeout)).or_else(|| self.accepted_by(peers));
+        self.unloaded.failing = result.failing.unwrap_or(self.unloaded.failing);
+        self.is_failing = fails && result.failing.is_none();
+        // The first timeouts may come from a queue that is still draining.
+        match result
+            .delay
+            .filter(|late| *late != LateCall::Timeout || now.since(self.began) >= PERIOD_FIRST + PERIOD_FIRST / 2)
+        {
+            None => return fails && !self.is_failing,
+            // The ramp steers by the faster calls, and this is the median of the late ones.
+            Some(LateCall::Answer(latency)) => {
+                self.accept_latency(UsualLatency { p35: latency * 75 / 100, ..UsualLatency::default() })
+            }
+            Some(LateCall::Timeout) => {
+                (self.unloaded.times_out, self.out.late_returns) = (true, LateReturns::default())
+            }
+        }
+        (self.recent, self.belief.recent, self.belief.experiment, self.belief.scheduled_at) = Default::default();
+        true
+    }
+
+    /// Returns the next level: the `steered` one, unless an experiment needs another.
+    pub(super) fn tested_level(&mut self, steered: Level, delay: u32) -> Level {
+        let floor = self.belief.experiment.as_ref().map(|experiment| experiment.level.min(self.level));
+        if let Some(floor) = floor.filter(|_| self.belief.scheduled_at.is_some()) {
+            // A queue that grew without a trip counts as a first confirmation.
+            let confirmations = self.belief.period.saturating_sub(self.overload.is_none().into()) as usize;
+            return self.level.changed_by(CUTS[confirmations.min(CUTS.len() - 1)]).max(floor);
+        }
+        self.belief.interrupted.take_if(|level| *level <= steered || self.is_failing || delay >= TOLERABLE);
+        match (self.belief.interrupted, floor) {
+            (Some(level), _) => level.min(self.start.above(self.level)),
+            (None, Some(floor)) if self.is_failing && self.may_be_quota() => {
+                steered.max(floor).max(Level::of(self.least_quota()).min(self.level))
+            }
+            // The ramp must not fail before it has tested whether only a part of the service is slow.
+            _ if self.belief.has_prompt_calls() => steered.max(Level::of(SHARE_LEAST).min(self.level)),
+            _ => steered,
+        }
+    }
+
+    /// Returns a latency that half of the peers have accepted. Without them, this host cannot complete an experiment.
+    fn accepted_by(&self, peers: &[PeerRamp]) -> Option<LateCall> {
+        let LateCall::Answer(own) = self.belief.recent.typical()? else { return None };
+        let mut theirs: Vec<_> = peers.iter().map(|peer| peer.baseline.min(own)).collect();
+        theirs.sort_unstable();
+        theirs.get(theirs.len() / 2).filter(|time| **time > self.unloaded.time() * 2).copied().map(LateCall::Answer)
+    }
+
+    fn run_experiment(&mut self, now: MonoTime, fails: bool, delay: u32) -> Unimproved {
+        if !fails && delay < DELAY_TARGET {
+            self.belief.experiment = None;
+            return Unimproved::default();
+        }
+        let (level, is_throttled) = (if fails { Level::of(self.share()) } else { self.level }, self.may_be_quota());
+        let begin = || Experiment::begin(now, level.halved(), Measurement::default());
+        self.belief.experiment.get_or_insert_with(begin).advance(level, is_throttled).unwrap_or_default()
+    }
+
+    fn run_scheduled_experiment(&mut self, now: MonoTime, began: MonoTime) -> Option<Unimproved> {
+        let share = self.allowed_share();
+        // With one call in flight and a harmless rate, there is nothing left to cut.
+        let is_minimal = share <= self.start.harmless && self.limit(self.demand) == Some(1);
+        let is_moot = self.is_apart() || now.since(began) >= PERIOD_MAX;
+        let Belief { experiment, recent, .. } = &mut self.belief;
+        let running = experiment.as_mut()?;
+        let result = match running.complete_sample(false) {
+            _ if is_moot || running.is_relieved_by(recent.pooled) => Unimproved::default(),
+            Some(sample) if is_minimal => Unimproved { failing: None, delay: sample.typical() },
+            _ => running.advance(Level::of(share), false)?,
+        };
+
+        (self.belief.experiment, self.belief.scheduled_at) = (None, None);
+        Some(result)
+    }
+
+    /// The schedule follows the age of the oldest ramp, so that all hosts cut at the same time.
+    fn schedule_experiment(&mut self, now: MonoTime, peers: &[PeerRamp]) {
+        let age = peers.iter().map(|peer| peer.lasted).fold(now.since(self.began), Duration::max);
+        let doublings = (age.min(PERIOD_MAX).as_secs() / PERIOD_FIRST.as_secs() + 1).next_power_of_two().ilog2();
+        let period = u64::from(doublings) + age.as_secs() / PERIOD_MAX.as_secs();
+        if std::mem::replace(&mut self.belief.period, period) >= period || self.is_interrupted() {
+            return;
+        }
+        let is_held = self.start.steps.is_none() && self.allowed_share() < Rate::ALL && self.level < Level::UNLIMITED;
+        let belief = &mut self.belief;
+        // With a shorter delay, the level rises by itself.
+        if is_held && belief.recent.pooled.mean_delay() >= DELAY_TARGET.into() && belief.recent.typical().is_some() {
+            (belief.scheduled_at, belief.interrupted) = (Some(now), Some(self.level));
+            belief.experiment = Some(Experiment::begin(now, self.level, belief.recent.clone()));
+        }
+    }
+
+    /// Whether a scheduled experiment holds the level down.
+    pub(super) fn is_interrupted(&self) -> bool {
+        self.belief.scheduled_at.is_some()
+    }
+
+    /// The share for the next ramp to start at, if this one ends in a trip because the service throttles.
+    pub fn share_after_trip(&self) -> Option<Rate> {
+        self.may_be_quota().then(|| Level::of(self.share()).halved().halved().share().max(self.least_quota()))
+    }
+
+    /// A service that throttles says that its failures depend on load, at any share.
+    pub(super) fn may_be_quota(&self) -> bool {
+        self.is_throttled && self.start.steps.is_none()
+    }
+
+    /// The share that allows one call a second, or a fifth of the calls if that is less.
+    fn least_quota(&self) -> Rate {
+        self.start.harmless.times(Rate::percent(20))
+    }
+}
+
+/// The periods between scheduled experiments double from the first to the longest.
+const PERIOD_FIRST: Duration = Duration::from_secs(3);
+const PERIOD_MAX: Duration = Duration::from_secs(48);
+
+/// The cut per stage in successive periods, in parts per million. The first ends a mistake quickly. With the
+/// last, a real queue shrinks before the service runs idle.
+const CUTS: [i64; 4] = [-300_000, -200_000, -100_000, -50_000];
