@@ -235,6 +235,7 @@ impl Backlog {
     fn record_latency(&mut self, now: MonoTime, took: Duration, calls: u32, around: &Circumstances) {
         if around.is_ramping {
             self.delay = None;
+            self.baseline.discard_recent(now);
             if self.baseline.knows_p90() {
                 return;
             }

@@ -44,6 +44,12 @@ struct Sample {
     is_troubled: bool,
 }
 
+impl Sample {
+    fn since(began: MonoTime) -> Self {
+        Self { began, ..Self::default() }
+    }
+}
+
 impl UsualLatency {
     /// Returns `None` if there are no calls.
     pub fn of(calls: &Durations) -> Option<Self> {
@@ -63,7 +69,7 @@ impl Baseline {
             first_call: now,
             is_restored,
             is_settled: is_restored,
-            sample: Sample { began: now, ..Sample::default() },
+            sample: Sample::since(now),
             ..Self::default()
         }
     }
@@ -89,7 +95,14 @@ impl Baseline {
     /// Ends the initial measurement, if it has a result.
     pub fn settle(&mut self, now: MonoTime) {
         if !self.is_settled && self.usual.is_some() {
-            (self.is_settled, self.sample) = (true, Sample { began: now, ..Sample::default() });
+            (self.is_settled, self.sample) = (true, Sample::since(now));
+        }
+    }
+
+    /// Discards the answers that are not learned yet, because they have turned out to be the start of an incident.
+    pub fn discard_recent(&mut self, now: MonoTime) {
+        if self.is_settled {
+            (self.held, self.held_for, self.sample) = (Durations::default(), Duration::ZERO, Sample::since(now));
         }
     }
 
@@ -131,7 +144,7 @@ impl Baseline {
 
     #[cold]
     fn end_sample(&mut self, now: MonoTime) {
-        let sample = std::mem::replace(&mut self.sample, Sample { began: now, ..Sample::default() });
+        let sample = std::mem::replace(&mut self.sample, Sample::since(now));
         let (usual, slower) = (self.usual.unwrap_or_default(), sample.answers.quantile(850).unwrap_or_default());
         // While a service fails many calls, its answers may be only those that need no dependency.
         let is_troubled = sample.is_troubled || sample.failures * 4 > sample.answers.total();

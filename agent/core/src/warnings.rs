@@ -119,6 +119,11 @@ impl Warnings {
                 service.callers.values_mut().for_each(|link| link.baseline.begin_anew());
                 self.end(name)
             }
+            // Failures have given way to slow calls, or the reverse.
+            Some(warning) if score.strongest() >= WARN_AT && score.of(warning.failing) == 0 => {
+                let failing = !warning.failing;
+                Some(self.begin(now, name, failing, None))
+            }
             Some(_) => None,
         }
     }

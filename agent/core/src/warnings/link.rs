@@ -37,6 +37,10 @@ impl Score {
         self.slow.max(self.failing)
     }
 
+    pub(super) fn of(self, failing: bool) -> i32 {
+        if failing { self.failing } else { self.slow }
+    }
+
     pub(super) fn plus(self, other: Self) -> Self {
         Self { slow: self.slow + other.slow, failing: self.failing + other.failing }
     }

@@ -113,6 +113,18 @@ fn a_service_that_fails_more_than_usual_is_warned_of() {
 }
 
 #[test]
+fn warning_follows_a_change_from_failures_to_latency() {
+    let mut calls = shop();
+    for (ms, failed) in [(5, true), (800, false), (5, true)] {
+        for _ in 0..100 {
+            calls.now_ms += 100;
+            calls.call("shop", "ads", ms, failed);
+        }
+        assert_eq!(calls.warnings.warning(MonoTime::from_millis(calls.now_ms), "ads").unwrap().failing, failed);
+    }
+}
+
+#[test]
 fn one_burst_is_one_piece_of_evidence() {
     let mut calls = shop();
     let burst: Vec<_> = (0..1_000).flat_map(|_| calls.call("shop", "ads", 5_000, false)).collect();

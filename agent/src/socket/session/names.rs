@@ -72,7 +72,7 @@ pub(super) fn resolved_view(naming: &Naming, mut request: ViewRequest) -> ViewRe
 pub(super) fn resolved_command(naming: &Naming, mut command: Command) -> Command {
     match &mut command {
         Command::Override(Override { service, .. }) | Command::Policy { service } | Command::Baseline { service } => {
-            naming.resolve(service)
+            naming.resolve(service);
         }
         Command::Policies => {}
     }

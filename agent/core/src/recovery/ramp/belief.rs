@@ -71,18 +71,15 @@ impl Ramp {
         result.delay = result.delay.or(times_out.then_some(LateCall::Timeout)).or_else(|| self.accepted_by(peers));
         self.unloaded.failing = result.failing.unwrap_or(self.unloaded.failing);
         self.is_failing = fails && result.failing.is_none();
-        // The first timeouts may come from a queue that is still draining.
-        match result
-            .delay
-            .filter(|late| *late != LateCall::Timeout || now.since(self.began) >= PERIOD_FIRST + PERIOD_FIRST / 2)
-        {
+        let is_drained = now.since(self.began) >= DRAINED_AFTER;
+        match result.delay.filter(|late| *late != LateCall::Timeout || is_drained) {
             None => return fails && !self.is_failing,
             // The ramp steers by the faster calls, and this is the median of the late ones.
             Some(LateCall::Answer(latency)) => {
-                self.accept_latency(UsualLatency { p35: latency * 75 / 100, ..UsualLatency::default() })
+                self.accept_latency(UsualLatency { p35: latency * 75 / 100, ..UsualLatency::default() });
             }
             Some(LateCall::Timeout) => {
-                (self.unloaded.times_out, self.out.late_returns) = (true, LateReturns::default())
+                (self.unloaded.times_out, self.out.late_returns) = (true, LateReturns::default());
             }
         }
         (self.recent, self.belief.recent, self.belief.experiment, self.belief.scheduled_at) = Default::default();
@@ -139,7 +136,6 @@ impl Ramp {
             Some(sample) if is_minimal => Unimproved { failing: None, delay: sample.typical() },
             _ => running.advance(Level::of(share), false)?,
         };
-
         (self.belief.experiment, self.belief.scheduled_at) = (None, None);
         Some(result)
     }
@@ -181,6 +177,9 @@ impl Ramp {
         self.start.harmless.times(Rate::percent(20))
     }
 }
+
+/// Earlier timeouts may come from a queue that is older than the ramp.
+const DRAINED_AFTER: Duration = Duration::from_millis(4_500);
 
 /// The periods between scheduled experiments double from the first to the longest.
 const PERIOD_FIRST: Duration = Duration::from_secs(3);

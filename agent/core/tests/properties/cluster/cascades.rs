@@ -182,6 +182,8 @@ fn an_overload_settles_at_capacity_without_a_trip_and_never_becomes_the_baseline
         assert!(has_entered(&pools, StateKind::Ramping) && !has_entered(&pools, StateKind::Open), "{hosts} hosts");
         pools.run(usual, 18_000);
         assert!(pools.world.all_are(S, StateKind::Closed), "{hosts} hosts");
+        let baseline = pools.world.hosts[0].registry.services().view(S).unwrap().backlogs.usual_latency().unwrap();
+        assert!(baseline.p99.as_millis() < 200, "{hosts} hosts: {baseline:?}");
     }
 }
 
