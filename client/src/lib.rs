@@ -67,6 +67,8 @@ pub mod namespace;
 mod options;
 #[doc(hidden)]
 pub mod queries;
+#[doc(hidden)]
+pub mod reserve;
 pub mod testing;
 #[doc(hidden)]
 pub mod text;
