@@ -65,6 +65,7 @@ mod name;
 #[doc(hidden)]
 pub mod namespace;
 mod options;
+mod pool;
 #[doc(hidden)]
 pub mod queries;
 #[doc(hidden)]

@@ -149,3 +149,6 @@ const FIRST_SAMPLES: u32 = 20;
 
 /// A slowdown that causes rejections never becomes usual.
 const LEARNING_PAUSE: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests;

@@ -43,6 +43,16 @@ pub enum SizeSource {
     Option,
 }
 
+impl SizeSource {
+    /// In the order of their numbers.
+    pub const ALL: [Self; 4] = [Self::Assumed, Self::Default, Self::Server, Self::Option];
+
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        ["assumed", "default", "server", "option"][self as usize]
+    }
+}
+
 /// What a client enforces by itself for one service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limits {
@@ -59,6 +69,32 @@ pub enum ReserveMode {
     Off,
     Shadow,
     Enforce,
+}
+
+/// A request or response, or else a frame of this module.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Mixed<F, W> {
+    Frame(F),
+    Workers(W),
+}
+
+/// Reads both kinds of frame from one stream.
+#[derive(Debug)]
+pub struct MixedDecoder<F, W>(Codec<F, W>);
+
+impl<F, W> Default for MixedDecoder<F, W> {
+    fn default() -> Self {
+        Self(Codec::default())
+    }
+}
+
+impl<F: DeserializeOwned, W: DeserializeOwned> Decoder for MixedDecoder<F, W> {
+    type Item = Mixed<F, W>;
+    type Error = WireError;
+
+    fn decode(&mut self, buffer: &mut BytesMut) -> Result<Option<Self::Item>, WireError> {
+        Ok(if is_next(buffer) { decode(buffer)?.map(Mixed::Workers) } else { self.0.decode(buffer)?.map(Mixed::Frame) })
+    }
 }
 
 /// Whether the buffer begins with a frame of this module.
