@@ -236,7 +236,11 @@ impl Pools {
 
     fn send_batch(&mut self, host: usize) {
         let ended = std::mem::take(&mut self.clients[host].ended);
-        let change = InFlightChange { began: std::mem::take(&mut self.clients[host].began), ended: ended.len() as u32 };
+        let change = InFlightChange {
+            began: std::mem::take(&mut self.clients[host].began),
+            ended: ended.len() as u32,
+            knows_pool: false,
+        };
         if change == InFlightChange::default() {
             return;
         }
