@@ -28,10 +28,22 @@ class Accounts:
         self.active: dict[Account, bool] = {}  # Those that are reported, and whether each was used in this interval.
         self._urgent: set[Account] = set()
         self._due_at = 0.0
+        self._orphaned: set[Account] = set()  # Those that had calls in flight when a connection began or ended.
 
     def connected(self, version: int) -> None:
         """Notes a new connection, which needs all reports."""
+        self.orphan_calls()
         self.is_agent_old, self._due_at = version < POOLS_SINCE, 0.0
+
+    def orphan_calls(self) -> None:
+        """Notes that the agent does not count the calls in flight."""
+        self._orphaned = {account for account in tuple(self.active) if account.sent}
+
+    def has_orphans(self, account: Account) -> bool:
+        """Returns whether calls from before the present connection may be in flight."""
+        if account.sent == len(account.idle):
+            self._orphaned.discard(account)
+        return account in self._orphaned
 
     def limits(self, path: str) -> tuple[int, int]:
         """Returns a service's mode and `max_concurrent`."""
@@ -65,7 +77,9 @@ class Accounts:
 
     def note_use(self, account: Account, *, is_urgent: bool = False) -> bool:
         """Has an account reported. Returns whether that is due at once. This needs `lock`."""
-        is_urgent |= account not in self.active
+        # The agent keeps only a service's latest report, and needs that of a shared pool to count the call.
+        may_be_replaced = account.pool.size.group != 0 and len(self._by_path.get(account.path, ())) > 1
+        is_urgent |= may_be_replaced or account not in self.active
         self.active[account] = True
         if is_urgent:
             self._urgent.add(account)
@@ -86,7 +100,7 @@ class Accounts:
                 self.active = {
                     account: False for account, is_used in self.active.items() if is_used or account.held or account.sent
                 }
-            return [_report(account) for account in due]
+            return [_report(account) for account in sorted(due, key=lambda account: account.pool.size.group)]
 
     def _close(self, account: Account) -> None:
         account.reclaim()

@@ -49,7 +49,7 @@ class Callee(Protocol):
 
 
 class Admission:
-    """One call on its way to a permit. `decide` asks the breaker, and is told whether the agent counts the pool."""
+    """One call on its way to a permit. `decide` asks the breaker, and is told whether the agent must count the call."""
 
     _permit: Permit
 
@@ -94,11 +94,15 @@ class Admission:
         """Gets the permit, and yields the seconds of each wait on the way. `wake` ends a wait early, at most once."""
         account = _account(self._client, self._service)
         worker = Worker(account)
-        nesting.share_worker(worker)
+        is_nested = nesting.share_worker(worker)
         try:
             while until := self._take(worker, wake, may_wait):
                 yield max(until - monotonic_ns(), 0) / 1e9
-            decide = functools.partial(self._decide, bool(account.pool.size.group) and not self._accounts.is_agent_old)
+            if self._accounts.has_orphans(account):
+                self._send_within_limit(worker)
+            # The agent has counted a nested call's worker already.
+            is_counted = bool(account.pool.size.group) and not (is_nested or self._accounts.is_agent_old)
+            decide = functools.partial(self._decide, is_counted)
             while True:
                 try:
                     self._permit = decide()
@@ -138,18 +142,21 @@ class Admission:
             worker.release()
         raise self._client._own_rejection(account.path, "pool_full", reason)
 
-    def _without_answer(self, worker: Worker, trouble: Exception) -> Permit:
-        """Decides a call within the last `max_concurrent`."""
+    def _send_within_limit(self, worker: Worker) -> None:
+        """Applies the last `max_concurrent`, where the agent cannot. Raises `Rejected`."""
         path = self._service.path
         _, most = self._accounts.limits(path)
         with lock[0]:
-            is_saturated = 0 < most <= self._accounts.in_flight(path)
-            if not is_saturated:
+            if not most or self._accounts.in_flight(path) < most:
                 worker.send()
+        if not worker.is_sent:
+            raise self._client._own_rejection(
+                path, "max_concurrent", f"{most} call{'s' * (most > 1)} in flight (max_concurrent)"
+            )
+
+    def _without_answer(self, worker: Worker, trouble: Exception) -> Permit:
         try:
-            if is_saturated:
-                reason = f"{most} call{'s' * (most > 1)} in flight (max_concurrent)"
-                raise self._client._own_rejection(path, "max_concurrent", reason)
+            self._send_within_limit(worker)
             return self._service._without_answer(trouble)
         except Rejected as rejection:
             # An outer guard would take the agent's absence for a failure of its own service.

@@ -42,8 +42,8 @@ def may_borrow(path: str) -> bool:
     return enclosing()._moment is not None and bool(_related(enclosing(), path) or holder_of(path))
 
 
-def share_worker(worker: Worker) -> None:
-    """Lets a call stand for the nearest enclosing one in flight, because it holds no second worker."""
+def share_worker(worker: Worker) -> bool:
+    """Lets a call stand for the nearest enclosing one in flight, whose worker it runs on. Returns whether there is one."""
     guard: Permit | None = enclosing()
     for _ in range(DEPTH_MAX):
         if guard is None:
@@ -56,8 +56,9 @@ def share_worker(worker: Worker) -> None:
                 # With a scope, the guard does not end on the fast path, which would reuse its worker.
                 guard._scope = guard._scope or Scope(is_guard=True)
                 worker.stand_for(outer)
-            return
+            return True
         guard = None if guard._scope is None else guard._scope.outer
+    return False
 
 
 def _acquire_beside(holder: Permit, service: Nestable, is_guard: bool) -> Permit:

@@ -102,12 +102,12 @@ class Account:
 class Worker:
     """A call's place in a pool. It counts while the call is in flight, unless an inner call stands for it."""
 
-    __slots__ = ("_counted", "_inner_calls", "_is_sent", "_outer", "account", "is_active", "is_taken")
+    __slots__ = ("_counted", "_inner_calls", "_outer", "account", "is_active", "is_sent", "is_taken")
 
     def __init__(self, account: Account) -> None:
         self.account = account
         self.is_active = True  # False while the call rests, and after its end.
-        self.is_taken = self._is_sent = False
+        self.is_taken = self.is_sent = False
         self._outer: Worker | None = None
         self._inner_calls = 0
         self._counted = (False, False)  # What it adds to `held` and `sent`.
@@ -120,14 +120,14 @@ class Worker:
     def take(self, *, is_sent: bool = False) -> None:
         """Begins to count. This needs `lock`."""
         self.account.pool.waiting.pop(self, None)
-        self.is_taken, self._is_sent = True, is_sent
+        self.is_taken, self.is_sent = True, is_sent
         self._recount()
 
     def send(self) -> None:
         """Begins to count for `max_concurrent` too."""
-        if not self._is_sent:
+        if not self.is_sent:
             with lock[0]:
-                self._is_sent = True
+                self.is_sent = True
                 self._recount()
 
     def set_resting(self, is_resting: bool) -> None:
@@ -188,7 +188,7 @@ class Worker:
 
     def _recount(self) -> None:
         account, pool = self.account, self.account.pool
-        is_held, is_sent = self.is_active and self.is_taken and not self._inner_calls, self.is_active and self._is_sent
+        is_held, is_sent = self.is_active and self.is_taken and not self._inner_calls, self.is_active and self.is_sent
         (was_held, was_sent), self._counted = self._counted, (is_held, is_sent)
         account.sent += is_sent - was_sent
         account.held += is_held - was_held

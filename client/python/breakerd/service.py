@@ -444,7 +444,7 @@ class Service:
         """Gets a worker and a permit."""
         return self._acquire_nested_at_once() or Admission(self._client, self, self._decide).wait()
 
-    def _decide(self, is_pool_shared: bool) -> Permit:
+    def _decide(self, is_counted: bool) -> Permit:
         """Gets a permit from the page or the agent."""
         tally = self.placed or self._client.resume(self)
         if tally is None:
@@ -461,7 +461,7 @@ class Service:
         if not is_in_share and (share or not self._has_ended_probe):
             tally.refused.append(None)
             raise self._refusal(tally, word)
-        if word & PERMIT or is_pool_shared or not is_in_share:
+        if word & PERMIT or is_counted or not is_in_share:
             return self._ask_in_turn(tally, word, PICK_CLIENT if is_in_share else PICK_AGENT)
         turn = tally.turn(word)
         if share == ALL_PPM and not self._has_inner_guards:

@@ -271,6 +271,7 @@ class Session:
         """Closes the connection and stops using its page."""
         self.is_over = True
         self._line.close()
+        self._accounts.orphan_calls()
         for tally in (*self._all_tallies(), *(tally for _, tally in tuple(self._resumed))):
             tally.leave()
         self.wake()

@@ -20,7 +20,7 @@ import os, types, sys, breakerd
 from breakerd import gunicorn
 sys.modules["gunicorn.workers.sync"] = types.SimpleNamespace(SyncWorker=object)
 master = types.SimpleNamespace(pid=os.getpid(), num_workers=3)
-pay = breakerd.Client(deadline=5).service("pay")
+pay, inner = map(breakerd.Client(deadline=5).service, ("pay", "inner"))
 pay.call(int)
 decided, ended = os.pipe(), os.pipe()
 for _ in range(3):
@@ -30,8 +30,8 @@ for _ in range(3):
             gunicorn.post_fork(master, None)
         try:
             for _ in range(5):
-                pay.call(int)
-            permit = pay.acquire()
+                pay.call(inner.call, int)
+            permits = pay.acquire().__enter__(), inner.acquire()
             os.write(decided[1], b"allowed")
         except Exception as error:
             os.write(decided[1], getattr(error, "code", repr(error)).encode())
@@ -129,7 +129,11 @@ class Pools(Stage):
         error = self.rejection(self.pay)
         self.assertEqual((error.code, error.reason), ("max_concurrent", "5 calls in flight (max_concurrent)"))
         permits[0].success()
-        self.assertFalse(self.pay.acquire().guarded)
+        permits[0] = self.pay.acquire()
+        self.assertFalse(permits[0].guarded)
+        agent.start()
+        wait_for("a new connection", lambda: self.pay.state() == "closed")
+        self.assertEqual(self.rejection(self.pay).code, "max_concurrent")
 
     def test_forked_workers_share_a_pool(self) -> None:
         for workers in ("3", ""):
