@@ -74,7 +74,8 @@ fn a_service_that_has_just_been_slow_does_not_get_the_last_worker() {
 
 #[test]
 fn a_slowdown_becomes_usual_only_while_the_pool_has_room() {
-    for (own, becomes_usual) in [(10, true), (24, false)] {
+    // The first slow answer is still in time, so the larger share applies.
+    for (own, becomes_usual) in [(10, true), (28, false)] {
         let (mut reserve, mut is_in_time) = (usually(10, 0), false);
         for now in (0..600_000).step_by(100) {
             reserve.admit(ms(now), alone(own));
