@@ -3,6 +3,7 @@
 mod shared;
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use breaker_client::wire::workers::{PoolReport, SizeSource, WORKERS_MAX};
@@ -12,10 +13,11 @@ use crate::core::backlog::{PoolUpdate, PoolUse};
 use crate::core::time::MonoTime;
 use crate::mail::ConnectionId;
 
-/// The latest report of each connection on each service, if its pool has a known size.
+/// The latest report of each connection on each service, if its pool has a known size. A process may have
+/// several pools, such as threads and an event loop.
 #[derive(Debug, Default)]
 pub(crate) struct WorkerPools {
-    by_service: BTreeMap<String, BTreeMap<ConnectionId, ReportedPool>>,
+    by_service: BTreeMap<String, BTreeMap<(ConnectionId, SizeSource), ReportedPool>>,
     len: usize,
     sweep_at: MonoTime,
     pub(crate) shared: SharedPools,
@@ -42,7 +44,8 @@ impl WorkerPools {
         report: &PoolReport,
     ) -> Option<PoolUpdate> {
         let PoolReport { ref service, source, rejected, would_reject, .. } = *report;
-        let (earlier, workers) = (self.get(connection, service), report.workers.min(WORKERS_MAX));
+        let earlier = self.by_service.get(service).and_then(|pools| pools.get(&(connection, source))).copied();
+        let workers = report.workers.min(WORKERS_MAX);
         if workers == 0 || earlier.is_none() && self.len >= REPORTS_MAX {
             return None;
         }
@@ -52,7 +55,7 @@ impl WorkerPools {
         let still_full = earlier.and_then(|earlier| earlier.full_at).filter(|full_at| held >= (*full_at).max(1));
         let full_at = (rejected > 0 || would_reject > 0).then_some(held).or(still_full);
         let pool = ReportedPool { usage: PoolUse { held, workers }, source, member, full_at, at: now };
-        self.by_service.entry(service.clone()).or_default().insert(connection, pool);
+        self.by_service.entry(service.clone()).or_default().insert((connection, source), pool);
         self.len += usize::from(earlier.is_none());
         Some(PoolUpdate { is_new: earlier.is_none(), full: full_at.map(|_| pool.usage), rejected, would_reject })
     }
@@ -68,17 +71,17 @@ impl WorkerPools {
     }
 
     pub(crate) fn get(&self, connection: ConnectionId, service: &str) -> Option<ReportedPool> {
-        self.by_service.get(service)?.get(&connection).copied()
+        self.by_service.get(service)?.range(all_of(connection)).next_back().map(|(_, pool)| *pool)
     }
 
     /// The pools that call a service, each with one of its connections.
     pub(crate) fn of(&self, service: &str) -> Vec<(ConnectionId, ReportedPool)> {
         let mut distinct = BTreeMap::new();
-        for (connection, pool) in self.by_service.get(service).into_iter().flatten() {
+        for (key @ (connection, _), pool) in self.by_service.get(service).into_iter().flatten() {
             let group = pool.member.map(|member| member.group);
             let held = group.map_or(pool.usage.held, |group| self.shared.held(group, service));
             let pool = ReportedPool { usage: PoolUse { held, ..pool.usage }, ..*pool };
-            distinct.insert(group.ok_or(*connection), (*connection, pool));
+            distinct.insert(group.ok_or(*key), (*connection, pool));
         }
         distinct.into_values().collect()
     }
@@ -86,7 +89,7 @@ impl WorkerPools {
     pub(crate) fn disconnect(&mut self, now: MonoTime, connection: ConnectionId) {
         self.shared.disconnect(now, connection);
         self.by_service.retain(|_, pools| {
-            self.len -= usize::from(pools.remove(&connection).is_some());
+            self.len -= pools.extract_if(all_of(connection), |_, _| true).count();
             !pools.is_empty()
         });
     }
@@ -103,6 +106,10 @@ impl WorkerPools {
             !pools.is_empty()
         });
     }
+}
+
+fn all_of(connection: ConnectionId) -> RangeInclusive<(ConnectionId, SizeSource)> {
+    (connection, SizeSource::Assumed)..=(connection, SizeSource::Option)
 }
 
 /// As many as there are subscriptions.

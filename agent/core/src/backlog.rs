@@ -1,6 +1,6 @@
 //! One caller's calls in flight to a service, as evidence before any of them fails.
 //!
-//! Overdue calls limit new ones (`limit`), in any state of the breaker, to protect the caller's threads. A growing
+//! Overdue calls limit new ones (`limit`), in any state of the breaker, to protect the caller's `pool`. A growing
 //! `queue` or `throttling` shows an overload, which the breaker hands to its ramp.
 
 mod activity;
@@ -55,8 +55,6 @@ pub struct Backlog {
     /// Since when there has been a stall or a full pile.
     holds_since: Option<MonoTime>,
     limit: Option<Box<Limit>>,
-    /// When a limit last had a cause.
-    limited_at: Option<MonoTime>,
     /// When a call last became overdue while several others were.
     stuck_at: Option<MonoTime>,
     past_hang: Option<PastHang>,
@@ -212,9 +210,8 @@ impl Backlog {
         match outcome {
             Outcome::Cancelled | Outcome::Abandoned => self.cancelled_run += on_time,
             Outcome::Timeout | Outcome::Failure if is_late || outcome == Outcome::Timeout => {
-                if let Some(took) = took.filter(|_| is_late) {
+                if is_late {
                     self.long.record_late_failures(calls);
-                    self.restore_pile(now.before(took), calls);
                 }
                 if let Some(delay) = &mut self.delay {
                     delay.timeout = delay.timeout.max(took);

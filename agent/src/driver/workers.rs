@@ -6,7 +6,7 @@ use breaker_client::reserve::Admission;
 use breaker_client::wire::workers::{Limits, PoolReport, ReserveMode};
 
 use super::{Asker, Driver};
-use crate::core::backlog::PoolUpdate;
+use crate::core::backlog::{InFlightChange, PoolUpdate};
 use crate::core::breaker::Refusal;
 use crate::core::reason::Reason;
 use crate::core::services::{Rejected, SlotId};
@@ -20,6 +20,8 @@ impl Driver {
         let asker = Asker { connection: Some(connection), uid: self.uid(connection), service: None };
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
         let slot = registry.resolve(&mut context, &report.service).ok()??;
+        // Any report shows that the caller is running.
+        registry.track_in_flight(&mut context, &report.service, InFlightChange::default());
         if let Some(update) = self.workers.record(now, connection, asker.uid, &report) {
             self.update_pool(now, asker, slot, update);
         }

@@ -31,8 +31,6 @@ pub(super) struct Limit {
     lifted: Option<MonoTime>,
     /// The factor on this host's waits between trials, in percent, so that hosts take turns.
     jitter: u32,
-    /// The size of the quorum of peers with overdue calls, or 0.
-    peers: u32,
     /// The oldest call that counts.
     from: MonoTime,
     early_trial: EarlyTrial,
@@ -102,9 +100,7 @@ impl Backlog {
         let wait = age * (DOUBLING_RATE * 100 / rate).clamp(25, 100) as u32 / 100;
         // Only the first trial comes quickly, in case the calls were stuck by chance.
         let least = if age < QUICK_TRIAL_UNTIL { 0 } else { CALLS_PER_TRIAL * 1_000 / rate.max(8) };
-        // Quiet hosts share the trials, because the first to succeed advances those of its peers.
-        let hosts = if rate < DOUBLING_RATE && least > 0 { 1 + limit.peers.min(6) / 2 } else { 1 };
-        Some(newest + (wait.max(Duration::from_millis(least)) * hosts * limit.jitter / 100).min(TRIAL_WAIT_MAX))
+        Some(newest + (wait.max(Duration::from_millis(least)) * limit.jitter / 100).min(TRIAL_WAIT_MAX))
     }
 
     /// Treats a response that is still open as a trial that hangs, because stalled bodies may have caused the limit. Returns
@@ -127,8 +123,7 @@ impl Backlog {
 
     /// Whether a call that began then belongs to a hang that is over.
     pub fn is_of_past_hang(&self, now: MonoTime, began: MonoTime) -> bool {
-        let has_recovered = Some(began) <= self.limited_at && self.answered_run >= RECOVERED_RUN;
-        self.holds_since.is_none() && (has_recovered || self.has_stayed_calm(now, began))
+        self.holds_since.is_none() && self.has_stayed_calm(now, began)
     }
 
     /// Whether the service has answered since a call last got stuck, and that was in the first half of this call's wait.
@@ -185,12 +180,8 @@ impl Backlog {
             }
             None => self.cause_on_peers(around).filter(|_| is_assumed).or_else(|| self.cause_in_pool(now)),
         };
-        self.limited_at = self.limited_at.max(cause.as_ref().map(|_| now));
         self.apply(now, cause, rng);
         self.limit.take_if(|_| !around.may_limit);
-        if let Some(limit) = &mut self.limit {
-            limit.peers = around.peers.map_or(0, |peers| peers.hosts);
-        }
         let ends = self.limit.as_ref().and_then(|limit| limit.lifted).map(|lifted| lifted + LINGER);
         [Some(self.activity.caught_up), due, ends, self.pool.full_until()]
             .into_iter()
@@ -212,7 +203,7 @@ impl Backlog {
                     scope,
                     lifted: None,
                     jitter,
-                    peers: 0,
+
                     from,
                     early_trial,
                     unfinished_trial: from,
@@ -269,14 +260,6 @@ impl Backlog {
         });
     }
 
-    /// Undoes that for failed calls from before the pile. In a steady hang they would offset the new ones.
-    pub(super) fn restore_pile(&mut self, began: MonoTime, failed: u32) {
-        if let Some(pile) = self.pile.as_mut().filter(|pile| began + BURST_TIME < pile.first.began) {
-            let most = count(since(self.ages.overdue(), pile.first.began)) * CALL;
-            pile.excess = (pile.excess + u64::from(failed) * CALL).min(most.max(pile.excess));
-        }
-    }
-
     /// The share of calls that have stayed on the pile since it began.
     pub fn piling_share(&self) -> Rate {
         let Some((pile, newest)) = self.pile.zip(self.ages.overdue().last()) else { return Rate::default() };
@@ -299,7 +282,7 @@ impl Backlog {
 
     fn stalled_since(&self, now: MonoTime, around: &Circumstances) -> Option<MonoTime> {
         let unanswered = self.relapsed(now).unwrap_or_else(|| self.unanswered());
-        let needed = self.long.unlikely_run(around.tolerated).max(STALL_MIN) - u64::from(around.peers.is_some());
+        let needed = self.long.unlikely_run(around.tolerated).max(STALL_MIN);
         // Rejected calls inflate the rate, and with it the assumed pool.
         let is_full = self.holds_since.is_some() || count(self.ages.all()) >= self.assumed_share();
         unanswered
@@ -359,10 +342,7 @@ const BURST_TIME: Duration = Duration::from_millis(100);
 const RUN_MIN: u64 = 20;
 const RUN_MAX: u64 = 300;
 
-/// This many answers without a new overdue call show that a hang is over.
-const RECOVERED_RUN: u64 = 10;
-
-/// One answer shows it too, if no call has become overdue for at least this long.
+/// An answer shows that a hang is over if no call has become overdue for at least this long.
 const CALM_MIN: Duration = Duration::from_secs(3);
 
 /// Up to this many calls a second, each wait between trials is twice the last.

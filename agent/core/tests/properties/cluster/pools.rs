@@ -156,6 +156,7 @@ impl Pools {
         if self.clients[host].threads >= load.threads {
             return;
         }
+        self.world.hosts[host].advance();
         let outlook = self.world.hosts[host].registry.services().outlook_of(self.world.now, S);
         let permit = if outlook.is_some_and(|of| !of.needs_permit && of.share.ppm() > 0) {
             self.clients[host].began += 1;
