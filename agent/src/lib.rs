@@ -30,4 +30,3 @@ pub mod seal;
 pub mod socket;
 pub mod storage;
 pub mod views;
-mod workers;

@@ -47,7 +47,6 @@ type grant struct {
 	ledger  ledger
 	began   time.Duration // Zero if the call is not timed.
 	state   atomic.Int32
-	worker  worker
 }
 
 // The states of a grant.
@@ -59,8 +58,7 @@ const (
 
 // ledger receives the outcomes of one service.
 type ledger interface {
-	// report returns the call as it was counted.
-	report(terms *terms, call ended) ended
+	report(terms *terms, call ended)
 	isCurrent(g *grant) bool
 }
 
@@ -85,10 +83,6 @@ func (s *Service) Acquire(ctx context.Context) (*Permit, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	return s.acquire(ctx)
-}
-
-func (s *Service) acquire(ctx context.Context) (*Permit, error) {
 	p := &Permit{parent: ctx, service: s}
 	p.enclosing, _ = ctx.Value(permitKey{}).(*Permit)
 	if p.enclosing != nil {
@@ -96,9 +90,6 @@ func (s *Service) acquire(ctx context.Context) (*Permit, error) {
 	}
 	p.borrow()
 	if g := p.grant; g != nil && g.covers(p.service.name, p.pending) {
-		if p.pending != nil {
-			g.setResting(false)
-		}
 		p.terms, p.pending = g.terms, nil
 		if g.began != 0 {
 			p.began = now()
@@ -112,7 +103,6 @@ func (s *Service) acquire(ctx context.Context) (*Permit, error) {
 		g.settle(p.pending)
 		p.grant, p.pending = nil, nil
 	}
-	p.own.worker.outer = p.outerWorker()
 	if err := s.agent.acquire(ctx, p.service, p.sampled, &p.own); err != nil {
 		p.hasInnerFailure = true
 		p.Report(Outcome{Result: Cancelled})
@@ -137,11 +127,11 @@ func (s *Service) admit(ctx context.Context) (*Permit, error) {
 	if ctx.Err() == nil {
 		return s.Acquire(ctx)
 	}
-	p, err := s.acquire(ctx)
+	p, err := s.Acquire(context.WithoutCancel(ctx))
 	if err != nil {
 		return nil, ctx.Err()
 	}
-	p.isLate = true
+	p.parent, p.isLate = ctx, true
 	return p, nil
 }
 
@@ -298,9 +288,9 @@ func (g *grant) settle(call *ended) {
 	switch {
 	case before == grantUsed:
 	case call == nil:
-		g.worker.end(g.ledger.report(g.terms, ended{Outcome: Outcome{Result: Cancelled}}))
+		g.ledger.report(g.terms, ended{Outcome: Outcome{Result: Cancelled}})
 	default:
-		g.worker.end(g.ledger.report(g.terms, *call))
+		g.ledger.report(g.terms, *call)
 	}
 }
 

@@ -15,4 +15,3 @@ pub(crate) mod permit;
 pub(crate) mod retry;
 pub(crate) mod service;
 mod state;
-mod workers;

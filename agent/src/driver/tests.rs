@@ -36,7 +36,6 @@ mod verdicts;
 mod views;
 mod waiting;
 mod watchers;
-mod workers;
 
 use std::sync::Mutex;
 use std::time::Duration;

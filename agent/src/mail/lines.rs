@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use breaker_client::wire::workers::{Limits, PoolReport};
 use breaker_client::wire::{Failure, FallbackRule, Purpose, Rejection, Retry};
 use tokio::sync::{Notify, oneshot};
 
@@ -48,7 +47,6 @@ pub enum LineRequest {
         service: String,
         counts: UsedCounts,
     },
-    Pool(PoolReport),
     Sync,
 }
 
@@ -92,7 +90,6 @@ pub enum LineReply {
         rejection: Box<Rejection>,
     },
     Error(Failure),
-    Limits(Limits),
     Synced,
     Heartbeat,
 }

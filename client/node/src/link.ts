@@ -11,7 +11,6 @@ import { type LocalBreakerOptions, LocalBreakers } from "./local";
 import type { Log } from "./log";
 import { CANCELLED, isFailure } from "./outcome";
 import { type Agent, Grant } from "./permit";
-import { Pool, PoolUse } from "./pool";
 import {
   ALL_CALLS,
   type Fields,
@@ -27,7 +26,6 @@ import {
 import { RejectedError } from "./rejected";
 import { type Outbox, type Report, Tally } from "./tally";
 import { clearInterval, clearTimeout, nextTurn, setImmediate, setInterval, setTimeout, sleep } from "./timers";
-import { type Caller, Worker } from "./worker";
 
 const LINES_MAX = 16_384;
 const QUESTIONS_MAX = 65_536;
@@ -40,8 +38,6 @@ const SILENT_TURNS = 10;
 const UNBROKEN_CALLS_MAX = 4096;
 /** For how long listeners follow a closed service after its last use. Following keeps it in the agent. */
 const FOLLOW_MS = 3_600_000;
-/** The first revision with `pool`. */
-const POOL_REVISION = 2;
 
 interface Question {
   readonly tally: Tally | undefined;
@@ -52,7 +48,6 @@ interface Question {
 export class Link implements Agent, Listener, Outbox {
   readonly counters = { unguarded: 0, outcomesLost: 0 };
   readonly events: Events;
-  private readonly pool: Pool;
   private readonly local: LocalBreakers | undefined;
   /** Of the protocol, from the heartbeat. An agent disconnects a client for a verb that it does not know. */
   private revision = 0;
@@ -81,9 +76,7 @@ export class Link implements Agent, Listener, Outbox {
     private readonly deadlineMs: number,
     readonly log: Log,
     localBreaker: LocalBreakerOptions | undefined,
-    workers: number | undefined,
   ) {
-    this.pool = new Pool(workers, localBreaker !== undefined, log);
     this.events = new Events(log);
     this.local = localBreaker && new LocalBreakers(localBreaker, this.events);
     this.connection = new Connection(socket, namespace, `caller\t${wireText(serviceName)}\n`, this);
@@ -91,23 +84,20 @@ export class Link implements Agent, Listener, Outbox {
     links.add(this);
   }
 
-  acquire(service: string, sampled: number, caller: Caller): Grant | Promise<Grant> {
+  acquire(service: string, sampled: number): Grant | Promise<Grant> {
     // A loop of calls that end without I/O would otherwise never let the agent's decisions in.
     if (++this.unbrokenCalls > UNBROKEN_CALLS_MAX) {
       this.turn ??= this.takeTurn();
-      return this.turn.then(() => this.admit(this.tally(service), sampled, caller));
+      return this.turn.then(() => this.decide(this.tally(service), sampled));
     }
-    return this.admit(this.tally(service), sampled, caller);
+    return this.decide(this.tally(service), sampled);
   }
 
   allowPlain(service: string): Grant | undefined {
     const tally = this.tallies.get(service);
-    if (!tally?.decision?.isPlain || !tally.use.isAmple || this.unbrokenCalls >= UNBROKEN_CALLS_MAX) return undefined;
+    if (!tally?.decision?.isPlain || this.unbrokenCalls >= UNBROKEN_CALLS_MAX) return undefined;
     this.unbrokenCalls++;
-    const grant = tally.allow(tally.decision.terms, tally.decision.timesAll);
-    grant.worker = new Worker(tally.use);
-    grant.worker.setHeld(true);
-    return grant;
+    return tally.allow(tally.decision.terms, tally.decision.timesAll);
   }
 
   private async takeTurn(): Promise<void> {
@@ -118,40 +108,7 @@ export class Link implements Agent, Listener, Outbox {
     [this.turn, this.unbrokenCalls] = [undefined, 0];
   }
 
-  /** Applies the pool's rule, and then the breaker's decision. */
-  private admit(tally: Tally, sampled: number, caller: Caller): Grant | Promise<Grant> {
-    const worker = new Worker(tally.use);
-    const hasRoom = worker.take(caller);
-    if (typeof hasRoom === "boolean") return hasRoom ? this.grant(tally, sampled, worker) : this.rejectForPool(tally);
-    return hasRoom.then((isAllowed) => (isAllowed ? this.grant(tally, sampled, worker) : this.rejectForPool(tally)));
-  }
-
-  private rejectForPool(tally: Tally): never {
-    tally.use.rejected++;
-    tally.changing();
-    const { total, workers } = this.pool;
-    throw this.localRejection(
-      tally,
-      "pool_full",
-      `slow calls hold ${total} of ${workers} workers, and the rest are reserved`,
-    );
-  }
-
-  private localRejection(tally: Tally, code: string, reason: string): RejectedError {
-    const state = tally.decision?.state ?? (this.problem && this.local ? this.local.state(tally) : "closed");
-    return new RejectedError({ service: tally.name, state, code, reason, evidence: "own", retryAfterMs: undefined });
-  }
-
-  private grant(tally: Tally, sampled: number, worker: Worker): Grant | Promise<Grant> {
-    try {
-      const granted = this.decide(tally, sampled, worker);
-      return granted instanceof Promise ? granted.catch(worker.giveBack.bind(worker)) : worker.send(granted);
-    } catch (error) {
-      return worker.giveBack(error);
-    }
-  }
-
-  private decide(tally: Tally, sampled: number, worker: Worker): Grant | Promise<Grant> {
+  private decide(tally: Tally, sampled: number): Grant | Promise<Grant> {
     const { decision } = tally;
     if (decision && sampled === 0) {
       sampled = decision.terms.share;
@@ -161,12 +118,10 @@ export class Link implements Agent, Listener, Outbox {
       }
       if (sampled > 0 && decision.permits === "none") return tally.allow(decision.terms, decision.timesAll);
     }
-    return this.problem ? this.withoutAnswer(tally) : this.askForPermit(tally, sampled, worker);
+    return this.problem ? this.withoutAnswer(tally) : this.askForPermit(tally, sampled);
   }
 
-  private async askForPermit(tally: Tally, sampled: number, worker: Worker): Promise<Grant> {
-    tally.use.noteCalls();
-    this.batch.questions += this.poolReport(tally);
+  private async askForPermit(tally: Tally, sampled: number): Promise<Grant> {
     const answer = await this.ask(`acquire\t${tally.name}\t${sampled}\n`, tally);
     const [verb, detail = ""] = answer;
     if (verb === "granted" || verb === "rejected") {
@@ -175,14 +130,14 @@ export class Link implements Agent, Listener, Outbox {
       if (verb === "rejected") throw new RejectedError(parseRejection(answer.slice(2)));
       const terms = parseTerms(answer);
       tally.mayRetry = terms.mayRetry;
-      return worker.send(new Grant(tally, terms, began));
+      return new Grant(tally, terms, began);
     }
     if (verb === "error")
       this.log.warn(() => `breakerd does not guard ${JSON.stringify(tally.name)}: ${detail}`, "service");
-    return worker.send(this.withoutAnswer(tally));
+    return this.withoutAnswer(tally);
   }
 
-  /** Rejects a call that needs a permit while the copy of the decision is valid. Others have only local limits. */
+  /** Rejects a call that needs a permit while the copy of the decision is valid. Only a local breaker rejects others. */
   private withoutAnswer(tally: Tally): Grant {
     const { decision } = tally;
     if (decision && (decision.permits === "required" || decision.terms.share === 0)) {
@@ -198,13 +153,6 @@ export class Link implements Agent, Listener, Outbox {
       const effect = this.local ? "local breakers decide calls" : "calls are allowed unguarded";
       this.log.warn(() => `the breakerd agent is unavailable, so ${effect}: ${this.problem}`);
     }
-    const { maxConcurrent: most, held, undecided } = tally.use;
-    if (most > 0 && held - undecided >= most)
-      throw this.localRejection(
-        tally,
-        "max_concurrent",
-        `${most} call${most === 1 ? "" : "s"} in flight (max_concurrent)`,
-      );
     const grant = this.problem && !decision ? this.local?.admit(tally) : undefined;
     this.counters.unguarded++;
     return grant ?? tally.allow(unguardedTerms(tally.timeoutMs), false);
@@ -245,9 +193,6 @@ export class Link implements Agent, Listener, Outbox {
       this.events.observe(service, tally.lastState);
     } else if (verb === "fallback" && tally) {
       this.policy(tally).update(parseRule(line));
-    } else if (verb === "limits" && tally) {
-      [tally.use.mode, tally.use.maxConcurrent] = [line[2], Number(line[3] ?? 0)];
-      this.pool.wake();
     } else if (verb === "forget" && tally) {
       tally.decision = undefined;
     } else if (verb === "heartbeat") {
@@ -257,9 +202,6 @@ export class Link implements Agent, Listener, Outbox {
       }
       this.revision = Number(line[1] ?? 0);
       if (this.revision >= 1 && this.events.hasListeners) this.resubscribe();
-      this.pool.hasOlderAgent = this.revision < POOL_REVISION;
-      const reports = this.connection.isWritable && [...this.tallies.values()].map(this.poolReport.bind(this)).join("");
-      if (reports) this.connection.write(reports);
     } else if (["granted", "rejected", "error", "synced"].includes(verb)) {
       const question = this.questions[this.answered++];
       if (question?.resolve) question.resolve(line);
@@ -272,10 +214,6 @@ export class Link implements Agent, Listener, Outbox {
     this.local?.discard();
     if (this.hasWarned) this.log.warn(() => "the breakerd agent is available again");
     this.hasWarned = false;
-  }
-
-  private poolReport({ name, use }: Tally): string {
-    return this.revision >= POOL_REVISION ? use.takeReport(name) : "";
   }
 
   /** Renews the subscriptions that have ended with an idle minute or a connection. */
@@ -314,7 +252,6 @@ export class Link implements Agent, Listener, Outbox {
         this.events.observe(tally.name, this.local.state(tally));
       tally.decision = undefined;
       tally.lastState = "unknown";
-      tally.use.reportedAt = -Infinity;
     }
     if (performance.now() - this.batch.began > BACKLOG_MS) {
       for (const { calls } of this.takeBatch().reports) this.counters.outcomesLost += calls;
@@ -326,7 +263,7 @@ export class Link implements Agent, Listener, Outbox {
     let tally = this.tallies.get(name);
     if (!tally) {
       if (this.tallies.size >= SERVICES_MAX) this.tallies.delete(this.tallies.keys().next().value ?? "");
-      this.tallies.set(name, (tally = new Tally(name, this, new History(this.sampler(name)), new PoolUse(this.pool))));
+      this.tallies.set(name, (tally = new Tally(name, this, new History(this.sampler(name)))));
     }
     return tally;
   }
@@ -387,7 +324,7 @@ export class Link implements Agent, Listener, Outbox {
   }
 
   private takeBatch(): Batch & { counts: string } {
-    const counts = this.batch.tallies.map((tally) => tally.drain() + this.poolReport(tally)).join("");
+    const counts = this.batch.tallies.map((tally) => tally.drain()).join("");
     const { batch } = this;
     this.batch = emptyBatch();
     return { ...batch, counts };

@@ -12,7 +12,6 @@ import { ABANDONED, CALLERS_ACT, CANCELLED, isFailure, type Outcome, SUCCESS, TI
 import type { Terms } from "./protocol";
 import { RejectedError } from "./rejected";
 import { clearTimeout, setTimeout } from "./timers";
-import type { Caller, Worker } from "./worker";
 
 /** How long an open stream or body may hold the permit of a recovering service. */
 const STREAM_WAIT_MS = 1000;
@@ -24,7 +23,7 @@ const HANG_MIN_MS = 450;
 /** The source of decisions: the link to the real agent, or a fake. */
 export interface Agent {
   /** Grants a call or throws a `RejectedError`. `sampled` is the share that has already selected the call, or zero. */
-  acquire(service: string, sampled: number, caller: Caller): Grant | Promise<Grant>;
+  acquire(service: string, sampled: number): Grant | Promise<Grant>;
   /** Grants a call if the service is closed, and needs neither a permit nor a timer. */
   allowPlain?(service: string): Grant | undefined;
   fellBack(service: string, by: "policy" | "function", answered: boolean): void;
@@ -43,8 +42,7 @@ export interface Agent {
 /** Receives the outcomes of one service. */
 export interface Ledger {
   readonly name: string;
-  /** Returns the outcome as it was counted. */
-  report(terms: Terms, outcome: Outcome, tookMs: number): Outcome;
+  report(terms: Terms, outcome: Outcome, tookMs: number): void;
   addInFlight?(calls: number): void;
   /** Whether a grant still allows an inner call. */
   isCurrent(grant: Grant): boolean;
@@ -59,7 +57,6 @@ const HANG_MEMORY_MS = 25_000;
 /** The right to report one call. */
 export class Grant {
   isUsed = false;
-  worker: Worker | undefined = undefined;
   private isResting = false;
 
   constructor(
@@ -82,23 +79,16 @@ export class Grant {
 
   /** Sets whether the call is open without waiting for the service. The agent would take it for a hang. */
   setResting(isResting: boolean): void {
-    if (isResting === this.isResting || this.isUsed) return;
+    if (isResting === this.isResting || this.isUsed || this.terms.isPermit) return;
     this.isResting = isResting;
-    this.worker?.setResting(isResting);
-    if (!this.terms.isPermit) this.ledger.addInFlight?.(isResting ? -1 : 1);
+    this.ledger.addInFlight?.(isResting ? -1 : 1);
   }
 
   /** Reports a call, or returns the grant unused. */
   settle(call: Ended | undefined): void {
     this.setResting(false);
-    if (!this.isUsed) this.report(call?.outcome ?? CANCELLED, call?.tookMs ?? 0);
-  }
-
-  /** Reports a call that is in flight. */
-  report(outcome: Outcome, tookMs: number): void {
+    if (!this.isUsed) this.ledger.report(this.terms, call?.outcome ?? CANCELLED, call?.tookMs ?? 0);
     this.isUsed = true;
-    const counted = this.ledger.report(this.terms, outcome, tookMs);
-    this.worker?.end(counted, tookMs);
   }
 }
 
@@ -168,8 +158,9 @@ export class PlainCall {
   }
 
   report(outcome: Outcome): void {
-    const { grant } = this;
-    if (outcome === SUCCESS && !this.full) grant.report(outcome, grant.isTimed ? performance.now() - grant.began : 0);
+    const { ledger, terms, isTimed } = this.grant;
+    if (outcome === SUCCESS && !this.full)
+      ledger.report(terms, outcome, isTimed ? performance.now() - this.grant.began : 0);
     else this.permit().report(outcome);
   }
 }
@@ -181,13 +172,12 @@ export class PlainCall {
  * once. The borrower reports a failure at once. It hands any other outcome back, because the lender may still find that
  * the call has failed.
  */
-export class Permit implements Caller {
+export class Permit {
   /** The policy's timeout for the call, or zero. */
   timeoutMs = 0;
   mayRetry = true;
   hasEnded = false;
   onRejection: (() => void) | undefined;
-  onLeave: (() => void) | undefined;
   innerCalls: InnerCalls | undefined;
   /** The nearest related permit. */
   private outer: Permit | undefined;
@@ -234,37 +224,19 @@ export class Permit implements Caller {
     const { grant, pending } = this;
     this.grant = this.pending = undefined;
     if (grant?.covers(this.service, pending)) {
-      if (pending) grant.setResting(false);
       this.begin(grant, grant.isTimed ? performance.now() : grant.began);
       return undefined;
     }
     if (grant?.terms.isPermit && !grant.isUsed && !pending) this.sampled = grant.terms.share;
     grant?.settle(pending);
     try {
-      const granted = this.agent.acquire(this.service, this.sampled, this);
+      const granted = this.agent.acquire(this.service, this.sampled);
       if (granted instanceof Promise) return granted.then(this.accept.bind(this), this.reject.bind(this, called));
       this.accept(granted);
       return undefined;
     } catch (error) {
       this.reject(called, error);
     }
-  }
-
-  outerWorker(): Worker | undefined {
-    for (let outer = this.enclosing; outer; outer = outer.enclosing) {
-      const { agent, grant, service } = outer;
-      if (
-        agent !== this.agent ||
-        !grant?.worker?.isHeld ||
-        isBelow(service, this.service) ||
-        isBelow(this.service, service)
-      )
-        continue;
-      // In a pool of the default size, an exact count is not worth the context's cost.
-      if (grant.worker.use.pool.source === "option") grant.ledger.history.nesting.isNested = true;
-      return grant.worker;
-    }
-    return undefined;
   }
 
   /** Runs the call. Guards inside it share this permit. */
@@ -346,7 +318,6 @@ export class Permit implements Caller {
     const { outer, grant: held } = this;
     let grant = held;
     let call = (outcome === CALLERS_ACT ? this.watched?.call : undefined) ?? this.endedNow(outcome);
-    this.onLeave?.();
     this.endWatch(outcome);
     if (call.outcome.result !== "success") this.tellFallbacks(call.outcome);
     // A rejection has cut the inner call short.
@@ -357,7 +328,7 @@ export class Permit implements Caller {
       else call = this.pending ?? (this.hasInnerFailure ? { outcome: CANCELLED, tookMs: 0 } : call);
     }
     // Otherwise each call that schedules the next one would keep all earlier ones in memory.
-    this.enclosing = this.outer = this.onRejection = this.onLeave = undefined;
+    this.enclosing = this.outer = this.onRejection = undefined;
     this.hasEnded = true;
     if (this.isRunning) running.release();
     if (!outer?.takeBack(this, grant, call)) grant?.settle(call);

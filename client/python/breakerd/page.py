@@ -22,7 +22,6 @@ from time import monotonic, monotonic_ns
 from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeVar, cast
 
 from .permit import IN_FLIGHT, Call, Permit, Target, enclosing, set_enclosing
-from .pool import Worker
 from .results import ABANDONED, CANCELLED, FAILURE, IGNORED, SERVICE, SUCCESS, TIMEOUT
 from .wire import CALL_US_MAX, LATE, Answer
 
@@ -113,11 +112,10 @@ class Turn:
         turn.words, turn.index, turn.word = memoryview(bytes(8)).cast("Q"), 0, 1
         return turn
 
-    def permit(self, moment: object, began: int, worker: Worker | None = None) -> PagePermit:
+    def permit(self, moment: object, began: int) -> PagePermit:
         """Returns a permit for a call that has already begun."""
         permit = PagePermit()
         permit._turn, permit._moment, permit._began, permit._scope = self, moment, began, None
-        permit._worker = worker
         return permit
 
     def under_way(self) -> int:
@@ -200,14 +198,9 @@ class PagePermit(Permit):
         turn = self._turn
         if error is not None or turn.is_attentive or self._scope is not None:
             Permit.__exit__(self, _kind, error, _trace)
-        elif (worker := self._worker) is not None:
-            self._moment = self._worker = None
-            now = monotonic_ns()
-            turn.ended.append(now - self._began)
-            if now < worker.account.reuse_until:
-                worker.account.idle.append(worker)
-            else:
-                worker.end(SUCCESS, (now - self._began) // 1000)
+        elif self._moment is not None:
+            self._moment = None
+            turn.ended.append(monotonic_ns() - self._began)
 
     def _service(self) -> Target:
         return self._turn.tally.service
@@ -216,8 +209,8 @@ class PagePermit(Permit):
         self._turn.end(call)
 
     def _detach(self) -> Permit:
-        grant = self._turn.permit(self._moment, self._began, self._worker)
-        self._moment, self._worker = IN_FLIGHT, None
+        grant = self._turn.permit(self._moment, self._began)
+        self._moment = IN_FLIGHT
         return grant
 
     def _is_outdated(self) -> bool:
@@ -226,10 +219,9 @@ class PagePermit(Permit):
 
     def _set_resting(self, is_resting: bool) -> None:
         turn = self._turn
-        Permit._set_resting(self, is_resting)
         if self._moment is IN_FLIGHT:
-            return
-        if is_resting and self._moment is not None:
+            Permit._set_resting(self, is_resting)
+        elif is_resting and self._moment is not None:
             self._moment = turn.resting
         elif self._moment is turn.resting:
             self._moment = turn.moment

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import threading
-import time
 from collections import deque
 from collections.abc import Callable
-from time import monotonic
+from time import monotonic, sleep
 
 from . import forks
 
@@ -40,7 +39,7 @@ class Timer:
         try:
             while self._waiting:
                 due, function = self._waiting.popleft()
-                time.sleep(max(due - monotonic(), 0))
+                sleep(max(due - monotonic(), 0))
                 function()
         finally:
             self._running.release()

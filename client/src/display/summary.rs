@@ -122,7 +122,7 @@ impl<'a> Summary<'a> {
     }
 
     pub(super) fn is_overdue(&self) -> bool {
-        matches!(self.reason_code(), Some("calls_overdue" | "pool_full"))
+        self.reason_code() == Some("calls_overdue")
     }
 
     /// The cluster-wide opening that this host is in.

@@ -10,4 +10,3 @@ mod library;
 mod losses;
 mod run_verb;
 mod status;
-mod workers;

@@ -12,7 +12,6 @@ mod checks;
 mod comparison;
 mod configuration;
 mod crowd;
-mod default_pool;
 mod demo;
 mod http;
 mod http_limits;

@@ -156,7 +156,6 @@ impl Pools {
         if self.clients[host].threads >= load.threads {
             return;
         }
-        self.world.hosts[host].advance();
         let outlook = self.world.hosts[host].registry.services().outlook_of(self.world.now, S);
         let permit = if outlook.is_some_and(|of| !of.needs_permit && of.share.ppm() > 0) {
             self.clients[host].began += 1;
@@ -237,11 +236,7 @@ impl Pools {
 
     fn send_batch(&mut self, host: usize) {
         let ended = std::mem::take(&mut self.clients[host].ended);
-        let change = InFlightChange {
-            began: std::mem::take(&mut self.clients[host].began),
-            ended: ended.len() as u32,
-            knows_pool: false,
-        };
+        let change = InFlightChange { began: std::mem::take(&mut self.clients[host].began), ended: ended.len() as u32 };
         if change == InFlightChange::default() {
             return;
         }

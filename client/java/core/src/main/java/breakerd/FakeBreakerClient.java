@@ -108,10 +108,7 @@ public final class FakeBreakerClient extends BreakerClient {
     }
 
     @Override
-    public Grant acquire(Service service, long sampled, Grant enclosing) {
-      if (!service.usesBreaker) {
-        return UnreportedCall.grant(breaker(service.name), () -> {});
-      }
+    public Grant acquire(Service service, long sampled) {
       for (FakeBreaker breaker : breakers.values()) {
         if (isAvailable && breaker.isOpen && Permit.isBelow(service.name, breaker.name)) {
           breaker(service.name).rejections.incrementAndGet();

@@ -29,7 +29,6 @@ final class BridgedBreaker implements CircuitBreaker {
   final CircuitBreaker original;
   final Service service;
 
-  private final Service asynchronous;
   private final Bridge bridge;
   private final Events events;
   private final Window window;
@@ -42,7 +41,6 @@ final class BridgedBreaker implements CircuitBreaker {
     this.original = original;
     this.service = service;
     this.bridge = bridge;
-    asynchronous = service.asynchronous();
     events = new Events(original);
     window = new Window(original, this::openOnRequest);
     authority = new Authority(original, bridge.client, service, events, window::clear);
@@ -57,24 +55,16 @@ final class BridgedBreaker implements CircuitBreaker {
     return !isIntroduced.get() && !isIntroduced.getAndSet(true);
   }
 
-  /** Requests the ticket of a subscription. */
   Ticket request() {
-    return request(Ticket.forSubscription(service));
-  }
-
-  private Ticket request(Service called) {
     calls.expire(System.nanoTime());
-    return authority.isManual() ? Ticket.NONE
-        : Ticket.request(bridge.checkAgent() || authority.hasValidDecision() ? called : called.withoutBreaker());
+    boolean asksAgent = !authority.isManual() && (bridge.checkAgent() || authority.hasValidDecision());
+    return asksAgent ? Ticket.request(service) : Ticket.NONE;
   }
 
-  /** Requests the ticket of a call that cannot be deferred. */
-  private Ticket requestNow(Service called) {
-    if (!EventLoops.isCurrentThread()) {
-      return request(called);
-    }
-    Ticket ticket = request(asynchronous);
-    return ticket == Ticket.NONE ? ticket : spares.exchange(ticket, service.knownState());
+  /** Like {@link #request}, for a call that cannot be deferred. */
+  private Ticket requestNow() {
+    Ticket ticket = request();
+    return ticket != Ticket.NONE && EventLoops.isCurrentThread() ? spares.exchange(ticket, service.knownState()) : ticket;
   }
 
   /** Returns whether the call may start. */
@@ -161,7 +151,7 @@ final class BridgedBreaker implements CircuitBreaker {
 
   @Override
   public <T> CompletionStage<T> executeCompletionStage(Supplier<CompletionStage<T>> supplier) {
-    Ticket ticket = requestNow(asynchronous);
+    Ticket ticket = requestNow();
     CompletionStage<T> result;
     try {
       result = CircuitBreaker.decorateCompletionStage(SingleCall.view(this, ticket), () -> ticket.run(supplier::get)).get();
@@ -176,7 +166,7 @@ final class BridgedBreaker implements CircuitBreaker {
 
   @Override
   public boolean tryAcquirePermission() {
-    Ticket ticket = requestNow(asynchronous);
+    Ticket ticket = requestNow();
     boolean isAllowed = admit(ticket);
     if (isAllowed) {
       calls.add(ticket, OpenCalls.Ending.ANY_THREAD, System.nanoTime());
@@ -190,7 +180,7 @@ final class BridgedBreaker implements CircuitBreaker {
   }
 
   private Ticket acquire() {
-    Ticket ticket = calls.takeCheck().orElseGet(() -> requestNow(service));
+    Ticket ticket = calls.takeCheck().orElseGet(this::requestNow);
     if (!admit(ticket)) {
       throw CallNotPermittedException.createCallNotPermittedException(this);
     }
@@ -222,7 +212,7 @@ final class BridgedBreaker implements CircuitBreaker {
   private Ticket ticketOf(long duration, TimeUnit unit) {
     // The difference of two coarse timestamps may be one unit too long.
     return calls.take(unit.toNanos(duration - 1), System.nanoTime())
-        .orElseGet(() -> getState() == State.OPEN || getState() == State.FORCED_OPEN ? Ticket.NONE : request(asynchronous));
+        .orElseGet(() -> getState() == State.OPEN || getState() == State.FORCED_OPEN ? Ticket.NONE : request());
   }
 
   @Override
