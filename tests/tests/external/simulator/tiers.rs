@@ -126,7 +126,7 @@ impl Tier {
 async fn serve_database(mut listener: TcpListener, mut condition: watch::Receiver<Condition>) {
     let address = listener.local_addr().expect("it is bound");
     loop {
-        let is_hanging = *condition.borrow_and_update() == Condition::Hanging;
+        let is_hanging = *condition.borrow() == Condition::Hanging;
         tokio::select! {
             accepted = listener.accept() => drop(tokio::spawn(answer(accepted.expect("a connection").0, is_hanging))),
             Ok(()) = condition.changed() => if *condition.borrow() == Condition::Down {
