@@ -209,8 +209,8 @@ impl Backlog {
                     self.long.record_late_failures(calls);
                     self.restore_pile(now.before(took), calls);
                 }
-                if let Some(delay) = &mut self.delay {
-                    delay.timeout = delay.timeout.max(took);
+                if let (Some(delay), Some(took), Some(misses)) = (&mut self.delay, took, self.baseline.misses()) {
+                    delay.record_timeout(now, took, misses.latency);
                 }
             }
             _ => {
@@ -240,8 +240,8 @@ impl Backlog {
                 return;
             }
         }
-        if let Some(usual) = self.baseline.usual() {
-            Delay::record(&mut self.delay, now, took, usual);
+        if let Some(misses) = self.baseline.misses().filter(|misses| took >= misses.hits.faster_than) {
+            Delay::record(&mut self.delay, now, took, misses.latency);
         }
         let is_queued = self.delay.as_ref().is_some_and(|delay| delay.queue_since.is_some());
         let is_bad_start = around.peers.is_some() && !self.baseline.is_settled() && took > self.long.overdue_after();
@@ -301,7 +301,7 @@ impl Backlog {
 
     /// Returns where a ramp starts, if most answers are delayed.
     pub fn delayed(&self, now: MonoTime) -> Option<OverloadEntry> {
-        Some(self.delay.as_ref().filter(|delay| delay.is_current(now))?.entry(self.baseline.usual()?))
+        Some(self.delay.as_ref().filter(|delay| delay.is_current(now))?.entry(self.baseline.misses()?.latency))
     }
 
     /// Whether the caller has just been answered, and has no sign of trouble.

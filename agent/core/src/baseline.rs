@@ -8,13 +8,15 @@ use std::mem::take;
 use std::time::Duration;
 
 use crate::calls::durations::Durations;
+use crate::policy::Rate;
 use crate::time::MonoTime;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Baseline {
     learned: Durations,
-    /// The summary of `learned`.
+    /// The summaries of `learned`.
     usual: Option<UsualLatency>,
+    misses: Option<Misses>,
     faded_at: MonoTime,
     first_call: MonoTime,
     is_restored: bool,
@@ -34,6 +36,20 @@ pub struct UsualLatency {
     pub p90: Duration,
     pub p99: Duration,
     pub mean: Duration,
+}
+
+/// A distribution without its [`Hits`]. Those may bypass a queue, so only the rest can show one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Misses {
+    pub latency: UsualLatency,
+    pub hits: Hits,
+}
+
+/// The answers that are so much faster than the rest that they may come from a cache.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Hits {
+    pub faster_than: Duration,
+    pub share: Rate,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -58,6 +74,16 @@ impl UsualLatency {
     }
 }
 
+impl Misses {
+    /// Returns `None` if there are no calls.
+    pub fn of(calls: &Durations) -> Option<Self> {
+        let (faster_than, mut misses) = (calls.quantile(900)? / HIT_SPEEDUP, Durations::default());
+        calls.buckets().filter(|(took, _)| *took >= faster_than).for_each(|(took, calls)| misses.note(took, calls));
+        let hits = Hits { faster_than, share: Rate::of(misses.total(), calls.total())?.rest() };
+        Some(Self { latency: UsualLatency::of(&misses)?, hits })
+    }
+}
+
 impl Baseline {
     /// Continues from `saved`, which may be empty.
     pub fn new(now: MonoTime, saved: &Durations) -> Self {
@@ -65,6 +91,7 @@ impl Baseline {
         Self {
             learned: saved.clone(),
             usual: UsualLatency::of(saved),
+            misses: Misses::of(saved),
             faded_at: now,
             first_call: now,
             is_restored,
@@ -77,6 +104,11 @@ impl Baseline {
     #[inline]
     pub fn usual(&self) -> Option<UsualLatency> {
         self.usual
+    }
+
+    #[inline]
+    pub fn misses(&self) -> Option<Misses> {
+        self.misses
     }
 
     pub fn distribution(&self) -> &Durations {
@@ -135,7 +167,7 @@ impl Baseline {
             self.sample.answers.note(took, calls);
         }
         if self.usual.is_some() || self.sample.answers.total() >= ANSWERS_MIN {
-            self.usual = UsualLatency::of(&self.learned);
+            self.summarize();
         }
         if self.sample.answers.total() >= ANSWERS_INITIAL && now.since(self.first_call) >= INITIAL {
             self.settle(now);
@@ -168,7 +200,11 @@ impl Baseline {
                 (self.learned, self.faded_at) = (self.learned.halved(), now);
             }
         }
-        self.usual = UsualLatency::of(&self.learned);
+        self.summarize();
+    }
+
+    fn summarize(&mut self) {
+        (self.usual, self.misses) = (UsualLatency::of(&self.learned), Misses::of(&self.learned));
     }
 
     /// Returns a small histogram with the same quantiles, to be saved.
@@ -199,6 +235,9 @@ const BRIEF_ONE_IN: u64 = 12;
 /// Older answers fade, unless too few would remain for a 99th percentile.
 const HALF_LIFE: Duration = Duration::from_secs(300);
 const MEMORY_MIN: u64 = 1_000;
+
+/// A hit is this many times as fast as the 90th percentile.
+const HIT_SPEEDUP: u32 = 4;
 
 const SAVED_QUANTILES: [u32; 13] = [100, 200, 350, 500, 600, 700, 800, 850, 900, 950, 970, 990, 1_000];
 

@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use rand_core::Rng;
 
-use super::baseline::UsualLatency;
+use super::baseline::Misses;
 use super::calls::contribution::Contribution;
 use super::calls::counts::{Classified, Sample, Streak, Tally};
 use super::calls::demand::Demand;
@@ -117,7 +117,7 @@ pub enum Grant {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BeforeTrip {
     /// Zero if unknown.
-    pub latency: UsualLatency,
+    pub misses: Misses,
     /// Calls per 1,000 s.
     pub rate: u32,
     /// The failure rate of the last second, if it had many calls and stayed below the threshold. At such a rate a run of

@@ -25,10 +25,10 @@ pub(super) struct Delay {
     fastest: Duration,
     /// Delayed answers less prompt ones. The period ends at zero.
     score: u32,
-    /// The consecutive answers well above the reference: the first one, and their number.
+    /// The consecutive timeouts and answers well above the reference: the first one, and their number.
     run: Option<(Answer, u32)>,
     /// The duration of a call that has timed out in this period.
-    pub(super) timeout: Option<Duration>,
+    timeout: Option<Duration>,
     /// Since when it has been a queue.
     pub(super) queue_since: Option<MonoTime>,
 }
@@ -48,10 +48,18 @@ impl Delay {
         if took > (usual.p90 * 2).min(usual.median * 6).max(DELAY_MIN) {
             period.get_or_insert_with(|| Box::new(Self::new(answer, took))).record_delayed(answer, took, usual);
         } else if let Some(delay) = period {
-            // Cache hits bypass a queue, so a few prompt answers do not refute it.
+            // Some calls may bypass a queue, so a few prompt answers do not refute it.
             delay.score -= 1;
             delay.run.take_if(|_| took > usual.p90);
             period.take_if(|delay| delay.score == 0);
+        }
+    }
+
+    /// Continues the period with a timeout, because a queue can outgrow a short one before it is recognized.
+    pub(super) fn record_timeout(&mut self, now: MonoTime, took: Duration, usual: UsualLatency) {
+        self.timeout = self.timeout.max(Some(took));
+        if self.is_current(now) {
+            self.extend_run(Answer { began: now.before(took), ended: now }, took, usual);
         }
     }
 
@@ -106,10 +114,14 @@ impl Delay {
         let tolerated = tolerated.min((self.reference * 2).max(Duration::from_secs(1)));
         if took <= tolerated.max(self.reference * 13 / 10) {
             (self.run, self.queue_since) = (None, self.queue_since.filter(|_| took > tolerated));
-            return;
+        } else {
+            self.extend_run(answer, took, usual);
         }
+    }
+
+    fn extend_run(&mut self, answer: Answer, took: Duration, usual: UsualLatency) {
         let (from, length) = self.run.get_or_insert((answer, 0));
-        *length = length.saturating_add(if took > long { 2 } else { 1 });
+        *length = length.saturating_add(if took > overdue_after(usual) * 2 { 2 } else { 1 });
         // The calls of a burst begin together, and those of a paused caller end together.
         let is_spread = answer.began.since(from.began).min(answer.ended.since(from.ended)) >= SPREAD;
         // Calls that follow one another build no queue.

@@ -94,7 +94,7 @@ impl Breaker {
     #[inline]
     pub(super) fn note_outcome(&mut self, now: MonoTime, sample: Sample) {
         if sample.is_failure() {
-            self.failures.record(sample, self.before.latency.median);
+            self.failures.record(sample, self.before.misses.latency.median);
         }
         let Some(rate) = &mut self.failure_rate else { return };
         let is_stale = now.since(rate.latest) >= IDLE_MAX;

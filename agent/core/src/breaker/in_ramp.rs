@@ -174,8 +174,8 @@ impl Breaker {
         };
         let away = self.tripped_at.map_or(Duration::ZERO, |since| now.since(since));
         // A cold service is slower than before, even without load.
-        let is_warm = !ramp_inputs.baseline.is_zero()
-            && (self.before.latency.median / 4..=self.before.latency.median).contains(&ramp_inputs.baseline);
+        let median = self.before.misses.latency.median;
+        let is_warm = !ramp_inputs.baseline.is_zero() && (median / 4..=median).contains(&ramp_inputs.baseline);
         let cooled_for = if is_warm && !ramp_inputs.are_probes_mixed && !ramp_inputs.is_shared {
             away.min(WARM_OUTAGE)
         } else {
@@ -203,7 +203,8 @@ impl Breaker {
             share,
             steps: None,
             baseline,
-            usual: self.before.latency,
+            usual: self.before.misses.latency,
+            hits: self.before.misses.hits,
             is_shared: ramp_inputs.is_shared,
             usually_failing: self.before.usually_failing.max(self.before.failing),
             harmless: RampStart::harmless_share(demand),

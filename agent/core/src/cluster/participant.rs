@@ -301,7 +301,7 @@ impl Participant<'_> {
     pub fn steer(&mut self) -> Option<Notice> {
         let mut peer_ramps = self.cluster.peer_ramps(self.now, &self.service.name);
         peer_ramps.extend(self.cluster.fleet_ramp(self.now, self.service));
-        if let Some((ramp, usual)) = self.service.breaker.ramp_mut().zip(self.service.backlogs.usual_latency()) {
+        if let Some((ramp, usual)) = self.service.breaker.ramp_mut().zip(self.service.backlogs.usual_misses()) {
             ramp.adopt_baseline(usual);
         }
         let notice = self.service.breaker.steer(self.now, &peer_ramps, self.rng);

@@ -5,6 +5,7 @@
 //! long as the callers' timeout before the first call fails. The timely signal is *delay*: latency above that of the
 //! fastest early calls, as a fraction of the tolerable delay. A call in flight counts with its delay so far.
 //! Only calls beyond the usual 90th percentile have a delay, so a healthy service shows none, whatever its latencies.
+//! Cache hits are left out, because they may bypass the queue.
 //!
 //! The ramp controls a *level*, which sets both the share and a limit on calls in flight. The limit clocks itself: a
 //! call starts when another ends, so an overloaded service gets what it can serve and the queue cannot grow. The share
@@ -39,7 +40,7 @@ mod unloaded;
 
 use std::time::Duration;
 
-use crate::baseline::UsualLatency;
+use crate::baseline::{Misses, UsualLatency};
 use crate::calls::trailing::Trailing;
 use crate::policy::Rate;
 use crate::reason::Reason;
@@ -182,13 +183,14 @@ impl Ramp {
     }
 
     /// Returns the limit on calls in flight, if there is one. By Little's law, it is the number in flight if the
-    /// level's part of the demand took half the target latency. So it binds before the share does.
+    /// level's part of the cache misses took half the target latency. So it binds before the share does.
     fn limit(&self, demand: u32) -> Option<u64> {
         let (baseline, tolerable) = (self.unloaded.time(), self.out.tolerable);
         let target = baseline + tolerable.saturating_sub(baseline) * DELAY_TARGET / delays::TOLERABLE;
         let time = if self.start.steps.is_some() { tolerable } else { (target / 2).max(baseline * 2) };
         let time = self.drain.and(self.overload).map_or(time, |entry| entry.usual);
-        let calls = u128::from(demand) * u128::from(self.level.ppm()) * time.as_micros() / 1_000 / 1_000_000;
+        let misses = u64::from(demand) * u64::from(self.start.hits.share.rest().ppm()) / 1_000_000;
+        let calls = u128::from(misses) * u128::from(self.level.ppm()) * time.as_micros() / 1_000 / 1_000_000;
         // Hosts round differently, so that their limits do not all step at the same level.
         let rounding = u128::from(self.start.credit % Rate::ALL.ppm());
         let most = u64::try_from((calls + rounding) / 1_000_000).unwrap_or(u64::MAX);
@@ -206,8 +208,12 @@ impl Ramp {
 
     /// Records the end of a call. Returns whether its outcome belongs to this ramp.
     pub fn ended(&mut self, now: MonoTime, number: u64, met: CallEnd) -> bool {
-        let Some(call) = self.out.end(number, met) else { return false };
+        let Some(call) = self.out.end(number) else { return false };
         let (delay, took) = (call.delay(now, self.unloaded.time()), now.since(call.at));
+        let is_hit = took < self.start.hits.faster_than;
+        if met == CallEnd::Success && !is_hit {
+            self.out.record_success(number);
+        }
         let is_timeout = met == CallEnd::Failure && delay >= DELAY_TARGET;
         if met == CallEnd::Failure && self.unloaded.times_out {
             self.successes = 0;
@@ -229,7 +235,7 @@ impl Ramp {
         if met == CallEnd::Success && delay >= DELAY_NONE || is_timeout {
             self.belief.record_late_call(now, if is_timeout { LateCall::Timeout } else { LateCall::Answer(took) });
         }
-        if met == CallEnd::Success {
+        if met == CallEnd::Success && !is_hit {
             self.unloaded.took(took, self.is_quiet());
         }
         let newest = self.recent.at(now.count_of(BUCKET));
@@ -250,7 +256,7 @@ impl Ramp {
 
     /// Records a permit that was returned unused. If it was mistaken for a delayed call, the climb resumes.
     pub fn returned(&mut self, now: MonoTime, number: u64) {
-        let Some(call) = self.out.end(number, CallEnd::Nothing) else { return };
+        let Some(call) = self.out.end(number) else { return };
         self.is_answered = true;
         if call.delay(now, self.unloaded.time()) >= DELAY_NONE {
             self.disregard(now, now.since(call.at));
@@ -314,8 +320,8 @@ impl Ramp {
         let own = self.seen(now);
         let fresh = peer_ramps.iter().filter(|peer| peer.age < SPAN);
         let all = fresh.fold(own, |all, peer| all + peer.seen.at_most(OF_ONE_PEER));
-        self.own_delays.is_pool_delayed =
-            all.delay() >= DELAY_TARGET || self.is_failing && !self.own_delays.was_affected;
+        self.own_delays.is_pool_delayed = all.without_hits(self.start.hits.share).delay() >= DELAY_TARGET
+            || self.is_failing && !self.own_delays.was_affected;
         let (all, peer_ramps) = if self.is_apart() { (own, &[][..]) } else { (all, peer_ramps) };
         let hosts = 1 + peer_ramps.iter().filter(|peer| peer.age < SPAN).count() as u64;
         self.belief.record_check(
@@ -324,6 +330,7 @@ impl Ramp {
             Sample::of(all, hosts),
             self.unloaded.newest.max(self.out.tolerable / 2),
         );
+        let all = all.without_hits(self.start.hits.share);
         let is_unlimited = self.level == self.start.highest();
         let is_delayed = if is_unlimited { all.calls() >= ENOUGH && all.is_a_queue() } else { all.ends_a_climb() };
         // Half of the calls may be slow outer guards, so the fastest third must be delayed too.
@@ -392,9 +399,10 @@ impl Ramp {
     }
 
     /// Takes the host's first answers as the usual latency, if it had none before the outage.
-    pub fn adopt_baseline(&mut self, usual: UsualLatency) {
+    pub fn adopt_baseline(&mut self, misses: Misses) {
         if self.start.usual.p90.is_zero() && self.overload.is_none() {
-            self.accept_latency(usual);
+            self.start.hits = misses.hits;
+            self.accept_latency(misses.latency);
         }
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::Service;
 use super::users::{Caller, USERS_MAX};
 use crate::backlog::{Backlog, Circumstances, OverduePeers};
-use crate::baseline::{Baseline, UsualLatency};
+use crate::baseline::{Baseline, Misses, UsualLatency};
 use crate::breaker::state::StateKind;
 use crate::calls::durations::Durations;
 use crate::policy::{Rate, WindowShape};
@@ -54,6 +54,10 @@ impl Backlogs {
     /// The service's usual latency. With several users it is that of the slowest, because they share ramps and incidents.
     pub fn usual_latency(&self) -> Option<UsualLatency> {
         self.baseline().map_or_else(|| UsualLatency::of(&self.saved), Baseline::usual)
+    }
+
+    pub fn usual_misses(&self) -> Option<Misses> {
+        self.baseline().map_or_else(|| Misses::of(&self.saved), Baseline::misses)
     }
 
     pub fn baseline_to_save(&self) -> Durations {

@@ -304,7 +304,7 @@ impl Service {
         let second = spans[usize::from(index_of(Duration::from_millis(1_024)))];
         let failing = Rate::of(second.failed.into(), second.calls.into());
         self.breaker.before = BeforeTrip {
-            latency: self.backlogs.usual_latency().unwrap_or_default(),
+            misses: self.backlogs.usual_misses().unwrap_or_default(),
             rate: self.evidence.spans.rate(now),
             failing: failing
                 .filter(|rate| second.calls >= MANY_CALLS && *rate < DEFAULT_ERROR_RATE)

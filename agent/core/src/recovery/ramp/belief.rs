@@ -71,7 +71,7 @@ impl Ramp {
         result.delay = result.delay.or(times_out.then_some(LateCall::Timeout)).or_else(|| self.accepted_by(peers));
         self.unloaded.failing = result.failing.unwrap_or(self.unloaded.failing);
         self.is_failing = fails && result.failing.is_none();
-        let is_drained = now.since(self.began) >= DRAINED_AFTER;
+        let is_drained = now.since(self.drained_at) >= DRAINED_AFTER;
         match result.delay.filter(|late| *late != LateCall::Timeout || is_drained) {
             None => return fails && !self.is_failing,
             // The ramp steers by the faster calls, and this is the median of the late ones.
@@ -178,7 +178,7 @@ impl Ramp {
     }
 }
 
-/// Earlier timeouts may come from a queue that is older than the ramp.
+/// Earlier timeouts may come from a queue that is older than the ramp, or has outlasted its drain.
 const DRAINED_AFTER: Duration = Duration::from_millis(4_500);
 
 /// The periods between scheduled experiments double from the first to the longest.

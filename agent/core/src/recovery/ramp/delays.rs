@@ -9,6 +9,8 @@
 
 use std::time::Duration;
 
+use crate::policy::Rate;
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Delays {
     /// Calls by how long they were delayed, as a fraction of the tolerable delay: below 5, 10, 20, 40, 100 %, and
@@ -39,6 +41,13 @@ impl Delays {
         }
         let part = |count: u32| u32::try_from(u64::from(count) * u64::from(most) / u64::from(calls)).unwrap_or(most);
         Self { delayed: self.delayed.map(part), failed: part(self.failed.min(calls)) }
+    }
+
+    /// Leaves out the prompt calls that the usual share of cache `hits` explains.
+    pub(super) fn without_hits(mut self, hits: Rate) -> Self {
+        let expected = (u64::from(self.calls()) * u64::from(hits.ppm()) + 500_000) / 1_000_000;
+        self.delayed[0] = self.delayed[0].saturating_sub(expected as u32);
+        self
     }
 
     /// Returns the delay that a third of the calls stayed below, in thousandths of the tolerable delay; zero without

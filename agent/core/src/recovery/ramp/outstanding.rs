@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::CallEnd;
 use super::delays::{DELAY_NONE, Delays, SPAN, TOLERABLE};
 use super::late_returns::LateReturns;
 use crate::time::MonoTime;
@@ -78,13 +77,15 @@ impl Outstanding {
         self.calls.insert(number, call);
     }
 
-    pub(super) fn end(&mut self, number: u64, met: CallEnd) -> Option<PendingCall> {
+    pub(super) fn end(&mut self, number: u64) -> Option<PendingCall> {
         let call = self.calls.remove(&number)?;
         self.excused -= u64::from(call.is_excused);
-        if met == CallEnd::Success {
-            self.answered = self.answered.max(number);
-        }
         Some(call)
+    }
+
+    /// Records that a call has passed any queue.
+    pub(super) fn record_success(&mut self, number: u64) {
+        self.answered = self.answered.max(number);
     }
 
     /// Judges the calls in flight by a new baseline latency.

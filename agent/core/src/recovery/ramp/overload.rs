@@ -38,7 +38,7 @@ impl Ramp {
     /// Ends a call that waited behind the old queue. Returns whether its outcome counts: the queue explains a late failure.
     pub(super) fn end_queued(&mut self, now: MonoTime, took: Duration, met: CallEnd) -> bool {
         let Some(entry) = self.overload else { return true };
-        if met == CallEnd::Success {
+        if met == CallEnd::Success && took >= self.start.hits.faster_than {
             self.unloaded.took(took, false);
             if self.drain.take_if(|drain| drain.is_ended_by(now, took, &entry)).is_some() {
                 (self.drained_at, self.decided) = (now, now);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Delays, Level, STEP_MAX};
-use crate::baseline::UsualLatency;
+use crate::baseline::{Hits, UsualLatency};
 use crate::guards::Guards;
 use crate::policy::Rate;
 use crate::reason::Overload;
@@ -16,8 +16,9 @@ pub struct RampStart {
     pub steps: Option<Arc<[Rate]>>,
     /// The latency without load, estimated from the fastest successful probe.
     pub baseline: Duration,
-    /// The service's baseline; zero if unknown.
+    /// The service's baseline without its cache hits; zero if unknown.
     pub usual: UsualLatency,
+    pub hits: Hits,
     /// Whether other pools ramp too. They may have built a queue before the first probe from here.
     pub is_shared: bool,
     /// The failure rate that Closed tolerated at full traffic.

@@ -5,6 +5,7 @@ use proptest::prelude::*;
 use std::sync::Arc;
 
 use super::*;
+use crate::baseline::Hits;
 use crate::guards::Guards;
 
 mod callers;
@@ -28,6 +29,7 @@ fn start(share: Rate) -> RampStart {
         steps: None,
         baseline: Duration::from_millis(20),
         usual: UsualLatency::default(),
+        hits: Hits::default(),
         usually_failing: Rate::default(),
         harmless: Rate::default(),
         dwell: DWELL,

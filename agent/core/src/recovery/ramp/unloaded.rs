@@ -91,7 +91,7 @@ impl Unloaded {
     }
 }
 
-/// The ramp judges the faster calls. But those may be cache hits, and the limit must leave room for the others.
+/// The ramp judges the faster calls. But the limit must leave room for those of a long tail.
 fn typical(usual: UsualLatency) -> Duration {
     usual.p35.max(usual.p90 / 2)
 }

@@ -66,6 +66,8 @@ pub(crate) struct Seen {
     pub(crate) failed: u32,
     /// Successes that were delayed by less than 3 s.
     pub(crate) served: u32,
+    /// The calls that were sent, and bypassed the queue.
+    pub(crate) hits: u32,
     /// The most threads that one host had in use.
     pub(crate) threads: usize,
 }
@@ -196,6 +198,7 @@ impl Pools {
             self.after(LONG_POLL, Event::End(id, Outcome::Success));
             return LONG_POLL;
         } else if self.uniform() < load.cached {
+            self.seen.hits += 1;
             self.after(1, Event::End(id, Outcome::Success));
         } else {
             self.queue.push_back((id, work));

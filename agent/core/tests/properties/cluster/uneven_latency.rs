@@ -71,7 +71,7 @@ fn timeouts_on_part_of_a_service_are_tolerated() {
 #[ignore = "needs an optimized build"]
 fn timeouts_of_an_overload_are_not_tolerated_beside_cache_hits() {
     let mut losses = Vec::new();
-    for (hosts, cached, latency) in [(1, 0.3, 160.0), (3, 0.3, 160.0), (6, 0.25, 120.0)] {
+    for (hosts, cached, latency) in [(1, 0.3, 160.0), (3, 0.3, 160.0), (3, 0.4, 160.0), (6, 0.25, 120.0)] {
         for seed in 1..=10 {
             let usual = Load { rate: 150.0 / hosts as f64, timeout: 1_000, workers: 8, cached, ..HEALTHY };
             let mut pools = Pools::new(hosts, &Policy::default(), seed);
@@ -82,6 +82,29 @@ fn timeouts_of_an_overload_are_not_tolerated_beside_cache_hits() {
         }
     }
     assert_eq!(losses, [], "hosts, seed, failed and served calls");
+}
+
+#[test]
+#[ignore = "needs an optimized build"]
+fn an_overload_settles_at_capacity_beside_cache_hits() {
+    let mut losses = Vec::new();
+    for (hosts, cached, timeout) in
+        [(1, 0.6, 500), (3, 0.4, 500), (6, 0.4, 1_000), (3, 0.6, 1_000), (1, 0.8, 1_000), (3, 0.8, 30_000)]
+    {
+        for seed in 1..=5 {
+            // The misses need twice the capacity. The mean latency is 8.3 % above the median.
+            let (capacity, workers) = (75.0 * (1.0 - cached), 3);
+            let latency = workers as f64 * 1e3 / capacity / 1.083;
+            let slow = Load { rate: 150.0 / hosts as f64, timeout, workers, cached, latency, ..HEALTHY };
+            let mut pools = Pools::new(hosts, &Policy::default(), seed);
+            pools.run(Load { latency: latency / 4.0, ..slow }, 15_000);
+            pools.run(slow, 20_000);
+            let seen = pools.run(slow, 20_000);
+            let misses = f64::from(seen.served) - f64::from(seen.hits);
+            losses.extend((misses < 0.8 * 20.0 * capacity).then_some((hosts, cached, timeout, seed, misses)));
+        }
+    }
+    assert_eq!(losses, [], "hosts, share of hits, timeout, seed and served misses");
 }
 
 #[test]
