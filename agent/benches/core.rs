@@ -64,7 +64,7 @@ impl Agent {
         self.now = self.now + Duration::from_micros(1);
         let mut context =
             Context { now: self.now, caller: Caller::User(0), rng: &mut self.rng, policies: &self.policy };
-        let ask = Ask { service, holder: Holder::Connection(1), timeout: None, is_picked: false };
+        let ask = Ask { service, holder: Holder::Connection(1), timeout: None, is_picked: false, knows_pool: false };
         match self.registry.acquire(&mut context, ask) {
             Ok(Answer::Granted(granted)) => self.registry.report(&mut context, granted.permit, call).is_ok(),
             Ok(Answer::Rejected(_) | Answer::Untracked) | Err(_) => false,

@@ -2,7 +2,7 @@
 
 use breaker_client::commands::{Override, OverrideScope};
 use breaker_client::queries::{Queries, Source};
-use breaker_client::views::LatencyBaseline;
+use breaker_client::views::{LatencyBaseline, WorkerUse};
 use breaker_client::wire::{Failure, FailureCode, Request, Response};
 use breaker_client::{Applied, AskError};
 use tokio::sync::{mpsc, oneshot};
@@ -33,6 +33,10 @@ impl Commands<'_> {
 
     pub(crate) async fn policy(self, service: String) -> Result<serde_json::Value, Failure> {
         Ok(self.ask(|answer| Mail::Policy { service, answer }).await??.redacted().json())
+    }
+
+    pub(crate) async fn workers(self, service: Option<String>) -> Result<Vec<WorkerUse>, Failure> {
+        self.ask(|answer| Mail::Workers { service, answer }).await
     }
 
     pub(crate) async fn baseline(self, service: String) -> Result<Option<LatencyBaseline>, Failure> {

@@ -38,6 +38,7 @@ mod restart;
 mod subscriptions;
 mod views;
 mod warnings;
+mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -67,6 +68,7 @@ use crate::mail::{ConnectionId, HistoryRequest, Mail, PingRequest, Published, Ra
 use crate::notices::Notices;
 use crate::observe::Observer;
 use crate::page::Page;
+use crate::workers::WorkerPools;
 use acknowledgements::{Acknowledgements, Change};
 use checks::HealthChecks;
 use convert::member_list::MemberList;
@@ -152,6 +154,7 @@ pub struct Driver {
     subscriptions: Subscriptions,
     in_flight: InFlight,
     waiting: WaitingCalls,
+    workers: WorkerPools,
     proxies: Proxies,
     peer_proxies: BTreeMap<HostId, ProxyStates>,
     health_checks: HealthChecks,
@@ -265,6 +268,7 @@ impl Driver {
             subscriptions: Subscriptions::default(),
             in_flight: InFlight::default(),
             waiting: WaitingCalls::default(),
+            workers: WorkerPools::default(),
             proxies: Proxies::new(config.proxies.agent_check.value.is_some()),
             peer_proxies: BTreeMap::new(),
             health_checks: HealthChecks::new(&identity.node, engine::seed(&config)),
@@ -379,14 +383,17 @@ impl Driver {
             Mail::Baseline { service, answer } => {
                 answer.send(convert::answers::latency_baseline(self.engine.services(), &service)).ok();
             }
+            Mail::Workers { service, answer } => drop(answer.send(self.queries().workers(now, service.as_deref()))),
             Mail::Config { answer } => drop(answer.send(Arc::clone(&self.engine.config))),
             Mail::Lines { connection, exchange } => self.serve_lines(now, connection, exchange),
+            Mail::Pool { connection, report, answer } => drop(answer.send(self.take_pool(now, connection, report))),
             Mail::Reading => self.reload_in_progress.append(&mut self.reload_requested),
             Mail::Configure(read) => self.configure(now, read),
             Mail::Tune { service, policy } => self.tune(now, service, policy),
             Mail::Gone { connection, by_shutdown } => {
                 let asker = Asker { connection: Some(connection), uid: self.uid(connection), service: None };
                 self.subscriptions.disconnect(connection);
+                self.workers.disconnect(now, connection);
                 let (registry, mut context) = self.engine.context_for(now, asker.caller());
                 for (service, calls) in self.in_flight.end(connection) {
                     registry.drop_in_flight(&mut context, service.as_str(), calls);

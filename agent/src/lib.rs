@@ -30,3 +30,4 @@ pub mod seal;
 pub mod socket;
 pub mod storage;
 pub mod views;
+mod workers;

@@ -13,9 +13,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use breaker_client::commands::Override;
-use breaker_client::views::LatencyBaseline;
+use breaker_client::views::{LatencyBaseline, WorkerUse};
 use breaker_client::wire::{
-    Failure, GossipHealth, ProxyKind, ProxyState, Request, RequestFrame, Response, ResponseFrame,
+    Failure, GossipHealth, ProxyKind, ProxyState, Request, RequestFrame, Response, ResponseFrame, workers,
 };
 use tokio::sync::{mpsc, oneshot};
 
@@ -64,6 +64,8 @@ pub enum Mail {
     Asked { connection: ConnectionId, frames: Vec<RequestFrame> },
     /// Requests of a connection that speaks the line protocol.
     Lines { connection: ConnectionId, exchange: LineExchange },
+    /// A report on a worker pool, in the binary protocol.
+    Pool { connection: ConnectionId, report: workers::PoolReport, answer: oneshot::Sender<Option<workers::Limits>> },
     /// A connection ended. This is its last mail. Its unfinished calls count as abandoned, unless the agent's shutdown
     /// or a reload ended it: they then continue.
     Gone { connection: ConnectionId, by_shutdown: bool },
@@ -82,6 +84,8 @@ pub enum Mail {
     Policy { service: String, answer: oneshot::Sender<Result<Listing, Failure>> },
     /// Requests a service's usual latency.
     Baseline { service: String, answer: oneshot::Sender<Option<LatencyBaseline>> },
+    /// Requests the fullest worker pools.
+    Workers { service: Option<String>, answer: oneshot::Sender<Vec<WorkerUse>> },
     /// Asks for the configuration in effect.
     Config { answer: oneshot::Sender<Arc<Config>> },
     /// Requests state to save.

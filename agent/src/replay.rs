@@ -243,7 +243,7 @@ impl<'a> Replay<'a> {
     fn ask(&mut self, holder: Holder) -> (bool, Option<PermitId>) {
         let service = self.service.clone();
         self.with_context(|registry, context| {
-            let ask = Ask { service: service.as_str(), holder, timeout: None, is_picked: false };
+            let ask = Ask { service: service.as_str(), holder, timeout: None, is_picked: false, knows_pool: false };
             match registry.acquire(context, ask) {
                 Ok(Answer::Granted(granted)) => (true, Some(granted.permit)),
                 Ok(Answer::Untracked) => (true, None),

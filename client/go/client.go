@@ -28,6 +28,9 @@ type Options struct {
 	Namespace string
 	// LocalBreaker decides calls while no agent answers. With nil, those calls are allowed.
 	LocalBreaker *LocalBreaker
+	// Workers is how many requests the application can serve at once, up to 1,000,000. Slow calls cannot take the last ones.
+	// Each client has a pool of its own. The default is $BREAKERD_WORKERS, or else 10,000.
+	Workers int
 }
 
 // Client is a connection to the host's agent. Share one between all goroutines, and close it before the program exits.
@@ -46,6 +49,7 @@ type Counters struct {
 // agent is the source of decisions: a [link] to the real agent, or a [Fake].
 type agent interface {
 	// acquire fills in a grant, or returns a *RejectedError. sampled is the share that has already selected the call.
+	// A call whose context has already ended is decided too, unless it would have to wait for a worker.
 	acquire(ctx context.Context, service *Service, sampled int64, into *grant) error
 	state(ctx context.Context, service *Service) State
 	events() *listeners

@@ -174,7 +174,7 @@ func (b *fakeBreaker) isCurrent(g *grant) bool {
 	return b.agent.openBreaker(g.service) == ""
 }
 
-func (b *fakeBreaker) report(_ *terms, call ended) {
+func (b *fakeBreaker) report(_ *terms, call ended) ended {
 	if call.isFailure() {
 		defer b.agent.announce()
 	}
@@ -182,7 +182,7 @@ func (b *fakeBreaker) report(_ *terms, call ended) {
 	defer b.agent.mutex.Unlock()
 	switch call.Result {
 	case Cancelled:
-		return
+		return call
 	case Success:
 		b.failures = 0
 	case Failure, Timeout:
@@ -190,4 +190,5 @@ func (b *fakeBreaker) report(_ *terms, call ended) {
 		b.isOpen = b.isOpen || b.failures == b.threshold
 	}
 	b.outcomes = append(b.outcomes, call.Outcome)
+	return call
 }

@@ -24,6 +24,7 @@ type link struct {
 	due, urgent chan struct{} // They wake the writer: after the batch interval, or at once.
 	stop        context.CancelFunc
 	listeners   listeners
+	pool        pool
 	revision    atomic.Int64 // Of the agent's protocol. Zero until a connection's first heartbeat.
 	isAway      atomic.Bool  // Whether there is a problem, for readers without the mutex.
 
@@ -53,12 +54,29 @@ func newLink(options Options) *link {
 		options: options, due: make(chan struct{}, 1), urgent: make(chan struct{}, 1), stop: stop, tallies: map[string]*tally{},
 	}
 	l.logger = options.Logger
+	l.pool.workers, l.pool.source = l.poolSize()
+	l.setDefaultMode(false)
 	go l.run(ctx)
 	return l
 }
 
 func (l *link) acquire(ctx context.Context, service *Service, sampled int64, into *grant) error {
 	t := l.tallyOf(service)
+	if err := into.worker.take(ctx, t); err != nil {
+		return err
+	}
+	if err := l.decide(ctx, t, sampled, into); err != nil {
+		into.worker.end(ended{})
+		return err
+	}
+	if into.worker.send() && into.began == 0 {
+		into.began = now()
+	}
+	return nil
+}
+
+// decide gets the breaker's decision on a call that has a worker.
+func (l *link) decide(ctx context.Context, t *tally, sampled int64, into *grant) error {
 	if d := t.decision.Load(); d != nil && sampled == 0 {
 		isSelected, mustAsk := d.share == allCalls, false
 		if !isSelected {
@@ -73,6 +91,10 @@ func (l *link) acquire(ctx context.Context, service *Service, sampled int64, int
 		}
 		sampled = d.share
 	}
+	if ctx.Err() != nil {
+		ctx = context.WithoutCancel(ctx)
+	}
+	t.notePoolUse(0)
 	answer := l.ask(ctx, t, "acquire\t"+t.name+"\t"+strconv.FormatInt(sampled, 10)+"\n")
 	switch answer.text(0) {
 	case "granted":
@@ -93,6 +115,9 @@ func (l *link) acquire(ctx context.Context, service *Service, sampled int64, int
 			return err
 		}
 		if err := l.unanswered(t); err != nil {
+			return err
+		}
+		if err := into.worker.checkLimit(t); err != nil {
 			return err
 		}
 	}
@@ -199,8 +224,13 @@ func (l *link) receive(line fields) {
 		if t != nil {
 			t.fallback.follow(line.fallback())
 		}
+	case "limits":
+		if t != nil {
+			l.pool.change(func() { t.use.mode, t.use.maxConcurrent = line.text(2), line.number(3) })
+		}
 	case "heartbeat":
 		l.revision.Store(line.number(1))
+		l.setDefaultMode(line.number(1) < poolRevision)
 		for _, each := range l.tallies {
 			toConfirm = append(toConfirm, each)
 			if len(l.listeners.current()) > 0 {
@@ -219,6 +249,7 @@ func (l *link) receive(line fields) {
 	l.mutex.Unlock()
 	for _, t := range toConfirm {
 		t.confirmInFlight()
+		t.updateReport(func(*poolReport) {})
 	}
 	if q != nil && !q.isClosed.Swap(true) {
 		q.answer <- line
@@ -238,6 +269,7 @@ func (l *link) lose(problem string) {
 	l.revision.Store(0)
 	for _, t := range l.tallies {
 		t.follow(nil)
+		t.updateReport(func(r *poolReport) { r.sent = 0 })
 	}
 	for _, q := range l.questions {
 		q.giveUp()
@@ -275,7 +307,7 @@ func (l *link) tally(name string) *tally {
 			t.decision.Store(nil)
 			delete(l.tallies, other)
 		}
-		l.tallies[name] = &tally{link: l, name: name, status: status{lastUsed: now()}}
+		l.tallies[name] = &tally{link: l, name: name, use: poolUse{pool: &l.pool}, status: status{lastUsed: now()}}
 		if settings := l.options.LocalBreaker; settings != nil {
 			l.tallies[name].status.circuit = newCircuit(*settings)
 		}
@@ -312,7 +344,7 @@ func (l *link) nextBatch() (batch []byte, outcomes int64) {
 		batch, calls = t.drain(batch)
 		outcomes += calls
 	}
-	return append(batch, questions...), outcomes
+	return append(l.drainReports(batch), questions...), outcomes
 }
 
 func (l *link) events() *listeners {

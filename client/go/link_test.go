@@ -13,7 +13,7 @@ const closedLine = "decision\tpay\td1\t1000000\t\t1\tnone\t0\tpay\tclosed"
 
 // unconnected returns a link whose lines the test carries.
 func unconnected() (*link, *Service) {
-	l := &link{tallies: map[string]*tally{}}
+	l := &link{pool: pool{workers: workersDefault}, tallies: map[string]*tally{}}
 	service := &Service{agent: l, name: "pay"}
 	l.tallyOf(service)
 	return l, service

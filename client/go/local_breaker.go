@@ -18,8 +18,8 @@ func (b LocalBreaker) withDefaults() *LocalBreaker {
 	return &LocalBreaker{cmp.Or(max(b.Failures, 0), 5), cmp.Or(min(max(b.Wait, 0), 24*time.Hour), 5*time.Second)}
 }
 
-// An abandoned call is a timeout after three times the last latency, within these bounds. The upper one is the agent's.
-const hangMin, hangMax = 40 * time.Millisecond, 450 * time.Millisecond
+// An abandoned call is a timeout after twice the last latency, within these bounds.
+const hangMin, hangMax = 90 * time.Millisecond, time.Second
 
 // probesMax is the widest fan-out that recovers.
 const probesMax = 1024
@@ -117,7 +117,7 @@ func (c *circuit) hasFailed(now time.Duration, terms *terms, call ended) bool {
 		return terms.timeout > 0 && call.took > terms.timeout
 	case Abandoned:
 		hasAnsweredMeanwhile := now-c.answered < call.took
-		return !hasAnsweredMeanwhile && call.took >= min(max(3*c.latency, hangMin), hangMax)
+		return !hasAnsweredMeanwhile && call.took >= min(max(2*c.latency, hangMin), hangMax)
 	case Throttled:
 		return c.state == StateHalfOpen
 	default:

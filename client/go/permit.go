@@ -47,6 +47,7 @@ type grant struct {
 	ledger  ledger
 	began   time.Duration // Zero if the call is not timed.
 	state   atomic.Int32
+	worker  worker
 }
 
 // The states of a grant.
@@ -58,7 +59,8 @@ const (
 
 // ledger receives the outcomes of one service.
 type ledger interface {
-	report(terms *terms, call ended)
+	// report returns the call as it was counted.
+	report(terms *terms, call ended) ended
 	isCurrent(g *grant) bool
 }
 
@@ -83,6 +85,10 @@ func (s *Service) Acquire(ctx context.Context) (*Permit, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
+	return s.acquire(ctx)
+}
+
+func (s *Service) acquire(ctx context.Context) (*Permit, error) {
 	p := &Permit{parent: ctx, service: s}
 	p.enclosing, _ = ctx.Value(permitKey{}).(*Permit)
 	if p.enclosing != nil {
@@ -90,6 +96,9 @@ func (s *Service) Acquire(ctx context.Context) (*Permit, error) {
 	}
 	p.borrow()
 	if g := p.grant; g != nil && g.covers(p.service.name, p.pending) {
+		if p.pending != nil {
+			g.setResting(false)
+		}
 		p.terms, p.pending = g.terms, nil
 		if g.began != 0 {
 			p.began = now()
@@ -103,6 +112,7 @@ func (s *Service) Acquire(ctx context.Context) (*Permit, error) {
 		g.settle(p.pending)
 		p.grant, p.pending = nil, nil
 	}
+	p.own.worker.outer = p.outerWorker()
 	if err := s.agent.acquire(ctx, p.service, p.sampled, &p.own); err != nil {
 		p.hasInnerFailure = true
 		p.Report(Outcome{Result: Cancelled})
@@ -127,11 +137,11 @@ func (s *Service) admit(ctx context.Context) (*Permit, error) {
 	if ctx.Err() == nil {
 		return s.Acquire(ctx)
 	}
-	p, err := s.Acquire(context.WithoutCancel(ctx))
+	p, err := s.acquire(ctx)
 	if err != nil {
 		return nil, ctx.Err()
 	}
-	p.parent, p.isLate = ctx, true
+	p.isLate = true
 	return p, nil
 }
 
@@ -288,9 +298,9 @@ func (g *grant) settle(call *ended) {
 	switch {
 	case before == grantUsed:
 	case call == nil:
-		g.ledger.report(g.terms, ended{Outcome: Outcome{Result: Cancelled}})
+		g.worker.end(g.ledger.report(g.terms, ended{Outcome: Outcome{Result: Cancelled}}))
 	default:
-		g.ledger.report(g.terms, *call)
+		g.worker.end(g.ledger.report(g.terms, *call))
 	}
 }
 

@@ -29,6 +29,9 @@ func (s *Service) beginPlain(ctx context.Context) *plainCall {
 	if d == nil || d.share != allCalls || d.permits != "none" || d.timeout != 0 || ctx.Err() != nil || ctx.Value(permitKey{}) != nil {
 		return nil
 	}
+	if !t.use.takePlain() {
+		return nil
+	}
 	return &plainCall{Context: ctx, service: s, decision: d, began: t.allow(d.timesAll)}
 }
 
@@ -38,10 +41,14 @@ func (c *plainCall) Value(key any) any {
 	}
 	if c.permit.Load() == nil {
 		p := &Permit{parent: c.Context, service: c.service, terms: &c.decision.terms, began: c.began}
-		p.grant = &grant{service: c.service.name, terms: p.terms, ledger: c.decision.tally, began: c.began}
+		p.grant = &grant{service: c.service.name, terms: p.terms, ledger: c.decision.tally, began: c.began, worker: c.worker()}
 		c.permit.CompareAndSwap(nil, p)
 	}
 	return c.permit.Load()
+}
+
+func (c *plainCall) worker() worker {
+	return worker{use: &c.decision.tally.use, isHeld: true}
 }
 
 func (c *plainCall) report(call *ended) {
@@ -49,7 +56,9 @@ func (c *plainCall) report(call *ended) {
 		p.end(call.since(c.began))
 	} else if c.began == 0 && call.Result == Success {
 		c.decision.tally.countSuccess(c.decision)
+		c.decision.tally.use.releasePlain()
 	} else {
-		c.decision.tally.report(&c.decision.terms, call.since(c.began))
+		w := c.worker()
+		w.end(c.decision.tally.report(&c.decision.terms, call.since(c.began)))
 	}
 }

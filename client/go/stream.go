@@ -129,6 +129,9 @@ func (p *Permit) noteHang(result Result) {
 
 // setResting sets whether the call is open without waiting for the service. The agent would take it for a hang.
 func (g *grant) setResting(isResting bool) {
+	if g != nil {
+		g.worker.setResting(isResting)
+	}
 	switch t := g.tally(); {
 	case t == nil || g.terms.isPermit:
 	case isResting && g.state.CompareAndSwap(grantWaiting, grantResting):

@@ -22,7 +22,9 @@ type tally struct {
 	name     string
 	decision atomic.Pointer[decision]
 	timeout  atomic.Int64 // The last known timeout, which still applies without an agent.
+	_        cacheLine
 	allowed  atomic.Int64
+	use      poolUse
 	// Until when silence is no sign of a healthy stream, because a caller has waited in vain for a stream or a body.
 	streamsHangUntil atomic.Int64
 	streams          streamHistory
@@ -127,7 +129,7 @@ func (t *tally) collect(d *decision) {
 	}
 }
 
-func (t *tally) report(terms *terms, call ended) {
+func (t *tally) report(terms *terms, call ended) ended {
 	if terms.localGeneration != 0 {
 		t.recordLocally(terms, call)
 	}
@@ -165,6 +167,7 @@ func (t *tally) report(terms *terms, call ended) {
 	if terms.isPermit || call.isFailure() || call.Result == Abandoned {
 		signal(t.link.urgent)
 	}
+	return call
 }
 
 // isHedged returns whether a call was dropped right after its start, or right after a later call was answered. Each
@@ -245,6 +248,9 @@ func (t *tally) drain(batch []byte) ([]byte, int64) {
 	t.inFlight += allowed
 	t.earlierCalls += allowed
 	t.noteUse()
+	if allowed+t.rejected > 0 {
+		t.notePoolUse(0)
+	}
 	usesPolicy := 0
 	if t.fallback.isUsed() {
 		usesPolicy = 1

@@ -378,6 +378,11 @@ impl Source for &Client {
     }
 
     #[cfg(feature = "_internal")]
+    async fn workers(&self, service: Option<String>) -> Result<Vec<crate::views::WorkerUse>, AskError> {
+        Ok(self.command(&crate::commands::Command::Workers { service }).await?.unwrap_or_default())
+    }
+
+    #[cfg(feature = "_internal")]
     async fn latency_baseline(&self, service: &str) -> Result<Option<crate::views::LatencyBaseline>, AskError> {
         Ok(self.command(&crate::commands::Command::Baseline { service: service.to_owned() }).await?.flatten())
     }

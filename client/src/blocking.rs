@@ -44,6 +44,7 @@ use crate::error::{AskError, CallError, Rejected};
 use crate::listener::BreakerEvent;
 use crate::local_breaker::LocalBreaker;
 use crate::options::{AcquireOptions, Options};
+use crate::pool::Size;
 use crate::wire::{CallReport, Outcome, State};
 
 /// A handle to the agent of this host.
@@ -111,6 +112,7 @@ impl Client {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let handle = runtime.handle().clone();
         let (client, link) = crate::Client::unspawned(connector, options);
+        client.pool().ledger().resize(client.connector().workers().unwrap_or(Size::UNKNOWN));
         let (ending, ended) = sync_channel(0);
         thread::Builder::new().name("breaker-client".into()).spawn(move || {
             runtime.block_on(link);
@@ -124,6 +126,12 @@ impl Client {
     #[must_use]
     pub fn with_local_breaker(self, settings: LocalBreaker) -> Self {
         Self { client: self.client.with_local_breaker(settings), ..self }
+    }
+
+    /// See [`crate::Client::with_workers`]. Without it or `BREAKERD_WORKERS`, the agent assumes a number.
+    #[must_use]
+    pub fn with_workers(self, workers: u32) -> Self {
+        Self { client: self.client.with_workers(workers), ..self }
     }
 
     /// See [`crate::Client::set_listener`].

@@ -15,3 +15,4 @@ pub(crate) mod permit;
 pub(crate) mod retry;
 pub(crate) mod service;
 mod state;
+mod workers;

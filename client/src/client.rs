@@ -36,6 +36,7 @@ use crate::fast_path::table::ServiceTable;
 use crate::listener::ListenerSlot;
 use crate::local_breaker::LocalBreaker;
 use crate::options::{DEADLINE_MAX, Options};
+use crate::pool::Pool;
 use crate::wire::{BatchEntry, CallReport, Outcome, Request, Response};
 
 /// A handle to the agent of this host. Clones share one connection.
@@ -53,6 +54,7 @@ struct ClientInner {
     deadline: Duration,
     liveness: Arc<Liveness>,
     names: ServiceTable,
+    pool: Arc<Pool>,
     on_agent_loss: OnAgentLoss,
     local_breaker: OnceLock<LocalBreaker>,
     alarm: Arc<LossAlarm>,
@@ -110,6 +112,7 @@ impl Client {
             deadline: options.deadline,
             liveness,
             names: ServiceTable::new(),
+            pool: Arc::clone(link.pool()),
             on_agent_loss: options.on_agent_loss,
             local_breaker: OnceLock::new(),
             alarm,
@@ -125,6 +128,7 @@ impl Client {
     pub fn with_local_breaker(self, settings: LocalBreaker) -> Self {
         self.shared.local_breaker.get_or_init(|| settings);
         self.alarm().mention_local_breaker();
+        self.pool().ledger().has_local_breaker = true;
         self
     }
 
@@ -209,6 +213,10 @@ impl Client {
     #[inline(always)]
     pub(crate) fn listener(&self) -> &ListenerSlot {
         &self.shared.listener
+    }
+
+    pub(crate) fn pool(&self) -> &Arc<Pool> {
+        &self.shared.pool
     }
 
     pub(crate) fn liveness(&self) -> &Liveness {

@@ -19,6 +19,11 @@ pub enum Command {
     },
     /// Answered by the written settings that decide about calls on any host, as a configuration without secrets.
     Policies,
+    /// Answered by a list of [`WorkerUse`](crate::views::WorkerUse): the fullest pools of this host.
+    Workers {
+        /// Only of this service and its instances.
+        service: Option<String>,
+    },
     /// Answered by this host's [`LatencyBaseline`](crate::views::LatencyBaseline), or `null` if it has none.
     Baseline {
         /// The service's name.

@@ -52,6 +52,11 @@ pub(crate) fn cut_off(limit: Duration, own: Option<Duration>, slow_after: Option
     CallReport { kind: Some("timeout".to_owned()), ..CallReport::of(Outcome::Ignored) }
 }
 
+/// Returns whether an ignored call is one from [`cut_off`], and so no answer.
+pub(crate) fn is_cut_off(call: &CallReport) -> bool {
+    call.kind.as_deref() == Some("timeout")
+}
+
 /// The time that counts as enough for a call with no timeout and no slow-call threshold.
 const FAIR: Duration = Duration::from_millis(100);
 

@@ -65,8 +65,11 @@ mod name;
 #[doc(hidden)]
 pub mod namespace;
 mod options;
+mod pool;
 #[doc(hidden)]
 pub mod queries;
+#[doc(hidden)]
+pub mod reserve;
 pub mod testing;
 #[doc(hidden)]
 pub mod text;

@@ -24,6 +24,8 @@ pub(crate) struct LocalState {
     generation: u64,
     /// How many answers the client had received from the agent when this state began.
     answers: u64,
+    /// When the service last answered, and how long that call took.
+    last_answer: Option<(Instant, Duration)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -92,6 +94,7 @@ impl LocalState {
     /// Starts anew if the client's count of the agent's answers has risen: half-open if the agent's breaker had tripped.
     pub(crate) fn discard_if_answered(&mut self, now: Instant, answers: u64, last_known: Option<State>) {
         if std::mem::replace(&mut self.answers, answers) != answers {
+            self.last_answer = None;
             self.enter(match last_known {
                 Some(State::Open | State::HalfOpen) => {
                     Phase::HalfOpen(Probes { since: now, running: 0, slots: 1, has_rejected: false })
@@ -131,6 +134,10 @@ impl LocalState {
         call: LocalCall,
         report: &CallReport,
     ) -> bool {
+        let took = Duration::from_micros(report.duration_us.unwrap_or_default());
+        if matches!(report.outcome, Outcome::Success | Outcome::Ignored) {
+            self.last_answer = Some((now, took));
+        }
         if call.generation != self.generation {
             return false;
         }
@@ -138,7 +145,7 @@ impl LocalState {
             Outcome::Success | Outcome::Ignored => Some(true),
             Outcome::Failure | Outcome::Timeout => Some(false),
             Outcome::Throttled => call.is_probe().then_some(false),
-            Outcome::Abandoned => (report.duration_us >= Some(HANG_US_MIN)).then_some(false),
+            Outcome::Abandoned => self.has_hung(now, took).then_some(false),
             Outcome::Cancelled => None,
         };
         match (&mut self.phase, is_healthy) {
@@ -150,6 +157,14 @@ impl LocalState {
             (Phase::Closed { .. } | Phase::HalfOpen(_), None) | (Phase::Open { .. }, _) => {}
         }
         call.generation != self.generation
+    }
+
+    /// Returns whether a call that is abandoned after `took` counts as a timeout.
+    fn has_hung(&self, now: Instant, took: Duration) -> bool {
+        match self.last_answer {
+            Some((at, latency)) => now - at >= took && took >= (latency * 2).clamp(HANG_MIN, HANG_MAX),
+            None => took >= HANG_MIN,
+        }
     }
 
     fn enter(&mut self, phase: Phase) {
@@ -184,8 +199,9 @@ impl LocalCall {
     }
 }
 
-/// A call that is abandoned after this long counts as a timeout. Few callers have a timer below 100 ms.
-const HANG_US_MIN: u64 = 90_000;
+/// The bounds of the time after which an abandoned call counts as a timeout. Few callers have a timer below 100 ms.
+const HANG_MIN: Duration = Duration::from_millis(90);
+const HANG_MAX: Duration = Duration::from_secs(1);
 
 /// The widest fan-out that recovers.
 const PROBES_MAX: u32 = 1_024;
@@ -208,6 +224,25 @@ mod tests {
         assert_eq!(local.acquire(now, settings).unwrap_err(), WAIT);
         local.report(now, settings, second, &CallReport::success());
         assert_eq!(local.state(now, settings), State::Closed);
+    }
+
+    #[test]
+    fn an_abandoned_call_is_compared_with_the_last_answer() {
+        let (settings, start, ms) = (LocalBreaker::new(1, WAIT), Instant::now(), Duration::from_millis);
+        for (latency, limit) in [(1, 90), (200, 400), (3_000, 1_000)] {
+            let opens = [(limit, limit), (limit - 1, limit), (limit, limit - 1)].map(|(took, since_answer)| {
+                let mut local = LocalState::default();
+                let call = local.acquire(start, settings).unwrap();
+                local.report(start, settings, call, &CallReport::success().took(ms(latency)));
+                local.report(
+                    start + ms(since_answer),
+                    settings,
+                    call,
+                    &CallReport::of(Outcome::Abandoned).took(ms(took)),
+                )
+            });
+            assert_eq!(opens, [true, false, false], "{latency} ms");
+        }
     }
 
     #[test]

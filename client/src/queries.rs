@@ -8,7 +8,7 @@ mod status;
 use std::time::Duration;
 
 use crate::error::AskError;
-use crate::views::{HostVerdict, LatencyBaseline};
+use crate::views::{HostVerdict, LatencyBaseline, WorkerUse};
 use crate::wire::{
     DetailsPage, DrillReport, EventsPage, IncidentsPage, Member, Mesh, PeerDigest, Reason, Request, Response,
     ServiceBaseline, ServiceLatency, StatusPage, Verdict, WithPeers,
@@ -27,6 +27,11 @@ pub trait Source {
         _service: Option<&str>,
     ) -> impl Future<Output = Result<Option<Vec<HostVerdict>>, AskError>> + Send {
         async { Ok(None) }
+    }
+
+    /// The fullest worker pools, of one service or of all. An older agent has none.
+    fn workers(&self, _service: Option<String>) -> impl Future<Output = Result<Vec<WorkerUse>, AskError>> + Send {
+        async { Ok(Vec::new()) }
     }
 
     /// A service's usual latency; `None` if it is unknown, or the agent is too old to give it.

@@ -24,7 +24,7 @@ use tokio_util::codec::Framed;
 
 use crate::wire::{
     AgentCodec, CallReport, Evidence, Failure, FailureCode, FallbackRule, Greeting, HELLO_LEN, Outcome, Permit, Reason,
-    Receipt, Rejection, Request, RequestFrame, Response, ResponseFrame, Retry, Standing, State, VERSIONS, Verdict,
+    Receipt, Rejection, Request, RequestFrame, Response, ResponseFrame, Retry, Standing, State, Verdict, workers,
 };
 use crate::{Client, Connector, Options, blocking};
 
@@ -125,7 +125,8 @@ impl FakeAgent {
     /// It ends with the client.
     async fn serve(self, mut stream: DuplexStream) -> Option<()> {
         stream.read_exact(&mut [0; HELLO_LEN]).await.ok()?;
-        stream.write_all(&Greeting::Welcome { version: VERSIONS.max }.to_hello()).await.ok()?;
+        // With this version the client keeps no reserve, so only the test rejects calls.
+        stream.write_all(&Greeting::Welcome { version: workers::SINCE - 1 }.to_hello()).await.ok()?;
         let mut frames = Framed::new(stream, AgentCodec::default());
         loop {
             let RequestFrame { id, request } = frames.next().await?.ok()?;

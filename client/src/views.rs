@@ -7,6 +7,7 @@ mod calls;
 mod history;
 mod pools;
 mod services;
+mod workers;
 
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +22,7 @@ pub use services::{
     CallCounts, Caller, ClusterEvent, HostLane, HostSummary, HostVerdict, HostsView, Rates, ServiceSummary,
     ServiceView, ServicesView, StateChange, Traffic, Verdict, VerdictCounts,
 };
+pub use workers::WorkerUse;
 
 /// A request for a view. The answer is a `Result` of the view and a [`Failure`](crate::wire::Failure).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

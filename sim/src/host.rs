@@ -293,6 +293,10 @@ impl Host {
         let seed = self.lock().rng.random();
         let (client, link) =
             Client::unspawned(self.connector(APPLICATION_USER), &Options { seed, ..Options::default() });
+        // The applications keep their own reserves, so the client's default size only tells the agent not to assume one.
+        let declared = self.around.world.declared_pools(self.number);
+        let client =
+            if declared.is_empty() || declared.contains(&false) { client.with_unknown_workers() } else { client };
         // The agent first: it must be there before it is asked.
         tokio::select! {
             biased;
@@ -309,7 +313,12 @@ impl Host {
     async fn applications(&self, client: Option<Client>) -> Ended {
         let (calls, seed) = (self.port.bind_calls()?, self.lock().rng.random());
         let (services, seed) = (Arc::clone(&self.around.services), self.setup.arrivals.unwrap_or(seed));
-        let batches = self.setup.agent.as_ref().filter(|agent| agent.has_batches).map(|_| Arc::<Batches>::default());
+        let batches = self
+            .setup
+            .agent
+            .as_ref()
+            .filter(|agent| agent.has_batches || self.around.world.declared_pools(self.number).contains(&true))
+            .map(|agent| Arc::new(Batches::new(agent.has_batches)));
         let reports = async {
             match &batches {
                 Some(batches) => batches.run(|| self.dial(APPLICATION_USER)).await,

@@ -1,12 +1,13 @@
 //! One caller's calls in flight to a service, as evidence before any of them fails.
 //!
-//! Overdue calls limit new ones (`limit`), in any state of the breaker, to protect the caller's threads. A growing
+//! Overdue calls limit new ones (`limit`), in any state of the breaker, to protect the caller's `pool`. A growing
 //! `queue` or `throttling` shows an overload, which the breaker hands to its ramp.
 
 mod activity;
 mod ages;
 mod limit;
 mod long_calls;
+mod pool;
 mod queue;
 mod relapse;
 mod throttling;
@@ -24,6 +25,8 @@ use activity::Activity;
 use ages::{Ages, count, since};
 use limit::{Limit, Pile};
 use long_calls::LongCalls;
+use pool::Pool;
+pub use pool::{PoolUpdate, PoolUse};
 use queue::Delay;
 use relapse::PastHang;
 use throttling::Throttling;
@@ -34,6 +37,7 @@ pub struct Backlog {
     activity: Activity,
     baseline: Baseline,
     long: LongCalls,
+    pool: Pool,
     /// Calls that have ended according to a client's counts. They stay in `ages` until their durations follow.
     undated: u64,
     answered_at: Option<MonoTime>,
@@ -88,6 +92,8 @@ pub struct OverduePeers {
 pub struct InFlightChange {
     pub began: u32,
     pub ended: u32,
+    /// Whether the source knows the size of its pool.
+    pub knows_pool: bool,
 }
 
 impl Circumstances {
@@ -136,9 +142,10 @@ impl Backlog {
 
     /// Records a client's counts.
     pub fn track(&mut self, now: MonoTime, change: InFlightChange, child: u32) {
-        if change != InFlightChange::default() {
+        if change.began > 0 || change.ended > 0 {
             self.end_undated();
         }
+        self.record_source(now, change.knows_pool || change.began == 0);
         self.begin(now, change.began, child);
         self.undated += u64::from(change.ended);
     }
@@ -205,9 +212,8 @@ impl Backlog {
         match outcome {
             Outcome::Cancelled | Outcome::Abandoned => self.cancelled_run += on_time,
             Outcome::Timeout | Outcome::Failure if is_late || outcome == Outcome::Timeout => {
-                if let Some(took) = took.filter(|_| is_late) {
+                if is_late {
                     self.long.record_late_failures(calls);
-                    self.restore_pile(now.before(took), calls);
                 }
                 if let (Some(delay), Some(took), Some(misses)) = (&mut self.delay, took, self.baseline.misses()) {
                     delay.record_timeout(now, took, misses.latency);
@@ -275,6 +281,7 @@ impl Backlog {
         is_overdue
             || self.pile.is_some()
             || self.limit.is_some()
+            || !self.unanswered().is_empty()
             || self.holds_since.is_some()
             || self.past_hang.is_some()
             || self.undated > 0 && !self.ages.overdue().is_empty()

@@ -174,7 +174,8 @@ fn is_unaffected(now: MonoTime, caller: Caller, view: &Service) -> bool {
 /// Whether overdue calls limit this user's calls, or would limit its first ones because peers report them.
 fn has_overdue_limit(caller: Caller, view: &Service) -> bool {
     let is_bound = || view.backlogs.peers.is_some_and(|peers| peers.is_binding);
-    view.may_limit() && view.backlogs.get(caller, false).map_or_else(is_bound, |backlog| backlog.limit().is_some())
+    view.may_limit()
+        && view.backlogs.get(caller, false).map_or_else(is_bound, crate::backlog::Backlog::is_limited_by_agent)
 }
 
 /// The top-level service of a path.

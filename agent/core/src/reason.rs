@@ -49,6 +49,10 @@ pub enum Reason {
     CallsOverdue { calls: u64, after: Duration },
     #[error("calls are overdue on {hosts} of {callers} hosts")]
     OverdueOnPeers { hosts: u32, callers: u32 },
+    #[error("slow calls hold {held} of {workers} workers, and the rest are reserved")]
+    PoolFull { held: u32, workers: u32 },
+    #[error("the call has to wait for a worker")]
+    PoolWait,
     #[error("{0}")]
     Overloaded(Overload),
     #[error("a probe's outcome was not reported before its lease expired")]
@@ -151,6 +155,8 @@ impl Reason {
             Self::PermitsOut => "permits_out",
             Self::Saturated { .. } => "max_concurrent",
             Self::CallsOverdue { .. } | Self::OverdueOnPeers { .. } => "calls_overdue",
+            Self::PoolFull { .. } => "pool_full",
+            Self::PoolWait => "pool_wait",
             Self::Overloaded(_) => "overloaded",
             Self::ProbeLeaseOver => "probe_lease_over",
             Self::MaxWaitOver => "max_wait_over",

@@ -85,6 +85,8 @@ pub struct Ask<'a> {
     pub timeout: Option<Duration>,
     /// Whether the client has already selected this call by the published share.
     pub is_picked: bool,
+    /// Whether the client knows the size of its worker pool.
+    pub knows_pool: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -223,7 +225,7 @@ impl Registry {
 
     /// The slot of a service, which is created if need be; `None` if there is no room.
     #[inline]
-    fn resolve(&mut self, context: &mut Context<'_>, service: &str) -> Result<Option<SlotId>, Unserved> {
+    pub fn resolve(&mut self, context: &mut Context<'_>, service: &str) -> Result<Option<SlotId>, Unserved> {
         match self.services.find(service) {
             Some(slot) => Unserved::unless(self.services.at(slot).is_admitted).map(|()| Some(slot)),
             None => self.create(context, service),

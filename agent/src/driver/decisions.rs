@@ -79,7 +79,8 @@ impl Driver {
                 self.watch_rejections(now, asker, service, *rejected);
             }
             if let Some(view) = self.engine.services().view(service) {
-                let change = self.in_flight.report(connection, &view.name, *granted, *in_flight);
+                let mut change = self.in_flight.report(connection, &view.name, *granted, *in_flight);
+                change.knows_pool = self.workers.get(connection, service).is_some();
                 let caller = self.uid(connection).map_or(Caller::Unnumbered, Caller::User);
                 let (registry, mut context) = self.engine.context_for(now, caller);
                 registry.track_in_flight(&mut context, service, change);

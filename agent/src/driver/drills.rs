@@ -93,7 +93,13 @@ impl Driver {
             None => Holder::User(asker.uid.unwrap_or_default()),
         };
         // A client that picks its own calls has used the real share, not the drill's.
-        let ask = Ask { service, holder, timeout: timeout_us.map(Duration::from_micros), is_picked: false };
+        let ask = Ask {
+            service,
+            holder,
+            timeout: timeout_us.map(Duration::from_micros),
+            is_picked: false,
+            knows_pool: false,
+        };
         let can_wait = version.is_some_and(|version| version >= DELAYED_SINCE);
         let permit = PermitId::from_u64(id);
         let (registry, mut context) = self.engine.context_for(now, asker.caller());

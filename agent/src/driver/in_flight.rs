@@ -32,7 +32,7 @@ impl InFlight {
         let (before, after) = self.update(connection, service, calls);
         // After a reconnect, calls are in flight whose start was never reported.
         let began = granted.min(u32::MAX - before).max(after.saturating_sub(before));
-        InFlightChange { began, ended: before + began - after }
+        InFlightChange { began, ended: before + began - after, knows_pool: false }
     }
 
     /// Sets a connection's count for a service, unless the table is full. Returns the counts before and after.

@@ -85,6 +85,9 @@ impl Driver {
             LineRequest::Acquire { service, sampled_ppm } => {
                 return Some(self.acquire_line(turn, service, sampled_ppm));
             }
+            LineRequest::Pool(report) => {
+                return self.take_pool(turn.now, turn.connection, report).map(LineReply::Limits);
+            }
             LineRequest::Sync => return Some(LineReply::Synced),
             LineRequest::Caller { name } => drop(self.request(turn, Request::Introduce { service: name })),
             LineRequest::Used { service, counts } => self.used_line(turn, &service, counts),

@@ -142,7 +142,11 @@ impl Breakers for Driver {
         if after < before {
             registry.drop_in_flight(&mut context, service, before - after);
         } else if after > 0 {
-            registry.track_in_flight(&mut context, service, InFlightChange { began: after - before, ended: 0 });
+            registry.track_in_flight(
+                &mut context,
+                service,
+                InFlightChange { began: after - before, ended: 0, knows_pool: false },
+            );
         }
     }
 

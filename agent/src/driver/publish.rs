@@ -25,6 +25,7 @@ impl Driver {
         self.sample_history(now);
         self.copy_incidents(now);
         self.end_warnings(now);
+        self.workers.sweep(now);
         self.maintain_overrides(now);
         self.flush_effects(now);
         self.maintain_drills(now);

@@ -4,14 +4,19 @@ mod details;
 mod mesh;
 mod metrics;
 pub(super) mod status;
+mod workers;
 
-use super::Driver;
+use std::collections::BTreeMap;
+
 use super::checks::HealthChecks;
 use super::engine::Engine;
 use super::in_flight::InFlight;
+use super::{Connection, Driver};
 use crate::core::outage::{Failures, Ledger};
 use crate::core::warnings::Warnings;
 use crate::datagram::Datagrams;
+use crate::mail::ConnectionId;
+use crate::workers::WorkerPools;
 
 pub(super) use metrics::Selection;
 
@@ -24,13 +29,28 @@ pub(super) struct Queries<'a> {
     health_checks: &'a HealthChecks,
     datagrams: Option<&'a dyn Datagrams>,
     connections: usize,
+    clients: &'a BTreeMap<ConnectionId, Connection>,
+    workers: &'a WorkerPools,
 }
 
 impl Driver {
     pub(super) fn queries(&self) -> Queries<'_> {
-        let Self { engine, in_flight, failures, warnings, ledger, health_checks, .. } = self;
+        let Self {
+            engine, in_flight, failures, warnings, ledger, health_checks, workers, connections: clients, ..
+        } = self;
         let datagrams = self.datagrams.as_deref();
         let connections = self.connections.values().filter(|connection| connection.outbox.is_some()).count();
-        Queries { engine, in_flight, failures, warnings, ledger, health_checks, datagrams, connections }
+        Queries {
+            engine,
+            in_flight,
+            failures,
+            warnings,
+            ledger,
+            health_checks,
+            datagrams,
+            connections,
+            clients,
+            workers,
+        }
     }
 }

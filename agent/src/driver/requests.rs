@@ -119,11 +119,20 @@ impl Driver {
             Hold::Connection => Holder::Connection(asker.connection()?.0),
             Hold::Detached => Holder::User(asker.uid.ok_or_else(nobody)?),
         };
-        let is_picked = pick == Pick::Client;
+        let pool = asker.connection.filter(|_| hold == Hold::Connection).and_then(|of| self.workers.get(of, service));
+        let member = pool.and_then(|pool| pool.member);
+        let worker = match member.map_or(Ok(false), |member| self.reserve_worker(now, asker, member, service)) {
+            Ok(takes_worker) => member.filter(|_| takes_worker),
+            Err(rejected) => return Ok(Response::Rejected(self.rejection(now, &rejected))),
+        };
+        let (is_picked, knows_pool) = (pick == Pick::Client, pool.is_some());
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
-        let answer = registry.acquire(&mut context, Ask { service, holder, timeout, is_picked });
+        let answer = registry.acquire(&mut context, Ask { service, holder, timeout, is_picked, knows_pool });
         Ok(match answer {
             Ok(Answer::Granted(granted)) => {
+                if let Some(member) = worker {
+                    self.workers.shared.begin(now, member, service, granted.permit.as_u64());
+                }
                 self.engine.counters.calls_granted.one();
                 Response::Granted(answers::permit(
                     &granted,
@@ -154,6 +163,9 @@ impl Driver {
         permit: u64,
         call: &Call,
     ) -> Result<Response, Failure> {
+        if let Some(connection) = asker.connection {
+            self.workers.shared.end(now, connection, permit, call.outcome);
+        }
         let permit = PermitId::from_u64(permit);
         let theirs = self.engine.registry.permits().peek(permit).is_some_and(|permit| asker.may_use(permit.holder));
         let ended = if theirs { self.end_call(now, asker, permit, call) } else { Err(unknown_permit()) };

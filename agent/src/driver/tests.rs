@@ -36,6 +36,7 @@ mod verdicts;
 mod views;
 mod waiting;
 mod watchers;
+mod workers;
 
 use std::sync::Mutex;
 use std::time::Duration;

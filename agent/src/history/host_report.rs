@@ -5,7 +5,7 @@
 
 use std::net::SocketAddr;
 
-use breaker_client::views::{Impact, Period, PoolSummary, ServiceImpact, ServiceTotals, StateChange};
+use breaker_client::views::{Impact, Period, PoolSummary, ServiceImpact, ServiceTotals, StateChange, WorkerUse};
 use breaker_client::wire::{Event, Operator, ProxyKind, ProxyState, Recovery, State, Stretch};
 use serde::{Deserialize, Serialize};
 
@@ -237,6 +237,8 @@ pub struct ServiceDetail {
     /// The busiest callers with their recent calls, in order of name. Those without a name share the empty one.
     #[serde(skip)]
     pub caller_calls: Vec<(String, u64)>,
+    #[serde(skip)]
+    pub workers: Vec<WorkerUse>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -57,7 +57,7 @@ impl Origin {
 
     /// Whether calls are limited without a trip.
     pub fn is_limit(&self) -> bool {
-        self.code == "calls_overdue" || self.is_overload()
+        matches!(self.code.as_str(), "calls_overdue" | "pool_full") || self.is_overload()
     }
 
     /// `None` for a trip or an override.

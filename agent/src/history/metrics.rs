@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use breaker_client::views::WorkerUse;
 use breaker_client::wire::{Quantiles, WarningStatus};
 
 use crate::config::Monitoring;
@@ -27,6 +28,8 @@ pub struct Measures {
     /// The reason code of a limit without a trip.
     pub limit: Option<&'static str>,
     pub overdue: u64,
+    /// The pool of which it holds the largest share.
+    pub workers: Option<WorkerUse>,
     /// Whether it is Open or HalfOpen, but has no calls, no proxy that asks and no failing health check.
     pub is_unused: bool,
     /// Whether its policy enforces no rejections.

@@ -228,6 +228,15 @@ impl Scrape {
     fn encode_limits(&self, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let help = "Calls in flight for longer than the service's baseline latency explains.";
         self.encode_gauges(to, "calls_overdue", help, |service| Some(service.overdue as f64))?;
+        let help = "Workers that the service holds in the pool of which it has the largest share.";
+        self.encode_gauges(to, "workers_held", help, |service| Some(service.workers.as_ref()?.held.into()))?;
+        let help = "The size of the pool of which the service has the largest share, by the source of that size.";
+        let mut sizes = to.encode_descriptor("workers", help, None, MetricType::Gauge)?;
+        for (name, pool) in self.named().filter_map(|(name, service)| Some((name, service.workers.as_ref()?))) {
+            sizes
+                .encode_family(&service_labels(name, Some(("source", pool.source.as_str()))))?
+                .encode_gauge(&f64::from(pool.workers))?;
+        }
         let help = "1 while calls are limited without a trip, by reason; absent otherwise.";
         let mut limited = to.encode_descriptor("limited", help, None, MetricType::Gauge)?;
         for (name, reason) in self.named().filter_map(|(name, service)| Some((name, service.limit?))) {

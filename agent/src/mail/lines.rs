@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use breaker_client::wire::workers::{Limits, PoolReport};
 use breaker_client::wire::{Failure, FallbackRule, Purpose, Rejection, Retry};
 use tokio::sync::{Notify, oneshot};
 
@@ -47,6 +48,7 @@ pub enum LineRequest {
         service: String,
         counts: UsedCounts,
     },
+    Pool(PoolReport),
     Sync,
 }
 
@@ -90,6 +92,7 @@ pub enum LineReply {
         rejection: Box<Rejection>,
     },
     Error(Failure),
+    Limits(Limits),
     Synced,
     Heartbeat,
 }

@@ -4,10 +4,12 @@ use std::fmt::{Display, Write};
 use std::str::{FromStr, Split};
 use std::time::Duration;
 
+use breaker_client::wire::workers::{Limits, PoolReport};
 use breaker_client::wire::{
     CLASSES_MAX, CallReport, FallbackRule, Origin, Outcome, Purpose, Rejection, Retry, SUCCESSES_MAX,
 };
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde::de::value::{Error, StrDeserializer};
 
 use crate::mail::{LineReply, LineRequest, ReportFields, Terms, Ticket, UsedCounts};
@@ -41,6 +43,16 @@ pub fn parse(line: &str) -> Option<LineRequest> {
             };
             LineRequest::Used { service, counts }
         }
+        "pool" => LineRequest::Pool(PoolReport {
+            service,
+            workers: fields.count()?,
+            source: fields.word()?,
+            group: fields.optional().ok()?.unwrap_or(0),
+            threads: fields.count()?,
+            held: fields.count()?,
+            rejected: fields.count()?,
+            would_reject: fields.count()?,
+        }),
         "sync" => LineRequest::Sync,
         _ => return None,
     })
@@ -58,6 +70,10 @@ impl<'l> Fields<'l> {
         Some(self.text()).filter(|text| !text.is_empty()).map(str::parse).transpose()
     }
 
+    fn word<T: DeserializeOwned>(&mut self) -> Option<T> {
+        T::deserialize(StrDeserializer::<Error>::new(self.text())).ok()
+    }
+
     fn count(&mut self) -> Option<u32> {
         Some(self.optional::<u64>().ok()?.unwrap_or(0).try_into().unwrap_or(u32::MAX).min(64 * SUCCESSES_MAX))
     }
@@ -72,7 +88,7 @@ impl<'l> Fields<'l> {
 
     fn report(&mut self, service: String) -> Option<LineRequest> {
         let ticket = self.ticket();
-        let outcome: Outcome = serde::Deserialize::deserialize(StrDeserializer::<Error>::new(self.text())).ok()?;
+        let outcome: Outcome = self.word()?;
         let (duration_us, kind) = (self.optional().ok()?, Some(self.text().replace(char::is_control, "")));
         let origin = if self.text() == "host" { Origin::Host } else { Origin::Service };
         let retry_after = self.optional().ok()?.map(Duration::from_micros);
@@ -106,6 +122,9 @@ pub fn write(reply: &LineReply, out: &mut String) {
         LineReply::Granted { wait_us, terms } => line.verb("granted").field(wait_us).terms(terms),
         LineReply::Rejected { wait_us, rejection } => line.verb("rejected").field(wait_us).rejection(rejection),
         LineReply::Error(failure) => line.verb("error").text(&failure.text),
+        LineReply::Limits(Limits { service, mode, max_concurrent }) => {
+            line.verb("limits").field(service).field(word(mode)).field(max_concurrent)
+        }
         LineReply::Synced => line.verb("synced"),
         LineReply::Heartbeat => line.verb("heartbeat").field(REVISION),
     };
@@ -179,7 +198,7 @@ fn word(variant: impl Serialize) -> String {
 }
 
 /// Tells clients which verbs they may send.
-const REVISION: u32 = 1;
+const REVISION: u32 = 2;
 
 /// The most durations of one run of successes.
 const DURATIONS_MAX: usize = 32;
@@ -255,7 +274,7 @@ mod tests {
         }
 
         #[test]
-        fn no_line_panics(line in "(acquire|watch|report|succeeded|used)(\t(failure|[0-9]{0,22}|.{0,9})){0,10}") {
+        fn no_line_panics(line in "(acquire|watch|report|succeeded|used|pool)(\t(failure|server|[0-9]{0,22}|.{0,9})){0,10}") {
             parse(&line);
         }
     }

@@ -19,6 +19,7 @@ pub(super) fn view(reports: &HostReports<'_>, name: &str) -> CallsView {
         Some(HostCalls {
             node: on_host.host.node.clone(),
             traffic: traffic::series(&[*on_host], timeline, BUCKETS),
+            workers: detail.workers.clone(),
             callers: weights(detail),
             is_counted: !detail.caller_calls.is_empty(),
         })

@@ -70,6 +70,7 @@ fn lane(on_host: &ServiceOnHost<'_>, row: &Row<'_>, details: &Details<'_>) -> Ho
         enforced_ppm: has_answered.then_some(report.enforced_ppm),
         rates: has_answered.then(|| traffic::rates(&[*on_host])),
         states,
+        workers: details.get(host.node.as_str()).map(|(_, detail)| detail.workers.clone()).unwrap_or_default(),
     }
 }
 

@@ -20,6 +20,11 @@ export interface ClientOptions {
   readonly namespace?: string | undefined;
   /** Decides calls while no agent answers. By default, they are all allowed. */
   readonly localBreaker?: boolean | LocalBreakerOptions | undefined;
+  /**
+   * How many requests the application can serve at once, up to 1,000,000. Slow calls cannot take the last ones. Each client
+   * has a pool of its own. The default is `$BREAKERD_WORKERS`, or else 10,000.
+   */
+  readonly workers?: number | undefined;
   /** The default is `console`. */
   readonly logger?: Logger;
 }
@@ -41,7 +46,15 @@ export class Client {
   /** @internal */
   constructor(options: undefined, agent: Agent);
   constructor(
-    { socket, deadlineMs = 250, serviceName, namespace, localBreaker = false, logger = console }: ClientOptions = {},
+    {
+      socket,
+      deadlineMs = 250,
+      serviceName,
+      namespace,
+      localBreaker = false,
+      workers,
+      logger = console,
+    }: ClientOptions = {},
     agent?: Agent,
   ) {
     if (!(deadlineMs > 0 && deadlineMs <= 3_600_000)) {
@@ -50,7 +63,7 @@ export class Client {
     const { BREAKERD_SOCKET, BREAKERD_NAMESPACE = "", OTEL_SERVICE_NAME = "" } = process.env;
     const caller = { serviceName: serviceName ?? OTEL_SERVICE_NAME, namespace: namespace ?? BREAKERD_NAMESPACE };
     const local = localBreaker === true ? {} : localBreaker || undefined;
-    this.agent = agent ?? new Link(socket ?? BREAKERD_SOCKET, caller, deadlineMs, new Log(logger), local);
+    this.agent = agent ?? new Link(socket ?? BREAKERD_SOCKET, caller, deadlineMs, new Log(logger), local, workers);
   }
 
   /**

@@ -11,6 +11,7 @@ import { type LocalBreakerOptions, LocalBreakers } from "./local";
 import type { Log } from "./log";
 import { CANCELLED, isFailure } from "./outcome";
 import { type Agent, Grant } from "./permit";
+import { Pool, PoolUse } from "./pool";
 import {
   ALL_CALLS,
   type Fields,
@@ -26,6 +27,7 @@ import {
 import { RejectedError } from "./rejected";
 import { type Outbox, type Report, Tally } from "./tally";
 import { clearInterval, clearTimeout, nextTurn, setImmediate, setInterval, setTimeout, sleep } from "./timers";
+import { type Caller, Worker } from "./worker";
 
 const LINES_MAX = 16_384;
 const QUESTIONS_MAX = 65_536;
@@ -38,6 +40,8 @@ const SILENT_TURNS = 10;
 const UNBROKEN_CALLS_MAX = 4096;
 /** For how long listeners follow a closed service after its last use. Following keeps it in the agent. */
 const FOLLOW_MS = 3_600_000;
+/** The first revision with `pool`. */
+const POOL_REVISION = 2;
 
 interface Question {
   readonly tally: Tally | undefined;
@@ -48,6 +52,7 @@ interface Question {
 export class Link implements Agent, Listener, Outbox {
   readonly counters = { unguarded: 0, outcomesLost: 0 };
   readonly events: Events;
+  private readonly pool: Pool;
   private readonly local: LocalBreakers | undefined;
   /** Of the protocol, from the heartbeat. An agent disconnects a client for a verb that it does not know. */
   private revision = 0;
@@ -76,7 +81,9 @@ export class Link implements Agent, Listener, Outbox {
     private readonly deadlineMs: number,
     readonly log: Log,
     localBreaker: LocalBreakerOptions | undefined,
+    workers: number | undefined,
   ) {
+    this.pool = new Pool(workers, localBreaker !== undefined, log);
     this.events = new Events(log);
     this.local = localBreaker && new LocalBreakers(localBreaker, this.events);
     this.connection = new Connection(socket, namespace, `caller\t${wireText(serviceName)}\n`, this);
@@ -84,20 +91,23 @@ export class Link implements Agent, Listener, Outbox {
     links.add(this);
   }
 
-  acquire(service: string, sampled: number): Grant | Promise<Grant> {
+  acquire(service: string, sampled: number, caller: Caller): Grant | Promise<Grant> {
     // A loop of calls that end without I/O would otherwise never let the agent's decisions in.
     if (++this.unbrokenCalls > UNBROKEN_CALLS_MAX) {
       this.turn ??= this.takeTurn();
-      return this.turn.then(() => this.decide(this.tally(service), sampled));
+      return this.turn.then(() => this.admit(this.tally(service), sampled, caller));
     }
-    return this.decide(this.tally(service), sampled);
+    return this.admit(this.tally(service), sampled, caller);
   }
 
   allowPlain(service: string): Grant | undefined {
     const tally = this.tallies.get(service);
-    if (!tally?.decision?.isPlain || this.unbrokenCalls >= UNBROKEN_CALLS_MAX) return undefined;
+    if (!tally?.decision?.isPlain || !tally.use.isAmple || this.unbrokenCalls >= UNBROKEN_CALLS_MAX) return undefined;
     this.unbrokenCalls++;
-    return tally.allow(tally.decision.terms, tally.decision.timesAll);
+    const grant = tally.allow(tally.decision.terms, tally.decision.timesAll);
+    grant.worker = new Worker(tally.use);
+    grant.worker.setHeld(true);
+    return grant;
   }
 
   private async takeTurn(): Promise<void> {
@@ -108,7 +118,40 @@ export class Link implements Agent, Listener, Outbox {
     [this.turn, this.unbrokenCalls] = [undefined, 0];
   }
 
-  private decide(tally: Tally, sampled: number): Grant | Promise<Grant> {
+  /** Applies the pool's rule, and then the breaker's decision. */
+  private admit(tally: Tally, sampled: number, caller: Caller): Grant | Promise<Grant> {
+    const worker = new Worker(tally.use);
+    const hasRoom = worker.take(caller);
+    if (typeof hasRoom === "boolean") return hasRoom ? this.grant(tally, sampled, worker) : this.rejectForPool(tally);
+    return hasRoom.then((isAllowed) => (isAllowed ? this.grant(tally, sampled, worker) : this.rejectForPool(tally)));
+  }
+
+  private rejectForPool(tally: Tally): never {
+    tally.use.rejected++;
+    tally.changing();
+    const { total, workers } = this.pool;
+    throw this.localRejection(
+      tally,
+      "pool_full",
+      `slow calls hold ${total} of ${workers} workers, and the rest are reserved`,
+    );
+  }
+
+  private localRejection(tally: Tally, code: string, reason: string): RejectedError {
+    const state = tally.decision?.state ?? (this.problem && this.local ? this.local.state(tally) : "closed");
+    return new RejectedError({ service: tally.name, state, code, reason, evidence: "own", retryAfterMs: undefined });
+  }
+
+  private grant(tally: Tally, sampled: number, worker: Worker): Grant | Promise<Grant> {
+    try {
+      const granted = this.decide(tally, sampled, worker);
+      return granted instanceof Promise ? granted.catch(worker.giveBack.bind(worker)) : worker.send(granted);
+    } catch (error) {
+      return worker.giveBack(error);
+    }
+  }
+
+  private decide(tally: Tally, sampled: number, worker: Worker): Grant | Promise<Grant> {
     const { decision } = tally;
     if (decision && sampled === 0) {
       sampled = decision.terms.share;
@@ -118,10 +161,12 @@ export class Link implements Agent, Listener, Outbox {
       }
       if (sampled > 0 && decision.permits === "none") return tally.allow(decision.terms, decision.timesAll);
     }
-    return this.problem ? this.withoutAnswer(tally) : this.askForPermit(tally, sampled);
+    return this.problem ? this.withoutAnswer(tally) : this.askForPermit(tally, sampled, worker);
   }
 
-  private async askForPermit(tally: Tally, sampled: number): Promise<Grant> {
+  private async askForPermit(tally: Tally, sampled: number, worker: Worker): Promise<Grant> {
+    tally.use.noteCalls();
+    this.batch.questions += this.poolReport(tally);
     const answer = await this.ask(`acquire\t${tally.name}\t${sampled}\n`, tally);
     const [verb, detail = ""] = answer;
     if (verb === "granted" || verb === "rejected") {
@@ -130,14 +175,14 @@ export class Link implements Agent, Listener, Outbox {
       if (verb === "rejected") throw new RejectedError(parseRejection(answer.slice(2)));
       const terms = parseTerms(answer);
       tally.mayRetry = terms.mayRetry;
-      return new Grant(tally, terms, began);
+      return worker.send(new Grant(tally, terms, began));
     }
     if (verb === "error")
       this.log.warn(() => `breakerd does not guard ${JSON.stringify(tally.name)}: ${detail}`, "service");
-    return this.withoutAnswer(tally);
+    return worker.send(this.withoutAnswer(tally));
   }
 
-  /** Rejects a call that needs a permit while the copy of the decision is valid. Only a local breaker rejects others. */
+  /** Rejects a call that needs a permit while the copy of the decision is valid. Others have only local limits. */
   private withoutAnswer(tally: Tally): Grant {
     const { decision } = tally;
     if (decision && (decision.permits === "required" || decision.terms.share === 0)) {
@@ -153,6 +198,13 @@ export class Link implements Agent, Listener, Outbox {
       const effect = this.local ? "local breakers decide calls" : "calls are allowed unguarded";
       this.log.warn(() => `the breakerd agent is unavailable, so ${effect}: ${this.problem}`);
     }
+    const { maxConcurrent: most, held, undecided } = tally.use;
+    if (most > 0 && held - undecided >= most)
+      throw this.localRejection(
+        tally,
+        "max_concurrent",
+        `${most} call${most === 1 ? "" : "s"} in flight (max_concurrent)`,
+      );
     const grant = this.problem && !decision ? this.local?.admit(tally) : undefined;
     this.counters.unguarded++;
     return grant ?? tally.allow(unguardedTerms(tally.timeoutMs), false);
@@ -193,6 +245,9 @@ export class Link implements Agent, Listener, Outbox {
       this.events.observe(service, tally.lastState);
     } else if (verb === "fallback" && tally) {
       this.policy(tally).update(parseRule(line));
+    } else if (verb === "limits" && tally) {
+      [tally.use.mode, tally.use.maxConcurrent] = [line[2], Number(line[3] ?? 0)];
+      this.pool.wake();
     } else if (verb === "forget" && tally) {
       tally.decision = undefined;
     } else if (verb === "heartbeat") {
@@ -202,6 +257,9 @@ export class Link implements Agent, Listener, Outbox {
       }
       this.revision = Number(line[1] ?? 0);
       if (this.revision >= 1 && this.events.hasListeners) this.resubscribe();
+      this.pool.hasOlderAgent = this.revision < POOL_REVISION;
+      const reports = this.connection.isWritable && [...this.tallies.values()].map(this.poolReport.bind(this)).join("");
+      if (reports) this.connection.write(reports);
     } else if (["granted", "rejected", "error", "synced"].includes(verb)) {
       const question = this.questions[this.answered++];
       if (question?.resolve) question.resolve(line);
@@ -214,6 +272,10 @@ export class Link implements Agent, Listener, Outbox {
     this.local?.discard();
     if (this.hasWarned) this.log.warn(() => "the breakerd agent is available again");
     this.hasWarned = false;
+  }
+
+  private poolReport({ name, use }: Tally): string {
+    return this.revision >= POOL_REVISION ? use.takeReport(name) : "";
   }
 
   /** Renews the subscriptions that have ended with an idle minute or a connection. */
@@ -252,6 +314,7 @@ export class Link implements Agent, Listener, Outbox {
         this.events.observe(tally.name, this.local.state(tally));
       tally.decision = undefined;
       tally.lastState = "unknown";
+      tally.use.reportedAt = -Infinity;
     }
     if (performance.now() - this.batch.began > BACKLOG_MS) {
       for (const { calls } of this.takeBatch().reports) this.counters.outcomesLost += calls;
@@ -263,7 +326,7 @@ export class Link implements Agent, Listener, Outbox {
     let tally = this.tallies.get(name);
     if (!tally) {
       if (this.tallies.size >= SERVICES_MAX) this.tallies.delete(this.tallies.keys().next().value ?? "");
-      this.tallies.set(name, (tally = new Tally(name, this, new History(this.sampler(name)))));
+      this.tallies.set(name, (tally = new Tally(name, this, new History(this.sampler(name)), new PoolUse(this.pool))));
     }
     return tally;
   }
@@ -324,7 +387,7 @@ export class Link implements Agent, Listener, Outbox {
   }
 
   private takeBatch(): Batch & { counts: string } {
-    const counts = this.batch.tallies.map((tally) => tally.drain()).join("");
+    const counts = this.batch.tallies.map((tally) => tally.drain() + this.poolReport(tally)).join("");
     const { batch } = this;
     this.batch = emptyBatch();
     return { ...batch, counts };

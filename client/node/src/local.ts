@@ -10,9 +10,8 @@ import { RejectedError } from "./rejected";
 import type { Tally } from "./tally";
 import { clearTimeout, setTimeout } from "./timers";
 
-// An abandoned call is a timeout after twice the latest latency, within these bounds. Chosen by feel.
+// An abandoned call is a timeout after twice the latest latency, within these bounds.
 const HANG_MIN_MS = 90;
-const HANG_INITIAL_MS = 250;
 const HANG_MAX_MS = 1000;
 /** The widest fan-out that recovers. */
 const PROBES_MAX = 1024;
@@ -56,12 +55,13 @@ export class LocalBreakers {
       isRecovering: () => isProbe,
       isCurrent: () => current().length > 0,
       report: (_, outcome, tookMs) => {
-        tally.report(grant.terms, outcome, tookMs);
+        const counted = tally.report(grant.terms, outcome, tookMs);
         for (const { breaker } of current()) {
           breaker.record(performance.now(), outcome, tookMs);
           this.events.observe(breaker.name, breaker.state);
           if (breaker.state === "open") this.refresh(breaker);
         }
+        return counted;
       },
     };
     return new Grant(ledger, { ...grant.terms, isPermit: isProbe, mayRetry: !isProbe }, grant.began);
@@ -127,12 +127,12 @@ class Breaker {
   /** When the next probe is due. */
   until = 0;
   private failures = 0;
-  private hangs = 0;
   private probes = 0;
   private probesMax = 1;
   /** Whether a call was rejected since the latest probe began. */
   private hasRejected = false;
-  private hangMs = HANG_INITIAL_MS;
+  private hangMs = HANG_MIN_MS;
+  private answeredAt = -Infinity;
 
   constructor(
     readonly name: string,
@@ -158,21 +158,20 @@ class Breaker {
   }
 
   record(now: number, { result }: Outcome, tookMs: number): void {
+    const hasHung = tookMs >= this.hangMs && now - this.answeredAt >= tookMs;
     if (result === "success" || result === "ignored") {
-      this.failures = this.hangs = 0;
+      this.failures = 0;
+      this.answeredAt = now;
       this.hangMs = Math.min(Math.max(2 * tookMs, HANG_MIN_MS), HANG_MAX_MS);
       if (this.state !== "closed") this.enter("closed", now);
-    } else if (result === "cancelled" || (result === "abandoned" && tookMs < this.hangMs)) {
+    } else if (result === "cancelled" || (result === "abandoned" && !hasHung)) {
       this.probes = Math.max(this.probes - 1, 0);
       // The probe may have needed the rejected calls, as a fan-out does.
       if (this.hasRejected) this.probesMax = Math.min(2 * this.probesMax, PROBES_MAX);
       this.hasRejected = false;
     } else {
-      if (result === "abandoned") this.hangs++;
-      // A pause of this process can cause a short hang, so that counts only together with other hangs.
-      if (result !== "throttled" && (result !== "abandoned" || tookMs >= HANG_MAX_MS)) this.failures++;
-      if (this.state !== "closed" || Math.max(this.failures, this.hangs) >= this.settings.failures)
-        this.enter("open", now);
+      if (result !== "throttled") this.failures++;
+      if (this.state !== "closed" || this.failures >= this.settings.failures) this.enter("open", now);
     }
   }
 
@@ -180,7 +179,7 @@ class Breaker {
     this.state = state;
     this.until = now + this.settings.waitMs;
     this.generation++;
-    this.failures = this.hangs = 0;
+    this.failures = 0;
     this.probes = 0;
     this.probesMax = 1;
     this.isInherited &&= state !== "closed";

@@ -12,6 +12,7 @@ import { ABANDONED, CALLERS_ACT, CANCELLED, isFailure, type Outcome, SUCCESS, TI
 import type { Terms } from "./protocol";
 import { RejectedError } from "./rejected";
 import { clearTimeout, setTimeout } from "./timers";
+import type { Caller, Worker } from "./worker";
 
 /** How long an open stream or body may hold the permit of a recovering service. */
 const STREAM_WAIT_MS = 1000;
@@ -23,7 +24,7 @@ const HANG_MIN_MS = 450;
 /** The source of decisions: the link to the real agent, or a fake. */
 export interface Agent {
   /** Grants a call or throws a `RejectedError`. `sampled` is the share that has already selected the call, or zero. */
-  acquire(service: string, sampled: number): Grant | Promise<Grant>;
+  acquire(service: string, sampled: number, caller: Caller): Grant | Promise<Grant>;
   /** Grants a call if the service is closed, and needs neither a permit nor a timer. */
   allowPlain?(service: string): Grant | undefined;
   fellBack(service: string, by: "policy" | "function", answered: boolean): void;
@@ -42,7 +43,8 @@ export interface Agent {
 /** Receives the outcomes of one service. */
 export interface Ledger {
   readonly name: string;
-  report(terms: Terms, outcome: Outcome, tookMs: number): void;
+  /** Returns the outcome as it was counted. */
+  report(terms: Terms, outcome: Outcome, tookMs: number): Outcome;
   addInFlight?(calls: number): void;
   /** Whether a grant still allows an inner call. */
   isCurrent(grant: Grant): boolean;
@@ -57,6 +59,7 @@ const HANG_MEMORY_MS = 25_000;
 /** The right to report one call. */
 export class Grant {
   isUsed = false;
+  worker: Worker | undefined = undefined;
   private isResting = false;
 
   constructor(
@@ -79,16 +82,23 @@ export class Grant {
 
   /** Sets whether the call is open without waiting for the service. The agent would take it for a hang. */
   setResting(isResting: boolean): void {
-    if (isResting === this.isResting || this.isUsed || this.terms.isPermit) return;
+    if (isResting === this.isResting || this.isUsed) return;
     this.isResting = isResting;
-    this.ledger.addInFlight?.(isResting ? -1 : 1);
+    this.worker?.setResting(isResting);
+    if (!this.terms.isPermit) this.ledger.addInFlight?.(isResting ? -1 : 1);
   }
 
   /** Reports a call, or returns the grant unused. */
   settle(call: Ended | undefined): void {
     this.setResting(false);
-    if (!this.isUsed) this.ledger.report(this.terms, call?.outcome ?? CANCELLED, call?.tookMs ?? 0);
+    if (!this.isUsed) this.report(call?.outcome ?? CANCELLED, call?.tookMs ?? 0);
+  }
+
+  /** Reports a call that is in flight. */
+  report(outcome: Outcome, tookMs: number): void {
     this.isUsed = true;
+    const counted = this.ledger.report(this.terms, outcome, tookMs);
+    this.worker?.end(counted, tookMs);
   }
 }
 
@@ -158,9 +168,8 @@ export class PlainCall {
   }
 
   report(outcome: Outcome): void {
-    const { ledger, terms, isTimed } = this.grant;
-    if (outcome === SUCCESS && !this.full)
-      ledger.report(terms, outcome, isTimed ? performance.now() - this.grant.began : 0);
+    const { grant } = this;
+    if (outcome === SUCCESS && !this.full) grant.report(outcome, grant.isTimed ? performance.now() - grant.began : 0);
     else this.permit().report(outcome);
   }
 }
@@ -172,12 +181,13 @@ export class PlainCall {
  * once. The borrower reports a failure at once. It hands any other outcome back, because the lender may still find that
  * the call has failed.
  */
-export class Permit {
+export class Permit implements Caller {
   /** The policy's timeout for the call, or zero. */
   timeoutMs = 0;
   mayRetry = true;
   hasEnded = false;
   onRejection: (() => void) | undefined;
+  onLeave: (() => void) | undefined;
   innerCalls: InnerCalls | undefined;
   /** The nearest related permit. */
   private outer: Permit | undefined;
@@ -224,19 +234,37 @@ export class Permit {
     const { grant, pending } = this;
     this.grant = this.pending = undefined;
     if (grant?.covers(this.service, pending)) {
+      if (pending) grant.setResting(false);
       this.begin(grant, grant.isTimed ? performance.now() : grant.began);
       return undefined;
     }
     if (grant?.terms.isPermit && !grant.isUsed && !pending) this.sampled = grant.terms.share;
     grant?.settle(pending);
     try {
-      const granted = this.agent.acquire(this.service, this.sampled);
+      const granted = this.agent.acquire(this.service, this.sampled, this);
       if (granted instanceof Promise) return granted.then(this.accept.bind(this), this.reject.bind(this, called));
       this.accept(granted);
       return undefined;
     } catch (error) {
       this.reject(called, error);
     }
+  }
+
+  outerWorker(): Worker | undefined {
+    for (let outer = this.enclosing; outer; outer = outer.enclosing) {
+      const { agent, grant, service } = outer;
+      if (
+        agent !== this.agent ||
+        !grant?.worker?.isHeld ||
+        isBelow(service, this.service) ||
+        isBelow(this.service, service)
+      )
+        continue;
+      // In a pool of the default size, an exact count is not worth the context's cost.
+      if (grant.worker.use.pool.source === "option") grant.ledger.history.nesting.isNested = true;
+      return grant.worker;
+    }
+    return undefined;
   }
 
   /** Runs the call. Guards inside it share this permit. */
@@ -318,6 +346,7 @@ export class Permit {
     const { outer, grant: held } = this;
     let grant = held;
     let call = (outcome === CALLERS_ACT ? this.watched?.call : undefined) ?? this.endedNow(outcome);
+    this.onLeave?.();
     this.endWatch(outcome);
     if (call.outcome.result !== "success") this.tellFallbacks(call.outcome);
     // A rejection has cut the inner call short.
@@ -328,7 +357,7 @@ export class Permit {
       else call = this.pending ?? (this.hasInnerFailure ? { outcome: CANCELLED, tookMs: 0 } : call);
     }
     // Otherwise each call that schedules the next one would keep all earlier ones in memory.
-    this.enclosing = this.outer = this.onRejection = undefined;
+    this.enclosing = this.outer = this.onRejection = this.onLeave = undefined;
     this.hasEnded = true;
     if (this.isRunning) running.release();
     if (!outer?.takeBack(this, grant, call)) grant?.settle(call);

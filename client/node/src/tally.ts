@@ -7,6 +7,7 @@ import type { PolicyFallback } from "./fallback";
 import type { History } from "./history";
 import { CANCELLED, isFailure, type Outcome, SUCCESS } from "./outcome";
 import { Grant, type Ledger } from "./permit";
+import type { PoolUse } from "./pool";
 import { ALL_CALLS, type Decision, micros, reportLine, type Terms } from "./protocol";
 
 /** Calls of a batch that are timed, and durations in one line. */
@@ -72,11 +73,12 @@ export class Tally implements Ledger {
     readonly name: string,
     private readonly outbox: Outbox,
     readonly history: History,
+    readonly use: PoolUse,
   ) {}
 
   /** Counts a call that needs no permit. Only a sample is timed, which keeps batches small. */
   allow(terms: Terms, timesAll: boolean): Grant {
-    const isTimed = this.changing().allowed++ < TIMED_MAX || timesAll;
+    const isTimed = this.changing().allowed++ < TIMED_MAX || timesAll || !this.use.isAmple;
     this.inFlight++;
     if (isTimed) this.lastTimedStart = performance.now();
     return new Grant(this, terms, this.lastTimedStart, isTimed);
@@ -120,7 +122,7 @@ export class Tally implements Ledger {
     return isPermit && (!mayRetry || ["half_open", "ramping"].includes(this.decision?.rejection().state ?? ""));
   }
 
-  report(terms: Terms, outcome: Outcome, tookMs: number): void {
+  report(terms: Terms, outcome: Outcome, tookMs: number): Outcome {
     this.changing();
     if (terms.isPermit) this.hasEndedPermit = true;
     else this.inFlight--;
@@ -133,7 +135,7 @@ export class Tally implements Ledger {
       this.ticket = terms.ticket;
       this.successes++;
       if (tookMs) this.durations.push(tookMs);
-      return;
+      return outcome;
     }
     if (isFailure(outcome)) this.history.nesting.restart();
     const reported = result === "abandoned" && this.isHedged(tookMs) ? CANCELLED : outcome;
@@ -142,6 +144,7 @@ export class Tally implements Ledger {
     const line = reportLine(this.name, terms.ticket, reported, tookMs);
     this.outbox.append({ service: this.name, outcome: reported, calls: 1, isPermit: terms.isPermit, line });
     if (terms.isPermit || isFailure(outcome) || result === "abandoned") this.outbox.sendSoon();
+    return reported;
   }
 
   /** Ends the batch, and returns the line with its counts. */
@@ -149,6 +152,7 @@ export class Tally implements Ledger {
     const { allowed, rejected, fallbacks, answered, usesPolicy, policyFallbacks, policyAnswered } = this.counts;
     const policy = usesPolicy ? `\t1\t${policyFallbacks}\t${policyAnswered}` : "";
     this.usedAt = performance.now();
+    if (allowed + rejected > 0) this.use.noteCalls();
     this.endRun();
     this.counts = new Counts();
     this.isListed = false;

@@ -144,7 +144,7 @@ class FakeBreaker implements Ledger {
     this.policy = new PolicyFallback(name, agent.log);
   }
 
-  report(_: Terms, outcome: Outcome, tookMs: number): void {
+  report(_: Terms, outcome: Outcome, tookMs: number): Outcome {
     const { result } = outcome;
     if (result !== "cancelled") {
       this.outcomes.push(outcome);
@@ -158,5 +158,6 @@ class FakeBreaker implements Ledger {
       this.isOpen = true;
       this.agent.announce();
     }
+    return outcome;
   }
 }

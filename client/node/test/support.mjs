@@ -45,10 +45,11 @@ export const MODES = { "by a decision": {}, "by a permit with a timeout": { perm
 /** Starts an agent that allows all calls to `pay`, and a client that has its decision. */
 export async function startAgent(
   context,
-  { permits = "none", timeoutMs = 0, mayRetry = 1, isAway = false, localBreaker } = {},
+  { permits = "none", timeoutMs = 0, mayRetry = 1, isAway = false, localBreaker, workers, revision } = {},
 ) {
   const folder = mkdtempSync(`${tmpdir()}/breakerd-`);
   const terms = `1000000\t${timeoutMs * 1000}\t${mayRetry}`;
+  const heartbeat = revision ? `heartbeat\t${revision}` : "heartbeat";
   const forced = "pay\tforced_open\toverride\toperator\t\tforced";
   const [reports, warnings] = [[], []];
   let [held, inFlight, isForced, send, connection] = [0, 0, false, undefined, undefined];
@@ -71,9 +72,9 @@ export async function startAgent(
   const server = net.createServer(async (socket) => {
     connection = socket;
     await once(socket, "data");
-    socket.write(Buffer.from("BRKD\x02\x80\0\0heartbeat\n", "latin1"));
+    socket.write(Buffer.from(`BRKD\x02\x80\0\0${heartbeat}\n`, "latin1"));
     send = (line) => socket.writable && socket.write(`${line}\n`);
-    setInterval(send, 250, "heartbeat").unref();
+    setInterval(send, 250, heartbeat).unref();
     const lines = createInterface({ input: socket }).on("error", () => socket.destroy());
     lines.on("line", (line) => verbs[line.split("\t")[0]]?.(...line.split("\t").slice(2)));
   });
@@ -83,6 +84,7 @@ export async function startAgent(
     socket: `${folder}/agent`,
     deadlineMs: 20_000,
     localBreaker,
+    workers,
     logger: { warn: (text) => warnings.push(text) },
   });
   context.after(async () => {

@@ -21,6 +21,8 @@ Applications use `client`, `service`, `permit` and `best_of`, and their tests `t
 between nested guards, `page` counts calls decided by the page, `backlog` keeps the outcomes of unguarded calls,
 `session` holds the connection, and `wire` encodes its messages. `fallback` and `cache` follow the policy's fallback,
 `retries` advises a retry library, `states` and `events` serve listeners, and `local` decides without an agent.
+`admission` gets a call its worker from a `pool` by the rule in `reserve`, and `accounts` reports that. `sizes` finds the
+pool with `servers`, `gunicorn` and `loops`.
 """
 
 from .best_of import BestOf

@@ -11,14 +11,17 @@ import socket
 import struct
 import sys
 import threading
+import time
 import weakref
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from time import monotonic, monotonic_ns, sleep
+from time import monotonic, monotonic_ns
 from typing import TypeVar
 
-from . import forks, mistakes
+from . import forks, loops, mistakes, servers, sizes
+from .accounts import Accounts
+from .admission import Undecided
 from .backlog import Backlog
 from .events import Events, Listener
 from .fallback import Rule
@@ -55,7 +58,7 @@ class Counters:
     """A client's counters. Calls decided by the page appear a few milliseconds late."""
 
     granted: int = 0  # Calls let through, by the agent or its page.
-    rejected: int = 0  # Calls rejected by the agent, its page or a local breaker.
+    rejected: int = 0  # Calls rejected by the agent, its page, a local breaker or the reserve of a pool.
     by_page: int = 0  # Of both, those decided by the page, without asking.
     unguarded: int = 0  # Calls let through without a decision from the agent, for any reason.
     late: int = 0  # Calls for which the agent did not answer in time.
@@ -77,6 +80,9 @@ class Client:
     and an empty one is none. With an invalid one, the client logs the reason and allows all calls.
 
     `local_breaker` decides calls while no agent answers. It is True for the defaults, or a `LocalBreaker`.
+
+    `workers` is the number of requests that the whole application can serve at once. It defaults to `BREAKERD_WORKERS`, or
+    else to the server's number.
     """
 
     _raises_mistakes = False  # A test double raises the error of an adapter's `key`.
@@ -89,12 +95,15 @@ class Client:
         *,
         namespace: str | None = None,
         local_breaker: LocalBreaker | bool = False,
+        workers: int | None = None,
     ) -> None:
         if not 0 < deadline <= DEADLINE_MAX:
             raise ValueError(f"the deadline must be above 0 and at most {DEADLINE_MAX} seconds, not {deadline}")
         if not isinstance(local_breaker, LocalBreaker | bool):
             raise TypeError(f"local_breaker must be a bool or a LocalBreaker, not {local_breaker!r}")
         self._local_settings = LocalBreaker() if local_breaker is True else local_breaker or None
+        self._accounts = Accounts(sizes.explicit(workers), has_local_breaker=bool(local_breaker))
+        servers.watch_celery()
         named = os.environ.get("BREAKERD_SOCKET") if path is None else os.fspath(path)
         self._places = [(named, False)] if named else _default_places()
         self._is_named = bool(named)
@@ -118,7 +127,14 @@ class Client:
     def __reduce__(self) -> tuple[object, ...]:
         """A session of `requests` can be pickled with its adapters. The copies in a process share one client."""
         path = self._places[0][0] if self._is_named else None
-        return _unpickled, (path, self._deadline, self._service_name, self._namespace, self._local_settings)
+        return _unpickled, (
+            path,
+            self._deadline,
+            self._service_name,
+            self._namespace,
+            self._local_settings,
+            self._accounts.workers,
+        )
 
     def _begin(self) -> None:
         """Resets the state. Also runs in a forked child, which cannot use its parent's threads or connection."""
@@ -136,6 +152,7 @@ class Client:
         self._states: States | None = None
         self._local = LocalBreakers(self._local_settings) if self._local_settings else None
         self._budgets = Budgets()
+        self._accounts.reset()
         self._events.reset()
         for rule in self._rules.values():
             rule.cache.forked()
@@ -195,7 +212,7 @@ class Client:
             session.finish()
 
     def ask(self, service: Service, pick: int) -> Permit:
-        """Asks the agent for a permit. Without an answer, the page of a live agent decides, or else the call goes ahead."""
+        """Asks the agent for a permit. Raises `Rejected` or `Undecided`."""
         try:
             session, (kind, *fields) = self._converse(lambda session: session.ask(service, pick, self._wait(service, session)))
             if kind == FAILED and fields[0] == BUSY:
@@ -211,14 +228,11 @@ class Client:
             elif kind != GRANTED:
                 raise ValueError(f"unexpected response to an acquire request: {fields}")
         except TROUBLE as trouble:
-            try:
-                return self._without_answer(service, trouble)
-            except Rejected as rejection:
-                # An outer guard would take the agent's absence for a failure of its own service.
-                rejection.__context__ = None
-                raise
+            raise Undecided(trouble, pick) from None
         self._unguarded_in_a_row = 0
         _warned.discard(self._places[0][0])
+        if kind == REJECTED and code == "pool_wait":
+            raise Undecided(TimeoutError(reason), pick, rejected.retry_after or PAUSE_MIN)
         if kind == REJECTED:
             self._count(rejected=1)
             if self._local and not rejected.is_drill:
@@ -298,6 +312,18 @@ class Client:
             if self._local and (is_awaited or is_frozen or not isinstance(trouble, TimeoutError)):
                 self._local.is_deciding = True
 
+    def _own_rejection(self, path: str, code: str, reason: str) -> Rejected:
+        """Counts and builds a rejection by a limit of this process."""
+        self._count(rejected=1)
+        # This also reconnects, so that a new agent can lift the limit.
+        self._refresh_state(path, is_awaited=False)
+        state, _ = self._known_state(path)
+        return Rejected(path, "closed" if state == "unknown" else state, reason, "own", None, code=code)
+
+    def _wake_reporter(self) -> None:
+        if session := self._session:
+            session.wake()
+
     def _is_used(self, path: str) -> bool:
         return path in self._services
 
@@ -336,7 +362,7 @@ class Client:
             # The page cannot decide without a slot, so the wait lasts until the agent counts as lost.
             return self._deadline + PATIENCE
         is_only_tracked = slot and word and purpose_of(slot.words, word) == TRACKING and word & SHARE
-        return self._patience(session, not is_only_tracked)
+        return self._patience(session, service.has_shared_pool or not is_only_tracked)
 
     def _without_answer(self, service: Service, trouble: Exception) -> Permit:
         """Refuses the call if the agent is only slow and its page allows none without a permit. Otherwise it goes ahead."""
@@ -403,7 +429,9 @@ class Client:
             self._count(connects=1)
             hello = hello_in(self._namespace)
             line, on_answer = _connect(self._places), self._local.discard if self._local else lambda: None
-            self._session = Session(line, self._count, self._service_name, self._backlog, self._slots, hello, on_answer)
+            self._session = Session(
+                line, self._count, self._service_name, self._backlog, self._slots, hello, on_answer, self._accounts
+            )
             self._states = States(self._session)
             _speak_at_the_end_of_jobs()
             return self._session
@@ -447,8 +475,9 @@ def _unpickled(
     service_name: str | None,
     namespace: str | None = None,
     local_breaker: LocalBreaker | None = None,
+    workers: int | None = None,
 ) -> Client:
-    return Client(path, deadline, service_name, namespace=namespace, local_breaker=local_breaker or False)
+    return Client(path, deadline, service_name, namespace=namespace, local_breaker=local_breaker or False, workers=workers)
 
 
 def _report(session: Session, service: Service, permit: int, call: Call) -> None:
@@ -460,10 +489,9 @@ def _report(session: Session, service: Service, permit: int, call: Call) -> None
 
 def _has_waited(seconds: float) -> bool:
     """Sleeps for a drill's delay. Returns False instead inside an event loop, where sleeping blocks other tasks."""
-    asyncio = sys.modules.get("asyncio")
-    if asyncio is not None and asyncio._get_running_loop() is not None:
+    if not loops.may_block():
         return False
-    sleep(seconds)
+    time.sleep(seconds)
     return True
 
 

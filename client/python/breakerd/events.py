@@ -9,11 +9,12 @@ from __future__ import annotations
 import contextvars
 import inspect
 import threading
+import time
 import weakref
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
-from time import monotonic, sleep
+from time import monotonic
 from typing import Protocol
 
 from . import forks, inner, mistakes
@@ -138,7 +139,7 @@ class Events:
                     self._poll_service(path, began - used_at)
             pause = min(max((monotonic() - began) * PAUSE_FACTOR, PAUSE_MIN), PAUSE_MAX)
             self._deliver_changes()
-            sleep(pause)
+            time.sleep(pause)
             # Under gevent, this thread is a greenlet, which survives a fork.
             forks.check()
 

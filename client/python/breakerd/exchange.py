@@ -14,16 +14,17 @@ from .outcomes import NOT_MADE, is_interruption, is_stream_type
 from .permit import Permit
 from .proxy import Proxy, proxy_class
 from .reading import Flow, Reading
+from .service import Service
 from .streams import KnownStream
 
 T = TypeVar("T")
 
 
 class Exchange:
-    """Acquires a permit, or raises `Rejected`. The errors and the time of an upload's source are the caller's."""
+    """An allowed request. The errors and the time of an upload's source are the caller's."""
 
-    def __init__(self, client: Client, request: Any, key: Callable[[Any], str], host_of: Callable[[Any], str]) -> None:
-        self.permit = _acquire(client, request, key, host_of)
+    def __init__(self, permit: Permit, request: Any) -> None:
+        self.permit = permit
         self._stream = KnownStream(self.permit) if is_stream_type(request.headers.get("accept")) else None
         self._upload = Flow()
         self._is_uploading = False
@@ -117,15 +118,26 @@ def _source_class(kind: type) -> type:
     )
 
 
-def _acquire(client: Client, request: Any, key: Callable[[Any], str], host_of: Callable[[Any], str]) -> Permit:
+def acquire(client: Client, request: Any, key: Callable[[Any], str], host_of: Callable[[Any], str]) -> Permit:
+    """Returns the permit for a request, or raises `Rejected`."""
+    service = _service(client, request, key, host_of)
+    return service.acquire_for_guard() if service else Permit()
+
+
+async def acquire_async(client: Client, request: Any, key: Callable[[Any], str], host_of: Callable[[Any], str]) -> Permit:
+    """Like `acquire`, for a task."""
+    service = _service(client, request, key, host_of)
+    return await service.acquire_for_async_guard() if service else Permit()
+
+
+def _service(client: Client, request: Any, key: Callable[[Any], str], host_of: Callable[[Any], str]) -> Service | None:
     try:
-        service = client.service(key(request))
+        return client.service(key(request))
     except Exception as error:
         if client._raises_mistakes and (key is not host_of or host_of(request)):
             raise
         mistakes.warn("key of a request", error, "the service is named after the host, if that is a valid name")
         if not is_well_formed(host := host_of(request)):
             client._count(unguarded=1)
-            return Permit()
-        service = client.service(host)
-    return service.acquire_for_guard()
+            return None
+        return client.service(host)

@@ -62,10 +62,14 @@ def start_thread(run: Callable[[], None], name: str) -> bool:
     return True
 
 
+def uwsgi() -> object:
+    """Returns the module of uWSGI, or None in any other program."""
+    return sys.modules.get("uwsgi") or sys.modules.get("pyuwsgi")
+
+
 def _is_uwsgi_master() -> bool:
     """That process forks at any time without the GIL. If a thread holds the GIL just then, the worker deadlocks."""
-    uwsgi = sys.modules.get("uwsgi") or sys.modules.get("pyuwsgi")
-    return uwsgi is not None and not any(getattr(uwsgi, role, int)() for role in ("worker_id", "mule_id"))
+    return uwsgi() is not None and not any(getattr(uwsgi(), role, int)() for role in ("worker_id", "mule_id"))
 
 
 def _flag() -> mmap.mmap | _ProcessIdFlag:

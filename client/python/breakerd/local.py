@@ -92,12 +92,12 @@ class _Breaker:
     def __init__(self, settings: LocalBreaker, is_inherited: bool) -> None:
         self.is_inherited = is_inherited  # Whether it continues an outage that the agent has found.
         self._settings = settings
-        self._hang_us = HANG_INITIAL_US
+        self._hang_us = HANG_MIN_US
+        self._answered_at = -math.inf
         self.generation = 0
         self.state = "half_open" if is_inherited else "closed"
         self.until = 0.0  # When the next probe is due.
         self._failures = 0
-        self._hangs = 0
         self._probes = 0
         self._probes_max = 1
         self._rejections = 0  # Since the latest probe began.
@@ -122,24 +122,24 @@ class _Breaker:
 
     def record(self, now: float, outcome: int, took_us: int) -> None:
         if outcome in (SUCCESS, IGNORED):
-            self._failures = self._hangs = 0
+            self._failures, self._answered_at = 0, now
             self._hang_us = min(max(2 * took_us, HANG_MIN_US), HANG_MAX_US)
             if self.state != "closed":
                 self._enter("closed", now)
-        elif outcome == CANCELLED or (outcome == ABANDONED and took_us < self._hang_us):
+        elif outcome == CANCELLED or (outcome == ABANDONED and not self._is_hang(now, took_us)):
             self._probes = max(self._probes - 1, 0)
             if self._rejections:
                 # The probe may have needed the rejected calls, as a fan-out does.
                 self._probes_max = min(2 * self._probes_max, PROBES_MAX)
                 self._rejections = 0
         else:
-            if outcome == ABANDONED:
-                self._hangs += 1
-            # A pause of this process can cause a short hang, so that counts only together with other hangs.
-            if outcome != THROTTLED and (outcome != ABANDONED or took_us >= HANG_MAX_US):
+            if outcome != THROTTLED:
                 self._failures += 1
-            if self.state != "closed" or max(self._failures, self._hangs) >= self._settings.failures:
+            if self.state != "closed" or self._failures >= self._settings.failures:
                 self._enter("open", now)
+
+    def _is_hang(self, now: float, took_us: int) -> bool:
+        return took_us >= self._hang_us and self._answered_at <= now - took_us / 1e6
 
     def _enter(self, state: str, now: float) -> None:
         # `state_at` takes no lock, so an open breaker must never have the time of another state.
@@ -148,10 +148,10 @@ class _Breaker:
         self.state = state
         self.is_inherited &= state != "closed"
         self.generation += 1
-        self._failures = self._hangs = self._probes = self._rejections = 0
+        self._failures = self._probes = self._rejections = 0
         self._probes_max = 1
 
 
 # An abandoned call is a timeout after twice the latest latency, within these bounds. Chosen by feel.
-HANG_MIN_US, HANG_INITIAL_US, HANG_MAX_US = 90_000, 250_000, 1_000_000
+HANG_MIN_US, HANG_MAX_US = 90_000, 1_000_000
 PROBES_MAX = 1_024  # The widest fan-out that recovers.

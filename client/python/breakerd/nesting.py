@@ -8,7 +8,6 @@ a failure. Only one inner guard borrows at a time: concurrent ones are separate 
 from __future__ import annotations
 
 import functools
-import threading
 from time import monotonic_ns
 from typing import Protocol, cast
 
@@ -16,6 +15,7 @@ from . import forks
 from .holding import holder_of
 from .outcomes import FAILURES
 from .permit import NO_PERMIT, UNUSED, Call, Permit, Scope, covers, enclosing, held, is_related, set_enclosing
+from .pool import Worker, lock
 from .results import ABANDONED, CANCELLED
 
 
@@ -35,6 +35,30 @@ def acquire(service: Nestable, is_guard: bool) -> Permit:
     outer = _related(enclosing(), service.path)
     holder = holder_of(service.path) if outer is None else None
     return _acquire_inside(outer, service, None) if holder is None else _acquire_beside(holder, service, is_guard)
+
+
+def may_borrow(path: str) -> bool:
+    """Returns whether the running code has a permit for this service, a parent or an instance."""
+    return enclosing()._moment is not None and bool(_related(enclosing(), path) or holder_of(path))
+
+
+def share_worker(worker: Worker) -> bool:
+    """Lets a call stand for the nearest enclosing one in flight, whose worker it runs on. Returns whether there is one."""
+    guard: Permit | None = enclosing()
+    for _ in range(DEPTH_MAX):
+        if guard is None:
+            break
+        permit = guard
+        while permit._lender is not None:
+            permit = permit._lender
+        if (outer := permit._worker) and outer.is_active and outer.account.pool is worker.account.pool:
+            with lock[0]:
+                # With a scope, the guard does not end on the fast path, which would reuse its worker.
+                guard._scope = guard._scope or Scope(is_guard=True)
+                worker.stand_for(outer)
+            return True
+        guard = None if guard._scope is None else guard._scope.outer
+    return False
 
 
 def _acquire_beside(holder: Permit, service: Nestable, is_guard: bool) -> Permit:
@@ -76,7 +100,7 @@ def _related(permit: Permit | None, path: str) -> Permit | None:
 
 
 def _share(permit: Permit) -> SharedPermit | None:
-    with _lock[0]:
+    with lock[0]:
         scope = permit._scope = permit._scope or Scope(is_guard=True)
         if scope.shared is None and permit._moment:
             scope.shared = SharedPermit(permit._detach(), scope.outer)
@@ -100,7 +124,7 @@ class SharedPermit:
         """Returns a permit for an inner guard, or raises `Rejected`."""
         # An outcome counts for a service and its parents, so the deeper one takes it.
         target = inner if len(inner.path) > len(self._service.path) else self._service
-        with _lock[0]:
+        with lock[0]:
             is_separate = self._is_lent or self._has_ended or target._is_open()
             permit, pending = self._permit, self._pending
             if not is_separate:
@@ -124,7 +148,7 @@ class SharedPermit:
 
     def end(self, call: Call) -> None:
         """Takes the outer guard's outcome."""
-        with _lock[0]:
+        with lock[0]:
             self._has_ended = True
             outcome: Call | None = call
             if call[0] not in FAILURES or self._has_inner_failure:
@@ -140,7 +164,7 @@ class SharedPermit:
 
     def release(self, call: Call) -> None:
         """Reports a probe while the outer guard stays open. An inner guard knows better how its call goes."""
-        with _lock[0]:
+        with lock[0]:
             if self._is_lent or self._permit is None:
                 return
             permit, (outcome, took_us, kind, origin, _) = self._permit, self._pending or call
@@ -148,7 +172,7 @@ class SharedPermit:
 
     def set_resting(self, is_resting: bool) -> None:
         """Passes on whether the outer guard waits for the service, unless an inner guard makes or has made the call."""
-        with _lock[0]:
+        with lock[0]:
             if self._permit is not None and not self._is_lent:
                 self._permit._set_resting(is_resting or self._pending is not None)
 
@@ -160,7 +184,7 @@ class SharedPermit:
             raise
 
     def _take_back(self, call: Call) -> None:
-        with _lock[0]:
+        with lock[0]:
             self._is_lent = False
             self._has_inner_failure |= call[0] in FAILURES
             if call[0] != CANCELLED:
@@ -199,13 +223,10 @@ def _settle(permit: Permit | None, call: Call | None) -> None:
 
 def _reset_in_child() -> None:
     """The permits around the fork belong to the parent."""
-    _lock[0] = threading.RLock()
     set_enclosing(NO_PERMIT)
     held.set(())
 
 
-# Reentrant, because a dropped permit's finalizer can run while it is held.
-_lock = [threading.RLock()]
 forks.in_child(_reset_in_child)
 
 DEPTH_MAX = 100  # Enclosing guards that are searched.

@@ -22,6 +22,7 @@ from time import monotonic, monotonic_ns
 from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeVar, cast
 
 from .permit import IN_FLIGHT, Call, Permit, Target, enclosing, set_enclosing
+from .pool import Worker
 from .results import ABANDONED, CANCELLED, FAILURE, IGNORED, SERVICE, SUCCESS, TIMEOUT
 from .wire import CALL_US_MAX, LATE, Answer
 
@@ -112,10 +113,11 @@ class Turn:
         turn.words, turn.index, turn.word = memoryview(bytes(8)).cast("Q"), 0, 1
         return turn
 
-    def permit(self, moment: object, began: int) -> PagePermit:
+    def permit(self, moment: object, began: int, worker: Worker | None = None) -> PagePermit:
         """Returns a permit for a call that has already begun."""
         permit = PagePermit()
         permit._turn, permit._moment, permit._began, permit._scope = self, moment, began, None
+        permit._worker = worker
         return permit
 
     def under_way(self) -> int:
@@ -198,9 +200,14 @@ class PagePermit(Permit):
         turn = self._turn
         if error is not None or turn.is_attentive or self._scope is not None:
             Permit.__exit__(self, _kind, error, _trace)
-        elif self._moment is not None:
-            self._moment = None
-            turn.ended.append(monotonic_ns() - self._began)
+        elif (worker := self._worker) is not None:
+            self._moment = self._worker = None
+            now = monotonic_ns()
+            turn.ended.append(now - self._began)
+            if now < worker.account.reuse_until:
+                worker.account.idle.append(worker)
+            else:
+                worker.end(SUCCESS, (now - self._began) // 1000)
 
     def _service(self) -> Target:
         return self._turn.tally.service
@@ -209,8 +216,8 @@ class PagePermit(Permit):
         self._turn.end(call)
 
     def _detach(self) -> Permit:
-        grant = self._turn.permit(self._moment, self._began)
-        self._moment = IN_FLIGHT
+        grant = self._turn.permit(self._moment, self._began, self._worker)
+        self._moment, self._worker = IN_FLIGHT, None
         return grant
 
     def _is_outdated(self) -> bool:
@@ -219,9 +226,10 @@ class PagePermit(Permit):
 
     def _set_resting(self, is_resting: bool) -> None:
         turn = self._turn
+        Permit._set_resting(self, is_resting)
         if self._moment is IN_FLIGHT:
-            Permit._set_resting(self, is_resting)
-        elif is_resting and self._moment is not None:
+            return
+        if is_resting and self._moment is not None:
             self._moment = turn.resting
         elif self._moment is turn.resting:
             self._moment = turn.moment

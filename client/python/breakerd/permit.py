@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import functools
 import logging
+import threading
 import weakref
 from collections.abc import Callable
 from contextvars import ContextVar
-from threading import get_ident
 from time import monotonic_ns
 from typing import Protocol, TypeVar
 
@@ -15,6 +15,7 @@ from . import forks, mistakes
 from .causes import attribute, leaves
 from .marks import Mark, mark_of, set_mark
 from .outcomes import FAILURES, GOOD, NOT_MADE, classes_of, of_answer, of_error, of_status
+from .pool import Worker
 from .results import ABANDONED, CANCELLED, FAILURE, HOST, IGNORED, SERVICE, SUCCESS, THROTTLED, TIMEOUT, Outcome
 from .retry_after import wait_in_error, wait_in_headers, wait_of
 from .timer import STREAM_WAIT, timer
@@ -66,6 +67,7 @@ class Permit:
         "_unless_success",
         "_was_guard",
         "_watched_since",
+        "_worker",
     )
     _unless_success: Callable[[int, str | None], None]  # Set only inside a call with a fallback.
 
@@ -93,6 +95,7 @@ class Permit:
         self._moment: object = IN_FLIGHT  # None once the call has ended.
         self._scope: Scope | None = None
         self._lender: Permit | None = None  # The permit on which an inner guard runs.
+        self._worker: Worker | None = None
 
     @property
     def guarded(self) -> bool:
@@ -243,7 +246,7 @@ class Permit:
         if self._moment is None:
             if getattr(self, "_is_excused", False) and mark_of(error) is None:
                 # This prevents a retry. Outer guards disregard a mark without a service.
-                set_mark(error, Mark("", 0, get_ident(), is_callers=True))
+                set_mark(error, Mark("", 0, threading.get_ident(), is_callers=True))
             return
         outcome, service = outcome or of_error(error), self._service()
         if service is not None and self._began is not None:
@@ -254,12 +257,12 @@ class Permit:
                     outcome = NOT_MADE
                 elif not (self._scope and self._scope.shared):
                     outcome = NOT_MADE
-                    if thread == get_ident():
+                    if thread == threading.get_ident():
                         service.note_inner_guard()
                     elif self._scope is None or self._scope.inner_outcome is None:
                         _warn_of_lost_context(service.path.partition("/")[0])
             if outcome[0] in FAILURES or is_callers:
-                set_mark(error, Mark(service.path, self._began, get_ident(), is_callers))
+                set_mark(error, Mark(service.path, self._began, threading.get_ident(), is_callers))
         # An ignored error of a database has a kind, because a policy may list it.
         result, kind, _ = outcome
         self._end(*outcome, took_us, classes_of(error, kind) + wait_in_error(kind, error) if kind or result in FAILURES else ())
@@ -281,6 +284,9 @@ class Permit:
             if hasattr(self, "_unless_success"):
                 self._unless_success(outcome, kind)
         call = (outcome, self._took_us() if took_us is None else took_us, fitting(kind), origin, classes)
+        worker, self._worker = self._worker, None
+        if worker is not None:
+            worker.end(outcome, call[1])
         scope = self._scope
         is_repeated = outcome in FAILURES and self._repeats_inner_failure()
         if scope is None:
@@ -316,7 +322,7 @@ class Permit:
         """Moves the right to report into a new permit, which this one can lend."""
         grant = self._on_same_terms(None, self._began)
         grant._tell, grant._is_tracked, self._tell = self._tell, self._is_tracked, None
-        grant._lender = self._lender
+        grant._lender, grant._worker, self._worker = self._lender, self._worker, None
         return grant
 
     def _on_same_terms(self, tell: Callable[[Call], None] | None, began: int | None) -> Permit:
@@ -336,7 +342,9 @@ class Permit:
         """Sets whether the call is open without waiting for the service. The agent would take it for a hang."""
         if self._moment is None:
             return
-        if self._scope is not None and self._scope.shared is not None:
+        if worker := self._worker:
+            worker.set_resting(is_resting)
+        elif self._scope is not None and self._scope.shared is not None:
             self._scope.shared.set_resting(is_resting)
         elif self._lender is not None:
             self._lender._set_resting(is_resting)

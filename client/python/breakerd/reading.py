@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Iterable, Iterator
-from threading import get_ident
 from time import monotonic_ns
 from typing import TypeVar
 
@@ -82,7 +82,7 @@ class Reading(Flow):
     def resume(self) -> None:
         """The reader waits for the next piece."""
         self._permit._set_resting(False)
-        self.reader = get_ident()
+        self.reader = threading.get_ident()
         self.ask()
 
     def pause(self) -> None:

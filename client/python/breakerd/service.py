@@ -6,12 +6,14 @@ import functools
 import inspect
 import math
 import threading
+from collections import deque
 from collections.abc import Callable, Coroutine
 from time import monotonic_ns
 from types import FunctionType
 from typing import Any, ParamSpec, Protocol, TypeVar, overload
 
 from . import forks, holding, inner, nesting
+from .admission import Admission, Owner, spare_worker
 from .answers import awaited, followed
 from .events import Events, Source
 from .fallback import Answer as FallbackAnswer
@@ -35,8 +37,10 @@ from .page import (
     seconds_until,
 )
 from .permit import Permit, enclosing, set_enclosing
+from .pool import Account, Worker
 from .proxy import GeneratorFunction
 from .rejected import EVIDENCE, STATES, WHOSE, Rejected
+from .results import SUCCESS
 from .retries import Retries
 from .wire import PICK_AGENT, PICK_CLIENT, Answer
 
@@ -46,7 +50,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 Function = Callable[..., Any]
 
 
-class AgentClient(RuleSource, Source, Protocol):
+class AgentClient(Owner, RuleSource, Source, Protocol):
     """The part of `Client` that a `Service` needs."""
 
     _events: Events
@@ -57,6 +61,7 @@ class AgentClient(RuleSource, Source, Protocol):
     def ask(self, service: Service, pick: int) -> Permit: ...
     def resume(self, service: Service) -> Tally | None: ...
     def ask_why(self, service: Service, tally: Tally, take: Callable[[Answer], None]) -> None: ...
+    def _without_answer(self, service: Service, trouble: Exception) -> Permit: ...
     def _earn_retry(self, path: str) -> None: ...
     def _spend_retry(self, path: str) -> bool: ...
 
@@ -94,6 +99,7 @@ class Service:
         self._has_ended_probe = False
         # Whether guards run inside its permits from `acquire`, which the fast path does not record.
         self._has_inner_guards = False
+        self._forget_pool()
 
     @property
     def streams_hang(self) -> bool:
@@ -120,7 +126,14 @@ class Service:
         turn = self._turn
         if turn.words[turn.index] != turn.word or enclosing()._moment is not None or not unforked[0]:
             return self._acquire_to_hold()
+        try:
+            worker: Worker | None = self._idle.pop()
+        except IndexError:
+            worker = spare_worker(self._client, self)
+        if worker is None:
+            return self._acquire_to_hold()
         permit = PagePermit()
+        permit._worker = worker
         permit._turn = turn
         permit._moment = turn.moment
         permit._scope = None
@@ -130,14 +143,25 @@ class Service:
 
     def acquire_for_guard(self) -> Permit:
         """Like `acquire`, for an adapter that makes the call itself. It shares a permit that the caller holds."""
-        turn = self._turn
-        if turn.words[turn.index] != turn.word or enclosing()._moment is not None or not unforked[0]:
-            permit = self._acquire(is_guard=True)
-        else:
-            turn.begun.append(None)
-            permit = turn.permit(turn.moment, monotonic_ns())
+        permit = (enclosing()._moment is None and self._acquire_at_once()) or self._acquire(is_guard=True)
         permit._was_guard = True
         return permit
+
+    async def acquire_for_async_guard(self) -> Permit:
+        """Like `acquire_for_guard`, but it can wait for a worker in an event loop."""
+        if enclosing()._moment is None and (permit := self._acquire_at_once()):
+            permit._was_guard = True
+            return permit
+        self._prepare()
+        if nesting.may_borrow(self.path):
+            return self.acquire_for_guard()
+        try:
+            permit = self._acquire_nested_at_once() or await Admission(self._client, self, self._decide).wait_async()
+        except Rejected as rejected:
+            self._announce_rejection(rejected)
+            raise
+        permit._was_guard = True
+        return self._announce(permit)
 
     def call(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Acquires a permit, calls the function, and reports the outcome."""
@@ -250,17 +274,39 @@ class Service:
         """Drops what a thread of the parent process may have held."""
         self._probe_turn = threading.Lock()
         self.placed, self._turn, self.asked_on = None, NO_TURN, None
+        self._forget_pool()
+
+    def _forget_pool(self) -> None:
+        self._account: Account | None = None  # That of the last call on the slow path.
+        self._idle: deque[Worker] = deque()  # The workers that the fast path may take.
+        self._mixed_until = 0
+        self.has_shared_pool = False
+
+    def _use(self, account: Account) -> None:
+        """Notes the pool of a call. The fast path cannot afford to look it up, so it is off while calls come from several."""
+        if self._account not in (None, account):
+            self._mixed_until = monotonic_ns() + MIXED_MEMORY_NS
+        self._account = account
+        self.has_shared_pool = bool(account.pool.size.group) and not self._client._accounts.is_agent_old
+        self._idle = deque() if self.has_shared_pool or monotonic_ns() < self._mixed_until else account.idle
 
     def _run(self, function: Function, fallback: Function | None, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
         """Runs one call. The fast path repeats `acquire`, because calling it would cost a tenth more."""
         turn = self._turn
         if turn.words[turn.index] != turn.word or enclosing()._moment is not None or not unforked[0]:
             return self._run_otherwise(function, fallback, args, kwargs)
+        try:
+            worker: Worker | None = self._idle.pop()
+        except IndexError:
+            worker = spare_worker(self._client, self)
+        if worker is None:
+            return self._run_otherwise(function, fallback, args, kwargs)
         permit = PagePermit()
+        permit._worker = worker
         permit._turn = turn
         permit._moment = turn.moment
         permit._scope = None
-        permit._began = monotonic_ns()
+        permit._began = began = monotonic_ns()
         turn.begun.append(None)
         set_enclosing(permit)
         try:
@@ -271,8 +317,13 @@ class Service:
         if turn.is_attentive or type(answer) not in COMPLETE or permit._scope is not None:
             permit._leave()
             return followed(answer, permit)
-        permit._moment = None
-        turn.ended.append(monotonic_ns() - permit._began)
+        permit._moment = permit._worker = None
+        now = monotonic_ns()
+        turn.ended.append(now - began)
+        if now < worker.account.reuse_until:
+            worker.account.idle.append(worker)
+        else:
+            worker.end(SUCCESS, (now - began) // 1000)
         return answer
 
     def _run_otherwise(
@@ -301,7 +352,7 @@ class Service:
     ) -> Any:
         """Runs one call of an async function."""
         try:
-            permit = self.acquire_for_guard()
+            permit = await self.acquire_for_async_guard()
         except Rejected as rejected:
             if fallback is None:
                 raise
@@ -343,25 +394,57 @@ class Service:
             holding.hold(permit)
         return permit
 
+    def _acquire_at_once(self) -> Permit | None:
+        """Returns a permit if the cached decision applies, and the pool is less than half full."""
+        turn = self._turn
+        if turn.words[turn.index] != turn.word or not unforked[0]:
+            return None
+        try:
+            worker: Worker | None = self._idle.pop()
+        except IndexError:
+            worker = spare_worker(self._client, self)
+        if worker is None:
+            return None
+        turn.begun.append(None)
+        return turn.permit(turn.moment, monotonic_ns(), worker)
+
+    def _acquire_nested_at_once(self) -> Permit | None:
+        permit = self._acquire_at_once()
+        if permit and permit._worker:
+            nesting.share_worker(permit._worker)
+        return permit
+
     def _acquire(self, is_guard: bool) -> Permit:
-        """Gets a permit when the cached decision does not apply, or inside another guard."""
-        forks.check()
-        holding.has_released()
-        events = self._client._events
-        if events.listeners:
-            events.follow(self.path)
+        """Gets a permit on the slow path."""
+        self._prepare()
         try:
             permit = nesting.acquire(self, is_guard) if enclosing()._moment is not None else self._acquire_alone()
         except Rejected as rejected:
-            inner.observe(self.path, None)
-            events.rejected(self.path, rejected)
+            self._announce_rejection(rejected)
             raise
+        return self._announce(permit)
+
+    def _prepare(self) -> None:
+        forks.check()
+        holding.has_released()
+        if self._client._events.listeners:
+            self._client._events.follow(self.path)
+
+    def _announce(self, permit: Permit) -> Permit:
         inner.observe(self.path, permit)
-        if events.listeners:
-            events.compare(self.path)
+        if self._client._events.listeners:
+            self._client._events.compare(self.path)
         return permit
 
+    def _announce_rejection(self, rejected: Rejected) -> None:
+        inner.observe(self.path, None)
+        self._client._events.rejected(self.path, rejected)
+
     def _acquire_alone(self) -> Permit:
+        """Gets a worker and a permit."""
+        return self._acquire_nested_at_once() or Admission(self._client, self, self._decide).wait()
+
+    def _decide(self, is_counted: bool) -> Permit:
         """Gets a permit from the page or the agent."""
         tally = self.placed or self._client.resume(self)
         if tally is None:
@@ -378,7 +461,7 @@ class Service:
         if not is_in_share and (share or not self._has_ended_probe):
             tally.refused.append(None)
             raise self._refusal(tally, word)
-        if word & PERMIT or not is_in_share:
+        if word & PERMIT or is_counted or not is_in_share:
             return self._ask_in_turn(tally, word, PICK_CLIENT if is_in_share else PICK_AGENT)
         turn = tally.turn(word)
         if share == ALL_PPM and not self._has_inner_guards:
@@ -402,10 +485,14 @@ class Service:
         self._has_ended_probe = False
         return self._client.ask(self, pick)
 
+    def _without_answer(self, trouble: Exception) -> Permit:
+        return self._client._without_answer(self, trouble)
+
     def _take_over(self, parent: nesting.Nestable) -> Permit:
         """Asks for a call that its parent's share has already admitted. The agent samples it only for a smaller share."""
         ours, theirs = self._word(), parent._word()
-        return self._ask(PICK_CLIENT if ours and theirs and ours & SHARE >= theirs & SHARE else PICK_AGENT)
+        pick = PICK_CLIENT if ours and theirs and ours & SHARE >= theirs & SHARE else PICK_AGENT
+        return Admission(self._client, self, lambda _: self._ask(pick)).wait()
 
     def _word(self) -> int | None:
         """Returns the page's decision, if the service has a slot. Calls that share a permit leave it idle."""
@@ -452,6 +539,7 @@ def _is_async(function: Function) -> bool:
 
 
 HANG_MEMORY_NS = 25 * 10**9  # Shorter than a probe's lease, so that quiet streams cannot hold the probes twice.
+MIXED_MEMORY_NS = 60 * 10**9  # A pool with fewer calls than one in this time does not fill.
 HANGING_MAX = 16_384  # Services whose hanging streams are remembered: as many as a page has.
 # Never matches, which forces the slow path.
 NO_TURN = Turn.nowhere()

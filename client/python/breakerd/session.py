@@ -23,6 +23,7 @@ from contextlib import contextmanager, suppress
 from time import monotonic, monotonic_ns
 
 from . import forks
+from .accounts import Accounts
 from .backlog import Backlog
 from .page import (
     BEAT_MAX,
@@ -58,6 +59,8 @@ from .wire import (
     LOCATE,
     LOCATED,
     PICK_AGENT,
+    POOL_MARKER,
+    POOLS_SINCE,
     QUERY,
     REPORT,
     REPORT_BATCH,
@@ -70,6 +73,7 @@ from .wire import (
     VERDICT,
     Answer,
     decode,
+    decode_limits,
     pack,
     version_of,
 )
@@ -98,7 +102,9 @@ class Session:
         slots: dict[str, Slot] | None = None,
         hello: bytes = HELLO,
         on_answer: Callable[[], None] = lambda: None,
+        accounts: Accounts | None = None,
     ) -> None:
+        self._accounts = accounts or Accounts(None, has_local_breaker=False)
         self._on_answer = on_answer
         self.is_over = False
         self.has_served = False
@@ -246,6 +252,7 @@ class Session:
         until = monotonic() + wait
         with suppress(*TROUBLE), self._speaking(wait):
             self._adopt_resumed()
+            self._tell_pools()
             self._tell_news(tuple(self._tallies))
             while self._backlog and not self._version and monotonic() < until:
                 self._hear(until - monotonic())
@@ -264,6 +271,7 @@ class Session:
         """Closes the connection and stops using its page."""
         self.is_over = True
         self._line.close()
+        self._accounts.orphan_calls()
         for tally in (*self._all_tallies(), *(tally for _, tally in tuple(self._resumed))):
             tally.leave()
         self.wake()
@@ -323,7 +331,10 @@ class Session:
         if self._reports:
             # Calls that have ended must free their permits first.
             self._tell_news(())
-        for acquire in list(self._acquires):
+        acquires = list(self._acquires)
+        # The agent must know the pool of each of these calls.
+        self._tell_pools()
+        for acquire in acquires:
             service = acquire.service
             if not self._acquires.pop(acquire, False):
                 continue
@@ -351,9 +362,11 @@ class Session:
         question = self._next_id
         self._next_id = (question + 1) % 2**32
         self._owed[question] = then
-        body = pack("n", question) + request
-        self._out += struct.pack("<I", len(body)) + body
+        self._send_frame(pack("n", question) + request)
         return question
+
+    def _send_frame(self, body: bytes) -> None:
+        self._out += struct.pack("<I", len(body)) + body
 
     def _push(self) -> None:
         """Writes as much as the socket takes."""
@@ -399,6 +412,7 @@ class Session:
             self._version = version_of(bytes(self._heard), has_namespace=self._has_namespace)
             self._heard.clear()
             self.count(connections=1)
+            self._accounts.connected(self._version)
             if self._service_name and self._version > 9:
                 self._send(pack("nt", INTRODUCE, self._service_name), lambda _: None)
             self._start_thread()
@@ -417,8 +431,12 @@ class Session:
                 raise ValueError(f"a frame of {end - 4} bytes, at most {FRAME_MAX} are allowed")
             if len(self._heard) < end:
                 return
-            question, answer = decode(bytes(self._heard[4:end]))
+            body = bytes(self._heard[4:end])
             del self._heard[:end]
+            if body.startswith(POOL_MARKER):
+                self._accounts.set_limits(*decode_limits(body))
+                continue
+            question, answer = decode(body)
             if question not in self._owed:
                 raise ValueError(f"response to unknown request {question}")
             self.has_served = True
@@ -467,7 +485,7 @@ class Session:
                 self._adopt_resumed()
                 if self._silent_since is None:
                     self._send_backlog()
-                has_news = self._tell_news(tuple(self._tallies))
+                has_news = self._tell_pools() | self._tell_news(tuple(self._tallies))
                 with suppress(TimeoutError):
                     self._hear(0)
                     self._send_backlog()
@@ -479,7 +497,7 @@ class Session:
                     and not any(self._under_way.values())
                     and not any(tally.is_polled() for tally in self._all_tallies())
                 ):
-                    pause = None
+                    pause = TELLING_MAX if self._version >= POOLS_SINCE and self._accounts.active else None
         with self._lock:
             for then in self._owed.values():
                 then((FAILED, None, "the connection was closed"))
@@ -487,6 +505,13 @@ class Session:
 
     def _all_tallies(self) -> list[Tally]:
         return [tally for tallies in tuple(self._tallies.values()) for tally in tallies]
+
+    def _tell_pools(self) -> bool:
+        """Queues the reports on worker pools that are due. Returns whether there were any."""
+        reports = self._accounts.reports() if self._version >= POOLS_SINCE else []
+        for report in reports:
+            self._send_frame(report)
+        return bool(reports)
 
     def _tell_news(self, paths: Iterable[str]) -> bool:
         """Queues reports of the page's decisions and of outcomes. Returns whether there were any."""

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from time import monotonic_ns
 from typing import NamedTuple
 
+from .accounts import Accounts
 from .client import Client
 from .fallback import Rule
 from .names import checked
@@ -45,6 +46,7 @@ class FakeClient(Client):
 
     def __init__(self) -> None:
         super().__init__()
+        self._accounts = Accounts(None, has_local_breaker=False)
         self._events.is_polled = False
         self._breakers: defaultdict[str, _Breaker] = defaultdict(_Breaker)
         # Reentrant, because a dropped permit's finalizer can run while it is held.

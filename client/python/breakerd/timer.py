@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import threading
+import time
 from collections import deque
 from collections.abc import Callable
-from time import monotonic, sleep
+from time import monotonic
 
 from . import forks
 
@@ -39,7 +40,7 @@ class Timer:
         try:
             while self._waiting:
                 due, function = self._waiting.popleft()
-                sleep(max(due - monotonic(), 0))
+                time.sleep(max(due - monotonic(), 0))
                 function()
         finally:
             self._running.release()

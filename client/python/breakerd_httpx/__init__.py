@@ -21,7 +21,7 @@ from typing import Any, TypeVar
 import httpx
 
 import breakerd
-from breakerd.exchange import Exchange, Source
+from breakerd.exchange import Exchange, Source, acquire, acquire_async
 from breakerd.hosts import host_name
 from breakerd.reading import Reading
 
@@ -70,7 +70,7 @@ class BreakerTransport(httpx.BaseTransport):
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
         """Sends the request, if it is allowed."""
-        with _Exchange(self._client, request, self._key) as exchange:
+        with _Exchange(acquire(self._client, request, self._key, host_of), request) as exchange:
             response = _chosen(self._transport, self._mounts, request).handle_request(request)
         return exchange.follow(response, _Body)
 
@@ -108,7 +108,7 @@ class AsyncBreakerTransport(httpx.AsyncBaseTransport):
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         """Sends the request, if it is allowed."""
-        with _Exchange(self._client, request, self._key) as exchange:
+        with _Exchange(await acquire_async(self._client, request, self._key, host_of), request) as exchange:
             response = await _chosen(self._transport, self._mounts, request).handle_async_request(request)
         return exchange.follow(response, _AsyncBody)
 
@@ -130,8 +130,8 @@ class AsyncBreakerTransport(httpx.AsyncBaseTransport):
 class _Exchange(Exchange):
     """Watches a request's upload and limits its timeouts while it is sent, and then restores both."""
 
-    def __init__(self, client: breakerd.Client, request: httpx.Request, key: Callable[[httpx.Request], str]) -> None:
-        super().__init__(client, request, key, host_of)
+    def __init__(self, permit: breakerd.Permit, request: httpx.Request) -> None:
+        super().__init__(permit, request)
         self._request, self._source, self._extensions = request, request.stream, request.extensions
         self._timeouts: dict[str, float | None] = {}
 

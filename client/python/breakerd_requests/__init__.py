@@ -16,9 +16,9 @@ from __future__ import annotations
 
 import copy
 import functools
+import threading
 from collections.abc import Callable
 from contextlib import suppress
-from threading import get_ident
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -27,7 +27,7 @@ from requests.adapters import HTTPAdapter
 from urllib3 import HTTPResponse, Timeout
 
 import breakerd
-from breakerd.exchange import Exchange
+from breakerd.exchange import Exchange, acquire
 from breakerd.hosts import host_name
 from breakerd.reading import Reading
 
@@ -52,7 +52,7 @@ class BreakerAdapter(HTTPAdapter):
 
     def send(self, request: PreparedRequest, stream: bool = False, timeout: Any = None, *rest: Any, **options: Any) -> Response:
         """Sends the request, if it is allowed."""
-        exchange, body = Exchange(self._client, request, self._key, host_of), request.body
+        exchange, body = Exchange(acquire(self._client, request, self._key, host_of), request), request.body
         try:
             request.body = _watched(body, exchange)
             response = super().send(request, stream, _limited(timeout, exchange), *rest, **options)
@@ -125,6 +125,6 @@ def _iterate(raw: Any, method: Callable[..., Any], *args: Any, **options: Any) -
 
 def _close(raw: Any, method: Callable[..., Any], *args: Any, **options: Any) -> Any:
     # urllib3 itself closes a body whose chunks break off, before it raises the error.
-    if raw._breakerd_reading.reader != get_ident():
+    if raw._breakerd_reading.reader != threading.get_ident():
         raw._breakerd_reading.end()
     return method(raw, *args, **options)

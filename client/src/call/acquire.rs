@@ -17,6 +17,7 @@ use crate::client::Client;
 use crate::error::{AskError, Rejected};
 use crate::fast_path::entry::{PageDecision, ServiceEntry};
 use crate::options::AcquireOptions;
+use crate::pool::Worker;
 use crate::wire::{Pick, Purpose};
 
 /// Waits for a permit. It asks when it is first polled.
@@ -96,7 +97,7 @@ impl<'s> Acquire<'s> {
         if let Some(permit) = self.of_holder() {
             return Ok(Ok(permit));
         }
-        match self.entry.decide(self.options.measured_by) {
+        match self.entry.decide_at_once(self.options.measured_by) {
             PageDecision::Go(pass) => Ok(Ok(Permit::passed(self.entry, pass))),
             PageDecision::Refuse { word, until } => Ok(Err(Rejected::by_page(word, until))),
             PageDecision::Ask(pick) => Err(self.decided(pick)),
@@ -150,7 +151,7 @@ impl<'s> Future for Acquire<'s> {
         if let Some(permit) = self.of_holder() {
             return Poll::Ready(Ok(permit));
         }
-        match self.entry.decide(self.options.measured_by) {
+        match self.entry.decide_at_once(self.options.measured_by) {
             PageDecision::Go(pass) => Poll::Ready(Ok(Permit::passed(self.entry, pass))),
             PageDecision::Refuse { word, until } => {
                 Poll::Ready(Err(self.client.reject_by_page(self.entry, word, until)))
@@ -166,6 +167,19 @@ async fn ask<'s>(
     entry: &'s Arc<ServiceEntry>,
     options: AcquireOptions,
     pick: Option<Pick>,
+) -> AcquireResult<'s> {
+    // The page has not been read for a call that needs a worker.
+    let pick = pick.filter(|pick| *pick == Pick::Client || !entry.needs_worker());
+    let worker = client.take_worker(entry).await?;
+    Ok(ask_breaker(client, entry, options, pick, worker.as_ref()).await?.holding(worker))
+}
+
+async fn ask_breaker<'s>(
+    client: &'s Client,
+    entry: &'s Arc<ServiceEntry>,
+    options: AcquireOptions,
+    pick: Option<Pick>,
+    worker: Option<&Worker>,
 ) -> AcquireResult<'s> {
     let resumes = || client.liveness().is_live() && entry.resume();
     let mut decision = pick.map_or_else(|| entry.decide(options.measured_by), PageDecision::Ask);
@@ -185,7 +199,8 @@ async fn ask<'s>(
         Some((word, Purpose::Probe)) => Some(entry.take_probe_turn().ok_or_else(|| entry.refuse_without_permit(word))?),
         _ => None,
     };
-    agent::ask(client, entry, options, pick).await
+    // Boxed, so that a call that only needs a worker has a small future.
+    Box::pin(agent::ask(client, entry, options, pick, worker)).await
 }
 
 /// Acquires a permit inside a related guard.
@@ -209,10 +224,14 @@ fn ask_inside<'s>(
     Box::pin(async move {
         let Some(outer) = outer else {
             let permit = match parent {
-                Some(parent) => agent::ask(&client, &entry, options, pick_after(&parent, &entry)).await,
-                None => ask(&client, &entry, options, None).await,
+                Some(parent) => {
+                    let worker = client.take_worker(&entry).await?;
+                    let pick = pick_after(&parent, &entry);
+                    agent::ask(&client, &entry, options, pick, worker.as_ref()).await?.holding(worker)
+                }
+                None => ask(&client, &entry, options, None).await?,
             };
-            return Ok(permit?.into_owned());
+            return Ok(permit.into_owned());
         };
         // An outcome counts for a service and its parents, so the deeper one takes it.
         let is_outer_deeper = outer.entry.path().len() >= entry.path().len();

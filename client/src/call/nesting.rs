@@ -14,6 +14,8 @@ pub use self::inherited::EnclosingGuards;
 pub(crate) use self::shared::{SharedPermit, Step};
 use super::permit::HeldPermit;
 use crate::client::Client;
+use crate::fast_path::entry::ServiceEntry;
+use crate::pool::WorkerId;
 
 /// The permit of a guard whose call may contain other guards.
 #[derive(Debug)]
@@ -99,6 +101,17 @@ pub(crate) fn is_inside() -> bool {
 #[cold]
 pub(crate) fn enclosing(client: &Client, path: &str) -> Option<Arc<SharedPermit>> {
     STACK.with_borrow_mut(|stack| share(stack, client, path))
+}
+
+/// Returns the worker of the nearest enclosing guard of another service of the same client.
+pub(crate) fn enclosing_worker(inner: &ServiceEntry) -> Option<WorkerId> {
+    let is_other =
+        |outer: &ServiceEntry| outer.owner().is_same(inner.owner()) && !is_related(outer.path(), inner.path());
+    let worker = |frame: &Frame| match &frame.permit {
+        HeldPermit::Boxed(permit) if is_other(permit.entry()) => permit.worker_id(),
+        _ => None,
+    };
+    is_inside().then(|| STACK.with_borrow(|stack| stack.iter().rev().find_map(worker)))?
 }
 
 fn share(stack: &mut Vec<Frame>, client: &Client, path: &str) -> Option<Arc<SharedPermit>> {

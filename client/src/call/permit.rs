@@ -23,6 +23,7 @@ use crate::fast_path::entry::ServiceEntry;
 use crate::fast_path::page_call::PageCall;
 use crate::fast_path::pass::Pass;
 use crate::local_breaker::LocalCall;
+use crate::pool::{Worker, WorkerId};
 use crate::wire::{self, CallReport, Outcome, Receipt, Request, Response, Retry};
 
 /// Permission to make one call. Use it to report the outcome.
@@ -48,6 +49,8 @@ struct BoxedPermit {
     grant: GrantSource,
     /// Whether the entry counts this call as resting.
     is_resting: bool,
+    /// It is released after the report, so that the agent sees that before the next call.
+    worker: Option<Worker>,
 }
 
 #[derive(Debug)]
@@ -103,6 +106,8 @@ struct AgentGrant {
     waited: Duration,
     /// Set while guards in the holder's task may run on this permit.
     registration: Option<Registration>,
+    /// The worker of the permit that this one stands for.
+    delegated_worker: Option<WorkerId>,
 }
 
 /// How a call was let through.
@@ -151,8 +156,27 @@ impl<'s> Permit<'s> {
             granted_at: Instant::now(),
             waited,
             registration: None,
+            delegated_worker: None,
         };
         Self::boxed(client, entry, GrantSource::Asked(asked))
+    }
+
+    /// Attaches the worker of a call that has just been allowed.
+    pub(crate) fn holding(self, worker: Option<Worker>) -> Self {
+        let Some(mut worker) = worker else { return self };
+        worker.record_sent(self.parts().1.is_ok(), self.waited());
+        let mut permit = self.into_owned();
+        if let PermitKind::Boxed(boxed) = &mut permit.0
+            && let Some(boxed) = boxed.get_mut()
+        {
+            boxed.worker = Some(worker);
+        }
+        permit
+    }
+
+    pub(crate) fn worker_id(&self) -> Option<WorkerId> {
+        let PermitKind::Boxed(boxed) = &self.0 else { return None };
+        boxed.get()?.worker.as_ref().map(Worker::id).or_else(|| self.parts().1.err()?.delegated_worker)
     }
 
     /// Returns the delay that a drill injected.
@@ -181,6 +205,7 @@ impl<'s> Permit<'s> {
             granted_at: Instant::now(),
             waited: Duration::ZERO,
             registration: None,
+            delegated_worker: None,
         };
         Self::boxed(client, entry, GrantSource::Asked(asked))
     }
@@ -198,6 +223,7 @@ impl<'s> Permit<'s> {
             granted_at: Instant::now(),
             waited: Duration::ZERO,
             registration: None,
+            delegated_worker: None,
         };
         Some(Self::boxed(client, entry, GrantSource::Asked(asked)))
     }
@@ -237,6 +263,7 @@ impl<'s> Permit<'s> {
             granted_at: Instant::now(),
             waited: Duration::ZERO,
             registration: None,
+            delegated_worker: self.worker_id(),
         }
     }
 
@@ -276,6 +303,9 @@ impl<'s> Permit<'s> {
     pub(crate) fn set_resting(&mut self, is_resting: bool) {
         let PermitKind::Boxed(boxed) = &mut self.0 else { return };
         let Some(boxed) = boxed.get_mut() else { return };
+        if let Some(worker) = &mut boxed.worker {
+            worker.set_resting(is_resting);
+        }
         match &mut boxed.grant {
             GrantSource::Passed(_) => boxed.set_resting(is_resting),
             GrantSource::Asked(AgentGrant { recipient: Recipient::Guard(guard), .. }) => guard.set_resting(is_resting),
@@ -301,6 +331,7 @@ impl<'s> Permit<'s> {
             entry: Arc::clone(entry),
             grant,
             is_resting: false,
+            worker: None,
         })))
     }
 
@@ -454,6 +485,7 @@ impl<'s> Permit<'s> {
     pub async fn report_and_wait(self, call: CallReport) -> Result<Option<Receipt>, AskError> {
         let Permit(PermitKind::Boxed(boxed)) = self.into_owned() else { return Ok(None) };
         let Some(mut boxed) = boxed.take() else { return Ok(None) };
+        boxed.set_outcome(&call);
         let (request, connection) = match std::mem::replace(&mut boxed.grant, GrantSource::Ended) {
             GrantSource::Passed(pass) => {
                 boxed.entry.ended();
@@ -471,6 +503,7 @@ impl<'s> Permit<'s> {
             },
             GrantSource::Ended => (None, None),
         };
+        boxed.worker = None;
         let Some(request) = request else { return Ok(None) };
         match boxed.client.exchange(request, connection, boxed.client.deadline()).await?.response {
             Response::Reported(receipt) => Ok(Some(receipt)),
@@ -627,16 +660,31 @@ impl BoxedPermit {
         }
     }
 
+    fn set_outcome(&mut self, call: &CallReport) {
+        if let Some(worker) = &mut self.worker {
+            worker.set_outcome(call);
+        }
+    }
+
     /// Ends the call. `reported` is `None` if the permit was dropped.
     fn end(&mut self, reported: Option<CallReport>) {
         self.set_resting(false);
         match std::mem::replace(&mut self.grant, GrantSource::Ended) {
             GrantSource::Passed(pass) => match reported {
-                Some(call) => pass.report(&self.entry, call),
-                None => pass.leave(&self.entry),
+                Some(call) => {
+                    self.set_outcome(&call);
+                    pass.report(&self.entry, call);
+                }
+                None => {
+                    let by_worker = || Some(self.entry.was_abandoned(self.worker.as_ref()?.took(Instant::now())));
+                    if pass.leave(&self.entry).or_else(by_worker) == Some(true) {
+                        self.set_outcome(&CallReport::of(Outcome::Abandoned));
+                    }
+                }
             },
             GrantSource::Asked(asked) => {
                 let call = reported.unwrap_or_else(|| asked.left(&self.entry));
+                self.set_outcome(&call);
                 match asked.recipient {
                     Recipient::Agent(Ticket { id, connection }) => {
                         let request = ending(&self.entry, id, asked.granted_at, call);

@@ -203,7 +203,7 @@ impl Client {
         {
             return Ok(Ok(permit.into_held()));
         }
-        let pick = match entry.map(|entry| (entry, entry.decide(MeasuredBy::Library))) {
+        let pick = match entry.map(|entry| (entry, entry.decide_at_once(MeasuredBy::Library))) {
             Some((entry, PageDecision::Go(pass))) => {
                 return Ok(Ok(HeldPermit::Passed(PageCall::new(Arc::clone(entry), pass))));
             }

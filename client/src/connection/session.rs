@@ -31,13 +31,15 @@ use crate::counters::LiveCounters;
 use crate::error::{AskError, reasons};
 use crate::fast_path::liveness::Liveness;
 use crate::fast_path::report_batcher::ReportBatcher;
+use crate::pool::{Due, Pool, REPORT_INTERVAL};
+use crate::wire::workers::{self, Limits, Mixed, MixedDecoder};
 use crate::wire::{
     BatchEntry, ClientCodec, FRAME_MAX, Request, RequestFrame, Response, ResponseFrame, Verdict, WireError,
 };
 
 /// A connection after the handshake.
 pub(crate) struct Session {
-    answers: FramedRead<ReadHalf<AgentStream>, ClientCodec>,
+    answers: FramedRead<ReadHalf<AgentStream>, MixedDecoder<ResponseFrame, Limits>>,
     writer: WriteHalf<AgentStream>,
     /// The version of the protocol that both sides speak.
     version: u16,
@@ -55,6 +57,18 @@ pub(crate) struct Session {
     liveness: Arc<Liveness>,
     backlog: Arc<Backlog>,
     tally: Arc<LiveCounters>,
+    pool: Arc<Pool>,
+    /// Whether the pool has services to report on. An idle process never wakes up.
+    is_pool_in_use: bool,
+}
+
+/// The parts of a client that outlast a connection.
+#[derive(Clone)]
+pub(crate) struct SharedState {
+    pub(crate) liveness: Arc<Liveness>,
+    pub(crate) backlog: Arc<Backlog>,
+    pub(crate) tally: Arc<LiveCounters>,
+    pub(crate) pool: Arc<Pool>,
 }
 
 impl Session {
@@ -63,13 +77,11 @@ impl Session {
         version: u16,
         number: ConnectionNumber,
         silence_timeout: Duration,
-        liveness: &Arc<Liveness>,
-        backlog: &Arc<Backlog>,
-        tally: &Arc<LiveCounters>,
+        SharedState { liveness, backlog, tally, pool }: SharedState,
     ) -> Self {
         let (reader, writer) = tokio::io::split(line);
         Self {
-            answers: FramedRead::new(reader, ClientCodec::default()),
+            answers: FramedRead::new(reader, MixedDecoder::default()),
             writer,
             version,
             out: BytesMut::new(),
@@ -81,9 +93,11 @@ impl Session {
             silence_timeout,
             has_served: false,
             gather: ReportBatcher::default(),
-            liveness: Arc::clone(liveness),
-            backlog: Arc::clone(backlog),
-            tally: Arc::clone(tally),
+            liveness,
+            backlog,
+            tally,
+            pool,
+            is_pool_in_use: false,
         }
     }
 
@@ -99,6 +113,8 @@ impl Session {
 
     /// Serves the queue until the connection fails, or the queue is closed and everything is sent.
     pub(crate) async fn run(&mut self, first: QueuedRequest, queue: &mut QueueReceiver) -> Result<(), AskError> {
+        self.pool.ledger().connected(self.version);
+        self.report_pool(Due::All);
         self.take(first);
         let cut_off = FlushOnDrop { session: self, queue };
         let ended = cut_off.session.serve(cut_off.queue).await;
@@ -109,12 +125,23 @@ impl Session {
     async fn serve(&mut self, queue: &mut QueueReceiver) -> Result<(), AskError> {
         let mut silence = std::pin::pin!(sleep(self.silence_timeout));
         let mut look = std::pin::pin!(sleep(Duration::ZERO));
+        let pool = Arc::clone(&self.pool);
+        let mut urgent_report = std::pin::pin!(pool.urgent_report());
+        let mut regular_report = std::pin::pin!(sleep(REPORT_INTERVAL));
         let mut excused = None;
         loop {
             let has_room = self.pending.len() < PENDING_MAX && self.out.len() < OUT_MAX;
             tokio::select! {
                 biased;
                 answer = self.answers.next() => self.receive(answer)?,
+                // Before the queue, so that the agent knows the pool when it decides the first call.
+                () = &mut urgent_report, if has_room => {
+                    urgent_report.set(pool.urgent_report());
+                    if !self.is_pool_in_use {
+                        regular_report.set(sleep(REPORT_INTERVAL));
+                    }
+                    self.report_pool(Due::Urgent);
+                }
                 queued = queue.recv(), if has_room => match queued {
                     Some(queued) => self.take(queued),
                     None => return timeout(self.silence_timeout, self.finish()).await.unwrap_or(Ok(())),
@@ -142,6 +169,10 @@ impl Session {
                     }
                     silence.as_mut().reset(due);
                 }
+                () = &mut regular_report, if has_room && self.is_pool_in_use => {
+                    regular_report.set(sleep(REPORT_INTERVAL));
+                    self.report_pool(Due::All);
+                }
                 () = &mut look, if has_room && self.gather.pause().is_some() => {
                     let now = Instant::now();
                     let requests = self.gather.look(now, self.liveness.page().beat());
@@ -156,6 +187,7 @@ impl Session {
     /// Fails all pending requests.
     pub(crate) fn end(mut self, why: &AskError) {
         self.liveness.disconnected();
+        self.pool.ledger().is_connected = false;
         self.tally.reports_lost.add(self.gather.end());
         for reply in self.pending.into_values() {
             match reply {
@@ -178,8 +210,22 @@ impl Session {
         }
     }
 
+    fn report_pool(&mut self, due: Due) {
+        if self.version < workers::SINCE {
+            return;
+        }
+        let (reports, is_in_use) = self.pool.ledger().take_reports(due);
+        self.is_pool_in_use = is_in_use;
+        for report in reports {
+            workers::encode(&report, &mut self.out).expect("invariant: a valid name fits in a frame");
+        }
+    }
+
     /// Sends batched reports.
     fn send_reports(&mut self, requests: Vec<Request>) {
+        for (entry, news) in self.gather.take_news() {
+            self.pool.ledger().observe(Instant::now(), &entry, news);
+        }
         for request in requests {
             let calls = match &request {
                 Request::ReportBatch { entries } => entries.iter().map(|entry| u64::from(entry.repeat)).sum(),
@@ -234,6 +280,7 @@ impl Session {
     }
 
     fn send_all_reports(&mut self) {
+        self.report_pool(Due::Rejections);
         self.batch_backlog();
         let requests = self.gather.requests(Instant::now());
         self.send_reports(requests);
@@ -270,9 +317,13 @@ impl Session {
         self.next_id = id.wrapping_add(1);
     }
 
-    fn receive(&mut self, answer: Option<Result<ResponseFrame, WireError>>) -> Result<(), AskError> {
+    fn receive(&mut self, answer: Option<Result<Mixed<ResponseFrame, Limits>, WireError>>) -> Result<(), AskError> {
         let frame = match answer {
-            Some(Ok(frame)) => frame,
+            Some(Ok(Mixed::Frame(frame))) => frame,
+            Some(Ok(Mixed::Workers(limits))) => {
+                self.pool.ledger().set_limits(limits);
+                return Ok(());
+            }
             Some(Err(WireError::Io(error))) => return Err(AskError::no_agent(&error)),
             Some(Err(error)) => return Err(AskError::protocol(error.to_string())),
             None => return Err(connection_ended()),

@@ -14,13 +14,14 @@ use tokio::time::{Instant, timeout};
 use super::backlog::Backlog;
 use super::queue::{ConnectionNumber, QueueReceiver, QueuedRequest};
 use super::reconnect::Reconnect;
-use super::session::{Session, connection_ended};
+use super::session::{Session, SharedState, connection_ended};
 use super::transport::{Connector, Welcomed};
 use crate::agent_loss::LossAlarm;
 use crate::counters::LiveCounters;
 use crate::error::AskError;
 use crate::fast_path::liveness::Liveness;
 use crate::options::Options;
+use crate::pool::{Pool, Size};
 
 pub(crate) struct ConnectionTask {
     connector: Connector,
@@ -29,9 +30,7 @@ pub(crate) struct ConnectionTask {
     silence_timeout: Duration,
     connections: u64,
     last_failure: AskError,
-    liveness: Arc<Liveness>,
-    backlog: Arc<Backlog>,
-    tally: Arc<LiveCounters>,
+    shared: SharedState,
     alarm: Arc<LossAlarm>,
 }
 
@@ -45,6 +44,7 @@ impl ConnectionTask {
         tally: &Arc<LiveCounters>,
         alarm: &Arc<LossAlarm>,
     ) -> Self {
+        let pool = Arc::new(Pool::new(connector.workers().unwrap_or(Size::EVENT_LOOP)));
         Self {
             connector,
             queue,
@@ -52,11 +52,18 @@ impl ConnectionTask {
             silence_timeout: options.silence_timeout(),
             connections: 0,
             last_failure: connection_ended(),
-            liveness: Arc::clone(liveness),
-            backlog: Arc::clone(backlog),
-            tally: Arc::clone(tally),
+            shared: SharedState {
+                liveness: Arc::clone(liveness),
+                backlog: Arc::clone(backlog),
+                tally: Arc::clone(tally),
+                pool,
+            },
             alarm: Arc::clone(alarm),
         }
+    }
+
+    pub(crate) fn pool(&self) -> &Arc<Pool> {
+        &self.shared.pool
     }
 
     pub(crate) async fn run(mut self) {
@@ -65,9 +72,9 @@ impl ConnectionTask {
                 continue;
             }
             if queued.bound.is_some() {
-                queued.fail(connection_ended(), &self.tally);
+                queued.fail(connection_ended(), &self.shared.tally);
             } else if !self.retry.is_due(Instant::now()) && !queued.is_flushing() {
-                queued.fail(self.last_failure.clone(), &self.tally);
+                queued.fail(self.last_failure.clone(), &self.shared.tally);
             } else {
                 self.connect_for(queued).await;
             }
@@ -78,14 +85,14 @@ impl ConnectionTask {
         match self.open().await {
             Ok(welcomed) => self.serve(welcomed, queued).await,
             Err(error) => {
-                self.tally.connects_failed.one();
+                self.shared.tally.connects_failed.one();
                 if let AskError::Protocol(_) = error {
-                    self.tally.protocol_errors.one();
+                    self.shared.tally.protocol_errors.one();
                 }
                 self.note_failure(error.clone());
                 // Log here too, because a one-way report has no caller that would.
                 self.alarm.ring(Instant::now(), &error);
-                queued.fail(error, &self.tally);
+                queued.fail(error, &self.shared.tally);
                 self.fail_waiting();
             }
         }
@@ -94,30 +101,29 @@ impl ConnectionTask {
     async fn open(&self) -> Result<Welcomed, AskError> {
         let opened = timeout(self.silence_timeout, self.connector.open()).await;
         opened.unwrap_or_else(|_| {
-            self.liveness.found_silent();
+            self.shared.liveness.found_silent();
             Err(AskError::NoAgent("the handshake timed out".into()))
         })
     }
 
     async fn serve(&mut self, Welcomed { line, version, page }: Welcomed, first: QueuedRequest) {
-        self.tally.connections.one();
+        self.shared.tally.connections.one();
         self.alarm.end();
         self.connections += 1;
         let number = ConnectionNumber(self.connections);
         // An unreadable page is treated as absent: calls ask the agent.
-        if self.liveness.page().attach(page.as_ref().filter(|_| self.liveness.uses_page())).is_err() {
-            self.tally.pages_unread.one();
+        if self.shared.liveness.page().attach(page.as_ref().filter(|_| self.shared.liveness.uses_page())).is_err() {
+            self.shared.tally.pages_unread.one();
         }
-        self.liveness.connected();
-        let mut session =
-            Session::new(line, version, number, self.silence_timeout, &self.liveness, &self.backlog, &self.tally);
+        self.shared.liveness.connected();
+        let mut session = Session::new(line, version, number, self.silence_timeout, self.shared.clone());
         if let Some(service) = self.connector.service() {
             session.introduce(service);
         }
         let Err(error) = session.run(first, &mut self.queue).await else { return };
         match &error {
             AskError::Protocol(_) => {
-                self.tally.protocol_errors.one();
+                self.shared.tally.protocol_errors.one();
                 self.note_failure(error.clone());
             }
             _ if session.has_served() => self.retry.served(),
@@ -135,7 +141,7 @@ impl ConnectionTask {
     fn fail_waiting(&mut self) {
         for _ in 0..self.queue.len() {
             let Some(queued) = self.queue.try_recv() else { return };
-            queued.fail(self.last_failure.clone(), &self.tally);
+            queued.fail(self.last_failure.clone(), &self.shared.tally);
         }
     }
 }

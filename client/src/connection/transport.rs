@@ -21,6 +21,7 @@ use tokio::net::UnixStream;
 use super::socket_path::{Environment, SocketLocation, is_ours};
 use crate::error::AskError;
 use crate::namespace;
+use crate::pool::Size;
 use crate::wire::{Greeting, HELLO_LEN, VERSIONS, VersionRange};
 
 /// A byte stream to an agent. What is written to it must go out without a flush.
@@ -57,6 +58,8 @@ pub struct Connector {
     namespace: Option<Arc<str>>,
     /// Whether it opens Unix sockets, over which a page can be passed.
     is_unix: bool,
+    /// The size from `BREAKERD_WORKERS`.
+    workers: Option<Size>,
 }
 
 impl std::fmt::Debug for Connector {
@@ -77,7 +80,7 @@ impl Connector {
             let opening = open();
             Box::pin(async move { opening.await.map(|stream| AgentStream::Other(Box::new(stream))) })
         });
-        Self { open, service: None, namespace: None, is_unix: false }
+        Self { open, service: None, namespace: None, is_unix: false, workers: None }
     }
 
     /// Sets the service name by which this process's callers know it. Agents use it to learn the call graph and name
@@ -106,6 +109,10 @@ impl Connector {
 
     pub(crate) fn service(&self) -> Option<&str> {
         self.service.as_deref()
+    }
+
+    pub(crate) fn workers(&self) -> Option<Size> {
+        self.workers
     }
 
     pub(crate) fn is_unix(&self) -> bool {
@@ -141,7 +148,9 @@ impl Connector {
         });
         let service = std::env::var("OTEL_SERVICE_NAME").ok().filter(|name| !name.is_empty());
         let namespace = std::env::var_os("BREAKERD_NAMESPACE").unwrap_or_default();
-        Self { open, service: service.map(Into::into), namespace: None, is_unix: true }
+        let workers =
+            std::env::var_os("BREAKERD_WORKERS").and_then(|value| Size::of_variable(&value.to_string_lossy()));
+        Self { open, service: service.map(Into::into), namespace: None, is_unix: true, workers }
             .in_namespace(&namespace.to_string_lossy())
     }
 

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::summary::drill_of;
 use crate::namespace::namespace_of;
-use crate::views::{HostVerdict, LatencyBaseline, ServiceSummary};
+use crate::views::{HostVerdict, LatencyBaseline, ServiceSummary, WorkerUse};
 use crate::wire::{
     Action, AgentStatus, CheckedService, Deploy, DetailsPage, DrillReport, Event, EventsPage, FirstFailure, HostProxy,
     KeysPage, KindCount, Known, LimitExceeded, Member, Mesh, PeerDigest, Permit, Presence, Quantiles, Reason,
@@ -63,6 +63,9 @@ pub struct ServiceDocument<'a> {
     exceeded: Option<LimitExceeded>,
     /// The deploy in progress, if any.
     deploy: Option<&'a Deploy>,
+    /// The worker pools of its callers. In a list, only the fullest with a call in flight.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    workers: Vec<&'a WorkerUse>,
     /// The running drill that affects the service, if any.
     drill: Option<&'a DrillReport>,
     /// The rejection that a call would get now; only for a single service.
@@ -292,6 +295,7 @@ impl<'a> StatusDocument<'a> {
             exceeded: None,
             deploy: None,
             drill: None,
+            workers: Vec::new(),
             refusal,
         };
         Self {
@@ -329,6 +333,13 @@ impl<'a> StatusDocument<'a> {
     pub(crate) fn with_verdicts(mut self, verdicts: &'a [HostVerdict]) -> Self {
         for service in &mut self.services {
             service.health = verdict_of(verdicts, &service.status.service);
+        }
+        self
+    }
+
+    pub(crate) fn with_workers(mut self, pools: &'a [WorkerUse]) -> Self {
+        for service in &mut self.services {
+            service.workers = pools.iter().filter(|pool| pool.service == service.status.service).collect();
         }
         self
     }

@@ -89,6 +89,9 @@ fn calls(summary: &Summary<'_>) -> String {
             format!("Calls to {name} are allowed, except those that a drill rejects.")
         }
         _ if summary.is_shadow() => format!("Calls to {name} are allowed."),
+        _ if summary.reason_code() == Some("pool_full") => {
+            format!("Calls to {name} are limited to its share of the caller's workers.")
+        }
         _ if summary.is_overdue() => {
             format!("Calls to {name} are limited until the overdue calls end or it answers again.")
         }

@@ -122,7 +122,7 @@ impl<'a> Summary<'a> {
     }
 
     pub(super) fn is_overdue(&self) -> bool {
-        self.reason_code() == Some("calls_overdue")
+        matches!(self.reason_code(), Some("calls_overdue" | "pool_full"))
     }
 
     /// The cluster-wide opening that this host is in.

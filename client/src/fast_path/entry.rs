@@ -34,8 +34,8 @@ use crate::listener::SeenState;
 use crate::local_breaker::LocalState;
 use crate::options::MeasuredBy;
 use crate::wire::{
-    BatchEntry, CALL_US_MAX, CallReport, FallbackUse, Located, Pick, Purpose, Request, SLOTS_MAX, State, TENANT_MAX,
-    Word,
+    BatchEntry, CALL_US_MAX, CALLS_IN_FLIGHT_MAX, CallReport, FallbackUse, Located, Pick, Purpose, Request, SLOTS_MAX,
+    State, TENANT_MAX, Word,
 };
 
 /// The state shared by all handles of one service.
@@ -46,6 +46,8 @@ pub(crate) struct ServiceEntry {
     ticket: AtomicU64,
     /// The last ticket that the agent issued.
     last_ticket: AtomicU64,
+    /// Whether a call must take a worker before the page decides. The first one does, which adds the service to the pool.
+    needs_worker: AtomicBool,
     /// Whether the background task reads the counts.
     is_watched: AtomicBool,
     /// Whether a call is asking for a probe.
@@ -120,6 +122,7 @@ impl ServiceEntry {
             page,
             ticket: AtomicU64::new(NO_TICKET),
             last_ticket: AtomicU64::new(NO_TICKET),
+            needs_worker: AtomicBool::new(true),
             is_watched: AtomicBool::new(false),
             is_asking_for_probe: AtomicBool::new(false),
             streams_hang_until: Mutex::default(),
@@ -185,6 +188,25 @@ impl ServiceEntry {
 
     pub(crate) fn owner(&self) -> &WeakClient {
         &self.owner
+    }
+
+    pub(crate) fn is_listed(&self) -> bool {
+        self.is_known
+    }
+
+    #[inline(always)]
+    pub(crate) fn needs_worker(&self) -> bool {
+        self.needs_worker.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_needs_worker(&self, needs_worker: bool) {
+        self.needs_worker.store(needs_worker, Ordering::Relaxed);
+    }
+
+    /// Like [`Self::decide`], but defers a call that needs a worker.
+    #[inline(always)]
+    pub(crate) fn decide_at_once(&self, measured_by: MeasuredBy) -> PageDecision {
+        if self.needs_worker() { PageDecision::Ask(Pick::Agent) } else { self.decide(measured_by) }
     }
 
     /// Decides on a call and counts it, unless the agent has to be asked.
@@ -406,6 +428,13 @@ impl ServiceEntry {
     pub(crate) fn count_resting(&self, is_resting: bool) {
         let here = self.stripes.here();
         here.add(&here.stripe.resting, if is_resting { 1 } else { 1_u64.wrapping_neg() });
+    }
+
+    /// Returns the number of page-admitted calls that wait for the service.
+    pub(crate) fn in_flight(&self) -> u32 {
+        // The ends are read last, so that calls that run during the read cannot make the pool look full.
+        let calls = self.sums().granted.saturating_sub(self.resting() + self.sums().ended());
+        u32::try_from(calls).unwrap_or(u32::MAX).min(CALLS_IN_FLIGHT_MAX)
     }
 
     /// Returns the number of open calls that do not wait for the service.

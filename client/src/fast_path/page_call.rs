@@ -99,15 +99,16 @@ impl Pass {
     }
 
     /// Ends a call that was dropped without a report. An untimed or very short call counts as cancelled.
+    /// Returns whether it was abandoned, if it was timed.
     #[cold]
     #[inline(never)]
-    pub(crate) fn leave(self, entry: &ServiceEntry) {
+    pub(crate) fn leave(self, entry: &ServiceEntry) -> Option<bool> {
         entry.ended();
-        let Some(took) = self.took() else { return };
-        if entry.was_abandoned(took)
-            && let Some(call) = self.reportable(entry, CallReport::of(Outcome::Abandoned).took(took))
-        {
+        let took = self.took()?;
+        let is_abandoned = entry.was_abandoned(took);
+        if is_abandoned && let Some(call) = self.reportable(entry, CallReport::of(Outcome::Abandoned).took(took)) {
             entry.enqueue(call);
         }
+        Some(is_abandoned)
     }
 }

@@ -42,6 +42,8 @@ pub(crate) struct ReportBatcher {
     /// How long to wait before the counts are read again.
     pause: Duration,
     beat: Option<(u64, Instant)>,
+    /// The counts that have changed, for the worker pool.
+    news: Vec<(Arc<ServiceEntry>, Sums)>,
 }
 
 /// A service whose calls the page decides.
@@ -163,6 +165,9 @@ impl ReportBatcher {
                 for_ms: u64::try_from((now - since).as_millis()).unwrap_or(u64::MAX),
             }));
             let is_reported = std::mem::replace(&mut watched.reported_in_flight, under_way) == under_way;
+            if news != Sums::default() || !is_reported {
+                self.news.push((Arc::clone(&watched.entry), news));
+            }
             if news.granted + news.rejected > 0 || !is_reported {
                 let (granted, rejected) = (count(news.granted), count(news.rejected));
                 used.push(Used { service: path.to_owned(), granted, rejected, under_way });
@@ -187,6 +192,11 @@ impl ReportBatcher {
         let requests: Vec<Request> = used.chain(waiting).chain(outcomes).chain(fallbacks).collect();
         self.out += requests.len();
         requests
+    }
+
+    /// Takes the changed counts behind the latest reports.
+    pub(crate) fn take_news(&mut self) -> impl Iterator<Item = (Arc<ServiceEntry>, Sums)> {
+        self.news.drain(..)
     }
 
     /// Handles the end of the connection, and returns the number of outcomes lost.

@@ -8,7 +8,7 @@ use crate::display::explain::usual_latency;
 use crate::display::legacy;
 use crate::display::summary::{Summary, drill_of};
 use crate::error::AskError;
-use crate::views::{HostVerdict, LatencyBaseline, ServiceView};
+use crate::views::{HostVerdict, LatencyBaseline, ServiceView, WorkerUse};
 use crate::wire::{
     DetailsPage, DrillReport, DrillState, Incident, Mesh, PeerDigest, Reason, RecordedEvent, Rejection,
     ServiceBaseline, ServiceLatency, ServiceStatus, State, StatusPage, Verdict, WithPeers,
@@ -27,6 +27,8 @@ pub struct FullStatus {
     pub latency: Vec<ServiceLatency>,
     /// Their baselines.
     pub baselines: Vec<ServiceBaseline>,
+    /// The fullest worker pools.
+    pub workers: Vec<WorkerUse>,
     /// The running drills.
     pub drills: Vec<DrillReport>,
     /// This host's verdicts; `None` if the agent is too old to give them.
@@ -91,6 +93,7 @@ impl<S: Source> Queries<S> {
         let verdicts = self.0.verdicts(which.service().as_deref()).await?;
         Ok(FullStatus {
             drills,
+            workers: if verdicts.is_some() { self.0.workers(which.service()).await? } else { Vec::new() },
             incidents: if verdicts.is_none() { self.ongoing_incidents(&page, which).await? } else { Vec::new() },
             verdicts,
             page,
@@ -133,6 +136,7 @@ impl FullStatus {
             .beside(&self.mesh)
             .with_latency(&self.latency)
             .with_baselines(&self.baselines)
+            .with_workers(&self.workers)
             .with_drills(&self.drills)
             .with_verdicts(self.verdicts.as_deref().unwrap_or_default())
     }
@@ -149,6 +153,7 @@ impl Explanation {
             self.cluster.as_ref(),
         );
         sentences.extend(self.baseline.map(usual_latency));
+        sentences.extend(self.status.workers.iter().map(|pool| format!("On this host, {pool}.")));
         sentences
     }
 

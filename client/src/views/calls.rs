@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Coverage, Traffic};
+use super::{Coverage, Traffic, WorkerUse};
 
 /// The calls to one top-level service in the last five minutes, including those to its instances.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -32,4 +32,7 @@ pub struct HostCalls {
     pub callers: Vec<(String, u64)>,
     /// Whether the weights are numbers of recent calls. An earlier release gives each caller the same.
     pub is_counted: bool,
+    /// The worker pools of those programs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub workers: Vec<WorkerUse>,
 }

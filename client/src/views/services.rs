@@ -204,6 +204,9 @@ pub struct HostLane {
     pub rates: Option<Rates>,
     /// Its states in the last five minutes, oldest first. The time before the first is unknown.
     pub states: Vec<StateChange>,
+    /// The worker pools of its callers, the fullest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub workers: Vec<super::WorkerUse>,
 }
 
 /// The start of a state.

@@ -7,9 +7,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use breaker_client::wire::workers::{self, Limits, Mixed, MixedDecoder, PoolReport, ReserveMode};
 use breaker_client::wire::{
-    AgentCodec, DetailsPage, Evidence, Greeting, HELLO_LEN, Permit, Reason, Receipt, Rejection, Request, Response,
-    ResponseFrame, Retry, Standing, State, VERSIONS, VersionRange,
+    AgentCodec, DetailsPage, Evidence, Greeting, HELLO_LEN, Permit, Reason, Receipt, Rejection, Request, RequestFrame,
+    Response, ResponseFrame, Retry, Standing, State, VERSIONS, VersionRange,
 };
 use breaker_client::{Client, Connector, Options};
 use futures_util::{SinkExt, StreamExt};
@@ -17,7 +18,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::UnixListener;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
-use tokio_util::codec::Framed;
+use tokio_util::codec::{FramedRead, FramedWrite};
 
 /// What the fake does with a request.
 pub(crate) enum Reaction {
@@ -42,16 +43,22 @@ pub(crate) enum Hello {
 pub(crate) const WELCOME: Hello = Hello::Greeting(Greeting::Welcome { version: VERSIONS.max });
 
 /// Receives the requests that a fake got.
-pub(crate) struct RequestLog(mpsc::UnboundedReceiver<Request>);
+pub(crate) struct RequestLog(mpsc::UnboundedReceiver<Mixed<Request, PoolReport>>);
 
 impl RequestLog {
+    /// Takes the reports on the pool so far, and discards the requests.
+    pub(crate) fn pool_reports(&mut self) -> Vec<PoolReport> {
+        let report = |heard| if let Mixed::Workers(report) = heard { Some(report) } else { None };
+        std::iter::from_fn(|| self.0.try_recv().ok()).filter_map(report).collect()
+    }
+
     /// The next request, within ten seconds; but for questions about names, which come beside others.
     pub(crate) async fn next(&mut self) -> Request {
         loop {
             let heard = timeout(PATIENCE, self.0.recv()).await;
             match heard.expect("the fake agent was asked nothing in time").expect("the fake agent has ended") {
-                Request::Details { .. } => {}
-                other => return other,
+                Mixed::Frame(Request::Details { .. }) | Mixed::Workers(_) => {}
+                Mixed::Frame(other) => return other,
             }
         }
     }
@@ -121,8 +128,12 @@ pub(crate) fn unused_path() -> PathBuf {
     tempfile::NamedTempFile::new().expect("a temporary file can be created").path().to_owned()
 }
 
-async fn serve<S, F>(mut stream: S, hello: Hello, mut answer: F, heard: mpsc::UnboundedSender<Request>)
-where
+async fn serve<S, F>(
+    mut stream: S,
+    hello: Hello,
+    mut answer: F,
+    heard: mpsc::UnboundedSender<Mixed<Request, PoolReport>>,
+) where
     S: AsyncRead + AsyncWrite + Unpin,
     F: FnMut(&Request) -> Reaction,
 {
@@ -145,10 +156,21 @@ where
     if !matches!(hello, Hello::Greeting(Greeting::Welcome { .. })) {
         return;
     }
-    let mut frames = Framed::new(stream, AgentCodec::default());
-    while let Some(Ok(frame)) = frames.next().await {
+    let (reader, writer) = tokio::io::split(stream);
+    let mut incoming = FramedRead::new(reader, MixedDecoder::<RequestFrame, PoolReport>::default());
+    let mut frames = FramedWrite::new(writer, AgentCodec::default());
+    while let Some(Ok(frame)) = incoming.next().await {
+        let frame = match frame {
+            Mixed::Frame(frame) => frame,
+            Mixed::Workers(report) => {
+                workers::encode(&limits(&report.service), frames.write_buffer_mut()).expect("it fits");
+                let _ = frames.flush().await;
+                let _ = heard.send(Mixed::Workers(report));
+                continue;
+            }
+        };
         let deed = answer(&frame.request);
-        let _ = heard.send(frame.request);
+        let _ = heard.send(Mixed::Frame(frame.request));
         let response = match deed {
             Reaction::Answer(response) => response,
             Reaction::ManyThenHangUp(responses) => {
@@ -172,6 +194,12 @@ where
             return;
         }
     }
+}
+
+/// The name of a service selects its limits.
+fn limits(service: &str) -> Limits {
+    let mode = if service == "shadow" { ReserveMode::Shadow } else { ReserveMode::Enforce };
+    Limits { service: service.into(), mode, max_concurrent: if service == "limited" { 2 } else { 0 } }
 }
 
 pub(crate) fn granted(id: u64) -> Response {

@@ -10,3 +10,4 @@ mod library;
 mod losses;
 mod run_verb;
 mod status;
+mod workers;

@@ -4,10 +4,13 @@
 //! changed line means that agents and clients of different builds no longer understand each other.
 
 use std::collections::BTreeSet;
-use std::fmt::Write;
+use std::fmt::{Debug, Write};
 
+use breaker_client::wire::workers::{self, Limits, Mixed, MixedDecoder, PoolReport, ReserveMode, SizeSource};
 use breaker_client::wire::{AgentCodec, ClientCodec, Greeting, RequestFrame, ResponseFrame, VersionRange};
 use bytes::BytesMut;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tokio_util::codec::{Decoder, Encoder};
 
 use crate::samples::{REQUEST_NAMES, RESPONSE_NAMES, hellos, request_name, requests, response_name, responses};
@@ -93,4 +96,27 @@ fn every_variant_has_a_sample() {
     assert_eq!(requests, BTreeSet::from(REQUEST_NAMES));
     let responses: BTreeSet<_> = responses().iter().map(response_name).collect();
     assert_eq!(responses, BTreeSet::from(RESPONSE_NAMES));
+}
+
+#[test]
+fn the_frames_of_worker_pools_have_the_bytes_of_the_golden_file() {
+    fn checked<T: Serialize + DeserializeOwned + PartialEq + Debug>(name: &str, message: T) -> String {
+        let mut bytes = BytesMut::new();
+        workers::encode(&message, &mut bytes).expect("it fits");
+        let decode = |len| MixedDecoder::<RequestFrame, T>::default().decode(&mut bytes[..len].into()).expect("valid");
+        assert!((0..bytes.len()).all(|len| decode(len).is_none()));
+        assert_eq!(decode(bytes.len()), Some(Mixed::Workers(message)));
+        line(name, &bytes)
+    }
+    let reports = [SizeSource::Assumed, SizeSource::Default, SizeSource::Server, SizeSource::Option].map(|source| {
+        let service = "pay".into();
+        checked(
+            "pool",
+            PoolReport { service, workers: 300, source, group: 7, threads: 2, held: 24, rejected: 3, would_reject: 4 },
+        )
+    });
+    let limits = [ReserveMode::Off, ReserveMode::Shadow, ReserveMode::Enforce]
+        .map(|mode| checked("limits", Limits { service: "pay".into(), mode, max_concurrent: 20 }));
+    assert_eq!(reports.concat() + &limits.concat(), include_str!("../golden/workers.txt"));
+    assert!(!bytes_of(REQUESTS).iter().chain(&bytes_of(RESPONSES)).any(|frame| workers::is_next(frame)));
 }

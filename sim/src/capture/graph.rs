@@ -33,6 +33,8 @@ pub(super) struct ApplicationNode {
     pub(super) service: Option<usize>,
     pub(super) hosts: BTreeSet<usize>,
     pub(super) real_hosts: usize,
+    /// The workers of its smallest real host, if they are known.
+    pub(super) workers: Option<u64>,
     /// The index of each service that it calls, with the rate of all its hosts.
     pub(super) calls: Vec<(usize, f64)>,
 }
@@ -50,6 +52,7 @@ pub(super) struct PlainCaller {
 struct Edge<'u> {
     rate_by_host: BTreeMap<usize, f64>,
     nodes: BTreeSet<&'u str>,
+    workers: Vec<u64>,
 }
 
 impl Edge<'_> {
@@ -83,6 +86,7 @@ impl<'u> Graph<'u> {
                     application.calls.push((service, edge.rate()));
                     application.hosts.extend(edge.rate_by_host.keys());
                     nodes.extend(edge.nodes);
+                    application.workers = edge.workers.into_iter().chain(application.workers).min();
                     application.real_hosts = nodes.len();
                 }
                 None => {
@@ -120,7 +124,14 @@ impl<'u> Graph<'u> {
         if self.applications.len() == APPLICATIONS_MAX {
             return None;
         }
-        self.applications.push(ApplicationNode { name, service, hosts: [].into(), real_hosts: 0, calls: Vec::new() });
+        self.applications.push(ApplicationNode {
+            name,
+            service,
+            hosts: [].into(),
+            real_hosts: 0,
+            workers: None,
+            calls: Vec::new(),
+        });
         Some(self.applications.len() - 1)
     }
 
@@ -151,6 +162,7 @@ fn edges<'u>(usual: &'u [Usual], layout: &Layout) -> Vec<((&'u str, usize), Edge
             let edge = edges.entry((stream.caller.as_str(), index)).or_default();
             *edge.rate_by_host.entry(layout.host_of(&stream.node)).or_default() += stream.rate * layout.scale;
             edge.nodes.insert(&stream.node);
+            edge.workers.extend(stream.workers);
         }
     }
     let mut edges: Vec<_> = edges.into_iter().collect();

@@ -1,7 +1,8 @@
 //! Captures of invented views, read back as scenarios.
 
-use breaker_client::views::{CallsView, Coverage, HostCalls, HostSummary, HostsView, Traffic};
+use breaker_client::views::{CallsView, Coverage, HostCalls, HostSummary, HostsView, Traffic, WorkerUse};
 use breaker_client::wire::Presence;
+use breaker_client::wire::workers::SizeSource;
 use proptest::prelude::*;
 use serde_json::json;
 
@@ -22,7 +23,7 @@ fn service(name: &str, latency_ms: u64, streams: &[(usize, &str, u64)]) -> Calls
         let succeeded = vec![5 * callers.iter().map(|(_, rate)| rate).sum::<u64>(); 60];
         let traffic =
             Traffic { step_ms: 5_000, until_ms: 1_000_000, succeeded, failed: vec![0; 60], rejected: vec![0; 60] };
-        HostCalls { node: format!("node-{host:03}"), traffic, callers, is_counted: true }
+        HostCalls { node: format!("node-{host:03}"), traffic, callers, is_counted: true, workers: Vec::new() }
     };
     CallsView {
         service: name.to_owned(),
@@ -76,9 +77,20 @@ fn named_callers_become_tiers_with_their_rates_and_their_own_latency() {
         (scenario.applications[1].latency.as_millis(), scenario.services["database"].latency.as_millis()),
         (10, 40)
     );
-    let unknown = ["workers:", "queue:", "timeout:", "users:", "link:"];
+    let unknown = [" workers:", "queue:", "timeout:", "users:", "link:"];
     let lines = text.lines().filter(|line| unknown.iter().any(|key| line.contains(key)));
     assert!(lines.into_iter().all(|line| line.contains("# assumed")), "{text}");
+}
+
+#[test]
+fn a_known_pool_replaces_the_assumed_one() {
+    let mut database = service("database", 40, &[(0, "web", 30), (0, "jobs", 5)]);
+    let (service, caller) = ("database".to_owned(), Some("web".to_owned()));
+    database.hosts[0].workers =
+        vec![WorkerUse { service, caller, workers: 4, source: SizeSource::Server, pools: 3, held: 1 }];
+    let (scenario, text) = captured(&cluster(&[None], vec![database]));
+    let pools: Vec<_> = scenario.applications.iter().map(|it| (it.workers, it.declares_workers)).collect();
+    assert_eq!(pools, [(12, true), (32, false)], "{text}");
 }
 
 #[test]

@@ -162,7 +162,7 @@ impl Scenario<'_> {
     }
 
     fn application(&self, yaml: &mut Yaml, application: &ApplicationNode) {
-        let ApplicationNode { name, service, hosts, real_hosts, calls } = application;
+        let ApplicationNode { name, service, hosts, real_hosts, calls, workers: known } = application;
         let (size, requests) = (hosts.len() as f64, self.requests(application));
         yaml.line(1, &format!("{}:", scalar(name)));
         yaml.line(2, &format!("hosts: {}", host_set(hosts)));
@@ -171,8 +171,14 @@ impl Scenario<'_> {
         let response = own.unwrap_or(waiting + APPLICATION_LATENCY);
         let workers = ((HEADROOM * requests / size * response).ceil() as usize).max(APPLICATION_WORKERS);
         let load = self.layout.scale * *real_hosts as f64 / size;
-        let scaled = ((load - 1.0).abs() > 0.05).then(|| format!("; enter {} of a real host's", percent(load)));
-        yaml.assumed(2, &format!("workers: {workers}"), &format!("threads per host{}", scaled.unwrap_or_default()));
+        if let Some(known) = *known {
+            let workers = (known as f64 * load).round().clamp(known.min(2) as f64, KNOWN_WORKERS_MAX);
+            yaml.noted(2, &format!("workers: {workers}"), &format!("a real host has {known}"));
+        } else {
+            let scaled = ((load - 1.0).abs() > 0.05).then(|| format!("; enter {} of a real host's", percent(load)));
+            yaml.assumed(2, &format!("workers: {workers}"), &format!("threads per host{}", scaled.unwrap_or_default()));
+            yaml.noted(2, "declares_workers: off", "its library does not know that number");
+        }
         yaml.assumed(2, "queue: 100", "requests that may wait for a thread");
         let latency = format!("latency: {}", milliseconds(response - waiting));
         match own {
@@ -286,6 +292,7 @@ const ERRORS_MIN: f64 = 1e-4;
 const HEADROOM: f64 = 3.0;
 
 const WORKERS_MIN: usize = 4;
+const KNOWN_WORKERS_MAX: f64 = 10_000.0;
 const APPLICATION_WORKERS: usize = 32;
 
 /// Assumed times, in seconds.

@@ -33,6 +33,8 @@ pub(super) struct Stream {
     pub(super) node: String,
     /// Empty if the program has no name.
     pub(super) caller: String,
+    /// Its workers on that host, if it knows them.
+    pub(super) workers: Option<u64>,
     pub(super) rate: f64,
 }
 
@@ -105,6 +107,12 @@ fn measure(view: &CallsView, series: &Series, now_ms: u64, window: &Ages, calm: 
         let stream = |(caller, weight): &(String, u64)| Stream {
             node: host.node.clone(),
             caller: caller.clone(),
+            workers: host
+                .workers
+                .iter()
+                .filter(|pool| pool.caller.as_ref() == Some(caller))
+                .max_by_key(|pool| (pool.source, pool.pools))
+                .map(|pool| u64::from(pool.workers) * u64::from(pool.pools)),
             rate: rate * *weight as f64 / weights,
         };
         streams.extend(callers.iter().map(stream).filter(|stream| stream.rate > 0.0));

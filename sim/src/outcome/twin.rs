@@ -16,6 +16,8 @@ pub struct TwinFigures {
     pub successes_during: BTreeMap<String, Fraction>,
     /// The served requests in that time that need nothing faulty, by the services that they call at any depth.
     pub unrelated_during: BTreeMap<BTreeSet<String>, Fraction>,
+    /// The services that have a fault, or call one that has, at any depth.
+    pub affected: BTreeSet<String>,
     /// The allowed calls from [`recovery_time`] after the last fault.
     pub allowed_after: Fraction,
     /// The successful calls in that time.
@@ -31,13 +33,14 @@ pub struct Fraction {
 
 impl TwinFigures {
     /// Returns the verdicts on this run.
-    pub fn compare(&self, twin: &Self) -> [InvariantOutcome; 3] {
+    pub fn compare(&self, twin: &Self) -> [InvariantOutcome; 4] {
         // If the twin has not recovered, the trouble has outlasted its fault.
         let has_twin_recovered = twin.successes_after.all > 0 && twin.successes_after.share() >= HEALTHY;
         [
             ("T1", "without trouble, calls are not rejected", rejections(self.allowed_before)),
             ("T2", "after trouble, traffic returns", rejections(self.allowed_after).filter(|_| has_twin_recovered)),
             ("T3", "requests that need nothing faulty do about as well as unguarded", self.unrelated_losses(twin)),
+            ("T4", "requests that call only healthy services are served", self.cascade(twin)),
         ]
         .map(|(name, says, first_violation)| InvariantOutcome {
             name: name.to_owned(),
@@ -45,6 +48,18 @@ impl TwinFigures {
             held: first_violation.is_none(),
             first_violation,
         })
+    }
+
+    /// This holds even where the twin's pools are full.
+    fn cascade(&self, twin: &Self) -> Option<String> {
+        let is_healthy = |service| {
+            let mut successes = [self, twin].into_iter().filter_map(|run| run.successes_during.get(service));
+            !self.affected.contains(service) && successes.all(|calls| calls.share() >= HEALTHY)
+        };
+        let (services, Fraction { part, all }) = self.unrelated_during.iter().find(|(services, served)| {
+            services.iter().all(is_healthy) && served.share() + 2.0 * served.variance().sqrt() < SERVED
+        })?;
+        Some(format!("{part} of {all} requests that call {services:?} were served"))
     }
 
     fn unrelated_losses(&self, twin: &Self) -> Option<String> {
@@ -123,9 +138,16 @@ mod tests {
                 allowed_after: percent(after),
                 ..TwinFigures::default()
             };
-            let [t1, t2, _] = run.compare(&TwinFigures { successes_after: percent(twin), ..TwinFigures::default() });
+            let [t1, t2, ..] = run.compare(&TwinFigures { successes_after: percent(twin), ..TwinFigures::default() });
             assert_eq!([t1.held, t2.held], expected, "{before} {after} {twin}");
         }
+    }
+
+    #[test]
+    fn a_full_pool_counts_although_the_twin_has_one_too() {
+        let run =
+            |served| TwinFigures { unrelated_during: [([].into(), percent(served))].into(), ..TwinFigures::default() };
+        assert_eq!([95, 94].map(|served| run(served).compare(&run(3))[3].held), [true, false]);
     }
 
     #[test]

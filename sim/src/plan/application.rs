@@ -11,6 +11,8 @@ pub struct Application {
     pub hosts: Vec<usize>,
     /// The workers on each host. A request holds one until its calls have ended.
     pub workers: usize,
+    /// Whether its library knows that number.
+    pub declares_workers: bool,
     /// The requests that may wait on each host. Further ones are refused.
     pub queue: usize,
     /// The time that a request takes before its calls.

@@ -12,6 +12,7 @@ pub(super) mod batches;
 mod guard;
 mod pool;
 mod request;
+mod reserves;
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -43,6 +44,7 @@ use super::service::{ANSWER_BYTES, Answer, Verdict, asked, question};
 use arrivals::Arrivals;
 use batches::Batches;
 use pool::{Job, WorkerPool};
+use reserves::Reserves;
 
 /// The applications of one host.
 pub(super) struct Applications {
@@ -73,7 +75,7 @@ pub(super) struct CallsInFlight {
 #[derive(Clone, Copy)]
 enum Target<'a> {
     Callers(PathId, &'a Callers),
-    Pool(&'a WorkerPool),
+    Pool(&'a WorkerPool<'a>),
 }
 
 /// The service or instance of one attempt.
@@ -88,6 +90,7 @@ struct Request<'a> {
     /// Where its first attempt goes.
     first: Destination<'a>,
     callers: &'a Callers,
+    reserves: Option<&'a Reserves<'a>>,
     route: Route,
     wait: Wait,
     /// Set when a call cancels its siblings.
@@ -168,7 +171,7 @@ impl Applications {
     fn streams<'a>(
         &self,
         lines: &'a [(PathId, Callers)],
-        pools: &'a [WorkerPool],
+        pools: &'a [WorkerPool<'a>],
         rng: &mut StdRng,
     ) -> Vec<(Target<'a>, Arrivals)> {
         let lines = lines.iter().filter(|(_, callers)| callers.rate > 0.0 && !callers.uses_workers);
@@ -186,7 +189,7 @@ impl Applications {
 
     async fn outside_request(&self, service: PathId, callers: &Callers, seed: u64) -> io::Result<()> {
         let open = self.world.caller_request(self.host, service, callers);
-        let result = self.request(callers, Route::of(seed), seed).await?;
+        let result = self.request(callers, None, Route::of(seed), seed).await?;
         open.end(matches!(result, CallResult::Well | CallResult::Quiet { is_accepted: true }));
         Ok(())
     }

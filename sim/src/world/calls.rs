@@ -131,7 +131,20 @@ impl World {
         state.watch.see_call(*host, CallEvent::Rejected { needless });
     }
 
-    /// Records a rejection with the code `calls_overdue`.
+    /// Whether each application of a host knows the size of its pool.
+    pub(crate) fn declared_pools(&self, host: usize) -> Vec<bool> {
+        let state = self.lock();
+        state
+            .facts
+            .roster
+            .applications
+            .iter()
+            .filter(|it| it.hosts.contains(&host))
+            .map(|it| it.declares_workers)
+            .collect()
+    }
+
+    /// Records a rejection with the code `calls_overdue` or `pool_full`.
     pub(crate) fn limited(&self, host: usize, path: PathId, reason: &str) {
         let at = self.now();
         let mut state = self.lock();

@@ -25,13 +25,22 @@ impl Facts {
         let (allowed, successes) = (|bin: &Bin| (bin.granted, bin.refused), |bin: &Bin| (bin.good, bin.failed));
         let of_service =
             |service: &PathId| (self.roster.name(*service).to_owned(), self.fraction(&[*service], &during, successes));
+        let names = services.iter().map(|service| self.roster.name(*service));
         TwinFigures {
             allowed_before: self.fraction(&services, &(Duration::ZERO..trouble.start), allowed),
             successes_during: services.iter().map(of_service).collect(),
             unrelated_during: self.ledger.unrelated_by_services.clone(),
+            affected: names.filter(|name| self.is_affected(name)).map(str::to_owned).collect(),
             allowed_after: self.fraction(&services, &after, allowed),
             successes_after: self.fraction(&services, &after, successes),
         }
+    }
+
+    fn is_affected(&self, service: &str) -> bool {
+        let handlers = self.roster.applications.iter().filter(|application| application.name == service);
+        let mut calls = handlers.flat_map(|application| &application.calls).flat_map(|step| &step.instances);
+        self.truth.faults().any(|(fault, ..)| fault.what.service().is_some_and(|faulty| faulty == service))
+            || calls.any(|callers| self.is_affected(&callers.service))
     }
 
     /// `split` returns the calls of a bin that are in the fraction, and the others.

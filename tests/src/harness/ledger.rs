@@ -10,7 +10,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 
 use breaker_client::wire::{
     CallReport, Failure, FailureCode, Greeting, HELLO_LEN, Outcome, Permit, Receipt, Request, RequestFrame, Response,
-    ResponseFrame, Retry, Standing, VERSIONS, from_bytes, to_bytes,
+    ResponseFrame, Retry, Standing, VERSIONS, from_bytes, to_bytes, workers,
 };
 use breaker_client::{Client, Connector, Options};
 
@@ -79,6 +79,9 @@ fn serve(mut stream: UnixStream, retry: Retry, teller: &Sender<(String, CallRepo
         stream.read_exact(&mut length)?;
         let mut body = vec![0; u32::from_le_bytes(length) as usize];
         stream.read_exact(&mut body)?;
+        if workers::is_next(&framed(&body)) {
+            continue;
+        }
         let RequestFrame { id, request } = from_bytes(&body).map_err(std::io::Error::other)?;
         let mut end = |permit, call| {
             if let Some(service) = permits.remove(&permit) {

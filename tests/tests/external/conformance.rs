@@ -17,6 +17,7 @@ mod nesting;
 mod recovery;
 mod retries;
 mod service;
+mod workers;
 
 macro_rules! suite {
     ($($module:ident: $language:ident),*) => {$(
@@ -49,10 +50,11 @@ macro_rules! suite {
                 http::a_call_ends_with_its_body_and_a_stream_with_its_headers,
                 http::a_refused_connection_counts_for_its_host,
                 http::retry_after_sets_the_time_of_the_probe,
-                in_flight::a_hang_is_limited_before_any_call_fails,
+                in_flight::a_total_hang_is_limited_before_any_call_fails,
                 in_flight::only_calls_that_wait_for_the_service_are_in_flight,
                 local_breaker::the_local_breaker_decides_only_while_no_agent_answers,
                 local_breaker::the_local_breaker_allows_one_probe_after_each_wait,
+                local_breaker::an_abandoned_call_counts_only_if_the_service_seems_to_hang,
                 namespaces::a_namespace_separates_services_unless_they_are_shared,
                 namespaces::an_unusable_namespace_is_logged_and_shares_nothing,
                 nesting::nested_guards_count_once,
@@ -62,7 +64,13 @@ macro_rules! suite {
                 recovery::only_healthy_services_recover_on_one_agent,
                 recovery::only_healthy_services_recover_on_three_agents,
                 retries::retries_obey_the_outcome_the_wait_and_the_budget,
-                retries::neither_a_probe_nor_a_rejection_is_retried
+                retries::neither_a_probe_nor_a_rejection_is_retried,
+                workers::hanging_services_leave_a_worker_for_others,
+                workers::slowness_rejects_nothing_while_the_pool_has_room,
+                workers::a_batch_that_usually_fills_the_pool_loses_nothing,
+                workers::limits_and_modes_outlast_a_frozen_agent,
+                workers::limits_and_modes_outlast_a_killed_agent,
+                workers::a_valid_size_protects_a_process_that_never_reached_an_agent
             );
         }
     )*};

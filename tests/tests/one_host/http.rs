@@ -51,15 +51,7 @@ fn overdue_permits_limit_new_ones_until_they_are_reported() {
         assert_eq!(ask(&agent, "/v1/report", Some(&report)).0, 200, "{granted}");
     };
     (0..20).for_each(|_| report(&acquire(), "success"));
-    let mut hanging = vec![acquire(), acquire(), acquire()];
-    // Calls age only while their caller is heard from.
-    wait_for("the limit", || {
-        let answer = acquire();
-        if answer["allowed"] == true {
-            report(&answer, "cancelled");
-        }
-        agent.service("pay").reason
-    });
+    let mut hanging = Vec::new();
     let rejection = wait_for("a rejection", || {
         let answer = acquire();
         hanging.extend((answer["allowed"] == true).then(|| answer.clone()));

@@ -12,6 +12,7 @@ mod checks;
 mod comparison;
 mod configuration;
 mod crowd;
+mod default_pool;
 mod demo;
 mod http;
 mod http_limits;

@@ -1,7 +1,8 @@
 //! Decides when overdue calls limit new ones, and which trial calls pass meanwhile.
 //!
 //! A *stall* is a few overdue calls with no answer since they began. A *pile* is many more overdue calls than the
-//! baseline explains, although the service answers others.
+//! baseline explains, although the service answers others. Both limit only callers whose `pool` is assumed, once they hold
+//! their share of it. A *total hang* is a long stall of many calls, and limits every caller.
 
 use std::time::Duration;
 
@@ -25,17 +26,31 @@ pub(super) struct Pile {
 pub(super) struct Limit {
     pub(super) reason: Reason,
     pub(super) since: MonoTime,
+    scope: Scope,
     /// When its cause ended. It then rejects nothing, but is kept for a moment so that it does not flap.
     lifted: Option<MonoTime>,
     /// The factor on this host's waits between trials, in percent, so that hosts take turns.
     jitter: u32,
-    /// The size of the quorum of peers with overdue calls, or 0.
-    peers: u32,
     /// The oldest call that counts.
     from: MonoTime,
     early_trial: EarlyTrial,
     /// The start of the latest trial whose response began but did not end.
     unfinished_trial: MonoTime,
+}
+
+/// Whose calls a limit rejects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Scope {
+    /// It only shows that a library rejects calls.
+    Nobody,
+    AssumedPools,
+    All,
+}
+
+struct Cause {
+    reason: Reason,
+    from: MonoTime,
+    scope: Scope,
 }
 
 /// A trial ahead of its time, because a peer has recovered. Two never follow each other.
@@ -48,8 +63,10 @@ enum EarlyTrial {
 
 impl Backlog {
     /// Checks whether a call may start. A rejection has the time of the next trial, if known.
-    pub fn admits(&self, now: MonoTime) -> Result<(), (Reason, Option<MonoTime>)> {
-        let Some(limit) = self.limit.as_deref().filter(|limit| limit.lifted.is_none()) else { return Ok(()) };
+    pub fn admits(&self, now: MonoTime, knows_pool: bool) -> Result<(), (Reason, Option<MonoTime>)> {
+        let Some(limit) = self.limit_on(if knows_pool { Scope::All } else { Scope::AssumedPools }) else {
+            return Ok(());
+        };
         // The last trial may not be marked yet, if the caller has been silent since.
         let on_time = since(self.ages.on_time(), now.before(self.long.overdue_after()));
         let overdue = since(&self.ages.all()[..self.ages.all().len() - on_time.len()], limit.from);
@@ -57,21 +74,34 @@ impl Backlog {
         if matches!(limit.reason, Reason::OverdueOnPeers { .. }) && overdue.is_empty() {
             room += 1;
         }
-        let next = self.next_trial(limit, overdue).filter(|at| now < *at && limit.early_trial != EarlyTrial::Due);
+        let next =
+            self.next_trial(limit, overdue, knows_pool).filter(|at| now < *at && limit.early_trial != EarlyTrial::Due);
         if next.is_none() && count(on_time) < room { Ok(()) } else { Err((limit.reason.clone(), next)) }
+    }
+
+    /// Whether the limit is the agent's own.
+    pub fn is_limited_by_agent(&self) -> bool {
+        self.limit.as_ref().is_some_and(|limit| limit.scope > Scope::Nobody)
+    }
+
+    fn limit_on(&self, scope: Scope) -> Option<&Limit> {
+        self.limit.as_deref().filter(|limit| limit.lifted.is_none() && limit.scope >= scope)
     }
 
     /// Each trial may hold a thread for good, so the waits grow with the age of the oldest overdue call. They grow
     /// faster for a quiet caller, which tends to have fewer threads.
-    fn next_trial(&self, limit: &Limit, overdue: &[Cohort]) -> Option<MonoTime> {
+    fn next_trial(&self, limit: &Limit, overdue: &[Cohort], knows_pool: bool) -> Option<MonoTime> {
         let (oldest, newest) = (overdue.first()?.began, overdue.last()?.began.max(limit.unfinished_trial));
         let (rate, age) = (self.activity.rate().max(1), newest.since(oldest));
+        // A larger pool can afford more trials.
+        if knows_pool {
+            let trials = (self.pool.workers() / WORKERS_PER_TRIAL).clamp(1, TRIALS_MAX);
+            return Some(newest + (age / trials * limit.jitter / 100).min(TRIAL_WAIT_MAX));
+        }
         let wait = age * (DOUBLING_RATE * 100 / rate).clamp(25, 100) as u32 / 100;
         // Only the first trial comes quickly, in case the calls were stuck by chance.
         let least = if age < QUICK_TRIAL_UNTIL { 0 } else { CALLS_PER_TRIAL * 1_000 / rate.max(8) };
-        // Quiet hosts share the trials, because the first to succeed advances those of its peers.
-        let hosts = if rate < DOUBLING_RATE && least > 0 { 1 + limit.peers.min(6) / 2 } else { 1 };
-        Some(newest + (wait.max(Duration::from_millis(least)) * hosts * limit.jitter / 100).min(TRIAL_WAIT_MAX))
+        Some(newest + (wait.max(Duration::from_millis(least)) * limit.jitter / 100).min(TRIAL_WAIT_MAX))
     }
 
     /// Treats a response that is still open as a trial that hangs, because stalled bodies may have caused the limit. Returns
@@ -134,7 +164,8 @@ impl Backlog {
             self.mark_overdue(now, around);
         }
         self.expire_past_hang(now);
-        let own = self.piled_since(around).or_else(|| self.stalled_since(now, around));
+        let (total, is_assumed) = (self.totally_hung_since(now, around), self.pool.is_assumed(now));
+        let own = self.piled_since(around).or_else(|| self.stalled_since(now, around)).filter(|_| is_assumed).or(total);
         let own = own.map(|from| self.start_of_hang(from));
         if let Some(limit) = self.limit.as_ref().filter(|_| own.is_none() && self.holds_since.is_some()) {
             self.remember_hang(now, limit.from);
@@ -146,31 +177,35 @@ impl Backlog {
                 self.baseline.settle(now);
                 self.long.settle();
                 let calls = count(since(self.ages.overdue(), from));
-                Some((Reason::CallsOverdue { calls, after: self.long.overdue_after() }, from))
+                let scope = if total.is_some() { Scope::All } else { Scope::AssumedPools };
+                Some(Cause { reason: Reason::CallsOverdue { calls, after: self.long.overdue_after() }, from, scope })
             }
-            None => self.cause_on_peers(around),
+            None => self.cause_on_peers(around).filter(|_| is_assumed).or_else(|| self.cause_in_pool(now)),
         };
         self.limited_at = self.limited_at.max(cause.as_ref().map(|_| now));
         self.apply(now, cause, rng);
         self.limit.take_if(|_| !around.may_limit);
-        if let Some(limit) = &mut self.limit {
-            limit.peers = around.peers.map_or(0, |peers| peers.hosts);
-        }
         let ends = self.limit.as_ref().and_then(|limit| limit.lifted).map(|lifted| lifted + LINGER);
-        [Some(self.activity.caught_up), due, ends].into_iter().flatten().filter(|at| *at > now).min()
+        [Some(self.activity.caught_up), due, ends, self.pool.full_until()]
+            .into_iter()
+            .flatten()
+            .filter(|at| *at > now)
+            .min()
     }
 
-    fn apply(&mut self, now: MonoTime, cause: Option<(Reason, MonoTime)>, rng: &mut dyn Rng) {
+    fn apply(&mut self, now: MonoTime, cause: Option<Cause>, rng: &mut dyn Rng) {
         match (cause, &mut self.limit) {
-            (Some((reason, from)), Some(limit)) => (limit.reason, limit.from, limit.lifted) = (reason, from, None),
-            (Some((reason, from)), None) => {
+            (Some(Cause { reason, from, scope }), Some(limit)) => {
+                (limit.reason, limit.from, limit.scope, limit.lifted) = (reason, from, scope, None);
+            }
+            (Some(Cause { reason, from, scope }), None) => {
                 let (jitter, early_trial) = (60 + rng.next_u32() % 81, EarlyTrial::Available);
                 self.limit = Some(Box::new(Limit {
                     reason,
                     since: now,
+                    scope,
                     lifted: None,
                     jitter,
-                    peers: 0,
                     from,
                     early_trial,
                     unfinished_trial: from,
@@ -227,14 +262,6 @@ impl Backlog {
         });
     }
 
-    /// Undoes that for failed calls from before the pile. In a steady hang they would offset the new ones.
-    pub(super) fn restore_pile(&mut self, began: MonoTime, failed: u32) {
-        if let Some(pile) = self.pile.as_mut().filter(|pile| began + BURST_TIME < pile.first.began) {
-            let most = count(since(self.ages.overdue(), pile.first.began)) * CALL;
-            pile.excess = (pile.excess + u64::from(failed) * CALL).min(most.max(pile.excess));
-        }
-    }
-
     /// The share of calls that have stayed on the pile since it began.
     pub fn piling_share(&self) -> Rate {
         let Some((pile, newest)) = self.pile.zip(self.ages.overdue().last()) else { return Rate::default() };
@@ -246,8 +273,7 @@ impl Backlog {
 
     fn piled_since(&self, around: &Circumstances) -> Option<MonoTime> {
         let (pile, after) = (self.pile.filter(|_| self.children.is_none())?, self.long.overdue_after());
-        let calls_in = |time: Duration| self.activity.rate().saturating_mul(time.as_millis() as u64) / 1_000;
-        let budget = calls_in(PILE_TIME.max(after * 2 / 3)).clamp(PILE_MIN, PILE_MAX.max(calls_in(after / 4)));
+        let budget = self.assumed_share();
         let budget = if self.past_hang.is_some() { (budget / 2).max(PILE_MIN) } else { budget };
         let budget = budget + self.long.unlikely_run(around.tolerated);
         let calls = pile.excess / CALL;
@@ -258,21 +284,50 @@ impl Backlog {
 
     fn stalled_since(&self, now: MonoTime, around: &Circumstances) -> Option<MonoTime> {
         let unanswered = self.relapsed(now).unwrap_or_else(|| self.unanswered());
-        let needed = self.long.unlikely_run(around.tolerated).max(STALL_MIN) - u64::from(around.peers.is_some());
-        let is_wide = self.children.is_none_or(|children| !children.contains(&0));
-        unanswered.first().filter(|_| is_wide && count(unanswered) >= needed).map(|oldest| oldest.began)
+        let needed = self.long.unlikely_run(around.tolerated).max(STALL_MIN);
+        // Rejected calls inflate the rate, and with it the assumed pool.
+        let is_full = self.holds_since.is_some() || count(self.ages.all()) >= self.assumed_share();
+        unanswered
+            .first()
+            .filter(|_| is_full && self.is_wide() && count(unanswered) >= needed)
+            .map(|oldest| oldest.began)
+    }
+
+    fn totally_hung_since(&self, now: MonoTime, around: &Circumstances) -> Option<MonoTime> {
+        let oldest = self.unanswered().first()?.began;
+        // A trip has shown the hang already. More probes would leave no worker with which to notice its end.
+        let (time, calls) = match around.is_tripped {
+            true => (Duration::ZERO, STALL_MIN),
+            false => (HANG_TIME.max(self.long.overdue_after() * 2), HANG_CALLS),
+        };
+        let is_long = self.activity.confirmed(now).since(oldest) >= time;
+        let needed = self.long.unlikely_run(around.tolerated).max(calls);
+        (is_long && self.is_wide() && count(self.unanswered()) >= needed).then_some(oldest)
+    }
+
+    fn is_wide(&self) -> bool {
+        self.children.is_none_or(|children| !children.contains(&0))
+    }
+
+    fn cause_in_pool(&mut self, now: MonoTime) -> Option<Cause> {
+        let from = self.pile.map_or(now, |pile| pile.first.began);
+        self.pool.full_reason(now).map(|reason| Cause { reason, from, scope: Scope::Nobody })
     }
 
     /// Peers decide for a caller only until it gets an answer of its own.
-    fn cause_on_peers(&self, around: &Circumstances) -> Option<(Reason, MonoTime)> {
+    fn cause_on_peers(&self, around: &Circumstances) -> Option<Cause> {
         let peers = around.peers.filter(|peers| peers.is_binding)?;
         let is_refuted = self.answered_at.is_some_and(|at| at + ANSWER_REFUTES_FOR > peers.since);
         let reason = Reason::OverdueOnPeers { hosts: peers.hosts, callers: peers.callers };
-        (!is_refuted).then_some((reason, self.answered_at.unwrap_or_default()))
+        (!is_refuted).then_some(Cause {
+            reason,
+            from: self.answered_at.unwrap_or_default(),
+            scope: Scope::AssumedPools,
+        })
     }
 
     /// The overdue calls that began after the latest answer.
-    fn unanswered(&self) -> &[Cohort] {
+    pub(super) fn unanswered(&self) -> &[Cohort] {
         since(self.ages.overdue(), self.answered_at.unwrap_or_default())
     }
 }
@@ -283,13 +338,16 @@ const CALL: u64 = 1_000_000;
 /// Fewer calls may hang for reasons of their own.
 pub(super) const STALL_MIN: u64 = 3;
 
-/// A pile may hold the calls of this time. The caller's pool is unknown, but it must already absorb a pause of 0.5 s.
-const PILE_TIME: Duration = Duration::from_millis(800);
+/// A total hang. A pause, or a slowdown to a few seconds, is none.
+const HANG_TIME: Duration = Duration::from_secs(5);
+const HANG_CALLS: u64 = 24;
+
+/// The trials of a known pool while the age of a hang doubles.
+const WORKERS_PER_TRIAL: u32 = 8;
+const TRIALS_MAX: u32 = 10;
+
 const PILE_MIN: u64 = 5;
 const BURST_TIME: Duration = Duration::from_millis(100);
-
-/// Half of Tomcat's default pool. It is exceeded only where the usual calls in flight need a larger pool.
-const PILE_MAX: u64 = 100;
 
 /// The bounds on the run of answers that writes off a pile.
 const RUN_MIN: u64 = 20;

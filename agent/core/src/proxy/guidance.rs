@@ -46,7 +46,7 @@ impl ProxyHandler<'_> {
             || matches!(view.breaker.reason(), Some(Reason::Overloaded(_)));
         let mut share = outlook.share;
         if is_overdue && proxy.kind == ProxyKind::HaProxy {
-            let is_due = view.backlogs.get(caller, false).is_none_or(|backlog| backlog.admits(now).is_ok());
+            let is_due = view.backlogs.get(caller, false).is_none_or(|backlog| backlog.admits(now, false).is_ok());
             let trial = self.proxies.stalls.trial_share(now, proxy, name, is_due).unwrap_or(Rate::ALL);
             share = share.min(trial.rest().times(outlook.enforced).rest());
         }

@@ -35,10 +35,11 @@ impl Registry {
         let path = self.services.path(slot);
         self.register_user(context, path);
         self.note_asked(context, path, ask.is_picked);
-        let answer = match self.admission_along(context, path, ask.is_picked, has_room) {
+        let answer = match self.admission_along(context, path, ask, has_room) {
             Err(rejected) => {
                 self.services.at_mut(slot).totals.rejected += 1;
                 self.update_backlogs(context.now, path, context.caller, |backlog, _, _| {
+                    backlog.record_source(context.now, ask.knows_pool);
                     backlog.record_rejection(context.now);
                 });
                 Answer::Rejected(rejected)
@@ -79,7 +80,7 @@ impl Registry {
         &mut self,
         context: &Context<'_>,
         path: Path,
-        is_picked: bool,
+        Ask { is_picked, knows_pool, .. }: Ask<'_>,
         has_room: bool,
     ) -> Result<[Admission; SEGMENTS_MAX], Rejected> {
         let mut how = [Admission::Allowed; SEGMENTS_MAX];
@@ -98,7 +99,7 @@ impl Registry {
             }
         }
         // No published share stands for this limit, so `enforce` applies to picked calls too.
-        if let Some((rejected, by)) = self.backlog_rejection(context.now, path, context.caller)
+        if let Some((rejected, by)) = self.backlog_rejection(context.now, path, context.caller, knows_pool)
             && !how.contains(&Admission::WouldRefuse)
             && self.services.at_mut(by).breaker.enforce()
         {
@@ -125,7 +126,7 @@ impl Registry {
             }
             how = Admission::WouldRefuse;
         }
-        if let Some((rejected, by)) = self.backlog_rejection(now, path, caller)
+        if let Some((rejected, by)) = self.backlog_rejection(now, path, caller, false)
             && how == Admission::Allowed
         {
             if self.services.at(by).breaker.would_enforce() {
@@ -266,8 +267,9 @@ impl Registry {
         }
         let slot = path.slots()[0];
         let refused = how.contains(&Admission::WouldRefuse)
-            || self.backlog_rejection(context.now, path, context.caller).is_some();
+            || self.backlog_rejection(context.now, path, context.caller, ask.knows_pool).is_some();
         self.update_backlogs(context.now, path, context.caller, |backlog, child, _| {
+            backlog.record_source(context.now, ask.knows_pool);
             backlog.begin(context.now, 1, child);
         });
         let service = self.services.at_mut(slot);

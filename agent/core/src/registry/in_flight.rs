@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::Registry;
-use crate::backlog::{Backlog, Circumstances, InFlightChange};
+use crate::backlog::{Backlog, Circumstances, InFlightChange, PoolUpdate};
 use crate::breaker::Refusal;
 use crate::breaker::state::StateKind;
 use crate::digest::Urgency;
@@ -25,6 +25,19 @@ impl Registry {
         self.update_backlogs(context.now, path, context.caller, |backlog, child, _| {
             backlog.track(context.now, change, child);
         });
+    }
+
+    /// Records news about a worker pool of a known size.
+    pub fn update_pool(&mut self, context: &mut Context<'_>, slot: SlotId, update: PoolUpdate) {
+        let (now, path) = (context.now, self.services.path(slot));
+        self.update_backlogs(now, path, context.caller, |backlog, _, _| backlog.update_pool(now, update));
+        let service = self.services.at_mut(slot);
+        service.totals.rejected += u64::from(update.rejected);
+        service.totals.would_refuse += u64::from(update.would_reject);
+        if update.is_full {
+            service.last_asked = Some(now);
+            self.review_limits(context, slot);
+        }
     }
 
     /// Forgets calls without a permit whose source is gone.
@@ -96,10 +109,16 @@ impl Registry {
 
     /// Returns the rejection by the first limited level of a path, and the slot whose `enforce` applies to it.
     #[inline]
-    pub(super) fn backlog_rejection(&self, now: MonoTime, path: Path, caller: Caller) -> Option<(Rejected, SlotId)> {
+    pub(super) fn backlog_rejection(
+        &self,
+        now: MonoTime,
+        path: Path,
+        caller: Caller,
+        knows_pool: bool,
+    ) -> Option<(Rejected, SlotId)> {
         path.slots().iter().enumerate().find_map(|(level, slot)| {
             let service = self.services.at(*slot);
-            let (reason, next) = service.backlogs.get(caller, level > 0)?.admits(now).err()?;
+            let (reason, next) = service.backlogs.get(caller, level > 0)?.admits(now, knows_pool).err()?;
             let by = path.enforced_by(&self.services, level).filter(|_| service.may_limit())?;
             let refusal = Refusal { state: service.state(), reason, retry_after: next.map(|at| at.since(now)) };
             Some((Rejected { service: service.name.clone(), refusal }, by))
@@ -144,6 +163,7 @@ impl Registry {
         let (now, service) = (context.now, self.services.at_mut(slot));
         let (was_limited, was_overdue) =
             (service.backlogs.limited_since().is_some(), service.backlogs.are_overdue(now));
+        let was_by_agent = service.backlogs.is_limited_by_agent();
         let (hosts, peers) = self.cluster.overdue_peers(now, service);
         if hosts < service.backlogs.overdue_peers {
             service.backlogs.all_mut().for_each(Backlog::advance_trial);
@@ -155,6 +175,8 @@ impl Registry {
         let (reason, is_overdue) = (service.backlog_reason(), service.backlogs.are_overdue(now));
         if reason.is_some() != was_limited {
             self.effects.limits.push((service.name.clone(), reason));
+            self.propagate(context, slot, None);
+        } else if service.backlogs.is_limited_by_agent() != was_by_agent {
             self.propagate(context, slot, None);
         }
         if is_overdue && (self.cluster.unwell.insert(slot) || !was_overdue) {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Service;
 use super::users::{Caller, USERS_MAX};
-use crate::backlog::{Backlog, Circumstances, OverduePeers};
+use crate::backlog::{Backlog, Circumstances, OverduePeers, PoolUse};
 use crate::baseline::{Baseline, Misses, UsualLatency};
 use crate::breaker::state::StateKind;
 use crate::calls::durations::Durations;
@@ -74,6 +74,15 @@ impl Backlogs {
         self.each.iter().find(|(_, backlog)| is_delayed(backlog)).map(|(caller, _)| *caller)
     }
 
+    /// The pools that are assumed for users whose own are unknown.
+    pub fn assumed_pools(&self, now: MonoTime) -> impl Iterator<Item = PoolUse> {
+        self.direct().filter_map(move |backlog| backlog.assumed_pool(now))
+    }
+
+    pub fn is_limited_by_agent(&self) -> bool {
+        self.all().any(Backlog::is_limited_by_agent)
+    }
+
     /// The number of overdue direct calls.
     pub fn overdue(&self) -> u64 {
         self.direct().map(Backlog::overdue).sum()
@@ -100,7 +109,9 @@ impl Backlogs {
 
     /// Whether this host's own calls are overdue, and no user's calls contradict that.
     pub fn are_overdue(&self, now: MonoTime) -> bool {
-        let is_overdue = |backlog: &Backlog| matches!(backlog.limit(), Some((Reason::CallsOverdue { .. }, _)));
+        let is_overdue = |backlog: &Backlog| {
+            matches!(backlog.limit(), Some((Reason::CallsOverdue { .. } | Reason::PoolFull { .. }, _)))
+        };
         self.all().any(is_overdue) && !self.all().any(|backlog| !is_overdue(backlog) && backlog.is_served(now))
     }
 

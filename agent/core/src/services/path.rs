@@ -85,6 +85,13 @@ impl Path {
         })
     }
 
+    /// The lowest `max_concurrent` that [`Path::saturation`] enforces.
+    pub fn max_concurrent(self, services: &Services) -> Option<u64> {
+        let levels = self.slots().iter().map(|slot| services.at(*slot));
+        let enforced = levels.take_while(|level| !level.never_refuses() && !level.is_shadowed());
+        enforced.filter_map(|level| level.breaker.policy().max_concurrent).min()
+    }
+
     /// Whether a call may be retried. Every enforced level must admit all calls; otherwise there is no capacity for a
     /// second attempt.
     pub fn may_retry(self, services: &Services, now: MonoTime, caller: Caller) -> bool {

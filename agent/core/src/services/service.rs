@@ -261,7 +261,8 @@ impl Service {
         // Only the agent knows how many calls the host has in flight.
         let is_lifted = self.never_refuses() || enforce == Rate::percent(0);
         let cap = if is_lifted { PermitPurpose::Tracking } else { PermitPurpose::Limit };
-        let is_capped = self.breaker.policy().max_concurrent.is_some() || self.backlog_reason().is_some();
+        let is_capped =
+            self.breaker.policy().max_concurrent.is_some() || self.may_limit() && self.backlogs.is_limited_by_agent();
         let permit = permit.max(is_capped.then_some(cap));
         let until = until.filter(|until| *until > now);
         Level {

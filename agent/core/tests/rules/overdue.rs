@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use breaker_core::backlog::InFlightChange;
+use breaker_core::backlog::{InFlightChange, PoolUpdate};
 use breaker_core::breaker::state::{Action, StateKind};
 use breaker_core::outcome::{Call, Outcome};
 use breaker_core::policy::{Policy, Rate, WindowShape};
-use breaker_core::registry::Answer;
-use breaker_core::services::permits::PermitId;
+use breaker_core::registry::{Answer, Ask};
+use breaker_core::services::permits::{Holder, PermitId};
 use breaker_core::services::users::Caller;
 
 use crate::support::{S, Stand, local_override};
@@ -77,9 +77,9 @@ fn a_pause_of_the_caller_is_no_evidence() {
 fn calls_without_permits_count_until_their_source_is_gone() {
     let mut stand = warmed_up(Policy::default());
     for _ in 0..20 {
-        stand
-            .wait_ms(50)
-            .context(|registry, context| registry.track_in_flight(context, S, InFlightChange { began: 1, ended: 0 }));
+        stand.wait_ms(50).context(|registry, context| {
+            registry.track_in_flight(context, S, InFlightChange { began: 1, ended: 0, knows_pool: false })
+        });
     }
     assert!(!stand.would_allow(S));
     stand.context(|registry, context| registry.drop_in_flight(context, S, 20));
@@ -193,4 +193,34 @@ fn a_slow_call_counts_once() {
         stand.report_call(permit, &slow).unwrap();
     }
     assert_eq!((stand.state(S), stand.counts(S).slow), (StateKind::Closed, 29));
+}
+
+/// Reports a known pool, and requests calls that hang. Returns how many are granted before the first rejection.
+fn hang_in_known_pool(stand: &mut Stand, every_ms: u64) -> usize {
+    let slot = stand.registry.services().find(S).expect("it was called");
+    stand.context(|registry, context| registry.update_pool(context, slot, PoolUpdate::default()));
+    let ask = Ask { service: S, holder: Holder::Connection(9), timeout: None, is_picked: false, knows_pool: true };
+    let answers =
+        (0..1_000).map(|_| stand.wait_ms(every_ms).context(|registry, context| registry.acquire(context, ask)));
+    answers.take_while(|answer| matches!(answer, Ok(Answer::Granted(_)))).count()
+}
+
+#[test]
+fn a_known_pool_is_limited_only_after_five_seconds_and_two_dozen_calls() {
+    let granted = [50, 250].map(|every_ms| hang_in_known_pool(&mut warmed_up(Policy::default()), every_ms));
+    assert_eq!(granted, [101, 27]);
+}
+
+#[test]
+fn the_limit_on_an_assumed_pool_spares_a_known_one_of_the_same_user() {
+    let mut stand = warmed_up(Policy::default());
+    assert_eq!(hang(&mut stand, S, 20).len(), 14);
+    assert_eq!(hang_in_known_pool(&mut stand, 50), 81);
+}
+
+#[test]
+fn a_few_overdue_calls_fit_into_an_assumed_pool() {
+    let mut stand = warmed_up(Policy::default());
+    let granted: usize = (0..12).map(|_| hang(stand.wait_ms(200), S, 1).len()).sum();
+    assert_eq!(granted, 10);
 }

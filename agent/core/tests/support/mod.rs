@@ -115,8 +115,10 @@ impl Stand {
     }
 
     pub(crate) fn ask_as(&mut self, service: &str, holder: Holder, timeout: Option<Duration>) -> Answer {
-        self.context(|registry, context| registry.acquire(context, Ask { service, holder, timeout, is_picked: false }))
-            .expect("every name is served")
+        self.context(|registry, context| {
+            registry.acquire(context, Ask { service, holder, timeout, is_picked: false, knows_pool: false })
+        })
+        .expect("every name is served")
     }
 
     /// Asks for a call that must be permitted.

@@ -1,6 +1,7 @@
 //! The tagged form of a report's question or answer. A reader skips unknown tags, so a new field needs only a new tag.
 
-use breaker_client::views::{INCIDENTS_LISTED, ServiceTotals, Step};
+use breaker_client::views::{INCIDENTS_LISTED, ServiceTotals, Step, WorkerUse};
+use breaker_client::wire::workers::SizeSource;
 use breaker_client::wire::{FIGURES, Figures};
 use prost::Message;
 
@@ -31,6 +32,24 @@ struct TaggedReport {
     unapplied_omitted: u64,
     #[prost(btree_map = "string, uint64", tag = "9")]
     caller_calls: std::collections::BTreeMap<String, u64>,
+    #[prost(message, repeated, tag = "10")]
+    workers: Vec<TaggedWorkers>,
+}
+
+#[derive(Message)]
+struct TaggedWorkers {
+    #[prost(string, tag = "1")]
+    service: String,
+    #[prost(string, optional, tag = "2")]
+    caller: Option<String>,
+    #[prost(uint32, tag = "3")]
+    workers: u32,
+    #[prost(uint32, tag = "4")]
+    source: u32,
+    #[prost(uint32, tag = "5")]
+    pools: u32,
+    #[prost(uint32, tag = "6")]
+    held: u32,
 }
 
 #[derive(Message)]
@@ -68,7 +87,11 @@ pub(crate) fn to_tagged(message: ReportMessage) -> Vec<u8> {
                 tagged.unapplied.push(TaggedOverride { service, is_replaced_in_pool, text });
             }
             tagged.unapplied_omitted = page.unapplied_omitted;
-            tagged.caller_calls = page.detail.into_iter().flat_map(|detail| detail.caller_calls).collect();
+            let detail = page.detail.unwrap_or_default();
+            tagged.caller_calls = detail.caller_calls.into_iter().collect();
+            for WorkerUse { service, caller, workers, source, pools, held } in detail.workers {
+                tagged.workers.push(TaggedWorkers { service, caller, workers, source: source as u32, pools, held });
+            }
             let history = page.history.unwrap_or_default();
             tagged.estimated = history.estimated.into_iter().collect();
             tagged.itemized = history.itemized.into_iter().map(TaggedTotals::of).collect();
@@ -96,6 +119,10 @@ pub(crate) fn from_tagged(bytes: &[u8]) -> Option<ReportMessage> {
             page.unapplied_omitted = tagged.unapplied_omitted;
             if let Some(detail) = &mut page.detail {
                 detail.caller_calls = tagged.caller_calls.into_iter().collect();
+                for TaggedWorkers { service, caller, workers, source, pools, held } in tagged.workers {
+                    let source = SizeSource::ALL.get(source as usize).copied().unwrap_or_default();
+                    detail.workers.push(WorkerUse { service, caller, workers, source, pools, held });
+                }
             }
             if let Some(history) = &mut page.history {
                 history.estimated = tagged.estimated.into_iter().collect();
@@ -150,6 +177,14 @@ mod tests {
         let history = Some(HostHistory { estimated: vec![(2, 9)], itemized, ..HostHistory::default() });
         let detail = Some(ServiceDetail {
             caller_calls: vec![(String::new(), 3), ("web".into(), 9)],
+            workers: vec![WorkerUse {
+                service: "pay".into(),
+                caller: Some("web".into()),
+                workers: 8,
+                source: SizeSource::Server,
+                pools: 2,
+                held: 6,
+            }],
             ..ServiceDetail::default()
         });
         let page = Box::new(ReportPage { history, detail, ..ReportPage::default() });

@@ -12,6 +12,7 @@ import { drawPools } from "./pools.js";
 import { RATE_TITLES, badges, drawRows, rateCells, since } from "./services.js";
 
 const POLICY_EVERY_MS = 15000;
+const SIZE_SOURCES = { assumed: "assumed size", default: "default size", server: "size from the server", option: "configured size" };
 
 /**
  * @param {string} service
@@ -71,7 +72,7 @@ function draw(view) {
  * Each fact is a title and its value.
  * @param {ServiceView} view
  */
-function facts({ summary, totals, trip_reason }) {
+function facts({ summary, totals, trip_reason, hosts: lanes }) {
   const { cause, progress, hosts, affected, service } = summary;
   const calls = `${number(totals.succeeded)} succeeded, ${number(totals.failed)} failed, ${number(totals.rejected)} rejected`;
   const wouldReject = totals.would_reject > 0 && element("small", `would have rejected ${number(totals.would_reject)}`);
@@ -83,9 +84,23 @@ function facts({ summary, totals, trip_reason }) {
     progress !== null && ["Now", progress],
     affected > 0 ? ["Affected", `${affected} of ${plural(hosts, "host")}`, names] : ["Called by", plural(hosts, "host")],
     ["Last 5 minutes", calls, wouldReject],
+    fullestPool(lanes),
     service.includes("/") && ["Part of", serviceLink(service.slice(0, service.lastIndexOf("/")))],
   ];
   return known.filter((fact) => fact !== false);
+}
+
+/**
+ * @param {Lane[]} lanes
+ * @returns {[string, ...Child[]] | false}
+ */
+function fullestPool(lanes) {
+  const pools = lanes.flatMap(({ node, workers = [] }) => workers.map((pool) => ({ node, ...pool })));
+  const [fullest] = pools.sort((one, other) => other.held / other.workers - one.held / one.workers);
+  if (!fullest) return false;
+  const { node, caller, held, workers, source } = fullest;
+  const where = `${caller ?? "a caller"} on ${node}, ${SIZE_SOURCES[source]}`;
+  return ["Fullest worker pool", `holds ${number(held)} of ${plural(workers, "worker")}`, element("small", where)];
 }
 
 /** @param {Lane} host */

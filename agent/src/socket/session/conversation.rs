@@ -16,12 +16,14 @@ use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::time::Duration;
 
+use breaker_client::wire::workers::{self, Limits, PoolReport};
 use breaker_client::wire::{
     AgentCodec, Failure, FailureCode, Greeting, HELLO_LEN, Request, RequestFrame, Response, ResponseFrame, WireError,
 };
 use bytes::BytesMut;
 use tokio::io::{self, AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc::{self, error::TrySendError};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, Sleep, sleep_until, timeout};
 use tokio_util::codec::{Decoder, Encoder};
 use tokio_util::sync::WaitForCancellationFutureOwned;
@@ -114,7 +116,7 @@ impl<S: Stream> Conversation<S> {
 
     pub(super) async fn run(mut self) {
         loop {
-            if self.ask().is_break() || self.flush().await.is_break() || self.is_finished() {
+            if self.ask().await.is_break() || self.flush().await.is_break() || self.is_finished() {
                 return;
             }
             let wakeup = self.wait().await;
@@ -130,8 +132,16 @@ impl<S: Stream> Conversation<S> {
     }
 
     /// Sends the next batch to the driver, once the previous one is answered.
-    fn ask(&mut self) -> ControlFlow<()> {
+    async fn ask(&mut self) -> ControlFlow<()> {
         while self.in_flight == 0 && self.intake != Intake::AwaitingRoom {
+            if workers::is_next(&self.incoming) {
+                match workers::decode(&mut self.incoming) {
+                    Ok(Some(report)) => self.report_pool(report).await?,
+                    Ok(None) => break,
+                    Err(_) => self.end_malformed(),
+                }
+                continue;
+            }
             let frames = self.next_batch();
             if frames.is_empty() {
                 break;
@@ -147,10 +157,30 @@ impl<S: Stream> Conversation<S> {
         ControlFlow::Continue(())
     }
 
+    async fn report_pool(&mut self, mut report: PoolReport) -> ControlFlow<()> {
+        let (service, (answer, answered)) = (report.service.clone(), oneshot::channel());
+        self.naming.resolve(&mut report.service);
+        self.last_frame = Instant::now();
+        // If the driver has stopped, there is no answer either.
+        self.links.mailbox.send(Mail::Pool { connection: self.connection, report, answer }).await.ok();
+        let Ok(limits) = answered.await else { return ControlFlow::Break(()) };
+        if let Some(limits) = limits {
+            workers::encode(&Limits { service, ..limits }, &mut self.outgoing)
+                .expect("invariant: a valid name fits in a frame");
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn end_malformed(&mut self) {
+        self.links.counters.connections_malformed.one();
+        self.incoming.clear();
+        self.intake = Intake::Ended;
+    }
+
     /// Decodes complete requests from the read buffer, up to one batch.
     fn next_batch(&mut self) -> Vec<RequestFrame> {
         let mut frames = Vec::new();
-        while frames.len() < IN_FLIGHT_MAX {
+        while frames.len() < IN_FLIGHT_MAX && !workers::is_next(&self.incoming) {
             match AgentCodec::default().decode(&mut self.incoming) {
                 Ok(Some(mut frame)) => {
                     names::resolve_request(&self.naming, &mut frame.request);
@@ -164,9 +194,7 @@ impl<S: Stream> Conversation<S> {
                 // Answer the earlier requests first. The bad bytes stay in the buffer and fail again next time.
                 Err(_) if !frames.is_empty() => break,
                 Err(_) => {
-                    self.links.counters.connections_malformed.one();
-                    self.incoming.clear();
-                    self.intake = Intake::Ended;
+                    self.end_malformed();
                     break;
                 }
             }

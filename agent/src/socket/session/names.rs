@@ -54,6 +54,7 @@ pub(super) fn resolve_line(naming: &Naming, request: &mut LineRequest) {
         | LineRequest::Report { service, .. }
         | LineRequest::Succeeded { service, .. }
         | LineRequest::Used { service, .. } => naming.resolve(service),
+        LineRequest::Pool(report) => naming.resolve(&mut report.service),
         LineRequest::Sync => {}
     }
 }
@@ -74,6 +75,7 @@ pub(super) fn resolved_command(naming: &Naming, mut command: Command) -> Command
         Command::Override(Override { service, .. }) | Command::Policy { service } | Command::Baseline { service } => {
             naming.resolve(service);
         }
+        Command::Workers { service } => service.iter_mut().for_each(|name| naming.resolve(name)),
         Command::Policies => {}
     }
     command
@@ -94,6 +96,9 @@ pub(super) fn shorten_line(naming: &Naming, reply: &mut LineReply) {
         && naming.has_namespace()
     {
         *service = naming.shorten(service).into();
+    }
+    if let LineReply::Limits(limits) = reply {
+        limits.service = naming.shorten(&limits.service).to_owned();
     }
     if let LineReply::Decision { rejection, .. } | LineReply::Rejected { rejection, .. } = reply {
         shorten_rejection(naming, rejection);

@@ -32,6 +32,7 @@ async fn serve_command<S: Stream>(stream: S, request: &[u8], uid: Option<u32>, n
     let answer = match serde_json::from_slice(request).map(|command| names::resolved_command(naming, command)) {
         Ok(Command::Override(request)) => line(views, commands.apply(request).await).await,
         Ok(Command::Policy { service }) => line(views, commands.policy(service).await).await,
+        Ok(Command::Workers { service }) => line(views, commands.workers(service).await).await,
         Ok(Command::Baseline { service }) => line(views, commands.baseline(service).await).await,
         Ok(Command::Policies) => line(views, commands.policies(views.runner).await).await,
         Err(error) => line(views, unknown(&error)).await,

@@ -27,6 +27,8 @@ pub(crate) fn render(seen: &StatusView, peers: WithPeers, screen: Screen) -> Str
         return text + &screen.sentence("No service has been called through this agent yet.");
     }
     text.push_str(&services(seen, &listed).render(screen));
+    let busy = seen.status.workers.iter().filter(|pool| pool.held_percent() >= 50);
+    text.extend(busy.map(|pool| screen.sentence(&pool.to_string())));
     text.extend(seen.unseen().iter().map(|sentence| screen.inked(sentence, Ink::Warning)));
     for service in listed.iter().filter(|service| peers == WithPeers::Yes && !service.peers.is_empty()) {
         let title = format!("{} on peers, last {}:", service.service, evidence::span_shown(service));

@@ -47,6 +47,7 @@ pub(crate) fn render(seen: &StatusView, service: &ServiceStatus, peers: WithPeer
         .chain(evidence::facts(&summary))
         .chain(window(&service.window))
         .chain([totals(service)])
+        .chain(seen.status.workers.iter().map(|pool| ("workers", pool.to_string())))
         .chain(latency)
         .chain(baseline)
         .chain(checks)

@@ -43,7 +43,7 @@ pub(crate) fn client(cli: &Cli) -> Client {
     };
     // Skip the page: there is only one call, and it needs the full reasons.
     let options = Options { use_page: false, ..Options::with_deadline(cli.deadline) };
-    Client::connect_with(connector, &options)
+    Client::connect_with(connector, &options).with_unknown_workers()
 }
 
 /// Carries out any verb but `run`.

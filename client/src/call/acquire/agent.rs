@@ -13,6 +13,7 @@ use crate::deadline;
 use crate::error::{AskError, Rejected};
 use crate::fast_path::entry::ServiceEntry;
 use crate::options::AcquireOptions;
+use crate::pool::Worker;
 use crate::wire::{Delayed, FailureCode, Hold, Pick, Purpose, Request, Response, Word, micros};
 
 pub(super) async fn ask<'s>(
@@ -20,9 +21,10 @@ pub(super) async fn ask<'s>(
     entry: &'s Arc<ServiceEntry>,
     options: AcquireOptions,
     pick: Pick,
+    worker: Option<&Worker>,
 ) -> AcquireResult<'s> {
     let tally = client.tally();
-    match exchange_until_free(client, entry, options, pick).await {
+    match exchange_until_free(client, entry, options, pick, worker).await {
         Ok(Ok(permit)) => {
             tally.granted.one();
             entry.last_rejection().granted();
@@ -37,13 +39,18 @@ pub(super) async fn ask<'s>(
             entry.last_rejection().refused(Instant::now(), rejected.clone());
             Err(rejected)
         }
-        Err(why) => without_answer(client, entry, why),
+        Err(why) => without_answer(client, entry, why, worker),
     }
 }
 
-/// Decides a call that the agent did not answer: by the page if the agent is only slow, or else by the agent-loss policy
-/// and the local breaker.
-fn without_answer<'s>(client: &'s Client, entry: &'s Arc<ServiceEntry>, why: AskError) -> AcquireResult<'s> {
+/// Decides a call that the agent did not answer: by the page if the agent is only slow, or else by the agent-loss policy,
+/// the last `max_concurrent` and the local breaker.
+fn without_answer<'s>(
+    client: &'s Client,
+    entry: &'s Arc<ServiceEntry>,
+    why: AskError,
+    worker: Option<&Worker>,
+) -> AcquireResult<'s> {
     let (tally, now) = (client.tally(), Instant::now());
     if let AskError::Late(_) = why {
         tally.late.one();
@@ -56,7 +63,10 @@ fn without_answer<'s>(client: &'s Client, entry: &'s Arc<ServiceEntry>, why: Ask
     }
     let decision = match client.on_agent_loss().refuses(now, &why, entry.last_rejection()) {
         Some(rejected) => Err(rejected),
-        None if is_loss(&why) => client.acquire_locally(entry),
+        None if is_loss(&why) => match worker.map_or(Ok(()), Worker::claim_slot) {
+            Ok(()) => client.acquire_locally(entry),
+            Err(reason) => Err(client.reject_for_limit(entry, reason)),
+        },
         None => Ok(None),
     };
     match decision {
@@ -93,16 +103,19 @@ async fn exchange_until_free<'s>(
     entry: &'s Arc<ServiceEntry>,
     options: AcquireOptions,
     pick: Pick,
+    worker: Option<&Worker>,
 ) -> Result<AcquireResult<'s>, AskError> {
     let began = Instant::now();
     let mut pause = PAUSE_MIN;
     loop {
-        let answer = exchange(client, entry, options, pick).await?;
+        let answer = exchange(client, entry, options, pick).await;
         let left = options.wait.saturating_sub(began.elapsed());
         let left = deadline::remaining().map_or(left, |remaining| left.min(remaining));
         match &answer {
-            Err(refused) if refused.is_saturated() && !left.is_zero() => {}
-            _ => return Ok(answer),
+            _ if left.is_zero() => return answer,
+            Ok(Err(refused)) if refused.is_saturated() => {}
+            Err(why) if is_loss(why) && worker.is_some_and(|worker| worker.claim_slot().is_err()) => {}
+            _ => return answer,
         }
         sleep(pause.mul_f64(0.5 + 0.5 * f64::from(client.random()) / f64::from(u32::MAX)).min(left)).await;
         pause = (pause * 2).min(PAUSE_MAX);

@@ -1,5 +1,7 @@
 //! Calls that need no permit, as the libraries make them: decided from a copy of the agent's decision, and reported in
 //! batches. This is a client of the line protocol. Every other call asks through the Rust client.
+//!
+//! The same connection reports on worker pools.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,6 +17,7 @@ use super::CallResult;
 /// One host's connection.
 #[derive(Default)]
 pub struct Batches {
+    is_for_pools_only: bool,
     services: Mutex<BTreeMap<String, Tally>>,
     changed: Notify,
     failed: Notify,
@@ -41,11 +44,28 @@ struct Tally {
     terms: Option<Terms>,
     allowed: u32,
     in_flight: u32,
+    /// By the size of each pool: the workers that are held, and the unreported rejections.
+    pools: BTreeMap<u32, (u32, u32)>,
+    is_reserve_lifted: bool,
     /// Unsent lines.
     lines: Vec<String>,
 }
 
 impl Batches {
+    pub fn new(has_batches: bool) -> Self {
+        Self { is_for_pools_only: !has_batches, ..Self::default() }
+    }
+
+    pub(super) fn is_reserve_enforced(&self, service: &str) -> bool {
+        self.lock().get(service).is_none_or(|tally| !tally.is_reserve_lifted)
+    }
+
+    pub(super) fn record_pool(&self, service: &str, workers: u32, held: u32, is_rejected: bool) {
+        let mut services = self.lock();
+        let pool = services.entry(service.to_owned()).or_default().pools.entry(workers).or_default();
+        *pool = (held, pool.1 + u32::from(is_rejected));
+    }
+
     /// Stays connected to the host's agent, through its restarts.
     pub async fn run(&self, dial: impl Fn() -> io::Result<DuplexStream>) -> ! {
         loop {
@@ -54,7 +74,11 @@ impl Batches {
                 self.converse(stream).await.ok();
             }
             for tally in self.lock().values_mut() {
-                *tally = Tally { in_flight: tally.in_flight, ..Tally::default() };
+                *tally = Tally {
+                    in_flight: tally.in_flight,
+                    is_reserve_lifted: tally.is_reserve_lifted,
+                    ..Tally::default()
+                };
             }
             sleep(RECONNECT_AFTER).await;
         }
@@ -62,6 +86,9 @@ impl Batches {
 
     /// Returns `None` if the call has to ask the agent.
     pub(super) fn allow(&self, service: &str) -> Option<BatchedCall<'_>> {
+        if self.is_for_pools_only {
+            return None;
+        }
         let mut services = self.lock();
         let tally = services.entry(service.to_owned()).or_default();
         self.changed.notify_one();
@@ -101,6 +128,7 @@ impl Batches {
                 tally.terms = Some(Terms { ticket: ticket.to_owned(), may_retry: retry == "1" });
             }
             ["decision", ..] => tally.terms = None,
+            ["limits", _, mode, ..] => tally.is_reserve_lifted = mode != "enforce",
             ["forget", ..] => (tally.terms, tally.is_watched) = (None, false),
             _ => {}
         }
@@ -108,7 +136,10 @@ impl Batches {
 
     fn take_batch(&self, is_heartbeat: bool) -> String {
         let mut batch = Vec::new();
-        for (service, Tally { allowed, in_flight, lines, .. }) in self.lock().iter_mut() {
+        for (service, Tally { allowed, in_flight, lines, pools, .. }) in self.lock().iter_mut() {
+            for (workers, (held, rejected)) in pools.iter_mut().filter(|_| is_heartbeat) {
+                batch.push(format!("pool\t{service}\t{workers}\toption\t0\t0\t{held}\t{}\n", std::mem::take(rejected)));
+            }
             if *allowed > 0 || !lines.is_empty() || is_heartbeat && *in_flight > 0 {
                 batch.push(format!("used\t{service}\t{}\t0\t{in_flight}\t0\t0\n", std::mem::take(allowed)));
                 batch.append(lines);

@@ -10,13 +10,14 @@ use rand::{RngExt, SeedableRng};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use super::{Applications, CallResult};
+use super::{Applications, CallResult, Reserves};
 use crate::plan::application::Application;
 use crate::world::balancer::Registration;
 use crate::world::requests::Route;
 use crate::world::service::{Answer, Verdict};
 
-pub(super) struct WorkerPool {
+pub(super) struct WorkerPool<'a> {
+    reserves: Option<Reserves<'a>>,
     pub(super) application: Application,
     /// Its position among the scenario's applications.
     index: usize,
@@ -36,11 +37,16 @@ pub(super) enum Job {
 
 impl Applications {
     /// Starts the pools of this host.
-    pub(super) fn pools(&self) -> io::Result<Vec<WorkerPool>> {
+    pub(super) fn pools(&self) -> io::Result<Vec<WorkerPool<'_>>> {
         let address = self.socket.local_addr()?;
         let all = self.world.lock().facts.roster.applications.clone();
         let start = |(index, application): (usize, Application)| WorkerPool {
             index,
+            reserves: self
+                .batches
+                .as_deref()
+                .filter(|_| application.declares_workers)
+                .map(|link| Reserves::new(application.workers as u32, link)),
             workers: Semaphore::new(application.workers * PARTS),
             room: Semaphore::new(application.workers + application.queue),
             registration: self.world.register(&application.name, self.host, address),
@@ -49,7 +55,7 @@ impl Applications {
         Ok(all.into_iter().enumerate().filter(|(_, it)| it.hosts.contains(&self.host)).map(start).collect())
     }
 
-    pub(super) async fn serve(&self, pool: &WorkerPool, job: Job) -> io::Result<()> {
+    pub(super) async fn serve(&self, pool: &WorkerPool<'_>, job: Job) -> io::Result<()> {
         match job {
             Job::User { seed } => {
                 let request = self.world.user_request(self.host, pool.index, &pool.application, Route::of(seed));
@@ -63,7 +69,7 @@ impl Applications {
         }
     }
 
-    async fn handle(&self, pool: &WorkerPool, seed: u64) -> io::Result<Verdict> {
+    async fn handle(&self, pool: &WorkerPool<'_>, seed: u64) -> io::Result<Verdict> {
         let came = self.world.now();
         let share = pool.registration.as_ref().map_or(1.0, |it| self.world.capacity_share(it.service));
         let parts = ((PARTS as f64 / share) as usize).min(pool.application.workers * PARTS);
@@ -78,7 +84,7 @@ impl Applications {
         sleep(pool.application.latency).await;
         let mut rng = StdRng::seed_from_u64(seed);
         for (step, callers, route) in Route::of(seed).calls(&pool.application) {
-            match self.request(callers, route, rng.random()).await? {
+            match self.request(callers, pool.reserves.as_ref(), route, rng.random()).await? {
                 result if !result.is_error() || step.is_optional => {}
                 CallResult::Made(_) => return Ok(Verdict::Error),
                 _ => return Ok(Verdict::DependencyFailed),

@@ -15,15 +15,21 @@ use rand::{RngExt, SeedableRng};
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep};
 
-use super::{Applications, CallResult, Destination, Request, Wait};
+use super::{Applications, CallResult, Destination, Request, Reserves, Wait};
 use crate::plan::{Callers, Mode};
 use crate::world::calls::{AttemptOutcome, Close, Demand};
 use crate::world::requests::Route;
 
 impl Applications {
-    pub(super) async fn request(&self, callers: &Callers, route: Route, seed: u64) -> io::Result<CallResult> {
+    pub(super) async fn request(
+        &self,
+        callers: &Callers,
+        reserves: Option<&Reserves<'_>>,
+        route: Route,
+        seed: u64,
+    ) -> io::Result<CallResult> {
         let (rng, first) = (&mut StdRng::seed_from_u64(seed), self.destination(&callers.service)?);
-        let request = Request { first, wait: wait(callers, rng), callers, route, cancelled: SetOnce::new() };
+        let request = Request { first, wait: wait(callers, rng), callers, reserves, route, cancelled: SetOnce::new() };
         if request.wait == Wait::Patient {
             self.world.patient_request(self.host, first.service);
         }
@@ -139,8 +145,16 @@ impl Applications {
         to: Destination<'_>,
         rng: &mut StdRng,
     ) -> io::Result<Option<(CallResult, bool)>> {
+        if let Some(reserves) = request.reserves
+            && !reserves.take(to.name).await
+        {
+            self.world.limited(self.host, to.service, "the pool is full");
+            self.world.refused(&self.world.ask(self.host, to.service));
+            return Ok(None);
+        }
         let asked = self.world.ask(self.host, to.service);
         let Some(pass) = self.acquire(request, to, rng).await else {
+            request.reserves.inspect(|reserves| reserves.release(to.name, CallResult::Refused, Instant::now()));
             self.world.refused(&asked);
             return Ok(None);
         };
@@ -148,7 +162,9 @@ impl Applications {
         let policy_timeout = self.world.policy_timeout(to.service).filter(|timeout| *timeout < own_timeout);
         let limit = policy_timeout.and(pass.permit().and_then(Permit::call_timeout)).unwrap_or(own_timeout);
         let (mut attempt, began) = (self.world.grant(&asked, pass.permit().map(Permit::standing)), Instant::now());
+        request.reserves.inspect(|reserves| reserves.record_sent(to.name));
         let came = self.call(request, to, if request.callers.is_blocking { own_timeout } else { limit }, rng).await?;
+        request.reserves.inspect(|reserves| reserves.release(to.name, came, began));
         if let Some(outcome) = came.outcome() {
             attempt.is_ended_by_caller = matches!(came, CallResult::Quiet { .. } | CallResult::Left { .. });
             self.world.settle(attempt, outcome);

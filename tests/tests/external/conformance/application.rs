@@ -78,6 +78,10 @@ impl Application {
         Self::spawn(language, socket, ("CONFORMANCE_LOCAL_WAIT_MS", &wait.as_millis().to_string()))
     }
 
+    pub(crate) fn with_workers(language: Language, socket: &Path, workers: &str) -> Self {
+        Self::spawn(language, socket, ("BREAKERD_WORKERS", workers))
+    }
+
     fn spawn(language: Language, socket: &Path, (variable, value): (&str, &str)) -> Self {
         let mut command = match language {
             Language::Rust => Command::new(&binaries().conformance),
@@ -95,7 +99,7 @@ impl Application {
             Language::Rust | Language::Go => &mut command,
         };
         let folder = Folder::new();
-        command.env_remove("BREAKERD_NAMESPACE").env(variable, value);
+        command.env_remove("BREAKERD_NAMESPACE").env_remove("BREAKERD_WORKERS").env(variable, value);
         command.env("BREAKERD_SOCKET", socket).stderr(File::create(folder.join("log")).unwrap());
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the application starts");
         Self { answers: BufReader::new(child.stdout.take().unwrap()), child, folder }

@@ -7,11 +7,11 @@ use super::application::{Language, rejection, start};
 use super::service::Service;
 
 /// The application makes no further call, as when all its threads wait.
-pub(crate) fn a_hang_is_limited_before_any_call_fails(language: Language) {
+pub(crate) fn a_total_hang_is_limited_before_any_call_fails(language: Language) {
     let (agent, mut application) = start(language, "");
     application.ask("call pay ok 200");
     application.flush();
-    assert_eq!(application.ask("burst pay 10"), "10");
+    assert_eq!(application.ask("burst pay 30"), "30");
     wait_for("the limit", || agent.ctl(&["status", "pay"]).out.contains("overdue").then_some(()));
 
     // This takes the trial call. A flush brings the decision.

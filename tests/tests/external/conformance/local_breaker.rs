@@ -87,3 +87,36 @@ pub(crate) fn the_local_breaker_allows_one_probe_after_each_wait(language: Langu
     }
     assert_eq!(changes, ["closed>open", "open>half_open", "half_open>open", "open>half_open", "half_open>closed"]);
 }
+
+pub(crate) fn an_abandoned_call_counts_only_if_the_service_seems_to_hang(language: Language) {
+    let (folder, service) = (Folder::new(), Service::start());
+    let application =
+        &mut Application::with_local_breaker(language, &folder.join("none.sock"), Duration::from_secs(600));
+    let name = &service.address.to_string();
+    let abandon = |application: &mut Application, ms: u32| {
+        let before = service.requests();
+        for _ in 0..5 {
+            application.ask(&format!("impatient http://{name}/silent {ms}"));
+        }
+        wait_for("the requests", || (service.requests() == before + 5).then_some(()));
+    };
+    let state_afterwards = |application: &mut Application| {
+        wait_for("the callers to give up", || service.is_idle().then_some(()));
+        application.ask(&format!("state {name}"))
+    };
+    // The first requests load code.
+    assert_eq!(application.ask(&format!("fan-out http://{name}/ok plain")), "200");
+
+    application.ask(&format!("burst {name} 1"));
+    abandon(application, 1_000);
+    application.call(name, "ok");
+    assert_eq!(state_afterwards(application), "closed", "another call was answered meanwhile");
+
+    application.ask("release");
+    abandon(application, 500);
+    assert_eq!(state_afterwards(application), "closed", "the last answer took a second");
+
+    assert_eq!(application.call(name, "ok"), "ok");
+    abandon(application, 500);
+    application.until_state(name, "open");
+}

@@ -21,7 +21,10 @@ impl Ledger {
             until: episode.last_at,
         });
         let hang = view.backlogs.hang().filter(|_| view.may_limit());
-        let hang = hang.map(|(since, until)| Finding { symptom: Symptom::Hanging, since, until: until.unwrap_or(now) });
+        // A service can fill a pool without any overdue call.
+        let is_slow = view.backlogs.overdue() == 0 && !view.backlogs.is_limited_by_agent();
+        let symptom = if is_slow { Symptom::Slow } else { Symptom::Hanging };
+        let hang = hang.map(|(since, until)| Finding { symptom, since, until: until.unwrap_or(now) });
         // What began and ended before the last transition is left over from an outage.
         let changed_at = view.breaker.reason().map(|_| view.breaker.since());
         let symptoms = host.symptoms.at(now, slot, view);

@@ -158,6 +158,7 @@ impl Pools {
         if self.clients[host].threads >= load.threads {
             return;
         }
+        self.world.hosts[host].advance();
         let outlook = self.world.hosts[host].registry.services().outlook_of(self.world.now, S);
         let permit = if outlook.is_some_and(|of| !of.needs_permit && of.share.ppm() > 0) {
             self.clients[host].began += 1;
@@ -239,7 +240,11 @@ impl Pools {
 
     fn send_batch(&mut self, host: usize) {
         let ended = std::mem::take(&mut self.clients[host].ended);
-        let change = InFlightChange { began: std::mem::take(&mut self.clients[host].began), ended: ended.len() as u32 };
+        let change = InFlightChange {
+            began: std::mem::take(&mut self.clients[host].began),
+            ended: ended.len() as u32,
+            knows_pool: false,
+        };
         if change == InFlightChange::default() {
             return;
         }

@@ -11,13 +11,18 @@ interface Agent {
     FUNCTION
   }
 
-  /** Grants a call or throws {@link RejectedException}. {@code sampled} is the share that has selected it, or zero. */
-  Grant acquire(Service service, long sampled);
+  /**
+   * Grants a call or throws {@link RejectedException}. {@code sampled} is the share that has selected it, or zero.
+   * {@code enclosing} is the call whose worker it runs on, or null.
+   */
+  Grant acquire(Service service, long sampled, Grant enclosing);
 
-  /** Like {@link #acquire}, but never waits. It may also throw a rejection at once. */
-  default CompletableFuture<Grant> acquireAsync(Service service, long sampled) {
-    return CompletableFuture.completedFuture(acquire(service, sampled));
+  /** Like {@link #acquire}, but never blocks. It may also throw a rejection at once. */
+  default CompletableFuture<Grant> acquireAsync(Service service, long sampled, Grant enclosing) {
+    return CompletableFuture.completedFuture(acquire(service, sampled, enclosing));
   }
+
+  default void useServer(PoolSize size) {}
 
   boolean isAvailable();
 

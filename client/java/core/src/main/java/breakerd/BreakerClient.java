@@ -26,7 +26,24 @@ public class BreakerClient implements AutoCloseable {
 
   /** Creates a client whose local breakers decide calls while no agent answers. With null, those calls are allowed. */
   public static BreakerClient create(Options options, LocalBreaker localBreaker) {
-    return new BreakerClient(Link.start(options, localBreaker));
+    return create(options, localBreaker, 0);
+  }
+
+  /**
+   * Creates a client that keeps slow services from taking the application's last workers.
+   *
+   * @param workers how many requests the application can serve at once, up to 1,000,000. Zero selects {@code $BREAKERD_WORKERS}
+   */
+  public static BreakerClient create(Options options, LocalBreaker localBreaker, int workers) {
+    return new BreakerClient(Link.start(options, new Tallies(localBreaker, PoolSize.ofOption(workers))));
+  }
+
+  /**
+   * Takes the number of workers from the running server of a Spring Boot application context, unless it is explicit. The starter
+   * and the bridge call this for each client that is a bean.
+   */
+  public void detectWorkers(Object applicationContext) {
+    agent.useServer(PoolSize.ofApplication(applicationContext));
   }
 
   /**

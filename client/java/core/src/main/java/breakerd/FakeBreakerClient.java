@@ -108,7 +108,10 @@ public final class FakeBreakerClient extends BreakerClient {
     }
 
     @Override
-    public Grant acquire(Service service, long sampled) {
+    public Grant acquire(Service service, long sampled, Grant enclosing) {
+      if (!service.usesBreaker) {
+        return UnreportedCall.grant(breaker(service.name), () -> {});
+      }
       for (FakeBreaker breaker : breakers.values()) {
         if (isAvailable && breaker.isOpen && Permit.isBelow(service.name, breaker.name)) {
           breaker(service.name).rejections.incrementAndGet();

@@ -19,6 +19,10 @@ final class Grant {
   final long waitNanos;
 
   final Ledger ledger;
+
+  /** Set before the caller gets the grant. Null with a fake agent. */
+  Worker worker;
+
   private volatile int state;
 
   /** Receives the outcomes of one service. */
@@ -33,6 +37,10 @@ final class Grant {
     default void addInFlight(int calls) {}
 
     default boolean isRecovering() {
+      return false;
+    }
+
+    default boolean isHedged(long tookNanos) {
       return false;
     }
 
@@ -63,6 +71,10 @@ final class Grant {
     return (ledger.name().equals(service) || terms.isLocal() && terms.isProbe()) && !isUsed() && ledger.isCurrent(terms);
   }
 
+  boolean holdsWorker() {
+    return worker != null && state == WAITING;
+  }
+
   boolean isUsed() {
     return state == USED;
   }
@@ -74,18 +86,29 @@ final class Grant {
 
   /** Sets whether the call is open without waiting for the service. The agent would take it for a hang. */
   void setResting(boolean isResting) {
-    if (!terms.isPermit() && STATE.compareAndSet(this, isResting ? WAITING : RESTING, isResting ? RESTING : WAITING)) {
+    if (!STATE.compareAndSet(this, isResting ? WAITING : RESTING, isResting ? RESTING : WAITING)) {
+      return;
+    }
+    if (!terms.isPermit()) {
       ledger.addInFlight(isResting ? -1 : 1);
+    }
+    if (worker != null) {
+      worker.share.pool.setResting(this, isResting);
     }
   }
 
   void settle(Ended call) {
     int before = STATE.getAndSet(this, USED);
-    if (before == RESTING) {
+    if (before == RESTING && !terms.isPermit()) {
       ledger.addInFlight(1);
     }
     if (before != USED) {
-      ledger.report(terms, call.outcome(), call.tookNanos());
+      boolean isHedged = call.outcome().result() == Outcome.Result.ABANDONED && ledger.isHedged(call.tookNanos());
+      Outcome outcome = isHedged ? Outcome.CANCELLED : call.outcome();
+      ledger.report(terms, outcome, call.tookNanos());
+      if (worker != null) {
+        worker.share.pool.leave(worker, outcome.result(), call.tookNanos());
+      }
     }
   }
 }

@@ -28,6 +28,7 @@ final class Link implements Agent, Connection.Listener {
 
   private final Tallies tallies;
   private final Outbox outbox;
+  private final PoolReports reports;
   private final Connection connection;
   private final Thread atExit = new Thread(null, this::flush, "breakerd-flush", 0, false);
   private final long deadlineNanos;
@@ -42,44 +43,106 @@ final class Link implements Agent, Connection.Listener {
   /** The revision of the agent's protocol. Negative until a connection's first heartbeat. */
   private volatile long revision = -1;
 
-  private Link(BreakerClient.Options options, LocalBreaker localBreaker) {
-    tallies = new Tallies(localBreaker);
+  private Link(BreakerClient.Options options, Tallies tallies) {
+    this.tallies = tallies;
+    reports = new PoolReports(tallies);
     outbox = tallies.outbox;
     connection = new Connection(options, outbox, this);
     deadlineNanos = options.deadline().toNanos();
   }
 
-  static Link start(BreakerClient.Options options, LocalBreaker localBreaker) {
-    Link link = new Link(options, localBreaker);
+  static Link start(BreakerClient.Options options, Tallies tallies) {
+    Link link = new Link(options, tallies);
     Threads.daemon("breakerd", link.connection).start();
     unlessExiting(() -> Runtime.getRuntime().addShutdownHook(link.atExit));
     return link;
   }
 
   @Override
-  public Grant acquire(Service service, long sampled) {
-    Tally tally = tallies.of(service);
-    Decision decision = tally.decision;
-    long share = select(tally, decision, sampled);
-    if (share == NO_PERMIT) {
-      return tally.allow(decision.terms(), decision.timesAll());
+  public Grant acquire(Service service, long sampled, Grant enclosing) {
+    Worker worker = enter(service, tallies.pool(service.isAsynchronous), enclosing);
+    if (worker.decided != null) {
+      worker.await();
     }
-    return grant(tally, tallies.problem == null ? askForPermit(tally, share).await() : Line.NONE);
+    Grant grant = null;
+    try {
+      grant = decide(service, admitted(worker), sampled);
+      return grant;
+    } finally {
+      assign(worker, grant);
+    }
   }
 
   @Override
-  public CompletableFuture<Grant> acquireAsync(Service service, long sampled) {
-    Tally tally = tallies.of(service);
+  public CompletableFuture<Grant> acquireAsync(Service service, long sampled, Grant enclosing) {
+    Worker worker = enter(service, tallies.pool(true), enclosing);
+    CompletableFuture<Grant> granted = worker.decided == null
+        ? Futures.start(() -> decideAsync(service, admitted(worker), sampled)).toCompletableFuture()
+        : worker.decided.thenComposeAsync(done -> decideAsync(service, admitted(worker), sampled), CONTINUATIONS);
+    return granted.whenComplete((grant, error) -> assign(worker, grant));
+  }
+
+  @Override
+  public void useServer(PoolSize size) {
+    tallies.useServer(size);
+  }
+
+  private Worker enter(Service service, Pool pool, Grant enclosing) {
+    PoolShare share = tallies.of(service).shareOf(pool);
+    reports.noteCall(share);
+    return pool.enter(share, enclosing, !service.isAsynchronous);
+  }
+
+  /** Throws if the pool has rejected the call. */
+  private PoolShare admitted(Worker worker) {
+    PoolShare share = worker.share;
+    if (worker.phase == Worker.Phase.REJECTED) {
+      reports.noteRejection(share);
+      Reserve.Usage usage = share.pool.usage(share);
+      throw share.tally.reject("pool_full",
+          "slow calls hold " + usage.total() + " of " + usage.workers() + " workers, and the rest are reserved");
+    }
+    return share;
+  }
+
+  /** Gives the worker to the call, or returns it to the pool if there is no grant. */
+  private static void assign(Worker worker, Grant grant) {
+    if (grant == null) {
+      worker.share.pool.leave(worker, Outcome.Result.CANCELLED, 0);
+    } else {
+      grant.worker = worker;
+      worker.share.pool.recordSent(worker.share);
+    }
+  }
+
+  private Grant decide(Service service, PoolShare use, long sampled) {
+    Tally tally = use.tally;
+    if (!service.usesBreaker) {
+      return tally.allowUnreported();
+    }
     Decision decision = tally.decision;
     long share = select(tally, decision, sampled);
     if (share == NO_PERMIT) {
-      return CompletableFuture.completedFuture(tally.allow(decision.terms(), decision.timesAll()));
+      return tally.allow(decision.terms(), decision.timesAll() || use.isTight());
+    }
+    return grant(use, tallies.problem == null ? askForPermit(tally, share).await() : Line.NONE);
+  }
+
+  private CompletableFuture<Grant> decideAsync(Service service, PoolShare use, long sampled) {
+    Tally tally = use.tally;
+    if (!service.usesBreaker) {
+      return CompletableFuture.completedFuture(tally.allowUnreported());
+    }
+    Decision decision = tally.decision;
+    long share = select(tally, decision, sampled);
+    if (share == NO_PERMIT) {
+      return CompletableFuture.completedFuture(tally.allow(decision.terms(), decision.timesAll() || use.isTight()));
     } else if (tallies.problem != null) {
-      return CompletableFuture.completedFuture(withoutAnswer(tally));
+      return CompletableFuture.completedFuture(withoutAnswer(use));
     }
     Question question = askForPermit(tally, share);
     question.startTimer();
-    return question.answer.thenApplyAsync(answer -> grant(tally, answer), CONTINUATIONS);
+    return question.answer.thenApplyAsync(answer -> grant(use, answer), CONTINUATIONS);
   }
 
   /** Returns the share with which the call asks for a permit, or rejects it. */
@@ -99,22 +162,23 @@ final class Link implements Agent, Connection.Listener {
     return ask(tally, Protocol.line("acquire", tally.name(), sampled));
   }
 
-  private Grant grant(Tally tally, Line answer) {
+  private Grant grant(PoolShare use, Line answer) {
     switch (answer.text(0)) {
       case "granted":
-        return new Grant(tally, answer.terms(), System.nanoTime(), 1000 * answer.number(1));
+        return use.tally.allowWithPermit(answer);
       case "rejected":
         throw new RejectedException(answer.rejection(2), 1000 * answer.number(1));
       case "error":
-        refusal.log("breakerd does not guard \"" + tally.name() + "\": " + answer.text(1));
-        return withoutAnswer(tally);
+        refusal.log("breakerd does not guard \"" + use.tally.name() + "\": " + answer.text(1));
+        return withoutAnswer(use);
       default:
-        return withoutAnswer(tally);
+        return withoutAnswer(use);
     }
   }
 
   /** Rejects a call that needs a permit while the copy of the decision is valid. */
-  private Grant withoutAnswer(Tally tally) {
+  private Grant withoutAnswer(PoolShare use) {
+    Tally tally = use.tally;
     Decision decision = tally.decision;
     if (decision != null && (decision.permits().equals("required") || decision.terms().share() == 0)) {
       tally.countRejection();
@@ -125,7 +189,7 @@ final class Link implements Agent, Connection.Listener {
       String effect = tallies.localBreaker == null ? "calls are allowed unguarded" : "local breakers decide";
       LOG.log(Level.WARNING, "the breakerd agent is unavailable, so " + effect + ": " + why);
     }
-    Grant grant = tally.allowUndecided();
+    Grant grant = tally.allowUndecided(use.isTight());
     unguarded.incrementAndGet();
     return grant;
   }
@@ -164,14 +228,16 @@ final class Link implements Agent, Connection.Listener {
     switch (line.text(0)) {
       case "decision" -> tally.ifPresent(found -> found.follow(line.decision()));
       case "fallback" -> tally.ifPresent(found -> found.fallback.follow(line.fallback()));
+      case "limits" -> tally.ifPresent(found -> found.limits = line.limits());
       case "forget" -> tally.ifPresent(Tally::forget);
       case "granted", "rejected", "error", "synced" -> {
         Question question = nextQuestion();
         if (question != null && !question.answer.complete(line) && line.text(0).equals("granted")) {
-          question.tally.report(line.terms(), Outcome.CANCELLED, 0);
+          question.tally.allowWithPermit(line).settle(Grant.Ended.UNUSED);
         }
       }
       case "heartbeat" -> {
+        reports.noteHeartbeat(line.number(1));
         revision = line.number(1);
         tallies.all().forEach(Tally::confirmInFlight);
         tallies.all().forEach(this::watch);
@@ -191,6 +257,7 @@ final class Link implements Agent, Connection.Listener {
   public synchronized void lose(String why) {
     tallies.problem = why;
     revision = -1;
+    reports.noteDisconnect();
     tallies.all().forEach(Tally::forget);
     tallies.all().forEach(Tally::announce);
     questions.forEach(question -> question.answer.complete(Line.NONE));

@@ -7,10 +7,10 @@ import java.time.Duration;
 
 /** The state machine of one service's {@link LocalBreaker}. Its owner provides the lock and the time. */
 final class LocalCircuit {
-  /** An abandoned call is a timeout after three times the last latency, within these bounds. The upper one is the agent's. */
-  private static final long HANG_MIN_NANOS = 40_000_000;
+  /** An abandoned call is a timeout after twice the last latency, within these bounds. */
+  private static final long HANG_MIN_NANOS = 90_000_000;
 
-  private static final long HANG_MAX_NANOS = 450_000_000;
+  private static final long HANG_MAX_NANOS = 1_000_000_000;
 
   /** The widest fan-out that recovers. */
   private static final int PROBES_MAX = 1024;
@@ -123,7 +123,7 @@ final class LocalCircuit {
 
   private boolean isHang(long now, long tookNanos) {
     boolean hasAnsweredMeanwhile = latency != 0 && now - answered < tookNanos;
-    return !hasAnsweredMeanwhile && tookNanos >= Math.min(Math.max(3 * latency, HANG_MIN_NANOS), HANG_MAX_NANOS);
+    return !hasAnsweredMeanwhile && tookNanos >= Math.min(Math.max(2 * latency, HANG_MIN_NANOS), HANG_MAX_NANOS);
   }
 
   private void enter(State next) {

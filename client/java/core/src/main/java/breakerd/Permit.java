@@ -77,6 +77,9 @@ public final class Permit {
     if (grant != null && grant.covers(this.service.name, pending)) {
       began = grant.began == 0 ? 0 : System.nanoTime();
       terms = grant.terms;
+      if (pending != null) {
+        grant.setResting(false);
+      }
       pending = null;
       tellObserver(Outcome.SUCCESS);
     } else if (grant != null) {
@@ -89,7 +92,8 @@ public final class Permit {
   static Permit acquire(Service service) {
     Permit permit = new Permit(service);
     try {
-      return permit.grant != null ? permit : permit.adopt(service.agent.acquire(permit.service, permit.sampled));
+      return permit.grant != null ? permit
+          : permit.adopt(service.agent.acquire(permit.service, permit.sampled, permit.enclosingCall()));
     } catch (RejectedException rejected) {
       permit.refuse(service, rejected);
       throw rejected;
@@ -101,11 +105,13 @@ public final class Permit {
     if (permit.grant != null) {
       return CompletableFuture.completedFuture(permit);
     }
-    return Futures.start(() -> service.agent.acquireAsync(permit.service, permit.sampled)).whenComplete((grant, error) -> {
-      if (Futures.unwrap(error) instanceof RejectedException rejected) {
-        permit.refuse(service, rejected);
-      }
-    }).thenApply(permit::adopt);
+    Grant around = permit.enclosingCall();
+    return Futures.start(() -> service.agent.acquireAsync(permit.service, permit.sampled, around))
+        .whenComplete((grant, error) -> {
+          if (Futures.unwrap(error) instanceof RejectedException rejected) {
+            permit.refuse(service, rejected);
+          }
+        }).thenApply(permit::adopt);
   }
 
   /** Returns false if the call is unguarded, or if the local breaker has allowed it. */
@@ -320,11 +326,23 @@ public final class Permit {
             other.isLent = true;
             hold(other.grant, other.pending, other.sampled);
             // An outcome counts for a service and its ancestors.
-            service = isDeeper ? other.service : service;
+            service = isDeeper ? service.renamed(other.service.name) : service;
           }
         }
       }
     }
+  }
+
+  /** Returns the nearest call around this one that holds a worker, or null. A lent grant is that of a concurrent call. */
+  private Grant enclosingCall() {
+    for (Permit other = enclosing; other != null; other = other.enclosing) {
+      synchronized (other) {
+        if (!other.hasEnded && !other.isLent && other.grant != null && other.grant.holdsWorker()) {
+          return other.grant;
+        }
+      }
+    }
+    return null;
   }
 
   private void refuse(Service called, RejectedException rejected) {

@@ -16,7 +16,16 @@ final class Protocol {
   /** Shares are in parts per million. */
   static final long ALL_CALLS = 1_000_000;
 
+  /** An agent of an earlier revision would end the connection for the verb {@code pool}. */
+  static final long POOL_REVISION = 2;
+
   private Protocol() {}
+
+  /** Whether a service's calls are kept from the last workers. */
+  enum Mode { OFF, SHADOW, ENFORCE }
+
+  /** What the client enforces by itself. A {@code maxConcurrent} of zero is no limit. */
+  record Limits(Mode mode, long maxConcurrent) {}
 
   /** How a call is made and reported. The terms come from a decision, from a permit, or from the local breaker. */
   record Terms(String ticket, long share, long timeoutNanos, boolean mayRetry, boolean isPermit, long localGeneration) {
@@ -81,6 +90,10 @@ final class Protocol {
     Decision decision() {
       return new Decision(
           terms(), text(6), number(7) == 1, rejection(8), State.named(text(9)), System.nanoTime(), new AtomicLong());
+    }
+
+    Limits limits() {
+      return new Limits(text(2).equals("enforce") ? Mode.ENFORCE : text(2).equals("shadow") ? Mode.SHADOW : Mode.OFF, number(3));
     }
 
     FallbackStore.Rule fallback() {

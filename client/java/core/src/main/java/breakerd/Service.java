@@ -20,13 +20,38 @@ import java.util.function.Supplier;
 public final class Service {
   final Agent agent;
   final String name;
+  final boolean isAsynchronous;
+  final boolean usesBreaker;
 
   /** Saves the lookup by name while it has a decision. */
   volatile Tally tally;
 
   Service(Agent agent, String name) {
+    this(agent, name, false, true);
+  }
+
+  private Service(Agent agent, String name, boolean isAsynchronous, boolean usesBreaker) {
     this.agent = agent;
     this.name = name;
+    this.isAsynchronous = isAsynchronous;
+    this.usesBreaker = usesBreaker;
+  }
+
+  /** Returns this service for calls that start at once and hold no thread. They never wait for a worker. */
+  public Service asynchronous() {
+    return new Service(agent, name, true, usesBreaker);
+  }
+
+  /**
+   * Returns this service for calls that another circuit breaker decides. Only the worker pool and the last known
+   * {@code max_concurrent} can reject them, and the agent does not get their outcomes.
+   */
+  public Service withoutBreaker() {
+    return new Service(agent, name, isAsynchronous, false);
+  }
+
+  Service renamed(String other) {
+    return name.equals(other) ? this : new Service(agent, other, isAsynchronous, usesBreaker);
   }
 
   /** Makes a call and reports its outcome, or throws {@link RejectedException}. */
@@ -77,7 +102,7 @@ public final class Service {
   public <T> CompletableFuture<T> callAsync(Supplier<? extends CompletionStage<T>> call) {
     Permit permit;
     try {
-      permit = Permit.acquire(this);
+      permit = Permit.acquire(asynchronous());
     } catch (RejectedException rejected) {
       CompletableFuture<T> result = new CompletableFuture<>();
       after(rejected.waitNanos).execute(() -> result.completeExceptionally(rejected));

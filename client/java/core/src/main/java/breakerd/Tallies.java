@@ -1,5 +1,6 @@
 package breakerd;
 
+import breakerd.Protocol.Mode;
 import java.util.Collection;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
@@ -17,10 +18,36 @@ final class Tallies {
   /** Why calls do not wait for the agent. Null if they do. */
   volatile String problem;
 
-  private final Map<String, Tally> byName = new ConcurrentHashMap<>();
+  /** Whether the last agent was too old to send limits. */
+  volatile boolean isAgentOlder;
 
-  Tallies(LocalBreaker localBreaker) {
+  private final Map<String, Tally> byName = new ConcurrentHashMap<>();
+  private final boolean isSizeExplicit;
+
+  // The pools of the calls that hold a platform thread, and of all others.
+  private volatile Pool threads;
+  private final Pool tasks;
+
+  Tallies(LocalBreaker localBreaker, PoolSize explicit) {
     this.localBreaker = localBreaker;
+    isSizeExplicit = explicit != PoolSize.UNKNOWN;
+    threads = Pool.of(explicit);
+    tasks = isSizeExplicit ? threads : Pool.of(PoolSize.DEFAULT);
+  }
+
+  void useServer(PoolSize size) {
+    if (!isSizeExplicit && size != PoolSize.UNKNOWN) {
+      threads = Pool.of(size);
+    }
+  }
+
+  Pool pool(boolean isAsynchronous) {
+    return isAsynchronous || Threads.isCurrentVirtual() ? tasks : threads;
+  }
+
+  /** Returns the mode of a service for which no agent has sent one. */
+  Mode defaultMode() {
+    return !isAgentOlder && (isSizeExplicit || localBreaker != null) ? Mode.ENFORCE : Mode.OFF;
   }
 
   Tally of(Service service) {

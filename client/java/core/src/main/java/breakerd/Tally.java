@@ -2,7 +2,13 @@ package breakerd;
 
 import breakerd.Outcome.Result;
 import breakerd.Protocol.Decision;
+import breakerd.Protocol.Limits;
+import breakerd.Protocol.Line;
+import breakerd.Protocol.Mode;
+import breakerd.Protocol.Rejection;
 import breakerd.Protocol.Terms;
+import java.util.Arrays;
+import java.util.Locale;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
@@ -24,6 +30,12 @@ final class Tally implements Grant.Ledger {
   /** The last known timeout, which still applies without an agent. */
   volatile long timeoutNanos;
 
+  /** The last known limits, or null. */
+  volatile Limits limits;
+
+  /** One for each pool that has called the service. */
+  volatile PoolShare[] shares = {};
+
   private final String name;
   private final Tallies owner;
   private final Outbox outbox;
@@ -40,6 +52,9 @@ final class Tally implements Grant.Ledger {
   private long policyFallbacks;
   private long policyAnswered;
   private long inFlight;
+
+  /** The calls in flight that {@code used} omits: those with a permit, and unreported ones. */
+  private final AtomicLong otherCalls = new AtomicLong();
 
   // The last timed success.
   private long lastTook = Long.MAX_VALUE;
@@ -94,16 +109,65 @@ final class Tally implements Grant.Ledger {
     return new Grant(this, terms, calls <= TIMED_MAX || timesAll ? System.nanoTime() : 0, 0);
   }
 
-  /** Allows a call that the agent has not decided, unless the local breaker rejects it. */
-  Grant allowUndecided() {
-    return isDecidedLocally() ? allow(admitLocally(), true) : allow(Terms.unguarded(timeoutNanos), false);
+  Grant allowWithPermit(Line granted) {
+    otherCalls.incrementAndGet();
+    return new Grant(this, granted.terms(), System.nanoTime(), 1000 * granted.number(1));
+  }
+
+  /** Allows a call that the agent has not decided, unless its last limit or the local breaker rejects it. */
+  synchronized Grant allowUndecided(boolean isTimed) {
+    checkMaxConcurrent();
+    return isDecidedLocally() ? allow(admitLocally(), true) : allow(Terms.unguarded(timeoutNanos), isTimed);
+  }
+
+  synchronized Grant allowUnreported() {
+    checkMaxConcurrent();
+    otherCalls.incrementAndGet();
+    return UnreportedCall.grant(this, otherCalls::decrementAndGet);
+  }
+
+  private void checkMaxConcurrent() {
+    collectSuccesses();
+    long most = limits == null ? 0 : limits.maxConcurrent();
+    if (most > 0 && inFlight + allowed.get() + otherCalls.get() >= most) {
+      countRejection();
+      throw reject("max_concurrent", most + (most == 1 ? " call" : " calls") + " in flight (max_concurrent)");
+    }
+  }
+
+  /** Returns the rejection for a limit of this process. */
+  synchronized RejectedException reject(String code, String reason) {
+    State state = state();
+    String word = state == State.UNKNOWN ? "closed" : state.name().toLowerCase(Locale.ROOT);
+    return new RejectedException(new Rejection(name, word, code, "own", null, reason), 0);
+  }
+
+  Mode mode() {
+    return limits == null ? owner.defaultMode() : limits.mode();
+  }
+
+  PoolShare shareOf(Pool pool) {
+    PoolShare[] known = shares;
+    for (PoolShare share : known) {
+      if (share.pool == pool) {
+        return share;
+      }
+    }
+    synchronized (this) {
+      if (shares == known) {
+        PoolShare[] extended = Arrays.copyOf(known, known.length + 1);
+        extended[known.length] = new PoolShare(pool, this);
+        shares = extended;
+      }
+    }
+    return shareOf(pool);
   }
 
   private boolean isDecidedLocally() {
     return circuit != null && owner.problem != null && decision == null;
   }
 
-  private synchronized Terms admitLocally() {
+  private Terms admitLocally() {
     try {
       return circuit.admit(System.nanoTime(), timeoutNanos);
     } finally {
@@ -301,6 +365,7 @@ final class Tally implements Grant.Ledger {
     inFlight -= terms.isPermit() ? 0 : 1;
     Result result = outcome.result();
     if (terms.isPermit()) {
+      otherCalls.decrementAndGet();
       earlierCalls += result == Result.CANCELLED ? 0 : 1;
       lastPermitMayRetry = terms.mayRetry();
     } else if (terms.isLocal()) {
@@ -319,8 +384,7 @@ final class Tally implements Grant.Ledger {
     }
     // Outcomes keep their order, because consecutive failures matter.
     endRun();
-    Outcome reported = result == Result.ABANDONED && isHedged(tookNanos) ? Outcome.CANCELLED : outcome;
-    outbox.append(new Outbox.Entry(name, reported, 1, Protocol.report(name, terms.ticket(), reported, tookNanos)),
+    outbox.append(new Outbox.Entry(name, outcome, 1, Protocol.report(name, terms.ticket(), outcome, tookNanos)),
         terms.isPermit());
     if (terms.isPermit() || outcome.isFailure() || result == Result.ABANDONED) {
       outbox.sendNow();
@@ -354,7 +418,8 @@ final class Tally implements Grant.Ledger {
   }
 
   /** Whether a call was dropped right after its start, or right after a later call was answered, which excuses one. */
-  private boolean isHedged(long tookNanos) {
+  @Override
+  public synchronized boolean isHedged(long tookNanos) {
     if (tookNanos < 5 * MILLISECOND) {
       return true;
     }

@@ -110,6 +110,22 @@ class LinkTest {
   }
 
   @Test
+  void poolIsReportedAndItsLimitOutlastsTheAgent() throws Exception {
+    Service pay = connect(Duration.ofSeconds(30));
+    CompletableFuture<Permit> granted = pay.acquireAsync();
+    expect("acquire pay");
+    send("heartbeat 2");
+    expect("pool pay 10000 default 0 0 1 0 0");
+    send("limits pay enforce 1\ngranted  p1 1000000  1");
+    Permit held = granted.get();
+    agent.close();
+    assertEquals("1 call in flight (max_concurrent)", assertThrows(RejectedException.class, pay::acquire).reason());
+    assertEquals("max_concurrent", assertThrows(RejectedException.class, pay.withoutBreaker()::acquire).code());
+    held.report(Outcome.SUCCESS);
+    assertEquals(3, pay.execute(() -> 1) + pay.withoutBreaker().execute(() -> 1) + pay.execute(() -> 1));
+  }
+
+  @Test
   void localProbeCoversCallToAnInstance() throws Exception {
     Service pay = connect(Duration.ofSeconds(30));
     agent.close();

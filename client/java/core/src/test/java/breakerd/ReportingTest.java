@@ -23,7 +23,7 @@ import org.junit.jupiter.api.Test;
 
 /** The lines that calls produce for the agent. */
 class ReportingTest {
-  private final Tallies tallies = new Tallies(null);
+  private final Tallies tallies = new Tallies(null, PoolSize.UNKNOWN);
   private final Outbox outbox = tallies.outbox;
   private final Tally tally = tallies.named("pay");
   private final Service pay = new Service(granting(), "pay");

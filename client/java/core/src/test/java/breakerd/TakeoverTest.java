@@ -11,10 +11,12 @@ import java.util.concurrent.TimeUnit;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.Assertions;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 
 /** When the client decides without the agent, and from which state. */
 class TakeoverTest {
-  private final Tallies tallies = new Tallies(new LocalBreaker(1, Duration.ofMillis(200)));
+  private final Tallies tallies = new Tallies(new LocalBreaker(1, Duration.ofMillis(200)), PoolSize.UNKNOWN);
 
   private Tally lostIn(String state) {
     Tally pay = tallies.named("pay");
@@ -30,7 +32,7 @@ class TakeoverTest {
         .forEach((last, expected) -> {
           Tally pay = lostIn(last);
           assertEquals(expected, pay.readState(), last);
-          assertEquals(expected == State.HALF_OPEN, pay.allowUndecided().terms.isProbe(), last);
+          assertEquals(expected == State.HALF_OPEN, pay.allowUndecided(false).terms.isProbe(), last);
         });
   }
 
@@ -42,8 +44,19 @@ class TakeoverTest {
         halfOpen.countDown();
       }
     });
-    lostIn("closed").allowUndecided().settle(new Grant.Ended(Outcome.TIMEOUT, 1));
+    lostIn("closed").allowUndecided(false).settle(new Grant.Ended(Outcome.TIMEOUT, 1));
     assertTrue(halfOpen.await(1, TimeUnit.MINUTES));
+  }
+
+  @ParameterizedTest
+  @CsvSource({"0, 90", "10, 90", "200, 400", "800, 1000"})
+  void abandonedCallIsTimeoutAfterTwiceTheLastLatency(long latencyMillis, long hangMillis) {
+    LocalCircuit circuit = new LocalCircuit("pay", tallies.localBreaker);
+    Protocol.Terms terms = circuit.admit(0, 0);
+    long hang = hangMillis * 1_000_000;
+    circuit.record(0, terms, Outcome.Result.SUCCESS, latencyMillis * 1_000_000);
+    assertFalse(circuit.record(hang, terms, Outcome.Result.ABANDONED, hang - 1));
+    assertTrue(circuit.record(hang, terms, Outcome.Result.ABANDONED, hang));
   }
 
   @Test

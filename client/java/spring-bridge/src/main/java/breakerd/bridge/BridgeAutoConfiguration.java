@@ -12,9 +12,12 @@ import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.context.properties.bind.Bindable;
 import org.springframework.boot.context.properties.bind.Binder;
+import org.springframework.context.ApplicationContext;
+import org.springframework.context.ApplicationListener;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Import;
+import org.springframework.context.event.ContextRefreshedEvent;
 import org.springframework.core.env.Environment;
 
 /**
@@ -35,7 +38,23 @@ public class BridgeAutoConfiguration {
         socket.isEmpty() ? null : Path.of(socket),
         properties.bind("breakerd.deadline", Duration.class).orElse(null),
         properties.bind("breakerd.service-name", String.class).orElse(null),
-        properties.bind("breakerd.namespace", String.class).orElse(null)), localBreaker(properties));
+        properties.bind("breakerd.namespace", String.class).orElse(null)), localBreaker(properties), workers(properties));
+  }
+
+  /** The server runs once its context is refreshed. A child context, such as Actuator's, may have another server. */
+  @Bean
+  ApplicationListener<ContextRefreshedEvent> breakerdWorkers(ApplicationContext context) {
+    return event -> {
+      if (event.getApplicationContext() == context) {
+        context.getBeanProvider(BreakerClient.class).forEach(client -> client.detectWorkers(context));
+      }
+    };
+  }
+
+  /** Spring binds the environment variable to this property too, but an invalid variable must not stop the application. */
+  private static int workers(Binder properties) {
+    boolean isVariable = properties.bind("breakerd.workers", String.class).orElse("").equals(System.getenv("BREAKERD_WORKERS"));
+    return isVariable ? 0 : properties.bind("breakerd.workers", Integer.class).orElse(0);
   }
 
   private static LocalBreaker localBreaker(Binder properties) {

@@ -29,6 +29,7 @@ final class BridgedBreaker implements CircuitBreaker {
   final CircuitBreaker original;
   final Service service;
 
+  private final Service asynchronous;
   private final Bridge bridge;
   private final Events events;
   private final Window window;
@@ -41,6 +42,7 @@ final class BridgedBreaker implements CircuitBreaker {
     this.original = original;
     this.service = service;
     this.bridge = bridge;
+    asynchronous = service.asynchronous();
     events = new Events(original);
     window = new Window(original, this::openOnRequest);
     authority = new Authority(original, bridge.client, service, events, window::clear);
@@ -55,16 +57,24 @@ final class BridgedBreaker implements CircuitBreaker {
     return !isIntroduced.get() && !isIntroduced.getAndSet(true);
   }
 
+  /** Requests the ticket of a subscription. */
   Ticket request() {
-    calls.expire(System.nanoTime());
-    boolean asksAgent = !authority.isManual() && (bridge.checkAgent() || authority.hasValidDecision());
-    return asksAgent ? Ticket.request(service) : Ticket.NONE;
+    return request(Ticket.forSubscription(service));
   }
 
-  /** Like {@link #request}, for a call that cannot be deferred. */
-  private Ticket requestNow() {
-    Ticket ticket = request();
-    return ticket != Ticket.NONE && EventLoops.isCurrentThread() ? spares.exchange(ticket, service.knownState()) : ticket;
+  private Ticket request(Service called) {
+    calls.expire(System.nanoTime());
+    return authority.isManual() ? Ticket.NONE
+        : Ticket.request(bridge.checkAgent() || authority.hasValidDecision() ? called : called.withoutBreaker());
+  }
+
+  /** Requests the ticket of a call that cannot be deferred. */
+  private Ticket requestNow(Service called) {
+    if (!EventLoops.isCurrentThread()) {
+      return request(called);
+    }
+    Ticket ticket = request(asynchronous);
+    return ticket == Ticket.NONE ? ticket : spares.exchange(ticket, service.knownState());
   }
 
   /** Returns whether the call may start. */
@@ -151,7 +161,7 @@ final class BridgedBreaker implements CircuitBreaker {
 
   @Override
   public <T> CompletionStage<T> executeCompletionStage(Supplier<CompletionStage<T>> supplier) {
-    Ticket ticket = requestNow();
+    Ticket ticket = requestNow(asynchronous);
     CompletionStage<T> result;
     try {
       result = CircuitBreaker.decorateCompletionStage(SingleCall.view(this, ticket), () -> ticket.run(supplier::get)).get();
@@ -166,7 +176,7 @@ final class BridgedBreaker implements CircuitBreaker {
 
   @Override
   public boolean tryAcquirePermission() {
-    Ticket ticket = requestNow();
+    Ticket ticket = requestNow(asynchronous);
     boolean isAllowed = admit(ticket);
     if (isAllowed) {
       calls.add(ticket, OpenCalls.Ending.ANY_THREAD, System.nanoTime());
@@ -180,7 +190,7 @@ final class BridgedBreaker implements CircuitBreaker {
   }
 
   private Ticket acquire() {
-    Ticket ticket = calls.takeCheck().orElseGet(this::requestNow);
+    Ticket ticket = calls.takeCheck().orElseGet(() -> requestNow(service));
     if (!admit(ticket)) {
       throw CallNotPermittedException.createCallNotPermittedException(this);
     }
@@ -212,7 +222,7 @@ final class BridgedBreaker implements CircuitBreaker {
   private Ticket ticketOf(long duration, TimeUnit unit) {
     // The difference of two coarse timestamps may be one unit too long.
     return calls.take(unit.toNanos(duration - 1), System.nanoTime())
-        .orElseGet(() -> getState() == State.OPEN || getState() == State.FORCED_OPEN ? Ticket.NONE : request());
+        .orElseGet(() -> getState() == State.OPEN || getState() == State.FORCED_OPEN ? Ticket.NONE : request(asynchronous));
   }
 
   @Override

@@ -49,7 +49,7 @@ final class ReactiveFactory extends ReactiveCircuitBreakerFactory<String, Config
 
     private <T> Flux<T> guard(Function<Ticket, Flux<T>> call) {
       return Flux.defer(() -> {
-        Ticket ticket = Ticket.request(service);
+        Ticket ticket = Ticket.request(Ticket.forSubscription(service));
         return Subscriptions.afterAnswer(ticket,
             Mono.fromFuture(ticket.answer(), true).flatMapMany(permit -> reporting(permit, call.apply(ticket))));
       });

@@ -22,6 +22,11 @@ record Ticket(CompletableFuture<Permit> answer) {
     }
   }
 
+  /** Returns the service for a subscription. It holds no thread, and is deferred only on an event loop. */
+  static Service forSubscription(Service service) {
+    return EventLoops.isCurrentThread() ? service : service.asynchronous();
+  }
+
   boolean isAnswered() {
     return answer.isDone();
   }

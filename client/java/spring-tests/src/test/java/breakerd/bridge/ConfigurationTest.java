@@ -9,10 +9,14 @@ import breakerd.Outcome;
 import breakerd.Outcome.Result;
 import breakerd.RejectedException;
 import breakerd.Service;
+import io.github.resilience4j.circuitbreaker.CallNotPermittedException;
 import io.github.resilience4j.circuitbreaker.CircuitBreakerRegistry;
 import io.github.resilience4j.circuitbreaker.internal.InMemoryCircuitBreakerRegistry;
 import java.io.IOException;
+import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.test.context.FilteredClassLoader;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
@@ -53,6 +57,19 @@ class ConfigurationTest {
           assertThatThrownBy(service::acquire).isInstanceOf(RejectedException.class);
           assertThat(context.getBean(CircuitBreakerRegistry.class).circuitBreaker("pay").tryAcquirePermission()).isTrue();
         });
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"server.tomcat.threads.max=12", "breakerd.workers=12"})
+  void workersAreReservedWhileResilience4jDecides(String size) {
+    try (var shop = Shop.start(null, size, "breakerd.socket=/nonexistent/agent.sock", "breakerd.local-breaker.enabled=true")) {
+      var pay = shop.getBean(CircuitBreakerRegistry.class).circuitBreaker("pay");
+      IntStream.range(0, 20).forEach(call -> pay.executeRunnable(() -> {}));
+      IntStream.range(0, 9).forEach(call -> pay.acquirePermission());
+      assertThatThrownBy(pay::acquirePermission).isInstanceOf(CallNotPermittedException.class);
+      assertThat(pay.tryAcquirePermission()).as("an asynchronous call").isEqualTo(size.startsWith("server"));
+      assertThatThrownBy(shop.getBean(BreakerClient.class).service("pay")::acquire).hasMessageContaining("9 of 12 workers");
+    }
   }
 
   @Test

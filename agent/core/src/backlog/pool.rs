@@ -1,0 +1,108 @@
+//! What is known about the caller's worker pool.
+//!
+//! A library that knows the size protects the pool itself, and only reports that it is full. For any other caller the
+//! agent assumes a size.
+
+use std::time::Duration;
+
+use super::Backlog;
+use super::ages::count;
+use crate::reason::Reason;
+use crate::time::MonoTime;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Pool {
+    /// From when all of the user's calls are taken to come from pools of a known size.
+    known_from: Option<MonoTime>,
+    /// The smallest recently reported size, and until when it applies.
+    smallest: (u32, MonoTime),
+    full: Option<(PoolUse, MonoTime)>,
+}
+
+/// The workers that one service holds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PoolUse {
+    pub held: u32,
+    pub workers: u32,
+}
+
+/// News about a pool of a known size.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PoolUpdate {
+    /// Whether this is the first. The call that precedes it still looked like one of an unknown pool.
+    pub is_new: bool,
+    pub usage: PoolUse,
+    /// Whether the pool has no room for the service.
+    pub is_full: bool,
+    /// The calls that were rejected for that, and those that only shadow mode allowed.
+    pub rejected: u32,
+    pub would_reject: u32,
+}
+
+impl Pool {
+    pub(super) fn is_assumed(&self, now: MonoTime) -> bool {
+        self.known_from.is_none_or(|from| now < from)
+    }
+
+    pub(super) fn workers(&self) -> u32 {
+        self.smallest.0
+    }
+
+    pub(super) fn full_until(&self) -> Option<MonoTime> {
+        self.full.map(|(_, until)| until)
+    }
+
+    pub(super) fn full_reason(&mut self, now: MonoTime) -> Option<Reason> {
+        self.full.take_if(|(_, until)| *until <= now);
+        self.full.map(|(PoolUse { held, workers }, _)| Reason::PoolFull { held, workers })
+    }
+}
+
+impl Backlog {
+    pub fn update_pool(&mut self, now: MonoTime, update: PoolUpdate) {
+        self.activity.record(now, update.rejected);
+        self.pool.known_from = self.pool.known_from.filter(|_| !update.is_new).or(Some(now));
+        if update.usage.workers <= self.pool.smallest.0 || self.pool.smallest.1 <= now {
+            self.pool.smallest = (update.usage.workers, now + REPORT_LASTS);
+        }
+        if update.is_full && !self.is_for_children() {
+            self.pool.full = Some((update.usage, now + REPORT_LASTS));
+        }
+    }
+
+    /// Records whether a call comes from a pool of a known size.
+    #[inline]
+    pub fn record_source(&mut self, now: MonoTime, knows_pool: bool) {
+        if let Some(from) = self.pool.known_from.as_mut().filter(|_| !knows_pool) {
+            *from = now + ASSUMED_FOR;
+        }
+    }
+
+    /// The pool that is assumed for this user's calls, if any.
+    pub fn assumed_pool(&self, now: MonoTime) -> Option<PoolUse> {
+        let [held, workers] = [count(self.ages.all()), self.assumed_workers()].map(|n| n.min(u32::MAX.into()) as u32);
+        self.pool.is_assumed(now).then_some(PoolUse { held, workers })
+    }
+
+    /// What a service may hold of that pool. It is less than in a known one, because the agent learns of calls late.
+    pub(super) fn assumed_share(&self) -> u64 {
+        self.assumed_workers() / 2
+    }
+
+    fn assumed_workers(&self) -> u64 {
+        let after = self.long.overdue_after();
+        let calls_in = |time: Duration| self.activity.rate().saturating_mul(time.as_millis() as u64) / 1_000;
+        calls_in(ASSUMED_TIME.max(after * 4 / 3)).clamp(ASSUMED_MIN, ASSUMED_MAX.max(calls_in(after / 2)))
+    }
+}
+
+/// An unknown pool is taken to hold the calls of this time, within these bounds. The upper one is Tomcat's default.
+const ASSUMED_TIME: Duration = Duration::from_millis(1_500);
+const ASSUMED_MIN: u64 = 20;
+const ASSUMED_MAX: u64 = 200;
+
+/// How long that applies after such a call, if the user also has known pools.
+const ASSUMED_FOR: Duration = Duration::from_secs(10);
+
+/// Libraries report once a second.
+const REPORT_LASTS: Duration = Duration::from_secs(2);

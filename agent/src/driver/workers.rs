@@ -1,0 +1,82 @@
+//! Takes the clients' reports on their worker pools, and guards the pools that span several processes.
+
+use std::time::Duration;
+
+use breaker_client::reserve::Admission;
+use breaker_client::wire::workers::{Limits, PoolReport, ReserveMode};
+
+use super::{Asker, Driver};
+use crate::core::backlog::{InFlightChange, PoolUpdate};
+use crate::core::breaker::Refusal;
+use crate::core::reason::Reason;
+use crate::core::services::{Rejected, SlotId};
+use crate::core::time::MonoTime;
+use crate::mail::ConnectionId;
+use crate::workers::Member;
+
+impl Driver {
+    /// Returns `None` if the service cannot be tracked.
+    pub(super) fn take_pool(&mut self, now: MonoTime, connection: ConnectionId, report: PoolReport) -> Option<Limits> {
+        let asker = Asker { connection: Some(connection), uid: self.uid(connection), service: None };
+        let (registry, mut context) = self.engine.context_for(now, asker.caller());
+        let slot = registry.resolve(&mut context, &report.service).ok()??;
+        // Any report shows that the caller is running.
+        registry.track_in_flight(&mut context, &report.service, InFlightChange::default());
+        if let Some(update) = self.workers.record(now, connection, asker.uid, &report) {
+            self.update_pool(now, asker, slot, update);
+        }
+        let services = self.engine.services();
+        let max_concurrent = services.path(slot).max_concurrent(services).unwrap_or(0).try_into().unwrap_or(u32::MAX);
+        Some(Limits { service: report.service, mode: self.reserve_mode(slot), max_concurrent })
+    }
+
+    /// Decides a call of a shared pool. Returns whether it takes a worker.
+    pub(super) fn reserve_worker(
+        &mut self,
+        now: MonoTime,
+        asker: Asker<'_>,
+        member: Member,
+        service: &str,
+    ) -> Result<bool, Rejected> {
+        let Some(slot) = self.engine.services().find(service) else { return Ok(false) };
+        let Some(admission) = self.workers.shared.admit(now, member, service) else { return Ok(false) };
+        let (reason, retry_after) = match (admission, self.reserve_mode(slot)) {
+            (Admission::WaitUntil(_), ReserveMode::Enforce) => (Reason::PoolWait, Some(ASK_AGAIN_AFTER)),
+            (Admission::Reject, mode @ (ReserveMode::Enforce | ReserveMode::Shadow)) => {
+                let (full, is_enforced) = (self.workers.mark_full(member, service), mode == ReserveMode::Enforce);
+                let (rejected, would_reject) = (is_enforced.into(), (!is_enforced).into());
+                let update = PoolUpdate { is_new: false, usage: full, is_full: true, rejected, would_reject };
+                self.update_pool(now, asker, slot, update);
+                if !is_enforced {
+                    return Ok(true);
+                }
+                (Reason::PoolFull { held: full.held, workers: full.workers }, None)
+            }
+            _ => return Ok(true),
+        };
+        let view = self.engine.services().at(slot);
+        Err(Rejected { service: view.name.clone(), refusal: Refusal { state: view.state(), reason, retry_after } })
+    }
+
+    fn update_pool(&mut self, now: MonoTime, asker: Asker<'_>, slot: SlotId, update: PoolUpdate) {
+        let (registry, mut context) = self.engine.context_for(now, asker.caller());
+        registry.update_pool(&mut context, slot, update);
+        if update.rejected > 0 {
+            let service = self.engine.services().name_at(slot).clone();
+            self.engine.counters.calls_rejected.add(update.rejected.into());
+            self.record_refused(now, service.as_str(), update.rejected);
+            self.watch_rejections(now, asker, service.as_str(), update.rejected);
+        }
+    }
+
+    fn reserve_mode(&self, slot: SlotId) -> ReserveMode {
+        match self.engine.services().at(slot) {
+            service if !service.may_limit() => ReserveMode::Off,
+            service if service.is_shadowed() => ReserveMode::Shadow,
+            _ => ReserveMode::Enforce,
+        }
+    }
+}
+
+/// A deferred answer would block the connection's other requests, so a waiting call asks again.
+const ASK_AGAIN_AFTER: Duration = Duration::from_millis(5);

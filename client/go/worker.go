@@ -1,0 +1,172 @@
+package breakerd
+
+import (
+	"container/list"
+	"context"
+	"fmt"
+)
+
+// worker is one call's place in a pool.
+type worker struct {
+	use   *poolUse // Nil for the call of a fake.
+	outer *worker  // That of the guard around the call, for another service.
+	// The calls inside this one that wait or are in flight. They replace it in the pool's total.
+	inner                         int32
+	isHeld, isUndecided, hasEnded bool
+}
+
+// outerWorker returns the worker of the nearest running guard for another service, or nil.
+func (p *Permit) outerWorker() *worker {
+	for outer := p.enclosing; outer != nil; outer = outer.enclosing {
+		outer.mutex.Lock()
+		g := outer.grant
+		outer.mutex.Unlock()
+		isRelated := isBelow(outer.service.name, p.service.name) || isBelow(p.service.name, outer.service.name)
+		if !isRelated && outer.service.agent == p.service.agent && g != nil && g.state.Load() == grantWaiting {
+			return &g.worker
+		}
+	}
+	return nil
+}
+
+// take waits for room in the pool. It returns a *RejectedError, or the context's error, if it gets none.
+func (w *worker) take(ctx context.Context, t *tally) error {
+	u, isAllowed := &t.use, false
+	var call *waiter
+	var place *list.Element
+	u.pool.change(func() {
+		w.use = u
+		w.outer.addInner(1)
+		if verdict := u.admit(); verdict == allowCall || verdict == rejectCall {
+			isAllowed = verdict == allowCall
+			w.endAdmission(isAllowed)
+		} else {
+			call = &waiter{w, make(chan bool, 1)}
+			place = u.enqueue(call)
+		}
+	})
+	if call != nil {
+		select {
+		case isAllowed = <-call.isAllowed:
+		case <-ctx.Done():
+			u.pool.change(func() {
+				if len(call.isAllowed) == 0 {
+					u.dequeue(place, false)
+				}
+			})
+			w.end(ended{})
+			return ctx.Err()
+		}
+	}
+	if isAllowed {
+		return nil
+	}
+	t.notePoolUse(1)
+	reason := fmt.Sprintf("slow calls hold %d of %d workers, and the rest are reserved", u.pool.total.Load(), u.pool.workers)
+	return t.localRejection("pool_full", reason)
+}
+
+// checkLimit applies the last max_concurrent to a call that the agent has not decided.
+func (w *worker) checkLimit(t *tally) error {
+	u := w.use
+	u.pool.mutex.Lock()
+	most := u.maxConcurrent
+	isAllowed := most == 0 || u.held.Load()-u.undecided < most
+	if isAllowed {
+		w.setDecided()
+	}
+	u.pool.mutex.Unlock()
+	switch {
+	case isAllowed:
+		return nil
+	case most == 1:
+		return t.localRejection("max_concurrent", "1 call in flight (max_concurrent)")
+	default:
+		return t.localRejection("max_concurrent", fmt.Sprintf("%d calls in flight (max_concurrent)", most))
+	}
+}
+
+func (t *tally) localRejection(code, reason string) error {
+	state := t.state()
+	if state == StateUnknown {
+		state = StateClosed
+	}
+	return &RejectedError{Service: t.name, State: string(state), Code: code, Reason: reason, Evidence: "own"}
+}
+
+// send records that the breaker has allowed the call, and returns whether the pool needs its duration.
+func (w *worker) send() bool {
+	w.use.pool.mutex.Lock()
+	defer w.use.pool.mutex.Unlock()
+	w.setDecided()
+	if w.use.isAmple(w.use.pool.total.Load() - 1) {
+		return false
+	}
+	w.use.reserve.recordSent(now())
+	return true
+}
+
+// setResting frees the worker while its call is open without waiting for the service.
+func (w *worker) setResting(isResting bool) {
+	if w.use != nil {
+		w.use.pool.change(func() { w.setHeld(!isResting && !w.hasEnded) })
+	}
+}
+
+// end frees the worker for good. The pool learns from a timed call, unless it was cancelled.
+func (w *worker) end(call ended) {
+	if w.use == nil {
+		return
+	}
+	w.use.pool.change(func() {
+		w.hasEnded = true
+		w.setDecided()
+		w.outer.addInner(1) // The rule must not see the outer guard as another call.
+		w.setHeld(false)
+		if call.took != 0 && call.Result != Cancelled {
+			w.use.recordEnd(call)
+		}
+		w.outer.addInner(-1)
+	})
+}
+
+// endAdmission needs the pool's mutex, as do the methods below.
+func (w *worker) endAdmission(isAllowed bool) {
+	if w.isUndecided = isAllowed; isAllowed {
+		w.use.undecided++
+		w.setHeld(true)
+	}
+	w.outer.addInner(-1)
+}
+
+func (w *worker) setDecided() {
+	if w.isUndecided {
+		w.isUndecided = false
+		w.use.undecided--
+	}
+}
+
+func (w *worker) setHeld(isHeld bool) {
+	if w.isHeld == isHeld {
+		return
+	}
+	change := int64(-1)
+	if w.isHeld = isHeld; isHeld {
+		change = 1
+	}
+	if w.use.held.Add(change); w.inner == 0 {
+		w.use.pool.total.Add(change)
+	}
+	w.outer.addInner(int32(change))
+}
+
+// addInner adds or removes one inner call. The receiver may be nil.
+func (w *worker) addInner(change int32) {
+	if w == nil {
+		return
+	}
+	if w.isHeld && min(w.inner, w.inner+change) == 0 {
+		w.use.pool.total.Add(int64(-change))
+	}
+	w.inner += change
+}

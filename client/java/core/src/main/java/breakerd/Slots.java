@@ -1,0 +1,43 @@
+package breakerd;
+
+import java.util.concurrent.atomic.AtomicLongArray;
+
+/** Counts a few calls of a pool without its lock, at the cost of one uncontended atomic operation. Each slot holds an id. */
+final class Slots {
+  static final int NONE = -1;
+  static final int COUNT_MAX = 16;
+
+  /** Each slot has its own cache line, apart from that of the array's length. */
+  private static final int STRIDE = 8;
+
+  final int count;
+
+  private final AtomicLongArray ids;
+
+  Slots(int most) {
+    count = Integer.highestOneBit(Math.min(most, COUNT_MAX));
+    ids = new AtomicLongArray((count + 1) * STRIDE);
+  }
+
+  /** Returns this thread's slot, or {@link #NONE} if it is taken. */
+  int take(long id) {
+    int slot = (1 + ((int) Thread.currentThread().getId() & count - 1)) * STRIDE;
+    return count > 0 && ids.compareAndSet(slot, 0, id) ? slot : NONE;
+  }
+
+  void free(int slot) {
+    ids.setRelease(slot, 0);
+  }
+
+  int taken() {
+    return count - takenBy(0);
+  }
+
+  int takenBy(long id) {
+    int found = 0;
+    for (int slot = STRIDE; slot < ids.length(); slot += STRIDE) {
+      found += ids.get(slot) == id ? 1 : 0;
+    }
+    return found;
+  }
+}

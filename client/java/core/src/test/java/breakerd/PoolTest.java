@@ -1,0 +1,114 @@
+package breakerd;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import breakerd.Protocol.Limits;
+import breakerd.Protocol.Mode;
+import breakerd.Reserve.Usage;
+import java.nio.file.Path;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ForkJoinPool;
+import java.util.stream.IntStream;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+
+/** A client with eight workers and no agent. */
+@Timeout(60)
+class PoolTest {
+  private final Tallies tallies = new Tallies(null, PoolSize.ofOption(8));
+  private final BreakerClient client =
+      new BreakerClient(Link.start(new BreakerClient.Options(Path.of("/nonexistent/agent.sock"), null, ""), tallies));
+  private final Service pay = client.service("pay");
+  private final Pool pool = tallies.pool(false);
+  private final PoolShare share = tallies.of(pay).shareOf(pool);
+  private final List<Permit> held = new ArrayList<>();
+
+  /** A usual latency of a minute keeps calls waiting for the whole test. */
+  private void hold(int calls, long usualSeconds) {
+    IntStream.range(0, 20).forEach(call ->
+        share.reserve.recordEnd(0, new Usage(8, 0, 0), Reserve.Ending.ANSWER, usualSeconds * 1_000_000_000));
+    Stream.generate(pay::acquire).limit(calls).forEach(held::add);
+  }
+
+  @AfterEach
+  void noWorkerIsLeaked() {
+    held.forEach(permit -> permit.report(Outcome.CANCELLED));
+    client.close();
+    assertEquals(new Usage(8, 0, 0), pool.usage(share));
+  }
+
+  @Test
+  void reserveIsKeptOnlyIfItIsEnforced() {
+    hold(6, 0);
+    RejectedException rejected = assertThrows(RejectedException.class, pay::acquire);
+    assertEquals(List.of("pool_full", "closed", "slow calls hold 6 of 8 workers, and the rest are reserved"),
+        List.of(rejected.code(), rejected.state(), rejected.reason()));
+    tallies.isAgentOlder = true;
+    held.add(pay.acquire());
+    share.tally.limits = new Limits(Mode.SHADOW, 0);
+    held.add(pay.acquire());
+    assertEquals("pool pay 8 option 0 0 8 1 1\n", share.takeReport().replace('\t', ' '));
+  }
+
+  @Test
+  void waitingCallsGoInOrderOrAllInFanOut() {
+    hold(6, 60);
+    List<CompletableFuture<Permit>> waiting = Stream.generate(pay::acquireAsync).limit(6).toList();
+    held.get(0).report(Outcome.CANCELLED);
+    held.add(waiting.get(0).join());
+    assertFalse(waiting.get(1).isDone());
+    held.get(5).report(Outcome.SUCCESS);
+    waiting.forEach(permit -> held.add(permit.join()));
+    assertEquals(10, pool.usage(share).own());
+  }
+
+  @Test
+  void interruptedAndAsynchronousCallsDoNotWait() {
+    hold(6, 60);
+    Thread.currentThread().interrupt();
+    assertThrows(RejectedException.class, pay::acquire);
+    assertTrue(Thread.interrupted());
+    assertEquals(1, pay.callAsync(() -> CompletableFuture.completedFuture(1)).join());
+  }
+
+  @Test
+  void nestedGuardsHoldOneWorker() {
+    hold(5, 60);
+    client.service("checkout").execute(() -> {
+      assertEquals(new Usage(8, 6, 6), pay.execute(() -> pay.execute(() -> pool.usage(share))));
+      assertEquals(new Usage(8, 6, 5), pool.usage(share));
+      return null;
+    });
+  }
+
+  @Test
+  void bodyHoldsWorkerOnlyWhileItIsRead() {
+    hold(1, 0);
+    held.get(0).responded();
+    assertEquals(0, pool.usage(share).total());
+    held.get(0).reading();
+    assertEquals(1, pool.usage(share).total());
+  }
+
+  @Test
+  void innerCallMayRaceWithTheEndOfItsOuterCall() {
+    for (int round = 0; round < 500; round++) {
+      pay.execute(() -> CompletableFuture.supplyAsync(() -> client.service("stock").execute(() -> 1),
+          EnclosingGuards.current().around(ForkJoinPool.commonPool()))).join();
+      assertEquals(0, pool.usage(share).total());
+    }
+  }
+
+  @Test
+  void invalidVariableIsIgnoredAndInvalidOptionIsRefused() {
+    assertEquals(List.of(32, 0, 0, 0, 0), Stream.of(" 32 ", "", "-1", "1000001", "many").map(PoolSize::parse).toList());
+    assertThrows(IllegalArgumentException.class, () -> PoolSize.ofOption(-1));
+  }
+}

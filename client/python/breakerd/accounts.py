@@ -1,0 +1,118 @@
+"""A client's use of worker pools: its reports to the agent, and the limits that it gets in reply."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from time import monotonic
+
+from .names import SERVICES_MAX
+from .pool import Account, lock
+from .reserve import Reserve
+from .sizes import Size
+from .wire import ENFORCE, OFF, POOL_MARKER, POOLS_SINCE, pack
+
+
+class Accounts:
+    """The accounts and limits of the most recently used services."""
+
+    def __init__(self, workers: int | None, *, has_local_breaker: bool) -> None:
+        self.workers = workers  # The explicit size.
+        self.is_agent_old = False  # Whether the last agent did not know pools.
+        self._is_enforced = workers is not None or has_local_breaker
+        self._limits: dict[str, tuple[int, int]] = {}
+        self.reset()
+
+    def reset(self) -> None:
+        """Forgets the calls. A forked child keeps the limits."""
+        self._by_path: OrderedDict[str, dict[int, Account]] = OrderedDict()  # Then by the source of the size.
+        self.active: dict[Account, bool] = {}  # Those that are reported, and whether each was used in this interval.
+        self._urgent: set[Account] = set()
+        self._due_at = 0.0
+        self._orphaned: set[Account] = set()  # Those that had calls in flight when a connection began or ended.
+
+    def connected(self, version: int) -> None:
+        """Notes a new connection, which needs all reports."""
+        self.orphan_calls()
+        self.is_agent_old, self._due_at = version < POOLS_SINCE, 0.0
+
+    def orphan_calls(self) -> None:
+        """Notes that the agent does not count the calls in flight."""
+        self._orphaned = {account for account in tuple(self.active) if account.sent}
+
+    def has_orphans(self, account: Account) -> bool:
+        """Returns whether calls from before the present connection may be in flight."""
+        if account.sent == len(account.idle):
+            self._orphaned.discard(account)
+        return account in self._orphaned
+
+    def limits(self, path: str) -> tuple[int, int]:
+        """Returns a service's mode and `max_concurrent`."""
+        return self._limits.get(path) or (ENFORCE if self._is_enforced and not self.is_agent_old else OFF, 0)
+
+    def set_limits(self, path: str, mode: int, max_concurrent: int) -> None:
+        """Takes the agent's reply to a report."""
+        with lock[0]:
+            if path in self._by_path:
+                self._limits[path] = (mode, max_concurrent)
+
+    def account(self, path: str, size: Size) -> Account:
+        """Returns a service's account in a pool. This needs `lock`."""
+        accounts = self._by_path.setdefault(path, {})
+        self._by_path.move_to_end(path)
+        account = accounts.get(size.source)
+        if account is None or account.pool.size != size:
+            if account is not None:
+                self._close(account)
+            account = accounts[size.source] = Account(path, size, account.reserve if account else Reserve())
+        if len(self._by_path) > SERVICES_MAX:
+            path, accounts = self._by_path.popitem(last=False)
+            self._limits.pop(path, None)
+            for evicted in accounts.values():
+                self._close(evicted)
+        return account
+
+    def in_flight(self, path: str) -> int:
+        """Returns the number of a service's allowed calls in all pools. This needs `lock`."""
+        return sum(account.sent - len(account.idle) for account in self._by_path.get(path, {}).values())
+
+    def note_use(self, account: Account, *, is_urgent: bool = False) -> bool:
+        """Has an account reported. Returns whether that is due at once. This needs `lock`."""
+        # The agent keeps only a service's latest report, and needs that of a shared pool to count the call.
+        may_be_replaced = account.pool.size.group != 0 and len(self._by_path.get(account.path, ())) > 1
+        is_urgent |= may_be_replaced or account not in self.active
+        self.active[account] = True
+        if is_urgent:
+            self._urgent.add(account)
+        return is_urgent
+
+    def reports(self) -> list[bytes]:
+        """Returns the encoded reports that are due."""
+        now = monotonic()
+        if not self._urgent and now < self._due_at:
+            return []
+        with lock[0]:
+            due, self._urgent = self._urgent, set()
+            if now >= self._due_at:
+                self._due_at = now + REPORT_INTERVAL
+                due.update(self.active)
+                for account in due:
+                    account.reclaim()
+                self.active = {
+                    account: False for account, is_used in self.active.items() if is_used or account.held or account.sent
+                }
+            return [_report(account) for account in sorted(due, key=lambda account: account.pool.size.group)]
+
+    def _close(self, account: Account) -> None:
+        account.reclaim()
+        self.active.pop(account, None)
+        self._urgent.discard(account)
+
+
+def _report(account: Account) -> bytes:
+    counts = (account.held - len(account.idle), account.rejected, account.would_reject)
+    account.rejected = account.would_reject = 0
+    return POOL_MARKER + pack("tnnnnnnn", account.path, *account.pool.size, *(min(count, COUNT_MAX) for count in counts))
+
+
+REPORT_INTERVAL = 1.0  # Seconds.
+COUNT_MAX = 2**32 - 1

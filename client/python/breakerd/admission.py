@@ -1,0 +1,192 @@
+"""Gets a worker for a call, and then its permit. Threads and asyncio tasks take the same steps, but wait differently."""
+
+from __future__ import annotations
+
+import functools
+import sys
+import threading
+from collections.abc import Callable, Generator
+from contextlib import closing, suppress
+from time import monotonic_ns
+from typing import Protocol
+
+from . import loops, nesting, sizes
+from .accounts import Accounts
+from .permit import Permit
+from .pool import Account, Worker, lock
+from .rejected import Rejected
+from .reserve import ALLOW, REJECT
+from .wire import ENFORCE, OFF
+
+
+class Undecided(Exception):
+    """The agent has not decided a call. With `retry_after`, it waits for a worker of a shared pool."""
+
+    def __init__(self, trouble: Exception, pick: int, retry_after: float | None = None) -> None:
+        self.trouble = trouble
+        self.pick = pick
+        self.retry_after = retry_after
+
+
+class Owner(Protocol):
+    """The part of `Client` that an admission needs."""
+
+    _accounts: Accounts
+
+    def _wake_reporter(self) -> None: ...
+    def _own_rejection(self, path: str, code: str, reason: str) -> Rejected: ...
+
+
+class Callee(Protocol):
+    """The part of `Service` that an admission needs."""
+
+    path: str
+    has_shared_pool: bool
+
+    def _use(self, account: Account) -> None: ...
+    def _ask(self, pick: int) -> Permit: ...
+    def _without_answer(self, trouble: Exception) -> Permit: ...
+
+
+class Admission:
+    """One call on its way to a permit. `decide` asks the breaker, and is told whether the agent must count the call."""
+
+    _permit: Permit
+
+    def __init__(self, client: Owner, service: Callee, decide: Callable[[bool], Permit]) -> None:
+        self._client = client
+        self._accounts = client._accounts
+        self._service = service
+        self._decide = decide
+
+    def wait(self) -> Permit:
+        """Returns the permit, or raises `Rejected`. In an event loop, a call that should wait is allowed."""
+        signal = threading.Lock()
+        signal.acquire()
+        with closing(self._steps(signal.release, loops.may_block)) as steps:
+            for seconds in steps:
+                signal.acquire(timeout=seconds)
+        return self._permit
+
+    async def wait_async(self) -> Permit:
+        """Like `wait`, for a task."""
+        loop = loops.asyncio_loop()
+        if loop is None:
+            return self.wait()
+        signal = sys.modules["asyncio"].Event()
+
+        def wake() -> None:
+            # The loop may have been closed.
+            with suppress(RuntimeError):
+                loop.call_soon_threadsafe(signal.set)
+
+        with closing(self._steps(wake, lambda: True)) as steps:
+            for seconds in steps:
+                timer = loop.call_later(seconds, signal.set)
+                try:
+                    await signal.wait()
+                finally:
+                    timer.cancel()
+                signal.clear()
+        return self._permit
+
+    def _steps(self, wake: Callable[[], None], may_wait: Callable[[], bool]) -> Generator[float, None, None]:
+        """Gets the permit, and yields the seconds of each wait on the way. `wake` ends a wait early, at most once."""
+        account = _account(self._client, self._service)
+        worker = Worker(account)
+        is_nested = nesting.share_worker(worker)
+        try:
+            while until := self._take(worker, wake, may_wait):
+                yield max(until - monotonic_ns(), 0) / 1e9
+            if self._accounts.has_orphans(account):
+                self._send_within_limit(worker)
+            # The agent has counted a nested call's worker already.
+            is_counted = bool(account.pool.size.group) and not (is_nested or self._accounts.is_agent_old)
+            decide = functools.partial(self._decide, is_counted)
+            while True:
+                try:
+                    self._permit = decide()
+                    break
+                except Undecided as undecided:
+                    if undecided.retry_after is None or not may_wait():
+                        self._permit = self._without_answer(worker, undecided.trouble)
+                        break
+                    decide = functools.partial(self._service._ask, undecided.pick)
+                    yield undecided.retry_after
+        except BaseException:
+            worker.end()
+            raise
+        worker.send()
+        account.reserve.record_sent(monotonic_ns())
+        self._permit._worker = worker
+
+    def _take(self, worker: Worker, wake: Callable[[], None], may_wait: Callable[[], bool]) -> int | None:
+        """Takes the worker, or returns until when to wait for it. Raises `Rejected`."""
+        account, pool = worker.account, worker.account.pool
+        mode, _ = self._accounts.limits(account.path)
+        with lock[0]:
+            if worker.is_taken:
+                return None
+            admission = ALLOW if mode == OFF else account.admit()
+            if admission == REJECT:
+                account.rejected += mode == ENFORCE
+                account.would_reject += mode != ENFORCE
+                _report(self._client, account, is_urgent=mode == ENFORCE and account.rejected == 1)
+            if admission == ALLOW or mode != ENFORCE or not (admission == REJECT or may_wait()):
+                worker.take()
+                return None
+            if admission != REJECT:
+                pool.waiting[worker] = wake
+                return admission
+            reason = f"slow calls hold {pool.held} of {pool.workers} workers, and the rest are reserved"
+            worker.release()
+        raise self._client._own_rejection(account.path, "pool_full", reason)
+
+    def _send_within_limit(self, worker: Worker) -> None:
+        """Applies the last `max_concurrent`, where the agent cannot. Raises `Rejected`."""
+        path = self._service.path
+        _, most = self._accounts.limits(path)
+        with lock[0]:
+            if not most or self._accounts.in_flight(path) < most:
+                worker.send()
+        if not worker.is_sent:
+            raise self._client._own_rejection(
+                path, "max_concurrent", f"{most} call{'s' * (most > 1)} in flight (max_concurrent)"
+            )
+
+    def _without_answer(self, worker: Worker, trouble: Exception) -> Permit:
+        try:
+            self._send_within_limit(worker)
+            return self._service._without_answer(trouble)
+        except Rejected as rejection:
+            # An outer guard would take the agent's absence for a failure of its own service.
+            rejection.__context__ = None
+            raise
+
+
+def spare_worker(client: Owner, service: Callee) -> Worker | None:
+    """Returns a worker for a call that the page allows, if the rule need not decide."""
+    account = _account(client, service)
+    with lock[0]:
+        if account.pool.held >= account.pool.half or account.reserve.shortage or service.has_shared_pool:
+            return None
+        worker = Worker(account)
+        worker.take(is_sent=True)
+    return worker
+
+
+def _account(client: Owner, service: Callee) -> Account:
+    """Returns the account for a new worker. That replaces an idle one, so that they do not pile up."""
+    size = sizes.current(client._accounts.workers)
+    with lock[0]:
+        account = client._accounts.account(service.path, size)
+        service._use(account)
+        _report(client, account)
+        if idle := account.pop_idle():
+            idle.release()
+    return account
+
+
+def _report(client: Owner, account: Account, *, is_urgent: bool = False) -> None:
+    if client._accounts.note_use(account, is_urgent=is_urgent):
+        client._wake_reporter()

@@ -1,0 +1,158 @@
+"""How calls take, wait for and release workers."""
+
+import asyncio
+import os
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
+
+import anyio
+
+import breakerd
+from breakerd import pool, reserve, sizes, wire
+from breakerd.reading import Reading
+
+from .stage import DEADLINE, PATIENCE, ROOT, Stage, wait_for
+
+FORKING = """
+import os, types, sys, breakerd
+from breakerd import gunicorn
+sys.modules["gunicorn.workers.sync"] = types.SimpleNamespace(SyncWorker=object)
+master = types.SimpleNamespace(pid=os.getpid(), num_workers=3)
+pay, inner = map(breakerd.Client(deadline=5).service, ("pay", "inner"))
+pay.call(int)
+decided, ended = os.pipe(), os.pipe()
+for _ in range(3):
+    if not os.fork():
+        os.close(ended[1])
+        if not os.environ["BREAKERD_WORKERS"]:
+            gunicorn.post_fork(master, None)
+        try:
+            for _ in range(5):
+                pay.call(inner.call, int)
+            permits = pay.acquire().__enter__(), inner.acquire()
+            os.write(decided[1], b"allowed")
+        except Exception as error:
+            os.write(decided[1], getattr(error, "code", repr(error)).encode())
+        os._exit(len(os.read(ended[0], 1)))
+    print(os.read(decided[0], 100).decode())
+"""
+
+
+class Pools(Stage):
+    def start(self, path: object = "/nonexistent", patience: float = 0) -> None:
+        """Creates a pool of four workers, and a service that usually holds one."""
+        for patch in (
+            mock.patch.multiple(reserve, PATIENCE_MIN=int(patience * 1e9), PATIENCE_FACTOR=0, SLOW_MIN=int(PATIENCE * 1e9)),
+            mock.patch.dict(pool._pools, clear=True),
+        ):
+            patch.start()
+            self.addCleanup(patch.stop)
+        self.caller = breakerd.Client(str(path), DEADLINE, workers=4)
+        self.addCleanup(self.caller.close)
+        self.pay = self.caller.service("pay")
+        for _ in range(30):
+            self.pay.call(int)
+        self.pool = self.pay._account.pool
+
+    def held(self) -> int:
+        with pool.lock[0]:
+            self.pool.reclaim()
+            return self.pool.held
+
+    def rejection(self, service: breakerd.Service) -> breakerd.Rejected:
+        with self.assertRaises(breakerd.Rejected) as caught:
+            service.acquire()
+        return caught.exception
+
+    def test_the_last_worker_is_reserved_until_a_permit_is_dropped(self) -> None:
+        for path in ("/nonexistent", self.agent().socket):
+            self.start(path)
+            permits = [self.pay.acquire() for _ in range(3)]
+            reason = "slow calls hold 3 of 4 workers, and the rest are reserved"
+            error = self.rejection(self.pay)
+            self.assertEqual((error.code, error.args), ("pool_full", ("pay", "closed", reason, "own", None)))
+            self.assertEqual(self.caller.service("other").call(self.held), 4)
+            permits.pop()
+            self.assertEqual(self.held(), 2)
+            permits.clear()
+
+    def test_nested_guards_hold_one_worker_and_an_unread_body_none(self) -> None:
+        self.start(self.agent().socket)
+        for name in ("pay", "pay/1", "other"):
+            inner = self.caller.service(name)
+            self.assertEqual((self.pay.call(inner.call, inner.call, self.held), self.held()), (1, 0))
+        self.assertEqual(self.pay.call(lambda: inner.call(int) or self.held()), 1)
+        body = Reading.of_status(self.pay.acquire_for_guard(), 200, {}).all_of(self.held() for _ in range(2))
+        self.assertEqual([(reading, self.held()) for reading in body], [(1, 0)] * 2)
+
+    def test_a_thread_waits_until_a_call_ends(self) -> None:
+        self.start(patience=2 * PATIENCE)
+        permits = [self.pay.acquire() for _ in range(3)]
+        with ThreadPoolExecutor(1) as threads:
+            call = threads.submit(self.pay.call, self.held)
+            wait_for("the call to wait", lambda: self.pool.waiting)
+            permits[0].success()
+            self.assertEqual(call.result(PATIENCE), 3)
+
+    def test_tasks_wait_until_they_are_cancelled_or_an_answer_releases_their_fan_out(self) -> None:
+        self.start(patience=2 * PATIENCE)
+
+        async def run() -> None:
+            answers = asyncio.Queue()
+            tasks = [asyncio.create_task(self.pay.call(answers.get)) for _ in range(10)]
+            await asyncio.sleep(0)
+            tasks[-1].cancel()
+            await asyncio.wait(tasks[-1:])
+            self.assertEqual((self.held(), len(self.pool.waiting)), (3, 6))
+            self.pay.acquire().cancel()
+            answers.put_nowait(None)
+            await tasks[0]
+            self.assertEqual((self.held(), len(self.pool.waiting)), (8, 0))
+
+        asyncio.run(run())
+        self.assertEqual(self.held(), 0)
+
+    def test_shadow_mode_only_counts(self) -> None:
+        self.start()
+        self.caller._accounts.set_limits("pay", wire.SHADOW, 0)
+        permits = [self.pay.acquire() for _ in range(5)]
+        self.assertEqual((self.held(), self.pay._account.would_reject), (len(permits), 2))
+
+    def test_the_limits_outlast_the_agent(self) -> None:
+        agent = self.agent("max_concurrent: 5, adaptive_concurrency: off")
+        self.start(agent.socket)
+        permits = [self.pay.acquire() for _ in range(3)]
+        agent.kill()
+        permits += [self.pay.acquire() for _ in range(2)]
+        error = self.rejection(self.pay)
+        self.assertEqual((error.code, error.reason), ("max_concurrent", "5 calls in flight (max_concurrent)"))
+        permits[0].success()
+        permits[0] = self.pay.acquire()
+        self.assertFalse(permits[0].guarded)
+        agent.start()
+        wait_for("a new connection", lambda: self.pay.state() == "closed")
+        self.assertEqual(self.rejection(self.pay).code, "max_concurrent")
+
+    def test_forked_workers_share_a_pool(self) -> None:
+        for workers in ("3", ""):
+            env = {**os.environ, "BREAKERD_SOCKET": str(self.agent().socket), "BREAKERD_WORKERS": workers}
+            output = subprocess.check_output([sys.executable, "-c", FORKING], env=env, cwd=ROOT, text=True, timeout=PATIENCE)
+            self.assertEqual(output.split(), ["allowed", "allowed", "pool_full"])
+
+    def test_the_size_depends_on_where_a_call_runs(self) -> None:
+        async def run() -> list[sizes.Size]:
+            anyio.to_thread.current_default_thread_limiter().total_tokens = 7
+            threads = [await start(sizes.current, None) for start in (anyio.to_thread.run_sync, asyncio.to_thread)]
+            return [sizes.current(None), *threads]
+
+        self.assertEqual(asyncio.run(run()), [sizes.EVENT_LOOP, sizes.Size(7, sizes.SERVER), sizes.UNKNOWN])
+
+    def test_an_invalid_variable_is_logged_once_and_ignored(self) -> None:
+        with self.assertLogs("breakerd") as logs:
+            for text, size in ((" 8 ", 8), ("", None), ("0", None), ("0", None), ("1_0", None), ("1000001", None)):
+                with mock.patch.dict(os.environ, BREAKERD_WORKERS=text):
+                    self.assertEqual((sizes.explicit(None), sizes.explicit(2)), (size, 2))
+        self.assertEqual(len(logs.output), 3)
+        self.assertRaises(ValueError, breakerd.Client, workers=0)

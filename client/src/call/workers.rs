@@ -1,0 +1,55 @@
+//! Runs calls through the worker pool.
+
+use std::sync::Arc;
+
+use super::nesting;
+use crate::client::Client;
+use crate::connection::queue::{Priority, QueuedRequest};
+use crate::error::Rejected;
+use crate::fast_path::entry::ServiceEntry;
+use crate::pool::{Size, Worker};
+use crate::wire::{Evidence, Reason, Rejection, State};
+
+impl Client {
+    /// Sets how many requests the application can serve at once, for this client and all its clones. A slow service
+    /// then cannot take the last of these workers: its calls wait briefly, and are rejected with the code `pool_full`.
+    ///
+    /// The number is clamped to 1 to 1,000,000. The default is `BREAKERD_WORKERS` on a Unix socket, or else 10,000.
+    #[must_use]
+    pub fn with_workers(self, workers: u32) -> Self {
+        self.pool().ledger().resize(Size::explicit(workers));
+        self
+    }
+
+    /// Leaves it to the agent to assume the number of workers, even with `BREAKERD_WORKERS`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_unknown_workers(self) -> Self {
+        self.pool().ledger().resize(Size::UNKNOWN);
+        self
+    }
+
+    pub(crate) async fn take_worker(&self, entry: &Arc<ServiceEntry>) -> Result<Option<Worker>, Rejected> {
+        Worker::take(self.pool(), entry, nesting::enclosing_worker(entry)).await.map_err(|reason| {
+            self.tally().rejected.one();
+            if !self.pool().ledger().is_connected {
+                // Only a request reconnects, and a new agent may lift the limit.
+                self.enqueue(QueuedRequest::one_way(QueuedRequest::flushing(), None, 0), Priority::Normal);
+            }
+            self.reject_for_limit(entry, reason)
+        })
+    }
+
+    /// Builds the rejection for a limit that this process enforces.
+    pub(crate) fn reject_for_limit(&self, entry: &ServiceEntry, reason: Reason) -> Rejected {
+        Rejected::with_reason(Rejection {
+            service: entry.path().to_owned(),
+            state: self.page_state(entry).or_else(|| self.local_state(entry)).unwrap_or(State::Closed),
+            reason,
+            evidence: Evidence::Own,
+            retry_after_ms: None,
+            number: None,
+            judged: None,
+        })
+    }
+}

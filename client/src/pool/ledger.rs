@@ -1,0 +1,365 @@
+//! Counts the calls of a pool, and applies the rule of [`crate::reserve`] to them.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use foldhash::fast::{FixedState, RandomState};
+use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
+
+use super::reports::{Due, Reports};
+use super::size::Size;
+use crate::fast_path::entry::ServiceEntry;
+use crate::fast_path::stripes::Sums;
+use crate::reserve::{Admission, Ending, Reserve, Usage};
+use crate::wire::Reason;
+use crate::wire::workers::{Limits, PoolReport, ReserveMode, SINCE, SizeSource};
+
+/// Identifies a call in its pool. Later calls have higher numbers.
+pub(crate) type WorkerId = u64;
+
+pub(super) type Decision = Result<(), Reason>;
+
+#[derive(Debug)]
+pub(crate) struct Ledger {
+    size: Size,
+    origin: Instant,
+    pub(crate) has_local_breaker: bool,
+    pub(crate) is_connected: bool,
+    has_old_agent: bool,
+    /// Whether every call takes a worker.
+    is_exact: bool,
+    /// The calls in flight to all services.
+    total: u32,
+    shares: Vec<Share>,
+    by_name: HashMap<Box<str>, usize, RandomState>,
+    calls: HashMap<WorkerId, Call, FixedState>,
+    next_id: WorkerId,
+    /// The services that may have waiting calls.
+    queued: BTreeSet<usize>,
+    /// The services that had calls without a worker, and when to count those again.
+    striped: BTreeSet<usize>,
+    recount_at: Instant,
+    reports: Reports,
+}
+
+/// One service's part of the pool.
+#[derive(Debug)]
+struct Share {
+    entry: Arc<ServiceEntry>,
+    reserve: Reserve,
+    limits: Option<Limits>,
+    counts: Counts,
+    /// The calls in flight without a worker, when they were last counted.
+    striped: u32,
+    waiting: BTreeMap<WorkerId, oneshot::Sender<Decision>>,
+    wait_until: Duration,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Counts {
+    held: u32,
+    /// The calls that count for `max_concurrent`.
+    sent: u32,
+    /// Those of them that are in the striped counters too.
+    by_page: u32,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Call {
+    service: usize,
+    stage: Stage,
+    is_resting: bool,
+    /// The guard of another service around this call, and the number of calls inside it that stand for its worker.
+    outer: Option<WorkerId>,
+    inner_calls: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stage {
+    Outside,
+    /// The pool has allowed it, and the breaker has yet to.
+    Admitted,
+    Sent,
+    SentByPage,
+}
+
+impl Call {
+    fn counts(self) -> Counts {
+        let has_reached = |stage| u32::from(self.stage >= stage && !self.is_resting);
+        Counts {
+            held: if self.inner_calls == 0 { has_reached(Stage::Admitted) } else { 0 },
+            sent: has_reached(Stage::Sent),
+            by_page: has_reached(Stage::SentByPage),
+        }
+    }
+}
+
+impl Share {
+    fn held(&self) -> u32 {
+        self.counts.held + self.striped
+    }
+}
+
+impl Ledger {
+    pub(super) fn new(size: Size, on_urgent_report: Arc<Notify>) -> Self {
+        Self {
+            size,
+            origin: Instant::now(),
+            has_local_breaker: false,
+            is_connected: false,
+            has_old_agent: false,
+            is_exact: size.is_small(),
+            total: 0,
+            shares: Vec::new(),
+            by_name: HashMap::default(),
+            calls: HashMap::default(),
+            next_id: 0,
+            queued: BTreeSet::new(),
+            striped: BTreeSet::new(),
+            recount_at: Instant::now(),
+            reports: Reports::new(on_urgent_report),
+        }
+    }
+
+    pub(crate) fn resize(&mut self, size: Size) {
+        self.size = size;
+        self.settle(Instant::now());
+    }
+
+    pub(crate) fn connected(&mut self, version: u16) {
+        (self.is_connected, self.has_old_agent) = (true, version < SINCE);
+        self.settle(Instant::now());
+    }
+
+    pub(crate) fn set_limits(&mut self, limits: Limits) {
+        if let Some(&service) = self.by_name.get(&*limits.service) {
+            self.shares[service].limits = Some(limits);
+            self.settle(Instant::now());
+        }
+    }
+
+    /// Returns the reports that are due, and whether later ones will be.
+    pub(crate) fn take_reports(&mut self, due: Due) -> (Vec<PoolReport>, bool) {
+        self.settle(Instant::now());
+        let reports = self.reports.take(due, |service| PoolReport {
+            service: self.shares[service].entry.path().to_owned(),
+            workers: self.size.workers,
+            source: self.size.source,
+            held: self.shares[service].held(),
+            ..PoolReport::default()
+        });
+        (reports, !self.reports.is_idle())
+    }
+
+    /// Takes the news from a service's striped counters. The mean latency stands for the calls without a worker.
+    pub(crate) fn observe(&mut self, now: Instant, entry: &ServiceEntry, news: Sums) {
+        let Some(&service) = self.by_name.get(entry.path()) else { return };
+        self.reports.record_call(service);
+        self.recount(service);
+        let mean = news.fast_nanos.saturating_add(news.slow_nanos).checked_div(news.fast + news.slow);
+        if let Some(nanos) = mean.filter(|_| !self.is_exact) {
+            self.record_end(now, service, Ending::Answer, Duration::from_nanos(nanos));
+        }
+        self.settle(now);
+    }
+
+    /// Adds a call. Unless it is allowed at once, the receiver gets its decision. Returns `None` for a service that
+    /// has an invalid name or no room in the table.
+    pub(super) fn enter(
+        &mut self,
+        now: Instant,
+        entry: &Arc<ServiceEntry>,
+        outer: Option<WorkerId>,
+    ) -> Option<(WorkerId, Option<oneshot::Receiver<Decision>>)> {
+        let service = self.by_name.get(entry.path()).copied().or_else(|| self.add_service(entry))?;
+        let id = self.next_id;
+        self.next_id += 1;
+        self.reports.record_call(service);
+        self.calls.insert(id, Call { service, stage: Stage::Outside, is_resting: false, outer, inner_calls: 0 });
+        self.settle(now);
+        if let Some(outer) = outer {
+            self.update(outer, |call| call.inner_calls += 1);
+        }
+        if self.admit(now, service) == Admission::Allow {
+            self.update(id, |call| call.stage = Stage::Admitted);
+            return Some((id, None));
+        }
+        let (sender, receiver) = oneshot::channel();
+        self.shares[service].waiting.insert(id, sender);
+        self.queued.insert(service);
+        Some((id, Some(receiver)))
+    }
+
+    /// Decides the waiting calls. If this one still waits, returns when to do that again: by its deadline.
+    pub(super) fn poll(&mut self, now: Instant, id: WorkerId, deadline: Option<Instant>) -> Option<Instant> {
+        self.settle(now);
+        let service = self.calls[&id].service;
+        if deadline.is_some_and(|deadline| now >= deadline) {
+            self.reject_waiting(service, id);
+        }
+        let until = self.origin + self.shares[service].wait_until;
+        self.shares[service].waiting.contains_key(&id).then(|| deadline.map_or(until, |deadline| deadline.min(until)))
+    }
+
+    /// Counts a call against the last `max_concurrent`, unless it is counted already.
+    pub(super) fn claim_slot(&mut self, id: WorkerId) -> Decision {
+        let Call { service, stage, .. } = self.calls[&id];
+        self.recount(service);
+        let share = &self.shares[service];
+        let most = share.limits.as_ref().map_or(0, |limits| limits.max_concurrent);
+        if stage < Stage::Sent && most > 0 && share.counts.sent + share.striped >= most {
+            let text = format!("{most} call{} in flight (max_concurrent)", if most == 1 { "" } else { "s" });
+            return Err(Reason { code: "max_concurrent".to_owned(), text });
+        }
+        self.update(id, |call| call.stage = Stage::Sent);
+        Ok(())
+    }
+
+    pub(super) fn record_sent(&mut self, now: Instant, id: WorkerId, stage: Stage) {
+        self.update(id, |call| call.stage = stage);
+        self.shares[self.calls[&id].service].reserve.record_sent(now - self.origin);
+    }
+
+    pub(super) fn set_resting(&mut self, now: Instant, id: WorkerId, is_resting: bool) {
+        self.update(id, |call| call.is_resting = is_resting);
+        self.reports.record_call(self.calls[&id].service);
+        self.settle(now);
+    }
+
+    /// Removes a call, with its ending and duration unless it says nothing about the service.
+    pub(super) fn leave(&mut self, now: Instant, id: WorkerId, end: Option<(Ending, Duration)>) {
+        self.update(id, |call| call.stage = Stage::Outside);
+        let Some(Call { service, outer, .. }) = self.calls.remove(&id) else { return };
+        self.shares[service].waiting.remove(&id);
+        if let Some((ending, took)) = end {
+            self.record_end(now, service, ending, took);
+        }
+        if let Some(outer) = outer {
+            self.update(outer, |call| call.inner_calls -= 1);
+        }
+        self.settle(now);
+    }
+
+    fn add_service(&mut self, entry: &Arc<ServiceEntry>) -> Option<usize> {
+        if !entry.is_listed() || crate::name::fault(entry.path()).is_some() {
+            return None;
+        }
+        entry.set_needs_worker(self.is_exact);
+        self.by_name.insert(entry.path().into(), self.shares.len());
+        self.shares.push(Share {
+            entry: Arc::clone(entry),
+            reserve: Reserve::default(),
+            limits: None,
+            counts: Counts::default(),
+            striped: 0,
+            waiting: BTreeMap::new(),
+            wait_until: Duration::ZERO,
+        });
+        Some(self.shares.len() - 1)
+    }
+
+    /// Changes a call and the counts with it, unless it has ended.
+    fn update(&mut self, id: WorkerId, change: impl FnOnce(&mut Call)) {
+        let Some(call) = self.calls.get_mut(&id) else { return };
+        let before = call.counts();
+        change(call);
+        let (after, counts) = (call.counts(), &mut self.shares[call.service].counts);
+        counts.held = counts.held + after.held - before.held;
+        counts.sent = counts.sent + after.sent - before.sent;
+        counts.by_page = counts.by_page + after.by_page - before.by_page;
+        self.total = self.total + after.held - before.held;
+    }
+
+    /// Counts a service's calls without a worker.
+    fn recount(&mut self, service: usize) {
+        let share = &mut self.shares[service];
+        let by_page = if self.size.is_small() { 0 } else { share.entry.in_flight() };
+        let striped = by_page.saturating_sub(share.counts.by_page);
+        self.total = self.total + striped - std::mem::replace(&mut share.striped, striped);
+        self.striped.extend((striped > 0).then_some(service));
+    }
+
+    fn usage(&self, service: usize) -> Usage {
+        Usage { workers: self.size.workers, total: self.total, own: self.shares[service].held() }
+    }
+
+    /// Applies the rule in the service's mode.
+    fn admit(&mut self, now: Instant, service: usize) -> Admission {
+        let is_wanted = self.size.source == SizeSource::Option || self.has_local_breaker;
+        let unstated = if is_wanted && !self.has_old_agent { ReserveMode::Enforce } else { ReserveMode::Off };
+        let (usage, share) = (self.usage(service), &mut self.shares[service]);
+        match share.limits.as_ref().map_or(unstated, |limits| limits.mode) {
+            ReserveMode::Enforce => return share.reserve.admit(now - self.origin, usage),
+            ReserveMode::Shadow if share.reserve.admit(now - self.origin, usage) == Admission::Reject => {
+                self.reports.record_rejection(service, |of| &mut of.would_reject);
+            }
+            ReserveMode::Shadow | ReserveMode::Off => {}
+        }
+        Admission::Allow
+    }
+
+    fn record_end(&mut self, now: Instant, service: usize, ending: Ending, took: Duration) {
+        let usage = self.usage(service);
+        let is_in_time = self.shares[service].reserve.record_end(now - self.origin, usage, ending, took);
+        let waiting: usize = self.queued.iter().map(|service| self.shares[*service].waiting.len()).sum();
+        let is_fan_out = usage.total as usize + waiting >= usage.workers as usize;
+        while is_in_time && is_fan_out && !self.shares[service].waiting.is_empty() {
+            self.allow_first_waiting(service);
+        }
+    }
+
+    /// Updates all that follows from the counts.
+    fn settle(&mut self, now: Instant) {
+        // Without an agent, the background task does not read the counters.
+        if !self.striped.is_empty() && now >= self.recount_at {
+            self.recount_at = now + RECOUNT_INTERVAL;
+            std::mem::take(&mut self.striped).into_iter().for_each(|service| self.recount(service));
+        }
+        if !self.queued.is_empty() {
+            self.decide_waiting(now);
+        }
+        let busy_from = self.size.workers / if self.is_exact { 4 } else { 2 };
+        let is_exact = self.size.is_small() || self.size.workers > 1 && self.total >= busy_from;
+        if std::mem::replace(&mut self.is_exact, is_exact) != is_exact {
+            self.shares.iter().for_each(|share| share.entry.set_needs_worker(is_exact));
+        }
+    }
+
+    /// Decides the waiting calls in the order of their arrival.
+    fn decide_waiting(&mut self, now: Instant) {
+        let first = |ledger: &Self, service: usize| Some((*ledger.shares[service].waiting.keys().next()?, service));
+        let mut next: BTreeMap<_, _> =
+            std::mem::take(&mut self.queued).into_iter().filter_map(|service| first(self, service)).collect();
+        while let Some((id, service)) = next.pop_first() {
+            match self.admit(now, service) {
+                Admission::Allow => self.allow_first_waiting(service),
+                Admission::Reject => self.reject_waiting(service, id),
+                Admission::WaitUntil(until) => {
+                    self.shares[service].wait_until = until;
+                    self.queued.insert(service);
+                    continue;
+                }
+            }
+            next.extend(first(self, service));
+        }
+    }
+
+    fn allow_first_waiting(&mut self, service: usize) {
+        let Some((id, caller)) = self.shares[service].waiting.pop_first() else { return };
+        self.update(id, |call| call.stage = Stage::Admitted);
+        caller.send(Ok(())).ok();
+    }
+
+    fn reject_waiting(&mut self, service: usize, id: WorkerId) {
+        let Some(caller) = self.shares[service].waiting.remove(&id) else { return };
+        self.reports.record_rejection(service, |of| &mut of.rejected);
+        let text =
+            format!("slow calls hold {} of {} workers, and the rest are reserved", self.total, self.size.workers);
+        caller.send(Err(Reason { code: "pool_full".to_owned(), text })).ok();
+    }
+}
+
+/// As often as the background task reads the striped counters under load.
+const RECOUNT_INTERVAL: Duration = Duration::from_millis(5);

@@ -1,0 +1,105 @@
+//! The worker pool: waiting, nesting, modes and reports.
+
+use std::time::Duration;
+
+use breaker_client::wire::Greeting;
+use breaker_client::wire::workers::{SINCE, SizeSource};
+use breaker_client::{AcquireOptions, CallReport, Client, Options, Permit, deadline};
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::fake::{Hello, Reaction, RequestLog, WELCOME, friendly, in_memory};
+
+const MS: Duration = Duration::from_millis(1);
+
+/// Returns a client whose service has answered promptly so far.
+async fn pool(workers: u32, hello: Hello, service: &str) -> (Client, RequestLog) {
+    let (client, log) = in_memory(&Options::default(), hello, friendly);
+    let client = client.with_workers(workers);
+    for _ in 0..20 {
+        client.acquire(service).await.expect("the pool is empty").success();
+    }
+    (client, log)
+}
+
+async fn burst<'c>(client: &'c Client, service: &str, calls: usize) -> Vec<Permit<'c>> {
+    join_all((0..calls).map(|_| client.acquire(service))).await.into_iter().flatten().collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hang_stops_at_the_share_and_is_reported_until_it_ends() {
+    let ((client, mut log), began) = (pool(8, WELCOME, "pay").await, Instant::now());
+    let held = burst(&client, "pay", 8).await;
+    sleep(MS).await;
+    let rejected = client.acquire("pay").await.unwrap_err();
+    assert_eq!((held.len(), began.elapsed(), client.counters().rejected), (6, 751 * MS, 3));
+    assert_eq!((&*rejected.rejection().unwrap().reason.code, rejected.retry_after()), ("pool_full", None));
+    sleep(1_500 * MS).await;
+    drop(held);
+    sleep(60_000 * MS).await;
+    let reports = log.pool_reports();
+    assert!(reports.iter().all(|of| (of.workers, of.source) == (8, SizeSource::Option)));
+    let counts: Vec<_> = reports.iter().map(|of| (of.held, of.rejected)).collect();
+    assert_eq!(counts, [(1, 0), (6, 2), (6, 1), (6, 0), (0, 0)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_ends_with_its_caller_or_with_another_call() {
+    let ((client, _log), began) = (pool(8, WELCOME, "pay").await, Instant::now());
+    let mut held = burst(&client, "pay", 6).await;
+    timeout(10 * MS, client.acquire("pay")).await.unwrap_err();
+    deadline::within(100 * MS, client.acquire("pay")).await.unwrap_err();
+    assert_eq!(began.elapsed(), 100 * MS);
+    let cancel = async { held.remove(0).cancel() };
+    let (first, second, ()) = tokio::join!(client.acquire("pay"), client.acquire("pay"), cancel);
+    assert!(first.is_ok() && second.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_answer_in_time_releases_a_fan_out() {
+    let (client, _log) = pool(2, WELCOME, "pay").await;
+    let first = client.acquire("pay").await.unwrap();
+    let (others, ()) = tokio::join!(burst(&client, "pay", 10), async { first.success() });
+    assert_eq!(others.len(), 10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn nested_guards_hold_one_worker() {
+    for outer in ["pay", "page"] {
+        let (client, _log) = pool(8, WELCOME, "pay").await;
+        let work = || async {
+            let permit = client.acquire("pay").await;
+            sleep(1_000 * MS).await;
+            permit.map(Permit::success)
+        };
+        let results = join_all((0..7).map(|_| client.call(outer, work(), |_| CallReport::success()))).await;
+        assert_eq!(results.iter().flatten().count(), 6, "inside {outer}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn shadow_mode_only_counts_and_an_older_agent_turns_the_rule_off() {
+    let older = Hello::Greeting(Greeting::Welcome { version: SINCE - 1 });
+    for (hello, service, would_reject) in [(WELCOME, "shadow", Some(3)), (older, "pay", None)] {
+        let (client, mut log) = pool(8, hello, service).await;
+        let held = burst(&client, service, 8).await;
+        sleep(750 * MS).await;
+        assert_eq!((held.len(), burst(&client, service, 3).await.len()), (8, 3));
+        assert_eq!(log.pool_reports().last().map(|of| of.would_reject), would_reject);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_max_concurrent_limits_a_pool_of_unknown_size() {
+    let (client, mut log) = in_memory(&Options::default(), WELCOME, |_| Reaction::Nothing);
+    let client = client.with_unknown_workers();
+    let held = burst(&client, "limited", 5).await;
+    assert_eq!((held.len(), log.pool_reports()[0].source), (2, SizeSource::Assumed));
+    assert!(client.acquire("limited").await.unwrap_err().is_saturated());
+    let patient = client.acquire_with("limited", AcquireOptions { wait: 200 * MS, ..AcquireOptions::default() });
+    let (permit, ()) = tokio::join!(patient, async {
+        sleep(100 * MS).await;
+        drop(held);
+    });
+    assert!(permit.is_ok());
+}

@@ -1,0 +1,106 @@
+//! The reserve of the application's worker pool. Of eight workers a service gets six, and no trial calls.
+
+use breaker_client::State;
+use breaker_tests::harness::{Agent, Folder, policy, wait_for};
+use rustix::process::Signal;
+
+use super::application::{Application, Language, rejection};
+use super::service::Service;
+
+fn start(language: Language, config: &str, workers: &str, services: &[&str]) -> (Agent, Application) {
+    let agent = Agent::alone(config);
+    let mut application = Application::with_workers(language, &agent.socket(), workers);
+    application.flush();
+    for service in services {
+        application.ask(&format!("call {service} ok 200"));
+    }
+    application.flush();
+    (agent, application)
+}
+
+fn assert_hang_stops_at_the_share(application: &mut Application) {
+    assert_eq!(application.ask("burst pay 8"), "6");
+    let answer = application.call("pay", "ok");
+    let (retry_ms, message) = rejection(&answer);
+    assert!(retry_ms == 0 && message.contains("slow calls hold 6 of 8 workers, and the rest are reserved"), "{answer}");
+}
+
+pub(crate) fn hanging_services_leave_a_worker_for_others(language: Language) {
+    let (agent, mut application) = start(language, &policy(""), "8", &["pay", "search", "stock"]);
+    // An open stream holds no worker.
+    let (service, hosts) = (Service::start(), std::slice::from_mut(&mut application));
+    service.call(hosts, "get URL/ok", "200");
+    hosts[0].flush();
+    service.call(hosts, "hold URL/events */*", "ok");
+    wait_for("the stream", || (service.requests() == 2).then_some(()));
+    wait_for("its headers", || (application.status(&agent, &service.address.to_string()).in_flight == 0).then_some(()));
+
+    assert_hang_stops_at_the_share(&mut application);
+    assert_eq!(application.call("stock", "ok"), "ok");
+    assert_eq!(application.ask("burst search 2"), "1");
+    assert_eq!(application.call("page,stock,stock", "twice"), "ok", "nested guards share the last worker");
+    let status = application.status(&agent, "pay");
+    assert_eq!((status.state, status.window.failed), (State::Closed, 0));
+
+    application.ask("release");
+    assert_eq!(application.ask("burst pay 6"), "6");
+    agent.ctl(&["disable", "pay"]).well();
+    wait_for("the rule to be off", || (application.ask("burst pay 2") == "2").then_some(()));
+}
+
+pub(crate) fn slowness_rejects_nothing_while_the_pool_has_room(language: Language) {
+    let (agent, mut application) = start(language, &policy(""), "32", &["pay"]);
+    assert_eq!(application.ask("burst pay 18"), "18");
+    let began = agent.status().agent.up_ms;
+    wait_for("the calls to be overdue", || (agent.status().agent.up_ms > began + 1_500).then_some(()));
+    assert_eq!(application.ask("burst pay 5"), "5");
+}
+
+pub(crate) fn a_batch_that_usually_fills_the_pool_loses_nothing(language: Language) {
+    let (_agent, mut application) = start(language, &policy(""), "8", &[]);
+    assert_eq!(application.ask("burst import 7"), "7", "it has not answered yet");
+    assert_eq!(application.ask("call import ok 30"), "ok");
+    application.ask("release");
+    assert_eq!(application.ask("burst import 8"), "8");
+}
+
+pub(crate) fn limits_and_modes_outlast_a_frozen_agent(language: Language) {
+    limits_and_modes_outlast(language, Signal::STOP);
+}
+
+pub(crate) fn limits_and_modes_outlast_a_killed_agent(language: Language) {
+    limits_and_modes_outlast(language, Signal::KILL);
+}
+
+fn limits_and_modes_outlast(language: Language, signal: Signal) {
+    let config = "services:
+  limited: {circuit_breaker: {max_concurrent: 3}}
+  shadowed: {circuit_breaker: {enforce: 0%}}
+  exempt: {circuit_breaker: {adaptive_concurrency: off}}
+";
+    let (agent, mut application) = start(language, config, "8", &["pay", "shadowed", "exempt", "limited"]);
+    assert_eq!(application.ask("burst limited 2"), "2");
+    agent.signal(signal);
+    application.until_state("limited", "unknown");
+    wait_for("the agent's decision to expire", || (application.call("limited", "ok") == "ok").then_some(()));
+    assert_eq!(application.ask("burst limited 3"), "1");
+    let answer = application.call("limited", "ok");
+    assert!(rejection(&answer).1.contains("3 calls in flight (max_concurrent)"), "{answer}");
+    application.ask("release");
+    for (service, allowed) in [("limited", "3"), ("shadowed", "8"), ("exempt", "8")] {
+        assert_eq!(application.ask(&format!("burst {service} 8")), allowed, "{service}");
+        application.ask("release");
+    }
+    assert_hang_stops_at_the_share(&mut application);
+}
+
+pub(crate) fn a_valid_size_protects_a_process_that_never_reached_an_agent(language: Language) {
+    let folder = Folder::new();
+    let [mut valid, mut invalid] =
+        [" 8 ", "8 threads"].map(|size| Application::with_workers(language, &folder.join("none.sock"), size));
+    valid.ask("call pay ok 30");
+    assert_hang_stops_at_the_share(&mut valid);
+    invalid.ask("call pay ok 30");
+    assert_eq!(invalid.ask("burst pay 30"), "30");
+    assert_eq!([valid, invalid].map(|of| of.log().matches("BREAKERD_WORKERS").count()), [0, 1]);
+}
