@@ -1,6 +1,7 @@
 # A database hangs, and fills the worker pools of checkout and web, unless a breaker stops it.
 #
-# One request in six needs the database. `--mode unguarded` shows what happens to the other five.
+# One request in six needs the database. `--mode unguarded` shows what happens to the other five. The agents assume
+# the size of the pools. With `declares_workers: on`, slow calls may hold more of them.
 name: cascade
 duration: 100s
 zones: {front: 4, back: 4}
@@ -11,12 +12,14 @@ applications:
   web:
     hosts: front
     workers: 32
+    declares_workers: off
     users: {rate: 60/s, timeout: 2s}
     calls:
       - {service: checkout, share: 50%, timeout: 30s, declares_timeout: off}
   checkout:
     hosts: back
     workers: 32
+    declares_workers: off
     calls:
       - {service: database, share: 33%, timeout: 30s, declares_timeout: off}
 faults:

@@ -22,6 +22,8 @@ pub struct TwinFigures {
     pub allowed_after: Fraction,
     /// The successful calls in that time.
     pub successes_after: Fraction,
+    /// The users' requests in that time that were served, or met an error that the scenario injects.
+    pub handled_after: Fraction,
 }
 
 /// A part of some calls or requests.
@@ -34,8 +36,9 @@ pub struct Fraction {
 impl TwinFigures {
     /// Returns the verdicts on this run.
     pub fn compare(&self, twin: &Self) -> [InvariantOutcome; 4] {
-        // If the twin has not recovered, the trouble has outlasted its fault.
-        let has_twin_recovered = twin.successes_after.all > 0 && twin.successes_after.share() >= HEALTHY;
+        // If the twin has not recovered, the trouble has outlasted its fault. Workers that are still stuck make no calls.
+        let has_twin_recovered = twin.successes_after.all > 0
+            && [twin.successes_after, twin.handled_after].iter().all(|part| part.share() >= HEALTHY);
         [
             ("T1", "without trouble, calls are not rejected", rejections(self.allowed_before)),
             ("T2", "after trouble, traffic returns", rejections(self.allowed_after).filter(|_| has_twin_recovered)),
@@ -141,6 +144,14 @@ mod tests {
             let [t1, t2, ..] = run.compare(&TwinFigures { successes_after: percent(twin), ..TwinFigures::default() });
             assert_eq!([t1.held, t2.held], expected, "{before} {after} {twin}");
         }
+    }
+
+    #[test]
+    fn traffic_need_not_return_while_the_workers_of_the_twin_are_stuck() {
+        let run = TwinFigures { allowed_after: percent(60), ..TwinFigures::default() };
+        let twin =
+            |handled| TwinFigures { successes_after: percent(100), handled_after: percent(handled), ..run.clone() };
+        assert_eq!([89, 90].map(|handled| run.compare(&twin(handled))[1].held), [true, false]);
     }
 
     #[test]

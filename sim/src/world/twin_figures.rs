@@ -33,7 +33,19 @@ impl Facts {
             affected: names.filter(|name| self.is_affected(name)).map(str::to_owned).collect(),
             allowed_after: self.fraction(&services, &after, allowed),
             successes_after: self.fraction(&services, &after, successes),
+            handled_after: self.handled_requests(after.start),
         }
+    }
+
+    /// Leaves out the requests whose users may still wait when the run ends.
+    fn handled_requests(&self, from: Duration) -> Fraction {
+        let timeouts = self.roster.applications.iter().filter_map(|application| Some(application.users?.timeout));
+        let bins = bin_of(from)..bin_of(self.roster.duration.saturating_sub(timeouts.max().unwrap_or_default()));
+        let requests = self.ledger.requests.iter().filter(|(bin, _)| bins.contains(bin));
+        requests.fold(Fraction::default(), |sum, (_, requests)| Fraction {
+            part: sum.part + requests.served + requests.excused,
+            all: sum.all + requests.all,
+        })
     }
 
     fn is_affected(&self, service: &str) -> bool {

@@ -293,12 +293,17 @@ impl Backlog {
             .map(|oldest| oldest.began)
     }
 
+    /// The age from which an unanswered call is taken to hang.
+    pub fn hang_time(&self) -> Duration {
+        HANG_TIME.max(self.long.overdue_after() * 2)
+    }
+
     fn totally_hung_since(&self, now: MonoTime, around: &Circumstances) -> Option<MonoTime> {
         let oldest = self.unanswered().first()?.began;
         // A trip has shown the hang already. More probes would leave no worker with which to notice its end.
         let (time, calls) = match around.is_tripped {
             true => (Duration::ZERO, STALL_MIN),
-            false => (HANG_TIME.max(self.long.overdue_after() * 2), HANG_CALLS),
+            false => (self.hang_time(), HANG_CALLS),
         };
         let is_long = self.activity.confirmed(now).since(oldest) >= time;
         let needed = self.long.unlikely_run(around.tolerated).max(calls);

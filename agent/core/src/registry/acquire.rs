@@ -7,7 +7,7 @@ use crate::breaker::state::StateKind;
 use crate::breaker::{Admission, Grant, Refusal};
 use crate::name::SEGMENTS_MAX;
 use crate::outcome::{Call, Outcome};
-use crate::policy::{PolicyResolver, Rate};
+use crate::policy::{PolicyResolver, Rate, Recovery};
 use crate::reason::Reason;
 use crate::recovery::ramp::CallLimits;
 use crate::services::SlotId;
@@ -275,8 +275,14 @@ impl Registry {
         let service = self.services.at_mut(slot);
         service.totals.granted += 1;
         service.totals.would_refuse += u64::from(refused);
+        // A probe that hangs must not hide a recovery. The limit on overdue calls paces those that follow it.
+        let frees_slot = is_probe
+            && ask.holder.is_connected()
+            && service.may_limit()
+            && service.breaker.policy().recovery == Recovery::Adaptive;
+        let backlog = service.backlogs.get(context.caller, false).filter(|_| frees_slot);
+        let until = context.now + backlog.map_or(lease, |backlog| backlog.hang_time().min(lease));
         path.call_began(&mut self.services);
-        let until = context.now + lease;
         let permit = self.permits.issue(Permit {
             holder: ask.holder,
             caller: context.caller,

@@ -224,3 +224,11 @@ fn a_few_overdue_calls_fit_into_an_assumed_pool() {
     let granted: usize = (0..12).map(|_| hang(stand.wait_ms(200), S, 1).len()).sum();
     assert_eq!(granted, 10);
 }
+
+#[test]
+fn probes_that_hang_free_their_slots_after_five_seconds() {
+    let mut stand = warmed_up(Policy::default());
+    stand.calls(S, Outcome::Failure, 20);
+    assert_eq!(hang(stand.wait_ms(30_000), S, 20).len(), 3);
+    assert_eq!([2_900, 200].map(|ms| hang(stand.wait_ms(ms), S, 20).is_empty()), [true, false]);
+}
