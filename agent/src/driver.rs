@@ -42,6 +42,7 @@ mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use breaker_client::wire::{GossipHealth, Permit, Request, RequestFrame, Response, ResponseFrame};
 use rand::rngs::StdRng;
@@ -191,6 +192,9 @@ pub struct Driver {
     reload_in_progress: Vec<ReplyTo>,
     rollout: Option<Rollout>,
     limits: Limits,
+    /// When the driver last ran, and until when a closed connection is put down to its own stall.
+    ran_at: MonoTime,
+    stalled_until: MonoTime,
 }
 
 /// The sender of a request.
@@ -298,6 +302,8 @@ impl Driver {
             reload_in_progress: Vec::new(),
             rollout: None,
             limits: Limits::default(),
+            ran_at: MonoTime::START,
+            stalled_until: MonoTime::START,
             started_with: Arc::clone(&config),
             engine: Engine {
                 registry: Registry::new(settings),
@@ -401,7 +407,8 @@ impl Driver {
                 if let Some(gone) = self.connections.get_mut(&connection) {
                     gone.watch = None;
                 }
-                if by_shutdown {
+                // Libraries leave an agent that has stalled, while their calls continue.
+                if by_shutdown || now < self.stalled_until {
                     self.waiting.forget(connection);
                     self.end_permitted(now, connection, asker, Outcome::Cancelled);
                 } else {
@@ -449,6 +456,9 @@ impl Driver {
     }
 
     fn advance(&mut self, now: MonoTime) {
+        if now.since(std::mem::replace(&mut self.ran_at, now)) > STALL {
+            self.stalled_until = now + STALL;
+        }
         if self.activity.is_due(now) {
             self.activity.advance(now, self.engine.registry.services());
         }
@@ -485,6 +495,9 @@ impl Driver {
         }
     }
 }
+
+/// An idle driver runs every [`PUBLISH_EVERY`], so a longer gap is a stall. It catches up within the same time.
+const STALL: Duration = Duration::from_millis(1_250);
 
 /// Most mails applied at one reading of the clock: about 10 us of work, or a millisecond of full batches.
 const MAILS_A_TURN: usize = 64;

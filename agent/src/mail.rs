@@ -66,8 +66,8 @@ pub enum Mail {
     Lines { connection: ConnectionId, exchange: LineExchange },
     /// A report on a worker pool, in the binary protocol.
     Pool { connection: ConnectionId, report: workers::PoolReport, answer: oneshot::Sender<Option<workers::Limits>> },
-    /// A connection ended. This is its last mail. Its unfinished calls count as abandoned, unless the agent's shutdown
-    /// or a reload ended it: they then continue.
+    /// A connection ended. This is its last mail. Its unfinished calls count as abandoned, unless the agent's shutdown,
+    /// its stall or a reload ended it: they then continue.
     Gone { connection: ConnectionId, by_shutdown: bool },
     /// A one-off request without a connection.
     Question {

@@ -416,6 +416,9 @@ class Session:
             if self._service_name and self._version > 9:
                 self._send(pack("nt", INTRODUCE, self._service_name), lambda _: None)
             self._start_thread()
+            # A full pool sends no request that would wake the thread.
+            if self._accounts.active:
+                self.wake()
         return None
 
     def _start_thread(self) -> bool:

@@ -135,6 +135,21 @@ class Pools(Stage):
         wait_for("a new connection", lambda: self.pay.state() == "closed")
         self.assertEqual(self.rejection(self.pay).code, "max_concurrent")
 
+    def test_a_new_agent_learns_of_a_full_pool(self) -> None:
+        agent = self.agent()
+        self.start(agent.socket)
+        permits = [self.pay.acquire() for _ in range(3)]
+        agent.kill()
+        for _ in range(2):
+            self.rejection(self.pay)
+        agent.start()
+
+        def shown() -> list[int]:
+            self.rejection(self.pay)
+            return [use["held"] for use in agent.service("pay").get("workers", [])]
+
+        wait_for("the report", lambda: shown() == [len(permits)])
+
     def test_forked_workers_share_a_pool(self) -> None:
         for workers in ("3", ""):
             env = {**os.environ, "BREAKERD_SOCKET": str(self.agent().socket), "BREAKERD_WORKERS": workers}

@@ -146,6 +146,20 @@ fn abandoned_calls_count_for_their_user_though_the_last_answer_was_lost() {
 }
 
 #[test]
+fn calls_are_not_abandoned_when_their_client_leaves_a_stalled_agent() {
+    let mut stand = Stand::new();
+    let mut client = stand.connect(Some(USER));
+    for _ in 0..10 {
+        stand.granted(&mut client, S);
+    }
+    stand.now = stand.now + 2 * SECOND;
+    stand.disconnect(&client);
+    let mut next = stand.connect(Some(USER));
+    let status = stand.service(&mut next, S);
+    assert_eq!((status.state, status.window.failed, status.in_flight), (State::Closed, 0, 0));
+}
+
+#[test]
 fn every_success_that_an_open_service_drops_is_counted() {
     let mut stand = Stand::new();
     let mut client = stand.connect(Some(USER));
