@@ -78,7 +78,7 @@ fn calls_without_permits_count_until_their_source_is_gone() {
     let mut stand = warmed_up(Policy::default());
     for _ in 0..20 {
         stand.wait_ms(50).context(|registry, context| {
-            registry.track_in_flight(context, S, InFlightChange { began: 1, ended: 0, knows_pool: false })
+            registry.track_in_flight(context, S, InFlightChange { began: 1, ended: 0, knows_pool: false });
         });
     }
     assert!(!stand.would_allow(S));
