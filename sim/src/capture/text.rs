@@ -173,7 +173,7 @@ impl Scenario<'_> {
         let load = self.layout.scale * *real_hosts as f64 / size;
         if let Some(known) = *known {
             let workers = (known as f64 * load).round().clamp(known.min(2) as f64, KNOWN_WORKERS_MAX);
-            yaml.noted(2, &format!("workers: {workers}"), &format!("a real host has {known}"));
+            yaml.noted(2, &format!("workers: {workers}"), &format!("the library counts {known} on a real host"));
         } else {
             let scaled = ((load - 1.0).abs() > 0.05).then(|| format!("; enter {} of a real host's", percent(load)));
             yaml.assumed(2, &format!("workers: {workers}"), &format!("threads per host{}", scaled.unwrap_or_default()));

@@ -65,7 +65,8 @@ impl System {
             let called = std::mem::take(&mut addresses);
             for host in hosts {
                 let connector = sockets.map(|sockets| Connector::path(&sockets[host]).as_service(name));
-                let client = connector.map(|connector| Client::connect_with(connector, &Options::default()));
+                let client = connector
+                    .map(|connector| Client::connect_with(connector, &Options::default()).with_workers(WORKERS as u32));
                 let (workers, room) = (Semaphore::new(WORKERS), Semaphore::new(WORKERS + QUEUE));
                 let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
                 addresses.push(listener.local_addr().expect("it is bound"));
