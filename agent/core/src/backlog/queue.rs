@@ -58,7 +58,8 @@ impl Delay {
     /// Continues the period with a timeout, because a queue can outgrow a short one before it is recognized.
     pub(super) fn record_timeout(&mut self, now: MonoTime, took: Duration, usual: UsualLatency) {
         self.timeout = self.timeout.max(Some(took));
-        if self.is_current(now) {
+        // After a slowdown, the first delayed answer is close to the timeout already.
+        if self.is_current(now) && self.first.ended.since(self.first.began) * 2 < took {
             self.extend_run(Answer { began: now.before(took), ended: now }, took, usual);
         }
     }

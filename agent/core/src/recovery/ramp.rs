@@ -189,7 +189,7 @@ impl Ramp {
         let target = baseline + tolerable.saturating_sub(baseline) * DELAY_TARGET / delays::TOLERABLE;
         let time = if self.start.steps.is_some() { tolerable } else { (target / 2).max(baseline * 2) };
         let time = self.drain.and(self.overload).map_or(time, |entry| entry.usual);
-        let misses = u64::from(demand) * u64::from(self.start.hits.share.rest().ppm()) / 1_000_000;
+        let misses = u64::from(demand) * u64::from(self.hit_share().rest().ppm()) / 1_000_000;
         let calls = u128::from(misses) * u128::from(self.level.ppm()) * time.as_micros() / 1_000 / 1_000_000;
         // Hosts round differently, so that their limits do not all step at the same level.
         let rounding = u128::from(self.start.credit % Rate::ALL.ppm());
@@ -320,7 +320,7 @@ impl Ramp {
         let own = self.seen(now);
         let fresh = peer_ramps.iter().filter(|peer| peer.age < SPAN);
         let all = fresh.fold(own, |all, peer| all + peer.seen.at_most(OF_ONE_PEER));
-        self.own_delays.is_pool_delayed = all.without_hits(self.start.hits.share).delay() >= DELAY_TARGET
+        self.own_delays.is_pool_delayed = all.without_hits(self.hit_share()).delay() >= DELAY_TARGET
             || self.is_failing && !self.own_delays.was_affected;
         let (all, peer_ramps) = if self.is_apart() { (own, &[][..]) } else { (all, peer_ramps) };
         let hosts = 1 + peer_ramps.iter().filter(|peer| peer.age < SPAN).count() as u64;
@@ -330,7 +330,7 @@ impl Ramp {
             Sample::of(all, hosts),
             self.unloaded.newest.max(self.out.tolerable / 2),
         );
-        let all = all.without_hits(self.start.hits.share);
+        let all = all.without_hits(self.hit_share());
         let is_unlimited = self.level == self.start.highest();
         let is_delayed = if is_unlimited { all.calls() >= ENOUGH && all.is_a_queue() } else { all.ends_a_climb() };
         // Half of the calls may be slow outer guards, so the fastest third must be delayed too.
@@ -404,6 +404,11 @@ impl Ramp {
             self.start.hits = misses.hits;
             self.accept_latency(misses.latency);
         }
+    }
+
+    /// The share of the calls to leave out as cache hits. While the others time out at any load, only they can show a queue.
+    fn hit_share(&self) -> Rate {
+        if self.unloaded.times_out { Rate::default() } else { self.start.hits.share }
     }
 
     /// Stops counting such latencies as a delay.

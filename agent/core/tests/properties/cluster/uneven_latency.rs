@@ -128,3 +128,19 @@ fn brief_slowdown_in_two_steps_is_no_overload() {
     }
     assert!(pools.world.hosts[0].changes().is_empty());
 }
+
+#[test]
+#[ignore = "needs an optimized build"]
+fn a_slowdown_of_the_cache_misses_beyond_their_timeout_is_tolerated() {
+    for (hosts, rate) in [(1, 12.0), (2, 6.0), (3, 12.0)] {
+        let usual = Load { rate, timeout: 1_000, cached: 0.4, ..HEALTHY };
+        let percent_rejected = [1, 2, 3, 4, 5, 6, 7, 8].map(|seed| {
+            let mut pools = Pools::new(hosts, &Policy::default(), seed);
+            pools.run(usual, 20_000);
+            pools.run(Load { latency: 1_500.0, ..usual }, 20_000);
+            let seen = pools.run(Load { latency: 1_500.0, ..usual }, 80_000);
+            seen.rejected * 100 / seen.wanted
+        });
+        assert!(percent_rejected.iter().all(|percent| *percent <= 15), "{hosts} hosts: {percent_rejected:?}");
+    }
+}
