@@ -22,7 +22,9 @@ fn check(reply: &str) -> Option<&str> {
     let fields: Vec<&str> = reply.split('\t').collect();
     match (fields[0], fields.len()) {
         ("decision", 14) | ("granted", 6) => Some(fields[2]),
-        ("rejected", 8) | ("fallback", 7) | ("forget" | "error" | "heartbeat", 2) | ("synced", 1) => None,
+        ("rejected", 8) | ("fallback", 7) | ("limits", 4) | ("forget" | "error" | "heartbeat", 2) | ("synced", 1) => {
+            None
+        }
         _ => panic!("malformed reply {reply:?}"),
     }
 }
