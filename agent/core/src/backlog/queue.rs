@@ -25,8 +25,8 @@ pub(super) struct Delay {
     fastest: Duration,
     /// Delayed answers less prompt ones. The period ends at zero.
     score: u32,
-    /// The consecutive timeouts and answers well above the reference: the first one, and their number.
-    run: Option<(Answer, u32)>,
+    /// The consecutive timeouts and answers well above the reference.
+    run: Option<Run>,
     /// The duration of a call that has timed out in this period.
     timeout: Option<Duration>,
     /// Since when it has been a queue.
@@ -37,6 +37,15 @@ pub(super) struct Delay {
 struct Answer {
     began: MonoTime,
     ended: MonoTime,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Run {
+    first: Answer,
+    /// The latest answer that `length` counts.
+    counted: Answer,
+    length: u32,
+    longest: Duration,
 }
 
 impl Delay {
@@ -121,13 +130,19 @@ impl Delay {
     }
 
     fn extend_run(&mut self, answer: Answer, took: Duration, usual: UsualLatency) {
-        let (from, length) = self.run.get_or_insert((answer, 0));
-        *length = length.saturating_add(if took > overdue_after(usual) * 2 { 2 } else { 1 });
-        // The calls of a burst begin together, and those of a paused caller end together.
-        let is_spread = answer.began.since(from.began).min(answer.ended.since(from.ended)) >= SPREAD;
+        let run = self.run.get_or_insert(Run { first: answer, counted: answer, length: 0, longest: took });
+        // The calls of a burst begin together, and those of a paused caller end together. Either count as one.
+        let gap = answer.began.since(run.counted.began).min(answer.ended.since(run.counted.ended));
+        if run.length == 0 || gap >= SPREAD / RUN {
+            run.counted = answer;
+            run.length = run.length.saturating_add(if took > overdue_after(usual) * 2 { 2 } else { 1 });
+        }
+        // The queue that a burst has left becomes shorter.
+        let is_growing = took >= run.longest;
+        run.longest = run.longest.max(took);
         // Calls that follow one another build no queue.
-        let overlaps = took.saturating_mul(*length) >= answer.ended.since(from.ended) * 3;
-        if *length >= RUN && is_spread && overlaps {
+        let overlaps = took.saturating_mul(run.length) >= answer.ended.since(run.first.ended) * 3;
+        if run.length >= RUN && is_growing && overlaps {
             self.queue_since.get_or_insert(answer.ended);
         }
     }

@@ -157,6 +157,16 @@ fn a_healthy_service_loses_no_call() {
 }
 
 #[test]
+fn bursts_of_several_hosts_that_meet_in_one_queue_are_no_overload() {
+    let usual = Load { rate: 12.0, workers: 4, ..HEALTHY };
+    for burst_gap in [0, 40, 80, 120, 200, 300] {
+        let mut pools = warmed_up(3, usual);
+        pools.run(Load { burst: 70, burst_gap, ..usual }, 30_000);
+        assert!(!has_entered(&pools, StateKind::Ramping), "{burst_gap} ms apart");
+    }
+}
+
+#[test]
 fn a_latency_of_seconds_is_limited_at_first_and_learned_over_minutes() {
     let (mut pools, slow) = (warmed_up(1, HEALTHY), Load { latency: 3_000.0, sigma: 0.1, ..HEALTHY });
     let seen = pools.run(slow, 30_000);

@@ -36,6 +36,8 @@ pub(crate) struct Load {
     pub(crate) quota: f64,
     /// Calls that each host starts at once, every 5 s.
     pub(crate) burst: usize,
+    /// The time from one host's burst to the next host's.
+    pub(crate) burst_gap: u64,
     /// Whether all calls fail at once.
     pub(crate) is_down: bool,
 }
@@ -55,6 +57,7 @@ pub(crate) const HEALTHY: Load = Load {
     throttled: 0.0,
     quota: 1e9,
     burst: 0,
+    burst_gap: 0,
     is_down: false,
 };
 
@@ -137,7 +140,7 @@ impl Pools {
             self.tokens = load.quota.min(self.tokens + load.quota * STEP as f64 / 1e3);
             for host in self.callers.clone() {
                 let arrivals = (0..STEP * 2).filter(|_| self.uniform() < load.rate / 2e3).count();
-                let burst = if elapsed % 5_000 == 0 { load.burst } else { 0 };
+                let burst = if elapsed % 5_000 == host as u64 * load.burst_gap { load.burst } else { 0 };
                 (0..arrivals + burst).for_each(|_| self.request(host, load));
             }
             self.serve(load);
