@@ -42,8 +42,6 @@ struct Answer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Run {
     first: Answer,
-    /// The latest answer that `length` counts.
-    counted: Answer,
     length: u32,
     longest: Duration,
 }
@@ -130,19 +128,16 @@ impl Delay {
     }
 
     fn extend_run(&mut self, answer: Answer, took: Duration, usual: UsualLatency) {
-        let run = self.run.get_or_insert(Run { first: answer, counted: answer, length: 0, longest: took });
-        // The calls of a burst begin together, and those of a paused caller end together. Either count as one.
-        let gap = answer.began.since(run.counted.began).min(answer.ended.since(run.counted.ended));
-        if run.length == 0 || gap >= SPREAD / RUN {
-            run.counted = answer;
-            run.length = run.length.saturating_add(if took > overdue_after(usual) * 2 { 2 } else { 1 });
-        }
-        // The queue that a burst has left becomes shorter.
-        let is_growing = took >= run.longest;
+        let run = self.run.get_or_insert(Run { first: answer, length: 0, longest: took });
+        run.length = run.length.saturating_add(if took > overdue_after(usual) * 2 { 2 } else { 1 });
+        // The calls of a burst begin together, and those of a paused caller end together.
+        let is_spread = answer.began.since(run.first.began).min(answer.ended.since(run.first.ended)) >= SPREAD;
+        // The queue that a burst has left becomes shorter. The margin allows for uneven service times.
+        let is_growing = took >= run.longest * 95 / 100;
         run.longest = run.longest.max(took);
         // Calls that follow one another build no queue.
         let overlaps = took.saturating_mul(run.length) >= answer.ended.since(run.first.ended) * 3;
-        if run.length >= RUN && is_growing && overlaps {
+        if run.length >= RUN && is_spread && is_growing && overlaps {
             self.queue_since.get_or_insert(answer.ended);
         }
     }
