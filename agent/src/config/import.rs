@@ -17,17 +17,20 @@ use breaker_client::text::visible_json;
 use serde::Serialize;
 
 use self::convert::PolicyKey;
+use self::environment::Resolved;
 use self::instances::Instances;
 pub use self::notes::Note;
 use self::notes::Notes;
 use super::{Config, ConfigError, ConfigErrors};
-use crate::core::name::ServiceName;
+use crate::core::name::{Namespace, ServiceName};
 
 /// The result of an import.
 #[derive(Debug, Serialize)]
 pub struct Imported {
     /// A valid configuration file.
     pub config: String,
+    /// The application's `breakerd.namespace`. Without one, the configuration applies in all namespaces.
+    pub namespace: Option<String>,
     pub not_imported: Vec<Note>,
     /// Settings that were imported, but do not mean exactly the same.
     pub differences: Vec<Note>,
@@ -57,7 +60,13 @@ pub fn import(files: &[(String, Vec<u8>)], selection: &Selection) -> Result<Impo
         return Err(error("found no key that starts with resilience4j".to_owned()));
     }
     let mut notes = Notes::default();
-    let properties = environment::resolve(&documents, &selection.profiles, &mut notes);
+    let Resolved { properties, namespace } = environment::resolve(&documents, &selection.profiles, &mut notes);
+    // A value that comes from the application's environment is unknown here. Plain names apply to it too.
+    let written = namespace.ok().filter(|text| !text.is_empty());
+    let namespace = written.map(|text| Namespace::parse(&text)).transpose();
+    let namespace = namespace.map_err(|fault| error(format!("breakerd.namespace: {fault}")))?;
+    let full_name =
+        |name: &str| namespace.as_ref().map_or_else(|| name.to_owned(), |namespace| namespace.qualify(name));
     let instances = Instances::of(&properties, selection.has_limits);
     let names = instances.names();
     if names.len() > INSTANCES_MAX {
@@ -65,7 +74,14 @@ pub fn import(files: &[(String, Vec<u8>)], selection: &Selection) -> Result<Impo
     }
 
     let mut inherited = convert::defaults(&instances, &mut notes);
-    let defaults = section("", "defaults:", 1, &mut inherited, &mut notes);
+    // In a namespace, a pattern keeps the defaults from other applications.
+    let (defaults, pattern) = match namespace {
+        None => (section("", "defaults:", 1, &mut inherited, &mut notes), String::new()),
+        Some(_) => (
+            String::new(),
+            section("services:\n", &format!("  {}:", quoted(&full_name("*"))), 2, &mut inherited, &mut notes),
+        ),
+    };
     let mut services = std::collections::BTreeMap::new();
     for (name, first) in names {
         let Some(service) = ServiceName::fitted(&name.text).filter(|service| !services.contains_key(service)) else {
@@ -76,15 +92,17 @@ pub fn import(files: &[(String, Vec<u8>)], selection: &Selection) -> Result<Impo
             notes.differs(first, &format!("the service is named {service}"));
         }
         let mut keys = convert::service(&instances, name, &inherited, &mut notes);
-        let heading = format!("  {}:", quoted(service.as_str()));
-        services.insert(service, section(&format!("{defaults}services:\n"), &heading, 2, &mut keys, &mut notes));
+        let heading = format!("  {}:", quoted(&full_name(service.as_str())));
+        services
+            .insert(service, section(&format!("{defaults}services:\n{pattern}"), &heading, 2, &mut keys, &mut notes));
     }
-    let services: String = services.into_values().collect();
+    let services: String = [pattern].into_iter().chain(services.into_values()).collect();
     let config = [HEADER, &defaults, if services.is_empty() { "" } else { "services:\n" }, &services].concat();
     Config::load(&config, "the imported configuration")?;
     let (not_imported, differences) =
         notes.finish(&properties, |property| convert::why_unused(property, selection.has_limits));
-    Ok(Imported { config, not_imported, differences })
+    let namespace = namespace.map(|namespace| namespace.as_str().to_owned());
+    Ok(Imported { config, namespace, not_imported, differences })
 }
 
 /// Writes one policy that follows the text `above`. It removes the keys that the loader rejects, and notes why.

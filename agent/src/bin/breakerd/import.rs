@@ -34,5 +34,11 @@ pub(crate) fn run(files: &[PathBuf], selection: &Selection, format: LogFormat) -
             )?;
         }
     }
+    if imported.namespace.is_none() {
+        writeln!(errors, "\n{NAMESPACE_STEP}")?;
+    }
     Ok(())
 }
+
+const NAMESPACE_STEP: &str = "Applications without a namespace share all breakers of the same name. Add this property to the \
+    application:\n  breakerd.namespace=${spring.application.name}\nThen import again, to limit these policies to it.";

@@ -8,8 +8,15 @@ use super::values::items;
 
 type Environment<'a> = BTreeMap<String, &'a Property>;
 
-/// Returns the settings of resilience4j that are in effect, the strongest last.
-pub(super) fn resolve(documents: &[Vec<Property>], profiles: &[String], notes: &mut Notes) -> Vec<Property> {
+/// The settings that are in effect.
+pub(super) struct Resolved {
+    /// Those of resilience4j, the strongest last.
+    pub(super) properties: Vec<Property>,
+    /// The value of `breakerd.namespace`, or why it is unknown. It is empty if the files do not set it.
+    pub(super) namespace: Result<String, String>,
+}
+
+pub(super) fn resolve(documents: &[Vec<Property>], profiles: &[String], notes: &mut Notes) -> Resolved {
     let is_condition = |property: &&Property| CONDITIONS.contains(&property.name().as_str());
     let unconditional = documents.iter().filter(|document| !document.iter().any(|property| is_condition(&property)));
     let active = active_profiles(&index(unconditional.flatten()), profiles);
@@ -46,7 +53,7 @@ pub(super) fn resolve(documents: &[Vec<Property>], profiles: &[String], notes: &
             }
         }
     }
-    resolved
+    Resolved { properties: resolved, namespace: Expansion::new(&environment).expand("${breakerd.namespace:}") }
 }
 
 fn index<'a>(properties: impl Iterator<Item = &'a Property>) -> Environment<'a> {

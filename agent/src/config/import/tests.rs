@@ -148,3 +148,21 @@ fn a_pasted_wait_of_a_bulkhead_or_retry_is_not_called_recovery_timeout() {
         assert!(error.contains("is not supported"), "{error}");
     }
 }
+
+#[test]
+fn a_namespace_limits_the_policies_to_its_application() {
+    let settings =
+        "resilience4j.circuitbreaker: {configs.default.slidingWindowSize: 7, instances.pay.failureRateThreshold: 9}";
+    let result = imported(&format!(
+        "{settings}\nspring.application.name: cart\nbreakerd.namespace: ${{spring.application.name}}"
+    ));
+    let sizes = ["cart**", "cart*pay", "pay"].map(|service| value(&result, service, "sliding_window.size"));
+    assert_eq!((result.namespace.as_deref(), sizes), (Some("cart"), ["7", "7", "-"].map(str::to_owned)));
+    assert!(!result.config.contains("defaults:"), "{}", result.config);
+    assert_eq!(
+        imported(&format!("{settings}\nbreakerd.namespace: ${{POD_NAMESPACE}}")).config,
+        imported(settings).config
+    );
+    let files = [("a.yml".to_owned(), format!("{settings}\nbreakerd.namespace: my shop").into())];
+    assert!(import(&files, &Selection::default()).unwrap_err().to_string().contains("breakerd.namespace"));
+}
