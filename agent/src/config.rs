@@ -197,6 +197,16 @@ impl Config {
         self.services.lists(service)
     }
 
+    /// Like [`Self::lists`], but a pattern for all services does not count.
+    pub fn has_entry(&self, service: &ServiceName) -> bool {
+        self.services.has_entry(service)
+    }
+
+    /// Whether the name means one service in all namespaces.
+    pub fn is_shared(&self, service: &ServiceName) -> bool {
+        self.naming.is_shared(service.as_str())
+    }
+
     /// The keys of `services` that apply to none of these services, in the order of the file.
     pub fn unused_keys(&self, services: &[ServiceName]) -> Vec<&str> {
         self.services.unused_keys(services)

@@ -12,6 +12,7 @@
 
 mod acknowledgements;
 mod checks;
+mod claims;
 mod cluster;
 pub mod convert;
 mod decisions;
@@ -162,6 +163,7 @@ pub struct Driver {
     datagrams: Option<Arc<dyn Datagrams>>,
     failures: Failures,
     fallback_usage: FallbackUsage,
+    claims: claims::Claims,
     warnings: Warnings,
     events: Events,
     ledger: Ledger,
@@ -279,6 +281,7 @@ impl Driver {
             datagrams: None,
             failures: Failures::default(),
             fallback_usage: FallbackUsage::default(),
+            claims: claims::Claims::default(),
             warnings: Warnings::default(),
             events: Events::of(identity.incarnation),
             ledger: Ledger::default(),
@@ -399,6 +402,7 @@ impl Driver {
             Mail::Gone { connection, by_shutdown } => {
                 let asker = Asker { connection: Some(connection), uid: self.uid(connection), service: None };
                 self.subscriptions.disconnect(connection);
+                self.claims.disconnect(connection);
                 self.workers.disconnect(now, connection);
                 let (registry, mut context) = self.engine.context_for(now, asker.caller());
                 for (service, calls) in self.in_flight.end(connection) {

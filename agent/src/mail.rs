@@ -37,7 +37,7 @@ use crate::history::metrics::MeasuresPage;
 use crate::seal::keyring::{KeyId, KeyringStatus, Ring};
 use crate::storage::saved::Saved;
 
-pub use self::lines::{LineExchange, LineReply, LineRequest, Terms, Ticket, UsedCounts};
+pub use self::lines::{AgentRole, LineExchange, LineReply, LineRequest, Terms, Ticket, UsedCounts};
 pub use self::proxies::{PermittedCall, ProxiedCalls, ProxyMail};
 pub use self::reports::{ReportFields, ReportedCalls};
 pub use self::views::{HistoryKind, HistoryRequest, Roster, RosterHost, ViewMail};
@@ -219,6 +219,8 @@ pub enum GossipNews {
     Waits { host: HostId, waits: Waits },
     /// The states of a peer's proxies.
     Proxies { host: HostId, proxies: BTreeMap<ProxyKind, ProxyState> },
+    /// Which applications use which services at a peer.
+    Claims { host: HostId, claims: ClaimHashes },
     /// A peer's drill status; `None` withdraws it.
     Drill { host: HostId, status: Option<Box<DrillStatus>> },
     /// The services that a peer health-checks.
@@ -251,12 +253,19 @@ pub struct Published {
     /// Which services wait for which others that are slow.
     pub waits: Waits,
     pub proxies: BTreeMap<ProxyKind, ProxyState>,
+    pub claims: ClaimHashes,
     pub drill: Option<DrillStatus>,
     /// Its keys; `None` if it gossips without.
     pub keys: Option<PublishedKeys>,
     /// The summary of its pool, published only to other gateways.
     pub pool: Option<PoolReport>,
 }
+
+/// The hashes of a service's name, and of an application that has a breaker of its own under that name.
+pub type ClaimHashes = BTreeSet<(u32, u32)>;
+
+/// That many fit in 1.5 KB.
+pub const CLAIMS_PUBLISHED_MAX: usize = 128;
 
 /// The keys to gossip with.
 #[derive(Clone, Debug, PartialEq, Eq)]

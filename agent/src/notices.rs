@@ -21,6 +21,7 @@ pub enum Source {
     Configuration,
     Policies,
     Fallbacks,
+    Claims,
     Limits,
     Gossip,
     Members,

@@ -69,7 +69,7 @@ impl Naming {
         full.map_or(Cow::Borrowed(name), Cow::Owned)
     }
 
-    fn is_shared(&self, full: &str) -> bool {
+    pub(super) fn is_shared(&self, full: &str) -> bool {
         // The name is not validated yet, so it may have any number of levels.
         let fits = full.len() <= NAMESPACE_MAX + 1 + NAME_MAX;
         let written = || self.shared.matching(Some(full), levels(full).skip(1)).first().copied();

@@ -42,6 +42,7 @@ impl Driver {
             }
             GossipNews::Waits { host, waits } => self.warnings.receive(host, waits),
             GossipNews::Proxies { host, proxies } => drop(self.peer_proxies.insert(host, proxies)),
+            GossipNews::Claims { host, claims } => drop(self.claims.of_peers.insert(host, claims)),
             GossipNews::Checks { host, marks } => self.health_checks.checks.has(host, marks),
             GossipNews::Pings { host, service, pings } => {
                 self.health_checks.receive(&mut self.engine, now, host, &service, pings);
@@ -56,6 +57,7 @@ impl Driver {
                 }
                 self.health_checks.checks.retain_members(peers);
                 self.peer_proxies.retain(|host, _| peers.is_member(host));
+                self.claims.of_peers.retain(|host, _| peers.is_member(host));
                 self.warnings.retain_members(peers);
                 self.reconcile(now);
                 self.join_announced_drill(now);

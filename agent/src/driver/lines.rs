@@ -14,13 +14,16 @@ use super::convert::{answers, encoding};
 use super::decisions::purpose;
 use super::subscriptions::Subscription;
 use super::{Asker, Driver};
-use crate::config::Fallback;
+use crate::config::{Config, Fallback};
 use crate::core::breaker::state::StateKind;
+use crate::core::name::ServiceName;
 use crate::core::outcome::{Call, Outcome};
 use crate::core::policy::Rate;
 use crate::core::services::{Located, Outlook};
 use crate::core::time::MonoTime;
-use crate::mail::{ConnectionId, LineExchange, LineReply, LineRequest, ReportedCalls, Terms, Ticket, UsedCounts};
+use crate::mail::{
+    AgentRole, ConnectionId, LineExchange, LineReply, LineRequest, ReportedCalls, Terms, Ticket, UsedCounts,
+};
 
 /// The connection and the time of an exchange.
 #[derive(Clone, Copy)]
@@ -88,6 +91,7 @@ impl Driver {
             LineRequest::Pool(report) => {
                 return self.take_pool(turn.now, turn.connection, report).map(LineReply::Limits);
             }
+            LineRequest::Claim { service, application } => self.claims.add(turn.connection, &service, &application),
             LineRequest::Sync => return Some(LineReply::Synced),
             LineRequest::Caller { name } => drop(self.request(turn, Request::Introduce { service: name })),
             LineRequest::Used { service, counts } => self.used_line(turn, &service, counts),
@@ -251,7 +255,17 @@ impl Driver {
         });
         let permit = outlook.needs_permit.then(|| purpose(outlook.purpose));
         let times_all = located.slow.or(located.timeout).is_some();
-        Some(LineReply::Decision { service: Arc::clone(service), terms, permit, times_all, rejection })
+        let role = role(&self.engine.config, self.engine.services().name_at(located.slot));
+        Some(LineReply::Decision { service: Arc::clone(service), terms, permit, times_all, rejection, role })
+    }
+
+    /// Pushes the decisions of the services in which `next` gives the agent another role.
+    pub(super) fn change_roles(&mut self, next: &Config) {
+        for (slot, service) in self.engine.services().taken().filter(|(_, service)| service.is_located) {
+            if role(&self.engine.config, &service.name) != role(next, &service.name) {
+                self.subscriptions.mark_changed(slot);
+            }
+        }
     }
 
     /// A query finds no reason if the next call would be within the share.
@@ -269,6 +283,10 @@ impl Driver {
             }
         }
     }
+}
+
+fn role(config: &Config, service: &ServiceName) -> AgentRole {
+    AgentRole { has_entry: config.has_entry(service), is_shadow: config.policy_of(service).enforce == Rate::percent(0) }
 }
 
 /// The most calls that one late duration stands for. While a policy has a timeout, clients time every call.

@@ -60,6 +60,7 @@ impl Driver {
             checks,
             waits,
             proxies,
+            claims: self.review_claims(now),
             drill,
             keys,
             pool: None,
@@ -118,6 +119,7 @@ pub(super) fn is_equivalent(before: &Published, after: &Published) -> bool {
         && before.pings == after.pings
         && before.checks == after.checks
         && before.proxies == after.proxies
+        && before.claims == after.claims
         && before.waits == after.waits
         && before.drill == after.drill
         && earlier.len() == later.len()

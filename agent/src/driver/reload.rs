@@ -107,6 +107,7 @@ impl Driver {
         changed.iter().for_each(|change| tracing::info!(%change, "configuration"));
         restart.iter().for_each(|change| tracing::warn!(%change, "setting takes effect after a restart"));
         self.change_fallbacks(now, &config);
+        self.change_roles(&config);
         let response = Response::Reloaded(Reloaded { changed, restart });
         self.apply_config(now, config, waiting.into_iter().map(|waiting| (waiting, response.clone())).collect());
     }

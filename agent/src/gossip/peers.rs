@@ -173,6 +173,10 @@ impl PeerTable {
                     host: node.clone(),
                     proxies: peer.map(|peer| peer.proxies.clone()).unwrap_or_default(),
                 }),
+                (PeerChange::Claims, peer) => Some(GossipNews::Claims {
+                    host: node.clone(),
+                    claims: peer.map(|peer| peer.claims.clone()).unwrap_or_default(),
+                }),
                 (PeerChange::Drill, peer) => {
                     Some(GossipNews::Drill { host: node.clone(), status: peer.and_then(|peer| peer.drill.clone()) })
                 }

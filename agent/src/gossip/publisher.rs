@@ -34,7 +34,7 @@ use crate::core::name::ServiceName;
 use crate::core::recovery::probes::Probes;
 use crate::core::time::MonoTime;
 use crate::core::warnings::Waits;
-use crate::mail::Published;
+use crate::mail::{ClaimHashes, Published};
 use crate::seal::keyring::KeyringStatus;
 
 /// The values to publish, and those already written.
@@ -54,6 +54,7 @@ pub(super) struct Publisher {
     checks: TrackedMap<usize, Vec<u8>>,
     proxies: TrackedValue<BTreeMap<ProxyKind, ProxyState>>,
     waits: TrackedValue<Waits>,
+    claims: TrackedValue<ClaimHashes>,
     pool: TrackedValue<PoolReport>,
     drill: TrackedValue<Option<DrillStatus>>,
     /// When the last writes were made, the newest last.
@@ -97,6 +98,7 @@ pub(super) enum Write {
     Proxies(BTreeMap<ProxyKind, ProxyState>),
     /// Which services wait for which others.
     Waits(Waits),
+    Claims(ClaimHashes),
     Pool(PoolReport),
     Drill(Option<DrillStatus>),
 }
@@ -109,6 +111,7 @@ impl Write {
             Self::ClusterOverride { .. } | Self::Keys(_) | Self::Drill(_) => true,
             Self::Agent(_) | Self::Delete(_) | Self::Host(_) | Self::DropOverride(_) | Self::Settings(_) => false,
             Self::Pings(..) | Self::Checks(..) | Self::Proxies(_) | Self::Waits(_) | Self::Pool(_) => false,
+            Self::Claims(_) => false,
         }
     }
 }
@@ -160,6 +163,8 @@ impl Publisher {
             Some(published.proxies.clone()).filter(|proxies| !proxies.is_empty() || self.proxies.written.is_some());
         self.waits.wanted =
             Some(published.waits.clone()).filter(|waits| !waits.is_empty() || self.waits.written.is_some());
+        self.claims.wanted =
+            Some(published.claims.clone()).filter(|claims| !claims.is_empty() || self.claims.written.is_some());
         self.drill.wanted =
             Some(published.drill.clone()).filter(|drill| drill.is_some() || self.drill.written.is_some());
         self.pool.wanted.clone_from(&published.pool);
@@ -197,6 +202,7 @@ impl Publisher {
             .or_else(|| self.checks.next().map(|(list, marks)| Write::Checks(list, marks.unwrap_or_default())))
             .or_else(|| self.proxies.next().map(Write::Proxies))
             .or_else(|| self.waits.next().map(Write::Waits))
+            .or_else(|| self.claims.next().map(Write::Claims))
             .or_else(|| self.settings.next().map(Write::Settings))?;
         self.recent.push_back(now);
         while self.recent.len() > WRITES_PER_SECOND {
@@ -217,6 +223,7 @@ impl Publisher {
         self.checks.restart();
         self.proxies.written = None;
         self.waits.written = None;
+        self.claims.written = None;
         self.pool.written = None;
         self.drill.written = None;
     }

@@ -49,6 +49,11 @@ pub enum LineRequest {
         counts: UsedCounts,
     },
     Pool(PoolReport),
+    /// The application has a breaker of its own under this name.
+    Claim {
+        service: String,
+        application: String,
+    },
     Sync,
 }
 
@@ -75,6 +80,7 @@ pub enum LineReply {
         permit: Option<Purpose>,
         times_all: bool,
         rejection: Box<Rejection>,
+        role: AgentRole,
     },
     Fallback {
         service: Arc<str>,
@@ -95,6 +101,14 @@ pub enum LineReply {
     Limits(Limits),
     Synced,
     Heartbeat,
+}
+
+/// Tells an application with a circuit breaker of its own how far the agent replaces it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AgentRole {
+    /// Whether the configuration has an entry for the service.
+    pub has_entry: bool,
+    pub is_shadow: bool,
 }
 
 /// How a call is made and reported.

@@ -53,6 +53,7 @@ pub fn parse(line: &str) -> Option<LineRequest> {
             rejected: fields.count()?,
             would_reject: fields.count()?,
         }),
+        "claim" => LineRequest::Claim { service, application: fields.text().to_owned() },
         "sync" => LineRequest::Sync,
         _ => return None,
     })
@@ -104,7 +105,7 @@ impl<'l> Fields<'l> {
 pub fn write(reply: &LineReply, out: &mut String) {
     let mut line = Line(out);
     match reply {
-        LineReply::Decision { service, terms, permit, times_all, rejection } => {
+        LineReply::Decision { service, terms, permit, times_all, rejection, role } => {
             let permits = match permit {
                 None => "none",
                 Some(Purpose::Tracking) => "tracking",
@@ -116,6 +117,8 @@ pub fn write(reply: &LineReply, out: &mut String) {
                 .field(permits)
                 .field(u8::from(*times_all))
                 .rejection(rejection)
+                .field(u8::from(role.has_entry))
+                .field(u8::from(role.is_shadow))
         }
         LineReply::Fallback { service, rule } => line.verb("fallback").field(service).fallback(rule),
         LineReply::Forget { service } => line.verb("forget").field(service),
@@ -198,7 +201,7 @@ fn word(variant: impl Serialize) -> String {
 }
 
 /// Tells clients which verbs they may send.
-const REVISION: u32 = 2;
+const REVISION: u32 = 3;
 
 /// The most durations of one run of successes.
 const DURATIONS_MAX: usize = 32;
@@ -257,10 +260,12 @@ mod tests {
             judged: None,
         });
         let terms = Terms { ticket: Some(TICKET), share_ppm: 0, timeout_us: None, retry: Retry::No };
-        let decision = LineReply::Decision { service: "pay/a".into(), terms, permit: None, times_all: true, rejection };
+        let role = crate::mail::AgentRole { has_entry: true, is_shadow: false };
+        let decision =
+            LineReply::Decision { service: "pay/a".into(), terms, permit: None, times_all: true, rejection, role };
         assert_eq!(
             written(&decision),
-            "decision\tpay/a\tdab.11\t0\t\t0\tnone\t1\tpay\tforced_open\toperator\toperator\t7000\twrong prices synced\n"
+            "decision\tpay/a\tdab.11\t0\t\t0\tnone\t1\tpay\tforced_open\toperator\toperator\t7000\twrong prices synced\t1\t0\n"
         );
     }
 
@@ -274,7 +279,7 @@ mod tests {
         }
 
         #[test]
-        fn no_line_panics(line in "(acquire|watch|report|succeeded|used|pool)(\t(failure|server|[0-9]{0,22}|.{0,9})){0,10}") {
+        fn no_line_panics(line in "(acquire|watch|report|succeeded|used|pool|claim)(\t(failure|server|[0-9]{0,22}|.{0,9})){0,10}") {
             parse(&line);
         }
     }

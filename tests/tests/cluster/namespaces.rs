@@ -1,5 +1,7 @@
 //! Services of the same name in several namespaces, called through the command line, HTTP, a proxy's route and a library.
 
+use std::io::Write;
+use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use breaker_client::wire::{CallReport, Faults, State};
@@ -32,6 +34,21 @@ fn a_cluster_opens_a_service_only_in_its_namespace() {
     for labels in [r#"{service="live*api",service_namespace="live"}"#, r#"{service="api"}"#] {
         assert!(metrics.contains(labels), "{metrics}");
     }
+}
+
+#[test]
+fn applications_on_different_hosts_with_one_breaker_name_raise_a_notice() {
+    let cluster = Cluster::start(3, "");
+    let claim = |host: usize, application: &str| {
+        let mut stream = UnixStream::connect(cluster.agents[host].socket()).unwrap();
+        stream.write_all(&[b"BRKD\x02\x80\x02\x80claim\tdefault\t", application.as_bytes(), b"\n"].concat()).unwrap();
+        stream
+    };
+    let is_raised = |agent: &Agent| agent.notices().iter().any(|notice| notice.code == "name_collision");
+    let (_carts, tax) = ([claim(0, "cart"), claim(1, "cart")], claim(2, "tax"));
+    wait_for("the notice on all hosts", || cluster.agents.iter().all(is_raised).then_some(()));
+    drop(tax);
+    wait_for("its end, with one application on two hosts", || (!cluster.agents.iter().any(is_raised)).then_some(()));
 }
 
 #[test]

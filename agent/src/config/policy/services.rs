@@ -190,6 +190,14 @@ impl Services {
         ["", root_of(name)].iter().any(|root| self.targets.patterns.contains_key(*root)) || self.listed(name).is_some()
     }
 
+    pub(crate) fn has_entry(&self, service: &ServiceName) -> bool {
+        let numbers = self.targets.matching(Some(service.as_str()), levels(service.as_str()).skip(1));
+        numbers
+            .into_iter()
+            .filter_map(|number| self.layers.get(number as usize))
+            .any(|layer| plain_of(&layer.name) != "*" && layer.name != "*")
+    }
+
     /// The merged policy of a service, including automatic tuning.
     pub(crate) fn interactions(&self, service: &ServiceName) -> Interactions<'_> {
         let name = service.as_str();

@@ -46,7 +46,7 @@ fn an_idle_service_is_forgotten_unless_calls_are_in_flight() {
     stand.pass(59 * SECOND);
     assert_eq!(stand.verbs(&client, &[], true), ["heartbeat"]);
     stand.pass(SECOND);
-    assert_eq!(stand.lines(&client, &[], true), [["forget", "idle"], ["heartbeat", "2"]]);
+    assert_eq!(stand.lines(&client, &[], true), [["forget", "idle"], ["heartbeat", "3"]]);
 }
 
 #[test]
@@ -135,4 +135,40 @@ fn a_parents_limit_does_not_hide_the_state_of_a_recovering_instance() {
     stand.pass(31 * SECOND);
     let replies = stand.lines(&client, &["watch payments", "watch payments/a"], false);
     assert_eq!([&replies[2][9], &replies[3][9]], ["closed", "half_open"]);
+}
+
+#[test]
+fn a_decision_says_whether_the_file_has_an_entry_and_whether_it_is_enforced() {
+    let mut stand = Stand::with("services: {'*': {}, 'shop**': {}, payments: {}}");
+    let client = stand.connect(Some(USER));
+    let roles = |replies: Vec<Vec<String>>| -> Vec<String> {
+        let decisions = replies.iter().filter(|line| line[0] == "decision");
+        decisions.map(|line| format!("{} {}", line[1], line[14..].concat())).collect()
+    };
+    let replies = stand.lines(&client, &["watch payments/a", "watch search", "watch shop*cart"], false);
+    assert_eq!(roles(replies), ["payments/a 10", "search 00", "shop*cart 00"]);
+    configure(&mut stand, "services: {payments: {circuit_breaker: {enforce: 0%}}, search: {}}");
+    let replies = roles(stand.lines(&client, &[], false));
+    assert_eq!(replies[..2], ["payments/a 11", "search 10"]);
+}
+
+#[test]
+fn two_applications_with_one_breaker_name_raise_a_notice_unless_it_is_shared() {
+    let mut stand = Stand::with("services: {payments: {circuit_breaker: {shared: true}}}");
+    let [cart, replica, tax] = [(); 3].map(|()| stand.connect(Some(USER)));
+    for (client, line, is_raised) in [
+        (&cart, "claim default cart", false),
+        (&replica, "claim default cart", false),
+        (&cart, "claim payments cart", false),
+        (&tax, "claim payments tax", false),
+        (&tax, "claim tax*default tax", false),
+        (&tax, "claim default tax", true),
+    ] {
+        stand.lines(client, &[line], false);
+        stand.pass(2 * SECOND);
+        assert_eq!(stand.notices() == ["name_collision"], is_raised, "{line}");
+    }
+    stand.driver.apply(stand.now, Mail::Gone { connection: tax.id, by_shutdown: false });
+    stand.pass(2 * SECOND);
+    assert!(stand.notices().is_empty());
 }

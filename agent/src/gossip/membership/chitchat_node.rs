@@ -26,9 +26,9 @@ use crate::gossip::publisher::Write;
 use crate::gossip::roster::gate::{Echo, Gate};
 use crate::gossip::socket::{ChitchatTransport, SealedSocket};
 use crate::gossip::wire::entry::{
-    AGENT, BYE, DRILL, HOST, KEYS, MARKS, POOL, PROXIES, SETTINGS, SIZE, WAITS, agent_value, checks_key, checks_value,
-    digest_key, digest_value, drill_value, host_value, keys_value, override_key, override_value, pings_key,
-    pings_value, pool_value, proxies_value, value_bytes, waits_value,
+    AGENT, BYE, CLAIMS, DRILL, HOST, KEYS, MARKS, POOL, PROXIES, SETTINGS, SIZE, WAITS, agent_value, checks_key,
+    checks_value, claims_value, digest_key, digest_value, drill_value, host_value, keys_value, override_key,
+    override_value, pings_key, pings_value, pool_value, proxies_value, value_bytes, waits_value,
 };
 use crate::gossip::wire::heartbeat::{HeartbeatPace, HeartbeatSample};
 use crate::seal::{Received, SealedTransport};
@@ -157,6 +157,7 @@ impl ChitchatNode {
                         Write::Pings(service, None) => state.delete(&pings_key(service)),
                         Write::Proxies(proxies) => state.set(PROXIES, proxies_value(proxies)),
                         Write::Waits(waits) => state.set(WAITS, waits_value(waits)),
+                        Write::Claims(claims) => state.set(CLAIMS, claims_value(claims)),
                         Write::Pool(report) => state.set(POOL, pool_value(report)),
                         Write::Drill(status) => state.set(DRILL, drill_value(status.as_ref())),
                         Write::Checks(list, marks) => state.set(checks_key(*list), checks_value(marks)),

@@ -24,7 +24,7 @@ use crate::counters::Counters;
 use crate::gossip::publisher::PUBLISHED_MAX;
 use crate::gossip::wire::digest::Malformed;
 use crate::gossip::wire::entry::{KeyValue, pinged_of, service_of};
-use crate::mail::GossipNews;
+use crate::mail::{ClaimHashes, GossipNews};
 use crate::seal::keyring::KeyringStatus;
 
 #[derive(Debug)]
@@ -52,6 +52,7 @@ pub(super) struct Peer {
     checks: BTreeMap<usize, BTreeSet<Mark>>,
     pub(super) proxies: BTreeMap<ProxyKind, ProxyState>,
     pub(super) waits: Waits,
+    pub(super) claims: ClaimHashes,
     pub(super) drill: Option<Box<DrillStatus>>,
     /// Its pool's summary, if this is the gateways' cluster.
     pub(super) pool: Option<Box<PoolReport>>,
@@ -102,6 +103,7 @@ pub(super) enum PeerChange {
     Proxies,
     /// Which services wait for which others.
     Waits,
+    Claims,
     Drill,
     Pool,
 }
@@ -132,6 +134,7 @@ impl Peer {
             checks: BTreeMap::new(),
             proxies: BTreeMap::new(),
             waits: Waits::new(),
+            claims: ClaimHashes::new(),
             drill: None,
             pool: None,
             reads_marks: false,
@@ -204,6 +207,10 @@ impl Peer {
                 Ok(KeyValue::Waits(waits)) => {
                     self.waits = waits;
                     changed.insert(PeerChange::Waits);
+                }
+                Ok(KeyValue::Claims(claims)) => {
+                    self.claims = claims;
+                    changed.insert(PeerChange::Claims);
                 }
                 Ok(KeyValue::Checks { list, marks }) => {
                     changed.insert(PeerChange::Checks);
@@ -305,6 +312,7 @@ impl Peer {
             .chain(checks)
             .chain(proxies)
             .chain(waits)
+            .chain((!self.claims.is_empty()).then_some(PeerChange::Claims))
             .chain(drill)
     }
 

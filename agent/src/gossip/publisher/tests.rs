@@ -46,6 +46,7 @@ fn writes(publisher: &mut Publisher, now: MonoTime) -> Vec<String> {
         Write::Proxies(_) => "proxies".to_owned(),
         Write::Pool(_) => "pool".to_owned(),
         Write::Waits(_) => "waits".to_owned(),
+        Write::Claims(_) => "claims".to_owned(),
         Write::Drill(_) => "drill".to_owned(),
         Write::Checks(list, marks) => format!("checks {list} {}", marks.len()),
     };

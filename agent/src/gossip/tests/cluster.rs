@@ -261,6 +261,7 @@ impl Seen {
             | GossipNews::Checks { .. }
             | GossipNews::Proxies { .. }
             | GossipNews::Waits { .. }
+            | GossipNews::Claims { .. }
             | GossipNews::HostReport { .. }
             | GossipNews::Pool(_)
             | GossipNews::Outages { .. }

@@ -13,6 +13,7 @@
 //! checks/N         the services it pings, as marks
 //! proxies          the state of its proxies
 //! waits            which services it sees waiting for which slow ones
+//! claims           which applications use which services, as hashes
 //! drill            its drill status
 //! pool             between gateways: the summary of its pool
 //! marks            the agent reads abbreviated messages; the value is ignored
@@ -47,6 +48,7 @@ use crate::core::fleet::PoolReport;
 use crate::core::members::AgentInfo;
 use crate::core::name::{ServiceName, for_peers};
 use crate::core::warnings::Waits;
+use crate::mail::ClaimHashes;
 use crate::seal::keyring::KeyringStatus;
 
 /// A decoded key and value.
@@ -76,6 +78,7 @@ pub enum KeyValue {
     /// Which services wait for which others.
     Waits(Waits),
     Proxies(BTreeMap<ProxyKind, ProxyState>),
+    Claims(ClaimHashes),
     Drill(Option<Box<DrillStatus>>),
     /// A list of what it pings.
     Checks {
@@ -105,6 +108,7 @@ impl KeyValue {
             SETTINGS => Err(Malformed),
             KEYS => Ok(Self::Keys(read::<WireKeys>(value, KEYS_VALUE_MAX)?.into_status()?)),
             PROXIES => Ok(Self::Proxies(read(value, PROXIES_VALUE_MAX)?)),
+            CLAIMS => Ok(Self::Claims(read(value, CLAIMS_VALUE_MAX)?)),
             WAITS => {
                 let waits: Waits = read(value, WAITS_VALUE_MAX)?;
                 let name = |name: &str| ServiceName::from_peer(name).ok().map(|name| Box::from(name.as_str()));
@@ -175,6 +179,10 @@ pub(crate) fn pings_value(pings: Pings) -> String {
 
 pub(crate) fn proxies_value(proxies: &BTreeMap<ProxyKind, ProxyState>) -> String {
     write(proxies)
+}
+
+pub(crate) fn claims_value(claims: &ClaimHashes) -> String {
+    write(claims)
 }
 
 pub(crate) fn pool_value(report: &PoolReport) -> String {
@@ -280,6 +288,11 @@ pub(crate) const WAITS: &str = "waits";
 
 /// Longest `waits` value in base64: 1.5 KB.
 const WAITS_VALUE_MAX: usize = 2_000;
+
+pub(crate) const CLAIMS: &str = "claims";
+
+/// Longest `claims` value in base64: 1.5 KB.
+const CLAIMS_VALUE_MAX: usize = 2_000;
 
 pub(crate) const DRILL: &str = "drill";
 

@@ -51,6 +51,7 @@ pub(super) fn resolve_line(naming: &Naming, request: &mut LineRequest) {
         LineRequest::Caller { name: service }
         | LineRequest::Acquire { service, .. }
         | LineRequest::Watch { service }
+        | LineRequest::Claim { service, .. }
         | LineRequest::Report { service, .. }
         | LineRequest::Succeeded { service, .. }
         | LineRequest::Used { service, .. } => naming.resolve(service),
