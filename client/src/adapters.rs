@@ -5,11 +5,13 @@ pub(crate) mod body;
 #[cfg(feature = "http")]
 pub mod classify;
 mod database;
+mod error_table;
 pub(crate) mod fault;
 #[cfg(feature = "tower")]
 pub mod layer;
 #[cfg(feature = "reqwest")]
 pub mod middleware;
+pub(crate) mod result;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 mod upload;
 #[cfg(any(feature = "reqwest", feature = "tower"))]

@@ -33,6 +33,7 @@ use tokio::runtime::{Builder, Handle};
 
 #[cfg(feature = "fallback")]
 pub use self::fallback::WithFallback;
+use crate::adapters::result::AsError;
 use crate::call::acquire::Acquire;
 use crate::call::attempt::Attempt;
 use crate::call::nesting::Scope;
@@ -230,7 +231,17 @@ impl Service {
         classify: impl FnOnce(&Result<T, E>) -> CallReport,
     ) -> Result<T, CallError<E>> {
         let permit = self.wait_for(self.service.acquire().for_guard()).map_err(CallError::Rejected)?;
-        Self::run(permit, call, classify).map_err(CallError::Failed)
+        Self::run_permitted(permit, call, classify).map_err(CallError::Failed)
+    }
+
+    /// Like [`Self::call`] with [`CallReport::of_result`], but returns the call's own result unchanged. See
+    /// [`crate::Service::run`].
+    ///
+    /// # Errors
+    /// The outer error is a rejection.
+    pub fn run<T, E: AsError<How>, How>(&self, call: impl FnOnce() -> Result<T, E>) -> Result<Result<T, E>, Rejected> {
+        let permit = self.wait_for(self.service.acquire().for_guard())?;
+        Ok(Self::run_permitted(permit, call, CallReport::of_result))
     }
 
     /// See [`crate::Service::call_with_retry`]. A good answer that comes after the policy's timeout is not retried.
@@ -269,13 +280,13 @@ impl Service {
             Err(rejected) => return Attempt::not_made(CallError::Rejected(rejected)),
         };
         let (may_retry, mut report) = (permit.may_retry(), None);
-        let result = Self::run(permit, call, |result| report.insert(classify(result)).clone());
+        let result = Self::run_permitted(permit, call, |result| report.insert(classify(result)).clone());
         let report = report.or_else(|| Some(classify(&result)));
         Attempt { result: result.map_err(CallError::Failed), report, may_retry }
     }
 
     #[inline]
-    fn run<T>(permit: Permit<'_>, call: impl FnOnce() -> T, classify: impl FnOnce(&T) -> CallReport) -> T {
+    fn run_permitted<T>(permit: Permit<'_>, call: impl FnOnce() -> T, classify: impl FnOnce(&T) -> CallReport) -> T {
         let limit = permit.call_timeout();
         let began = limit.map(|_| Instant::now());
         let mut scope = Scope::new(permit.into_held());

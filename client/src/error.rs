@@ -7,6 +7,7 @@ pub(crate) mod cold_box;
 pub(crate) mod reasons;
 
 use std::convert::Infallible;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,9 +48,33 @@ pub struct Rejected {
     word: Word,
     /// In nanoseconds of the host's monotonic clock; 0 if unknown.
     until: u64,
-    /// Empty if the page refused the call.
-    by: ColdBox<RejectedBy>,
+    /// Empty if the page refused a call without an adapter.
+    details: ColdBox<Details>,
 }
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Details {
+    by: Option<RejectedBy>,
+    source: Option<ClientError>,
+}
+
+/// The error with which an adapter's client says that it could not connect. It adds nothing to a comparison.
+#[derive(Debug)]
+struct ClientError(AssertUnwindSafe<Arc<dyn std::error::Error + Send + Sync>>);
+
+impl Clone for ClientError {
+    fn clone(&self) -> Self {
+        Self(AssertUnwindSafe(Arc::clone(&self.0)))
+    }
+}
+
+impl PartialEq for ClientError {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for ClientError {}
 
 /// The source of a rejection other than the page.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,6 +98,32 @@ pub enum CallError<E> {
     Failed(E),
 }
 
+/// A rejection, or a call that the guard has dropped at its timeout.
+pub type GuardError = CallError<Infallible>;
+
+impl<E> CallError<E> {
+    /// Converts the call's own error as `?` would without a guard, and any other as a [`GuardError`].
+    ///
+    /// ```
+    /// use breaker_client::CallError;
+    ///
+    /// let error: Box<dyn std::error::Error> = CallError::Failed(std::fmt::Error).into_error();
+    /// assert!(error.is::<std::fmt::Error>());
+    /// ```
+    #[must_use]
+    pub fn into_error<F: From<E> + From<GuardError>>(self) -> F {
+        self.into_failed().map_or_else(F::from, F::from)
+    }
+
+    pub(crate) fn into_failed(self) -> Result<E, GuardError> {
+        match self {
+            Self::Rejected(rejected) => Err(CallError::Rejected(rejected)),
+            Self::Timeout(limit) => Err(CallError::Timeout(limit)),
+            Self::Failed(error) => Ok(error),
+        }
+    }
+}
+
 impl<E: Into<Box<dyn std::error::Error + Send + Sync>>> CallError<E> {
     /// Returns the call's own error unchanged, or else a `CallError<Infallible>`.
     ///
@@ -80,11 +131,7 @@ impl<E: Into<Box<dyn std::error::Error + Send + Sync>>> CallError<E> {
     /// sources.
     #[must_use]
     pub fn boxed(self) -> Box<dyn std::error::Error + Send + Sync> {
-        match self {
-            Self::Rejected(rejected) => Box::new(CallError::<Infallible>::Rejected(rejected)),
-            Self::Timeout(limit) => Box::new(CallError::<Infallible>::Timeout(limit)),
-            Self::Failed(error) => error.into(),
-        }
+        self.into_failed().map_or_else(Into::into, Into::into)
     }
 }
 
@@ -110,9 +157,22 @@ impl<E: std::fmt::Debug + std::fmt::Display> std::error::Error for CallError<E> 
 }
 
 /// The source of [`CallError::Timeout`].
-#[derive(Debug, thiserror::Error)]
-#[error("the call timed out")]
+#[derive(Debug)]
 pub(crate) struct CallTimedOut;
+
+impl std::fmt::Display for CallTimedOut {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("the call timed out")
+    }
+}
+
+impl std::error::Error for CallTimedOut {
+    /// tonic then reports it like a timeout of its own.
+    #[cfg(feature = "tower")]
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        Some(&tonic::TimeoutExpired(()))
+    }
+}
 
 impl AskError {
     pub(crate) fn no_agent(why: &std::io::Error) -> Self {
@@ -151,7 +211,7 @@ impl AskError {
 impl Rejected {
     #[inline(always)]
     pub(crate) fn by_page(word: Word, until: u64) -> Self {
-        Self { word, until, by: ColdBox::NOTHING }
+        Self { word, until, details: ColdBox::NOTHING }
     }
 
     pub(crate) fn with_reason(rejection: Rejection) -> Self {
@@ -167,14 +227,25 @@ impl Rejected {
     }
 
     fn by(by: RejectedBy) -> Self {
-        Self { word: Word::NOBODY, until: 0, by: ColdBox::new(by) }
+        Self { word: Word::NOBODY, until: 0, details: ColdBox::new(Details { by: Some(by), source: None }) }
+    }
+
+    /// Adds the client's own error for a failure to connect, so that its handlers and retry rules apply.
+    #[cfg(feature = "tower")]
+    pub(crate) fn with_source(self, source: impl std::error::Error + Send + Sync + 'static) -> Self {
+        let source = Some(ClientError(AssertUnwindSafe(Arc::new(source))));
+        Self { details: ColdBox::new(Details { by: self.rejected_by().cloned(), source }), ..self }
+    }
+
+    fn rejected_by(&self) -> Option<&RejectedBy> {
+        self.details.get()?.by.as_ref()
     }
 
     /// Returns whether a concurrency limit of this process or host refused the call. That says nothing about the
     /// service. It is false for a rejection with the code `calls_overdue`.
     #[must_use]
     pub fn is_saturated(&self) -> bool {
-        match self.by.get() {
+        match self.rejected_by() {
             Some(RejectedBy::Saturated(_)) => true,
             Some(RejectedBy::Breaker(rejection)) => rejection.reason.code == "max_concurrent",
             Some(RejectedBy::NoAgent(_)) => false,
@@ -186,13 +257,13 @@ impl Rejected {
     /// Returns whether a drill refused or failed the call, to test how this program reacts.
     #[must_use]
     pub fn is_drill(&self) -> bool {
-        matches!(self.by.get(), Some(RejectedBy::Breaker(rejection)) if rejection.reason.code == DRILL)
+        matches!(self.rejected_by(), Some(RejectedBy::Breaker(rejection)) if rejection.reason.code == DRILL)
     }
 
     /// Returns how long to wait before trying again, if known.
     #[must_use]
     pub fn retry_after(&self) -> Option<Duration> {
-        match self.by.get() {
+        match self.rejected_by() {
             Some(RejectedBy::Breaker(rejection)) => rejection.retry_after_ms.map(Duration::from_millis),
             Some(RejectedBy::NoAgent(_) | RejectedBy::Saturated(_)) => None,
             None if self.until == 0 => None,
@@ -203,7 +274,7 @@ impl Rejected {
     /// Returns the state of the refusing breaker, the service's or an ancestor's; Closed if no breaker refused.
     #[must_use]
     pub fn state(&self) -> State {
-        match self.by.get() {
+        match self.rejected_by() {
             Some(RejectedBy::Breaker(rejection)) => rejection.state,
             Some(RejectedBy::NoAgent(_) | RejectedBy::Saturated(_)) => State::Closed,
             None => self.word.decision().map_or(State::Open, |decision| decision.state),
@@ -213,7 +284,7 @@ impl Rejected {
     /// Whose evidence the refusal rests on.
     #[must_use]
     pub fn evidence(&self) -> Evidence {
-        match self.by.get() {
+        match self.rejected_by() {
             Some(RejectedBy::Breaker(rejection)) => rejection.evidence,
             Some(RejectedBy::NoAgent(_) | RejectedBy::Saturated(_)) => Evidence::Own,
             None => self.word.decision().map_or(Evidence::Own, |decision| decision.evidence),
@@ -224,7 +295,7 @@ impl Rejected {
     /// the call, use [`crate::Client::query`]; the reason is also in the `Display` text.
     #[must_use]
     pub fn rejection(&self) -> Option<&Rejection> {
-        match self.by.get() {
+        match self.rejected_by() {
             Some(RejectedBy::Breaker(rejection)) => Some(rejection),
             Some(RejectedBy::NoAgent(_) | RejectedBy::Saturated(_)) | None => None,
         }
@@ -233,7 +304,7 @@ impl Rejected {
 
 impl std::fmt::Display for Rejected {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self.by.get() {
+        match self.rejected_by() {
             Some(RejectedBy::Breaker(rejection)) => return write!(f, "{rejection}"),
             Some(RejectedBy::NoAgent(why)) => {
                 return write!(f, "the call is rejected because the agent is unavailable: {why}");
@@ -267,7 +338,11 @@ impl std::fmt::Display for Rejected {
     }
 }
 
-impl std::error::Error for Rejected {}
+impl std::error::Error for Rejected {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        Some(&**self.details.get()?.source.as_ref()?.0)
+    }
+}
 
 /// The message prefix for a denied connection. It is not a variant, so that applications' matches keep working.
 const MAY_NOT_CONNECT: &str = "this process cannot open the socket: ";

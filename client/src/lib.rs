@@ -2,19 +2,14 @@
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! use breaker_client::{CallReport, Client, LocalBreaker};
+//! use breaker_client::{Client, LocalBreaker};
 //!
 //! let payments = Client::connect_default().with_local_breaker(LocalBreaker::default()).service("payments");
 //! let permit = payments.acquire().await?;
 //! // … make the call …
 //! permit.success();
 //!
-//! let answer = payments
-//!     .call(async { Ok::<_, std::io::Error>(42) }, |ended| match ended {
-//!         Ok(_) => CallReport::success(),
-//!         Err(_) => CallReport::failure("connect"),
-//!     })
-//!     .await?;
+//! let answer = payments.run(async { Ok::<_, std::io::Error>(42) }).await??;
 //! # let _ = answer; Ok(())
 //! # }
 //! ```
@@ -84,6 +79,7 @@ pub use adapters::fault::is_own_fault;
 pub use adapters::layer;
 #[cfg(feature = "reqwest")]
 pub use adapters::middleware;
+pub use adapters::result::AsError;
 pub use admin::{Operation, Reach};
 pub use agent_loss::OnAgentLoss;
 pub use call::acquire::Acquire;
@@ -102,7 +98,7 @@ pub use counters::Counters;
 pub use display::documents::Applied;
 #[doc(hidden)]
 pub use display::{accounts, documents, duration, explain, summary};
-pub use error::{AskError, CallError, Rejected};
+pub use error::{AskError, CallError, GuardError, Rejected};
 pub use listener::BreakerEvent;
 pub use local_breaker::LocalBreaker;
 pub use options::{AcquireOptions, DEADLINE_MAX, MeasuredBy, Options};

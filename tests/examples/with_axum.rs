@@ -2,17 +2,15 @@
 //! (`cargo run --release --bin breakerd`), then `cargo run -p breaker-tests --features examples --example with_axum`.
 //!
 //! The handler of `/pay` answers with 502, as if what it depends on were gone. After ten failures in a row its breaker
-//! opens, and callers get a refusal with a retry time, without the handler running. `/health` has a breaker of its own.
+//! opens, and callers get a refusal with a retry time, without the handler running. `/health` is not guarded.
 
 #![expect(clippy::print_stdout, reason = "an example shows what it does")]
 
-use std::borrow::Cow;
 use std::convert::Infallible;
 use std::error::Error;
 
 use axum::Router;
 use axum::error_handling::HandleErrorLayer;
-use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::http::header::RETRY_AFTER;
 use axum::response::{IntoResponse, Response};
@@ -24,14 +22,12 @@ use tower::ServiceBuilder;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let breaker = BreakerLayer::http(Client::connect_default(), |request: &Request| {
-        Cow::Owned(format!("shop{}", request.uri().path()))
-    });
+    let client = Client::connect_default();
+    let breaker = BreakerLayer::named(client, "shop/pay");
     let guard = ServiceBuilder::new().layer(HandleErrorLayer::new(refuse)).layer(breaker);
     let shop = Router::new()
-        .route("/pay", get(async || StatusCode::BAD_GATEWAY))
-        .route("/health", get(async || "well"))
-        .layer(guard);
+        .route("/pay", get(async || StatusCode::BAD_GATEWAY).layer(guard))
+        .route("/health", get(async || "well"));
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;
     tokio::spawn(axum::serve(listener, shop).into_future());

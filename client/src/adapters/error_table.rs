@@ -2,29 +2,28 @@
 
 use crate::wire::Outcome;
 
-/// The outcome, the kind, the aliases and the codes.
+/// The outcome, the kind and the codes.
 #[rustfmt::skip]
-pub(super) const RULES: &[(Outcome, &str, &[&str], &[&str])] = &[
-    (Outcome::Failure, "connect", &[], &["connect", "sql_08", "mysql_2002", "mysql_2003", "mysql_2005",
-        "mysql_2006", "mysql_2013", "mysql_2055"]),
-    (Outcome::Failure, "", &[], &["sql_53", "sql_57", "sql_58", "sql_xx", "sql_hy001", "mysql_1021", "mysql_1030",
+pub(super) const RULES: &[(Outcome, &str, &[&str])] = &[
+    (Outcome::Failure, "connect", &["connect", "sql_08", "mysql_2002", "mysql_2003", "mysql_2005", "mysql_2006",
+        "mysql_2013", "mysql_2055"]),
+    (Outcome::Failure, "", &["sql_53", "sql_57", "sql_58", "sql_xx", "sql_hy001", "mysql_1021", "mysql_1030",
         "mysql_1037", "mysql_1040", "mysql_1041", "mysql_1047", "mysql_1053", "mysql_1114", "mysql_1135",
         "mysql_1203", "mysql_1226", "mysql_1927", "sqlite_5", "sqlite_7", "sqlite_10", "sqlite_11", "sqlite_13",
         "sqlite_14", "sqlite_26", "redis_busy", "redis_clusterdown", "redis_loading", "redis_masterdown",
         "redis_misconf", "redis_noreplicas", "redis_oom"]),
-    (Outcome::Timeout, "", &[], &["timeout", "sql_57014", "sql_hyt00", "sql_hyt01", "mysql_1969", "mysql_3024"]),
-    (Outcome::Abandoned, "", &[], &["abandoned", "mysql_1317", "sqlite_9"]),
-    (Outcome::Throttled, "http_429", &[], &["aws_BandwidthLimitExceeded", "aws_EC2ThrottledException",
+    (Outcome::Timeout, "", &["timeout", "sql_57014", "sql_hyt00", "sql_hyt01", "mysql_1969", "mysql_3024"]),
+    (Outcome::Abandoned, "", &["abandoned", "mysql_1317", "sqlite_9"]),
+    (Outcome::Throttled, "http_429", &["aws_BandwidthLimitExceeded", "aws_EC2ThrottledException",
         "aws_LimitExceededException", "aws_PriorRequestNotComplete", "aws_ProvisionedThroughputExceededException",
         "aws_RequestLimitExceeded", "aws_RequestThrottled", "aws_RequestThrottledException", "aws_SlowDown",
         "aws_ThrottledException", "aws_Throttling", "aws_ThrottlingException", "aws_TooManyRequestsException"]),
-    (Outcome::Ignored, "", &[], &["sql_53400", "sql_57p05"]),
-    (Outcome::Ignored, "", &["sqlite_constraint", "constraint", "integrity_error"], &["sqlite_19"]),
-    (Outcome::Ignored, "", &["misuse"], &["sqlite_1", "sqlite_8", "sqlite_18", "sqlite_20", "sqlite_21",
-        "sqlite_25"]),
-    (Outcome::Ignored, "no_rows", &[], &["no_rows"]),
-    (Outcome::Ignored, "constraint", &["db_conflict", "integrity_error"], &["constraint"]),
-    (Outcome::Ignored, "conflict", &["db_conflict", "optimistic_lock"], &["conflict"]),
-    (Outcome::Ignored, "misuse", &["db_misuse"], &["misuse"]),
-    (Outcome::Cancelled, "", &[], &["control_flow"]),
+    (Outcome::Ignored, "", &["sql_53400", "sql_57p05"]),
+    (Outcome::Ignored, "", &["sqlite_19"]),
+    (Outcome::Ignored, "", &["sqlite_1", "sqlite_8", "sqlite_18", "sqlite_20", "sqlite_21", "sqlite_25"]),
+    (Outcome::Ignored, "no_rows", &["no_rows"]),
+    (Outcome::Ignored, "constraint", &["constraint"]),
+    (Outcome::Ignored, "conflict", &["conflict"]),
+    (Outcome::Ignored, "misuse", &["misuse"]),
+    (Outcome::Cancelled, "", &["control_flow"]),
 ];

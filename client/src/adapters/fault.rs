@@ -45,7 +45,8 @@ impl CallReport {
     /// body. A request that hyper or reqwest refuses to send is ignored, as is a query of tokio-postgres or sqlx that
     /// finds no row or uses a wrong type. A request that meets a graceful HTTP/2 `GOAWAY` is abandoned, but is retried
     /// and runs the fallback. A timeout is a timeout, and with the feature
-    /// `reqwest`, an error for an HTTP status counts as that status. Any other error is a failure of this `kind`, marked
+    /// `reqwest`, an error for an HTTP status counts as that status. With the feature `tower`, so does a
+    /// gRPC status that tonic has received. Any other error is a failure of this `kind`, marked
     /// as this host's fault if [`is_own_fault`] says so.
     #[must_use]
     pub fn of_error(error: &(dyn Error + 'static), kind: &str) -> Self {
@@ -58,7 +59,7 @@ impl CallReport {
         } else if has_cause(error, &|cause| begins_with(cause, &NO_ROWS)) {
             ignored("no_rows".to_owned())
         } else if has_cause(error, &|cause| begins_with(cause, &WRONG_TYPE)) {
-            ignored("db_misuse".to_owned())
+            ignored("misuse".to_owned())
         } else if let Some(status) = causes(error).find_map(carried_status) {
             Self::of_status(status)
         } else if is_own_fault(error) {
@@ -66,7 +67,7 @@ impl CallReport {
         } else if has_cause(error, &is_timeout) {
             Self::of(Outcome::Timeout)
         } else {
-            Self::failure(kind)
+            causes(error).find_map(grpc_reply).unwrap_or_else(|| Self::failure(kind))
         }
     }
 
@@ -94,19 +95,34 @@ impl CallReport {
     }
 }
 
+/// Returns whether a connection could not be made, or was lost.
+pub(super) fn is_connection_error(error: &(dyn Error + 'static)) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionRefused, ConnectionReset};
+    let mut kinds = causes(error).filter_map(|cause| Some(cause.downcast_ref::<io::Error>()?.kind()));
+    kinds.any(|kind| matches!(kind, BrokenPipe | ConnectionAborted | ConnectionRefused | ConnectionReset))
+        || is_own_fault(error)
+}
+
+/// A status that tonic has derived from another error has that as its source.
+#[cfg(feature = "tower")]
+fn grpc_reply(cause: &(dyn Error + 'static)) -> Option<CallReport> {
+    let status = cause.downcast_ref::<tonic::Status>().filter(|status| status.source().is_none())?;
+    Some(super::classify::grpc_answer(status.code() as u16))
+}
+
+#[cfg(not(feature = "tower"))]
+fn grpc_reply(_: &(dyn Error + 'static)) -> Option<CallReport> {
+    None
+}
+
 /// Returns whether an error stems from sending a request, or from a breaker in front of it.
 #[cfg(feature = "reqwest")]
 pub(crate) fn is_of_a_request(error: &(dyn Error + 'static)) -> bool {
-    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionRefused, ConnectionReset};
-    let is_network = |error: &io::Error| {
-        matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionRefused | ConnectionReset)
-    };
-    is_own_fault(error)
+    is_connection_error(error)
         || has_cause(error, &|cause| {
             // A transparent wrapper hides reqwest's error, but shows its message.
             reqwest_error(cause)
                 .map_or_else(|| cause.to_string().starts_with("error sending request"), |error| !error.is_builder())
-                || cause.downcast_ref().is_some_and(is_network)
                 || cause.is::<Rejected>()
                 || is_timeout(cause)
         })

@@ -31,9 +31,11 @@
 //! ```
 
 mod client_layer;
+mod ready_on_call;
 
 use std::borrow::Cow;
 use std::future::Future;
+use std::io;
 use std::marker::PhantomData;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -47,9 +49,10 @@ use tower_layer::Layer;
 use tower_service::Service;
 
 pub use self::client_layer::{ClientLayer, GuardedClient};
+pub use self::ready_on_call::{CallWhenReady, ReadyOnCall, RejectBeforeReady};
 use super::body;
 pub use super::body::GuardedBody;
-use super::classify::{Judged, KeyOf, http_answer, service_of};
+use super::classify::{Judged, KeyOf, http_answer, is_grpc, service_of};
 use super::upload::Upload;
 pub use super::upload::UploadBody;
 use super::watch::ExpectedStream;
@@ -68,7 +71,7 @@ pub type ClassifyBy<T, E> = fn(&Result<T, E>) -> CallReport;
 pub struct BreakerLayer<R, T, E, O = AnyAnswer> {
     client: Client,
     key: KeyOf<R>,
-    inspect: fn(&R) -> Streaming,
+    inspect: fn(&R) -> Inspected,
     classify: ClassifyBy<T, E>,
     over: PhantomData<fn() -> O>,
 }
@@ -79,11 +82,37 @@ pub struct BreakerLayer<R, T, E, O = AnyAnswer> {
 #[derive(Clone, Copy, Debug)]
 pub struct ExpectStream;
 
-/// Which directions of a call are known to be streamed.
+/// The protocol of a request, and which directions of its call are known to be streamed.
 #[derive(Default)]
-struct Streaming {
+struct Inspected {
+    protocol: Protocol,
     request: Option<Upload>,
     response: Option<StreamKey>,
+}
+
+#[derive(Clone, Copy, Default)]
+enum Protocol {
+    #[default]
+    Unknown,
+    Http,
+    Grpc,
+}
+
+impl Protocol {
+    /// Makes a rejection the protocol's failure to connect too.
+    fn adapt(self, rejected: Rejected) -> Rejected {
+        match self {
+            Self::Unknown => rejected,
+            Self::Http => {
+                rejected.with_source(io::Error::new(io::ErrorKind::ConnectionRefused, "the request was not sent"))
+            }
+            Self::Grpc => {
+                // tonic turns this into the status `Unavailable`, with its message.
+                let source = tonic::ConnectError(rejected.to_string().into());
+                rejected.with_source(source)
+            }
+        }
+    }
 }
 
 /// Defines when an answered call ends.
@@ -141,7 +170,7 @@ impl<R, T, E> BreakerLayer<R, T, E> {
         key: impl for<'r> Fn(&'r R) -> Cow<'r, str> + Send + Sync + 'static,
         classify: ClassifyBy<T, E>,
     ) -> Self {
-        Self { client, key: Arc::new(key), inspect: |_| Streaming::default(), classify, over: PhantomData }
+        Self { client, key: Arc::new(key), inspect: |_| Inspected::default(), classify, over: PhantomData }
     }
 }
 
@@ -163,18 +192,41 @@ impl<B, A, E> BreakerLayer<Request<B>, Response<A>, E, WholeAnswer> {
             let (headers, extensions) = (request.headers(), request.extensions());
             let is_stream = body::accepts_stream(headers) || extensions.get::<ExpectStream>().is_some();
             let response = is_stream.then(|| body::stream_key(headers, request.uri().path()));
-            Streaming { request: extensions.get().cloned(), response }
+            let protocol = if is_grpc(headers) { Protocol::Grpc } else { Protocol::Http };
+            Inspected { protocol, request: extensions.get().cloned(), response }
         };
         Self { client, key: Arc::new(key), inspect, classify, over: PhantomData }
     }
 
+    /// Creates an HTTP layer with one breaker for all requests, as for a route of a server.
+    pub fn named<How>(client: Client, service: impl Into<String>) -> Self
+    where
+        E: Judged<How>,
+    {
+        let service = service.into();
+        Self::http(client, move |_| Cow::Owned(service.clone()))
+    }
+
     /// Creates an HTTP layer with one breaker per host and port. gRPC clients that name no host, such as tonic's, get
     /// one per gRPC service. If several hosts offer that service, name the host with the client's `with_origin`.
+    ///
+    /// A server's requests name no host, and would all count for `localhost`. Use [`Self::named`] there.
     pub fn by_host<How>(client: Client) -> Self
     where
         E: Judged<How>,
     {
         Self::http(client, |request| Cow::Borrowed(service_of(request)))
+    }
+}
+
+impl<R, T, E, O> BreakerLayer<R, T, E, O> {
+    /// Decides a call before the inner service is ready, so that a rejection does not wait behind calls that hang.
+    ///
+    /// The guarded service is then always ready, and passes on no backpressure. An allowed call waits for a clone of the
+    /// inner service, and that time counts for its latency and timeout.
+    #[must_use]
+    pub fn reject_before_ready(self) -> RejectBeforeReady<Self> {
+        RejectBeforeReady(self)
     }
 }
 
@@ -212,18 +264,19 @@ impl<S: Service<R, Response = T, Error = E> + Clone, R, T, E, O: Over<T>> Servic
     #[inline]
     fn call(&mut self, request: R) -> Self::Future {
         let BreakerLayer { client, key, inspect, classify, over } = &self.layer;
-        let streaming = inspect(&request);
+        let inspected = inspect(&request);
+        let protocol = inspected.protocol;
         let state = match client.hold(&key(&request)) {
-            Ok(Ok(held)) => calling(held, &mut self.inner, request, streaming),
+            Ok(Ok(held)) => calling(held, &mut self.inner, request, inspected),
             Ok(Err(rejected)) => State::Refused { rejected: Some(rejected) },
             // The request must use the instance that was polled ready.
-            Err(asking) => State::Asking { asking, waiting: Some((renew(&mut self.inner), request, streaming)) },
+            Err(asking) => State::Asking { asking, waiting: Some((renew(&mut self.inner), request, inspected)) },
         };
         if let State::Refused { .. } | State::Late = state {
             // A ready service may reserve capacity, which it releases only when called or dropped.
             drop(renew(&mut self.inner));
         }
-        Guarding { state, classify: *classify, over: *over, request: PhantomData }
+        Guarding { state, protocol, classify: *classify, over: *over, request: PhantomData }
     }
 }
 
@@ -238,17 +291,17 @@ fn calling<S: Service<R>, R>(
     held: HeldPermit,
     inner: &mut S,
     request: R,
-    streaming: Streaming,
+    inspected: Inspected,
 ) -> State<S, R, S::Future> {
     let limit = deadline::limit(held.call_timeout());
     if limit.is_some_and(|limit| limit.is_zero()) {
         return State::Late;
     }
-    let held = match streaming.request {
+    let held = match inspected.request {
         Some(upload) => upload.follow(held),
         None => held,
     };
-    let (held, stream) = ExpectedStream::begin(held, streaming.response);
+    let (held, stream) = ExpectedStream::begin(held, inspected.response);
     let mut scope = Scope::new(held);
     let future = scope.enclose(|| inner.call(request));
     State::Calling { future, stream, scope: Some(scope), limit: limit.map(|limit| (limit, Box::pin(sleep(limit)))) }
@@ -259,6 +312,7 @@ pin_project! {
     pub struct Guarding<S: Service<R>, R, T, E, O = AnyAnswer> {
         #[pin]
         state: State<S, R, S::Future>,
+        protocol: Protocol,
         classify: ClassifyBy<T, E>,
         over: PhantomData<fn() -> O>,
         request: PhantomData<fn(R)>,
@@ -268,7 +322,7 @@ pin_project! {
 pin_project! {
     #[project = Now]
     enum State<S, R, F> {
-        Asking { asking: BoxFuture<'static, Result<Permit<'static>, Rejected>>, waiting: Option<(S, R, Streaming)> },
+        Asking { asking: BoxFuture<'static, Result<Permit<'static>, Rejected>>, waiting: Option<(S, R, Inspected)> },
         Calling {
             #[pin]
             future: F,
@@ -321,14 +375,14 @@ impl<S: Service<R, Response = T, Error = E>, R, T, E, O: Over<T>> Future for Gua
                 }
                 Now::Refused { rejected } => {
                     let rejected = rejected.take().expect("a future is not polled after it has ended");
-                    return Poll::Ready(Err(CallError::Rejected(rejected)));
+                    return Poll::Ready(Err(CallError::Rejected(this.protocol.adapt(rejected))));
                 }
                 Now::Late => return Poll::Ready(Err(CallError::Timeout(std::time::Duration::ZERO))),
                 Now::Asking { asking, waiting } => match ready!(asking.as_mut().poll(context)) {
                     Err(rejected) => State::Refused { rejected: Some(rejected) },
                     Ok(permit) => {
-                        let (mut inner, request, streaming) = waiting.take().expect("invariant: asked once");
-                        calling(HeldPermit::from(permit), &mut inner, request, streaming)
+                        let (mut inner, request, inspected) = waiting.take().expect("invariant: asked once");
+                        calling(HeldPermit::from(permit), &mut inner, request, inspected)
                     }
                 },
             };

@@ -45,7 +45,7 @@ impl Service {
             Err(rejected) => return Attempt::not_made(CallError::Rejected(rejected)),
         };
         let (may_retry, mut report) = (permit.may_retry(), None);
-        let result = Self::run(permit, None, make(), |result| report.insert(classify(result)).clone()).await;
+        let result = Self::run_permitted(permit, None, make(), |result| report.insert(classify(result)).clone()).await;
         Attempt { result, report, may_retry }
     }
 }

@@ -92,6 +92,6 @@ impl Bulkhead {
             permit.cancel();
             return Err(CallError::Timeout(Duration::ZERO));
         }
-        Service::run(permit, None, future, classify).await
+        Service::run_permitted(permit, None, future, classify).await
     }
 }

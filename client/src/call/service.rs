@@ -15,9 +15,10 @@ use tokio::time::timeout;
 use super::acquire::Acquire;
 use super::nesting::Scope;
 use super::permit::{HeldPermit, Permit};
+use crate::adapters::result::AsError;
 use crate::client::Client;
 use crate::deadline;
-use crate::error::{CallError, Rejected};
+use crate::error::{CallError, GuardError, Rejected};
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 use crate::fast_path::entry::PageDecision;
 use crate::fast_path::entry::ServiceEntry;
@@ -76,6 +77,20 @@ impl Service {
         self.call_with(AcquireOptions::default(), future, classify).await
     }
 
+    /// Like [`Self::call`] with [`CallReport::of_result`], but returns the call's own result unchanged, as
+    /// `tokio::time::timeout` does. So `run(query).await??` gives the same error as `query.await?`.
+    ///
+    /// # Errors
+    /// The outer error says that the call was rejected, or took too long.
+    pub async fn run<T, E: AsError<How>, How>(
+        &self,
+        future: impl Future<Output = Result<T, E>>,
+    ) -> Result<Result<T, E>, GuardError> {
+        self.call(future, CallReport::of_result)
+            .await
+            .map_or_else(|error| error.into_failed().map(Err), |value| Ok(Ok(value)))
+    }
+
     /// Like [`Self::call`], with options. A timeout in them overrides the policy's.
     ///
     /// # Errors
@@ -90,12 +105,12 @@ impl Service {
             return Err(CallError::Timeout(Duration::ZERO));
         }
         let permit = self.acquire_with(options).for_guard().await.map_err(CallError::Rejected)?;
-        Self::run(permit, options.timeout, future, classify).await
+        Self::run_permitted(permit, options.timeout, future, classify).await
     }
 
     /// Runs and reports a permitted call. Its timeout is the caller's or else the policy's, capped by the task's
     /// deadline.
-    pub(crate) async fn run<T, E>(
+    pub(crate) async fn run_permitted<T, E>(
         permit: Permit<'_>,
         given: Option<Duration>,
         future: impl Future<Output = Result<T, E>>,
@@ -182,6 +197,18 @@ impl Client {
         classify: impl FnOnce(&Result<T, E>) -> CallReport,
     ) -> Result<T, CallError<E>> {
         self.service(service).call(future, classify).await
+    }
+
+    /// Runs a guarded call to `service`, and returns its own result. See [`Service::run`].
+    ///
+    /// # Errors
+    /// The outer error says that the call was rejected, or took too long.
+    pub async fn run<T, E: AsError<How>, How>(
+        &self,
+        service: &str,
+        future: impl Future<Output = Result<T, E>>,
+    ) -> Result<Result<T, E>, GuardError> {
+        self.service(service).run(future).await
     }
 
     /// Returns the page's decision without a borrow, or else a future that asks the agent.

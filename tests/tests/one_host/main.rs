@@ -14,6 +14,7 @@ mod configuration;
 mod crowd;
 mod default_pool;
 mod demo;
+mod errors;
 mod http;
 mod http_limits;
 mod latency;

@@ -164,6 +164,8 @@ impl Cause {
         let whole = normalized(word);
         let short = ENDINGS.iter().find_map(|ending| whole.strip_suffix(ending)).filter(|short| !short.is_empty());
         let plain = short.unwrap_or(&whole);
+        // Released libraries had two names for this kind.
+        let plain = if plain == "dbmisuse" { "misuse" } else { plain };
         let hash = || Fnv::of(if plain.is_empty() { word } else { plain }.as_bytes()).value();
         let known =
             named(plain).or_else(|| http_status(plain)).or_else(|| grpc_status(plain)).or_else(|| sql_state(plain));

@@ -14,7 +14,7 @@ use http_body::Body;
 use tower_layer::Layer;
 use tower_service::Service;
 
-use super::{BreakerLayer, ExpectStream, Guarded, WholeAnswer};
+use super::{BreakerLayer, ExpectStream, Guarded, RejectBeforeReady, WholeAnswer};
 use crate::adapters::classify::Judged;
 use crate::adapters::upload::{Upload, UploadBody};
 use crate::client::Client;
@@ -24,7 +24,8 @@ type BoxError = Box<dyn Error + Send + Sync>;
 
 /// Wraps a client in a breaker: `ClientLayer::by_host(client, tonic::body::Body::new).layer(channel)`.
 ///
-/// The client's errors are boxed, but unchanged. A rejection or a timeout is a `CallError<Infallible>`. Waiting for an
+/// The client's errors are boxed, but unchanged. A rejection or a timeout is a [`crate::GuardError`]. tonic reports a
+/// rejection as `Unavailable`, and for HTTP its sources end with an I/O error `ConnectionRefused`. Waiting for an
 /// upload's source does not count against the service, nor does cancelling the call while data flows.
 ///
 /// Callers send the body `B`. The client sends `C`, and returns the body `A` or the error `E`.
@@ -59,6 +60,12 @@ impl<B, C, A, E> ClientLayer<B, C, A, E> {
         E: Judged<How>,
     {
         Self { breaker: BreakerLayer::http(client, key), body }
+    }
+
+    /// See [`BreakerLayer::reject_before_ready`].
+    #[must_use]
+    pub fn reject_before_ready(self) -> RejectBeforeReady<Self> {
+        RejectBeforeReady(self)
     }
 }
 

@@ -17,6 +17,11 @@ fn a_kind_is_a_word_of_limited_length_without_control_characters() {
 }
 
 #[test]
+fn both_released_names_for_a_misused_database_match() {
+    assert!(covers("db_misuse", "misuse") && covers("misuse", "db_misuse"));
+}
+
+#[test]
 fn class_names_match_with_long_packages_and_enclosing_classes() {
     assert!(covers(
         "org.springframework.web.reactive.function.client.WebClientResponseException",
