@@ -16,7 +16,8 @@ it. A background thread reports outcomes in batches. `agent/docs/socket.md` spec
 `agent/docs/shared-memory.md` the page. This package needs only the standard library.
 
 Applications use `client`, `service`, `permit` and `best_of`, and their tests `testing`. `outcomes`, `databases` and
-`causes` classify exceptions and answers, `exchange` and `reading` serve the HTTP adapters, `forks` resets a child process,
+`causes` classify exceptions and answers, by the table in `codes`, the deprecated `guesses` and the application's `classifier`.
+`exchange`, `reading` and `redirects` serve the HTTP adapters, `forks` resets a child process,
 `answers` tracks answers that complete after their function returns, `nesting` shares a permit
 between nested guards, `page` counts calls decided by the page, `backlog` keeps the outcomes of unguarded calls,
 `session` holds the connection, and `wire` encodes its messages. `fallback` and `cache` follow the policy's fallback,

@@ -15,7 +15,7 @@ from time import monotonic
 from typing import Any
 
 from . import forks
-from .rejected import Rejected
+from .causes import is_control_flow, rejection_in
 
 
 class BestOf:
@@ -107,9 +107,9 @@ class _Watched:
         return answer
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> bool:
-        if self._goes_on:
+        if self._goes_on or (error is not None and is_control_flow(error)):
             return False
-        if error is None or (isinstance(error, Exception) and not isinstance(error, Rejected)):
+        if error is None or (isinstance(error, Exception) and rejection_in(error) is None):
             self._best._note(self._known, monotonic() - self._began, error is None)
         return isinstance(error, Exception) and not self._is_last
 

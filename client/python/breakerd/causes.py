@@ -2,27 +2,38 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from opcode import opmap, opname
-from types import FrameType
 from typing import Any
+
+from . import guesses
+from .codes import codes_of
+from .rejected import Rejected
 
 
 def wrapped(error: BaseException) -> Iterator[BaseException]:
     """Yields the exception and those that it stands for, from the outside in. It stops at a group.
 
     An exception stands for its `__cause__`, for the last attempt of a retry library, and for the exception in whose
-    handler it was raised. One that a function called by the handler raised is a new error: the handler may have tried
-    something else.
+    handler it was raised. One that a function called by the handler raised is a new error, because the handler may have
+    tried something else, unless it holds the handled exception or is a framework's control flow.
     """
-    return _chain(error, _is_raised_by_handler)
+    return _chain(error, _stands_for)
 
 
 def causes(error: BaseException) -> Iterator[BaseException]:
     """Like `wrapped`, but also yields each exception that was being handled inside the call when the next was raised."""
-    return _chain(error, lambda _, context: not _was_there_before(context))
+    return _chain(error, lambda _, context: not guesses.was_there_before(context))
+
+
+def rejection_in(error: BaseException) -> Rejected | None:
+    """Returns the rejection that the exception is or stands for, if any."""
+    return next((cause for cause in leaves(error) if isinstance(cause, Rejected)), None)
+
+
+def is_control_flow(error: BaseException) -> bool:
+    """Whether the exception is an instruction to a framework, such as Celery's `Retry`."""
+    return "control_flow" in codes_of(error)
 
 
 def members(error: BaseException) -> tuple[BaseException, ...]:
@@ -47,25 +58,6 @@ def stems_from(error: BaseException, is_it: Callable[[BaseException], bool], dep
         if group := members(cause):
             return depth < GROUPS_MAX and all(stems_from(member, is_it, depth + 1) for member in group)
     return False
-
-
-def frames(error: BaseException) -> Iterator[FrameType]:
-    """Yields the frames that an exception has passed through, ending with the one that raised it."""
-    trace = error.__traceback__
-    while trace is not None:
-        yield trace.tb_frame
-        trace = trace.tb_next
-
-
-def is_raised_by_native_call(error: BaseException, method: str) -> bool:
-    """Returns whether a function in C has raised the exception, in code that uses a method of this name."""
-    trace = error.__traceback__
-    while trace is not None and trace.tb_next is not None:
-        trace = trace.tb_next
-    if trace is None or trace.tb_lasti < 0:
-        return False
-    code = trace.tb_frame.f_code
-    return method in code.co_names and "CALL" in opname[code.co_code[trace.tb_lasti]]
 
 
 def attribute(thing: object, name: str) -> Any:
@@ -97,40 +89,19 @@ def _chain(first: BaseException, follows: Callable[[BaseException, BaseException
 
 
 def _last_attempt(error: BaseException) -> BaseException | None:
-    """Returns the exception in a `RetryError` of tenacity or retrying, in urllib3's `MaxRetryError`, or in an ORM's error."""
+    """Returns the exception in an error of tenacity, retrying, urllib3 or an ORM, or in Celery's `Retry`."""
     attempt = attribute(error, "last_attempt")
     value = attribute(attempt, "value")
     found = (attribute(attempt, "_exception"), value[1] if isinstance(value, tuple) and value[1:] else None)
-    named = (attribute(error, "reason"), attribute(error, "orig"))
+    named = (attribute(error, "reason"), attribute(error, "orig"), is_control_flow(error) and attribute(error, "exc"))
     return next((each for each in (*found, *named) if isinstance(each, BaseException)), None)
 
 
-def _is_raised_by_handler(error: BaseException, context: BaseException) -> bool:
-    trace = error.__traceback__
-    # A system error comes from an operation of its own.
-    if trace is None or context.__traceback__ is None or (isinstance(error, OSError) and isinstance(error.errno, int)):
-        return False
-    while trace.tb_next is not None:
-        trace = trace.tb_next
-    if trace.tb_frame is not context.__traceback__.tb_frame or _was_there_before(context):
-        return False
-    # A function in C leaves no frame, so only the instruction tells its error from the handler's `raise`.
-    return trace.tb_frame.f_code.co_code[trace.tb_lasti :].startswith(RAISE)
+def _stands_for(error: BaseException, context: BaseException) -> bool:
+    if any(each is context for each in (*error.args, *vars(error).values())):
+        return True
+    return not guesses.was_there_before(context) if is_control_flow(error) else guesses.is_raised_by_handler(error, context)
 
 
-def _was_there_before(context: BaseException) -> bool:
-    """Returns whether the caller was already handling `context` when it made the call, as in a fallback.
-
-    In that case the frame that caught it is still running and has reached a later line.
-    """
-    caught, frame = context.__traceback__, sys._getframe()
-    while caught and frame.f_back:
-        frame = frame.f_back
-        if frame is caught.tb_frame:
-            return caught.tb_lineno < frame.f_lineno
-    return False
-
-
-RAISE = bytes([opmap["RAISE_VARARGS"]])
 CAUSES_MAX = 10
 GROUPS_MAX = 4  # Groups inside groups.

@@ -7,6 +7,7 @@ import weakref
 from typing import Any
 
 from .causes import attribute
+from .codes import type_names
 from .permit import Permit
 from .reading import Flow, Reading
 from .results import ABANDONED
@@ -16,11 +17,12 @@ POLL = 0.1  # Seconds.
 
 def is_download(kind: type) -> bool:
     """Whether the type is aiohttp's response."""
-    return any(base.__name__ == "ClientResponse" and base.__module__.startswith("aiohttp.") for base in kind.__mro__)
+    return "aiohttp.ClientResponse" in type_names(kind)
 
 
 def follow_download(response: Any, permit: Permit) -> Any:
     """Ends the call when the body has arrived, has broken off, or is closed or dropped."""
+    permit._end_if_classified(response)
     reading = Reading.of_status(permit, response.status, response.headers)
     progress = Progress(response.content, permit, reading)
     weakref.finalize(response, progress.end)
@@ -51,7 +53,7 @@ class Progress:
         error, stalled_us = self._content.exception(), self.stop()
         if self._reading is None:
             return
-        if error is not None and type(error).__name__ != "ClientConnectionError":
+        if error is not None and type(error) is not sys.modules["aiohttp"].ClientConnectionError:
             self._reading.fail(error)
         elif stalled_us is not None:
             self._permit._end(ABANDONED, took_us=stalled_us)

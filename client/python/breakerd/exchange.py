@@ -14,6 +14,8 @@ from .outcomes import NOT_MADE, is_interruption, is_stream_type
 from .permit import Permit
 from .proxy import Proxy, proxy_class
 from .reading import Flow, Reading
+from .redirects import Redirect, is_redirect
+from .rejected import Rejected
 from .service import Service
 from .streams import KnownStream
 
@@ -79,7 +81,7 @@ class Exchange:
         """Continues the call with its response."""
         if self._stream is not None and status < 300:
             self._stream.respond()
-        return Reading.of_status(self.permit, status, headers)
+        return (Redirect if is_redirect(status, headers) else Reading).of_status(self.permit, status, headers)
 
     def _enter_source(self) -> None:
         self._upload.hear()
@@ -118,16 +120,41 @@ def _source_class(kind: type) -> type:
     )
 
 
-def acquire(client: Client, request: Any, key: Callable[[Any], str], host_of: Callable[[Any], str]) -> Permit:
-    """Returns the permit for a request, or raises `Rejected`."""
-    service = _service(client, request, key, host_of)
-    return service.acquire_for_guard() if service else Permit()
+class Gate:
+    """Gets the permits of an adapter. `rejected` is the subclass of `Rejected` that is also the HTTP client's error."""
+
+    def __init__(self, host_of: Callable[[Any], str], rejected: type[Rejected]) -> None:
+        self._host_of = host_of
+        self._rejected = rejected
+
+    def acquire(self, client: Client, key: Callable[[Any], str], request: Any, redirect: Redirect | None) -> Permit:
+        """Returns the permit for a request, which may follow a redirect, or raises the adapter's `Rejected`."""
+        service = _service(client, request, key, self._host_of)
+        try:
+            return _inherited(redirect, service) or (service.acquire_for_guard() if service else Permit())
+        except Rejected as rejected:
+            args, fields = rejected.args, vars(rejected)
+        # Outside the handler, so that the context is the caller's own.
+        raise self._rejection(args, fields, request)
+
+    async def acquire_async(self, client: Client, key: Callable[[Any], str], request: Any, redirect: Redirect | None) -> Permit:
+        """Like `acquire`, for a task."""
+        service = _service(client, request, key, self._host_of)
+        try:
+            return _inherited(redirect, service) or (await service.acquire_for_async_guard() if service else Permit())
+        except Rejected as rejected:
+            args, fields = rejected.args, vars(rejected)
+        raise self._rejection(args, fields, request)
+
+    def _rejection(self, args: tuple[Any, ...], fields: dict[str, Any], request: object) -> Any:
+        error: Any = self._rejected(*args)
+        vars(error).update(fields)
+        error.request = request
+        return error
 
 
-async def acquire_async(client: Client, request: Any, key: Callable[[Any], str], host_of: Callable[[Any], str]) -> Permit:
-    """Like `acquire`, for a task."""
-    service = _service(client, request, key, host_of)
-    return await service.acquire_for_async_guard() if service else Permit()
+def _inherited(redirect: Redirect | None, service: Service | None) -> Permit | None:
+    return None if redirect is None else redirect.hand_over(None if service is None else service.path)
 
 
 def _service(client: Client, request: Any, key: Callable[[Any], str], host_of: Callable[[Any], str]) -> Service | None:

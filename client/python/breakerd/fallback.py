@@ -13,11 +13,11 @@ from typing import Any, Generic, Literal, Protocol, TypeVar
 
 from . import mistakes
 from .cache import Cache, Key, Limits
-from .causes import leaves
+from .causes import is_control_flow, rejection_in
+from .classifier import Classifier, Classify
 from .inner import InnerCalls
-from .outcomes import FAILURES, GOOD, is_negative, is_unserved, of_answer, of_error
-from .rejected import Rejected
-from .results import IGNORED, Outcome
+from .outcomes import FAILURES, GOOD, as_reported, is_negative, is_unserved, of_answer
+from .results import IGNORED, SUCCESS
 from .wire import CACHED, DEFAULT, DEGRADED
 
 T = TypeVar("T")
@@ -71,26 +71,27 @@ class Fallbacks:
 
     client: RuleSource
     path: str
-    guard: Callable[[Function, None, tuple[Any, ...], dict[str, Any]], Any]
+    guard: Callable[[Function, None, tuple[Any, ...], dict[str, Any], Classifier | None], Any]
     function: Function
     key: Callable[..., object] | None
     scope: object
     fallback: Function | None
+    classify: Classify | None
 
     def call(self, /, *args: Any, **kwargs: Any) -> Answer[Any]:
         """Makes a call."""
         key, inner = self._key(args, kwargs), InnerCalls(self.path, self.function)
+        classifier = None if self.classify is None else Classifier(self.classify)
         try:
-            value = self.guard(inner.run, None, args, kwargs)
+            value = self.guard(inner.run, None, args, kwargs, classifier)
         except Exception as error:
-            self._invalidate_if_negative(key, of_error(error), inner)
-            if not _needs_fallback(error, inner) or (answer := self._instead(key, error, args, kwargs)) is None:
+            if self._lets_pass(key, error, inner, classifier) or (answer := self._instead(key, error, args, kwargs)) is None:
                 raise
             return answer
         if inspect.iscoroutine(value):
             value.close()
             raise TypeError("a function that returns a coroutine must be `async def` for a fallback to see its failures")
-        if self._accepts(key, value, inner) or (answer := self._instead(key, None, args, kwargs)) is None:
+        if self._accepts(key, value, inner, classifier) or (answer := self._instead(key, None, args, kwargs)) is None:
             return Answer(value, "fresh")
         # Nobody else can release the connection of the failed response.
         with suppress(Exception):
@@ -100,14 +101,20 @@ class Fallbacks:
     async def call_async(self, /, *args: Any, **kwargs: Any) -> Answer[Any]:
         """Makes a call of an async function."""
         key, inner = self._key(args, kwargs), InnerCalls(self.path, self.function)
+        classifier = None if self.classify is None else Classifier(self.classify)
         try:
-            value = await self.guard(inner.run_async, None, args, kwargs)
+            value = await self.guard(inner.run_async, None, args, kwargs, classifier)
         except Exception as error:
-            self._invalidate_if_negative(key, of_error(error), inner)
-            if not _needs_fallback(error, inner) or (answer := await self._instead_async(key, error, args, kwargs)) is None:
+            if (
+                self._lets_pass(key, error, inner, classifier)
+                or (answer := await self._instead_async(key, error, args, kwargs)) is None
+            ):
                 raise
             return answer
-        if self._accepts(key, value, inner) or (answer := await self._instead_async(key, None, args, kwargs)) is None:
+        if (
+            self._accepts(key, value, inner, classifier)
+            or (answer := await self._instead_async(key, None, args, kwargs)) is None
+        ):
             return Answer(value, "fresh")
         with suppress(Exception):
             await _resolved(value.aclose() if hasattr(value, "aclose") else value.close())
@@ -125,16 +132,24 @@ class Fallbacks:
         mistakes.warn("key of a fallback", key, "expected a string or an integer, so the call does not use the cache")
         return None
 
-    def _invalidate_if_negative(self, key: Key | None, outcome: Outcome, inner: InnerCalls) -> None:
-        if key is not None and (inner.has_negative_answer or (is_negative(*outcome[:2]) and not inner.has_failed)):
+    def _invalidate_if_negative(self, key: Key | None, is_negative: bool, inner: InnerCalls) -> None:
+        if key is not None and (inner.has_negative_answer or (is_negative and not inner.has_failed)):
             self.client._rule(self.path, is_awaited=False).cache.invalidate(key)
 
-    def _accepts(self, key: Key | None, value: object, inner: InnerCalls) -> bool:
+    def _lets_pass(self, key: Key | None, error: Exception, inner: InnerCalls, classifier: Classifier | None) -> bool:
+        """Returns whether an exception needs no fallback, and updates the cache."""
+        result, kind, _ = as_reported(error)
+        is_classified = classifier is not None and classifier.outcome is not None
+        self._invalidate_if_negative(key, is_negative(result, kind) or (is_classified and result == SUCCESS), inner)
+        hides_failure = inner.has_failed and result == IGNORED
+        return is_control_flow(error) or not (hides_failure or is_unserved(error) or rejection_in(error))
+
+    def _accepts(self, key: Key | None, value: object, inner: InnerCalls, classifier: Classifier | None) -> bool:
         """Returns whether a result needs no fallback, and updates the cache."""
-        outcome = of_answer(value)
+        outcome = (classifier and classifier.outcome) or of_answer(value)
         is_good = outcome == GOOD and inner.have_succeeded
         if not is_good:
-            self._invalidate_if_negative(key, outcome, inner)
+            self._invalidate_if_negative(key, is_negative(*outcome[:2]), inner)
         if outcome[0] in FAILURES or inner.has_failed:
             return False
         if self.key:
@@ -197,14 +212,9 @@ async def _resolved(value: Any) -> Any:
     return await value if inspect.isawaitable(value) else value
 
 
-def _needs_fallback(error: Exception, inner: InnerCalls) -> bool:
-    if inner.has_failed and of_error(error)[0] == IGNORED:
-        return True
-    return is_unserved(error) or any(isinstance(cause, Rejected) for cause in leaves(error))
-
-
 def _is_drill(error: Exception | None) -> bool:
-    return isinstance(error, Rejected) and error.is_drill
+    rejection = None if error is None else rejection_in(error)
+    return rejection is not None and rejection.is_drill
 
 
 FOLLOWED = ("off", "cached_response", "default_value")

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
+from .results import Outcome
+
 
 class Mark(NamedTuple):
     """The call that an exception has ended."""
@@ -12,6 +14,7 @@ class Mark(NamedTuple):
     began: int
     thread: int
     is_callers: bool  # Whether the caller caused it, as with an error of an upload's source.
+    outcome: Outcome | None = None  # Set if `classify` has decided it.
 
 
 class _Attributes(dict[str, Any]):

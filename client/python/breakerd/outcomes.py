@@ -1,7 +1,7 @@
 """Classifies exceptions and answers as outcomes.
 
 Libraries and applications wrap errors in their own exception types. An exception is therefore classified by the
-innermost cause that is a refusal, is a database's error, carries a status, or has `Timeout` in its name.
+innermost cause that is a rejection, has a code in the error table, carries a status, or is a timeout.
 """
 
 from __future__ import annotations
@@ -11,9 +11,10 @@ import re
 import socket
 from contextlib import suppress
 
-from .causes import GROUPS_MAX, attribute, causes, frames, leaves, members, stems_from, text_of, wrapped
-from .databases import of_database_error
-from .goaway import is_goaway
+from . import guesses
+from .causes import GROUPS_MAX, attribute, causes, is_control_flow, leaves, members, stems_from, text_of, wrapped
+from .codes import ALIASES_BY_KIND, RULE_BY_CODE, codes_of, is_of_type, of_code, type_names
+from .databases import MALFORMED, code_of
 from .marks import mark_of
 from .rejected import Rejected
 from .responses import is_response
@@ -33,9 +34,11 @@ def of_error(error: BaseException, depth: int = 0) -> Outcome:
     for cause in wrapped(error):
         if isinstance(cause, Rejected):
             return _of_hidden_failure(cause, depth) or NOT_MADE
-        if is_goaway(cause):
+        if is_control_flow(cause):
+            return _of_reason(cause, depth)
+        if _is_goaway(cause):
             return ABANDONED, None, SERVICE
-        if _is_invalid_request(cause) and not has_network_error:
+        if "invalid_request" in codes_of(cause) and not has_network_error:
             return NOT_MADE
         has_network_error |= _is_network_error(cause)
         if (group := members(cause)) and depth < GROUPS_MAX:
@@ -47,10 +50,11 @@ def of_error(error: BaseException, depth: int = 0) -> Outcome:
             # A plain failure is named after the wrapper.
             if cause is error or worst[0] != FAILURE or any(map(_of_carried_status, group)):
                 return worst
-        elif (verdict := of_database_error(cause)) is not None:
+        elif (code := code_of(cause)) is not None:
+            coded = _of_code(error, cause, code)
             # A driver reports the caller's timer as a cancelled query.
-            if outcome != TIMED_OUT or verdict[0] != ABANDONED:
-                outcome = _of_verdict(error, cause, *verdict)
+            if outcome != TIMED_OUT or coded[0] != ABANDONED:
+                outcome = coded
         elif (status := _of_carried_status(cause)) is not None:
             outcome = status
         elif _is_timeout(cause):
@@ -58,21 +62,39 @@ def of_error(error: BaseException, depth: int = 0) -> Outcome:
         elif outcome and outcome != TIMED_OUT and outcome[1] != "connect" and _is_network_error(cause):
             # No response arrived, whatever status a wrapper has made of that.
             outcome = None
-    return outcome or (FAILURE, _kind(error), HOST if _is_own_fault(error) else SERVICE)
+    return outcome or (FAILURE, kind_of(error), HOST if _is_own_fault(error) else SERVICE)
+
+
+def as_reported(error: BaseException) -> Outcome:
+    """Returns the outcome of an exception that has left its guard, whose `classify` may have decided it."""
+    marks = filter(None, map(mark_of, wrapped(error)))
+    return next((mark.outcome for mark in marks if mark.outcome), None) or of_error(error)
 
 
 def is_unserved(error: BaseException) -> bool:
     """Whether an exception that has left its guard calls for a retry or a fallback."""
     is_callers = any(mark.is_callers for mark in map(mark_of, wrapped(error)) if mark)
-    has_failed = of_error(error)[0] in FAILURES or any(map(is_goaway, leaves(error)))
-    return isinstance(error, Exception) and not is_callers and has_failed
+    has_failed = as_reported(error)[0] in FAILURES or any(map(_is_goaway, leaves(error)))
+    return isinstance(error, Exception) and not is_callers and not is_control_flow(error) and has_failed
 
 
-def _of_verdict(error: BaseException, cause: BaseException, result: int, kind: str | None) -> Outcome:
+def _of_code(error: BaseException, cause: BaseException, code: str) -> Outcome:
+    result, kind = (IGNORED, "sql_08p01") if code == MALFORMED else of_code(code) if code else (FAILURE, kind_of(error))
     if result not in (FAILURE, IGNORED):
         return result, None, SERVICE
     is_own = result == FAILURE and (_is_own_fault(error) or _names_own_fault(text_of(cause).partition("\n")[0]))
-    return result, kind or _kind(error), HOST if is_own else SERVICE
+    return result, kind, HOST if is_own else SERVICE
+
+
+def _of_reason(instruction: BaseException, depth: int) -> Outcome:
+    """Classifies control flow by its reason: an error of the service, or any raised exception that it was given."""
+    _, *reasons = wrapped(instruction)
+    if not reasons or depth >= GROUPS_MAX:
+        return NOT_MADE
+    reason = reasons[0]
+    is_given = any(reason is each for each in (instruction.__cause__, *vars(instruction).values()))
+    counts = (is_given and reason.__traceback__ is not None) or any(map(_is_remote, leaves(reason)))
+    return of_error(reason, depth + 1) if counts else NOT_MADE
 
 
 def _of_hidden_failure(rejected: Rejected, depth: int) -> Outcome | None:
@@ -93,12 +115,10 @@ def of_body_error(error: BaseException, resource: object) -> Outcome | None:
     outcome, package = of_error(error), _package(type(resource))
 
     def is_of_service(cause: BaseException) -> bool:
-        methods = (frame for frame in frames(cause) if frame.f_code.co_varnames[:1] == ("self",))
-        if any(frame.f_locals.get("self", methods) is resource for frame in methods):
+        if guesses.is_from_method_of(cause, resource):
             return True
         if is_interruption(cause):
-            packages = {str(frame.f_globals.get("__name__")).partition(".")[0] for frame in frames(cause)}
-            return resource is None or package in packages
+            return resource is None or guesses.is_from_package(cause, package)
         return _is_remote(cause) or (package is not None and package == _package(type(cause)))
 
     return outcome if outcome != NOT_MADE and any(map(is_of_service, leaves(error))) else None
@@ -108,7 +128,10 @@ def classes_of(error: BaseException, kind: str | None = None) -> tuple[str, ...]
     """Returns the names that a policy's lists may match besides `kind`: the classes of each wrapped exception."""
     statuses = (f"http_{status}" for cause in leaves(error) if kind == "http_429" and (status := _carried_status(cause)))
     classes = (name for cause in leaves(error) for name in _names(type(cause)))
-    names = dict.fromkeys(name for name in (*statuses, _kind(error), *classes) if name.isidentifier() and name != kind)
+    aliases = ALIASES_BY_KIND.get(kind or "", ())
+    names = dict.fromkeys(
+        name for name in (*statuses, kind_of(error), *aliases, *classes) if name.isidentifier() and name != kind
+    )
     found, size = [], 0
     for name in list(names)[:CLASSES_MAX]:
         size += len(name.encode()) + 1
@@ -125,8 +148,7 @@ def of_answer(answer: object) -> Outcome:
 
 def status_of(answer: object) -> int | None:
     """Returns the status of an HTTP response, or None for any other answer."""
-    kind: type = type(answer)
-    return _http_status(answer, "status_code", "status") if is_response(kind) else None
+    return _http_status(answer, "status_code", "status") if is_response(answer) else None
 
 
 def of_status(status: int) -> Outcome:
@@ -156,7 +178,7 @@ def is_stream_type(media_type: object) -> bool:
 
 def of_grpc(code: int, text: str = "") -> Outcome:
     """Classifies a gRPC status. `text` is the library's error message."""
-    if any(fault in text for fault in GRPC_CALLER_FAULTS):
+    if guesses.is_unsent_grpc_request(text):
         return NOT_MADE
     if code in GRPC_FAILURES:
         return FAILURE, f"grpc_{code}", HOST if _names_own_fault(text) else SERVICE
@@ -188,7 +210,8 @@ def _names(kind: type) -> tuple[str, ...]:
     """Returns the names of a class and its base classes."""
     names = tuple(ancestor.__name__ for ancestor in kind.__mro__ if ancestor is not object)
     # urllib3 derives a refused connection and a failed name lookup from its `ConnectTimeoutError`.
-    return tuple(name for name in names if "Timeout" not in name) if "NewConnectionError" in names else names
+    is_unconnected = "urllib3.NewConnectionError" in type_names(kind)
+    return tuple(name for name in names if name not in ("ConnectTimeoutError", "TimeoutError")) if is_unconnected else names
 
 
 def _names_own_fault(text: str) -> bool:
@@ -196,26 +219,30 @@ def _names_own_fault(text: str) -> bool:
 
 
 def _is_timeout(error: BaseException) -> bool:
-    return any("Timeout" in name for name in _names(type(error)))
+    return isinstance(error, TimeoutError) or guesses.is_named_timeout(_names(type(error)))
+
+
+def _is_goaway(error: BaseException) -> bool:
+    """Whether httpx has dropped the call because a healthy server retires its HTTP/2 connection."""
+    if not is_of_type(error, "httpx.TransportError"):
+        return False
+    if (text := text_of(error)).startswith("<ConnectionTerminated"):
+        # Before Python 3.11, the message has the code's name.
+        return "error_code:0," in text or ".NO_ERROR," in text
+    return guesses.has_lost_goaway(error)
 
 
 def _is_remote(error: BaseException) -> bool:
-    return bool(_is_network_error(error) or _is_timeout(error) or _of_carried_status(error) or of_database_error(error))
-
-
-def _is_invalid_request(error: BaseException) -> bool:
-    return any(kind.__name__ in INVALID_REQUESTS.get(_package(kind), ()) for kind in type(error).__mro__)
+    return bool(_is_network_error(error) or _is_timeout(error) or _of_carried_status(error)) or code_of(error) is not None
 
 
 def is_interruption(error: BaseException) -> bool:
     """Whether the exception cancels its caller, and is not an error of the call."""
-    return not isinstance(error, Exception) or "CancelledError" in _names(type(error))
+    return not isinstance(error, Exception) or is_of_type(error, "concurrent.CancelledError")
 
 
 def _is_network_error(error: BaseException) -> bool:
-    if isinstance(error, (ConnectionError, socket.gaierror)) or _is_errno(error, UNREACHED):
-        return True
-    return any(name in NETWORK_ERRORS for name in _names(type(error)))
+    return isinstance(error, (ConnectionError, socket.gaierror)) or _is_errno(error, UNREACHED) or "network" in codes_of(error)
 
 
 def _package(kind: type) -> str | None:
@@ -229,8 +256,8 @@ def _of_carried_status(error: BaseException) -> Outcome | None:
         return of_grpc(code, text_of(error))
     response = attribute(error, "response")
     details = response.get("Error") if isinstance(response, dict) else None
-    if isinstance(details, dict) and details.get("Code") in AWS_THROTTLING:
-        return of_status(429)
+    if isinstance(details, dict) and (rule := RULE_BY_CODE.get(f"aws_{details.get('Code')}")):
+        return *rule, SERVICE
     status = _carried_status(error)
     return None if status is None else of_status(status)
 
@@ -253,7 +280,7 @@ def _carried_status(error: BaseException) -> int | None:
 
 def _status_in_code(error: BaseException) -> int | None:
     """Returns `code` if it is likely to be a response's status. aiohttp's parser gives its own errors the code 400."""
-    code = None if "HttpProcessingError" in _names(type(error)) else _http_status(error, "code")
+    code = None if is_of_type(error, "aiohttp.HttpProcessingError") else _http_status(error, "code")
     return code if code is not None and (code >= 400 or code == 304) else None
 
 
@@ -265,7 +292,7 @@ def _http_status(thing: object, *names: str) -> int | None:
     return None
 
 
-def _kind(error: BaseException) -> str:
+def kind_of(error: BaseException) -> str:
     """Returns the exception's name in snake case, or `connect` for a generic failure to connect."""
     words = re.sub(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])", "_", type(error).__name__).lower()
     return "connect" if words in SAY_CONNECT and stems_from(error, _is_unreached) else words
@@ -297,34 +324,6 @@ FAILURES = (FAILURE, TIMEOUT, THROTTLED)
 SEVERITY = (*FAILURES, ABANDONED, IGNORED, SUCCESS, CANCELLED)  # The first of these decides for a group.
 STREAM_TYPES = ("text/event-stream", "application/x-ndjson", "multipart/x-mixed-replace")
 GRPC_FAILURES = (2, 13, 14, 15)  # UNKNOWN, INTERNAL, UNAVAILABLE, DATA_LOSS
-GRPC_CALLER_FAULTS = ('details = "Exception iterating requests!"', 'details = "Exception serializing request!"')
-AWS_THROTTLING = (
-    "BandwidthLimitExceeded",
-    "EC2ThrottledException",
-    "LimitExceededException",
-    "PriorRequestNotComplete",
-    "ProvisionedThroughputExceededException",
-    "RequestLimitExceeded",
-    "RequestThrottled",
-    "RequestThrottledException",
-    "SlowDown",
-    "ThrottledException",
-    "Throttling",
-    "ThrottlingException",
-    "TooManyRequestsException",
-)
-# By package, the errors for a request that cannot be sent as the caller has written it.
-INVALID_REQUESTS: dict[str | None, tuple[str, ...]] = {
-    "aiohttp": ("InvalidURL",),
-    "botocore": ("ParamValidationError",),
-    "h11": ("LocalProtocolError",),
-    "httpx": ("InvalidURL", "LocalProtocolError", "StreamError", "UnsupportedProtocol"),
-    "requests": ("InvalidHeader", "InvalidSchema", "InvalidURL", "MissingSchema", "StreamConsumedError"),
-}
-
-# Classes that libraries use for a connection that failed, without deriving them from `ConnectionError`: those of
-# requests and redis, httpx, urllib3 and httpcore, http.client, and the DB-API.
-NETWORK_ERRORS = ("ConnectionError", "TransportError", "ProtocolError", "IncompleteRead", "OperationalError", "InterfaceError")
 # Out of sockets, no address, no network, no route.
 OWN_FAULTS = (errno.EMFILE, errno.ENFILE, errno.EADDRNOTAVAIL, errno.ENETDOWN, errno.ENETUNREACH, errno.EHOSTUNREACH)
 OWN_FAULTS_IN_WORDS = (

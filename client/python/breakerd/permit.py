@@ -12,9 +12,10 @@ from time import monotonic_ns
 from typing import Protocol, TypeVar
 
 from . import forks, mistakes
-from .causes import attribute, leaves
+from .causes import attribute, leaves, rejection_in
+from .classifier import Classifier
 from .marks import Mark, mark_of, set_mark
-from .outcomes import FAILURES, GOOD, NOT_MADE, classes_of, of_answer, of_error, of_status
+from .outcomes import FAILURES, GOOD, NOT_MADE, classes_of, is_interruption, of_answer, of_error, of_status
 from .pool import Worker
 from .results import ABANDONED, CANCELLED, FAILURE, HOST, IGNORED, SERVICE, SUCCESS, THROTTLED, TIMEOUT, Outcome
 from .retry_after import wait_in_error, wait_in_headers, wait_of
@@ -42,7 +43,7 @@ class Permit:
     """Allows one call and reports its outcome. Only the first report counts.
 
     As a context manager it reports automatically. A normal exit is a success, and an exception is a failure with its
-    name as the kind. An exception with `Timeout` in its name is a time-out, and one with an HTTP or gRPC status is
+    name as the kind. A timeout counts as such, and an exception with an HTTP or gRPC status is
     classified by that status. If the task is cancelled or an outer time limit expires, the agent counts a time-out only
     if the call ran far beyond the baseline. `Rejected` from another service is not counted. A permit dropped without a
     report is released.
@@ -54,6 +55,7 @@ class Permit:
         "__weakref__",
         "_began",
         "_call_timeout",
+        "_classifier",
         "_guarded",
         "_is_excused",
         "_is_tracked",
@@ -69,6 +71,7 @@ class Permit:
         "_watched_since",
         "_worker",
     )
+    _classifier: Classifier  # Set only for a guard with `classify`.
     _unless_success: Callable[[int, str | None], None]  # Set only inside a call with a fallback.
 
     def __init__(
@@ -174,10 +177,16 @@ class Permit:
 
     def _returned(self, answer: object, took_us: int | None = None) -> None:
         """Ends the call with its answer, which may be an HTTP response."""
+        self._end_if_classified(answer, took_us)
         outcome = of_answer(answer)
         if outcome is GOOD:
             self._end(SUCCESS, None, SERVICE, took_us)
         else:
+            self._end(*outcome, took_us, wait_in_headers(outcome[1], attribute(answer, "headers")))
+
+    def _end_if_classified(self, answer: object, took_us: int | None = None) -> None:
+        """Ends the call if the guard's `classify` decides its answer."""
+        if hasattr(self, "_classifier") and (outcome := self._classifier.decide(answer, of_answer(answer))):
             self._end(*outcome, took_us, wait_in_headers(outcome[1], attribute(answer, "headers")))
 
     def _watch(self, outcome: Outcome, took_us: int | None = None) -> None:
@@ -248,9 +257,13 @@ class Permit:
                 # This prevents a retry. Outer guards disregard a mark without a service.
                 set_mark(error, Mark("", 0, threading.get_ident(), is_callers=True))
             return
-        outcome, service = outcome or of_error(error), self._service()
+        outcome, service, decided = outcome or of_error(error), self._service(), None
+        if hasattr(self, "_classifier") and not is_interruption(error) and rejection_in(error) is None:
+            decided = self._classifier.decide(error, outcome)
+        if decided is not None:
+            outcome, is_callers = decided, decided[0] not in FAILURES
         if service is not None and self._began is not None:
-            for path, began, thread, was_callers in filter(None, map(mark_of, leaves(error))):
+            for path, began, thread, was_callers, _ in filter(None, map(mark_of, leaves(error))):
                 if began <= self._began or not covers(service.path, path):
                     continue
                 if was_callers:
@@ -262,7 +275,7 @@ class Permit:
                     elif self._scope is None or self._scope.inner_outcome is None:
                         _warn_of_lost_context(service.path.partition("/")[0])
             if outcome[0] in FAILURES or is_callers:
-                set_mark(error, Mark(service.path, self._began, threading.get_ident(), is_callers))
+                set_mark(error, Mark(service.path, self._began, threading.get_ident(), is_callers, decided))
         # An ignored error of a database has a kind, because a policy may list it.
         result, kind, _ = outcome
         self._end(*outcome, took_us, classes_of(error, kind) + wait_in_error(kind, error) if kind or result in FAILURES else ())

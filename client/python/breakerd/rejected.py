@@ -9,7 +9,9 @@ class Rejected(Exception):
     def __init__(
         self, service: str, state: str, reason: str, evidence: str, retry_after: float | None, *, code: str | None = None
     ) -> None:
-        super().__init__(service, state, reason, evidence, retry_after)
+        # An adapter's subclass also derives from its client's error, which takes one message.
+        super().__init__(reason)
+        self.args = (service, state, reason, evidence, retry_after)
         self.service = service  # The service whose breaker rejected the call: the one called, or an ancestor.
         self.state = state  # One of STATES.
         self.reason = reason  # Human-readable.

@@ -3,4 +3,5 @@
 Outcome = tuple[int, str | None, int]  # How the call went, the kind of failure, whose fault it is.
 
 SUCCESS, FAILURE, TIMEOUT, THROTTLED, IGNORED, CANCELLED, ABANDONED = range(7)
+RESULTS = ("success", "failure", "timeout", "throttled", "ignored", "cancelled", "abandoned")
 SERVICE, HOST = range(2)

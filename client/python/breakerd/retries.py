@@ -8,10 +8,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from .causes import attribute, leaves
+from .causes import attribute, rejection_in
+from .classifier import Classifier, Classify
 from .names import SERVICES_MAX
-from .outcomes import FAILURES, is_unserved, of_answer, of_error
-from .rejected import Rejected
+from .outcomes import FAILURES, as_reported, is_unserved, of_answer
 from .retry_after import seconds_of, wait_in_error, wait_in_headers
 
 
@@ -25,6 +25,7 @@ class Retries:
     backoff: float
     max_wait: float
     deadline: float
+    classify: Classify | None = None
 
     def __post_init__(self) -> None:
         if not (self.attempts >= 1 and self.backoff >= 0 and 0 <= self.max_wait < math.inf and self.deadline >= 0):
@@ -34,7 +35,7 @@ class Retries:
         """Returns whether to make another attempt, and takes it from the budget. Pass this as tenacity's `retry`."""
         if state.attempt_number == 1:
             self._earn()
-        asked = _asked_wait(state.outcome)
+        asked = _asked_wait(state.outcome, self.classify)
         return asked is not None and state.attempt_number < self.attempts and asked <= self._longest(state) and self._spend()
 
     def wait(self, state: Any) -> float:
@@ -42,7 +43,7 @@ class Retries:
         # Not the module's generator, which forked workers and seeded programs share.
         jitter = random.SystemRandom().uniform(0.5, 1)
         backoff: float = min(self.backoff * 2 ** min(state.attempt_number - 1, DOUBLINGS_MAX), self._longest(state)) * jitter
-        return max(backoff, _asked_wait(state.outcome) or 0.0)
+        return max(backoff, _asked_wait(state.outcome, self.classify) or 0.0)
 
     def _longest(self, state: Any) -> float:
         return min(self.max_wait, self.deadline - float(state.seconds_since_start))
@@ -70,15 +71,17 @@ class Budgets:
         return True
 
 
-def _asked_wait(attempt: Any) -> float | None:
+def _asked_wait(attempt: Any, classify: Classify | None) -> float | None:
     """Returns the `Retry-After` of a failed attempt or else zero, and None for any other attempt."""
     error = attempt.exception()
     if error is None:
-        outcome, kind, _ = of_answer(attempt.result())
-        return seconds_of(wait_in_headers(kind, attribute(attempt.result(), "headers"))) if outcome in FAILURES else None
-    if not is_unserved(error) or any(isinstance(cause, Rejected) for cause in leaves(error)):
+        answer = attempt.result()
+        default = of_answer(answer)
+        outcome, kind, _ = (classify and Classifier(classify).decide(answer, default)) or default
+        return seconds_of(wait_in_headers(kind, attribute(answer, "headers"))) if outcome in FAILURES else None
+    if not is_unserved(error) or rejection_in(error):
         return None
-    return seconds_of(wait_in_error(of_error(error)[1], error))
+    return seconds_of(wait_in_error(as_reported(error)[1], error))
 
 
 RETRY_COST, BUDGET = 10, 100

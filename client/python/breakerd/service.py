@@ -15,6 +15,7 @@ from typing import Any, ParamSpec, Protocol, TypeVar, overload
 from . import forks, holding, inner, nesting
 from .admission import Admission, Owner, spare_worker
 from .answers import awaited, followed
+from .classifier import Classifier, Classify
 from .events import Events, Source
 from .fallback import Answer as FallbackAnswer
 from .fallback import Fallbacks, RuleSource, falling_back
@@ -170,17 +171,22 @@ class Service:
         return answer
 
     @overload
-    def guard(self, function: F, *, fallback: Callable[..., Any] | None = None, on_failure: bool = False) -> F: ...
+    def guard(
+        self, function: F, *, fallback: Function | None = None, on_failure: bool = False, classify: Classify | None = None
+    ) -> F: ...
 
     @overload
-    def guard(self, *, fallback: Callable[..., Any] | None = None, on_failure: bool = False) -> Callable[[F], F]: ...
+    def guard(
+        self, *, fallback: Function | None = None, on_failure: bool = False, classify: Classify | None = None
+    ) -> Callable[[F], F]: ...
 
     def guard(
         self,
-        function: Callable[..., Any] | None = None,
+        function: Function | None = None,
         *,
-        fallback: Callable[..., Any] | None = None,
+        fallback: Function | None = None,
         on_failure: bool = False,
+        classify: Classify | None = None,
     ) -> Any:
         """Decorates a function or an async function: each call of it is a call to the service.
 
@@ -191,24 +197,32 @@ class Service:
         the policy's time-out. A synchronous call cannot be interrupted, so its late answer is reported as a time-out.
         With `on_failure`, the fallback also answers a call that has failed by the time the function returns.
 
+        `classify` gets what the function has returned or raised. It returns `success`, `failure`, `timeout`, `throttled`,
+        `ignored` or `cancelled`, a pair such as `("failure", "sold_out")` to name the kind, or None for the default.
+
         A guard inside the function, for the same service, a parent or an instance, shares this call's permit.
         """
         if function is None:
-            return functools.partial(self.guard, fallback=fallback, on_failure=on_failure)
+            return functools.partial(self.guard, fallback=fallback, on_failure=on_failure, classify=classify)
         if on_failure and fallback is not None:
-            return self._with_fallbacks(None, None, fallback, function)
-        run = self._run_async if _is_async(function) else self._run
+            return self._with_fallbacks(None, None, fallback, classify, function)
+        run = self._runner(function, classify)
 
         def call(*args: Any, **kwargs: Any) -> Any:
-            return run(function, fallback, args, kwargs)
+            return run(function, fallback, args, kwargs, classify and Classifier(classify))
 
         async def call_async(*args: Any, **kwargs: Any) -> Any:
-            return await run(function, fallback, args, kwargs)
+            return await run(function, fallback, args, kwargs, classify and Classifier(classify))
 
         return _disguised(function, call, call_async)
 
     def policy_fallback(
-        self, *, key: Callable[..., str | int], fallback: Callable[..., Any] | None = None, cache: str | None = None
+        self,
+        *,
+        key: Callable[..., str | int],
+        fallback: Function | None = None,
+        cache: str | None = None,
+        classify: Classify | None = None,
     ) -> PolicyDecorator:
         """Like `guard`, but the policy's `fallback` answers rejected and failed calls. The function then returns an `Answer`.
 
@@ -220,19 +234,26 @@ class Service:
             raise TypeError(f"the key must be a function of the call's arguments, not {key!r}")
         if cache is not None and not isinstance(cache, str):
             raise TypeError(f"the name of a cache must be a string, not {cache!r}")
-        return functools.partial(self._with_fallbacks, key, cache, fallback)
+        return functools.partial(self._with_fallbacks, key, cache, fallback, classify)
 
     def retries(
-        self, attempts: int = 3, *, backoff: float = 0.1, max_wait: float = 10.0, deadline: float = math.inf
+        self,
+        attempts: int = 3,
+        *,
+        backoff: float = 0.1,
+        max_wait: float = 10.0,
+        deadline: float = math.inf,
+        classify: Classify | None = None,
     ) -> Retries:
         """Returns tenacity's `retry` and `wait` for a function that calls this service.
 
         `attempts` includes the first. The wait starts at `backoff` seconds and doubles. No retry waits for longer than
-        `max_wait`, or starts later than `deadline` after the first attempt.
+        `max_wait`, or starts later than `deadline` after the first attempt. If the guard's `classify` decides returned
+        values, pass it here too.
         """
         earn = functools.partial(self._client._earn_retry, self.path)
         spend = functools.partial(self._client._spend_retry, self.path)
-        return Retries(earn, spend, attempts, backoff, max_wait, deadline)
+        return Retries(earn, spend, attempts, backoff, max_wait, deadline, classify)
 
     def state(self) -> str:
         """Returns one of `STATES` without making a call, or `unknown` if neither an agent nor a local breaker decides."""
@@ -241,10 +262,15 @@ class Service:
         return self._client._known_state(self.path)[0]
 
     def _with_fallbacks(
-        self, key: Callable[..., str | int] | None, cache: str | None, fallback: Function | None, function: Function
+        self,
+        key: Callable[..., str | int] | None,
+        cache: str | None,
+        fallback: Function | None,
+        classify: Classify | None,
+        function: Function,
     ) -> Any:
-        run = self._run_async if _is_async(function) else self._run
-        fallbacks = Fallbacks(self._client, self.path, run, function, key, object() if cache is None else cache, fallback)
+        run, scope = self._runner(function, classify), object() if cache is None else cache
+        fallbacks = Fallbacks(self._client, self.path, run, function, key, scope, fallback, classify)
 
         def call(*args: Any, **kwargs: Any) -> Any:
             answer = fallbacks.call(*args, **kwargs)
@@ -255,6 +281,12 @@ class Service:
             return answer if key else answer.value
 
         return _disguised(function, call, call_async)
+
+    def _runner(self, function: Function, classify: Classify | None) -> Function:
+        """Returns the method that runs a call. The fast path does not look at plain answers, which `classify` must see."""
+        if classify is not None and not callable(classify):
+            raise TypeError(f"classify must be a function of an answer or an exception, not {classify!r}")
+        return self._run_async if _is_async(function) else self._run if classify is None else self._run_otherwise
 
     def place(self, tally: Tally) -> None:
         """Lets the page decide calls from now on."""
@@ -290,7 +322,7 @@ class Service:
         self.has_shared_pool = bool(account.pool.size.group) and not self._client._accounts.is_agent_old
         self._idle = deque() if self.has_shared_pool or monotonic_ns() < self._mixed_until else account.idle
 
-    def _run(self, function: Function, fallback: Function | None, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+    def _run(self, function: Function, fallback: Function | None, args: Any, kwargs: Any, _classifier: None = None) -> Any:
         """Runs one call. The fast path repeats `acquire`, because calling it would cost a tenth more."""
         turn = self._turn
         if turn.words[turn.index] != turn.word or enclosing()._moment is not None or not unforked[0]:
@@ -327,7 +359,7 @@ class Service:
         return answer
 
     def _run_otherwise(
-        self, function: Function, fallback: Function | None, args: tuple[Any, ...], kwargs: dict[str, Any]
+        self, function: Function, fallback: Function | None, args: Any, kwargs: Any, classifier: Classifier | None = None
     ) -> Any:
         """Runs one call when the cached decision does not apply, or inside another guard."""
         try:
@@ -337,6 +369,8 @@ class Service:
                 raise
             with falling_back(self._client, self.path, rejected):
                 return fallback(*args, **kwargs)
+        if classifier is not None:
+            permit._classifier = classifier
         permit._enclose()
         try:
             answer = function(*args, **kwargs)
@@ -348,7 +382,7 @@ class Service:
         return followed(answer, permit)
 
     async def _run_async(
-        self, function: Function, fallback: Function | None, args: tuple[Any, ...], kwargs: dict[str, Any]
+        self, function: Function, fallback: Function | None, args: Any, kwargs: Any, classifier: Classifier | None = None
     ) -> Any:
         """Runs one call of an async function."""
         try:
@@ -359,6 +393,8 @@ class Service:
             with falling_back(self._client, self.path, rejected):
                 instead = fallback(*args, **kwargs)
                 return await instead if inspect.isawaitable(instead) else instead
+        if classifier is not None:
+            permit._classifier = classifier
         return await awaited(function(*args, **kwargs), permit)
 
     def permit_ended(self) -> None:

@@ -16,7 +16,7 @@ from .fallback import Rule
 from .names import checked
 from .permit import Call, Permit, covers
 from .rejected import Rejected
-from .results import CANCELLED, FAILURE, SUCCESS, TIMEOUT
+from .results import CANCELLED, FAILURE, RESULTS, SUCCESS, TIMEOUT
 from .service import Service
 
 
@@ -124,7 +124,3 @@ class FakeClient(Client):
             if result != CANCELLED:
                 breaker.outcomes.append(Outcome(RESULTS[result], kind))
         self._events.compare()
-
-
-# Indexed as in the protocol.
-RESULTS = ("success", "failure", "timeout", "throttled", "ignored", "cancelled", "abandoned")

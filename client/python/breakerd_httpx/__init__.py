@@ -1,4 +1,4 @@
-"""Guards calls made with `httpx`:
+"""Guards calls made with `httpx` or `httpx2`:
 
     http = guard(httpx.Client(http2=True), breakerd.Client())
     http = guard(httpx.AsyncClient(verify=context), breakerd.Client())
@@ -6,8 +6,9 @@
 `guard` keeps the client's proxies, mounts, certificates and HTTP/2 setting. `BreakerTransport` and
 `AsyncBreakerTransport` guard a single transport; a client created with `transport=` leaves proxies and `verify` to it.
 
-Each request is a call to the service named by `key`, by default its host. Redirects are separate calls. Rejected
-requests raise `breakerd.Rejected`. The shorter of the request's timeouts and the policy's applies until the response begins.
+Each request is a call to the service named by `key`, by default its host. The call includes the redirects that are followed
+within the service. A rejection is both a `breakerd.Rejected` and the client's `ConnectError`. The shorter of the request's
+timeouts and the policy's applies until the response begins.
 
 A call ends when its response has been read or reading fails, even with `stream()`. 5xx is a failure, 429 is throttled,
 and other 4xx are ignored.
@@ -15,128 +16,152 @@ and other 4xx are ignored.
 
 from __future__ import annotations
 
+import importlib
 from collections.abc import AsyncIterator, Callable, Iterator
-from typing import Any, TypeVar
-
-import httpx
+from contextlib import suppress
+from typing import Any, TypeVar, cast
 
 import breakerd
-from breakerd.exchange import Exchange, Source, acquire, acquire_async
+from breakerd.exchange import Exchange, Gate, Source
 from breakerd.hosts import host_name
 from breakerd.reading import Reading
+from breakerd.redirects import Redirect, leading_to
 
-__all__ = ["AsyncBreakerTransport", "BreakerTransport", "guard", "host_of"]
+__all__ = ["AsyncBreakerTransport", "BreakerTransport", "RejectedConnectError", "guard", "host_of"]
 
-Http = TypeVar("Http", httpx.Client, httpx.AsyncClient)
-Transport = TypeVar("Transport", httpx.BaseTransport, httpx.AsyncBaseTransport)
+Http = TypeVar("Http")
+
+_libraries: set[Any] = set()
+for _name in ("httpx", "httpx2"):
+    with suppress(ImportError):
+        _libraries.add(importlib.import_module(_name))
+if not _libraries:
+    raise ImportError("breakerd_httpx needs httpx or httpx2")
 
 
-def host_of(request: httpx.Request) -> str:
+def _classes(name: str) -> tuple[Any, ...]:
+    """Returns this class of each installed library. The two have the same API, but each accepts only its own types."""
+    return tuple(getattr(library, name) for library in sorted(_libraries, key=lambda library: library.__name__))
+
+
+class RejectedConnectError(breakerd.Rejected, *_classes("ConnectError")):  # type: ignore[misc]
+    """The request was rejected, and not sent."""
+
+
+def host_of(request: Any) -> str:
     """Returns the host, with its port unless that is the default."""
     url = request.url
     return host_name(url.scheme, url.raw_host.decode("ascii"), url.port)
 
 
-def guard(http: Http, client: breakerd.Client, key: Callable[[httpx.Request], str] = host_of) -> Http:
+_gate = Gate(host_of, RejectedConnectError)
+_BYTE_STREAMS = _classes("ByteStream")
+
+
+def guard(http: Http, client: breakerd.Client, key: Callable[[Any], str] = host_of) -> Http:
     """Guards all future requests of `http`, and returns it."""
-    guarded: Any = BreakerTransport if isinstance(http, httpx.Client) else AsyncBreakerTransport
+    is_sync, owner = isinstance(http, _classes("Client")), cast("Any", http)
+    if not is_sync and not isinstance(http, _classes("AsyncClient")):
+        raise TypeError(f"expected a Client or AsyncClient of httpx or httpx2, not {type(http)}")
+    guarded = BreakerTransport if is_sync else AsyncBreakerTransport
 
     def wrap(transport: Any) -> Any:
         is_guarded = isinstance(transport, guarded) and (transport._client, transport._key) == (client, key)
         return transport if is_guarded else guarded(client, transport, key)
 
     # httpx has no public access to the transports it builds from its arguments and the environment.
-    http._transport = wrap(http._transport)
-    http._mounts = {pattern: transport and wrap(transport) for pattern, transport in http._mounts.items()}
+    owner._transport = wrap(owner._transport)
+    owner._mounts = {pattern: transport and wrap(transport) for pattern, transport in owner._mounts.items()}
     return http
 
 
-class BreakerTransport(httpx.BaseTransport):
-    """Guards the requests of another transport: by default httpx's own, with the proxies from the environment."""
+class _Transport:
+    """Wraps a transport, or else those of a default client of each library, with the proxies from the environment."""
 
-    def __init__(
-        self,
-        client: breakerd.Client,
-        transport: httpx.BaseTransport | None = None,
-        key: Callable[[httpx.Request], str] = host_of,
-    ) -> None:
+    _default_client: str
+
+    def __init__(self, client: breakerd.Client, transport: Any = None, key: Callable[[Any], str] = host_of) -> None:
         self._client = client
         self._key = key
-        self._mounts: dict[Any, httpx.BaseTransport | None] = {}
-        if transport is None:
-            usual = httpx.Client()
-            transport, self._mounts = usual._transport, {**usual._mounts}
         self._transport = transport
+        libraries = _libraries if transport is None else ()
+        self._defaults = {library.Request: getattr(library, self._default_client)() for library in libraries}
 
-    def handle_request(self, request: httpx.Request) -> httpx.Response:
+    def _chosen(self, request: Any) -> Any:
+        for kind, http in self._defaults.items():
+            if isinstance(request, kind):
+                return http._transport_for_url(request.url)
+        return self._transport
+
+    def _all(self) -> list[Any]:
+        defaults = (each for http in self._defaults.values() for each in (http._transport, *http._mounts.values()))
+        return [each for each in (self._transport, *defaults) if each is not None]
+
+
+class BreakerTransport(_Transport, *_classes("BaseTransport")):  # type: ignore[misc]
+    """Guards the requests of another transport: by default httpx's own, with the proxies from the environment."""
+
+    _default_client = "Client"
+
+    def handle_request(self, request: Any) -> Any:
         """Sends the request, if it is allowed."""
-        with _Exchange(acquire(self._client, request, self._key, host_of), request) as exchange:
-            response = _chosen(self._transport, self._mounts, request).handle_request(request)
+        permit = _gate.acquire(self._client, self._key, request, leading_to(_chain(request)))
+        with _Exchange(permit, request) as exchange:
+            response = self._chosen(request).handle_request(request)
         return exchange.follow(response, _Body)
 
     def __enter__(self) -> BreakerTransport:
-        for transport in _all(self._transport, self._mounts):
+        for transport in self._all():
             transport.__enter__()
         return self
 
     def __exit__(self, *error: Any, **named: Any) -> None:
-        for transport in _all(self._transport, self._mounts):
+        for transport in self._all():
             transport.__exit__(*error, **named)
 
     def close(self) -> None:
         """Closes the wrapped transports."""
-        for transport in _all(self._transport, self._mounts):
+        for transport in self._all():
             transport.close()
 
 
-class AsyncBreakerTransport(httpx.AsyncBaseTransport):
-    """Like `BreakerTransport`, for `httpx.AsyncClient`."""
+class AsyncBreakerTransport(_Transport, *_classes("AsyncBaseTransport")):  # type: ignore[misc]
+    """Like `BreakerTransport`, for an `AsyncClient`."""
 
-    def __init__(
-        self,
-        client: breakerd.Client,
-        transport: httpx.AsyncBaseTransport | None = None,
-        key: Callable[[httpx.Request], str] = host_of,
-    ) -> None:
-        self._client = client
-        self._key = key
-        self._mounts: dict[Any, httpx.AsyncBaseTransport | None] = {}
-        if transport is None:
-            usual = httpx.AsyncClient()
-            transport, self._mounts = usual._transport, {**usual._mounts}
-        self._transport = transport
+    _default_client = "AsyncClient"
 
-    async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
+    async def handle_async_request(self, request: Any) -> Any:
         """Sends the request, if it is allowed."""
-        with _Exchange(await acquire_async(self._client, request, self._key, host_of), request) as exchange:
-            response = await _chosen(self._transport, self._mounts, request).handle_async_request(request)
+        permit = await _gate.acquire_async(self._client, self._key, request, leading_to(_chain(request)))
+        with _Exchange(permit, request) as exchange:
+            response = await self._chosen(request).handle_async_request(request)
         return exchange.follow(response, _AsyncBody)
 
     async def __aenter__(self) -> AsyncBreakerTransport:
-        for transport in _all(self._transport, self._mounts):
+        for transport in self._all():
             await transport.__aenter__()
         return self
 
     async def __aexit__(self, *error: Any, **named: Any) -> None:
-        for transport in _all(self._transport, self._mounts):
+        for transport in self._all():
             await transport.__aexit__(*error, **named)
 
     async def aclose(self) -> None:
         """Closes the wrapped transports."""
-        for transport in _all(self._transport, self._mounts):
+        for transport in self._all():
             await transport.aclose()
 
 
 class _Exchange(Exchange):
     """Watches a request's upload and limits its timeouts while it is sent, and then restores both."""
 
-    def __init__(self, permit: breakerd.Permit, request: httpx.Request) -> None:
+    def __init__(self, permit: breakerd.Permit, request: Any) -> None:
         super().__init__(permit, request)
         self._request, self._source, self._extensions = request, request.stream, request.extensions
         self._timeouts: dict[str, float | None] = {}
 
     def __enter__(self) -> _Exchange:
-        if not isinstance(self._source, httpx.ByteStream):
+        if not isinstance(self._source, _BYTE_STREAMS):
             self._request.stream = self.watch(self._source)
         if self.permit.call_timeout is not None:
             own = self._extensions.get("timeout", {})
@@ -155,9 +180,11 @@ class _Exchange(Exchange):
         if error is not None:
             self.fail(error)
 
-    def follow(self, response: httpx.Response, body: type[_Body | _AsyncBody]) -> httpx.Response:
+    def follow(self, response: Any, body: type[_Body | _AsyncBody]) -> Any:
         """Tracks the response's body, unless the transport has already read it."""
         reading = self.respond(response.status_code, response.headers)
+        if isinstance(reading, Redirect):
+            reading.wait(response, _chain(self._request), "next_request")
         if response.is_closed:
             reading.end()
         else:
@@ -165,7 +192,7 @@ class _Exchange(Exchange):
         return response
 
 
-class _Body(httpx.SyncByteStream):
+class _Body(*_classes("SyncByteStream")):  # type: ignore[misc]
     def __init__(self, stream: Any, reading: Reading) -> None:
         self._stream = stream
         self._reading = reading
@@ -179,7 +206,7 @@ class _Body(httpx.SyncByteStream):
         self._stream.close()
 
 
-class _AsyncBody(httpx.AsyncByteStream):
+class _AsyncBody(*_classes("AsyncByteStream")):  # type: ignore[misc]
     def __init__(self, stream: Any, reading: Reading) -> None:
         self._stream = stream
         self._reading = reading
@@ -198,12 +225,6 @@ class _AsyncBody(httpx.AsyncByteStream):
         await self._stream.aclose()
 
 
-def _all(transport: Transport, mounts: dict[Any, Any]) -> list[Transport]:
-    return [transport, *filter(None, mounts.values())]
-
-
-def _chosen(transport: Transport, mounts: dict[Any, Transport | None], request: httpx.Request) -> Transport:
-    for pattern, mounted in mounts.items():
-        if pattern.matches(request.url):
-            return mounted or transport
-    return transport
+def _chain(request: Any) -> object:
+    """Returns an object that only the requests of one chain of redirects share."""
+    return request.extensions.get("timeout", request)

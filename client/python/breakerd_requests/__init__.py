@@ -4,9 +4,10 @@
     for scheme in ("http://", "https://"):
         session.mount(scheme, BreakerAdapter(breakerd.Client()))
 
-Each request is a call to the service named by `key`, by default its host. Redirects are separate calls; the adapter's
-own retries are not. Rejected requests raise `breakerd.Rejected`. Proxies, `verify` and certificates come from the
-session. The shorter of the request's timeout and the policy's applies until the call returns.
+Each request is a call to the service named by `key`, by default its host. The call includes the adapter's own retries, and
+the redirects that are followed within the service. A rejection is both a `breakerd.Rejected` and a
+`requests.ConnectionError`. Proxies, `verify` and certificates come from the session. The shorter of the request's timeout
+and the policy's applies until the call returns.
 
 A call ends when its response has been read or reading fails, even with `stream=True`. 5xx is a failure, 429 is
 throttled, and other 4xx are ignored.
@@ -22,22 +23,31 @@ from contextlib import suppress
 from typing import Any
 from urllib.parse import urlsplit
 
+import requests
 from requests import PreparedRequest, Response
 from requests.adapters import HTTPAdapter
 from urllib3 import HTTPResponse, Timeout
 
 import breakerd
-from breakerd.exchange import Exchange, acquire
+from breakerd.exchange import Exchange, Gate
 from breakerd.hosts import host_name
 from breakerd.reading import Reading
+from breakerd.redirects import Redirect, leading_to
 
-__all__ = ["BreakerAdapter", "host_of"]
+__all__ = ["BreakerAdapter", "RejectedConnectionError", "host_of"]
+
+
+class RejectedConnectionError(breakerd.Rejected, requests.ConnectionError):
+    """The request was rejected, and not sent."""
 
 
 def host_of(request: PreparedRequest) -> str:
     """Returns the host, with its port unless that is the default."""
     address = urlsplit(request.url or "")
     return host_name(address.scheme, address.hostname or "localhost", address.port)
+
+
+_gate = Gate(host_of, RejectedConnectionError)
 
 
 class BreakerAdapter(HTTPAdapter):
@@ -52,7 +62,9 @@ class BreakerAdapter(HTTPAdapter):
 
     def send(self, request: PreparedRequest, stream: bool = False, timeout: Any = None, *rest: Any, **options: Any) -> Response:
         """Sends the request, if it is allowed."""
-        exchange, body = Exchange(acquire(self._client, request, self._key, host_of), request), request.body
+        # The requests of a chain of redirects share their hooks.
+        redirect = leading_to(request.hooks)
+        exchange, body = Exchange(_gate.acquire(self._client, self._key, request, redirect), request), request.body
         try:
             request.body = _watched(body, exchange)
             response = super().send(request, stream, _limited(timeout, exchange), *rest, **options)
@@ -63,7 +75,11 @@ class BreakerAdapter(HTTPAdapter):
             request.body = body
         if stream and exchange.permit.call_timeout is not None:
             _restore_timeout(response.raw, timeout)
-        _follow(response.raw, exchange.respond(response.status_code, response.headers))
+        reading = exchange.respond(response.status_code, response.headers)
+        if isinstance(reading, Redirect):
+            # Within a chain that it follows, a session sets `_next` on each redirect.
+            reading.wait(response, request.hooks, "_next" if redirect is None else None)
+        _follow(response.raw, reading)
         return response
 
 

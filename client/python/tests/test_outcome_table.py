@@ -3,11 +3,13 @@
 import asyncio
 import json
 import sqlite3
+import tempfile
 from contextlib import closing
 from unittest import mock
 
 from breakerd import outcomes, streams
 from breakerd.reading import Reading
+from breakerd.testing import FakeClient
 
 from .stage import ROOT, Stage, wait_for
 from .test_outcomes import raised
@@ -20,10 +22,11 @@ def expected(case):
 
 
 def error_of(classes, *args, **attributes):
-    """A driver's exception. `classes` names its class, after the base classes."""
+    """A driver's exception. `classes` names its class, after the base classes, each with its module if that matters."""
     kind = Exception
-    for name in classes.split():
-        kind = type(name, (kind,), attributes)
+    for path in classes.split():
+        module, _, name = path.rpartition(".")
+        kind = type(name, (kind,), {"__module__": module or __name__, **attributes})
     return kind(*args)
 
 
@@ -39,8 +42,12 @@ def driver_errors():
     for case in TABLE["mysql"]:
         yield case, error_of(operational, case["number"], "a message")
         yield case, error_of("Error", errno=case["number"], sqlstate=case["sqlstate"], __module__="mysql.connector")
+    for case in TABLE["sqlite"]:
+        error = sqlite3.OperationalError("a message")
+        error.sqlite_errorcode = case["code"]
+        yield case, error
     for case in TABLE["redis"]:
-        yield case, error_of("RedisError ResponseError", case["reply"].removeprefix("ERR "))
+        yield case, error_of("redis.RedisError redis.ResponseError", case["reply"].removeprefix("ERR "))
     for case in TABLE["aws"]:
         response = {"Error": {"Code": case["code"]}, "ResponseMetadata": {"HTTPStatusCode": case["status"]}}
         yield case, error_of("ClientError", response=response)
@@ -88,9 +95,15 @@ class OutcomeTable(Stage):
 
     def test_errors_without_a_code(self):
         for error, outcome, kind in (
-            (error_of("ObjectDoesNotExist DoesNotExist"), "ignored", "no_rows"),
-            (error_of("SQLAlchemyError StaleDataError"), "ignored", "stale_data_error"),
-            (error_of("SQLAlchemyError TimeoutError"), "timeout", None),
+            (error_of("django.core.exceptions.ObjectDoesNotExist shop.DoesNotExist"), "ignored", "no_rows"),
+            (error_of("shop.DoesNotExist"), "failure", "does_not_exist"),
+            (error_of("django.core.exceptions.PermissionDenied"), "ignored", "misuse"),
+            (error_of("sqlalchemy.exc.SQLAlchemyError sqlalchemy.orm.exc.StaleDataError"), "ignored", "conflict"),
+            (error_of("sqlalchemy.exc.SQLAlchemyError sqlalchemy.exc.TimeoutError"), "timeout", None),
+            (error_of("sqlalchemy.SQLAlchemyError sqlalchemy.DatabaseError", "connection refused"), "failure", "connect"),
+            (error_of("valkey.ValkeyError valkey.WatchError"), "ignored", "conflict"),
+            (error_of("DatabaseError IntegrityError"), "ignored", "constraint"),
+            (error_of("DatabaseError ProgrammingError"), "ignored", "misuse"),
             (error_of("DatabaseError", "EPIPE", "a message", sqlstate="HY000"), "failure", "database_error"),
             (error_of("IntegrityError", "a download has the wrong checksum"), "failure", "integrity_error"),
         ):
@@ -98,7 +111,13 @@ class OutcomeTable(Stage):
 
     def test_sqlite_counts_only_when_full_unless_a_list_says_otherwise(self):
         statements = ("insert into t values (1)",) * 2 + ("select timeout", "insert into t values (zeroblob(99999))")
-        for policy, failed in (("", 1), ("exceptions: [IntegrityError]", 2), ("exceptions: [DatabaseError]", 4)):
+        for policy, failed in (
+            ("", 1),
+            ("exceptions: [IntegrityError]", 2),
+            ("exceptions: [DatabaseError]", 4),
+            ("exceptions: [constraint, sqlite_13]", 3),
+            ("exceptions: [integrity_error, operational_error]", 4),
+        ):
             agent = self.agent(policy)
             client = self.client(agent)
             with closing(sqlite3.connect(":memory:")) as connection:
@@ -107,6 +126,17 @@ class OutcomeTable(Stage):
                     self.assertRaises(sqlite3.Error, client.service("database").call, connection.execute, statement)
             wait_for("a flush", client.flush)
             self.assertEqual(agent.service("database")["window"]["failed"], failed, policy)
+
+    def test_sqlite_errors_have_their_primary_code(self):
+        client = FakeClient()
+        with tempfile.NamedTemporaryFile() as file, closing(sqlite3.connect(file.name)) as owner:
+            owner.executescript("create table t (id unique); insert into t values (1)")
+            with closing(sqlite3.connect(file.name, timeout=0)) as other:
+                for statement in ("select 1 from nowhere", "select ?", "insert into t values (1)"):
+                    self.assertRaises(sqlite3.Error, client.service("database").call, owner.execute, statement)
+                self.assertRaises(sqlite3.Error, client.service("database").call, other.execute, "delete from t")
+        expected = [("ignored", "sqlite_1"), ("ignored", "misuse"), ("ignored", "sqlite_19"), ("failure", "sqlite_5")]
+        self.assertEqual(client.outcomes("database"), expected)
 
     def test_a_stream_is_reported_with_its_headers(self):
         for case in TABLE["streams"]:

@@ -127,7 +127,11 @@ FUNCTIONS: Table = {
     "own timer": (own_timer, "timeout"),
     "named tuple": row(namedtuple("Row", "status_code headers")(503, {})),
     "dataclass": row(dataclasses.make_dataclass("WebhookResponse", ["id", "status"])(7, 503)),
-    "own response type": (row(dataclasses.make_dataclass("ApiResult", ["status"])(503))[0], "failure"),
+    "own response type": (row(dataclasses.make_dataclass("Fetched", ["status", "headers"])(503, {}))[0], "failure"),
+    "own response object": (row(SimpleNamespace(status_code=503, headers={}))[0], "failure"),
+    "response by name": (row(dataclasses.make_dataclass("ApiResponse", ["status"])(503))[0], "failure"),
+    "result of a check": row(dataclasses.make_dataclass("CheckResult", ["status"])(503)),
+    "record with headers": row(dataclasses.make_dataclass("Delivery", ["id", "status", "headers"])(7, 503, {})),
     "namespace": row(SimpleNamespace(status=503)),
     "deferred column": (lambda guard: vars(guard(StoredResponse)()), "success"),
 }

@@ -83,7 +83,7 @@ BOTH: Table = {
     "bytes": (send("POST", content=b"a"), "success"),
     "form": (send("POST", data={"a": "b"}), "success"),
     "json": (send("POST", json=[1]), "success"),
-    "files that are sent again": (send("POST", "307", files={"f": b"abc"}, follow_redirects=True), "success success"),
+    "files that are sent again": (send("POST", "307", files={"f": b"abc"}, follow_redirects=True), "success"),
     "invalid header": (send("GET", headers={"X": "a\nb"}), ""),
     "invalid scheme": (send("GET", "ftp://127.0.0.1"), ""),
     "404": (send("GET", "404"), "ignored"),
