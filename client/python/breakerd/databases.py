@@ -22,7 +22,7 @@ def code_of(error: BaseException) -> str | None:
     packages = {name.partition(".")[0].lower() for name in type_names(kind)}
     # Further lines quote the statement and its data.
     message = text_of(error).partition("\n")[0]
-    typed = next((code for code in codes_of(error) if code not in ("control_flow", "invalid_request", "network")), None)
+    typed = next((code for code in codes_of(error) if code in RULE_BY_CODE or code.startswith("redis_")), None)
     if "redis" in packages:
         return _of_redis(error, typed, message)
     is_db_api = bool(names & {"DatabaseError", "InterfaceError"} or ("Error" in names and names & STATEMENT_ERRORS))

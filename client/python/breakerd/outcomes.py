@@ -264,6 +264,9 @@ def _of_carried_status(error: BaseException) -> Outcome | None:
 
 def _carried_status(error: BaseException) -> int | None:
     response = attribute(error, "response")
+    if "http_response" in codes_of(error):
+        # A web framework's redirect or abort is a response, whatever its status.
+        return _http_status(response, "status_code") or _http_status(error, "status_code", "code")
     if response is None:
         # A retry library that gave up on a status keeps the last response.
         response = attribute(attribute(error, "last_attempt"), "_result")

@@ -7,6 +7,7 @@ redirect waits: the next request of the chain takes its permit over, or the clie
 from __future__ import annotations
 
 import functools
+import weakref
 from contextvars import ContextVar
 from typing import Any
 
@@ -18,7 +19,7 @@ from .timer import timer
 class Redirect(Reading):
     """The body of a redirect. The call is a success only if no request to the same service follows."""
 
-    __slots__ = ("_chain", "_is_read", "_pending")
+    __slots__ = ("__weakref__", "_chain", "_is_read", "_pending")
 
     def __init__(self, permit: Permit, took_us: int | None = None) -> None:
         super().__init__(permit, took_us)
@@ -32,7 +33,7 @@ class Redirect(Reading):
         self._chain, self._pending = chain, [response]
         response._breakerd_redirect = self
         response.__class__ = _watched_class(kind, unfollowed)
-        _latest.set(self)
+        _latest.set(weakref.ref(self))
         # The client may also raise an error instead.
         timer.schedule(self.stop)
 
@@ -79,7 +80,8 @@ def is_redirect(status: int, headers: Any) -> bool:
 
 def leading_to(chain: object) -> Redirect | None:
     """Returns the redirect that a request of this chain follows, if any."""
-    redirect = _latest.get()
+    reference = _latest.get()
+    redirect = reference() if reference else None
     return redirect if redirect is not None and redirect._pending and redirect._chain is chain else None
 
 
@@ -93,4 +95,5 @@ def _watched_class(kind: type, unfollowed: str | None) -> type:
     return type(kind.__name__, (kind,), {"__module__": kind.__module__, "__setattr__": set_attribute})
 
 
-_latest: ContextVar[Redirect | None] = ContextVar("breakerd_redirect", default=None)
+# Weak, because a body that is dropped unread must end its call.
+_latest: ContextVar[weakref.ref[Redirect] | None] = ContextVar("breakerd_redirect", default=None)

@@ -159,12 +159,11 @@ class Adapters(Stage):
     def test_only_the_last_response_decides_a_probe(self, way: Way) -> None:
         client = breakerd.Client("/nowhere", local_breaker=breakerd.LocalBreaker(failures=2, wait=0.01))
         service = client.service(self.host)
-        for follow in (True, True, True, False):
-            wait_for("a probe to be due", lambda: service.state() != "open")
-            self.assertEqual(way.get(client, f"{self.url}/to/500", follow).status_code, 500 if follow else 302)
-            if follow and client.counters.unguarded > 1:
-                self.assertNotEqual(service.state(), "closed")
-        self.assertEqual((service.state(), client.counters.unguarded), ("closed", 4))
+        way.get(client, f"{self.url}/to/500")
+        for follow, state in ((True, "half_open"), (True, "half_open"), (False, "closed")):
+            way.get(client, f"{self.url}/to/500", follow)
+            wait_for("the end of the open time", lambda: service.state() != "open")
+            self.assertEqual(service.state(), state)
 
     def test_a_redirect_counts_if_the_client_raises_an_error_instead(self) -> None:
         client, hooks = FakeClient(), {"response": [httpx.Response.raise_for_status]}

@@ -115,8 +115,6 @@ class ControlFlow(unittest.TestCase):
                 (lambda: retry(ValueError("not ready")), []),
                 (lambda: retry_after(KeyError()), []),
                 (lambda: retry_after(breakerd.Rejected("other", "open", "", "own", None), True), []),
-                (lambda: end_with(web.HTTPNoContent()), []),
-                (lambda: end_with(error_of("werkzeug.routing.RequestRedirect", code=308)), []),
                 (lambda: retry_after(ConnectionResetError()), [("failure", "connection_reset_error")]),
                 (lambda: retry_after(named("HTTPError", status=503)), [("failure", "http_503")]),
                 (lambda: retry_after(named("PaymentsDown"), True), [("failure", "payments_down")]),
@@ -130,8 +128,14 @@ class ControlFlow(unittest.TestCase):
                 call = tenacity.retry(retry=retries.retry)(shop.guard(task, fallback=other, on_failure=True))
                 with self.assertRaises(Exception) as caught:
                     call()
-                self.assertIn(type(caught.exception).__name__, ("Retry", "HTTPNoContent", "RequestRedirect"))
+                self.assertEqual(type(caught.exception).__name__, "Retry")
                 self.assertEqual((client.outcomes("shop"), other.called), (expected, False))
+
+    def test_a_raised_response_counts_by_its_status(self):
+        client, redirect = FakeClient(), error_of("werkzeug.HTTPException werkzeug.RequestRedirect", code=308)
+        for error in (web.HTTPNoContent(), web.HTTPFound("/"), redirect, web.HTTPForbidden(), web.HTTPBadGateway()):
+            self.assertRaises(type(error), client.service("shop").call, end_with, error)
+        self.assertEqual([each.result for each in client.outcomes("shop")], ["success"] * 3 + ["ignored", "failure"])
 
     def test_the_name_alone_does_not_make_it_control_flow(self):
         client = FakeClient()

@@ -95,7 +95,8 @@ class Fallbacks(unittest.TestCase):
                 with suppress(requests.RequestException):
                     self.assertTrue(call(response(status)).source == "fresh" or status >= 408, (name, status))
                 self.assertEqual(self.is_cached(), status >= 408, (name, status))
-        for error, is_kept in ((asyncio.CancelledError, True), (type("ObjectDoesNotExist", (Exception,), {}), False)):
+        no_rows = type("ObjectDoesNotExist", (Exception,), {"__module__": "django.core.exceptions"})
+        for error, is_kept in ((asyncio.CancelledError, True), (no_rows, False)):
             self.assertRaises(error, self.call, error())
             self.assertEqual(self.is_cached(), is_kept)
 
