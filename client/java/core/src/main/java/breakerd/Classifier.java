@@ -6,6 +6,7 @@ import static breakerd.Reflection.get;
 import breakerd.Outcome.Result;
 import java.io.IOException;
 import java.io.InterruptedIOException;
+import java.lang.annotation.Annotation;
 import java.net.ConnectException;
 import java.net.SocketException;
 import java.net.UnknownHostException;
@@ -24,40 +25,15 @@ import java.util.regex.Pattern;
 import java.util.stream.Stream;
 
 /** Classifies results and exceptions. It reads statuses by reflection, so that it depends on no HTTP or gRPC library. */
+@SuppressWarnings("deprecation")
 final class Classifier {
   private static final int CAUSES_MAX = 10;
   private static final Pattern OWN_FAULTS = Pattern.compile(
       "Too many open files|Cannot assign requested address|Network is (down|unreachable)|No route to host|No buffer space");
   private static final Set<String> RESPONSES = Set.of(
       "java.net.http.HttpResponse", "org.springframework.http.ResponseEntity", "okhttp3.Response", "retrofit2.Response");
-
-  /** The application's own caller has left. */
-  private static final Set<String> DISCONNECTIONS = Set.of(
-      "org.apache.catalina.connector.ClientAbortException",
-      "org.springframework.web.context.request.async.AsyncRequestNotUsableException");
-
-  /**
-   * The application's own caller has sent invalid input, or is denied. Spring Security's other exceptions may
-   * mean that an identity provider is down.
-   */
-  private static final Set<String> CALLER_FAULTS = Set.of(
-      "org.springframework.web.multipart.MaxUploadSizeExceededException",
-      "org.springframework.security.access.AccessDeniedException",
-      "org.springframework.security.authentication.AccountStatusException",
-      "org.springframework.security.authentication.AuthenticationCredentialsNotFoundException",
-      "org.springframework.security.authentication.BadCredentialsException",
-      "org.springframework.security.authentication.InsufficientAuthenticationException");
-
-  private static final Set<String> AWS_THROTTLING = Set.of(
-      "BandwidthLimitExceeded", "EC2ThrottledException", "LimitExceededException", "PriorRequestNotComplete",
-      "ProvisionedThroughputExceededException", "RequestLimitExceeded", "RequestThrottled", "RequestThrottledException",
-      "SlowDown", "ThrottledException", "Throttling", "ThrottlingException", "TooManyRequestsException");
-
-  private static final Set<String> INTERRUPTIONS = Set.of(
-      "java.lang.InterruptedException", "java.util.concurrent.CancellationException",
-      "java.nio.channels.ClosedByInterruptException", "com.mysql.cj.exceptions.OperationCancelledException",
-      "com.mysql.cj.jdbc.exceptions.MySQLStatementCancelledException",
-      "com.amazonaws.AbortedException", "software.amazon.awssdk.core.exception.AbortedException");
+  private static final Set<String> GRPC_ERRORS = Set.of("io.grpc.StatusException", "io.grpc.StatusRuntimeException");
+  private static final Set<String> JAX_RS_ERRORS = Set.of("jakarta.ws.rs.WebApplicationException");
 
   /** The socket of a virtual thread, OkHttp and the JDK's HTTP client show a cancellation only in their messages. */
   private static final Set<String> CANCELLED_IO = Set.of("Closed by interrupt", "interrupted", "Canceled", "Request cancelled");
@@ -68,12 +44,8 @@ final class Classifier {
    */
   private static final Pattern DROPPED_STREAM = Pattern.compile("^too many concurrent streams$|: GOAWAY received$");
 
-  /** The JDK's HTTP clients and Apache's refuse a method, or a body that exceeds its length, with these messages. */
-  private static final Pattern INVALID_REQUEST = Pattern.compile("^Invalid HTTP method|^HTTP method TRACE doesn't"
-      + "|^TRACE requests may not|^too many bytes written|Too many bytes in request body");
-
-  /** Exceptions that an inner guard has found to be the caller's own, and how they count. */
-  private static final Map<Throwable, Outcome> CAUSED_BY_CALLER = Collections.synchronizedMap(new WeakHashMap<>());
+  /** The outcomes that a guard has given to exceptions, so that fallbacks, retries and outer guards agree with it. */
+  private static final Map<Throwable, Outcome> DECIDED = Collections.synchronizedMap(new WeakHashMap<>());
 
   private static final Warning UNREADABLE = new Warning();
 
@@ -86,13 +58,19 @@ final class Classifier {
 
   private Classifier() {}
 
-  static void blameCaller(Throwable error, Outcome outcome) {
-    CAUSED_BY_CALLER.put(error, outcome);
+  static void decide(Throwable error, Outcome outcome) {
+    // The map would otherwise keep an equal exception as its key, and drop the entry with that one.
+    DECIDED.remove(error);
+    DECIDED.put(error, outcome);
   }
 
-  /** Returns whether the exception comes from closing a stalled body, as a caller's own timer does. */
-  static boolean isClosedStall(Throwable error) {
-    return causes(error).map(CAUSED_BY_CALLER::get).anyMatch(Outcome.ABANDONED::equals);
+  static boolean isRejection(Throwable error) {
+    return causes(error).anyMatch(RejectedException.class::isInstance);
+  }
+
+  /** Returns whether the exception is an instruction to a framework, such as to requeue a message. */
+  static boolean isControlFlow(Throwable error) {
+    return causes(error).map(ErrorRules::codeOf).anyMatch("control_flow"::equals);
   }
 
   /** Returns whether the HTTP client has abandoned a call whose result the caller still wants. */
@@ -104,7 +82,7 @@ final class Classifier {
     return cause instanceof IOException && DROPPED_STREAM.matcher(String.valueOf(cause.getMessage())).find();
   }
 
-  private static Stream<Throwable> causes(Throwable error) {
+  static Stream<Throwable> causes(Throwable error) {
     return Stream.iterate(error, Objects::nonNull, Throwable::getCause).limit(CAUSES_MAX);
   }
 
@@ -133,36 +111,37 @@ final class Classifier {
     Outcome outcome = unrecognized;
     Optional<Outcome> answer = Optional.empty();
     for (Throwable cause : causes) {
-      if (cause instanceof RejectedException) {
-        return Outcome.CANCELLED;
-      } else if (Reflection.isAny(cause, DISCONNECTIONS) || CAUSED_BY_CALLER.containsKey(cause)) {
-        return CAUSED_BY_CALLER.getOrDefault(cause, Outcome.CALLERS_ACT);
-      } else if (Reflection.isAny(cause, CALLER_FAULTS) || isInvalidRequest(cause)) {
+      Outcome decided = cause instanceof RejectedException ? Outcome.CANCELLED : DECIDED.get(cause);
+      String type = ErrorRules.codeOf(cause);
+      if (decided != null || type.equals("caller_left")) {
+        return Objects.requireNonNullElse(decided, Outcome.CALLERS_ACT);
+      } else if (type.equals("caller_fault") || Guesses.isInvalidRequest(cause)) {
         return Outcome.IGNORED;
+      } else if (DatabaseErrors.isCancelledQuery(cause)) {
+        Outcome cancelled = withClasses(Guesses.ofCancelledQuery(outcome.result() == Result.TIMEOUT, tookNanos), general, causes);
+        if (tookNanos != 0) {
+          decide(cause, cancelled);
+        }
+        return cancelled;
       }
-      Optional<Outcome> meaning = ofCause(cause);
+      Optional<Outcome> meaning = ofCause(cause, type);
       Optional<Outcome> coded = DatabaseErrors.ofCode(cause).or(() -> ofAws(cause));
-      if (DatabaseErrors.isQueryTimeout(cause, outcome.result() == Result.TIMEOUT, tookNanos)) {
-        coded = Optional.of(Outcome.TIMEOUT);
-      }
       // A code decides, whatever wraps it. Only a lost connection is explained by its cause.
       answer = answer.isPresent() ? answer : coded.filter(found -> !found.equals(DatabaseErrors.CONNECT));
       general = refine(general, meaning);
       outcome = refine(outcome, meaning.isPresent() ? meaning : coded.or(() -> DatabaseErrors.ofClass(cause)));
+      if (cause instanceof UnknownHostException) {
+        // Its cause, such as a timeout, is about the name server.
+        break;
+      }
     }
     if (answer.isEmpty() && outcome.result() == Result.FAILURE && isInterruptedTransfer(causes)) {
       return Outcome.ABANDONED;
     }
-    if (outcome == unrecognized && causes.stream().anyMatch(DatabaseErrors::isRefusedValue)) {
-      outcome = DatabaseErrors.MISUSE;
+    if (outcome == unrecognized && causes.stream().anyMatch(Guesses::isRefusedValue)) {
+      outcome = ErrorRules.of("misuse");
     }
     return withClasses(answer.orElse(outcome), general, causes);
-  }
-
-  private static boolean isInvalidRequest(Throwable error) {
-    // The message of another class may quote a server's response.
-    return (error instanceof IOException || error instanceof IllegalStateException)
-        && INVALID_REQUEST.matcher(String.valueOf(error.getMessage())).find();
   }
 
   /** A timeout stays one, because libraries implement it by cancelling the request or by closing its socket. */
@@ -170,16 +149,19 @@ final class Classifier {
     return outer.result() == Result.TIMEOUT ? outer : inner.orElse(outer);
   }
 
-  /** Adds the names that a policy may list: the classes, and the kind that the error has without its code. */
+  /** Adds the names that a policy may list: aliases, classes, and the kind that the error has without its code. */
   private static Outcome withClasses(Outcome outcome, Outcome general, List<Throwable> causes) {
     if (!outcome.isFailure() && outcome.kind().isEmpty()) {
       return outcome;
     }
-    Set<String> names = new LinkedHashSet<>();
+    Set<String> names = new LinkedHashSet<>(outcome.classes());
     if (general.isFailure() && !general.equals(outcome)) {
       names.add(general.result() == Result.TIMEOUT ? "timeout" : general.kind());
     }
     for (Throwable cause : causes) {
+      if (outcome.result() != Result.TIMEOUT && Guesses.isNamedTimeout(cause)) {
+        names.add("timeout");
+      }
       for (Class<?> type = cause.getClass(); type != Object.class; type = type.getSuperclass()) {
         names.add(type.getSimpleName());
       }
@@ -187,26 +169,48 @@ final class Classifier {
     return new Outcome(outcome.result(), outcome.kind(), outcome.ownFault(), outcome.retryAfter(), List.copyOf(names));
   }
 
-  private static Optional<Outcome> ofCause(Throwable cause) {
+  private static Optional<Outcome> ofCause(Throwable cause, String type) {
     boolean isUnresolved = cause instanceof UnknownHostException || cause instanceof UnresolvedAddressException;
-    String name = cause.getClass().getSimpleName();
-    if (name.contains("Timeout") || cause instanceof InterruptedIOException && "timeout".equals(cause.getMessage())) {
+    Optional<Outcome> status = statusOf(cause);
+    boolean isUnexplained = type.isEmpty() && status.filter(found -> !found.kind().equals("http_408")).isEmpty();
+    if (type.equals("timeout") || isUnexplained && Guesses.isNamedTimeout(cause)
+        || cause instanceof InterruptedIOException && "timeout".equals(cause.getMessage())) {
       return Optional.of(Outcome.TIMEOUT);
-    } else if (isInterruption(cause) || isDroppedStream(cause)) {
+    } else if (type.equals("abandoned") || isInterruption(cause) || isDroppedStream(cause)) {
       return Optional.of(Outcome.ABANDONED);
     } else if (isUnresolved || cause instanceof SocketException) {
       boolean isOwn = isUnresolved || OWN_FAULTS.matcher(String.valueOf(cause.getMessage())).find();
       return Optional.of(new Outcome(Result.FAILURE, "connect", isOwn, Duration.ZERO, List.of()));
-    } else if (cause.getClass().getName().startsWith("io.grpc.Status")
-        && get(get(get(cause, "getStatus"), "getCode"), "value") instanceof Integer code) {
-      return Optional.of(ofGrpc(code));
     }
-    return ofStatusIn(cause, 300);
+    return status;
+  }
+
+  private static Optional<Outcome> statusOf(Throwable cause) {
+    if (Reflection.isAny(cause, GRPC_ERRORS) && get(get(get(cause, "getStatus"), "getCode"), "value") instanceof Integer code) {
+      return Optional.of(ofGrpc(code));
+    } else if (Reflection.isAny(cause, JAX_RS_ERRORS)) {
+      return ofOwnAnswer(get(get(cause, "getResponse"), "getStatus"));
+    }
+    return ofStatusIn(cause, 300).or(() -> ofResponseStatus(cause.getClass()));
+  }
+
+  /** Reads Spring's {@code ResponseStatus}, whose two attributes are aliases with the default 500. */
+  private static Optional<Outcome> ofResponseStatus(Class<?> type) {
+    for (Annotation annotation : type.getAnnotations()) {
+      if (annotation.annotationType().getName().equals("org.springframework.web.bind.annotation.ResponseStatus")) {
+        return Stream.of("value", "code").flatMap(name -> ofOwnAnswer(get(get(annotation, name), "value")).stream()).findFirst();
+      }
+    }
+    return type == Throwable.class ? Optional.empty() : ofResponseStatus(type.getSuperclass());
+  }
+
+  /** A web framework turns such an exception into a redirect, a 404 or a similar response. */
+  private static Optional<Outcome> ofOwnAnswer(Object status) {
+    return status instanceof Integer code && code < 500 && code != 429 ? Optional.of(Outcome.IGNORED) : Optional.empty();
   }
 
   private static boolean isInterruption(Throwable cause) {
-    return Reflection.isAny(cause, INTERRUPTIONS)
-        || cause.getClass() == InterruptedIOException.class && cause.getMessage() == null
+    return cause.getClass() == InterruptedIOException.class && cause.getMessage() == null
         || cause instanceof IOException && CANCELLED_IO.contains(String.valueOf(cause.getMessage()));
   }
 
@@ -219,7 +223,7 @@ final class Classifier {
   private static Optional<Outcome> ofAws(Throwable cause) {
     Object details = get(cause, "awsErrorDetails");
     Object code = details == null ? get(cause, "getErrorCode") : get(details, "errorCode");
-    return code instanceof String && AWS_THROTTLING.contains(code)
+    return code instanceof String && ErrorRules.has("aws_" + code)
         ? Optional.of(Outcome.ofStatus(429, name -> header(cause, name)))
         : Optional.empty();
   }

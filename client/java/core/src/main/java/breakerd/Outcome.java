@@ -27,6 +27,9 @@ public record Outcome(Result result, String kind, boolean ownFault, Duration ret
   /** Ignored because of the caller's own connection or stream. Only its identity tells it from an answer. */
   static final Outcome CALLERS_ACT = of(Result.IGNORED, "");
 
+  /** Abandoned at the caller's own deadline, so the fallback runs. Only its identity tells it from a cancellation. */
+  static final Outcome GAVE_UP = of(Result.ABANDONED, "");
+
   /** How a call ended. */
   public enum Result {
     SUCCESS,

@@ -85,7 +85,8 @@ public final class PolicyFallback<T> {
       if (answer == null && fallback == null) {
         throw error;
       }
-      return answer != null ? answer : new Answer<>(service.fallBack(error, fallback), Source.FUNCTION, Duration.ZERO);
+      return answer != null ? answer
+          : new Answer<>(service.fallBack(RejectedException.unwrap(error), fallback), Source.FUNCTION, Duration.ZERO);
     }
     return accept(store, key, value, inner);
   }
@@ -114,7 +115,7 @@ public final class PolicyFallback<T> {
       if (answer != null) {
         return CompletableFuture.completedFuture(answer);
       }
-      return (isNeeded && fallback != null ? service.recoverAsync(guarded, fallback) : guarded)
+      return (isNeeded && fallback != null ? service.recoverAsync(guarded, fallback.compose(RejectedException::unwrap)) : guarded)
           .thenApply(own -> new Answer<>(own, Source.FUNCTION, Duration.ZERO));
     }).thenCompose(answer -> answer).whenComplete((answer, error) -> Futures.complete(result, answer, Futures.unwrap(error)));
     result.whenComplete((answer, error) -> {
@@ -143,7 +144,7 @@ public final class PolicyFallback<T> {
   /** Updates the cache, and replaces a failed response if the policy can. */
   private Answer<T> accept(FallbackStore store, String key, T value, InnerCalls inner) {
     Outcome reported = inner.end();
-    Outcome own = Classifier.ofValue(value);
+    Outcome own = service.outcomeOf(value);
     Outcome outcome = own.result() == Outcome.Result.SUCCESS ? reported : own;
     if (outcome.result() != Outcome.Result.SUCCESS) {
       invalidateIfNegative(store, key, own, inner);

@@ -1,5 +1,6 @@
 package breakerd;
 
+import java.net.ConnectException;
 import java.time.Duration;
 import java.util.Optional;
 
@@ -16,6 +17,12 @@ public final class RejectedException extends RuntimeException {
     super("calls to " + rejection.service() + " are rejected: " + rejection.reason());
     this.rejection = rejection;
     this.waitNanos = waitNanos;
+  }
+
+  /** Returns the rejection if an adapter has reported it as a {@link ConnectException}, and otherwise the argument. */
+  public static Throwable unwrap(Throwable error) {
+    return Classifier.causes(error).filter(ConnectException.class::isInstance).map(Throwable::getCause)
+        .filter(RejectedException.class::isInstance).findFirst().orElse(error);
   }
 
   /** Returns the service whose breaker rejected the call: the one called, or an ancestor. */

@@ -33,12 +33,12 @@ public final class Retries {
 
   /** Like {@link #allows}, for a result that may be an HTTP response. */
   public boolean allowsResult(Object result) {
-    return spendOn(Classifier.ofValue(result));
+    return spendOn(service.outcomeOf(result));
   }
 
   /** Returns an exponential backoff with jitter, or {@code Retry-After} if that is longer. The first retry is number 1. */
   public Duration waitBefore(int retry, Object errorOrResult) {
-    Outcome outcome = errorOrResult instanceof Throwable error ? Outcome.ofException(error) : Classifier.ofValue(errorOrResult);
+    Outcome outcome = errorOrResult instanceof Throwable error ? Outcome.ofException(error) : service.outcomeOf(errorOrResult);
     double backoff = Math.min(Math.scalb((double) firstWait.toMillis(), Math.max(retry, 1) - 1), longestWait.toMillis());
     // Retry libraries count whole milliseconds, and take zero to mean that they should stop.
     long jittered = Math.max((long) (backoff * ThreadLocalRandom.current().nextDouble(0.5, 1)), 1);

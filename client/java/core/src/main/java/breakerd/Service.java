@@ -1,6 +1,7 @@
 package breakerd;
 
 import java.time.Duration;
+import java.util.Objects;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
@@ -18,28 +19,42 @@ import java.util.function.Supplier;
  * such as a 404 or an interruption, are thrown as they are.
  */
 public final class Service {
+  private static final Warning UNCLASSIFIED = new Warning();
+
   final Agent agent;
   final String name;
   final boolean isAsynchronous;
   final boolean usesBreaker;
 
+  /** Null without {@link #classify}. */
+  private final OutcomeClassifier classifier;
+
   /** Saves the lookup by name while it has a decision. */
   volatile Tally tally;
 
   Service(Agent agent, String name) {
-    this(agent, name, false, true);
+    this(agent, name, false, true, null);
   }
 
-  private Service(Agent agent, String name, boolean isAsynchronous, boolean usesBreaker) {
+  private Service(Agent agent, String name, boolean isAsynchronous, boolean usesBreaker, OutcomeClassifier classifier) {
     this.agent = agent;
     this.name = name;
     this.isAsynchronous = isAsynchronous;
     this.usesBreaker = usesBreaker;
+    this.classifier = classifier;
+  }
+
+  /**
+   * Returns this service with the application's own rule for results and exceptions. The rule sees no rejection. If it throws
+   * or returns an outcome without a result, the default applies to that call.
+   */
+  public Service classify(OutcomeClassifier rule) {
+    return new Service(agent, name, isAsynchronous, usesBreaker, Objects.requireNonNull(rule));
   }
 
   /** Returns this service for calls that start at once and hold no thread. They never wait for a worker. */
   public Service asynchronous() {
-    return new Service(agent, name, true, usesBreaker);
+    return new Service(agent, name, true, usesBreaker, classifier);
   }
 
   /**
@@ -47,11 +62,11 @@ public final class Service {
    * {@code max_concurrent} can reject them, and the agent does not get their outcomes.
    */
   public Service withoutBreaker() {
-    return new Service(agent, name, isAsynchronous, false);
+    return new Service(agent, name, isAsynchronous, false, classifier);
   }
 
   Service renamed(String other) {
-    return name.equals(other) ? this : new Service(agent, other, isAsynchronous, usesBreaker);
+    return name.equals(other) ? this : new Service(agent, other, isAsynchronous, usesBreaker, classifier);
   }
 
   /** Makes a call and reports its outcome, or throws {@link RejectedException}. */
@@ -69,20 +84,23 @@ public final class Service {
     Permit permit = acquire();
     try {
       T result = permit.run(call);
-      permit.report(Classifier.ofValue(result));
+      permit.report(outcomeOf(result));
       return result;
     } catch (Throwable error) {
-      permit.reportException(error);
+      reportException(permit, error);
       throw error;
     }
   }
 
   /** Like {@link #execute(Action)}, with a fallback. */
   public <T, E extends Throwable> T execute(Action<T, E> call, Function<Throwable, ? extends T> fallback) throws E {
-    return recover(() -> execute(call), fallback);
+    return recover(() -> execute(call), error -> fallback.apply(RejectedException.unwrap(error)));
   }
 
-  /** Applies a fallback to code that guards its calls itself, such as a cache that must not store the fallback's result. */
+  /**
+   * Applies a fallback to code that guards its calls itself, such as a cache that must not store the fallback's result. The
+   * fallback gets the exception as it was thrown, without {@link RejectedException#unwrap}.
+   */
   public <T, E extends Throwable> T recover(Action<T, E> guarded, Function<Throwable, ? extends T> fallback) throws E {
     agent.fallbacks(this).noteFunction();
     try {
@@ -116,23 +134,29 @@ public final class Service {
     AtomicBoolean hasEnded = new AtomicBoolean();
     started.whenCompleteAsync((value, error) -> {
       if (!hasEnded.getAndSet(true)) {
-        report(permit, Classifier.ofValue(value), error);
+        if (error == null) {
+          permit.report(outcomeOf(value));
+        } else {
+          reportException(permit, Futures.unwrap(error));
+        }
         Futures.complete(result, value, error);
       }
     }, after(permit.waitNanos));
-    // Asynchronously, so that the caller's continuations do not run on the JVM's only timer thread.
-    timer.exceptionallyAsync(expired -> {
-      if (!hasEnded.getAndSet(true)) {
-        permit.reportException(expired);
-        result.completeExceptionally(expired);
-        Futures.cancel(started);
+    // The caller's continuations must not run on the JVM's only timer thread. With exceptionallyAsync, every call would
+    // submit a task, which is a new thread on a host with two cores.
+    timer.whenComplete((none, expired) -> {
+      if (expired != null && !hasEnded.getAndSet(true)) {
+        CompletableFuture.runAsync(() -> {
+          permit.reportException(expired);
+          result.completeExceptionally(expired);
+          Futures.cancel(started);
+        });
       }
-      return null;
     });
     result.whenComplete((value, error) -> {
       timer.complete(null);
       if (!hasEnded.getAndSet(true)) {
-        report(permit, Outcome.ABANDONED, error);
+        permit.report(error == null ? Outcome.ABANDONED : Outcome.ofException(Futures.unwrap(error)));
         Futures.passBack(started, value, error);
       }
     });
@@ -142,7 +166,7 @@ public final class Service {
   /** Like {@link #callAsync(Supplier)}, with a fallback. */
   public <T> CompletableFuture<T> callAsync(
       Supplier<? extends CompletionStage<T>> call, Function<Throwable, ? extends CompletionStage<T>> fallback) {
-    return recoverAsync(callAsync(call), fallback);
+    return recoverAsync(callAsync(call), error -> fallback.apply(RejectedException.unwrap(error)));
   }
 
   /** Like {@link #recover}, for a result that completes later. */
@@ -247,22 +271,43 @@ public final class Service {
 
   static boolean needsFallback(Throwable error) {
     Outcome outcome = Outcome.ofException(error);
-    boolean gaveUp = outcome.result() == Outcome.Result.ABANDONED
-        && (Classifier.isClosedStall(error) || Classifier.isDropped(error));
-    return error instanceof Exception && (outcome.isFailure() || gaveUp || outcome.result() == Outcome.Result.CANCELLED);
+    boolean gaveUp = outcome == Outcome.GAVE_UP || outcome.result() == Outcome.Result.ABANDONED && Classifier.isDropped(error);
+    boolean isRejected = outcome.result() == Outcome.Result.CANCELLED && Classifier.isRejection(error);
+    return error instanceof Exception && (outcome.isFailure() || gaveUp || isRejected) && !Classifier.isControlFlow(error);
   }
 
   void fellBack(Throwable error, Agent.Fallback kind, boolean answered) {
-    if (!(error instanceof RejectedException rejected && rejected.code().equals("drill"))) {
+    if (!(RejectedException.unwrap(error) instanceof RejectedException rejected && rejected.code().equals("drill"))) {
       agent.fellBack(name, kind, answered);
     }
   }
 
-  private static void report(Permit permit, Outcome withoutError, Throwable error) {
-    if (error == null) {
-      permit.report(withoutError);
+  Outcome outcomeOf(Object result) {
+    Outcome chosen = classifier == null ? null : classified(result, null);
+    return chosen == null ? Classifier.ofValue(result) : chosen;
+  }
+
+  private void reportException(Permit permit, Throwable error) {
+    Outcome chosen = classifier == null || Classifier.isRejection(error) ? null : classified(null, error);
+    if (chosen == null) {
+      permit.reportException(error);
     } else {
-      permit.reportException(Futures.unwrap(error));
+      // An exception that counts as a success is still a negative answer to a cache.
+      Classifier.decide(error, chosen.result() == Outcome.Result.SUCCESS ? Outcome.IGNORED : chosen);
+      permit.report(chosen);
+    }
+  }
+
+  private Outcome classified(Object result, Throwable error) {
+    try {
+      Outcome chosen = classifier.classify(result, error);
+      if (chosen != null) {
+        Objects.requireNonNull(chosen.result(), "the outcome has no result");
+      }
+      return chosen;
+    } catch (Throwable problem) {
+      UNCLASSIFIED.log("classify has failed for \"" + name + "\", so breakerd counts the call as usual: " + problem);
+      return null;
     }
   }
 

@@ -9,6 +9,7 @@ import breakerd.Outcome.Result;
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import io.grpc.Status;
+import jakarta.ws.rs.WebApplicationException;
 import java.io.File;
 import java.io.IOException;
 import java.io.InterruptedIOException;
@@ -27,6 +28,8 @@ import java.util.Optional;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
+import org.sqlite.SQLiteErrorCode;
+import org.sqlite.SQLiteException;
 import redis.clients.jedis.exceptions.JedisDataException;
 
 /** The table of outcomes that all libraries share, and the cases that only Java has. */
@@ -54,12 +57,13 @@ class OutcomeTableTest {
   }
 
   @ParameterizedTest
-  @ValueSource(strings = {"sql", "mysql", "redis", "aws", "grpc"})
+  @ValueSource(strings = {"sql", "mysql", "sqlite", "redis", "aws", "grpc"})
   void errorsCountAsTheTableSays(String section) throws IOException {
     JsonNode rows = new ObjectMapper().readTree(new File("../../../tests/data/outcomes.json")).get(section);
     assertFalse(rows.isEmpty());
     for (JsonNode row : rows) {
       Exception error = switch (section) {
+        case "sqlite" -> new SQLiteException("", SQLiteErrorCode.valueOf(row.get("name").asText()));
         case "redis" -> new JedisDataException(row.get("reply").asText());
         case "aws" -> new AwsException(row);
         case "grpc" -> Status.fromCodeValue(row.get("code").asInt()).asException();
@@ -96,11 +100,33 @@ class OutcomeTableTest {
   }
 
   @Test
-  void cancelledQueryIsTimeoutAfterWholeSeconds() {
-    Map.of(200, Result.ABANDONED, 1005, Result.TIMEOUT, 1600, Result.ABANDONED, 30_020, Result.TIMEOUT).forEach((ms, result) -> {
+  void releasedKindsAreAmongTheClasses() {
+    Map.of(SQLiteErrorCode.SQLITE_CONSTRAINT_UNIQUE, "constraint", SQLiteErrorCode.SQLITE_ERROR, "misuse",
+        SQLiteErrorCode.SQLITE_BUSY, "SQLiteException"
+    ).forEach((code, kind) -> assertTrue(Outcome.ofException(new SQLiteException("", code)).classes().contains(kind), kind));
+  }
+
+  @Test
+  void answersOfJaxRsAreIgnored() {
+    assertEquals("ignored", describe(new WebApplicationException(404)));
+    assertEquals("ignored", describe(new WebApplicationException(303)));
+    assertEquals("failure WebApplicationException", describe(new WebApplicationException(503)));
+  }
+
+  @Test
+  void nameOfAnUnknownClassStillShowsATimeout() {
+    @SuppressWarnings("serial")
+    class OwnTimeoutException extends RuntimeException {}
+
+    assertEquals("timeout", describe(new OwnTimeoutException()));
+  }
+
+  @Test
+  void cancelledQueryIsAbandonedAndRunsTheFallbackAfterASecond() {
+    Map.of(200, false, 1005, true, 1600, true, 30_020, true).forEach((ms, fallsBack) -> {
       Exception error = new SQLException("canceling statement due to user request", "57014");
-      assertEquals(result, Classifier.ofException(error, ms * 1_000_000L).result());
-      assertEquals(result, Outcome.ofException(new IllegalStateException(error)).result());
+      assertEquals(Result.ABANDONED, Classifier.ofException(error, ms * 1_000_000L).result());
+      assertEquals(fallsBack, Service.needsFallback(new IllegalStateException(error)));
     });
   }
 

@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import breakerd.Outcome.Result;
 import java.io.IOException;
 import java.io.UncheckedIOException;
+import java.lang.management.ManagementFactory;
 import java.net.ConnectException;
 import java.net.SocketException;
 import java.net.UnknownHostException;
@@ -53,6 +54,16 @@ class ServiceTest {
     call.completeExceptionally(new ConnectException("refused"));
     assertEquals("refused", result.join());
     assertEquals("connect", fake.outcomes("pay").get(0).kind());
+  }
+
+  @Test
+  void stageStartsNoThread() {
+    long before = ManagementFactory.getThreadMXBean().getTotalStartedThreadCount();
+    for (int made = 0; made < 200; made++) {
+      pay.callAsync(() -> CompletableFuture.completedFuture("now")).join();
+    }
+    // Other tests may have left work that starts a few.
+    assertTrue(ManagementFactory.getThreadMXBean().getTotalStartedThreadCount() - before < 100);
   }
 
   @Test

@@ -17,7 +17,9 @@ import java.net.Socket;
 import java.sql.Connection;
 import java.sql.DriverManager;
 import java.sql.SQLException;
+import java.sql.Statement;
 import java.time.Duration;
+import java.util.List;
 import java.util.Locale;
 import java.util.Objects;
 import org.junit.jupiter.api.Test;
@@ -117,6 +119,10 @@ class DriversTest {
     timed.setQueryTimeout(1);
     expect("timeout", () -> timed.execute(HANG));
     try (Connection connection = DriverManager.getConnection(url(POSTGRES, ""))) {
+      Statement plain = connection.createStatement();
+      plain.setQueryTimeout(1);
+      assertEquals("fallback", fake.service("plain").execute(() -> plain.execute(HANG), error -> "fallback"));
+      assertEquals(List.of(Outcome.ABANDONED), fake.outcomes("plain"));
       // Thrown again, so that a slow machine does not make the call last as long as a query timeout.
       SQLException cancelled = assertThrows(SQLException.class,
           () -> connection.createStatement().execute("select pg_cancel_backend(pg_backend_pid()); " + HANG));

@@ -19,7 +19,7 @@ public class Shop {
 
   Shop(BreakerClient client, @Value("${PAYMENTS_URL}") String url) {
     // The request shares the permit of the annotated method, so each call counts once.
-    BreakerInterceptor breaker = new BreakerInterceptor(client, request -> "payments");
+    BreakerInterceptor breaker = new BreakerInterceptor(client, request -> "payments").rejectAsConnectException();
     payments = RestClient.builder().baseUrl(url).requestFactory(breaker.around(new JdkClientHttpRequestFactory())).build();
   }
 

@@ -68,8 +68,10 @@ public class BreakerAutoConfiguration {
   static class Http {
     @Bean
     @ConditionalOnMissingBean
-    BreakerInterceptor breakerInterceptor(BreakerClient client) {
-      return new BreakerInterceptor(client);
+    BreakerInterceptor breakerInterceptor(BreakerClient client, Environment environment) {
+      BreakerInterceptor breaker = new BreakerInterceptor(client);
+      boolean isWrapped = Binder.get(environment).bind("breakerd.reject-as-connect-exception", Boolean.class).orElse(false);
+      return isWrapped ? breaker.rejectAsConnectException() : breaker;
     }
   }
 

@@ -4,8 +4,10 @@ import breakerd.Action;
 import breakerd.BreakerClient;
 import breakerd.Outcome;
 import breakerd.Permit;
+import breakerd.RejectedException;
 import java.io.IOException;
 import java.lang.System.Logger.Level;
+import java.net.ConnectException;
 import java.net.URI;
 import java.util.Locale;
 import java.util.Objects;
@@ -13,6 +15,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Function;
+import java.util.function.Predicate;
 import java.util.regex.Pattern;
 import org.springframework.http.HttpHeaders;
 import org.springframework.http.HttpMethod;
@@ -36,6 +39,7 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
 
   private final BreakerClient client;
   private final Function<HttpRequest, String> name;
+  private final boolean wrapsRejections;
   private final AtomicLong warnedMinute = new AtomicLong(Long.MIN_VALUE);
   private final AtomicBoolean warnedOfBuffering = new AtomicBoolean();
 
@@ -46,8 +50,21 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
 
   /** Names the service of each request with a function. If that throws or returns null, the host is the service. */
   public BreakerInterceptor(BreakerClient client, Function<HttpRequest, String> name) {
+    this(client, name, false);
+  }
+
+  private BreakerInterceptor(BreakerClient client, Function<HttpRequest, String> name, boolean wrapsRejections) {
     this.client = client;
     this.name = name;
+    this.wrapsRejections = wrapsRejections;
+  }
+
+  /**
+   * Returns an interceptor that throws a {@link ConnectException} with the {@link RejectedException} as its cause. Spring wraps
+   * that in a {@code ResourceAccessException}, so the handlers and retry rules for a refused connection apply.
+   */
+  public BreakerInterceptor rejectAsConnectException() {
+    return new BreakerInterceptor(client, name, true);
   }
 
   /**
@@ -73,15 +90,23 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
           + " bytes, because the client has an interceptor. If breakerd's is the only one, replace it with"
           + " requestFactory(breaker.around(factory)) to stream uploads");
     }
-    return exchange(request, acquire(request), () -> execution.execute(request, body));
+    return exchange(request, acquire(request), response -> false, () -> execution.execute(request, body));
   }
 
-  Permit acquire(HttpRequest request) {
-    return client.service(serviceName(request)).acquire();
+  Permit acquire(HttpRequest request) throws ConnectException {
+    try {
+      return client.service(serviceName(request)).acquire();
+    } catch (RejectedException rejected) {
+      if (wrapsRejections) {
+        throw (ConnectException) new ConnectException(rejected.getMessage()).initCause(rejected);
+      }
+      throw rejected;
+    }
   }
 
-  static ClientHttpResponse exchange(HttpRequest request, Permit permit, Action<ClientHttpResponse, IOException> send)
-      throws IOException {
+  /** {@code isRedirected} tells whether the client has gone on to another service. It gets null if there is no response. */
+  static ClientHttpResponse exchange(HttpRequest request, Permit permit, Predicate<ClientHttpResponse> isRedirected,
+      Action<ClientHttpResponse, IOException> send) throws IOException {
     ClientHttpResponse response = null;
     try {
       if (isStreamType(request.getHeaders().getFirst("Accept"))) {
@@ -91,7 +116,10 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
       int status = response.getStatusCode().value();
       HttpHeaders headers = response.getHeaders();
       Outcome outcome = HttpOutcomes.ofStatus(status, headers);
-      if (outcome.equals(Outcome.SUCCESS) && (status == 101 || isStreamType(headers.getFirst("Content-Type")))) {
+      if (isRedirected.test(response)) {
+        permit.report(outcome.isFailure() ? Outcome.CANCELLED : outcome);
+        return response;
+      } else if (outcome.equals(Outcome.SUCCESS) && (status == 101 || isStreamType(headers.getFirst("Content-Type")))) {
         permit.established();
       } else if (outcome.equals(Outcome.SUCCESS) && !"0".equals(headers.getFirst("Content-Length"))) {
         permit.responded();
@@ -105,7 +133,7 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
       if (error.getClass() == IllegalArgumentException.class && INVALID.matcher(String.valueOf(error.getMessage())).find()) {
         permit.blameCaller(error);
       }
-      permit.report(HttpOutcomes.ofNoResponse(error));
+      permit.report(isRedirected.test(response) ? Outcome.CANCELLED : HttpOutcomes.ofNoResponse(error));
       if (response != null) {
         response.close();
       }
@@ -113,7 +141,7 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
     }
   }
 
-  private String serviceName(HttpRequest request) {
+  String serviceName(HttpRequest request) {
     try {
       return Objects.requireNonNull(name.apply(request), "the function has returned null");
     } catch (RuntimeException error) {

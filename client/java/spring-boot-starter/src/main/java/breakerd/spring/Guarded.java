@@ -1,5 +1,6 @@
 package breakerd.spring;
 
+import breakerd.OutcomeClassifier;
 import java.lang.annotation.Documented;
 import java.lang.annotation.ElementType;
 import java.lang.annotation.Retention;
@@ -24,4 +25,7 @@ public @interface Guarded {
    * Its own annotations apply, unless it is private, static or final. In an interface, use a default method.
    */
   String fallback() default "";
+
+  /** The application's own rule for the method's results and exceptions: a class with a constructor without parameters. */
+  Class<? extends OutcomeClassifier> classify() default OutcomeClassifier.class;
 }

@@ -96,7 +96,8 @@ final class GuardedAdvice {
     Key key = new Key(invocation.getMethod(), bean.getClass(), AopProxyUtils.ultimateTargetClass(bean));
     return guards.computeIfAbsent(key, absent -> {
       GuardedMethod found = GuardedMethod.of(BeanMethods.of(bean), invocation.getMethod(), environment);
-      return new Guard(client.getObject().service(found.service()), found);
+      Service service = client.getObject().service(found.service());
+      return new Guard(found.classifier() == null ? service : service.classify(found.classifier()), found);
     });
   }
 

@@ -1,5 +1,7 @@
 package breakerd.spring;
 
+import breakerd.OutcomeClassifier;
+import breakerd.RejectedException;
 import java.lang.invoke.MethodHandles;
 import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
@@ -17,6 +19,7 @@ import org.springframework.aop.ProxyMethodInvocation;
 import org.springframework.aop.framework.Advised;
 import org.springframework.aop.framework.AopProxyUtils;
 import org.springframework.aop.support.AopUtils;
+import org.springframework.beans.BeanUtils;
 import org.springframework.cache.annotation.AnnotationCacheOperationSource;
 import org.springframework.core.ReactiveAdapterRegistry;
 import org.springframework.core.annotation.MergedAnnotations;
@@ -25,8 +28,9 @@ import org.springframework.core.env.Environment;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.CollectionUtils;
 
-/** A {@link Guarded} method, and its fallbacks from the most specific exception type to the least. */
-record GuardedMethod(String service, boolean isAsync, boolean isCached, boolean isCyclic, List<Method> fallbacks) {
+/** A {@link Guarded} method, and its fallbacks from the most specific exception type to the least. The classifier may be null. */
+record GuardedMethod(
+    String service, OutcomeClassifier classifier, boolean isAsync, boolean isCached, boolean isCyclic, List<Method> fallbacks) {
   /** Reads the annotation, and throws if the method cannot be guarded as it says. */
   static GuardedMethod of(BeanMethods bean, Method called, Environment environment) {
     Guarded guarded = bean.annotation(called);
@@ -47,7 +51,10 @@ record GuardedMethod(String service, boolean isAsync, boolean isCached, boolean 
     require(!isCyclic || !Modifier.isAbstract(method.getModifiers()), method, "its fallbacks lead back to it");
     AnnotationCacheOperationSource caches = new AnnotationCacheOperationSource(false);
     boolean isCached = !CollectionUtils.isEmpty(caches.getCacheOperations(method, bean.type()));
-    return new GuardedMethod(environment.resolveRequiredPlaceholders(guarded.service()), isAsync, isCached, isCyclic, fallbacks);
+    OutcomeClassifier classifier =
+        guarded.classify() == OutcomeClassifier.class ? null : BeanUtils.instantiateClass(guarded.classify());
+    String service = environment.resolveRequiredPlaceholders(guarded.service());
+    return new GuardedMethod(service, classifier, isAsync, isCached, isCyclic, fallbacks);
   }
 
   /** Returns the object that the proxy wraps, or the proxy if it implements its interface by itself. */
@@ -59,16 +66,18 @@ record GuardedMethod(String service, boolean isAsync, boolean isCached, boolean 
     return !fallbacks.isEmpty();
   }
 
-  /** Calls the fallback for this exception, or throws the exception if there is none. */
+  /** Calls the fallback for the rejection behind this exception, or else for the exception. Without one, it throws that. */
   Object fallBack(ProxyMethodInvocation invocation, Throwable error) throws Throwable {
     Object[] arguments = invocation.getArguments();
-    for (Method fallback : fallbacks) {
-      Object[] values = Arrays.copyOf(arguments, fallback.getParameterCount());
-      if (values.length > arguments.length) {
-        values[arguments.length] = error;
-      }
-      if (values.length == arguments.length || fallback.getParameterTypes()[arguments.length].isInstance(error)) {
-        return invoke(invocation, fallback, values);
+    for (Throwable cause : List.of(RejectedException.unwrap(error), error)) {
+      for (Method fallback : fallbacks) {
+        Object[] values = Arrays.copyOf(arguments, fallback.getParameterCount());
+        if (values.length > arguments.length) {
+          values[arguments.length] = cause;
+        }
+        if (values.length == arguments.length || fallback.getParameterTypes()[arguments.length].isInstance(cause)) {
+          return invoke(invocation, fallback, values);
+        }
       }
     }
     throw error;

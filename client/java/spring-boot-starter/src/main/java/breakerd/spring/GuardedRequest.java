@@ -3,6 +3,7 @@ package breakerd.spring;
 import breakerd.Permit;
 import java.io.IOException;
 import java.io.OutputStream;
+import java.net.URI;
 import org.springframework.http.StreamingHttpOutputMessage;
 import org.springframework.http.client.ClientHttpRequest;
 import org.springframework.http.client.ClientHttpResponse;
@@ -32,14 +33,32 @@ final class GuardedRequest extends HttpRequestWrapper implements ClientHttpReque
 
   @Override
   public ClientHttpResponse execute() throws IOException {
+    // The address of an HttpURLConnection changes with each redirect.
+    URI first = request.getURI();
     Permit permit = breaker.acquire(request);
-    return BreakerInterceptor.exchange(request, permit, () -> {
+    return BreakerInterceptor.exchange(request, permit, response -> isRedirected(first, response), () -> {
       if (body != null && request instanceof StreamingHttpOutputMessage streaming) {
         streaming.setBody(new ObservedUpload(body, permit));
       } else if (body != null) {
         new ObservedUpload(body, permit).writeTo(request.getBody());
       }
       return request.execute();
+    });
+  }
+
+  /** Returns whether the client has gone on to another host, which also has another service's name. */
+  private boolean isRedirected(URI first, ClientHttpResponse response) {
+    URI last = Redirects.lastAddress(request, response).orElse(first);
+    return !BreakerInterceptor.hostName(last).equals(BreakerInterceptor.hostName(first))
+        && !serviceAt(last).equals(serviceAt(first));
+  }
+
+  private String serviceAt(URI address) {
+    return breaker.serviceName(new HttpRequestWrapper(request) {
+      @Override
+      public URI getURI() {
+        return address;
+      }
     });
   }
 }

@@ -7,20 +7,27 @@ import breakerd.BreakerClient;
 import breakerd.FakeBreakerClient;
 import breakerd.Outcome;
 import breakerd.Outcome.Result;
+import breakerd.OutcomeClassifier;
 import breakerd.RejectedException;
 import java.io.IOException;
+import java.net.ConnectException;
 import java.net.URI;
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import org.junit.jupiter.api.Test;
+import org.springframework.amqp.AmqpRejectAndDontRequeueException;
+import org.springframework.amqp.ImmediateRequeueAmqpException;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.test.context.FilteredClassLoader;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.http.HttpHeaders;
+import org.springframework.http.HttpStatus;
 import org.springframework.http.HttpStatusCode;
 import org.springframework.http.ResponseEntity;
+import org.springframework.web.bind.annotation.ResponseStatus;
 import org.springframework.web.client.HttpClientErrorException;
+import org.springframework.web.client.HttpServerErrorException;
 
 class GuardedTest {
   private final FakeBreakerClient fake = new FakeBreakerClient();
@@ -41,6 +48,11 @@ class GuardedTest {
     @Guarded(service = "pay", fallback = "refundLater")
     public CompletableFuture<String> refund(CompletableFuture<String> result) {
       return result;
+    }
+
+    @Guarded(service = "pay", fallback = "later", classify = Declines.class)
+    public String reserve(int cents, Exception error) throws Exception {
+      return charge(cents, error);
     }
 
     @Guarded(service = "pay")
@@ -64,6 +76,21 @@ class GuardedTest {
       return CompletableFuture.completedFuture("later");
     }
   }
+
+  private static final class Declines implements OutcomeClassifier {
+    @Override
+    public Outcome classify(Object result, Throwable error) {
+      return error instanceof IllegalStateException ? Outcome.IGNORED : "charged 0".equals(result) ? Outcome.TIMEOUT : null;
+    }
+  }
+
+  @SuppressWarnings("serial")
+  @ResponseStatus(HttpStatus.NOT_FOUND)
+  static class Missing extends RuntimeException {}
+
+  @SuppressWarnings("serial")
+  @ResponseStatus(code = HttpStatus.BAD_GATEWAY)
+  static class Unavailable extends RuntimeException {}
 
   static class Misspelt {
     @Guarded(service = "pay", fallback = "latter")
@@ -109,6 +136,39 @@ class GuardedTest {
       assertThat(fake.outcomes("pay")).extracting(Outcome::kind).containsExactly("", "http_429", "http_503", "http_599");
       assertThat(fake.outcomes("pay").subList(1, 3)).extracting(Outcome::retryAfter).containsOnly(Duration.ofSeconds(7));
     });
+  }
+
+  @Test
+  void classifyDecidesResultsAndExceptions() {
+    runner.run(context -> {
+      Payments payments = context.getBean(Payments.class);
+      assertThatThrownBy(() -> payments.reserve(5, new IllegalStateException())).isInstanceOf(IllegalStateException.class);
+      assertThat(payments.reserve(0, null)).isEqualTo("charged 0");
+      assertThat(payments.reserve(5, new RuntimeException())).isEqualTo("failed 5");
+      assertThat(fake.outcomes("pay")).extracting(Outcome::result)
+          .containsExactly(Result.IGNORED, Result.TIMEOUT, Result.FAILURE);
+    });
+  }
+
+  @Test
+  @SuppressWarnings("serial")
+  void controlFlowReachesTheFrameworkAndOnlyItsCauseCounts() {
+    runner.run(context -> {
+      Payments payments = context.getBean(Payments.class);
+      for (Exception signal : new Exception[] {new AmqpRejectAndDontRequeueException("invalid"), new Missing() {},
+          new ImmediateRequeueAmqpException(new ConnectException())}) {
+        assertThatThrownBy(() -> payments.charge(5, signal)).isSameAs(signal);
+      }
+      assertThat(payments.charge(5, new Unavailable())).isEqualTo("failed 5");
+      assertThat(fake.outcomes("pay")).extracting(Outcome::kind).containsExactly("", "connect", "Unavailable");
+    });
+  }
+
+  @Test
+  void statusDecidesBeforeTheNameOfTheClass() {
+    Outcome outcome = Outcome.ofException(HttpServerErrorException.create(HttpStatus.GATEWAY_TIMEOUT, "", null, null, null));
+    assertThat(outcome.kind()).isEqualTo("http_504");
+    assertThat(outcome.classes()).contains("GatewayTimeout", "timeout");
   }
 
   @Test
