@@ -73,7 +73,7 @@ def has_lost_goaway(error: BaseException) -> bool:
     return type(error).__name__ in ("LocalProtocolError", "RemoteProtocolError", "ReadError", "WriteError") and any(
         state(frame, "_h2_state", "state_machine", "state", "name") == "CLOSED" != state(frame, "_state", "name")
         for frame in _frames(error.__cause__ or error)
-        if _module(frame) in ("httpcore._sync.http2", "httpcore._async.http2")
+        if re.fullmatch(r"httpcore2?\._a?sync\.http2", _module(frame))
     )
 
 

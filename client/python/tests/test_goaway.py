@@ -7,6 +7,7 @@ import h2.config
 import h2.connection
 import h2.events
 import httpx
+import httpx2
 import tenacity
 from hyperframe.frame import GoAwayFrame
 
@@ -33,7 +34,7 @@ def crash(_connection):
     return b""
 
 
-async def errors_of_calls(client, last_words):
+async def errors_of_calls(library, client, last_words):
     async def serve(reader, writer):
         connection = h2.connection.H2Connection(h2.config.H2Configuration(client_side=False))
         connection.initiate_connection()
@@ -47,7 +48,7 @@ async def errors_of_calls(client, last_words):
 
     async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
         url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-        async with guard(httpx.AsyncClient(http1=False, http2=True, trust_env=False), client, lambda _: "pay") as http:
+        async with guard(library.AsyncClient(http1=False, http2=True, trust_env=False), client, lambda _: "pay") as http:
             return await asyncio.gather(*(http.get(url) for _ in range(CALLS)), return_exceptions=True)
 
 
@@ -63,10 +64,11 @@ class GoAway(unittest.TestCase):
             (internal_error, "failure"),
             (crash, "failure"),
         ):
-            with self.subTest(last_words.__name__):
-                client = FakeClient()
-                asyncio.run(errors_of_calls(client, last_words))
-                self.assertEqual([outcome.result for outcome in client.outcomes("pay")], [expected] * CALLS)
+            for library in httpx, httpx2:
+                with self.subTest(last_words.__name__, library=library.__name__):
+                    client = FakeClient()
+                    asyncio.run(errors_of_calls(library, client, last_words))
+                    self.assertEqual([outcome.result for outcome in client.outcomes("pay")], [expected] * CALLS)
 
     def test_a_dropped_call_is_retried_and_runs_the_fallback(self):
         pay = FakeClient().service("pay")
