@@ -7,7 +7,7 @@
     <version>0.1.0</version>
   </parent>
   <artifactId>breakerd-spring-tests</artifactId>
-  <description>Tests the bridge's jar on Spring Boot 3, or with the profile boot4 on Spring Boot 4</description>
+  <description>Tests the bridge's jar on Spring Boot 3.5, or with the profile boot33 or boot4 on 3.3 or 4</description>
   <properties>
     <boot.version>3.5.16</boot.version>
     <cloud.version>2025.0.0</cloud.version>
@@ -88,6 +88,13 @@
     <directory>target/${boot.version}</directory>
   </build>
   <profiles>
+    <profile>
+      <id>boot33</id>
+      <properties>
+        <boot.version>3.3.13</boot.version>
+        <cloud.version>2023.0.5</cloud.version>
+      </properties>
+    </profile>
     <profile>
       <id>boot4</id>
       <properties>

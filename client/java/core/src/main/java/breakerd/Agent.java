@@ -31,6 +31,12 @@ interface Agent {
 
   Map<String, State> states();
 
+  default PolicyKind policyKind(Service service) {
+    return PolicyKind.ENTRY;
+  }
+
+  default void claim(Service service, String application) {}
+
   Listeners listeners();
 
   /** Takes a retry from the service's budget, if its breaker allows retries. */

@@ -219,6 +219,22 @@ final class Link implements Agent, Connection.Listener {
   }
 
   @Override
+  public void claim(Service service, String application) {
+    Tally tally = tallies.of(service);
+    if (!tally.claimant.equals(application)) {
+      tally.claimant = application;
+      sendClaim(tally);
+    }
+  }
+
+  private synchronized void sendClaim(Tally tally) {
+    if (revision >= Protocol.CLAIM_REVISION && !tally.isClaimSent && !tally.claimant.isBlank()) {
+      tally.isClaimSent = true;
+      outbox.ask(Protocol.line("claim", tally.name(), tally.claimant));
+    }
+  }
+
+  @Override
   public void receive(Line line) {
     if (tallies.problem != null) {
       tallies.problem = null;
@@ -241,6 +257,7 @@ final class Link implements Agent, Connection.Listener {
         revision = line.number(1);
         tallies.all().forEach(Tally::confirmInFlight);
         tallies.all().forEach(this::watch);
+        tallies.all().forEach(this::sendClaim);
       }
       default -> {}
     }
@@ -260,6 +277,7 @@ final class Link implements Agent, Connection.Listener {
     reports.noteDisconnect();
     tallies.all().forEach(Tally::forget);
     tallies.all().forEach(Tally::announce);
+    tallies.all().forEach(tally -> tally.isClaimSent = false);
     questions.forEach(question -> question.answer.complete(Line.NONE));
     questions.clear();
     outbox.dropQuestions();
@@ -282,6 +300,12 @@ final class Link implements Agent, Connection.Listener {
     Map<String, State> states = new TreeMap<>();
     tallies.all().stream().filter(Tally::isInUse).forEach(tally -> states.put(tally.name(), stateOf(tally)));
     return states;
+  }
+
+  @Override
+  public PolicyKind policyKind(Service service) {
+    long known = revision;
+    return known >= 0 && known < Protocol.CLAIM_REVISION ? PolicyKind.ENTRY : tallies.of(service).policyKind;
   }
 
   private State stateOf(Tally tally) {

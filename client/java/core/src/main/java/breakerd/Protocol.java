@@ -19,6 +19,9 @@ final class Protocol {
   /** An agent of an earlier revision would end the connection for the verb {@code pool}. */
   static final long POOL_REVISION = 2;
 
+  /** An agent of an earlier revision knows neither the verb {@code claim} nor a decision's kind of policy. */
+  static final long CLAIM_REVISION = 3;
+
   private Protocol() {}
 
   /** Whether a service's calls are kept from the last workers. */
@@ -56,7 +59,8 @@ final class Protocol {
    * the untimed ones that the tally has not collected yet.
    */
   record Decision(
-      Terms terms, String permits, boolean timesAll, Rejection rejection, State state, long received, AtomicLong successes) {
+      Terms terms, String permits, boolean timesAll, Rejection rejection, State state, PolicyKind policyKind,
+      long received, AtomicLong successes) {
     RejectedException reject(String code, String reason) {
       Duration wait = rejection.retryAfter();
       wait = wait == null ? null : Duration.ofNanos(Math.max(wait.toNanos() - (System.nanoTime() - received), 0));
@@ -88,8 +92,9 @@ final class Protocol {
     }
 
     Decision decision() {
+      PolicyKind kind = number(15) == 1 ? PolicyKind.SHADOW : number(14) == 1 ? PolicyKind.ENTRY : PolicyKind.DEFAULTS;
       return new Decision(
-          terms(), text(6), number(7) == 1, rejection(8), State.named(text(9)), System.nanoTime(), new AtomicLong());
+          terms(), text(6), number(7) == 1, rejection(8), State.named(text(9)), kind, System.nanoTime(), new AtomicLong());
     }
 
     Limits limits() {

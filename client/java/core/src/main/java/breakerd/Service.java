@@ -1,5 +1,6 @@
 package breakerd;
 
+import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.Objects;
 import java.util.concurrent.Callable;
@@ -241,6 +242,17 @@ public final class Service {
   /** Like {@link #state}, but never blocks. It returns {@link State#UNKNOWN} until the agent has answered. */
   public State knownState() {
     return agent.knownState(this);
+  }
+
+  /** Returns how the agent's configuration covered this service in its last decision. It never blocks. */
+  public PolicyKind policyKind() {
+    return agent.policyKind(this);
+  }
+
+  /** Tells the agent that an application has chosen this name by itself. It raises a notice if another one does so too. */
+  public void claim(String application) {
+    // The agent accepts 200 bytes, and a character has up to three.
+    agent.claim(this, Protocol.text(application, application.getBytes(StandardCharsets.UTF_8).length > 200 ? 66 : 200));
   }
 
   /** Returns a way to call with the policy's fallback. The decoder reads the JSON of a {@code default_value}. */

@@ -33,6 +33,15 @@ final class Tally implements Grant.Ledger {
   /** The last known limits, or null. */
   volatile Limits limits;
 
+  /** That of the last decision. */
+  volatile PolicyKind policyKind = PolicyKind.DEFAULTS;
+
+  /** The application that claims the service, or empty. */
+  volatile String claimant = "";
+
+  /** Whether this connection has sent the claim. The link's lock guards it. */
+  boolean isClaimSent;
+
   /** One for each pool that has called the service. */
   volatile PoolShare[] shares = {};
 
@@ -203,6 +212,7 @@ final class Tally implements Grant.Ledger {
   }
 
   synchronized void follow(Decision next) {
+    policyKind = next.policyKind();
     decision = next;
     timeoutNanos = next.terms().timeoutNanos();
     if (circuit != null) {

@@ -110,6 +110,23 @@ class LinkTest {
   }
 
   @Test
+  void claimAndKindOfPolicyNeedRevisionThree() throws Exception {
+    Service pay = connect(Duration.ofSeconds(30));
+    pay.claim("cart");
+    pay.knownState();
+    send("heartbeat 2");
+    expect("watch pay");
+    assertEquals(PolicyKind.ENTRY, pay.policyKind());
+    send("decision pay t 1000000  1 none 0 pay closed  own   0 1\nheartbeat 3");
+    expect("claim pay cart");
+    assertEquals(PolicyKind.SHADOW, pay.policyKind());
+    send("forget pay\nheartbeat 3");
+    expect("watch pay");
+    client.service("tax").claim("x".repeat(201));
+    expect("claim tax " + "x".repeat(66));
+  }
+
+  @Test
   void poolIsReportedAndItsLimitOutlastsTheAgent() throws Exception {
     Service pay = connect(Duration.ofSeconds(30));
     CompletableFuture<Permit> granted = pay.acquireAsync();

@@ -1,27 +1,45 @@
 package breakerd.bridge;
 
+import static breakerd.State.UNKNOWN;
+
 import breakerd.BreakerClient;
+import breakerd.Outcome;
+import breakerd.Permit;
+import breakerd.PolicyKind;
 import breakerd.RejectedException;
 import breakerd.Service;
 import io.github.resilience4j.circuitbreaker.CircuitBreaker;
 import io.github.resilience4j.circuitbreaker.CircuitBreaker.State;
-import java.util.Locale;
+import java.lang.System.Logger.Level;
+import java.util.Arrays;
 import java.util.function.Consumer;
-import java.util.function.Supplier;
 
-/** Tracks whether the agent or resilience4j decides a breaker's calls, and shows the state of the one that does. */
+/**
+ * Tracks whether the agent or resilience4j decides a breaker's calls, and shows the state of the one that does.
+ *
+ * <p>Without an entry in the agent's file, both count calls, and the first to open decides alone until it has recovered.
+ * Otherwise its failed probes would open the other one too, and their waits would add up.
+ */
 final class Authority {
-  /** Decides without an agent, and after a manual transition. */
+  private static final System.Logger LOG = System.getLogger("breakerd");
+
+  /** Evaluates the application's thresholds and transitions. */
   final CircuitBreaker local;
 
   private final BreakerClient client;
   private final Service service;
   private final Events events;
   private final Runnable onClose;
+  private final Outage outage;
   private volatile Decider decider;
   private volatile State shown;
 
-  private enum Decider { AGENT, LOCAL, MANUAL }
+  /** The state of the agent's breaker. It is unknown while the agent decides no call. */
+  private volatile breakerd.State agent = breakerd.State.CLOSED;
+
+  private volatile PolicyKind policy;
+
+  private enum Decider { AGENT, BOTH, LOCAL, MANUAL }
 
   Authority(CircuitBreaker original, BreakerClient client, Service service, Events events, Runnable onClose) {
     this.client = client;
@@ -29,8 +47,9 @@ final class Authority {
     this.events = events;
     this.onClose = onClose;
     local = CircuitBreaker.of(original.getName(), original.getCircuitBreakerConfig());
+    outage = new Outage(original.getCircuitBreakerConfig().getWaitIntervalFunctionInOpenState().apply(1));
     shown = original.getState();
-    decider = shown == State.CLOSED ? Decider.AGENT : Decider.MANUAL;
+    decider = shown == State.CLOSED ? Decider.BOTH : Decider.MANUAL;
     moveLocal(shown);
     local.getEventPublisher().onStateTransition(event -> {
       if (!Thread.holdsLock(this)) {
@@ -39,6 +58,7 @@ final class Authority {
     });
   }
 
+  /** Returns whether the agent decides alone. */
   boolean isAgent() {
     return decider == Decider.AGENT;
   }
@@ -47,32 +67,61 @@ final class Authority {
     return decider == Decider.MANUAL;
   }
 
-  /** Returns the current state, and publishes the transition to it. */
-  State state() {
-    return update(() -> follow(decider, isAgent() ? shown : State.CLOSED));
+  /** Returns whether the local breaker has counted the calls that led to the current state. */
+  boolean hasLocalCounts() {
+    return !isAgent() || policy == PolicyKind.DEFAULTS && isTripped();
   }
 
-  /** Returns whether the last decision of an agent that does not answer is still valid. */
-  boolean hasValidDecision() {
-    if (isAgent()) {
+  /** Returns the current state, and publishes the transition to it. */
+  State state() {
+    return update(() -> readAgent(agent));
+  }
+
+  /** Publishes a transition that no call and no event causes: the end of a wait, a reload, or the loss of the agent. */
+  void review() {
+    if (shown != State.CLOSED) {
       state();
     }
-    return isAgent();
+  }
+
+  /** Returns whether the next call needs the agent's decision. The last one outlasts a short pause of the agent. */
+  boolean needsAgent(boolean hasAgent) {
+    if (agent != UNKNOWN && (!hasAgent || isLocalTrip())) {
+      state();
+    }
+    return agent == UNKNOWN ? hasAgent : !isLocalTrip();
   }
 
   void noteGrant() {
-    if (!isAgent() || shown != State.CLOSED) {
-      update(() -> follow(Decider.AGENT, State.CLOSED));
+    if (agent != breakerd.State.CLOSED || shown != State.CLOSED || policy != service.policyKind()) {
+      update(() -> readAgent(breakerd.State.CLOSED));
     }
   }
 
   void noteRejection(RejectedException rejection) {
-    update(() -> follow(Decider.AGENT, named(rejection.state().toUpperCase(Locale.ROOT))));
+    update(() -> {
+      readAgent(Arrays.stream(breakerd.State.values()).filter(state -> state.name().equalsIgnoreCase(rejection.state()))
+          .findAny().orElse(breakerd.State.OPEN));
+      if (isTripped()) {
+        outage.noteRejection();
+      }
+    });
   }
 
   void noteNoDecision() {
-    if (isAgent()) {
-      update(() -> follow(Decider.LOCAL, State.CLOSED));
+    if (agent != UNKNOWN) {
+      update(() -> readAgent(UNKNOWN));
+    }
+  }
+
+  /** A success from before the trip proves nothing. Unlike a probe, such a call may be retried. */
+  void noteOutcome(Permit permit, Outcome outcome) {
+    if (isAgent() && isTripped()) {
+      if (outcome.isFailure()) {
+        update(outage::noteFailure);
+      } else if (!permit.mayRetry() && outcome.result() != Outcome.Result.CANCELLED) {
+        update(outage::noteSuccess);
+      }
     }
   }
 
@@ -80,19 +129,23 @@ final class Authority {
   State override(Consumer<CircuitBreaker> transition) {
     state();
     return update(() -> {
-      if (isAgent()) {
+      if (isAgent() || local.getState() != shown) {
         moveLocal(shown);
       }
       transition.accept(local);
       decider = Decider.MANUAL;
-      return follow(Decider.AGENT, State.CLOSED);
     });
   }
 
-  private State update(Supplier<State> change) {
+  private State update(Runnable change) {
     State next;
+    boolean isOverruled;
     synchronized (this) {
-      next = change.get();
+      change.run();
+      boolean wasManual = isManual();
+      selectDecider();
+      next = isAgent() || decider == Decider.BOTH ? agentState() : local.getState();
+      isOverruled = wasManual && !isManual() && next != State.CLOSED;
       if (next != shown) {
         events.queue(shown, next);
         shown = next;
@@ -101,30 +154,70 @@ final class Authority {
         }
       }
     }
+    if (isOverruled) {
+      String effect = next == State.DISABLED || next == State.METRICS_ONLY ? "has an override for" : "still rejects calls to";
+      LOG.log(Level.WARNING, "the circuit breaker \"" + local.getName() + "\" was closed, but is " + next
+          + ": the breakerd agent " + effect + " \"" + service.name() + "\"; see `breakerctl status` and `force-close`");
+    }
     events.deliver();
     return next;
   }
 
-  /** Selects the decider and returns its state. The arguments apply if the agent answers, but has sent no state. */
-  private State follow(Decider assumedDecider, State assumedState) {
-    if (isManual() && local.getState() != State.CLOSED) {
-      return local.getState();
-    }
+  /** The assumed state applies if the agent answers, but has sent no state. */
+  private void readAgent(breakerd.State assumed) {
+    boolean wasServing = agent == breakerd.State.CLOSED || agent == breakerd.State.RAMPING;
     breakerd.State known = service.knownState();
-    if (client.isAgentAvailable() && (known != breakerd.State.UNKNOWN || assumedDecider != Decider.LOCAL)) {
-      decider = Decider.AGENT;
-      return known == breakerd.State.UNKNOWN ? assumedState : named(known.name());
+    if (client.isAgentAvailable()) {
+      agent = known == UNKNOWN ? assumed : known;
+    } else if (known == UNKNOWN || assumed == UNKNOWN) {
+      agent = UNKNOWN;
     }
-    if (isAgent() && assumedDecider == Decider.AGENT && known != breakerd.State.UNKNOWN) {
-      // The last decision outlasts a short pause of the agent.
-      return shown;
+    policy = service.policyKind();
+    if (wasServing && isTripped()) {
+      outage.noteFailure();
     }
-    if (isAgent()) {
-      // A few probes neither flood a service that is still down, nor keep a recovered one waiting.
-      moveLocal(shown == State.OPEN || shown == State.HALF_OPEN ? State.HALF_OPEN : State.CLOSED);
+  }
+
+  private void selectDecider() {
+    boolean isClosed = local.getState() == State.CLOSED;
+    Decider next;
+    if (isManual() && !isClosed) {
+      next = Decider.MANUAL;
+    } else if (agent == UNKNOWN || policy == PolicyKind.SHADOW) {
+      next = Decider.LOCAL;
+    } else if (policy == PolicyKind.ENTRY || isOverridden()) {
+      next = Decider.AGENT;
+    } else if (!isAgent() && !isClosed) {
+      next = Decider.LOCAL;
+    } else {
+      next = isTripped() ? Decider.AGENT : Decider.BOTH;
     }
-    decider = Decider.LOCAL;
-    return local.getState();
+    // A few probes neither flood a service that is still down, nor keep a recovered one waiting.
+    boolean needsProbes = next == Decider.LOCAL && (shown == State.OPEN || shown == State.HALF_OPEN);
+    if (isAgent() ? next != Decider.AGENT : decider == Decider.BOTH && isClosed && needsProbes) {
+      moveLocal(needsProbes ? State.HALF_OPEN : State.CLOSED);
+    }
+    decider = next;
+  }
+
+  private boolean isLocalTrip() {
+    return decider == Decider.LOCAL && local.getState() != State.CLOSED;
+  }
+
+  private boolean isTripped() {
+    return agent == breakerd.State.OPEN || agent == breakerd.State.HALF_OPEN;
+  }
+
+  private boolean isOverridden() {
+    return agent == breakerd.State.FORCED_OPEN || agent == breakerd.State.DISABLED || agent == breakerd.State.METRICS_ONLY;
+  }
+
+  private State agentState() {
+    return switch (agent) {
+      case HALF_OPEN -> outage.isOpen() ? State.OPEN : State.HALF_OPEN;
+      case RAMPING -> State.HALF_OPEN;
+      default -> State.valueOf(agent.name());
+    };
   }
 
   private void moveLocal(State state) {
@@ -140,13 +233,5 @@ final class Authority {
       case METRICS_ONLY -> local.transitionToMetricsOnlyState();
       default -> {}
     }
-  }
-
-  private static State named(String state) {
-    return switch (state) {
-      case "CLOSED", "HALF_OPEN", "FORCED_OPEN", "DISABLED", "METRICS_ONLY" -> State.valueOf(state);
-      case "RAMPING" -> State.HALF_OPEN;
-      default -> State.OPEN;
-    };
   }
 }

@@ -7,11 +7,15 @@ import io.github.resilience4j.circuitbreaker.internal.CircuitBreakerStateMachine
 import java.lang.System.Logger.Level;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.Executors;
+import java.util.concurrent.ScheduledExecutorService;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 
 /** The bridged breakers of an application. */
 final class Bridge implements AutoCloseable {
   private static final System.Logger LOG = System.getLogger("breakerd");
+  private static final long REVIEW_MILLIS = 250;
 
   final BreakerClient client;
 
@@ -19,6 +23,11 @@ final class Bridge implements AutoCloseable {
   private final Map<CircuitBreaker, BridgedBreaker> byOriginal = new ConcurrentHashMap<>();
   private final BreakerClient.Registration registration;
   private final AtomicBoolean hadAgent = new AtomicBoolean(true);
+  private final ScheduledExecutorService reviews = Executors.newSingleThreadScheduledExecutor(task -> {
+    Thread thread = new Thread(task, "breakerd-states");
+    thread.setDaemon(true);
+    return thread;
+  });
 
   Bridge(BreakerClient client, Services services) {
     this.client = client;
@@ -29,6 +38,8 @@ final class Bridge implements AutoCloseable {
             .forEach(BridgedBreaker::getState);
       }
     });
+    reviews.scheduleWithFixedDelay(
+        () -> byOriginal.values().forEach(BridgedBreaker::review), REVIEW_MILLIS, REVIEW_MILLIS, TimeUnit.MILLISECONDS);
     // This waits for the connection, so that the agent decides calls during startup too.
     client.flush();
   }
@@ -49,7 +60,7 @@ final class Bridge implements AutoCloseable {
     boolean hasAgent = client.isAgentAvailable();
     if (hadAgent.get() != hasAgent && hadAgent.getAndSet(hasAgent) != hasAgent) {
       LOG.log(hasAgent ? Level.INFO : Level.WARNING, hasAgent
-          ? "the breakerd agent is available, and decides in place of resilience4j"
+          ? "the breakerd agent is available again"
           : "the breakerd agent is unavailable, so resilience4j takes over; check `breakerctl status` and breakerd.socket");
     }
     return hasAgent;
@@ -58,5 +69,6 @@ final class Bridge implements AutoCloseable {
   @Override
   public void close() {
     registration.close();
+    reviews.shutdown();
   }
 }

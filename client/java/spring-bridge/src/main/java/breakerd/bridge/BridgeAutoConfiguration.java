@@ -6,8 +6,12 @@ import io.micrometer.core.instrument.Gauge;
 import io.micrometer.core.instrument.binder.MeterBinder;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.Arrays;
 import java.util.Map;
+import org.springframework.beans.factory.annotation.AnnotatedBeanDefinition;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
+import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.context.properties.bind.Bindable;
@@ -67,9 +71,20 @@ public class BridgeAutoConfiguration {
   }
 
   @Bean
-  Services breakerdServices(BreakerClient client, Environment environment) {
+  Services breakerdServices(BreakerClient client, Environment environment, ConfigurableListableBeanFactory beans) {
+    Binder properties = Binder.get(environment);
+    String application = properties.bind("spring.application.name", String.class).orElse("");
     return new Services(client,
-        Binder.get(environment).bind("breakerd.services", Bindable.mapOf(String.class, String[].class)).orElse(Map.of()));
+        properties.bind("breakerd.services", Bindable.mapOf(String.class, String[].class)).orElse(Map.of()),
+        application.isBlank() ? mainClass(beans) : application);
+  }
+
+  /** It reads the definitions, because a search for annotated beans would initialize factory beans early. */
+  private static String mainClass(ConfigurableListableBeanFactory beans) {
+    return Arrays.stream(beans.getBeanDefinitionNames()).map(beans::getBeanDefinition)
+        .filter(AnnotatedBeanDefinition.class::isInstance).map(bean -> ((AnnotatedBeanDefinition) bean).getMetadata())
+        .filter(type -> type.isAnnotated(EnableAutoConfiguration.class.getName()))
+        .map(type -> type.getClassName()).findFirst().orElse("application");
   }
 
   @Configuration(proxyBeanMethods = false)

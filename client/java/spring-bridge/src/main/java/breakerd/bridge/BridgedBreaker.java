@@ -10,7 +10,6 @@ import io.github.resilience4j.circuitbreaker.event.CircuitBreakerEvent;
 import io.github.resilience4j.circuitbreaker.event.CircuitBreakerOnCallNotPermittedEvent;
 import io.github.resilience4j.circuitbreaker.event.CircuitBreakerOnResetEvent;
 import io.github.resilience4j.core.functions.CheckedSupplier;
-import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.Map;
@@ -19,10 +18,8 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Supplier;
 
-/** A resilience4j breaker whose calls the agent decides. The original one provides its configuration and listeners. */
+/** A resilience4j breaker that is connected to the agent. The original one provides its configuration and listeners. */
 final class BridgedBreaker implements CircuitBreaker {
-  private static final System.Logger LOG = System.getLogger("breakerd");
-
   /** How resilience4j has recorded the call that is ending. Testing the predicates again could consume a response twice. */
   private static final ThreadLocal<CircuitBreakerEvent> VERDICT = new ThreadLocal<>();
 
@@ -57,6 +54,10 @@ final class BridgedBreaker implements CircuitBreaker {
     return !isIntroduced.get() && !isIntroduced.getAndSet(true);
   }
 
+  void review() {
+    authority.review();
+  }
+
   /** Requests the ticket of a subscription. */
   Ticket request() {
     return request(Ticket.forSubscription(service));
@@ -65,7 +66,7 @@ final class BridgedBreaker implements CircuitBreaker {
   private Ticket request(Service called) {
     calls.expire(System.nanoTime());
     return authority.isManual() ? Ticket.NONE
-        : Ticket.request(bridge.checkAgent() || authority.hasValidDecision() ? called : called.withoutBreaker());
+        : Ticket.request(authority.needsAgent(bridge.checkAgent()) ? called : called.withoutBreaker());
   }
 
   /** Requests the ticket of a call that cannot be deferred. */
@@ -117,7 +118,9 @@ final class BridgedBreaker implements CircuitBreaker {
     VERDICT.set(null);
     try {
       recording.applyTo(machine());
-      ticket.report(Verdicts.outcome(VERDICT.get(), error));
+      Outcome outcome = Verdicts.outcome(VERDICT.get(), error);
+      ticket.report(outcome);
+      ticket.permit().ifPresent(permit -> authority.noteOutcome(permit, outcome));
     } catch (Throwable fromPredicate) {
       ticket.report(Outcome.IGNORED);
       throw fromPredicate;
@@ -164,7 +167,8 @@ final class BridgedBreaker implements CircuitBreaker {
     Ticket ticket = requestNow(asynchronous);
     CompletionStage<T> result;
     try {
-      result = CircuitBreaker.decorateCompletionStage(SingleCall.view(this, ticket), () -> ticket.run(supplier::get)).get();
+      result = CircuitBreaker.decorateCompletionStage(SingleCall.view(this, () -> ticket), () -> ticket.run(supplier::get))
+          .get();
     } catch (Error unrecorded) {
       ticket.report(Outcome.IGNORED);
       throw unrecorded;
@@ -233,12 +237,8 @@ final class BridgedBreaker implements CircuitBreaker {
 
   @Override
   public void transitionToClosedState() {
-    State state = authority.override(CircuitBreaker::transitionToClosedState);
-    if (state == State.CLOSED) {
+    if (authority.override(CircuitBreaker::transitionToClosedState) == State.CLOSED) {
       window.clear();
-    } else {
-      LOG.log(Level.WARNING, "the circuit breaker \"" + getName() + "\" stays " + state
-          + ", because the agent decides; see `breakerctl status " + service.name() + "`");
     }
   }
 
@@ -296,7 +296,7 @@ final class BridgedBreaker implements CircuitBreaker {
   @Override
   public Metrics getMetrics() {
     authority.state();
-    return authority.isAgent() ? window : authority.local.getMetrics();
+    return window.withRejections(authority.hasLocalCounts() ? authority.local : window.recorder);
   }
 
   @Override

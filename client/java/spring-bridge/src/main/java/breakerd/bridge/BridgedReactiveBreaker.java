@@ -1,8 +1,9 @@
 package breakerd.bridge;
 
-import breakerd.Outcome;
 import java.lang.reflect.Modifier;
+import java.util.Objects;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.BiFunction;
 import java.util.function.Function;
 import java.util.function.Supplier;
 import org.aopalliance.intercept.MethodInterceptor;
@@ -31,32 +32,33 @@ record BridgedReactiveBreaker(ReactiveCircuitBreaker breaker) implements Reactiv
 
   @Override
   public <T> Mono<T> run(Mono<T> call, Function<Throwable, Mono<T>> fallback) {
-    return Mono.defer(() -> {
-      AtomicReference<Ticket> ticket = new AtomicReference<>(Ticket.NONE);
-      Mono<T> guarded = assemble(ticket, () -> breaker.run(call, fallback));
-      return Subscriptions.afterAnswer(ticket.get(), guarded);
-    });
+    return Mono.defer(subscriptions(ticket -> breaker.run(call, fallback), Subscriptions::afterAnswer));
   }
 
   @Override
   public <T> Flux<T> run(Flux<T> call, Function<Throwable, Flux<T>> fallback) {
-    return Flux.defer(() -> {
-      AtomicReference<Ticket> ticket = new AtomicReference<>(Ticket.NONE);
-      Flux<T> stream = Flux.defer(() -> Subscriptions.asStream(ticket.get(), call));
-      Flux<T> guarded = assemble(ticket, () -> breaker.run(stream, fallback));
-      return Subscriptions.afterAnswer(ticket.get(), guarded);
-    });
+    return Flux.defer(subscriptions(
+        ticket -> breaker.run(Flux.defer(() -> Subscriptions.asStream(ticket.get(), call)), fallback),
+        Subscriptions::afterAnswer));
   }
 
-  private static <P> P assemble(AtomicReference<Ticket> ticket, Supplier<P> run) {
-    try {
-      return BridgedRegistry.substituting(bridged -> {
-        ticket.set(bridged.request());
-        return SingleCall.view(bridged, ticket.get());
-      }, run);
-    } catch (RuntimeException | Error error) {
-      ticket.get().report(Outcome.CANCELLED);
-      throw error;
-    }
+  /** The first publisher is assembled at once, because that registers the breaker and its meters. */
+  private static <P> Supplier<P> subscriptions(Function<Supplier<Ticket>, P> run, BiFunction<Ticket, P, P> afterAnswer) {
+    AtomicReference<Supplier<P>> first = new AtomicReference<>(assemble(run, afterAnswer));
+    return () -> Objects.requireNonNullElseGet(first.getAndSet(null), () -> assemble(run, afterAnswer)).get();
+  }
+
+  /** Assembles the publisher of one subscription. The result requests its ticket. */
+  private static <P> Supplier<P> assemble(Function<Supplier<Ticket>, P> run, BiFunction<Ticket, P, P> afterAnswer) {
+    AtomicReference<BridgedBreaker> found = new AtomicReference<>();
+    AtomicReference<Ticket> ticket = new AtomicReference<>(Ticket.NONE);
+    P guarded = BridgedRegistry.substituting(bridged -> {
+      found.set(bridged);
+      return SingleCall.view(bridged, ticket::get);
+    }, () -> run.apply(ticket::get));
+    return () -> {
+      ticket.set(found.get() == null ? Ticket.NONE : found.get().request());
+      return afterAnswer.apply(ticket.get(), guarded);
+    };
   }
 }

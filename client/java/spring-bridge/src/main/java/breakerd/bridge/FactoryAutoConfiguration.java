@@ -1,6 +1,7 @@
 package breakerd.bridge;
 
 import org.springframework.boot.autoconfigure.AutoConfiguration;
+import org.springframework.boot.autoconfigure.AutoConfigureOrder;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.cloud.client.circuitbreaker.CircuitBreakerFactory;
@@ -10,15 +11,20 @@ import org.springframework.context.annotation.Condition;
 import org.springframework.context.annotation.ConditionContext;
 import org.springframework.context.annotation.Conditional;
 import org.springframework.context.annotation.Configuration;
+import org.springframework.core.Ordered;
 import org.springframework.core.type.AnnotatedTypeMetadata;
 import org.springframework.util.ClassUtils;
 import reactor.core.publisher.Mono;
 
-/** Provides Spring Cloud's circuit breaker factories if no other implementation does. */
+/**
+ * Provides Spring Cloud's circuit breaker factories if no other implementation does.
+ *
+ * <p>It follows resilience4j's configurations by its order, and must not name them. That would move them before Micrometer's,
+ * and they would then set up neither traces nor meters.
+ */
+@AutoConfigureOrder(Ordered.LOWEST_PRECEDENCE)
 @AutoConfiguration(
     afterName = {
-      "org.springframework.cloud.circuitbreaker.resilience4j.Resilience4JAutoConfiguration",
-      "org.springframework.cloud.circuitbreaker.resilience4j.ReactiveResilience4JAutoConfiguration",
       "org.springframework.cloud.circuitbreaker.springretry.SpringRetryAutoConfiguration",
       "org.springframework.cloud.circuitbreaker.retry.FrameworkRetryAutoConfiguration",
       "com.alibaba.cloud.circuitbreaker.sentinel.SentinelCircuitBreakerAutoConfiguration",

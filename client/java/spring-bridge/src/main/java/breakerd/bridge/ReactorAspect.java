@@ -21,7 +21,8 @@ final class ReactorAspect extends ReactorCircuitBreakerAspectExt {
   private static <T> Mono<T> guard(BridgedBreaker breaker, Mono<T> call) {
     return call.transformDeferred(source -> {
       Ticket ticket = breaker.request();
-      return Subscriptions.afterAnswer(ticket, source.transform(CircuitBreakerOperator.of(SingleCall.view(breaker, ticket))));
+      return Subscriptions.afterAnswer(ticket,
+          source.transform(CircuitBreakerOperator.of(SingleCall.view(breaker, () -> ticket))));
     });
   }
 
@@ -29,7 +30,7 @@ final class ReactorAspect extends ReactorCircuitBreakerAspectExt {
     return call.transformDeferred(source -> {
       Ticket ticket = breaker.request();
       return Subscriptions.afterAnswer(ticket,
-          Subscriptions.asStream(ticket, source).transform(CircuitBreakerOperator.of(SingleCall.view(breaker, ticket))));
+          Subscriptions.asStream(ticket, source).transform(CircuitBreakerOperator.of(SingleCall.view(breaker, () -> ticket))));
     });
   }
 }

@@ -4,6 +4,7 @@ import breakerd.BreakerClient;
 import breakerd.Service;
 import java.nio.charset.StandardCharsets;
 import java.util.Map;
+import java.util.Optional;
 import java.util.regex.Pattern;
 import org.springframework.util.DigestUtils;
 import org.springframework.util.PatternMatchUtils;
@@ -23,15 +24,24 @@ final class Services {
   /** The patterns of breaker names for each service. */
   private final Map<String, String[]> patterns;
 
-  Services(BreakerClient client, Map<String, String[]> patterns) {
+  private final String application;
+
+  Services(BreakerClient client, Map<String, String[]> patterns, String application) {
     this.client = client;
     this.patterns = patterns;
+    this.application = application;
   }
 
+  /** A mapped service is shared by choice. Any other is claimed, so that the agent notices a collision. */
   Service of(String breaker) {
-    return client.service(valid(patterns.entrySet().stream()
+    Optional<String> mapped = patterns.entrySet().stream()
         .filter(entry -> PatternMatchUtils.simpleMatch(entry.getValue(), breaker))
-        .map(Map.Entry::getKey).findFirst().orElse(breaker)));
+        .map(Map.Entry::getKey).findFirst();
+    Service service = client.service(valid(mapped.orElse(breaker)));
+    if (mapped.isEmpty()) {
+      service.claim(application);
+    }
+    return service;
   }
 
   private static String valid(String name) {

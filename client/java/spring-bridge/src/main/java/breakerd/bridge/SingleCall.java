@@ -4,12 +4,13 @@ import io.github.resilience4j.circuitbreaker.CircuitBreaker;
 import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.Method;
 import java.lang.reflect.Proxy;
+import java.util.function.Supplier;
 import org.springframework.aop.support.AopUtils;
 
 /** A view of a breaker for one call. Its outcome reaches the right permit from any thread, through resilience4j's decorators. */
-record SingleCall(BridgedBreaker breaker, Ticket ticket) implements InvocationHandler {
+record SingleCall(BridgedBreaker breaker, Supplier<Ticket> ticket) implements InvocationHandler {
   /** After a cancellation, the creator reports the ticket: Spring Cloud cancels a call first, and then records its timeout. */
-  static CircuitBreaker view(BridgedBreaker breaker, Ticket ticket) {
+  static CircuitBreaker view(BridgedBreaker breaker, Supplier<Ticket> ticket) {
     return (CircuitBreaker) Proxy.newProxyInstance(
         SingleCall.class.getClassLoader(), new Class<?>[] {CircuitBreaker.class}, new SingleCall(breaker, ticket));
   }
@@ -17,11 +18,11 @@ record SingleCall(BridgedBreaker breaker, Ticket ticket) implements InvocationHa
   @Override
   public Object invoke(Object proxy, Method method, Object[] arguments) throws Throwable {
     return switch (method.getName()) {
-      case "tryAcquirePermission" -> breaker.admit(ticket);
+      case "tryAcquirePermission" -> breaker.admit(ticket.get());
       case "releasePermission" -> AopUtils.invokeJoinpointUsingReflection(breaker.machine(), method, arguments);
       case "onSuccess", "onResult", "onError" -> {
         Throwable error = method.getName().equals("onError") ? (Throwable) arguments[2] : null;
-        breaker.end(ticket, error, machine -> AopUtils.invokeJoinpointUsingReflection(machine, method, arguments));
+        breaker.end(ticket.get(), error, machine -> AopUtils.invokeJoinpointUsingReflection(machine, method, arguments));
         yield null;
       }
       // Spring Cloud's Customizer.once may use the breaker as a key.

@@ -5,8 +5,8 @@ import io.github.resilience4j.circuitbreaker.CircuitBreakerConfig;
 import java.util.concurrent.atomic.LongAdder;
 import java.util.function.Consumer;
 
-/** The process's own calls while the agent decides, in resilience4j's sliding window. It never opens. */
-final class Window implements CircuitBreaker.Metrics {
+/** The process's own calls while the agent decides alone, in resilience4j's sliding window. It never opens. */
+final class Window {
   final CircuitBreaker recorder;
   private final LongAdder rejected = new LongAdder();
 
@@ -32,48 +32,55 @@ final class Window implements CircuitBreaker.Metrics {
     rejected.increment();
   }
 
-  @Override
-  public long getNumberOfNotPermittedCalls() {
-    return rejected.sum();
+  /** Returns the metrics of a state machine, and adds the calls that the agent has rejected. */
+  CircuitBreaker.Metrics withRejections(CircuitBreaker machine) {
+    return new Counts(machine.getMetrics(), rejected);
   }
 
-  @Override
-  public float getFailureRate() {
-    return recorder.getMetrics().getFailureRate();
-  }
+  private record Counts(CircuitBreaker.Metrics calls, LongAdder rejected) implements CircuitBreaker.Metrics {
+    @Override
+    public long getNumberOfNotPermittedCalls() {
+      return calls.getNumberOfNotPermittedCalls() + rejected.sum();
+    }
 
-  @Override
-  public float getSlowCallRate() {
-    return recorder.getMetrics().getSlowCallRate();
-  }
+    @Override
+    public float getFailureRate() {
+      return calls.getFailureRate();
+    }
 
-  @Override
-  public int getNumberOfSlowCalls() {
-    return recorder.getMetrics().getNumberOfSlowCalls();
-  }
+    @Override
+    public float getSlowCallRate() {
+      return calls.getSlowCallRate();
+    }
 
-  @Override
-  public int getNumberOfSlowSuccessfulCalls() {
-    return recorder.getMetrics().getNumberOfSlowSuccessfulCalls();
-  }
+    @Override
+    public int getNumberOfSlowCalls() {
+      return calls.getNumberOfSlowCalls();
+    }
 
-  @Override
-  public int getNumberOfSlowFailedCalls() {
-    return recorder.getMetrics().getNumberOfSlowFailedCalls();
-  }
+    @Override
+    public int getNumberOfSlowSuccessfulCalls() {
+      return calls.getNumberOfSlowSuccessfulCalls();
+    }
 
-  @Override
-  public int getNumberOfBufferedCalls() {
-    return recorder.getMetrics().getNumberOfBufferedCalls();
-  }
+    @Override
+    public int getNumberOfSlowFailedCalls() {
+      return calls.getNumberOfSlowFailedCalls();
+    }
 
-  @Override
-  public int getNumberOfFailedCalls() {
-    return recorder.getMetrics().getNumberOfFailedCalls();
-  }
+    @Override
+    public int getNumberOfBufferedCalls() {
+      return calls.getNumberOfBufferedCalls();
+    }
 
-  @Override
-  public int getNumberOfSuccessfulCalls() {
-    return recorder.getMetrics().getNumberOfSuccessfulCalls();
+    @Override
+    public int getNumberOfFailedCalls() {
+      return calls.getNumberOfFailedCalls();
+    }
+
+    @Override
+    public int getNumberOfSuccessfulCalls() {
+      return calls.getNumberOfSuccessfulCalls();
+    }
   }
 }

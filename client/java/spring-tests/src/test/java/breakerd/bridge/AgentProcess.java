@@ -31,8 +31,14 @@ final class AgentProcess {
     }
   }
 
-  void control(String verb, String service) throws Exception {
-    run(PROGRAMS + "/breakerctl", "--socket", socket.toString(), "--deadline", "30s", "--namespace", "shop", verb, service);
+  String control(String verb, String argument) throws Exception {
+    return run(PROGRAMS + "/breakerctl", "--socket", socket.toString(), "--deadline", "30s",
+        "--namespace", "shop", verb, argument);
+  }
+
+  void reload(String configuration) throws Exception {
+    Files.writeString(directory.resolve("agent.yaml"), configuration);
+    signal("HUP");
   }
 
   void signal(String name) throws Exception {
@@ -43,9 +49,10 @@ final class AgentProcess {
     process.destroyForcibly().waitFor();
   }
 
-  private static void run(String... command) throws Exception {
+  private static String run(String... command) throws Exception {
     Process child = new ProcessBuilder(command).redirectErrorStream(true).start();
     String output = new String(child.getInputStream().readAllBytes(), StandardCharsets.UTF_8);
     assertThat(child.waitFor()).as(output).isZero();
+    return output;
   }
 }

@@ -18,6 +18,7 @@ import java.net.URI;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
 import org.awaitility.Awaitility;
@@ -150,6 +151,21 @@ class ApplicationTest {
     assertThat(actuator("health")).contains("\"unavailable\"").doesNotContain("DOWN");
     assertThat(actuator("health/liveness")).contains("UP");
     assertThat(meters.get("breakerd.agent.available").gauge().value()).isZero();
+  }
+
+  @Test
+  void actuatorsTransitionAppliesAndAnswersWithTheTrueState() {
+    assertThat(update("switched", "FORCE_OPEN")).contains("\"FORCED_OPEN\"");
+    assertThat(Style.METHOD.call(shop, "switched", Mono.just("ok"))).isEqualTo("CallNotPermittedException");
+    assertThat(update("switched", "CLOSE")).contains("\"CLOSED\"");
+    assertThat(Style.METHOD.call(shop, "switched", Mono.just("ok"))).isEqualTo("ok");
+    FAKE.openBreaker("switched");
+    assertThat(update("switched", "CLOSE")).contains("\"OPEN\"");
+  }
+
+  private static String update(String breaker, String state) {
+    return RestClient.create().post().uri(address() + "/actuator/circuitbreakers/" + breaker)
+        .body(Map.of("updateState", state)).retrieve().body(String.class);
   }
 
   private static URI address() {

@@ -29,14 +29,20 @@ import java.util.function.Consumer;
 import java.util.function.Function;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
+import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 
 class BreakerTest {
   private final FakeBreakerClient fake = new FakeBreakerClient();
-  private final Services services = new Services(fake, Map.of());
+  private final Services services = new Services(fake, Map.of(), "shop");
   private final Bridge bridge = new Bridge(fake, services);
   private final CircuitBreakerRegistry registry = BridgedRegistry.of(CircuitBreakerRegistry.ofDefaults(), bridge);
   private final CircuitBreaker pay = registry.circuitBreaker("pay");
+
+  @AfterEach
+  void close() {
+    bridge.close();
+  }
 
   @Test
   void manualTransitionsAreAsWithoutTheBridge() {

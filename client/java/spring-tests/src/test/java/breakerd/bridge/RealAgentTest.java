@@ -19,6 +19,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Supplier;
+import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import org.awaitility.Awaitility;
 import org.junit.jupiter.api.AfterAll;
@@ -29,6 +30,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
+import org.springframework.cloud.client.circuitbreaker.CircuitBreakerFactory;
 import org.springframework.context.ConfigurableApplicationContext;
 import reactor.blockhound.BlockHound;
 import reactor.core.Disposable;
@@ -54,9 +56,12 @@ class RealAgentTest {
         services:
           limited/*: {circuit_breaker: {max_concurrent: 1}}
           listed: {circuit_breaker: {exceptions: [java.io.IOException, resilience4j]}}
-        """);
+          killed: {}
+        """ + Arrays.stream(Style.values()).map(style -> "  " + style + ": {}\n").collect(Collectors.joining()));
     agent.start();
-    shop = Shop.start(null, "breakerd.socket=" + agent.socket, "breakerd.namespace=shop", "breakerd.deadline=5s",
+    shop = Shop.start(null, "breakerd.socket=" + agent.socket, "breakerd.deadline=5s",
+        "spring.application.name=shop", "breakerd.namespace=${spring.application.name}",
+        "resilience4j.circuitbreaker.configs.fragile.sliding-window-size=2",
         "spring.main.web-application-type=none");
     client = shop.getBean(BreakerClient.class);
     // A contended lock, as in resilience4j's window, parks a thread without waiting for anything slow.
@@ -95,6 +100,21 @@ class RealAgentTest {
     }
     await().untilAsserted(() -> assertThat(Style.values())
         .allMatch(style -> style.call(shop, style.name(), OK).equals("ok") && breaker(style.name()).getState() == State.CLOSED));
+  }
+
+  @ParameterizedTest
+  @EnumSource
+  void thresholdsApplyWithoutAnEntry(Style style) {
+    String name = "unlisted-" + style;
+    assertThat(Stream.generate(() -> style.call(shop, name, DOWN)).limit(10).filter(REJECTED::equals)).hasSize(6);
+    assertThat(breaker(name).getState()).isEqualTo(State.OPEN);
+  }
+
+  @Test
+  void thresholdsOfAGroupApply() {
+    CircuitBreakerFactory<?, ?> factory = shop.getBean(CircuitBreakerFactory.class);
+    Supplier<String> call = () -> factory.create("member", "fragile").run(DOWN::block, error -> error.getClass().getSimpleName());
+    assertThat(Stream.generate(call).limit(10).filter(REJECTED::equals)).hasSize(8);
   }
 
   @ParameterizedTest

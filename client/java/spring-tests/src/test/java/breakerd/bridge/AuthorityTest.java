@@ -1,0 +1,239 @@
+package breakerd.bridge;
+
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.awaitility.Awaitility.await;
+
+import breakerd.BreakerClient;
+import breakerd.Outcome;
+import breakerd.Service;
+import io.github.resilience4j.circuitbreaker.CallNotPermittedException;
+import io.github.resilience4j.circuitbreaker.CircuitBreaker;
+import io.github.resilience4j.circuitbreaker.CircuitBreaker.State;
+import io.github.resilience4j.circuitbreaker.CircuitBreakerConfig;
+import io.github.resilience4j.circuitbreaker.CircuitBreakerRegistry;
+import java.io.IOException;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.logging.Level;
+import java.util.logging.Logger;
+import java.util.stream.IntStream;
+import org.awaitility.Awaitility;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+
+/** Who decides, and which state is shown, with a real agent. */
+class AuthorityTest {
+  private static final CircuitBreakerConfig STRICT = CircuitBreakerConfig.custom().slidingWindowSize(4)
+      .permittedNumberOfCallsInHalfOpenState(3).waitDurationInOpenState(Duration.ofHours(1)).build();
+
+  private AgentProcess agent;
+  private BreakerClient client;
+  private Bridge bridge;
+  private CircuitBreakerRegistry registry;
+
+  @BeforeEach
+  void start(@TempDir Path directory) throws IOException {
+    Awaitility.setDefaultPollInterval(Duration.ofMillis(5));
+    Awaitility.setDefaultTimeout(Duration.ofSeconds(60));
+    agent = new AgentProcess(directory, """
+        services:
+          listed: {circuit_breaker: {failure_threshold: 7}}
+          watched: {circuit_breaker: {failure_threshold: 2, enforce: 0%}}
+          probed: {circuit_breaker: {failure_threshold: 1, recovery_timeout: 10ms, half_open: {permits: 8}, ramp: off}}
+        """);
+    agent.start();
+    client = connect();
+    bridge = new Bridge(client, new Services(client, Map.of("mapped", new String[] {"alias"}), "cart"));
+    registry = BridgedRegistry.of(CircuitBreakerRegistry.of(STRICT), bridge);
+  }
+
+  @AfterEach
+  void stop() throws InterruptedException {
+    bridge.close();
+    client.close();
+    agent.kill();
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"unlisted", "watched"})
+  void tripsTransitionsAndResetsAreAsWithoutTheBridge(String name) {
+    assertThat(history(registry.circuitBreaker(name))).isEqualTo(history(CircuitBreaker.of(name, STRICT)))
+        .contains(State.OPEN, State.HALF_OPEN);
+  }
+
+  private List<Object> history(CircuitBreaker breaker) {
+    List<Object> seen = new ArrayList<>();
+    breaker.getEventPublisher().onEvent(event -> seen.add(event.getEventType()));
+    List<Runnable> steps = List.of(
+        () -> fail(breaker, 6), breaker::transitionToClosedState, () -> succeed(breaker, 1),
+        breaker::transitionToOpenState, () -> succeed(breaker, 1), breaker::transitionToHalfOpenState, () -> succeed(breaker, 3),
+        () -> fail(breaker, 3), breaker::reset, () -> fail(breaker, 3), () -> succeed(breaker, 2),
+        breaker::transitionToHalfOpenState, () -> fail(breaker, 4), breaker::reset, () -> succeed(breaker, 1));
+    for (Runnable step : steps) {
+      step.run();
+      seen.addAll(List.of(breaker.getState(), breaker.getMetrics().getNumberOfFailedCalls(),
+          breaker.getMetrics().getNumberOfNotPermittedCalls()));
+    }
+    return seen;
+  }
+
+  @Test
+  void agentCountsCallsInShadowMode() {
+    assertThat(fail(registry.circuitBreaker("watched"), 9)).isEqualTo(4);
+    assertThat(client.service("watched").state()).isEqualTo(breakerd.State.OPEN);
+  }
+
+  @Test
+  void entryReplacesTheThresholdsAlsoAfterAReload() throws Exception {
+    assertThat(fail(registry.circuitBreaker("listed"), 9)).isEqualTo(7);
+    CircuitBreaker later = registry.circuitBreaker("later");
+    assertThat(fail(later, 9)).isEqualTo(4);
+    List<State> states = states(later);
+    agent.reload("services: {later: {circuit_breaker: {failure_threshold: 50}}}");
+    await().until(() -> states.equals(List.of(State.CLOSED)));
+    assertThat(fail(registry.circuitBreaker("later"), 9)).isEqualTo(9);
+  }
+
+  @Test
+  void thresholdsMayChangeAtRunTime() {
+    assertThat(fail(registry.circuitBreaker("pay"), 3)).isEqualTo(3);
+    registry.replace("pay", CircuitBreaker.of("pay", CircuitBreakerConfig.from(STRICT).slidingWindowSize(2).build()));
+    assertThat(fail(registry.circuitBreaker("pay"), 9)).isEqualTo(2);
+  }
+
+  @Test
+  void failedTrialsDoNotOpenTheAgentsBreaker() {
+    CircuitBreaker pay =
+        registry.circuitBreaker("pay", CircuitBreakerConfig.from(STRICT).waitDurationInOpenState(Duration.ofMillis(1)).build());
+    for (int failure = 0; failure < 13; failure++) {
+      await().until(() -> fail(pay, 1) == 1);
+    }
+    assertThat(client.service("pay").state()).isEqualTo(breakerd.State.CLOSED);
+    await().until(() -> succeed(pay, 1) == 1 && pay.getState() == State.CLOSED);
+  }
+
+  @Test
+  void failedProbesDoNotOpenTheApplicationsBreaker() {
+    CircuitBreaker pay = registry.circuitBreaker("pay", CircuitBreakerConfig.from(STRICT).slidingWindowSize(12).build());
+    List<State> states = states(pay);
+    for (int failure = 0; failure < 12; failure++) {
+      await().until(() -> fail(pay, 1) == 1);
+    }
+    assertThat(states).containsExactly(State.OPEN);
+    assertThat(pay.getMetrics().getNumberOfFailedCalls()).isEqualTo(10);
+    await().until(() -> succeed(pay, 1) == 1 && pay.getMetrics().getNumberOfFailedCalls() == 0);
+    assertThat(pay.getState()).isIn(State.HALF_OPEN, State.CLOSED);
+  }
+
+  @Test
+  void operatorOverridesAnOpenBreaker() throws Exception {
+    CircuitBreaker pay = registry.circuitBreaker("pay");
+    fail(pay, 4);
+    agent.control("disable", "pay");
+    await().until(() -> pay.getState() == State.DISABLED);
+    assertThat(fail(pay, 9)).isEqualTo(9);
+  }
+
+  @Test
+  void closingSaysThatTheAgentStillRejects() {
+    CircuitBreaker pay = registry.circuitBreaker("pay");
+    Service sameHost = client.service("pay");
+    IntStream.range(0, 10).forEach(call -> sameHost.acquire().report(Outcome.TIMEOUT));
+    client.flush();
+    List<String> log = new CopyOnWriteArrayList<>();
+    Logger logger = Logger.getLogger("breakerd");
+    logger.setLevel(Level.WARNING);
+    logger.setFilter(record -> !log.add(record.getLevel() + " " + record.getMessage()));
+    try {
+      pay.reset();
+    } finally {
+      logger.setFilter(null);
+      logger.setLevel(null);
+    }
+    assertThat(log).singleElement().asString().startsWith("WARNING").contains("is OPEN", "still rejects calls to \"pay\"");
+    assertThat(pay.getState()).isEqualTo(State.OPEN);
+    assertThat(succeed(pay, 1)).isZero();
+  }
+
+  @Test
+  void consumerThatPausesOnOpenLosesNoMessageAndResumes() {
+    CircuitBreaker sink = registry.circuitBreaker("probed",
+        CircuitBreakerConfig.from(STRICT).waitDurationInOpenState(Duration.ofMillis(300)).build());
+    List<State> states = states(sink);
+    for (int probes = 0; probes < 3; probes++) {
+      assertThat(fail(sink, 1)).isOne();
+      int transitions = 2 * probes + 2;
+      await().until(() -> states.size() == transitions);
+    }
+    assertThat(succeed(sink, 9)).isEqualTo(9);
+    await().untilAsserted(() -> assertThat(states)
+        .containsExactly(State.OPEN, State.HALF_OPEN, State.OPEN, State.HALF_OPEN, State.OPEN, State.HALF_OPEN, State.CLOSED));
+  }
+
+  @Test
+  void pausedConsumerResumesIfTheAgentDies() throws InterruptedException {
+    CircuitBreaker sink = registry.circuitBreaker("listed");
+    List<State> states = states(sink);
+    fail(sink, 7);
+    await().until(() -> states.equals(List.of(State.OPEN)));
+    agent.kill();
+    await().until(() -> states.equals(List.of(State.OPEN, State.HALF_OPEN)));
+  }
+
+  @Test
+  void nameOfTwoApplicationsRaisesANoticeUnlessItIsMapped() throws Exception {
+    try (BreakerClient other = connect()) {
+      Services tax = new Services(other, Map.of("mapped", new String[] {"alias"}), "tax");
+      for (String name : List.of("alias", "default")) {
+        succeed(registry.circuitBreaker(name), 1);
+        tax.of(name).execute(() -> "ok");
+      }
+      await().untilAsserted(() -> assertThat(agent.control("status", "--format=json")).containsOnlyOnce("name_collision")
+          .containsPattern("cart.*tax"));
+    }
+  }
+
+  private BreakerClient connect() {
+    BreakerClient connecting = BreakerClient.create(new BreakerClient.Options(agent.socket, Duration.ofSeconds(5), "", "shop"));
+    await().until(connecting::isAgentAvailable);
+    return connecting;
+  }
+
+  private static List<State> states(CircuitBreaker breaker) {
+    List<State> states = new CopyOnWriteArrayList<>();
+    breaker.getEventPublisher().onStateTransition(event -> states.add(event.getStateTransition().getToState()));
+    return states;
+  }
+
+  private long fail(CircuitBreaker breaker, int calls) {
+    return arrivals(breaker, calls, () -> {
+      throw new IllegalStateException();
+    });
+  }
+
+  private long succeed(CircuitBreaker breaker, int calls) {
+    return arrivals(breaker, calls, () -> {});
+  }
+
+  /** Returns how many calls have reached the service. The agent has counted each before the next one starts. */
+  private long arrivals(CircuitBreaker breaker, int calls, Runnable service) {
+    return IntStream.range(0, calls).filter(call -> {
+      try {
+        breaker.executeRunnable(service);
+        return true;
+      } catch (CallNotPermittedException | IllegalStateException error) {
+        return error instanceof IllegalStateException;
+      } finally {
+        client.flush();
+      }
+    }).count();
+  }
+}
