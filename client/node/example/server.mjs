@@ -1,12 +1,12 @@
 // Serves /price with the answer of $PAYMENTS_URL, or with a fallback.
 
-import { Client, guardFetch, guardRoute } from "breakerd";
+import { Client, guardFetch, guardRoute, rejectionOf } from "breakerd";
 import express from "express";
 
 const { PAYMENTS_URL, HOST = "127.0.0.1", PORT = "8080" } = process.env;
 const client = new Client();
 // The request shares the permit of the route around it, so each call counts once.
-const fetchPayments = guardFetch(client, { name: () => "payments" });
+const fetchPayments = guardFetch(client, { name: () => "payments", rejectAsNetworkError: true });
 const fallback = (request, response, cause) => response.type("text").send(`fallback: ${cause.message}\n`);
 
 const app = express();
@@ -16,7 +16,7 @@ app.get("/price", guardRoute(client.service("payments"), { fallback }), async (r
     if (!answer.ok) throw new Error(`HTTP ${answer.status}`);
     response.type("text").send(`price: ${await answer.text()}`);
   } catch (error) {
-    fallback(request, response, error);
+    fallback(request, response, rejectionOf(error) ?? error);
   }
 });
 app.listen(PORT, HOST);

@@ -1,4 +1,4 @@
-// Observes the body of a successful response, and ends the call with it.
+// Observes the body of a response, limits each wait for it, and ends the call with it.
 
 import { Readable } from "node:stream";
 import type { ReadableStreamReadResult, UnderlyingSource } from "node:stream/web";
@@ -100,7 +100,7 @@ class Download {
     this.limit.signal.throwIfAborted();
     this.isAwaited = true;
     // The policy's timeout limits each wait, so that it ends a stalled body but not a long one.
-    if (!this.hasEnded) this.limit.startTimer();
+    this.limit.startTimer();
     const chunk = (await this.reads.shift())?.value;
     this.limit.stopTimer();
     this.isAwaited = false;

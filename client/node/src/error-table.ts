@@ -31,5 +31,23 @@ export const RULES = [
 
 // prettier-ignore
 export const TYPES = [
-  { code: "connect", types: ["PROTOCOL_CONNECTION_LOST"] },
+  { code: "connect", types: ["ECONNREFUSED", "ECONNRESET", "EHOSTDOWN", "EPIPE", "UND_ERR_SOCKET",
+    "CONNECTION_CLOSED", "POOL_NONEONLINE", "PROTOCOL_CONNECTION_LOST", "PROTOCOL_ENQUEUE_AFTER_FATAL_ERROR",
+    "ClusterAllFailedError", "MaxRetriesPerRequestError", "SequelizeConnectionError",
+    "SequelizeConnectionRefusedError", "SequelizeHostNotFoundError", "SequelizeHostNotReachableError", "P1001",
+    "P1011", "P1017"] },
+  { code: "timeout", types: ["ECONNABORTED", "ESOCKETTIMEDOUT", "ETIMEDOUT",
+    "SequelizeConnectionAcquireTimeoutError", "SequelizeConnectionTimedOutError", "P1002", "P1008", "P2024",
+    "P6004"] },
+  { code: "no_rows", types: ["EntityNotFoundError", "QueryResultError", "SequelizeEmptyResultError", "P2025"] },
+  { code: "constraint", types: ["SequelizeUniqueConstraintError", "P2002", "P2003", "P2004", "P2011"] },
+  { code: "conflict", types: ["OptimisticLockError", "OptimisticLockVersionMismatchError",
+    "SequelizeOptimisticLockError", "WatchError"] },
+  { code: "misuse", types: ["MAX_PARAMETERS_EXCEEDED", "NOT_TAGGED_CALL", "UNDEFINED_VALUE", "UNSAFE_TRANSACTION",
+    "EntityPropertyNotFoundError", "PrismaClientValidationError", "SequelizeAssociationError",
+    "SequelizeBulkRecordError", "SequelizeEagerLoadingError", "SequelizeInstanceError", "SequelizeQueryError",
+    "SequelizeScopeError", "SequelizeValidationError"] },
+  { code: "control_flow", types: ["BAILOUT_TO_CLIENT_SIDE_RENDERING", "DYNAMIC_SERVER_USAGE",
+    "HANGING_PROMISE_REJECTION", "NEXT_HTTP_ERROR_FALLBACK", "NEXT_NOT_FOUND", "NEXT_PRERENDER_INTERRUPTED",
+    "NEXT_REDIRECT", "DelayedError", "WaitingChildrenError", "WaitingError", "bullmq:rateLimitExceeded"] },
 ] as const;

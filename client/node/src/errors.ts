@@ -1,16 +1,18 @@
 // Classifies errors, as agent/docs/outcomes.md specifies.
 
+import { outcomeOfCode, outcomeOfType } from "./codes";
 import { outcomeOfDatabaseError } from "./database";
+import { guessOutcome } from "./deprecated";
 import {
   ABANDONED,
   ABORTED,
   CALLERS_ACT,
   CANCELLED,
-  CONNECT,
   GOAWAY,
   isFailure,
   type Outcome,
   outcomeOfStatus,
+  OWN_FAULT,
   SEVERITY,
   statusOf,
   SUCCESS,
@@ -21,27 +23,10 @@ import { isObject, namesOf, property, text } from "./shape";
 
 const OWN_FAULTS =
   /\b(ENOTFOUND|EAI_AGAIN|EMFILE|ENFILE|EADDRNOTAVAIL|ENETDOWN|ENETUNREACH|EHOSTUNREACH|ENOBUFS|Name resolution)\b/;
-const NETWORK_ERRORS = /^(ECONNREFUSED|ECONNRESET|EPIPE|EHOSTDOWN|UND_ERR_SOCKET)$/;
 /** The messages of undici and of `node:http2` for a graceful `GOAWAY`. */
 const GOAWAYS =
   /^(HTTP\/2: "GOAWAY" frame received with code 0|New streams cannot be created after receiving a GOAWAY)$/;
-const TIMEOUTS = /TIMEOUT$|^(ETIMEDOUT|ESOCKETTIMEDOUT|ECONNABORTED)$/;
 const TIMEOUT_WORDS = /\b(timeout|timed out|deadline)\b/i;
-const AWS_THROTTLING = new Set([
-  "BandwidthLimitExceeded",
-  "EC2ThrottledException",
-  "LimitExceededException",
-  "PriorRequestNotComplete",
-  "ProvisionedThroughputExceededException",
-  "RequestLimitExceeded",
-  "RequestThrottled",
-  "RequestThrottledException",
-  "SlowDown",
-  "ThrottledException",
-  "Throttling",
-  "ThrottlingException",
-  "TooManyRequestsException",
-]);
 /** Where errors keep their cause: the standard, Sequelize, TypeORM, Objection and node-redis. */
 const CAUSE_KEYS = ["cause", "original", "driverError", "nativeError", "originalError"];
 const CAUSES_MAX = 10;
@@ -53,6 +38,14 @@ export function attributeToCaller(error: unknown): void {
   if (isObject(error)) callersErrors.add(error);
 }
 
+/** Returns the rejection that an error is, or that it has among its causes. */
+export function rejectionOf(error: unknown): RejectedError | undefined {
+  let rejection: RejectedError | undefined;
+  for (let cause = error, depth = 0; isObject(cause) && depth < CAUSES_MAX; cause = causeOf(cause), depth++)
+    if (cause instanceof RejectedError) rejection = cause;
+  return rejection;
+}
+
 /** Classifies an error by the innermost of its causes that has a meaning. */
 export function outcomeOfError(error: unknown, depth = 0): Outcome {
   const classes: string[] = [];
@@ -61,9 +54,9 @@ export function outcomeOfError(error: unknown, depth = 0): Outcome {
   for (let cause = error; isObject(cause) && depth < CAUSES_MAX; cause = causeOf(cause), depth++) {
     if (cause instanceof RejectedError) return CANCELLED;
     if (callersErrors.has(cause)) return CALLERS_ACT;
-    const names = namesOf(cause);
-    classes.push(...names);
-    const found = outcomeOfCause(cause, names, depth);
+    classes.push(...namesOf(cause));
+    const found = outcomeOfCause(cause, depth);
+    if (found === CALLERS_ACT) return found;
     // Libraries implement their timeouts by aborting the request.
     if (found && outcome?.result !== "timeout") {
       if (outcome?.kind && isFailure(outcome) && isFailure(found)) classes.push(outcome.kind);
@@ -102,7 +95,7 @@ function describesTimeout(error: unknown): boolean {
   return text(error, "name") === "Error" && TIMEOUT_WORDS.test(text(error, "message"));
 }
 
-function outcomeOfCause(cause: object, names: readonly string[], depth: number): Outcome | undefined {
+function outcomeOfCause(cause: object, depth: number): Outcome | undefined {
   const [name, code, members] = [text(cause, "name"), text(cause, "code"), property(cause, "errors")];
   if (name === "AggregateError" && Array.isArray(members) && members.length > 0) {
     const rank = (of: Outcome): number => SEVERITY.indexOf(of.result) - (of.ownFault ? 0.5 : 0);
@@ -115,15 +108,15 @@ function outcomeOfCause(cause: object, names: readonly string[], depth: number):
   if (typeof number === "number" && "metadata" in cause) return outcomeOfGrpc(number, text(cause, "details"));
   const response = property(cause, "response") ?? cause;
   const status = statusOf(response) ?? statusOf(cause) ?? property(property(cause, "$metadata"), "httpStatusCode");
-  if (("$metadata" in cause || "retryable" in cause) && names.some((each) => AWS_THROTTLING.has(each)))
-    return { result: "throttled", kind: "http_429", classes: status === 503 ? ["http_503"] : [] };
+  const isAws = "$metadata" in cause || "retryable" in cause;
+  const throttled = isAws && (outcomeOfCode(`aws_${name}`) ?? outcomeOfCode(`aws_${code}`));
+  if (throttled) return { ...throttled, classes: status === 503 ? ["http_503"] : [] };
   if (typeof status === "number" && status >= 300) return outcomeOfStatus(status, property(response, "headers"));
-  if (OWN_FAULTS.test(code)) return { ...CONNECT, ownFault: true };
+  if (OWN_FAULTS.test(code)) return OWN_FAULT;
   if (GOAWAYS.test(text(cause, "message"))) return GOAWAY;
-  if (NETWORK_ERRORS.test(code)) return CONNECT;
-  const ofDatabase = outcomeOfDatabaseError(cause, names);
-  if (ofDatabase) return ofDatabase;
-  if (name.includes("Timeout") || TIMEOUTS.test(code)) return TIMEOUT;
+  const known = outcomeOfDatabaseError(cause) ?? outcomeOfType(cause) ?? guessOutcome(cause);
+  if (known) return known;
+  if (name.includes("Timeout") || code.endsWith("TIMEOUT")) return TIMEOUT;
   return name === "AbortError" || code === "ERR_CANCELED" ? ABORTED : undefined;
 }
 

@@ -19,7 +19,7 @@ import { announceRejection, type Permit } from "./permit";
 import { RejectedError } from "./rejected";
 import { RouteRejections } from "./route-rejections";
 import type { Service } from "./service";
-import { isObject } from "./shape";
+import { hasMethod, isObject } from "./shape";
 
 type Next = (error?: unknown) => void;
 
@@ -35,6 +35,7 @@ export function guardRoute<Request extends IncomingMessage, Response extends Ser
   service: Service,
   { fallback }: RouteOptions<Request, Response> = {},
 ): (request: Request, response: Response, next: Next) => void {
+  if (!hasMethod(service, "permit")) throw new TypeError("guardRoute needs a service, such as client.service(name)");
   const guard = async (request: Request, response: Response, next: Next): Promise<void> => {
     const permit = service.permit();
     try {

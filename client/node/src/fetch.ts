@@ -1,26 +1,31 @@
 // A wrapper for fetch.
 
 import type { Client } from "./client";
+import { globalFetchFor, guessMistake } from "./deprecated";
 import { observeDownload } from "./download";
 import { attributeToCaller, outcomeOfTransfer } from "./errors";
-import { globalFetchFor } from "./global-fetch";
+import { Hops } from "./hops";
 import { Limit, waitForPermit } from "./limit";
 import { acceptsStream, CALLERS_ACT, header, isStream, outcomeOfStatus, SUCCESS } from "./outcome";
 import { announceRejection, type Permit } from "./permit";
 import { RejectedError } from "./rejected";
 import { acceptOf, type Input, requestIn, snapshot, urlOf, withOptions } from "./request";
-import { property, text } from "./shape";
+import { hasMethod, property, text } from "./shape";
 import { Upload } from "./upload";
 
-/** The causes with which fetch fails because of its arguments. The one for a redirected stream has no message. */
+/** The causes with which fetch fails because of its arguments. */
 const MISTAKEN_CODES = /^UND_ERR_(INVALID_ARG|NOT_SUPPORTED|REQ_CONTENT_LENGTH_MISMATCH)$/;
-const MISTAKES = ["bad port", "unknown scheme", "unexpected redirect", "integrity mismatch", ""];
 
 export interface FetchOptions {
-  /** Sends the requests. The default is the global `fetch`. */
+  /** Sends the requests. The default is the global `fetch`, whose later mocks are followed by a deprecated guess. */
   readonly fetch?: typeof fetch;
   /** Returns the service of a request. The default is its host, with the port unless that is the scheme's default. */
   readonly name?: (url: URL) => string;
+  /**
+   * Fails a rejected request as `fetch` fails a refused connection, so that existing handlers and retry rules apply. The
+   * error is a `TypeError`, and its `cause` a `RejectedError` with the code `ECONNREFUSED`. The default is false.
+   */
+  readonly rejectAsNetworkError?: boolean;
 }
 
 /**
@@ -28,20 +33,21 @@ export interface FetchOptions {
  * is a success once it is established.
  */
 export function guardFetch(client: Client, options: FetchOptions = {}): typeof fetch {
+  if (!hasMethod(client, "service")) throw new TypeError("guardFetch needs a Client as its first argument");
+  if (typeof (options.fetch ?? fetch) !== "function") throw new TypeError("the option `fetch` must be a function");
+  const nameOf = (url: URL): string => {
+    const host = url.host || "localhost";
+    const isName = (value: unknown): value is string => typeof value === "string";
+    return client.agent.log.checked("name", host, () => options.name?.(url), isName) ?? host;
+  };
   const guarded: typeof fetch = async (input, init) => {
     const url = urlOf(input);
     if (!url) return send(input, init);
     const signal = init?.signal === undefined ? requestIn(input)?.signal : init.signal;
     const caller = signal instanceof AbortSignal ? signal : undefined;
     caller?.throwIfAborted();
-    const host = url.host || "localhost";
-    const name = client.agent.log.checked(
-      "name",
-      host,
-      () => options.name?.(url),
-      (value) => typeof value === "string",
-    );
-    const permit = client.service(name ?? host).permit();
+    const name = nameOf(url);
+    const permit = client.service(name).permit();
     try {
       const acquiring = permit.acquire();
       if (acquiring) {
@@ -52,15 +58,28 @@ export function guardFetch(client: Client, options: FetchOptions = {}): typeof f
       }
     } catch (error) {
       permit.report(CALLERS_ACT);
-      if (error instanceof RejectedError) announceRejection();
-      throw error;
+      if (!(error instanceof RejectedError)) throw error;
+      announceRejection();
+      throw options.rejectAsNetworkError ? networkError(error) : error;
     }
     // A signal of another implementation cannot be combined with the policy's.
     if (signal && !caller) permit.timeoutMs = 0;
-    return exchange(send, input, init, permit, new Limit(permit, caller));
+    const hops = new Hops(permit, url, (target) => nameOf(target) === name);
+    return exchange(send, input, init, permit, new Limit(permit, caller), hops);
   };
   const send = options.fetch ?? globalFetchFor(guarded, client.agent.log);
   return guarded;
+}
+
+function networkError(rejection: RejectedError): TypeError {
+  const refusal = Object.assign(new RejectedError(rejection), {
+    // The OpenAI SDK drops a cause whose message mentions a timeout, as a reason may.
+    message: "connect ECONNREFUSED: a circuit breaker has rejected the call",
+    code: "ECONNREFUSED",
+    syscall: "connect",
+    cause: rejection,
+  });
+  return new TypeError("fetch failed", { cause: refusal });
 }
 
 async function exchange(
@@ -69,10 +88,11 @@ async function exchange(
   init: RequestInit | undefined,
   permit: Permit,
   limit: Limit,
+  hops: Hops,
 ): Promise<Response> {
   const [request, source] = [requestIn(input), property(init, "body") as RequestInit["body"]];
   const upload = new Upload(permit, source == null ? request?.body : undefined);
-  limit.interrupted = upload.interrupted.bind(upload);
+  limit.interrupted = (outcome) => hops.attribute(upload.interrupted(outcome));
   try {
     if (acceptsStream(acceptOf(init?.headers ?? request?.headers))) permit.expectStream();
     const body = upload.observe(source);
@@ -80,10 +100,11 @@ async function exchange(
     if (permit.timeoutMs) init = withOptions(input, init, { signal: limit.signal });
     const response = await permit.run((options) => send(input, options), init);
     upload.end();
+    if (property(response, "redirected")) hops.redirect(text(response, "url"));
     return receive(response, permit, limit);
   } catch (error) {
     if (upload.hasFailed || isMistake(error)) attributeToCaller(error);
-    limit.end(outcomeOfTransfer(error, "connect"));
+    limit.end(hops.attribute(outcomeOfTransfer(error, "connect")));
     throw error;
   }
 }
@@ -92,21 +113,18 @@ function receive(response: Response, permit: Permit, limit: Limit): Response {
   // The response of a mock may lack any of its parts.
   const [status, headers] = [Number(property(response, "status") ?? 200), property(response, "headers")];
   const outcome = outcomeOfStatus(status, headers);
-  if (outcome === SUCCESS && isStream(status, header(headers, "content-type"))) {
-    permit.established();
-  } else if (outcome === SUCCESS) {
-    const observed = observeDownload(response, permit, limit);
-    if (observed) return observed;
-  }
-  limit.end(outcome);
-  return response;
+  if (outcome !== SUCCESS) permit.report(outcome);
+  const isOpenEnded = outcome === SUCCESS && isStream(status, header(headers, "content-type"));
+  if (isOpenEnded) permit.established();
+  // The body of an error needs only the policy's timeout. A response cannot be copied with a status above 599.
+  const isObserved = outcome === SUCCESS ? !isOpenEnded : permit.timeoutMs > 0 && status < 600;
+  const observed = isObserved ? observeDownload(response, permit, limit) : undefined;
+  if (!observed) limit.end(outcome);
+  return observed ?? response;
 }
 
 function isMistake(error: unknown): boolean {
   if (!(error instanceof TypeError)) return false;
   const code = text(error.cause, "code");
-  if (code) return MISTAKEN_CODES.test(code);
-  if (error.cause) return text(error.cause, "name") === "Error" && MISTAKES.includes(text(error.cause, "message"));
-  // Mocks imitate a network error without its cause.
-  return !/^(fetch failed|Failed to fetch)$/.test(error.message);
+  return code ? MISTAKEN_CODES.test(code) : guessMistake(error);
 }

@@ -1,7 +1,5 @@
 // What this process has seen of a service's responses.
 
-import { NestingSampler } from "./context";
-
 /** Streams are expected to respond once this many in a row have done so within `PROMPT_MS`. */
 const PROMPT_STREAMS = 10;
 const PROMPT_MS = 5000;
@@ -16,8 +14,6 @@ export class History {
   lastSuccess: { readonly tookMs: number; readonly ended: number } | undefined;
   private promptStreams = 0;
   private budget = BUDGET_MAX;
-
-  constructor(readonly nesting = new NestingSampler()) {}
 
   /** Whether a known stream without a response is a call in flight, rather than a quiet subscription. */
   get streamsRespond(): boolean {

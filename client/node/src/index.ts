@@ -1,7 +1,7 @@
 // Guards calls with the circuit breakers of the host's breakerd agent.
 
 export { Client, type ClientOptions, type Counters } from "./client";
-export { outcomeOfError } from "./errors";
+export { outcomeOfError, rejectionOf } from "./errors";
 export type { BreakerEvent, State } from "./events";
 export { guardRoute, type RouteOptions } from "./express";
 export type { Answer } from "./fallback";

@@ -3,6 +3,7 @@
 import { setMaxListeners } from "node:events";
 
 import { attributeToCaller, outcomeOfAbort } from "./errors";
+import { follow } from "./follow";
 import { ABANDONED, CALLERS_ACT, CANCELLED, type Outcome } from "./outcome";
 import type { Permit } from "./permit";
 import { clearTimeout, setTimeout } from "./timers";
@@ -43,9 +44,6 @@ function allowListeners(signal: AbortSignal): void {
   setMaxListeners(0, signal);
 }
 
-/** Keeps the source of a combined signal, because `AbortSignal.any` lets an `AbortSignal.timeout` be collected. */
-const sources = new WeakMap<AbortSignal, AbortSignal>();
-
 /** Reports a call as soon as it is cut short. */
 export class Limit {
   /** The signal for the call. The caller's signal still reaches it after `release`, while a response is being read. */
@@ -59,10 +57,10 @@ export class Limit {
     private readonly permit: Permit,
     readonly caller: AbortSignal | undefined,
   ) {
-    this.signal = caller ?? this.own.signal;
+    this.signal = caller && !permit.timeoutMs ? caller : this.own.signal;
     if (caller && permit.timeoutMs) {
-      this.signal = AbortSignal.any([caller, this.own.signal]);
-      sources.set(this.signal, caller);
+      allowListeners(caller);
+      follow(caller, this.own);
     }
     allowListeners(this.signal);
     this.signal.addEventListener("abort", this.onAbort);

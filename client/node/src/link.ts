@@ -3,7 +3,6 @@
 import { performance } from "node:perf_hooks";
 
 import { Connection, type Listener, NOT_RESPONDING } from "./connection";
-import { NestingSampler } from "./context";
 import { Events, type State } from "./events";
 import { PolicyFallback } from "./fallback";
 import { History } from "./history";
@@ -58,8 +57,6 @@ export class Link implements Agent, Listener, Outbox {
   private revision = 0;
   private readonly connection: Connection;
   private readonly tallies = new Map<string, Tally>();
-  /** By the first segment of a name. */
-  private readonly samplers = new Map<string, NestingSampler>();
   private batch = emptyBatch();
   private batchTimer: NodeJS.Timeout | undefined;
   private isUrgent = false;
@@ -251,10 +248,7 @@ export class Link implements Agent, Listener, Outbox {
     } else if (verb === "forget" && tally) {
       tally.decision = undefined;
     } else if (verb === "heartbeat") {
-      for (const each of this.tallies.values()) {
-        each.confirmInFlight();
-        each.history.nesting.restart();
-      }
+      for (const each of this.tallies.values()) each.confirmInFlight();
       this.revision = Number(line[1] ?? 0);
       if (this.revision >= 1 && this.events.hasListeners) this.resubscribe();
       this.pool.hasOlderAgent = this.revision < POOL_REVISION;
@@ -326,17 +320,9 @@ export class Link implements Agent, Listener, Outbox {
     let tally = this.tallies.get(name);
     if (!tally) {
       if (this.tallies.size >= SERVICES_MAX) this.tallies.delete(this.tallies.keys().next().value ?? "");
-      this.tallies.set(name, (tally = new Tally(name, this, new History(this.sampler(name)), new PoolUse(this.pool))));
+      this.tallies.set(name, (tally = new Tally(name, this, new History(), new PoolUse(this.pool))));
     }
     return tally;
-  }
-
-  private sampler(name: string): NestingSampler {
-    const [root = ""] = name.split("/", 1);
-    const sampler = this.samplers.get(root) ?? new NestingSampler();
-    this.samplers.set(root, sampler);
-    if (this.samplers.size > SERVICES_MAX) this.samplers.delete(this.samplers.keys().next().value ?? "");
-    return sampler;
   }
 
   enlist(tally: Tally): void {

@@ -25,6 +25,8 @@ export const CANCELLED: Outcome = { result: "cancelled" };
 export const ABANDONED: Outcome = { result: "abandoned" };
 export const TIMEOUT: Outcome = { result: "timeout" };
 export const CONNECT: Outcome = { result: "failure", kind: "connect" };
+/** This host could not start the call. */
+export const OWN_FAULT: Outcome = { ...CONNECT, ownFault: true };
 /** An `AbortError`, which does not say whether a timer or a user has aborted the call. */
 export const ABORTED: Outcome = { result: "abandoned" };
 /** A healthy server has retired its HTTP/2 connection, and the client has dropped the call. */

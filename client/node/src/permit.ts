@@ -1,8 +1,8 @@
 // Permits, and how nested guards share them.
 
+import { AsyncLocalStorage } from "node:async_hooks";
 import { performance } from "node:perf_hooks";
 
-import { Context } from "./context";
 import type { Events, State } from "./events";
 import type { PolicyFallback } from "./fallback";
 import type { History } from "./history";
@@ -108,11 +108,12 @@ interface Ended {
 }
 
 /** It holds null inside a listener for rejections. */
-const running = new Context<Permit | PlainCall | null | undefined>();
+const running = new AsyncLocalStorage<Permit | PlainCall | null | undefined>();
 
-function enclosingPermit(): Permit | null | undefined {
-  let store = running.propagated;
-  if (store === undefined || store?.hasEnded) store = running.synchronous;
+/** Returns the permit of the guard around the running code. */
+export function enclosingPermit(): Permit | null | undefined {
+  const store = running.getStore();
+  if (store?.hasEnded) return undefined;
   return store instanceof PlainCall ? store.permit() : store;
 }
 
@@ -122,11 +123,7 @@ export async function runDetached<A>(
   argument: A,
   rejections: "announced" | "silent",
 ): Promise<void> {
-  try {
-    await running.run(rejections === "silent" ? null : undefined, call, argument);
-  } finally {
-    running.release();
-  }
+  await running.run(rejections === "silent" ? null : undefined, call, argument);
 }
 
 /** Tells the enclosing call that a guard inside it has ended with a rejection, which no fallback has answered. */
@@ -137,7 +134,6 @@ export function announceRejection(): void {
 /** An outermost call to a closed service. It gets a permit only if it fails or has an inner guard, because that is costly. */
 export class PlainCall {
   hasEnded = false;
-  private isSampled = true;
   private full: Permit | undefined = undefined;
 
   private constructor(
@@ -151,15 +147,12 @@ export class PlainCall {
   }
 
   run<A, T>(call: (argument: A) => T, argument: A): T {
-    this.isSampled = this.grant.ledger.history.nesting.selects();
-    return this.isSampled ? running.run(this, call, argument) : running.runUntilAwait(this, call, argument);
+    return running.run(this, call, argument);
   }
 
   /** Leaves the context. The outcome is still to be reported. */
   end(): this {
     this.hasEnded = true;
-    if (this.isSampled) running.release();
-    else this.grant.ledger.history.nesting.endUnsampled();
     return this;
   }
 
@@ -200,7 +193,6 @@ export class Permit implements Caller {
   private borrows = false;
   private isLent = false;
   private hasInnerFailure = false;
-  private isRunning = false;
   // What a permit lends: its grant, the unreported outcome of the last inner call, and the share that selected a call
   // whose grant was returned unused.
   private grant: Grant | undefined;
@@ -260,8 +252,6 @@ export class Permit implements Caller {
         isBelow(this.service, service)
       )
         continue;
-      // In a pool of the default size, an exact count is not worth the context's cost.
-      if (grant.worker.use.pool.source === "option") grant.ledger.history.nesting.isNested = true;
       return grant.worker;
     }
     return undefined;
@@ -270,7 +260,6 @@ export class Permit implements Caller {
   /** Runs the call. Guards inside it share this permit. */
   run<A, T>(call: (argument: A) => T, argument: A): T {
     if (this.hasEnded) return call(argument);
-    this.isRunning = true;
     return running.run(this, call, argument);
   }
 
@@ -340,6 +329,11 @@ export class Permit implements Caller {
     this.report(SUCCESS);
   }
 
+  /** Counts the call as a success, because another service continues it. Fallbacks still learn how it ends. */
+  redirected(): void {
+    if (!this.hasEnded) this.grant?.settle(this.endedNow(SUCCESS));
+  }
+
   /** Ends the call. Only the first report counts. */
   report(outcome: Outcome): void {
     if (this.hasEnded) return;
@@ -359,7 +353,6 @@ export class Permit implements Caller {
     // Otherwise each call that schedules the next one would keep all earlier ones in memory.
     this.enclosing = this.outer = this.onRejection = this.onLeave = undefined;
     this.hasEnded = true;
-    if (this.isRunning) running.release();
     if (!outer?.takeBack(this, grant, call)) grant?.settle(call);
   }
 
@@ -389,7 +382,6 @@ export class Permit implements Caller {
       const isDeeper = isBelow(outer.service, this.service);
       if (outer.hasEnded || outer.agent !== this.agent || !(isDeeper || isBelow(this.service, outer.service))) continue;
       this.outer = outer;
-      if (outer.grant) outer.grant.ledger.history.nesting.isNested = true;
       if (outer.isLent) return;
       this.borrows = outer.isLent = true;
       this.hold(outer.grant, outer.pending, outer.sampled);

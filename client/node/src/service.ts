@@ -3,7 +3,7 @@
 import { performance } from "node:perf_hooks";
 import { Readable } from "node:stream";
 
-import { outcomeOfError } from "./errors";
+import { outcomeOfError, rejectionOf } from "./errors";
 import type { State } from "./events";
 import type { Answer, Key } from "./fallback";
 import { InnerCalls } from "./inner";
@@ -22,7 +22,6 @@ import {
   TIMEOUT,
 } from "./outcome";
 import { type Agent, announceRejection, Permit, PlainCall } from "./permit";
-import { RejectedError } from "./rejected";
 import { rememberOutcome, type RetryOptions, retryPredicate } from "./retries";
 import { property } from "./shape";
 
@@ -129,7 +128,6 @@ export class Service {
         return answer.value;
       },
     };
-    // A plain call may not propagate its context, and would miss inner guards.
     const value = await this.guardWithPermit(call, recovering, inner);
     if (answer) return answer;
     const outcome = outcomeOfValue(value);
@@ -219,7 +217,7 @@ export class Service {
 }
 
 function isDrill(error: unknown): boolean {
-  return error instanceof RejectedError && error.code === "drill";
+  return rejectionOf(error)?.code === "drill";
 }
 
 /** Releases the connection of a response that the caller never gets. */

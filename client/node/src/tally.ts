@@ -137,7 +137,6 @@ export class Tally implements Ledger {
       if (tookMs) this.durations.push(tookMs);
       return outcome;
     }
-    if (isFailure(outcome)) this.history.nesting.restart();
     const reported = result === "abandoned" && this.isHedged(tookMs) ? CANCELLED : outcome;
     // Outcomes keep their order, because consecutive failures matter.
     this.endRun();

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
-import { outcomeOfError } from "breakerd";
+import { FakeClient, outcomeOfError } from "breakerd";
 
 const table = JSON.parse(readFileSync(new URL("../../../tests/data/outcomes.json", import.meta.url)));
 const error = (fields) => Object.assign(new Error("failed"), fields);
@@ -14,6 +14,7 @@ class ErrorReply extends Error {}
 const SHAPES = {
   sql: ({ sqlstate: code, message }) => [error({ code, message }), error(prisma("P2010", { message, meta: { code } }))],
   mysql: ({ number, sqlstate }) => [error({ errno: number, sqlState: sqlstate, code: "ER_LOCK_WAIT_TIMEOUT" })],
+  sqlite: ({ code, name }) => [error({ code: name }), error({ code: "ERR_SQLITE_ERROR", errcode: code })],
   redis: ({ reply }) => [error({ name: "ReplyError", message: reply }), new ErrorReply(reply)],
   aws: ({ code, status }) => [
     error({ name: code, $metadata: { httpStatusCode: status } }),
@@ -48,12 +49,10 @@ test("errors without a server's code", () => {
     [{ code: "ERR_CANCELED", config: { signal: { reason: { name: "TimeoutError" } } } }, "timeout"],
     [{ code: "ERR_CANCELED", config: { signal: AbortSignal.abort() } }, "abandoned"],
     [{ code: "PROTOCOL_CONNECTION_LOST" }, "failure", "connect"],
-    [{ code: "SQLITE_CONSTRAINT_UNIQUE" }, "ignored", "sqlite_constraint"],
-    [{ code: "ERR_SQLITE_ERROR", errcode: 2067 }, "ignored", "sqlite_constraint"],
-    [{ code: "SQLITE_FULL" }, "failure", "Error"],
     [{ name: "SequelizeEmptyResultError" }, "ignored", "no_rows"],
-    [{ name: "SequelizeOptimisticLockError" }, "ignored", "optimistic_lock"],
-    [prisma("P2002"), "ignored", "prisma_p2002"],
+    [{ name: "SequelizeOptimisticLockError" }, "ignored", "conflict"],
+    [prisma("P2002"), "ignored", "constraint"],
+    [prisma("P2000"), "ignored", "prisma_p2000"],
     [prisma("P2025"), "ignored", "no_rows"],
     [prisma("P2024"), "timeout"],
     [prisma("P2037"), "failure", "prisma_p2037"],
@@ -66,4 +65,34 @@ test("errors without a server's code", () => {
 
 test("a policy can still match an ignored database error by its name and code", () => {
   assert.deepEqual(outcomeOfError(error({ name: "error", code: "23505" })).classes, ["error", "23505", "Error"]);
+});
+
+test("a policy can still match the kinds of earlier releases", () => {
+  for (const [fields, kind] of [
+    [{ code: "SQLITE_CONSTRAINT_UNIQUE" }, "sqlite_constraint"],
+    [{ code: "ERR_SQLITE_ERROR", errcode: 8 }, "sqlite_readonly"],
+    [{ name: "SequelizeOptimisticLockError" }, "optimistic_lock"],
+    [{ name: "SequelizeUniqueConstraintError" }, "misuse"],
+    [prisma("P2002"), "prisma_p2002"],
+  ])
+    assert.ok(outcomeOfError(error(fields)).classes.includes(kind), kind);
+});
+
+test("a framework's control flow is not counted, and runs no fallback", async () => {
+  const fake = new FakeClient();
+  const pay = fake.service("pay");
+  for (const thrown of [
+    error({ digest: "NEXT_REDIRECT;replace;/login;307;" }),
+    error({ digest: "NEXT_HTTP_ERROR_FALLBACK;404" }),
+    error({ name: "DelayedError", cause: error({ code: "ECONNRESET" }) }),
+    error({ name: "RateLimitError", message: "bullmq:rateLimitExceeded" }),
+  ]) {
+    await assert.rejects(
+      pay.guard(() => Promise.reject(thrown), { fallback() {} }),
+      thrown,
+    );
+    assert.equal(await pay.shouldRetry()(thrown), false);
+  }
+  assert.deepEqual(fake.outcomes("pay"), []);
+  assert.equal(outcomeOfError(error({ name: "RateLimitError" })).result, "failure");
 });

@@ -1,14 +1,20 @@
 // Compares guardFetch with fetch. The cases follow the Fetch standard's RequestInit, BodyInit and Body, and Node's additions.
 
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { getEventListeners } from "node:events";
+import { closeSync, mkdtempSync, openSync, rmSync } from "node:fs";
+import { open } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { dirname } from "node:path";
 import { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { gzipSync } from "node:zlib";
 
-import { FakeClient, guardFetch } from "breakerd";
+import { FakeClient, guardFetch, guardRoute, RejectedError, rejectionOf } from "breakerd";
+import pRetry from "p-retry";
 
 import { MODES, noTimerIsLeft, serve, settled, startAgent, until } from "./support.mjs";
 
@@ -28,6 +34,7 @@ const ROUTES = {
   "/broken": (_, response) => response.write("x", () => response.destroy()),
   "/reset": (_, response) => response.destroy(),
   "/stalled": (_, response) => response.write("x"),
+  "/stalled-503": (_, response) => response.writeHead(503).write("x"),
   "/events": (_, response) => response.setHeader("content-type", "text/event-stream").write("x"),
   "/hang": () => {},
 };
@@ -193,6 +200,84 @@ test("a stalled body counts against the service", async (context) => {
     assert.rejects(gets("/stalled")(guarded, url), { name: "TimeoutError" }),
   ]);
   assert.equal(await agent.results(2), "abandoned,timeout");
+});
+
+test("the policy's timeout ends the stalled body of an error, and one that is read late", async (context) => {
+  const { url, agent, guarded } = await start(context, { timeoutMs: 300 });
+  const [failed, late] = [await guarded(`${url}/stalled-503`), await guarded(`${url}/stalled`)];
+  await assert.rejects(failed.text(), { name: "TimeoutError" });
+  assert.equal(await agent.results(2), "failure,success");
+  await assert.rejects(late.text(), { name: "TimeoutError" });
+});
+
+test("calls that share a signal are collected, and it still ends a body", async (context) => {
+  const { url, agent, guarded } = await start(context, { timeoutMs: 60_000 });
+  const shutdown = new AbortController();
+  const [options, signals] = [{ signal: shutdown.signal }, []];
+  const send = ({ signal }) => (signals.push(new WeakRef(signal)), guarded(url, { signal }).then(describe));
+  for (let made = 0; made < 20; made++) await agent.pay.guard(send, options);
+  const isCollected = () => (globalThis.gc(), signals.every((signal) => !signal.deref()));
+  await until(() => isCollected() && getEventListeners(shutdown.signal, "abort").length === 0);
+
+  const response = await agent.pay.guard(({ signal }) => fetch(`${url}/stalled`, { signal }), options);
+  await sleep(0).then(globalThis.gc);
+  const [reading, unobserved] = [response.text(), await agent.pay.guard(({ signal }) => signal, options)];
+  shutdown.abort();
+  assert.throws(() => unobserved.throwIfAborted(), { name: "AbortError" });
+  await assert.rejects(reading, { name: "AbortError" });
+});
+
+test("a redirect to another service is a success, whatever that one does", async (context) => {
+  const { url } = await start(context);
+  const redirect = (request, response) => response.writeHead(302, { location: url + request.url }).end();
+  const [source, fake] = [await serve(context, redirect), new FakeClient()];
+  for (const guarded of [guardFetch(fake), guardFetch(fake, { name: () => "pay" })]) {
+    assert.equal((await guarded(`${source.url}/503`)).status, 503);
+    await assert.rejects(guarded(`${source.url}/reset`), TypeError);
+  }
+  const results = (name) => fake.outcomes(name).map(({ result }) => result);
+  assert.deepEqual(results(new URL(source.url).host), ["success", "success"]);
+  assert.deepEqual(results("pay"), ["failure", "failure"]);
+});
+
+test("a timeout during the name lookup is this host's fault", async (context) => {
+  const { url } = await start(context);
+  const [fake, fifo] = [new FakeClient(), `${mkdtempSync(`${tmpdir()}/breakerd-`)}/fifo`];
+  context.after(() => rmSync(dirname(fifo), { recursive: true }));
+  execFileSync("mkfifo", [fifo]);
+  const guarded = guardFetch(fake, { name: () => "pay" });
+  // A lookup needs a thread of the pool, and each reader of the pipe blocks one.
+  const readers = Array.from({ length: Number(process.env.UV_THREADPOOL_SIZE ?? 4) }, () => open(fifo));
+  for (const host of ["localhost", "127.0.0.1"])
+    await settled(() => guarded(`${url.replace("127.0.0.1", host)}/hang`, { signal: AbortSignal.timeout(200) }));
+  const writer = openSync(fifo, "r+");
+  for (const reader of await Promise.all(readers)) await reader.close();
+  closeSync(writer);
+  assert.deepEqual(fake.outcomes("pay"), [
+    { result: "failure", kind: "connect", ownFault: true },
+    { result: "timeout" },
+  ]);
+});
+
+test("a rejection can be the network error of fetch, and is still a rejection", async () => {
+  const fake = new FakeClient();
+  fake.openBreaker("pay");
+  await assert.rejects(guardFetch(fake)("http://pay"), RejectedError);
+  const guarded = guardFetch(fake, { rejectAsNetworkError: true });
+  const error = await pRetry(() => guarded("http://pay"), { retries: 2, minTimeout: 0 }).catch((thrown) => thrown);
+  assert.equal(fake.rejections("pay"), 4);
+  assert.deepEqual([error.constructor, error.message, error.cause.code], [TypeError, "fetch failed", "ECONNREFUSED"]);
+  assert.ok(error.cause instanceof RejectedError);
+
+  const [outer, wrapped] = [fake.service("outer"), new Error("Connection error.", { cause: error })];
+  assert.equal((await outer.guard(() => Promise.reject(wrapped), { fallback: rejectionOf })).code, "test");
+  assert.deepEqual([fake.outcomes("outer"), await outer.shouldRetry()(wrapped)], [[], false]);
+});
+
+test("an adapter refuses wrong arguments at once", () => {
+  assert.throws(() => guardFetch(fetch), /needs a Client/);
+  assert.throws(() => guardFetch(new FakeClient(), { fetch: {} }), /must be a function/);
+  assert.throws(() => guardRoute(new FakeClient()), /needs a service/);
 });
 
 test("a failed upload source does not count in an outer guard", async (context) => {

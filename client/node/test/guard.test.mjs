@@ -6,6 +6,8 @@ import { test } from "node:test";
 
 import { Client, FakeClient, outcomeOfError, outcomeOfStatus, RejectedError } from "breakerd";
 
+import { startAgent } from "./support.mjs";
+
 const table = JSON.parse(readFileSync(new URL("../../../tests/data/outcomes.json", import.meta.url)));
 const error = (fields) => Object.assign(new Error("failed"), fields);
 const results = (fake) => fake.outcomes("pay").map(({ result }) => result);
@@ -99,4 +101,11 @@ test("a rejection that aborts its siblings is no call", async () => {
   await assert.rejects(abort(rejection));
   await assert.rejects(pay.guard(() => Promise.any([abort(), Promise.reject(rejection)])));
   assert.deepEqual(results(fake), []);
+});
+
+test("an inner guard shares the permit of a busy service", async (context) => {
+  const agent = await startAgent(context);
+  for (let made = 0; made < 2000; made++) await agent.pay.guard(() => {});
+  await agent.pay.guard(() => Promise.resolve().then(() => agent.pay.guard(() => {})));
+  assert.equal((await agent.reports(2001)).length, 2001);
 });

@@ -121,7 +121,7 @@ test("node-redis", async (context) => {
   await counts("ignored misuse", () => redis.hSet("node:hash", null));
   await redis.watch("node:text");
   await redis.set("node:text", "c");
-  await counts("ignored optimistic_lock", () => redis.multi().get("node:text").exec());
+  await counts("ignored conflict", () => redis.multi().get("node:text").exec());
   await counts("abandoned", () => redis.withAbortSignal(AbortSignal.abort()).get("a"));
   await counts("timeout", () => connect({ ...silent, socketTimeout: 20 }));
   await counts("failure connect", () => connect(refusing));

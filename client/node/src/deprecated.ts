@@ -1,8 +1,55 @@
-// Chooses the `fetch` behind a guarded one when the application replaces the global function.
+// Deprecated guesses, for documented behaviour that no type or code can give. Do not extend them.
+// The options `classify` and `fetch` replace them.
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
+import { outcomeOfCode } from "./codes";
+import { outcomeOfRedis } from "./database";
 import type { Log } from "./log";
+import { ABANDONED, type Outcome } from "./outcome";
+import { namesOf, text } from "./shape";
+
+/** The classes of node-redis and Kysely, which set no `name`, and the codes that they stand for. */
+const CLASSES = { WatchError: "conflict", NoResultError: "no_rows", TimeoutError: "timeout" };
+const CLOSED_BY_CALLER =
+  /^(Connection terminated$|Disconnects client$|The command was aborted|Command aborted while waiting)/;
+const MISUSES = [
+  /^(Client was (closed and|passed a null)|Client has already been connected|Cannot use a pool after)/,
+  /^(A query must have either|Query values must be|Prepared statements must be|Release called on client)/,
+  /^(Bind parameters must|Pool is closed\.|Connection in subscriber mode|"arguments\[\d+\]" must be of type)/,
+  /^(Undefined binding\(s\) detected|WHERE parameter "[^"]*" has invalid|Socket already opened$)/,
+  /^(Do not know how to serialize a BigInt|Converting circular structure|circular reference detected)/,
+];
+/** A stack whose first frame with a file is where node-redis or ioredis encodes the arguments of a command. */
+const COMMAND_BUILDERS = /^[^/]*(\/\S*)?\/(@redis\/client\/dist\/lib\/commands\/|ioredis\/built\/Command\.js)/;
+
+/** Classifies the errors of drivers that have neither a `name` nor a code of their own. */
+export function guessOutcome(error: object): Outcome | undefined {
+  const [names, message] = [namesOf(error), text(error, "message")];
+  if (names.includes("ErrorReply")) return outcomeOfRedis(error);
+  if (names.includes("TransactionRollbackError")) return { result: "ignored", kind: "rollback" };
+  const code = Object.entries(CLASSES).find(([name]) => names.includes(name))?.[1];
+  if (code) return outcomeOfCode(code);
+  if (CLOSED_BY_CALLER.test(message)) return ABANDONED;
+  const isMisuse = MISUSES.some((pattern) => pattern.test(message)) || isRefusedArgument(error);
+  return isMisuse ? outcomeOfCode("misuse") : undefined;
+}
+
+/** Whether a driver has failed to encode an argument. Postgres.js replaces the stack, and attaches the query. */
+function isRefusedArgument(error: object): boolean {
+  if (!["TypeError", "RangeError"].includes(text(error, "name"))) return false;
+  return ("query" in error && "args" in error) || COMMAND_BUILDERS.test(text(error, "stack"));
+}
+
+/** The causes without a code with which fetch refuses its arguments. The one for a redirected stream has no message. */
+const FETCH_MISTAKES = ["bad port", "unknown scheme", "unexpected redirect", "integrity mismatch", ""];
+
+/** Whether a `TypeError` of fetch without a code is due to its arguments. */
+export function guessMistake({ cause, message }: TypeError): boolean {
+  if (cause) return text(cause, "name") === "Error" && FETCH_MISTAKES.includes(text(cause, "message"));
+  // Mocks imitate a network error without its cause.
+  return !/^(fetch failed|Failed to fetch)$/.test(message);
+}
 
 const NO_PARAMETERS = /^[\w$\s]*\(\s*\)/;
 /** Source that does not show what happens to the arguments. A bound function or a proxy is native code. */
