@@ -87,6 +87,17 @@ func TestPanicIsFailure(t *testing.T) {
 	_, _ = breakerd.Do(context.Background(), fake.Service("pay"), func(context.Context) (int, error) { panic("bug") })
 }
 
+func TestAbortedHandlerIsNoFailure(t *testing.T) {
+	fake := breakerd.NewFake()
+	defer func() {
+		if reason := recover(); reason != http.ErrAbortHandler || results(fake, "pay") != "" {
+			t.Error(reason, results(fake, "pay"))
+		}
+	}()
+	_ = fail(context.Background(), fake.Service("pay"), fmt.Errorf("proxy: %w", http.ErrAbortHandler))
+	_, _ = breakerd.Do(context.Background(), fake.Service("pay"), func(context.Context) (int, error) { panic(http.ErrAbortHandler) })
+}
+
 func TestConcurrentInnerCallsCountEach(t *testing.T) {
 	fake := breakerd.NewFake()
 	pay := fake.Service("pay")

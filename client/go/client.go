@@ -53,6 +53,7 @@ type agent interface {
 	acquire(ctx context.Context, service *Service, sampled int64, into *grant) error
 	state(ctx context.Context, service *Service) State
 	events() *listeners
+	openRedirects() *redirects
 	// spendRetry takes a retry from the service's budget, if its breaker allows retries.
 	spendRetry(service *Service) bool
 	fallbacks(service *Service) *fallbackStore
@@ -97,11 +98,13 @@ func (c *Client) ServiceNamedBy(name func() string, defaultName string) (service
 // Flush waits until the agent has counted all outcomes so far, so that they decide the next call. It returns false if
 // the agent is unavailable.
 func (c *Client) Flush() bool {
+	c.agent.openRedirects().settle(everyRedirect)
 	return c.agent.flush()
 }
 
 // Close sends the remaining outcomes and disconnects. Later calls are made as without an agent.
 func (c *Client) Close() {
+	c.agent.openRedirects().settle(everyRedirect)
 	c.agent.close()
 }
 
@@ -126,7 +129,7 @@ func (s *Service) accepts(outcome Outcome) bool {
 	return isValid
 }
 
-// RejectedError is the error of a call that was not made.
+// RejectedError is the error of a call that was not made. That of a [Transport] wraps a refused connection.
 type RejectedError struct {
 	// Service is the service whose breaker rejected the call: the one called, or an ancestor.
 	Service string
@@ -140,6 +143,13 @@ type RejectedError struct {
 	Evidence string
 	// RetryAfter is the time until the call may be retried. It is zero if unknown.
 	RetryAfter time.Duration
+
+	cause error
+}
+
+// Unwrap returns the client's own error for a refused connection, or nil if the call was not made through a [Transport].
+func (e *RejectedError) Unwrap() error {
+	return e.cause
 }
 
 func (e *RejectedError) Error() string {

@@ -45,11 +45,12 @@ func (e codedError) Error() string        { return e.Code }
 
 func TestDatabaseErrorsCountAsTheTableSays(t *testing.T) {
 	type row struct {
-		SQLState, Message, Reply, Code, Kind string
-		Number, Status                       int
-		Outcome                              breakerd.Result
+		SQLState, Message, Reply, Kind string
+		Code                           any
+		Number, Status                 int
+		Outcome                        breakerd.Result
 	}
-	var table struct{ SQL, MySQL, Redis, AWS []row }
+	var table struct{ SQL, MySQL, SQLite, Redis, AWS []row }
 	testkit.Must(0, json.Unmarshal(testkit.Must(os.ReadFile("../../tests/data/outcomes.json")), &table))
 	check := func(rows []row, errorOf func(row) error) {
 		if len(rows) == 0 {
@@ -63,8 +64,9 @@ func TestDatabaseErrorsCountAsTheTableSays(t *testing.T) {
 	}
 	check(table.SQL, func(r row) error { return &pgError{r.SQLState, r.Message} })
 	check(table.MySQL, func(r row) error { return &mysqlError{uint16(r.Number), [5]byte([]byte(r.SQLState))} })
+	check(table.SQLite, func(r row) error { code := int(r.Code.(float64)); return sqliteError{code & 0xff, code} })
 	check(table.Redis, func(r row) error { return redisError(r.Reply) })
-	check(table.AWS, func(r row) error { return awsResponse{awsError(r.Code), r.Status} })
+	check(table.AWS, func(r row) error { return awsResponse{awsError(r.Code.(string)), r.Status} })
 }
 
 func TestReportsCarryWhatAPolicyCanList(t *testing.T) {
@@ -78,13 +80,18 @@ func TestReportsCarryWhatAPolicyCanList(t *testing.T) {
 		{&pgError{code: "HY000"}, "failure|breakerd_test.pgError|breakerd_test.pgError"},
 		{fmt.Errorf("order: %w", codedError{"EPIPE"}), "failure|breakerd_test.codedError|breakerd_test.codedError"},
 		{fmt.Errorf("order: %w", own), "failure||"},
-		{sqliteError{19, 2067}, "ignored|sqlite_19|breakerd_test.sqliteError"},
+		{sqliteError{19, 2067}, "ignored|sqlite_19|sqlite_constraint,constraint,integrity_error,breakerd_test.sqliteError"},
 		{sqliteError{13, 13}, "failure|sqlite_13|breakerd_test.sqliteError"},
+		{errors.New("invalid field"), "failure||"},
+		{sql.ErrTxDone, "ignored|misuse|db_misuse,errors.errorString"},
+		{&json.UnsupportedValueError{}, "ignored|misuse|db_misuse,json.UnsupportedValueError"},
+		{errors.New("duplicated key not allowed"), "ignored|constraint|db_conflict,integrity_error,errors.errorString"},
+		{redisError("redis: transaction failed"), "ignored|conflict|db_conflict,optimistic_lock,breakerd_test.redisError"},
 		{driver.ErrBadConn, "failure|connect|errors.errorString"},
 		{errors.New("record not found"), "ignored|no_rows|errors.errorString"},
-		{errors.New("extended protocol limited to 65535 parameters"), "ignored|db_misuse|errors.errorString"},
-		{errors.New("pq: isolation level not supported: 7"), "ignored|db_misuse|errors.errorString"},
-		{errors.New("GeoRadius does not support Store or StoreDist"), "ignored|db_misuse|errors.errorString"},
+		{errors.New("extended protocol limited to 65535 parameters"), "ignored|misuse|db_misuse,errors.errorString"},
+		{errors.New("pq: isolation level not supported: 7"), "ignored|misuse|db_misuse,errors.errorString"},
+		{errors.New("GeoRadius does not support Store or StoreDist"), "ignored|misuse|db_misuse,errors.errorString"},
 		{fmt.Errorf("%w: %w", own, sql.ErrNoRows), "ignored|no_rows|fmt.wrapErrors"},
 		{errors.Join(own, sql.ErrTxDone), "failure||"},
 		{awsResponse{awsError("SlowDown"), 503}, "throttled|http_429|breakerd_test.awsResponse,http_503,breakerd_test.awsError"},

@@ -1,7 +1,9 @@
 package breakerd
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"reflect"
 	"time"
@@ -48,7 +50,11 @@ func guard[T any](ctx context.Context, service *Service, call func(context.Conte
 	}
 	defer func() {
 		if outcome.Result == "" {
-			outcome.Outcome = outcomeOfPanic(ctx)
+			// Only recover shows the reason. It is nil for runtime.Goexit.
+			reason := recover()
+			if outcome.Outcome = outcomeOfPanic(ctx, reason); reason != nil {
+				defer panic(reason)
+			}
 		}
 		if plain != nil {
 			plain.report(outcome)
@@ -108,8 +114,11 @@ func (s *Service) classify(ctx context.Context, err error) ended {
 	return ended{Outcome: outcome, classes: classesOf(outcome, chain)}
 }
 
-// outcomeOfPanic allows for handlers that panic when their client has left, as httputil.ReverseProxy does.
-func outcomeOfPanic(ctx context.Context) Outcome {
+// outcomeOfPanic allows for handlers that abort their response, as httputil.ReverseProxy does when its client has left.
+func outcomeOfPanic(ctx context.Context, reason any) Outcome {
+	if err, ok := reason.(error); ok && errors.Is(err, http.ErrAbortHandler) {
+		return Outcome{Result: cmp.Or(interruption(ctx), Cancelled)}
+	}
 	if ctx.Err() == context.Canceled {
 		return Outcome{Result: Abandoned}
 	}

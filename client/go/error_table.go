@@ -37,5 +37,8 @@ var errorTypes = []struct {
 	code  string
 	types []string
 }{
-	{"no_rows", []string{"entgo.io/ent.NotFoundError"}},
+	{"no_rows", []string{"ent.NotFoundError"}},
+	{"misuse", []string{"ent.NotSingularError", "ent.ValidationError", "json.UnsupportedTypeError",
+		"json.UnsupportedValueError", "pgx.ScanArgError"}},
+	{"control_flow", []string{"http.MaxBytesError"}},
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"net/http"
 	"reflect"
 	"regexp"
 	"slices"
@@ -36,8 +35,10 @@ func OutcomeOfError(err error) (outcome Outcome) {
 		}
 	}
 	// AWS's SDK wraps the code in an error with the status, which is usually 400.
-	if slices.ContainsFunc(chain, isAWSThrottling) {
-		return OutcomeOfStatus(http.StatusTooManyRequests, nil)
+	for _, cause := range chain {
+		if code := awsCode(cause); rules[code] != nil {
+			return outcomeOfCode(code)
+		}
 	}
 	for _, cause := range chain {
 		if known, ok := outcomeOfCause(cause); ok {
@@ -51,6 +52,8 @@ func OutcomeOfError(err error) (outcome Outcome) {
 }
 
 var lostConnection = Outcome{Result: Failure, Kind: "connect"}
+
+var ownFault = Outcome{Result: Failure, Kind: "connect", OwnFault: true}
 
 var disconnections = []error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNREFUSED, syscall.ECONNRESET, syscall.EPIPE}
 
@@ -92,17 +95,19 @@ func isRejection(err error) bool {
 // unnamed matches the types that only carry a text or wrap another error, so that they do not identify a failure.
 var unnamed = regexp.MustCompile(`^(errors|xerrors|fmt|url|http|breakerd)\.`)
 
-// classesOf returns the further names by which a policy can list an error: its types, and the status behind a throttling
-// code. A failure with neither a kind nor a type of its own gets none, so it counts under any list.
+// classesOf returns the further names by which a policy can list an error: its types, its earlier kinds, and the status
+// behind a throttling code. A failure with neither a kind nor a type of its own gets none, so it counts under any list.
 func classesOf(outcome Outcome, chain []error) string {
 	if outcome.Kind == "" && outcome.Result != Failure {
 		return ""
 	}
 	defer ignorePanic()
 	var names []string
+	if rule := rules[outcome.Kind]; rule != nil {
+		names = slices.Clone(rule.aliases)
+	}
 	for _, cause := range chain {
-		name, _, _ := strings.Cut(strings.TrimLeft(reflect.TypeOf(cause).String(), "*"), "[")
-		if outcome.Kind != "" || !unnamed.MatchString(name) {
+		if name := typeName(cause); outcome.Kind != "" || !unnamed.MatchString(name) {
 			names = append(names, name)
 		}
 		if status := statusOf(cause); status >= 500 && outcome.Result == Throttled {
@@ -123,29 +128,16 @@ func statusOf(cause error) int {
 	return 0
 }
 
-func isAWSThrottling(cause error) bool {
+// awsCode returns an error's code as the table has it, or an empty text.
+func awsCode(cause error) string {
 	switch cause := cause.(type) {
 	case interface{ ErrorCode() string }:
-		return slices.Contains(awsThrottling, cause.ErrorCode())
+		return "aws_" + cause.ErrorCode()
 	case interface{ Code() string }:
-		return slices.Contains(awsThrottling, cause.Code())
+		return "aws_" + cause.Code()
 	}
-	return false
+	return ""
 }
-
-var awsThrottling = []string{
-	"BandwidthLimitExceeded", "EC2ThrottledException", "LimitExceededException", "PriorRequestNotComplete",
-	"ProvisionedThroughputExceededException", "RequestLimitExceeded", "RequestThrottled", "RequestThrottledException",
-	"SlowDown", "ThrottledException", "Throttling", "ThrottlingException", "TooManyRequestsException",
-}
-
-// invalidRequest matches the errors with which net/http refuses to send a request. They have no types.
-var invalidRequest = regexp.MustCompile(`^(net/http: (invalid (header|trailer|method)|can't write control)|unsupported protocol scheme|` +
-	`http2?: (no Host|invalid Host|nil Request|(Request\.)?ContentLength=|request body larger|request header list larger))`)
-
-// invalidRPC matches the statuses that gRPC gives to a message or to metadata that cannot be transferred.
-var invalidRPC = regexp.MustCompile(`^rpc error: code = (Internal|ResourceExhausted) desc = (grpc: )?(error while marshaling|` +
-	`(trying to send|received) message (after decompression )?larger than max|header key "|there is an empty key|SendMsg called after)`)
 
 // isGoAway returns whether a healthy server has retired its HTTP/2 connection, and net/http could not repeat the request.
 func isGoAway(cause error) bool {
@@ -163,15 +155,13 @@ func outcomeOfCause(cause error) (Outcome, bool) {
 		return OutcomeOfStatus(status, nil), true
 	}
 	switch cause := cause.(type) {
-	case *http.MaxBytesError:
-		return Outcome{Result: Cancelled}, true
 	case *net.DNSError:
 		if !errors.Is(cause, context.Canceled) {
-			return Outcome{Result: Failure, Kind: "connect", OwnFault: true}, true
+			return ownFault, true
 		}
 	case syscall.Errno:
 		if slices.Contains(ownFaults, cause) {
-			return Outcome{Result: Failure, Kind: "connect", OwnFault: true}, true
+			return ownFault, true
 		}
 	case interface{ Unwrap() []error }:
 		return worst(cause.Unwrap()), true

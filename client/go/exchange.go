@@ -3,6 +3,7 @@ package breakerd
 import (
 	"context"
 	"net/http"
+	"net/http/httptrace"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,10 +17,13 @@ type exchange struct {
 	cancel      context.CancelCauseFunc // Nil unless the policy has a timeout.
 	hasTimedOut atomic.Bool
 
+	isResolving, isConnected atomic.Bool
+
 	mutex                  sync.Mutex
 	pace                   pace // Of the upload, and then of the download.
 	uploadPauses           time.Duration
 	sourceErr              error
+	redirect               *http.Response // The response, if the caller may follow it.
 	hasResponded, hasEnded bool
 	closedAs               Result      // Set when the caller closes the body: Abandoned if it had stalled, or else Cancelled.
 	timeout                *time.Timer // Limits the wait for the response, and then each wait for its body.
@@ -28,9 +32,9 @@ type exchange struct {
 }
 
 // send makes the call.
-func (e *exchange) send(base http.RoundTripper) (response *http.Response, err error) {
+func (e *exchange) send(ctx context.Context, base http.RoundTripper) (response *http.Response, err error) {
 	e.pace = pace{isWaiting: true, since: now()}
-	ctx := e.permit.Context()
+	ctx = e.traceLookup(ctx)
 	// The timeout is a timer, not a deadline, because it must not end a stream or a long download.
 	if e.permit.Timeout() > 0 {
 		ctx, e.cancel = context.WithCancelCause(ctx)
@@ -46,7 +50,7 @@ func (e *exchange) send(base http.RoundTripper) (response *http.Response, err er
 	e.watchUpload(sent)
 	defer func() {
 		if response == nil && err == nil {
-			e.locked(func() { e.end(outcomeOfPanic(ctx)) })
+			e.locked(func() { e.end(outcomeOfPanic(ctx, nil)) })
 			e.release()
 		}
 	}()
@@ -62,6 +66,15 @@ func (e *exchange) send(base http.RoundTripper) (response *http.Response, err er
 		e.locked(func() { e.receive(response) })
 	}
 	return response, nil
+}
+
+// traceLookup notes whether the request waits for a name lookup. net/http's error for a timeout does not show that.
+func (e *exchange) traceLookup(ctx context.Context) context.Context {
+	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		DNSStart: func(httptrace.DNSStartInfo) { e.isResolving.Store(true) },
+		DNSDone:  func(lookup httptrace.DNSDoneInfo) { e.isResolving.Store(lookup.Err != nil) },
+		GotConn:  func(httptrace.GotConnInfo) { e.isConnected.Store(true) },
+	})
 }
 
 // fail reports an error of the transport, and returns the error for the caller.
@@ -83,6 +96,8 @@ func (e *exchange) fail(err error, kind string) error {
 		e.end(Outcome{Result: Cancelled})
 	case e.closedAs != "" && result != Timeout:
 		e.permit.blameCaller(err, e.closedAs)
+	case result == Timeout && e.isResolving.Load() && !e.isConnected.Load() && !e.hasResponded:
+		e.end(ownFault)
 	case result != "":
 		if !e.interrupt(result) && result != Timeout {
 			e.permit.blameCaller(err, Cancelled)
@@ -116,7 +131,11 @@ func (e *exchange) locked(change func()) {
 func (e *exchange) receive(response *http.Response) {
 	e.hasResponded, e.uploadPauses, e.pace = true, e.pace.callersTime(), pace{since: now()}
 	setTimer(e.timeout, false, 0)
-	outcome, isStream := OutcomeOfStatus(response.StatusCode, response.Header), isStream(response)
+	outcome := OutcomeOfStatus(response.StatusCode, response.Header)
+	if isRedirect(response) {
+		e.redirect = response
+	}
+	isStream := outcome.Result == Success && e.redirect == nil && isStream(response)
 	// The body of an upgrade is also a writer, and no longer depends on the context.
 	isComplete := response.StatusCode == http.StatusSwitchingProtocols || response.Body == nil || response.Body == http.NoBody
 	if isComplete {
@@ -125,7 +144,7 @@ func (e *exchange) receive(response *http.Response) {
 		response.Body = &download{ReadCloser: response.Body, exchange: e, isStream: isStream}
 	}
 	switch {
-	case isStream && outcome.Result == Success:
+	case isStream:
 		e.permit.Established()
 	case isComplete || outcome.Result != Success || response.ContentLength == 0 || e.request.Method == http.MethodHead:
 		e.end(outcome)
@@ -174,7 +193,12 @@ func (e *exchange) end(outcome Outcome) {
 	if e.unwatch != nil {
 		e.unwatch()
 	}
-	e.permit.end(e.permit.soFar(outcome, e.uploadPauses+e.pace.callersTime()))
+	call := e.permit.soFar(outcome, e.uploadPauses+e.pace.callersTime())
+	if e.redirect != nil && outcome.Result == Success {
+		e.permit.service.agent.openRedirects().hold(e.redirect, e.permit, call)
+	} else {
+		e.permit.end(call)
+	}
 }
 
 // setTimer starts or stops a timer, if there is one.

@@ -51,6 +51,7 @@ func (f *Fake) DefaultValue(service, json string) {
 
 // Outcomes returns the outcomes of the calls to a service, in order.
 func (f *Fake) Outcomes(service string) (outcomes []Outcome) {
+	f.Flush()
 	f.agent.with(service, func(b *fakeBreaker) { outcomes = slices.Clone(b.outcomes) })
 	return outcomes
 }
@@ -71,6 +72,7 @@ func (f *Fake) change(service string, change func(*fakeBreaker)) {
 
 type fakeAgent struct {
 	warnings
+	redirects
 	listeners listeners
 	mutex     sync.Mutex
 	breakers  map[string]*fakeBreaker
@@ -103,7 +105,7 @@ func (a *fakeAgent) acquire(_ context.Context, service *Service, _ int64, into *
 		into.terms, into.ledger = &terms{mayRetry: true}, called
 		if name := a.openBreaker(service.name); name != "" {
 			called.rejections++
-			err = &RejectedError{name, "open", "test", "opened by the test", "own", 30 * time.Second}
+			err = &RejectedError{name, "open", "test", "opened by the test", "own", 30 * time.Second, nil}
 		}
 	})
 	return err

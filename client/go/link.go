@@ -20,6 +20,7 @@ const (
 // link decides calls by its copies of the agent's decisions, and asks the agent for permits.
 type link struct {
 	warnings
+	redirects
 	options     Options
 	due, urgent chan struct{} // They wake the writer: after the batch interval, or at once.
 	stop        context.CancelFunc

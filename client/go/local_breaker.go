@@ -77,7 +77,7 @@ func (c *circuit) admit(now time.Duration, service string, into *terms) error {
 			if c.isInherited {
 				reason = "the local breaker has taken over an open breaker, and no agent answers"
 			}
-			return &RejectedError{service, "open", "local_breaker", reason, "own", c.nextProbe - now}
+			return &RejectedError{service, "open", "local_breaker", reason, "own", c.nextProbe - now, nil}
 		}
 		c.probes, c.nextProbe = c.probes+1, now+c.settings.Wait
 	}

@@ -51,7 +51,7 @@ func (o Outcome) isValid() bool {
 
 // isVague returns whether another outcome with the same result would say more about the service.
 func (o Outcome) isVague() bool {
-	return o.OwnFault || strings.HasPrefix(o.Kind, "db_")
+	return o.OwnFault || o.Kind == misuse || o.Kind == "conflict" || o.Kind == "constraint"
 }
 
 // mayBeInterruption returns whether a driver could have made this error out of the end of a context.

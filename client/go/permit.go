@@ -89,6 +89,7 @@ func (s *Service) Acquire(ctx context.Context) (*Permit, error) {
 }
 
 func (s *Service) acquire(ctx context.Context) (*Permit, error) {
+	s.agent.openRedirects().settleBefore(ctx, s.name)
 	p := &Permit{parent: ctx, service: s}
 	p.enclosing, _ = ctx.Value(permitKey{}).(*Permit)
 	if p.enclosing != nil {

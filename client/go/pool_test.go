@@ -93,7 +93,7 @@ func (p testPool) expectRejection(code, reason string) {
 	p.Helper()
 	var got *RejectedError
 	_, err := p.call(context.Background(), "pay")
-	if !errors.As(err, &got) || *got != (RejectedError{"pay", "closed", code, reason, "own", 0}) {
+	if !errors.As(err, &got) || *got != (RejectedError{"pay", "closed", code, reason, "own", 0, nil}) {
 		p.Fatalf("%#v", err)
 	}
 }

@@ -2,10 +2,15 @@ package breakerd
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"mime"
+	"net"
 	"net/http"
 	"net/url"
+	"os"
 	"strings"
+	"syscall"
 )
 
 // Transport is an [http.RoundTripper] that guards each request. A call ends when its body is read or closed, so a
@@ -25,19 +30,40 @@ func HostName(address *url.URL) string {
 	return cmp.Or(strings.TrimSuffix(strings.ToLower(address.Host), defaultPort), "localhost")
 }
 
-// RoundTrip sends the request unless its service's breaker rejects it.
+// RoundTrip sends the request unless its service's breaker rejects it. A rejection is a [*RejectedError], which wraps
+// the [*net.OpError] of a refused connection.
 func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 	if request.URL == nil {
 		return t.base().RoundTrip(request)
 	}
-	permit, err := t.service(request).admit(request.Context())
+	permit, ctx, err := t.admit(request)
 	if err != nil {
 		if request.Body != nil {
 			_ = request.Body.Close()
 		}
 		return nil, err
 	}
-	return (&exchange{request: request, permit: permit}).send(t.base())
+	return (&exchange{request: request, permit: permit}).send(ctx, t.base())
+}
+
+// admit returns the permit and the context of a request. One that follows a redirect within a service continues its call.
+func (t *Transport) admit(request *http.Request) (*Permit, context.Context, error) {
+	if t.Client == nil {
+		return nil, nil, WithOutcome(errors.New("breakerd: Transport.Client is nil"), Outcome{Result: Cancelled})
+	}
+	service := t.service(request)
+	if permit := service.agent.openRedirects().resume(request.Response, service.name); permit != nil {
+		return permit, context.WithValue(request.Context(), permitKey{}, permit), nil
+	}
+	permit, err := service.admit(request.Context())
+	if rejection, ok := err.(*RejectedError); ok {
+		refused := *rejection // A listener may still use the original.
+		refused.cause = &net.OpError{Op: "dial", Net: "tcp", Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
+		return nil, nil, &refused
+	} else if err != nil {
+		return nil, nil, err
+	}
+	return permit, permit.Context(), nil
 }
 
 func (t *Transport) service(request *http.Request) *Service {

@@ -165,7 +165,12 @@ var httpCases = []struct {
 			r.SetBasicAuth("user", "password")
 		}))
 	}},
-	{"redirect with GetBody", "success success", func(s *site) { s.read(s.send("/307", bytes.NewReader(make([]byte, 1<<17)))) }},
+	{"redirect with GetBody", "success", func(s *site) { s.read(s.send("/307", bytes.NewReader(make([]byte, 1<<17)))) }},
+	{"redirect that is not followed", "success failure", func(s *site) {
+		s.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+		s.read(s.Get(s.url + "/307"))
+		s.read(s.Get(s.url + "/503"))
+	}},
 	{"responses and reused connections", "success ignored failure success success failure", func(s *site) {
 		s.ctx = httptrace.WithClientTrace(s.ctx, &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) { s.note(got.Reused) }})
 		for _, path := range []string{"/204", "/404", "/503", "/gzip", "/trailer", "/truncated"} {

@@ -31,6 +31,9 @@ func (i Interceptors) Unary(
 	ctx context.Context, method string, request, reply any, connection *grpc.ClientConn, invoke grpc.UnaryInvoker,
 	options ...grpc.CallOption,
 ) error {
+	if i.Client == nil {
+		return errNoClient
+	}
 	isInvoked := false
 	_, err := breakerd.Do(ctx, i.service(connection, method), func(ctx context.Context) (struct{}, error) {
 		isInvoked = true
@@ -49,6 +52,9 @@ func (i Interceptors) Stream(
 	ctx context.Context, description *grpc.StreamDesc, connection *grpc.ClientConn, method string, open grpc.Streamer,
 	options ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
+	if i.Client == nil {
+		return nil, errNoClient
+	}
 	permit, err := i.service(connection, method).Acquire(ctx)
 	if err != nil {
 		return nil, withStatus(err)
@@ -70,6 +76,8 @@ func (i Interceptors) Stream(
 	go call.awaitResponse()
 	return call, nil
 }
+
+var errNoClient = status.Error(codes.FailedPrecondition, "breakerd: Interceptors.Client is nil")
 
 // errNotOpened ends the call if another interceptor panics.
 var errNotOpened = breakerd.WithOutcome(errors.New("the stream was not opened"), breakerd.Outcome{Result: breakerd.Failure, Kind: "panic"})

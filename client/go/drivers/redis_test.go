@@ -28,10 +28,10 @@ func TestRedis(t *testing.T) {
 	expect(t, "ignored no_rows", command(client, "get", "go:missing"))
 	expect(t, "ignored redis_wrongtype", command(client, "lpop", "go"))
 	expect(t, "ignored redis_err", command(client, "incr", "go"))
-	expect(t, "ignored db_misuse", command(client, "set", "go", struct{}{}))
+	expect(t, "ignored misuse", command(client, "set", "go", struct{}{}))
 	expect(t, "failure", func(ctx context.Context) error { return client.Get(ctx, "go").Scan(new(int)) })
-	expect(t, "ignored db_misuse", func(ctx context.Context) error { return client.MGet(ctx, "go").Scan(7) })
-	expect(t, "ignored db_conflict", func(ctx context.Context) error {
+	expect(t, "ignored misuse", func(ctx context.Context) error { return client.MGet(ctx, "go").Scan(7) })
+	expect(t, "ignored conflict", func(ctx context.Context) error {
 		return client.Watch(ctx, func(tx *redis.Tx) error {
 			client.Del(ctx, "go")
 			_, err := tx.TxPipelined(ctx, func(pipe redis.Pipeliner) error { return pipe.Incr(ctx, "go").Err() })

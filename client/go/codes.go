@@ -1,0 +1,91 @@
+package breakerd
+
+import (
+	"cmp"
+	"database/sql"
+	"database/sql/driver"
+	"net/http"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// rules has the rules of the error table that all libraries share, by their codes.
+var rules = func() map[string]*errorRule {
+	byCode := map[string]*errorRule{}
+	for _, rule := range errorRules {
+		for _, code := range rule.codes {
+			byCode[code] = &rule
+		}
+	}
+	return byCode
+}()
+
+// outcomeOfCode classifies a code such as "sql_23505". One without a rule is an answer of a healthy server.
+func outcomeOfCode(code string) Outcome {
+	rule := rules[code]
+	if rule == nil && strings.HasPrefix(code, "sql_") {
+		rule = rules[code[:len("sql_23")]]
+	}
+	switch {
+	case rule == nil:
+		return Outcome{Result: Ignored, Kind: code}
+	case rule.result == Timeout || rule.result == Abandoned || rule.result == Cancelled:
+		return Outcome{Result: rule.result}
+	default:
+		return Outcome{Result: rule.result, Kind: cmp.Or(rule.kind, code)}
+	}
+}
+
+// codeOf returns the code that an error without one stands for, or an empty text. It does not search the error's causes.
+func codeOf(cause error) string {
+	matcher, hasMatcher := cause.(interface{ Is(error) bool })
+	for sentinel, code := range sentinels {
+		if cause == sentinel || hasMatcher && matcher.Is(sentinel) {
+			return code
+		}
+	}
+	for _, row := range errorTypes {
+		if slices.Contains(row.types, typeName(cause)) {
+			return row.code
+		}
+	}
+	text := cause.Error()
+	for _, known := range slices.Concat(messages, guessedMessages) {
+		if known.text.MatchString(text) {
+			return known.code
+		}
+	}
+	return ""
+}
+
+var sentinels = map[error]string{
+	sql.ErrNoRows: "no_rows", sql.ErrTxDone: misuse, sql.ErrConnDone: misuse, driver.ErrBadConn: "connect",
+	http.ErrAbortHandler: "control_flow",
+}
+
+// typeName returns a name such as "pgconn.PgError".
+func typeName(cause error) string {
+	name, _, _ := strings.Cut(strings.TrimLeft(reflect.TypeOf(cause).String(), "*"), "[")
+	return name
+}
+
+type message struct {
+	code string
+	text *regexp.Regexp
+}
+
+// messages are the missing rows, timeouts and lost connections that drivers report with nothing but a text.
+var messages = []message{
+	{"no_rows", anyOf(
+		`(pg: )?no rows in result set`, `record not found`, `mongo: no documents in result`,
+		`redis: nil`, `redigo: nil returned`, `(redis|valkey) nil message`, `memcache: cache miss`,
+	)},
+	{"timeout", anyOf(`(redis|pg): connection pool timeout`)},
+	{"connect", anyOf(`invalid connection`, `conn closed`, `redis: all (ring shards are down|sentinels .*)`)},
+}
+
+func anyOf(patterns ...string) *regexp.Regexp {
+	return regexp.MustCompile(`(?s)^(` + strings.Join(patterns, "|") + `)$`)
+}
