@@ -34,7 +34,7 @@ type exchange struct {
 // send makes the call.
 func (e *exchange) send(ctx context.Context, base http.RoundTripper) (response *http.Response, err error) {
 	e.pace = pace{isWaiting: true, since: now()}
-	ctx = e.traceLookup(ctx)
+	ctx = e.trace(ctx)
 	// The timeout is a timer, not a deadline, because it must not end a stream or a long download.
 	if e.permit.Timeout() > 0 {
 		ctx, e.cancel = context.WithCancelCause(ctx)
@@ -68,12 +68,18 @@ func (e *exchange) send(ctx context.Context, base http.RoundTripper) (response *
 	return response, nil
 }
 
-// traceLookup notes whether the request waits for a name lookup. net/http's error for a timeout does not show that.
-func (e *exchange) traceLookup(ctx context.Context) context.Context {
+// trace notes what net/http's errors do not show, such as whether the request waits for a name lookup.
+func (e *exchange) trace(ctx context.Context) context.Context {
 	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		DNSStart: func(httptrace.DNSStartInfo) { e.isResolving.Store(true) },
 		DNSDone:  func(lookup httptrace.DNSDoneInfo) { e.isResolving.Store(lookup.Err != nil) },
 		GotConn:  func(httptrace.GotConnInfo) { e.isConnected.Store(true) },
+		// net/http closes the connection of an invalid request, and may return that error instead.
+		WroteRequest: func(wrote httptrace.WroteRequestInfo) {
+			if wrote.Err != nil && invalidRequest.MatchString(wrote.Err.Error()) {
+				e.locked(func() { e.sourceErr = wrote.Err })
+			}
+		},
 	})
 }
 

@@ -216,7 +216,9 @@ var httpCases = []struct {
 		s.note(err != nil)
 	}},
 	{"wrong length", "cancelled", func(s *site) {
-		s.read(s.send("/silent", unsized("data"), func(r *http.Request) { r.ContentLength = 2 }))
+		// net/http returns either of two errors, also without a guard.
+		_, err := s.send("/silent", unsized("data"), func(r *http.Request) { r.ContentLength = 2 })
+		s.note(err != nil)
 	}},
 	{"invalid header", "cancelled", func(s *site) { s.read(s.send("/", nil, with("A", "\n"))) }},
 }
