@@ -146,6 +146,11 @@ final class Authority {
       selectDecider();
       next = isAgent() || decider == Decider.BOTH ? agentState() : local.getState();
       isOverruled = wasManual && !isManual() && next != State.CLOSED;
+      if (shown == State.OPEN && next == State.CLOSED && !wasManual) {
+        // Other hosts have probed. resilience4j never skips this state by itself, so a listener may wait for it.
+        events.queue(shown, State.HALF_OPEN);
+        shown = State.HALF_OPEN;
+      }
       if (next != shown) {
         events.queue(shown, next);
         shown = next;

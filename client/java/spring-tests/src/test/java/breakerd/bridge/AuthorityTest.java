@@ -179,6 +179,16 @@ class AuthorityTest {
   }
 
   @Test
+  void breakerThatIsClosedElsewherePassesThroughHalfOpen() throws Exception {
+    CircuitBreaker sink = registry.circuitBreaker("listed");
+    List<State> states = states(sink);
+    fail(sink, 7);
+    await().until(() -> states.equals(List.of(State.OPEN)));
+    agent.control("force-close", "listed");
+    await().untilAsserted(() -> assertThat(states).containsExactly(State.OPEN, State.HALF_OPEN, State.CLOSED));
+  }
+
+  @Test
   void pausedConsumerResumesIfTheAgentDies() throws InterruptedException {
     CircuitBreaker sink = registry.circuitBreaker("listed");
     List<State> states = states(sink);
