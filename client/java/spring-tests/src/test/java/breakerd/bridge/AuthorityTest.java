@@ -98,7 +98,7 @@ class AuthorityTest {
     assertThat(fail(later, 9)).isEqualTo(4);
     List<State> states = states(later);
     agent.reload("services: {later: {circuit_breaker: {failure_threshold: 50}}}");
-    await().until(() -> states.equals(List.of(State.CLOSED)));
+    await().until(() -> states.equals(List.of(State.HALF_OPEN, State.CLOSED)));
     assertThat(fail(registry.circuitBreaker("later"), 9)).isEqualTo(9);
   }
 
