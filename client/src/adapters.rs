@@ -11,7 +11,6 @@ pub(crate) mod fault;
 pub mod layer;
 #[cfg(feature = "reqwest")]
 pub mod middleware;
-pub(crate) mod result;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 mod upload;
 #[cfg(any(feature = "reqwest", feature = "tower"))]

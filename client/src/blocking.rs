@@ -33,7 +33,6 @@ use tokio::runtime::{Builder, Handle};
 
 #[cfg(feature = "fallback")]
 pub use self::fallback::WithFallback;
-use crate::adapters::result::AsError;
 use crate::call::acquire::Acquire;
 use crate::call::attempt::Attempt;
 use crate::call::nesting::Scope;
@@ -41,6 +40,7 @@ use crate::call::permit::Permit;
 use crate::call::retry::RetryPolicy;
 use crate::client::FLUSH_TIMEOUT;
 use crate::connection::transport::Connector;
+use crate::error::as_error::AsError;
 use crate::error::{AskError, CallError, Rejected};
 use crate::listener::BreakerEvent;
 use crate::local_breaker::LocalBreaker;

@@ -3,6 +3,7 @@
 //! The two are kept apart because they mean opposite things: without an answer the call goes ahead (fail open), after a
 //! rejection it must not.
 
+pub(crate) mod as_error;
 pub(crate) mod cold_box;
 pub(crate) mod reasons;
 

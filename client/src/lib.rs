@@ -79,7 +79,6 @@ pub use adapters::fault::is_own_fault;
 pub use adapters::layer;
 #[cfg(feature = "reqwest")]
 pub use adapters::middleware;
-pub use adapters::result::AsError;
 pub use admin::{Operation, Reach};
 pub use agent_loss::OnAgentLoss;
 pub use call::acquire::Acquire;
@@ -98,6 +97,7 @@ pub use counters::Counters;
 pub use display::documents::Applied;
 #[doc(hidden)]
 pub use display::{accounts, documents, duration, explain, summary};
+pub use error::as_error::AsError;
 pub use error::{AskError, CallError, GuardError, Rejected};
 pub use listener::BreakerEvent;
 pub use local_breaker::LocalBreaker;

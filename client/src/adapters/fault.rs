@@ -10,6 +10,7 @@ use std::io;
 use rustix::io::Errno;
 
 use super::database::{NO_ROWS, WRONG_TYPE, ignored};
+use crate::error::as_error::AsError;
 use crate::error::{CallTimedOut, Rejected};
 use crate::wire::{CallReport, Outcome};
 
@@ -71,6 +72,14 @@ impl CallReport {
         }
     }
 
+    /// Classifies any `Ok` as a success, and an error as [`CallReport::of_error`] does. The kind of a failure is `connect`
+    /// for a refused or lost connection, and otherwise `error`. Pass it wherever a method takes `classify`.
+    #[must_use]
+    pub fn of_result<T, E: AsError<How>, How>(result: &Result<T, E>) -> Self {
+        let Err(error) = result.as_ref().map_err(E::as_error) else { return Self::success() };
+        Self::of_error(error, if is_connection_error(error) { "connect" } else { "error" })
+    }
+
     /// Whether the caller has got no usable answer, so that a retry or a fallback applies.
     pub(crate) fn is_unserved(&self) -> bool {
         matches!(self.outcome, Outcome::Failure | Outcome::Timeout | Outcome::Throttled)
@@ -96,7 +105,7 @@ impl CallReport {
 }
 
 /// Returns whether a connection could not be made, or was lost.
-pub(super) fn is_connection_error(error: &(dyn Error + 'static)) -> bool {
+fn is_connection_error(error: &(dyn Error + 'static)) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionRefused, ConnectionReset};
     let mut kinds = causes(error).filter_map(|cause| Some(cause.downcast_ref::<io::Error>()?.kind()));
     kinds.any(|kind| matches!(kind, BrokenPipe | ConnectionAborted | ConnectionRefused | ConnectionReset))

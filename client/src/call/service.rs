@@ -15,9 +15,9 @@ use tokio::time::timeout;
 use super::acquire::Acquire;
 use super::nesting::Scope;
 use super::permit::{HeldPermit, Permit};
-use crate::adapters::result::AsError;
 use crate::client::Client;
 use crate::deadline;
+use crate::error::as_error::AsError;
 use crate::error::{CallError, GuardError, Rejected};
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 use crate::fast_path::entry::PageDecision;
