@@ -2,7 +2,7 @@
 
 use breaker_client::commands::{Override, OverrideScope};
 use breaker_client::queries::{Queries, Source};
-use breaker_client::views::{LatencyBaseline, WorkerUse};
+use breaker_client::views::{LatencyBaseline, Rejections, WorkerUse};
 use breaker_client::wire::{Failure, FailureCode, Request, Response};
 use breaker_client::{Applied, AskError};
 use tokio::sync::{mpsc, oneshot};
@@ -41,6 +41,10 @@ impl Commands<'_> {
 
     pub(crate) async fn baseline(self, service: String) -> Result<Option<LatencyBaseline>, Failure> {
         self.ask(|answer| Mail::Baseline { service, answer }).await
+    }
+
+    pub(crate) async fn rejections(self, service: String) -> Result<Rejections, Failure> {
+        self.ask(|answer| Mail::Rejections { service, answer }).await
     }
 
     /// Builds the document on another thread, because thousands of services take milliseconds.

@@ -32,6 +32,7 @@ mod overrides;
 mod proxies;
 mod publish;
 mod queries;
+mod rejections;
 mod reload;
 mod replication;
 mod requests;
@@ -66,6 +67,7 @@ use crate::core::warnings::Warnings;
 use crate::counters::Counters;
 use crate::datagram::Datagrams;
 use crate::history::activity::Activity;
+use crate::history::rejections::RejectionLog;
 use crate::mail::{ConnectionId, HistoryRequest, Mail, PingRequest, Published, RaisedAlert, ToPeers};
 use crate::notices::Notices;
 use crate::observe::Observer;
@@ -166,6 +168,7 @@ pub struct Driver {
     claims: claims::Claims,
     warnings: Warnings,
     events: Events,
+    rejections: RejectionLog,
     ledger: Ledger,
     symptoms: Symptoms,
     overrides: OverrideRegister,
@@ -284,6 +287,7 @@ impl Driver {
             claims: claims::Claims::default(),
             warnings: Warnings::default(),
             events: Events::of(identity.incarnation),
+            rejections: RejectionLog::since(identity.born_ms),
             ledger: Ledger::default(),
             symptoms: Symptoms::default(),
             overrides: OverrideRegister::default(),
@@ -393,6 +397,7 @@ impl Driver {
                 answer.send(convert::answers::latency_baseline(self.engine.services(), &service)).ok();
             }
             Mail::Workers { service, answer } => drop(answer.send(self.queries().workers(now, service.as_deref()))),
+            Mail::Rejections { service, answer } => drop(answer.send(self.rejections_of(now, &service))),
             Mail::Config { answer } => drop(answer.send(Arc::clone(&self.engine.config))),
             Mail::Lines { connection, exchange } => self.serve_lines(now, connection, exchange),
             Mail::Pool { connection, report, answer } => drop(answer.send(self.take_pool(now, connection, report))),

@@ -7,4 +7,5 @@ pub mod host_report;
 pub mod impact;
 pub mod incidents;
 pub mod metrics;
+pub mod rejections;
 pub mod series;

@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use breaker_client::commands::Override;
-use breaker_client::views::{LatencyBaseline, WorkerUse};
+use breaker_client::views::{LatencyBaseline, Rejections, WorkerUse};
 use breaker_client::wire::{
     Failure, GossipHealth, ProxyKind, ProxyState, Request, RequestFrame, Response, ResponseFrame, workers,
 };
@@ -84,6 +84,8 @@ pub enum Mail {
     Policy { service: String, answer: oneshot::Sender<Result<Listing, Failure>> },
     /// Requests a service's usual latency.
     Baseline { service: String, answer: oneshot::Sender<Option<LatencyBaseline>> },
+    /// Requests a service's periods of rejections.
+    Rejections { service: String, answer: oneshot::Sender<Rejections> },
     /// Requests the fullest worker pools.
     Workers { service: Option<String>, answer: oneshot::Sender<Vec<WorkerUse>> },
     /// Asks for the configuration in effect.

@@ -103,10 +103,10 @@ func (l *link) decide(ctx context.Context, t *tally, sampled int64, into *grant)
 		terms.isPermit = true
 		t.timeout.Store(int64(terms.timeout))
 		into.terms, into.ledger, into.began = &terms, t, now()
-		sleep(ctx, answer.duration(1))
+		t.waitForDrill(ctx, answer.duration(1))
 		return nil
 	case "rejected":
-		sleep(ctx, answer.duration(1))
+		t.waitForDrill(ctx, answer.duration(1))
 		rejection := answer.rejection(2)
 		return &rejection
 	case "error":

@@ -27,6 +27,8 @@ type tally struct {
 	use      poolUse
 	// Until when silence is no sign of a healthy stream, because a caller has waited in vain for a stream or a body.
 	streamsHangUntil atomic.Int64
+	// Until when calls that a drill has delayed may hold workers.
+	drilledUntil atomic.Int64
 	streams          streamHistory
 	status           status
 	fallback         fallbackStore

@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"context"
 	"fmt"
+	"time"
 )
 
 // worker is one call's place in a pool.
@@ -63,7 +64,18 @@ func (w *worker) take(ctx context.Context, t *tally) error {
 	}
 	t.notePoolUse(1)
 	reason := fmt.Sprintf("slow calls hold %d of %d workers, and the rest are reserved", u.pool.total.Load(), u.pool.workers)
+	if now() < time.Duration(t.drilledUntil.Load()) {
+		return t.localRejection("drill", "drill in progress: "+reason)
+	}
 	return t.localRejection("pool_full", reason)
+}
+
+// waitForDrill injects a drill's delay. Until a second after it, a full pool is the drill's doing.
+func (t *tally) waitForDrill(ctx context.Context, delay time.Duration) {
+	if delay > 0 {
+		t.drilledUntil.Store(int64(now() + delay + time.Second))
+		sleep(ctx, delay)
+	}
 }
 
 // checkLimit applies the last max_concurrent to a call that the agent has not decided.

@@ -383,6 +383,11 @@ impl Source for &Client {
     }
 
     #[cfg(feature = "_internal")]
+    async fn rejections(&self, service: &str) -> Result<Option<crate::views::Rejections>, AskError> {
+        self.command(&crate::commands::Command::Rejections { service: service.to_owned() }).await
+    }
+
+    #[cfg(feature = "_internal")]
     async fn latency_baseline(&self, service: &str) -> Result<Option<crate::views::LatencyBaseline>, AskError> {
         Ok(self.command(&crate::commands::Command::Baseline { service: service.to_owned() }).await?.flatten())
     }

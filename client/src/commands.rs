@@ -24,6 +24,11 @@ pub enum Command {
         /// Only of this service and its instances.
         service: Option<String>,
     },
+    /// Answered by this host's [`Rejections`](crate::views::Rejections).
+    Rejections {
+        /// The service's name.
+        service: String,
+    },
     /// Answered by this host's [`LatencyBaseline`](crate::views::LatencyBaseline), or `null` if it has none.
     Baseline {
         /// The service's name.

@@ -96,7 +96,7 @@ pub use connection::watch::Watch;
 pub use counters::Counters;
 pub use display::documents::Applied;
 #[doc(hidden)]
-pub use display::{accounts, documents, duration, explain, summary};
+pub use display::{accounts, documents, duration, explain, rejections, summary};
 pub use error::as_error::AsError;
 pub use error::{AskError, CallError, GuardError, Rejected};
 pub use listener::BreakerEvent;

@@ -8,7 +8,7 @@ mod status;
 use std::time::Duration;
 
 use crate::error::AskError;
-use crate::views::{HostVerdict, LatencyBaseline, WorkerUse};
+use crate::views::{HostVerdict, LatencyBaseline, Rejections, WorkerUse};
 use crate::wire::{
     DetailsPage, DrillReport, EventsPage, IncidentsPage, Member, Mesh, PeerDigest, Reason, Request, Response,
     ServiceBaseline, ServiceLatency, StatusPage, Verdict, WithPeers,
@@ -32,6 +32,11 @@ pub trait Source {
     /// The fullest worker pools, of one service or of all. An older agent has none.
     fn workers(&self, _service: Option<String>) -> impl Future<Output = Result<Vec<WorkerUse>, AskError>> + Send {
         async { Ok(Vec::new()) }
+    }
+
+    /// A service's periods of rejections; `None` if the agent is too old to give them.
+    fn rejections(&self, _service: &str) -> impl Future<Output = Result<Option<Rejections>, AskError>> + Send {
+        async { Ok(None) }
     }
 
     /// A service's usual latency; `None` if it is unknown, or the agent is too old to give it.

@@ -6,6 +6,7 @@
 mod calls;
 mod history;
 mod pools;
+mod rejections;
 mod services;
 mod workers;
 
@@ -18,6 +19,7 @@ pub use history::{
     Avoided, HistoryQuery, HistoryView, Impact, IncidentSummary, Period, ServiceImpact, ServiceTotals, Step,
 };
 pub use pools::{PoolService, PoolSummary};
+pub use rejections::{GoverningSetting, RejectionCause, RejectionPeriod, Rejections};
 pub use services::{
     CallCounts, Caller, ClusterEvent, HostLane, HostSummary, HostVerdict, HostsView, Rates, ServiceSummary,
     ServiceView, ServicesView, StateChange, Traffic, Verdict, VerdictCounts,

@@ -162,6 +162,17 @@ fn every_alert_has_a_runbook_and_every_runbook_an_alert() {
 }
 
 #[test]
+fn every_reason_code_has_an_entry_in_the_manual_and_every_entry_a_code() {
+    let read = |path: &str| fs::read_to_string(root().join(path)).unwrap();
+    let (reasons, manual) = (read("agent/core/src/reason.rs"), read("agent/docs/rejections.md"));
+    let arms = reasons.split_once("pub fn code(").unwrap().1.split_once("\n    }\n").unwrap().0;
+    let of_agent = arms.lines().filter_map(|line| line.split_once("=> \"")?.1.strip_suffix("\","));
+    let codes: BTreeSet<&str> = of_agent.chain(["drill", "limit_over", "local_breaker", "unconfirmed"]).collect();
+    let entries = manual.lines().filter_map(|line| Some(line.strip_prefix("| `")?.split_once("` |")?.0));
+    assert_eq!(entries.collect::<BTreeSet<_>>(), codes);
+}
+
+#[test]
 fn dependency_versions_are_named_only_in_the_workspace() {
     for package in ["agent", "agent/core", "client", "sim", "tests"] {
         let manifest = fs::read_to_string(root().join(package).join("Cargo.toml")).expect("a manifest can be read");

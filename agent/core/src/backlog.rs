@@ -28,7 +28,9 @@ use long_calls::LongCalls;
 use pool::Pool;
 pub use pool::{PoolUpdate, PoolUse};
 use queue::Delay;
+pub use queue::RUN as QUEUE_RUN;
 use relapse::PastHang;
+pub use throttling::SHARE_MIN as THROTTLED_MIN;
 use throttling::Throttling;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

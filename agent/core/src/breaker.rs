@@ -57,6 +57,8 @@ pub struct Breaker {
     since: MonoTime,
     /// Why it is in this state; `None` until the first transition.
     reason: Option<Reason>,
+    /// Why it began to reject calls. Probes and a ramp do not replace this.
+    cause: Option<Box<Reason>>,
     window: Window,
     /// Calls in flight that are already slow. They count as if they were in the window.
     pub slow_in_flight: u64,
@@ -181,6 +183,7 @@ impl Breaker {
             generation: 0,
             since: now,
             reason: None,
+            cause: None,
             window: Window::new(policy.window, policy.conditions.kinds.len()),
             slow_in_flight: 0,
             streak: Streak::default(),

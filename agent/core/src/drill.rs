@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use rand_core::Rng;
 
+use super::backlog::PoolUpdate;
 use super::breaker::notice::Notice;
 use super::breaker::state::StateKind;
 use super::cluster::ClusterSettings;
@@ -52,6 +53,12 @@ pub struct Drill {
     /// The shadow registry.
     pub registry: Registry,
     refusing: BTreeSet<ServiceName>,
+    /// The services whose calls in flight limit new ones.
+    limited: BTreeSet<ServiceName>,
+    /// When a breaker last closed, or a call was last rejected.
+    restricted_until: MonoTime,
+    /// Until when delayed calls may hold the workers of their callers.
+    delays_until: MonoTime,
     /// When the ramp reached full share.
     full_since: Option<MonoTime>,
     /// The drill's state for each real permit.
@@ -66,7 +73,7 @@ pub struct DrillCounts {
     pub calls: u64,
     pub failed: u64,
     pub refused: u64,
-    /// The time from the drill's start to the first trip.
+    /// The time from the drill's start to the first trip, limit or rejection.
     pub opened: Option<Duration>,
     /// The time from the end of the faults until all calls were admitted again.
     pub back: Option<Duration>,
@@ -124,6 +131,9 @@ impl Drill {
             seen: DrillCounts::default(),
             registry: Registry::new(Settings { services_max, permits_max, open_ends, index_seed, cluster }),
             refusing: BTreeSet::new(),
+            limited: BTreeSet::new(),
+            restricted_until: now,
+            delays_until: now,
             full_since: None,
             shadows: BTreeMap::new(),
             coming: BTreeMap::new(),
@@ -140,6 +150,27 @@ impl Drill {
         self.is_on() && self.is_drilled && self.plan.covers(service)
     }
 
+    /// Whether calls to `service` that the drill has delayed may still hold workers, even if it has ended.
+    pub fn holds_workers(&self, now: MonoTime, service: &str) -> bool {
+        now < self.delays_until && self.plan.covers(service)
+    }
+
+    /// Takes news about a caller's worker pool. While delayed calls fill it, its rejections are the drill's.
+    pub fn update_pool(&mut self, context: &mut Context<'_>, service: &str, update: PoolUpdate) {
+        if let Ok(Some(slot)) = self.registry.resolve(context, service) {
+            self.registry.update_pool(context, slot, update);
+        }
+        self.count_rejections(context.now, update.rejected);
+    }
+
+    fn count_rejections(&mut self, now: MonoTime, calls: u32) {
+        if calls > 0 {
+            self.seen.refused += u64::from(calls);
+            self.seen.opened.get_or_insert(now.since(self.began));
+            self.restricted_until = now;
+        }
+    }
+
     /// Decides what to inject into the call with the real permit `permit_of`. `can_wait` is whether its client supports
     /// a delay.
     pub fn meet(&mut self, context: &mut Context<'_>, ask: Ask<'_>, can_wait: bool, permit_of: PermitId) -> Injected {
@@ -149,7 +180,7 @@ impl Drill {
         }
         let permit = match self.registry.acquire(context, ask) {
             Ok(Answer::Rejected(rejected)) => {
-                self.seen.refused += 1;
+                self.count_rejections(context.now, 1);
                 return Injected::Refused(rejected);
             }
             Ok(Answer::Granted(granted)) => Some(granted.permit),
@@ -158,6 +189,9 @@ impl Drill {
         self.seen.calls += 1;
         let is_failing = self.stage == DrillStage::Failing;
         let delay = if is_failing { self.plan.delay } else { Duration::ZERO };
+        if can_wait && !delay.is_zero() {
+            self.delays_until = context.now + delay + POOL_REPORTS_LAG;
+        }
         let (outcome, after) = match ask.timeout.filter(|limit| delay >= *limit) {
             Some(limit) => (Outcome::Timeout, limit),
             None if is_failing && is_drawn(context.rng, self.plan.fail) => (Outcome::Failure, delay),
@@ -278,8 +312,7 @@ impl Drill {
     }
 
     pub fn alerts(&mut self) -> Vec<Alert> {
-        let Effects { alerts, host, decided, limits, .. } = self.registry.effects();
-        limits.clear();
+        let Effects { alerts, host, decided, .. } = self.registry.effects();
         host.clear();
         decided.clear();
         let aliased = |alert: Alert| Some(Alert { digest: aliased(&self.plan, alert.digest)?, ..alert });
@@ -304,17 +337,26 @@ impl Drill {
             };
             if change.to == StateKind::Closed {
                 self.refusing.remove(&service);
+                self.restricted_until = self.restricted_until.max(change.at);
             } else {
                 self.refusing.insert(service);
                 self.seen.opened.get_or_insert(change.at.since(self.began));
             }
         }
+        for (service, limit) in std::mem::take(&mut self.registry.effects().limits) {
+            if limit.is_some() {
+                self.limited.insert(service);
+                self.seen.opened.get_or_insert(now.since(self.began));
+            } else {
+                self.limited.remove(&service);
+            }
+        }
         if self.stage == DrillStage::Failing && now >= self.began + self.plan.lasting {
             (self.stage, self.since) = (DrillStage::Recovering, self.began + self.plan.lasting);
         }
-        let is_back = self.refusing.is_empty();
+        let is_back = self.refusing.is_empty() && self.limited.is_empty() && now >= self.delays_until;
         if self.stage == DrillStage::Recovering && (is_back || now >= self.since + RECOVERING_MAX) {
-            let back = self.full_since.unwrap_or(now).since(self.since);
+            let back = self.full_since.unwrap_or(self.restricted_until).since(self.since);
             self.seen.back = self.seen.opened.filter(|_| is_back).map(|_| back);
             (self.stage, self.since) = (DrillStage::Over, now);
         }
@@ -333,6 +375,9 @@ fn aliased(plan: &DrillPlan, digest: FailureDigest) -> Option<FailureDigest> {
 
 /// A service and its instances; calls to more are not drilled.
 const SERVICES_MAX: usize = 256;
+
+/// Libraries report on their pools once a second.
+const POOL_REPORTS_LAG: Duration = Duration::from_secs(2);
 
 /// A breaker that has not recovered by then will not recover by itself.
 const RECOVERING_MAX: Duration = Duration::from_secs(180);

@@ -3,12 +3,15 @@
 //! Every transition and every rejection carries one, because "it is open" without "why" is what users of other breakers
 //! complain of first.
 
+mod rule;
+
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::outcome::Kind;
 use super::policy::Rate;
+pub use rule::Rule;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Reason {
@@ -177,6 +180,19 @@ impl Reason {
             Self::Unused => "unused",
             Self::Before(_) => "before_restart",
         }
+    }
+
+    /// Whether it rejects calls in any state of the breaker.
+    pub fn is_limit(&self) -> bool {
+        matches!(
+            self,
+            Self::Saturated { .. }
+                | Self::CallsOverdue { .. }
+                | Self::OverdueOnPeers { .. }
+                | Self::PoolFull { .. }
+                | Self::PoolWait
+                | Self::PermitsOut
+        )
     }
 
     /// Whether it is the policy's limit on consecutive failures or on the overall failure rate.

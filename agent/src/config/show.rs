@@ -24,6 +24,7 @@ use super::yaml::setting::{ScalarSetting, Setting, Shown};
 use super::yaml::unit::Between;
 use super::{Config, FleetSettings};
 
+mod governing;
 mod notes;
 mod portable;
 mod text;

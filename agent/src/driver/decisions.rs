@@ -9,6 +9,7 @@ use breaker_client::wire::{
 };
 
 use super::convert::{answers, encoding, evidence};
+use super::rejections::RejectedBy;
 use super::{Asker, Driver};
 use crate::core::breaker::state::StateKind;
 use crate::core::policy::Rate;
@@ -73,11 +74,8 @@ impl Driver {
                 let used = registry.used(&mut context, service, *granted, *rejected);
                 used.map_err(answers::failed)?;
             }
-            if *rejected > 0 {
-                self.record_refused(now, service, *rejected);
-                let asker = Asker { connection: Some(connection), uid: self.uid(connection), service: None };
-                self.watch_rejections(now, asker, service, *rejected);
-            }
+            let asker = Asker { connection: Some(connection), uid: self.uid(connection), service: None };
+            self.record_rejections(now, asker, service, *rejected, RejectedBy::Client);
             if let Some(view) = self.engine.services().view(service) {
                 let mut change = self.in_flight.report(connection, &view.name, *granted, *in_flight);
                 change.knows_pool = self.workers.get(connection, service).is_some();
@@ -86,7 +84,6 @@ impl Driver {
                 registry.track_in_flight(&mut context, service, change);
             }
             self.engine.counters.calls_granted.add(u64::from(*granted));
-            self.engine.counters.calls_rejected.add(u64::from(*rejected));
         }
         Ok(Response::Done)
     }

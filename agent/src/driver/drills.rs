@@ -7,6 +7,7 @@ use breaker_client::wire::{Delayed, DrillReport, FRAME_MAX, Failure, FailureCode
 use super::convert::encoding::{PAGE_RESERVE, micros, millis, page};
 use super::convert::{answers, drills as convert};
 use super::engine::Engine;
+use super::rejections::RejectedBy;
 use super::{Asker, Driver};
 use crate::config::Drills as Allowed;
 use crate::core::drill::{Drill, DrillCounts, DrillEffect, Injected, LocalHost, is_alias};
@@ -98,7 +99,7 @@ impl Driver {
             holder,
             timeout: timeout_us.map(Duration::from_micros),
             is_picked: false,
-            knows_pool: false,
+            knows_pool: asker.connection.is_some_and(|connection| self.workers.get(connection, service).is_some()),
         };
         let can_wait = version.is_some_and(|version| version >= DELAYED_SINCE);
         let permit = PermitId::from_u64(id);
@@ -107,13 +108,14 @@ impl Driver {
             Injected::Goes(wait) => (wait, Ok(granted)),
             Injected::Fails(wait) => (wait, Err(convert::failed(service))),
             Injected::Refused(rejected) => {
-                let opening = drill.registry.services().opening_view(now, rejected.service.as_str());
-                (Duration::ZERO, Err(convert::refused(&rejected, opening.as_ref())))
+                (Duration::ZERO, Err(convert::refused(answers::rejection(now, drill.registry.services(), &rejected))))
             }
         };
         if answer.is_err() {
             registry.revoke(&mut context, permit);
-            self.ledger.record_drilled(registry.services(), service);
+            self.record_rejections(now, asker, service, 1, RejectedBy::Drill);
+        } else if !wait.is_zero() {
+            registry.exclude_from_limits(now, permit);
         }
         if wait.is_zero() || !can_wait {
             answer.map_or_else(Response::Rejected, Response::Granted)

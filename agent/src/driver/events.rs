@@ -36,6 +36,8 @@ pub(super) struct EventFilter<'a> {
     pub(super) after: Option<EventId>,
     pub(super) within_ms: Option<u64>,
     pub(super) limit: u32,
+    /// The protocol version of the reader, if it has a connection.
+    pub(super) version: Option<u16>,
 }
 
 impl Events {
@@ -114,6 +116,8 @@ impl Events {
         for (position, recorded @ (_, event)) in self.of_service(name).enumerate() {
             let room = match event {
                 Event::Opening { .. } => 0,
+                // Earlier releases would misread these. A view has the periods of rejections instead.
+                _ if event.is_of_limit() => 0,
                 Event::Share { .. } => 1,
                 _ => limit,
             };
@@ -146,7 +150,9 @@ impl Events {
             }
             previous = number;
             let is_of_it = service.as_ref().is_none_or(|service| service_of(event) == Some(service.as_str()));
-            if !is_of_it || !is_wanted(at) {
+            let is_known =
+                !event.is_of_limit() || wanted.version.is_none_or(|version| event.since_version() <= version);
+            if !is_of_it || !is_known || !is_wanted(at) {
                 continue;
             }
             let event =

@@ -271,15 +271,16 @@ impl Driver {
     /// A query finds no reason if the next call would be within the share.
     fn reason_to_reject(&self, turn: Turn, service: &str, outlook: &Outlook) -> Reason {
         match self.engine.registry.query(turn.now, turn.asker.caller(), service, &*self.engine.config) {
-            Ok(Err(rejected)) => answers::rejection(&rejected, None).reason,
-            _ if outlook.state == StateKind::Ramping => {
-                encoding::reason(&crate::core::reason::Reason::Ramping { share: outlook.share })
-            }
+            Ok(Err(rejected)) => answers::rejection(turn.now, self.engine.services(), &rejected).reason,
             _ => {
-                let reason = self.engine.services().view(outlook.by.as_str()).and_then(|view| view.breaker.reason());
-                reason
-                    .filter(|_| outlook.share < Rate::ALL)
-                    .map_or(Reason { code: String::new(), text: String::new() }, encoding::reason)
+                let breaker = self.engine.services().view(outlook.by.as_str()).map(|view| &view.breaker);
+                let reason = match outlook.state {
+                    StateKind::Ramping => Some(crate::core::reason::Reason::Ramping { share: outlook.share }),
+                    _ => breaker.and_then(|breaker| breaker.reason().cloned()).filter(|_| outlook.share < Rate::ALL),
+                };
+                let explained = breaker.zip(reason).map(|(breaker, reason)| (reason.code(), breaker.explain(&reason)));
+                let (code, text) = explained.unwrap_or_default();
+                Reason { code: code.to_owned(), text }
             }
         }
     }

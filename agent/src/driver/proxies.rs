@@ -8,6 +8,7 @@ use std::time::Duration;
 use breaker_client::wire::{self, Hold, Pick, Response};
 
 use super::convert::answers;
+use super::rejections::RejectedBy;
 use super::{Asker, Driver};
 use crate::config::Naming;
 use crate::core::backlog::InFlightChange;
@@ -158,10 +159,9 @@ impl Breakers for Driver {
     fn record_demand(&mut self, now: MonoTime, proxy: ProxyId, service: &str, refused: u32) -> bool {
         let (registry, mut context) = self.engine.context_for(now, proxy.caller());
         let is_admitted = registry.used(&mut context, service, 0, refused).is_ok();
-        if is_admitted && refused > 0 {
-            self.record_refused(now, service, refused);
-            self.warnings.observe_rejections(now, "", service, refused);
-            self.engine.counters.calls_rejected.add(refused.into());
+        if is_admitted {
+            let asker = Asker { connection: None, uid: None, service: None };
+            self.record_rejections(now, asker, service, refused, RejectedBy::Client);
         }
         is_admitted
     }

@@ -22,6 +22,7 @@ impl Driver {
     pub(super) fn publish(&mut self, now: MonoTime) {
         self.engine.registry.reclaim(now, RECLAIM_CELLS);
         self.review_incidents(now);
+        self.review_rejections(now);
         self.sample_history(now);
         self.copy_incidents(now);
         self.end_warnings(now);

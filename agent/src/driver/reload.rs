@@ -126,6 +126,7 @@ impl Driver {
 
     /// Puts `config` into effect, and starts to apply it to the tracked services. That restarts a rollout in progress.
     fn apply_config(&mut self, now: MonoTime, config: Config, mut answers: Vec<(ReplyTo, Response)>) {
+        self.end_limit_periods(now);
         self.engine.config = Arc::new(config);
         self.engine.outlets.config.send_replace(Arc::clone(&self.engine.config));
         self.engine.registry.set_cluster_settings(self.engine.cluster_settings());

@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use breaker_client::wire::{
-    BATCH_MAX, BatchEntry, Failure, FailureCode, Hold, Pick, REPEAT_MAX, Receipt, Rejection, Request, RequestFrame,
-    Response, ResponseFrame, SUCCESSES_MAX, Verdict,
+    BATCH_MAX, BatchEntry, Failure, FailureCode, Hold, Pick, REPEAT_MAX, Receipt, Request, RequestFrame, Response,
+    ResponseFrame, SUCCESSES_MAX, Verdict,
 };
 
 use super::acknowledgements::Change;
 use super::convert::answers;
 use super::events::EventFilter;
 use super::queries::Selection;
+use super::rejections::RejectedBy;
 use super::reload::ReplyTo;
 use super::{Asker, Driver, Watcher};
 use crate::core::calls::answer_times::BURST;
@@ -18,7 +19,6 @@ use crate::core::name::levels;
 use crate::core::outage::Failures;
 use crate::core::outcome::{Call, Outcome};
 use crate::core::registry::{Answer, Ask, ReportFate};
-use crate::core::services::Rejected;
 use crate::core::services::permits::{Holder, PermitId};
 use crate::core::services::users::Caller;
 use crate::core::time::MonoTime;
@@ -98,9 +98,10 @@ impl Driver {
             Request::Usual { service, after, limit } => {
                 self.queries().baseline(now, Selection { service: service.as_deref(), after: after.as_deref(), limit })
             }
-            Request::Events { service, after, within_ms, limit } => {
-                self.events.page(now, EventFilter { service: service.as_deref(), after, within_ms, limit })
-            }
+            Request::Events { service, after, within_ms, limit } => self.events.page(
+                now,
+                EventFilter { service: service.as_deref(), after, within_ms, limit, version: self.version(asker) },
+            ),
         };
         Some(ResponseFrame { id, response: response.unwrap_or_else(Response::Failed) })
     }
@@ -123,7 +124,7 @@ impl Driver {
         let member = pool.and_then(|pool| pool.member);
         let worker = match member.map_or(Ok(false), |member| self.reserve_worker(now, asker, member, service)) {
             Ok(takes_worker) => member.filter(|_| takes_worker),
-            Err(rejected) => return Ok(Response::Rejected(self.rejection(now, &rejected))),
+            Err(rejection) => return Ok(Response::Rejected(*rejection)),
         };
         let (is_picked, knows_pool) = (pick == Pick::Client, pool.is_some());
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
@@ -140,10 +141,9 @@ impl Driver {
                 ))
             }
             Ok(Answer::Rejected(rejected)) => {
-                self.engine.counters.calls_rejected.one();
-                self.record_refused(now, service, 1);
-                self.watch_rejections(now, asker, service, 1);
-                Response::Rejected(self.rejection(now, &rejected))
+                let by = RejectedBy::Rule(&rejected.service, &rejected.refusal.reason);
+                self.record_rejections(now, asker, service, 1, by);
+                Response::Rejected(answers::rejection(now, self.engine.services(), &rejected))
             }
             Ok(Answer::Untracked) => {
                 self.engine.counters.calls_granted.one();
@@ -346,14 +346,8 @@ impl Driver {
             self.engine.registry.query(now, caller, service, &*self.engine.config).map_err(answers::failed)?;
         Ok(Response::Verdict(match verdict {
             Ok(how) => Verdict::Allowed(answers::standing(how)),
-            Err(rejected) => Verdict::Refused(self.rejection(now, &rejected)),
+            Err(rejected) => Verdict::Refused(answers::rejection(now, self.engine.services(), &rejected)),
         }))
-    }
-
-    /// Builds a rejection with its evidence.
-    fn rejection(&self, now: MonoTime, rejected: &Rejected) -> Rejection {
-        let opening = self.engine.services().opening_view(now, rejected.service.as_str());
-        answers::rejection(rejected, opening.as_ref())
     }
 
     fn watch(&mut self, now: MonoTime, connection: ConnectionId, id: u32) -> Response {

@@ -15,6 +15,7 @@ use crate::core::cluster::overrides::{ClusterOverride, Command};
 use crate::core::name::ServiceName;
 use crate::core::outage::IncidentsOf;
 use crate::core::time::MonoTime;
+use crate::history::rejections::RejectionLog;
 use crate::mail::{SavePart, SavedPage};
 use crate::notices::{Source, notice};
 use crate::storage::Loaded;
@@ -82,6 +83,7 @@ impl Driver {
         if *part == SavePart::Agent {
             saved.node.clone_from(&self.engine.identity.node);
             saved.cluster = Some(self.saved_cluster());
+            saved.rejections = Some(self.rejections.saved());
             saved.drills = self.saved_drills(now);
             (saved.life, saved.told, saved.events) = self.events.saved(now);
         } else {
@@ -133,6 +135,9 @@ impl Driver {
         // After a crash, events since the last save are lost, and their ids must not be reused.
         let life = if saved.ended { saved.life } else { self.engine.identity.incarnation };
         self.events.restore(life, saved.told, saved.events, away);
+        if let Some(rejections) = saved.rejections {
+            self.rejections = RejectionLog::restore(rejections);
+        }
         self.drills.restore(saved.drills.into_iter().map(|report| drills::restored(report, away)).collect());
         for mut service in saved.services {
             let (history, impact, incidents) = (service.past.take(), service.impact.take(), service.take_incidents());

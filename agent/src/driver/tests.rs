@@ -28,6 +28,7 @@ mod operators;
 mod overload;
 mod overrides;
 mod proxies;
+mod rejections;
 mod reload;
 mod slow_services;
 mod status;

@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use breaker_client::reserve::Admission;
+use breaker_client::wire::Rejection;
 use breaker_client::wire::workers::{Limits, PoolReport, ReserveMode};
 
+use super::convert::{answers, drills};
+use super::rejections::RejectedBy;
 use super::{Asker, Driver};
 use crate::core::backlog::{InFlightChange, PoolUpdate};
 use crate::core::breaker::Refusal;
@@ -37,7 +40,7 @@ impl Driver {
         asker: Asker<'_>,
         member: Member,
         service: &str,
-    ) -> Result<bool, Rejected> {
+    ) -> Result<bool, Box<Rejection>> {
         let Some(slot) = self.engine.services().find(service) else { return Ok(false) };
         let Some(admission) = self.workers.shared.admit(now, member, service) else { return Ok(false) };
         let (reason, retry_after) = match (admission, self.reserve_mode(slot)) {
@@ -55,18 +58,28 @@ impl Driver {
             _ => return Ok(true),
         };
         let view = self.engine.services().at(slot);
-        Err(Rejected { service: view.name.clone(), refusal: Refusal { state: view.state(), reason, retry_after } })
+        let is_drill = reason != Reason::PoolWait && self.is_pool_drilled(now, service);
+        let rejected =
+            Rejected { service: view.name.clone(), refusal: Refusal { state: view.state(), reason, retry_after } };
+        let rejection = answers::rejection(now, self.engine.services(), &rejected);
+        Err(Box::new(if is_drill { drills::refused(rejection) } else { rejection }))
     }
 
     fn update_pool(&mut self, now: MonoTime, asker: Asker<'_>, slot: SlotId, update: PoolUpdate) {
+        let service = self.engine.services().name_at(slot).clone();
+        let is_drilled = self.is_pool_drilled(now, service.as_str());
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
-        registry.update_pool(&mut context, slot, update);
-        if update.rejected > 0 {
-            let service = self.engine.services().name_at(slot).clone();
-            self.engine.counters.calls_rejected.add(update.rejected.into());
-            self.record_refused(now, service.as_str(), update.rejected);
-            self.watch_rejections(now, asker, service.as_str(), update.rejected);
+        registry.update_pool(&mut context, slot, PoolUpdate { is_full: update.is_full && !is_drilled, ..update });
+        if let Some(drill) = self.drills.current_mut().filter(|_| is_drilled) {
+            drill.update_pool(&mut context, service.as_str(), update);
         }
+        let full = Reason::PoolFull { held: update.usage.held, workers: update.usage.workers };
+        let by = if is_drilled { RejectedBy::Drill } else { RejectedBy::Rule(&service, &full) };
+        self.record_rejections(now, asker, service.as_str(), update.rejected, by);
+    }
+
+    fn is_pool_drilled(&self, now: MonoTime, service: &str) -> bool {
+        self.drills.current().is_some_and(|drill| drill.holds_workers(now, service))
     }
 
     fn reserve_mode(&self, slot: SlotId) -> ReserveMode {

@@ -12,6 +12,7 @@ pub(super) mod host_status;
 pub(super) mod keys;
 pub(super) mod overrides;
 pub(super) mod pings;
+mod rejections;
 pub(super) mod report_names;
 pub(super) mod reports;
 pub(super) mod varint;

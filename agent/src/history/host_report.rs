@@ -5,7 +5,9 @@
 
 use std::net::SocketAddr;
 
-use breaker_client::views::{Impact, Period, PoolSummary, ServiceImpact, ServiceTotals, StateChange, WorkerUse};
+use breaker_client::views::{
+    Impact, Period, PoolSummary, RejectionPeriod, ServiceImpact, ServiceTotals, StateChange, WorkerUse,
+};
 use breaker_client::wire::{Event, Operator, ProxyKind, ProxyState, Recovery, State, Stretch};
 use serde::{Deserialize, Serialize};
 
@@ -239,6 +241,9 @@ pub struct ServiceDetail {
     pub caller_calls: Vec<(String, u64)>,
     #[serde(skip)]
     pub workers: Vec<WorkerUse>,
+    /// Newest first.
+    #[serde(skip)]
+    pub rejections: Vec<RejectionPeriod>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

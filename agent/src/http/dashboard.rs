@@ -33,7 +33,7 @@ fn file(path: &str, text: &'static str) -> Answer {
     (headers, text).into_response()
 }
 
-const FILES: [(&str, &str); 16] = [
+const FILES: [(&str, &str); 17] = [
     ("/", include_str!("dashboard/index.html")),
     ("/dashboard.css", include_str!("dashboard/dashboard.css")),
     ("/dashboard.js", include_str!("dashboard/dashboard.js")),
@@ -46,6 +46,7 @@ const FILES: [(&str, &str); 16] = [
     ("/override.js", include_str!("dashboard/override.js")),
     ("/service.js", include_str!("dashboard/service.js")),
     ("/pools.js", include_str!("dashboard/pools.js")),
+    ("/rejections.js", include_str!("dashboard/rejections.js")),
     ("/services.js", include_str!("dashboard/services.js")),
     ("/stream.js", include_str!("dashboard/stream.js")),
     ("/vendor/uplot.css", include_str!("dashboard/vendor/uplot.css")),

@@ -9,6 +9,8 @@
 //! impact/P/NAME    the same for what its breaker saved, or would have in shadow mode
 //! incidents/NAME   a service's incidents
 //! overrides/N      a shard of the override register
+//! rejections       the time from which the log of rejections is complete
+//! rejections/N     16 periods of rejections, from number 16 N on
 //! saved_at         the wall-clock time of the last write
 //! service/NAME     a service's breaker and counts
 //! ```
@@ -25,6 +27,7 @@ use serde::{Deserialize, Serialize};
 use super::saved::{Saved, SavedService, SavedShard};
 use crate::core::fnv::Fnv;
 use crate::history::incidents::{IncidentNote, NotedIncident};
+use crate::history::rejections::SavedRejections;
 use crate::history::series::PARTS;
 
 /// A record to write.
@@ -71,6 +74,12 @@ pub(super) fn encode(mut page: Saved, has_agent: bool) -> Vec<Record> {
         records.extend(page.cluster.iter().map(|cluster| Record::json("cluster".to_owned(), cluster)));
         page.drills.iter_mut().for_each(|drill| to_time(&mut drill.ago_ms, at_ms));
         records.push(Record::json("drills".to_owned(), &page.drills));
+        if let Some(SavedRejections { complete_since_ms, periods }) = &page.rejections {
+            records.push(Record::json("rejections".to_owned(), complete_since_ms));
+            for chunk in periods.chunk_by(|one, other| one.0 / PERIODS_PER_RECORD == other.0 / PERIODS_PER_RECORD) {
+                records.push(Record::json(format!("rejections/{:020}", chunk[0].0 / PERIODS_PER_RECORD), &chunk));
+            }
+        }
         page.events.iter_mut().for_each(|event| to_time(&mut event.ago_ms, at_ms));
         let chunk_of = |event: &RecordedEvent| event.id.number / EVENTS_PER_RECORD;
         for chunk in page.events.chunk_by(|one, other| chunk_of(one) == chunk_of(other)) {
@@ -175,6 +184,8 @@ impl Decoder {
                 shard.ages_ms().for_each(|time| to_age(time, at_ms));
                 self.saved.shards.push(shard);
             }
+            ("rejections", "") => self.saved.rejections.get_or_insert_default().complete_since_ms = from_json(value)?,
+            ("rejections", _) => self.saved.rejections.get_or_insert_default().periods.append(&mut from_json(value)?),
             ("service", name) => {
                 let mut read: SavedService = from_json(value)?;
                 if let Some(end) = read.remaining_ms() {
@@ -230,3 +241,5 @@ fn from_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
 pub(super) const SAVED_AT: &str = "saved_at";
 
 const EVENTS_PER_RECORD: u64 = 64;
+
+const PERIODS_PER_RECORD: u64 = 16;

@@ -22,6 +22,7 @@ use crate::core::cluster::overrides::{ClusterOverride, ShardSnapshot, ShardState
 use crate::core::name::{HostId, ServiceName};
 use crate::core::outage::OutageStats;
 use crate::history::incidents::{IncidentNote, NotedIncident};
+use crate::history::rejections::SavedRejections;
 use crate::history::series::Series;
 use crate::override_wire;
 
@@ -50,6 +51,8 @@ pub struct Saved {
     pub events: Vec<RecordedEvent>,
     /// The last drills, the newest first.
     pub drills: Vec<DrillReport>,
+    /// Unknown if an earlier release saved the state.
+    pub rejections: Option<SavedRejections>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

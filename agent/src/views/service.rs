@@ -49,7 +49,7 @@ pub(super) fn view(reports: &HostReports<'_>, name: &str) -> ServiceView {
         hosts,
         instances: rows.iter().take(INSTANCES_MAX).map(|row| row.summary(timeline, LISTED_BUCKETS)).collect(),
         callers: callers(&details),
-        events: events(&details),
+        events: events(&details, reports.coverage().at_ms),
         pools: pools(reports),
     }
 }
@@ -71,6 +71,7 @@ fn lane(on_host: &ServiceOnHost<'_>, row: &Row<'_>, details: &Details<'_>) -> Ho
         rates: has_answered.then(|| traffic::rates(&[*on_host])),
         states,
         workers: details.get(host.node.as_str()).map(|(_, detail)| detail.workers.clone()).unwrap_or_default(),
+        rejections: details.get(host.node.as_str()).map(|(_, detail)| detail.rejections.clone()).unwrap_or_default(),
     }
 }
 
@@ -97,11 +98,15 @@ fn callers(details: &Details<'_>) -> Vec<Caller> {
 }
 
 /// Joins the events that several hosts had at about the same time. Newest first.
-fn events(details: &Details<'_>) -> Vec<ClusterEvent> {
+fn events(details: &Details<'_>, now_ms: u64) -> Vec<ClusterEvent> {
     let mut all = Vec::new();
     for (node, (age_ms, detail)) in details {
         let described = detail.events.iter().rev().filter_map(|(ago_ms, event)| Some((ago_ms, describe(event)?)));
         all.extend(described.map(|(ago_ms, (kind, detail))| (ago_ms.saturating_add(*age_ms), *node, kind, detail)));
+        for period in detail.rejections.iter().filter(|period| period.is_limit) {
+            let why = period.cause.as_ref().map_or(&period.code, |cause| &cause.text);
+            all.push((now_ms.saturating_sub(period.first_ms), *node, "rejecting calls", format!(": {why}")));
+        }
     }
     all.sort_by_key(|(ago_ms, ..)| std::cmp::Reverse(*ago_ms));
     let mut groups: Vec<(u64, &str, String, Vec<&str>)> = Vec::new();

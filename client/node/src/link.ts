@@ -127,11 +127,10 @@ export class Link implements Agent, Listener, Outbox {
     tally.use.rejected++;
     tally.changing();
     const { total, workers } = this.pool;
-    throw this.localRejection(
-      tally,
-      "pool_full",
-      `slow calls hold ${total} of ${workers} workers, and the rest are reserved`,
-    );
+    const reason = `slow calls hold ${total} of ${workers} workers, and the rest are reserved`;
+    throw performance.now() < tally.drilledUntil
+      ? this.localRejection(tally, "drill", `drill in progress: ${reason}`)
+      : this.localRejection(tally, "pool_full", reason);
   }
 
   private localRejection(tally: Tally, code: string, reason: string): RejectedError {
@@ -168,7 +167,11 @@ export class Link implements Agent, Listener, Outbox {
     const [verb, detail = ""] = answer;
     if (verb === "granted" || verb === "rejected") {
       const began = performance.now();
-      if (parseMs(detail) > 0) await sleep(parseMs(detail));
+      if (parseMs(detail) > 0) {
+        // The call itself follows the delay.
+        tally.drilledUntil = began + parseMs(detail) + 1000;
+        await sleep(parseMs(detail));
+      }
       if (verb === "rejected") throw new RejectedError(parseRejection(answer.slice(2)));
       const terms = parseTerms(answer);
       tally.mayRetry = terms.mayRetry;

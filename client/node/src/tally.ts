@@ -53,6 +53,8 @@ export class Tally implements Ledger {
   lastState: State = "unknown";
   /** Whether the last decision was open or half-open. This outlasts the connection. */
   wasOpen = false;
+  /** Until when calls that a drill has delayed may hold workers. */
+  drilledUntil = 0;
   policy: PolicyFallback | undefined;
   usedAt = performance.now();
   private counts = new Counts();

@@ -42,6 +42,7 @@ class Callee(Protocol):
 
     path: str
     has_shared_pool: bool
+    drilled_until: int
 
     def _use(self, account: Account) -> None: ...
     def _ask(self, pick: int) -> Permit: ...
@@ -140,6 +141,10 @@ class Admission:
                 return admission
             reason = f"slow calls hold {pool.held} of {pool.workers} workers, and the rest are reserved"
             worker.release()
+        if monotonic_ns() < self._service.drilled_until:
+            rejected = self._client._own_rejection(account.path, "drill", f"drill in progress: {reason}")
+            rejected.is_drill = True
+            raise rejected
         raise self._client._own_rejection(account.path, "pool_full", reason)
 
     def _send_within_limit(self, worker: Worker) -> None:

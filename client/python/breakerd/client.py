@@ -220,6 +220,7 @@ class Client:
             began = monotonic_ns()
             if kind == DELAYED:
                 wait_us, (kind, *fields) = fields
+                service.drilled_until = began + wait_us * 1000 + DRILLED_CALL_NS
                 began -= 0 if _has_waited(wait_us / 1e6) else wait_us * 1000
             if kind == REJECTED:
                 path, state, code, reason, evidence, retry_ms, _, _ = fields
@@ -576,6 +577,7 @@ atexit.register(_close_all)
 # Unguarded calls in a row before a warning, if no socket was configured. Brief runs without an agent stay quiet.
 UNGUARDED_MAX = 10
 
+DRILLED_CALL_NS = 10**9  # For this long after a drill's delay, a full pool is the drill's doing.
 RULE_INTERVAL = 1.0  # Seconds until a call notices a reloaded fallback.
 
 # Seconds between attempts to connect: much longer than an attempt, shorter than a restart.

@@ -92,8 +92,12 @@ class Service:
         self.call_timeout: float | None = None
         # The connection on which the service's slot was last requested.
         self.asked_on: Connection | None = None
-        # The page's last refusing decision and the agent's reason, which is requested once per decision.
+        # The page's last refusing decision, and the agent's reason for it.
         self._reason: tuple[int, Answer | None] = (0, None)
+        # When to request that reason again, because a ramp's share or the phase of a recovery may have changed.
+        self._reason_due = 0
+        # Until when calls that a drill has delayed may hold workers.
+        self.drilled_until = 0
         # Held by the one call that asks for a probe.
         self._probe_turn = threading.Lock()
         # Whether a probe of this process has ended since the agent was last asked. The page may not show that yet.
@@ -415,8 +419,10 @@ class Service:
             tally.refused.append(None)
         state, evidence = STATES[word >> STATE_AT & 7], EVIDENCE[word >> EVIDENCE_AT & 3]
         if purpose_of(words, word) == PROBE:
-            return Rejected(self.path, "half_open", "the breaker is half-open; only probes are allowed", evidence, None)
-        return Rejected(self.path, state, "the agent did not confirm a slot for the call in time", evidence, None)
+            reason = "the breaker is half-open; only probes are allowed"
+            return self._known_refusal(word, None) or Rejected(self.path, "half_open", reason, evidence, None)
+        reason = "the agent did not confirm a slot for the call in time"
+        return Rejected(self.path, state, reason, evidence, None, code="unconfirmed")
 
     def _acquire_to_hold(self) -> Permit:
         forks.check()
@@ -545,15 +551,22 @@ class Service:
         retry_after = seconds_until(tally.words, tally.index)
         decision = word >> STATE_AT
         if self._reason[0] != decision:
-            self._reason = (decision, None)
+            self._reason, self._reason_due = (decision, None), 0
+        if (now := monotonic_ns()) >= self._reason_due:
+            self._reason_due = now + REASON_LASTS_NS
             self._client.ask_why(self, tally, functools.partial(self._take_reason, decision))
-        told = self._reason[1]
-        if told is not None:
-            path, state, code, reason, evidence, _, _, _ = told
-            return Rejected(path, STATES[state], reason, EVIDENCE[evidence], retry_after, code=code)
+        if known := self._known_refusal(word, retry_after):
+            return known
         state, evidence = STATES[decision & 7], EVIDENCE[word >> EVIDENCE_AT & 3]
         reason = f"the breaker is {state.replace('_', '-')} (source: {WHOSE[evidence]})"
         return Rejected(self.path, state, reason, evidence, retry_after)
+
+    def _known_refusal(self, word: int, retry_after: float | None) -> Rejected | None:
+        decision, told = self._reason
+        if told is None or decision != word >> STATE_AT:
+            return None
+        path, state, code, reason, evidence, _, _, _ = told
+        return Rejected(path, STATES[state], reason, EVIDENCE[evidence], retry_after, code=code)
 
     def _take_reason(self, decision: int, rejection: Answer) -> None:
         if self._reason[0] == decision:
@@ -576,6 +589,7 @@ def _is_async(function: Function) -> bool:
 
 HANG_MEMORY_NS = 25 * 10**9  # Shorter than a probe's lease, so that quiet streams cannot hold the probes twice.
 MIXED_MEMORY_NS = 60 * 10**9  # A pool with fewer calls than one in this time does not fill.
+REASON_LASTS_NS = 10**9
 HANGING_MAX = 16_384  # Services whose hanging streams are remembered: as many as a page has.
 # Never matches, which forces the slow path.
 NO_TURN = Turn.nowhere()

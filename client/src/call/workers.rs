@@ -1,6 +1,9 @@
 //! Runs calls through the worker pool.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use super::nesting;
 use crate::client::Client;
@@ -8,7 +11,7 @@ use crate::connection::queue::{Priority, QueuedRequest};
 use crate::error::Rejected;
 use crate::fast_path::entry::ServiceEntry;
 use crate::pool::{Size, Worker};
-use crate::wire::{Evidence, Reason, Rejection, State};
+use crate::wire::{DRILL, Evidence, Reason, Rejection, State};
 
 impl Client {
     /// Sets how many requests the application can serve at once, for this client and all its clones. A slow service
@@ -36,7 +39,7 @@ impl Client {
                 // Only a request reconnects, and a new agent may lift the limit.
                 self.enqueue(QueuedRequest::one_way(QueuedRequest::flushing(), None, 0), Priority::Normal);
             }
-            self.reject_for_limit(entry, reason)
+            self.reject_for_limit(entry, attributed(entry, reason))
         })
     }
 
@@ -51,5 +54,20 @@ impl Client {
             number: None,
             judged: None,
         })
+    }
+}
+
+/// Until a second after a drill's delay, a full pool is the drill's doing.
+pub(super) fn record_drill_delay(entry: &ServiceEntry, delay: Duration) {
+    let until = Instant::now().checked_add(delay.saturating_add(Duration::from_secs(1)));
+    *entry.drilled_until.lock().unwrap_or_else(PoisonError::into_inner) = until;
+}
+
+fn attributed(entry: &ServiceEntry, reason: Reason) -> Reason {
+    match *entry.drilled_until.lock().unwrap_or_else(PoisonError::into_inner) {
+        Some(until) if Instant::now() < until => {
+            Reason { code: DRILL.to_owned(), text: format!("drill in progress: {}", reason.text) }
+        }
+        _ => reason,
     }
 }

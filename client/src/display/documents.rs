@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::summary::drill_of;
 use crate::namespace::namespace_of;
-use crate::views::{HostVerdict, LatencyBaseline, ServiceSummary, WorkerUse};
+use crate::views::{HostVerdict, LatencyBaseline, Rejections, ServiceSummary, WorkerUse};
 use crate::wire::{
     Action, AgentStatus, CheckedService, Deploy, DetailsPage, DrillReport, Event, EventsPage, FirstFailure, HostProxy,
     KeysPage, KindCount, Known, LimitExceeded, Member, Mesh, PeerDigest, Permit, Presence, Quantiles, Reason,
@@ -103,6 +103,9 @@ pub struct ExplainedDocument<'a> {
     /// Its usual latency on this host, once that is known.
     #[serde(skip_serializing_if = "Option::is_none")]
     latency_baseline: Option<LatencyBaseline>,
+    /// When and why this host has rejected its calls.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rejections: Option<&'a Rejections>,
 }
 
 /// Whether a call is allowed.
@@ -379,11 +382,15 @@ impl<'a> ExplainedDocument<'a> {
         let service = status.services.into_iter().next()?;
         let last = &events[events.len().saturating_sub(EVENTS_SHOWN)..];
         let events = last.iter().map(|recorded| EventDocument::past(recorded, now)).collect();
-        Some(Self { service, explanation, hosts, events, summary: None, latency_baseline: None })
+        Some(Self { service, explanation, hosts, events, summary: None, latency_baseline: None, rejections: None })
     }
 
     pub(crate) fn with_latency_baseline(self, latency_baseline: Option<LatencyBaseline>) -> Self {
         Self { latency_baseline, ..self }
+    }
+
+    pub(crate) fn with_rejections(self, rejections: Option<&'a Rejections>) -> Self {
+        Self { rejections, ..self }
     }
 
     pub(crate) fn with_summary(self, summary: Option<&'a ServiceSummary>) -> Self {

@@ -54,6 +54,8 @@ pub(crate) struct ServiceEntry {
     is_asking_for_probe: AtomicBool,
     /// Whether a probe of this process has ended since the agent was last asked. The page may not show that yet.
     has_ended_probe: AtomicBool,
+    /// Until when calls that a drill has delayed may hold workers.
+    pub(crate) drilled_until: Mutex<Option<Instant>>,
     /// Until when silence is no sign of a healthy stream, because a caller has waited in vain for a stream or a body.
     streams_hang_until: Mutex<Option<Instant>>,
     #[cfg(any(feature = "reqwest", feature = "tower"))]
@@ -125,6 +127,7 @@ impl ServiceEntry {
             needs_worker: AtomicBool::new(true),
             is_watched: AtomicBool::new(false),
             is_asking_for_probe: AtomicBool::new(false),
+            drilled_until: Mutex::default(),
             streams_hang_until: Mutex::default(),
             #[cfg(any(feature = "reqwest", feature = "tower"))]
             streams: StreamHistory::default(),

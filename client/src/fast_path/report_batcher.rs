@@ -55,7 +55,7 @@ struct WatchedService {
     reported_in_flight: u32,
     lasting: PendingCalls,
     /// The latest stay in a refusing state whose reason was requested.
-    asked_why: Option<u64>,
+    asked_why: Option<(u64, u64)>,
 }
 
 impl ReportBatcher {
@@ -106,11 +106,12 @@ impl ReportBatcher {
         self.out = self.out.saturating_sub(1);
     }
 
-    /// Returns up to [`WHY_MAX`] services that have started refusing calls, with their decisions.
+    /// Returns up to [`WHY_MAX`] services that have started refusing calls or changed their share, with their decisions.
     pub(crate) fn refusing(&mut self) -> Vec<(String, Word)> {
         let refusing = |watched: &mut WatchedService| {
-            let word = watched.entry.word().filter(|word| word.lets_none_go())?;
-            let is_new = watched.asked_why.replace(word.stay()) != Some(word.stay());
+            let word = watched.entry.word().filter(|word| word.share_ppm() < 1_000_000)?;
+            let decision = (word.stay(), word.share_ppm());
+            let is_new = watched.asked_why.replace(decision) != Some(decision);
             is_new.then(|| (watched.entry.path().to_owned(), word))
         };
         self.watched.iter_mut().filter_map(refusing).take(WHY_MAX).collect()

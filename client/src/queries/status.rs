@@ -5,10 +5,10 @@ use std::time::SystemTime;
 use super::{Queries, Selection, Source, empty_if_too_old};
 use crate::display::documents::{ExplainedDocument, StatusDocument, details_of, verdict_of};
 use crate::display::explain::usual_latency;
-use crate::display::legacy;
 use crate::display::summary::{Summary, drill_of};
+use crate::display::{legacy, rejections};
 use crate::error::AskError;
-use crate::views::{HostVerdict, LatencyBaseline, ServiceView, WorkerUse};
+use crate::views::{HostVerdict, LatencyBaseline, Rejections, ServiceView, WorkerUse};
 use crate::wire::{
     DetailsPage, DrillReport, DrillState, Incident, Mesh, PeerDigest, Reason, RecordedEvent, Rejection,
     ServiceBaseline, ServiceLatency, ServiceStatus, State, StatusPage, Verdict, WithPeers,
@@ -45,6 +45,7 @@ pub struct Explanation {
     /// Its status.
     pub status: FullStatus,
     baseline: Option<LatencyBaseline>,
+    rejections: Option<Rejections>,
     hosts: Vec<PeerDigest>,
     events: Vec<RecordedEvent>,
     /// What all hosts know, if the caller has fetched that.
@@ -75,7 +76,8 @@ impl<S: Source> Queries<S> {
         let events = empty_if_too_old(self.events(Some(service), None).await)?.events;
         let hosts = empty_if_too_old(self.hosts(service).await)?;
         let baseline = self.0.latency_baseline(service).await?;
-        Ok(Explanation { status, baseline, hosts, events, cluster: None })
+        let rejections = self.0.rejections(service).await?;
+        Ok(Explanation { status, baseline, rejections, hosts, events, cluster: None })
     }
 
     /// The agent's notices after a command. The command has taken effect, so a failure to fetch them is no error. It
@@ -152,6 +154,11 @@ impl Explanation {
             &self.events,
             self.cluster.as_ref(),
         );
+        if let Some(own) = &self.rejections {
+            let peers =
+                self.cluster.iter().flat_map(|view| view.hosts.iter().filter(|lane| lane.node != view.coverage.node));
+            sentences.extend(rejections::latest(&service.service, own, &peers.collect::<Vec<_>>()));
+        }
         sentences.extend(self.baseline.map(usual_latency));
         sentences.extend(self.status.workers.iter().map(|pool| format!("On this host, {pool}.")));
         sentences
@@ -167,6 +174,7 @@ impl Explanation {
     #[must_use]
     pub fn document<'a>(&'a self, sentences: &'a [String], now: SystemTime) -> Option<ExplainedDocument<'a>> {
         let document = ExplainedDocument::new(self.status.document(), sentences, &self.hosts, &self.events, now)?;
+        let document = document.with_rejections(self.rejections.as_ref());
         Some(
             document.with_summary(self.cluster.as_ref().map(|view| &view.summary)).with_latency_baseline(self.baseline),
         )

@@ -207,6 +207,9 @@ pub struct HostLane {
     /// The worker pools of its callers, the fullest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub workers: Vec<super::WorkerUse>,
+    /// The latest periods in which it rejected calls, newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rejections: Vec<super::RejectionPeriod>,
 }
 
 /// The start of a state.

@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Deploy, Evidence, JudgementStatus, LimitExceeded, Reason, State};
+use super::{DRILL, Deploy, Evidence, JudgementStatus, LimitExceeded, Reason, State};
 
 /// An event of the agent.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -30,7 +30,9 @@ pub enum Event {
         /// Milliseconds until calls may be retried; `null` if there is no set time.
         retry_after_ms: Option<u64>,
     },
-    /// A metrics-only breaker met a condition that would have tripped it.
+    /// A limit was exceeded without a change of state. With the code `pool_full`, `calls_overdue`, `max_concurrent`,
+    /// `permits_out`, `unconfirmed` or `drill`, calls are rejected until an event with the code `limit_over`. With any
+    /// other code, a metrics-only breaker met a condition that would have tripped it.
     Exceeded {
         /// The name of the service.
         service: String,
@@ -93,11 +95,24 @@ pub enum Event {
     },
 }
 
+/// The code of the event that ends a limit's rejections.
+pub const LIMIT_OVER: &str = "limit_over";
+
+const LIMIT_CODES: [&str; 7] =
+    ["pool_full", "calls_overdue", "max_concurrent", "permits_out", "unconfirmed", DRILL, LIMIT_OVER];
+
 impl Event {
+    /// Whether it says that a limit or a drill has begun to reject calls, or has stopped.
+    #[must_use]
+    pub fn is_of_limit(&self) -> bool {
+        matches!(self, Self::Exceeded { reason, .. } if LIMIT_CODES.contains(&reason.code.as_str()))
+    }
+
     /// The version of the protocol that brought it.
     #[must_use]
     pub fn since_version(&self) -> u16 {
         match self {
+            _ if self.is_of_limit() => 18,
             Self::TooSlow { .. } | Self::Deploy { .. } => 11,
             Self::Warning { .. } => 10,
             Self::Transition { .. }

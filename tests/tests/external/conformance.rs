@@ -66,6 +66,7 @@ macro_rules! suite {
                 retries::retries_obey_the_outcome_the_wait_and_the_budget,
                 retries::neither_a_probe_nor_a_rejection_is_retried,
                 workers::hanging_services_leave_a_worker_for_others,
+                workers::a_pool_that_a_drill_has_filled_rejects_in_its_name,
                 workers::slowness_rejects_nothing_while_the_pool_has_room,
                 workers::a_batch_that_usually_fills_the_pool_loses_nothing,
                 workers::limits_and_modes_outlast_a_frozen_agent,

@@ -73,6 +73,21 @@ fn an_outage_elsewhere_is_explained_on_each_page_of_a_phone() {
 
 #[test]
 #[ignore = "needs Chromium, chromedriver and curl"]
+fn a_limit_on_a_closed_breaker_is_shown_with_its_setting() {
+    let observer = with_page("observer", "").start();
+    let caller = member("caller", None, &[observer.gossip_address()], &policy("max_concurrent: 1")).start();
+    caller.ctl(&["check", "pay"]).well();
+    assert_eq!(caller.ctl(&["check", "pay"]).code, 10);
+    let browser = Browser::open(&observer.http());
+    shows(&browser, "[data-service=pay]", &["pay"]);
+    click(&browser, "[data-service=pay] a");
+    shows(&browser, "#rejections", &["caller rejected 1 call to pay", "Limit: 1.", "max_concurrent: 1 (", ".yaml:"]);
+    shows(&browser, "#events", &["rejecting calls: 1 call in flight"]);
+    assert_eq!(count(&browser, ".lane .limited"), Some(1));
+}
+
+#[test]
+#[ignore = "needs Chromium, chromedriver and curl"]
 fn ten_thousand_services_show_the_most_urgent_and_can_be_searched() {
     let agent = with_page("a", &policy("recovery_timeout: 10m")).start();
     let names: Vec<String> = (0..10_000).map(|number| format!("service-{number:04}")).collect();

@@ -84,6 +84,17 @@ impl Backlog {
         self.limit.as_ref().is_some_and(|limit| limit.scope > Scope::Nobody)
     }
 
+    /// Describes the bound that the overdue calls have reached, while they limit new ones.
+    pub fn describe_limit(&self) -> Option<String> {
+        Some(match self.limit.as_ref().filter(|limit| matches!(limit.reason, Reason::CallsOverdue { .. }))?.scope {
+            Scope::All => format!(
+                "{HANG_CALLS} calls and {:.0?} without any answer, or {STALL_MIN} calls after a trip",
+                self.hang_time()
+            ),
+            _ => format!("{} calls that are or will be overdue, half of the assumed pool", self.assumed_share()),
+        })
+    }
+
     fn limit_on(&self, scope: Scope) -> Option<&Limit> {
         self.limit.as_deref().filter(|limit| limit.lifted.is_none() && limit.scope >= scope)
     }

@@ -144,7 +144,7 @@ impl Delay {
 }
 
 /// The answers in a row that show a queue. Very late ones count twice, because a quiet host has few.
-const RUN: u32 = 8;
+pub const RUN: u32 = 8;
 
 /// Calls within this time count as simultaneous.
 const SPREAD: Duration = Duration::from_millis(100);

@@ -53,4 +53,4 @@ const SAMPLES: u32 = 3;
 const NEGLIGIBLE: Rate = Rate::percent(10);
 
 /// A ramp tolerates 15 % of failures, so it would gain little below this.
-const SHARE_MIN: Rate = Rate::percent(25);
+pub const SHARE_MIN: Rate = Rate::percent(25);

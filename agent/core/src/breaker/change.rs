@@ -280,7 +280,7 @@ impl Breaker {
     /// Silently resets to Closed, because the state and the counts are stale.
     pub fn forget_all(&mut self, now: MonoTime) {
         self.empty();
-        (self.state, self.since, self.reason) = (State::Closed, now, None);
+        (self.state, self.since, self.reason, self.cause) = (State::Closed, now, None, None);
         self.generation = self.generation.wrapping_add(1);
         (self.tripped_at, self.failure_rate, self.retry_at) = (None, None, None);
         (self.backoff, self.early) = Default::default();
@@ -358,6 +358,12 @@ impl Breaker {
         // A recovery begins to measure after this transition, and the measurement outlasts its ramp.
         if reason != Reason::RampOver {
             self.failure_rate = None;
+        }
+        match (from, to) {
+            (_, StateKind::Closed | StateKind::Disabled | StateKind::MetricsOnly) => self.cause = None,
+            (StateKind::Open | StateKind::HalfOpen | StateKind::ForcedOpen, to) if to != StateKind::ForcedOpen => {}
+            (StateKind::Ramping, StateKind::Ramping) => {}
+            _ => self.cause = Some(Box::new(reason.clone())),
         }
         self.state = state;
         if from == to {

@@ -50,6 +50,19 @@ impl Breaker {
         self.reason.as_ref()
     }
 
+    /// Why it began to reject calls, while it does.
+    pub fn cause(&self) -> Option<&Reason> {
+        self.cause.as_deref()
+    }
+
+    /// The text of a rejection. A reason that only describes the recovery follows the cause.
+    pub fn explain(&self, reason: &Reason) -> String {
+        match self.cause().filter(|cause| *cause != reason && !reason.is_limit()) {
+            Some(cause) => format!("{cause}; {reason}"),
+            None => reason.to_string(),
+        }
+    }
+
     /// The counts it judges by: the live window, or in HalfOpen the probes.
     pub fn tally(&self, now: MonoTime) -> Tally {
         match &self.state {

@@ -97,6 +97,8 @@ impl Breaker {
         };
         self.generation = self.generation.wrapping_add(1);
         self.reason = kept.reason.clone().map(Reason::Before);
+        let rejects = matches!(self.state, State::Open { .. } | State::ForcedOpen(_));
+        self.cause = self.reason.clone().filter(|_| rejects).map(Box::new);
         self.backoff.restore(now, kept.openings, kept.state == SnapshotState::Closed);
         if kept.state == SnapshotState::Closed {
             kept.window.samples().for_each(|sample| self.window.record(now, sample));

@@ -183,6 +183,9 @@ pub(super) fn real_failure(now: MonoTime, view: &Service) -> Option<String> {
     if state != StateKind::Closed {
         return Some(format!("{service} is {}", state.as_str()));
     }
+    if let Some(limit) = view.backlog_reason() {
+        return Some(format!("real calls to {service} are limited: {limit}"));
+    }
     let tally = view.breaker.tally(now);
     let (counts, ever) = (tally.counts(), view.totals.ended);
     let failed_before = (ever.failed + ever.timed_out).saturating_sub(counts.failed);

@@ -51,7 +51,7 @@ impl ProxyHandler<'_> {
             share = share.min(trial.rest().times(outlook.enforced).rest());
         }
         let refusal = refused.map(|refused| ProxyRefusal {
-            reason: refused.refusal.reason.to_string(),
+            reason: self.breakers.services().explain(&refused),
             retry_after: refused.refusal.retry_after,
         });
         let guidance = Guidance {

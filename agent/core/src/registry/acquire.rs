@@ -292,6 +292,7 @@ impl Registry {
             grants,
             is_probe,
             is_unenforced: refused,
+            is_in_flight: true,
         });
         if is_probe {
             self.begin_probe(context.now, permit, path, &grants);

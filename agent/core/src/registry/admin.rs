@@ -132,6 +132,7 @@ impl Registry {
                 service.breaker.forget_all(context.now);
             }
             (service.answer_times, service.latency) = (theirs.answer_times.clone(), theirs.latency.clone());
+            service.backlogs.saved = theirs.backlogs.baseline_to_save();
             self.propagate(context, slot, None);
         }
     }

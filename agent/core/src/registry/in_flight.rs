@@ -62,7 +62,9 @@ impl Registry {
         let policy = self.services.at(permit.service).breaker.policy();
         let ended = call.map(|call| (policy.classify(call), call.duration.unwrap_or(now.since(permit.since))));
         self.update_backlogs(now, self.services.path(permit.service), permit.caller, |backlog, _, around| {
-            backlog.end(permit.since, 1);
+            if permit.is_in_flight {
+                backlog.end(permit.since, 1);
+            }
             if let Some((outcome, took)) = ended {
                 backlog.record_permit(now, permit.since, outcome, took, around);
             }

@@ -164,6 +164,21 @@ impl Registry {
         }
     }
 
+    /// Keeps a call that a drill delays out of the limits on calls in flight. Its outcome still counts.
+    pub fn exclude_from_limits(&mut self, now: MonoTime, permit: PermitId) {
+        if let Some(permit) = self.permits.leave_flight(permit) {
+            self.release_in_flight(&permit);
+            self.end_permitted(now, &permit, None);
+        }
+    }
+
+    #[inline]
+    fn release_in_flight(&mut self, permit: &Permit) {
+        if permit.is_in_flight {
+            self.services.path(permit.service).call_ended(&mut self.services);
+        }
+    }
+
     /// The lease of a probe is over. A caller that is still connected keeps its permit, and another probe may go.
     pub(super) fn end_lease(&mut self, context: &mut Context<'_>, id: PermitId) {
         let Some(mut permit) = self.permits.peek(id).copied() else { return };
@@ -195,7 +210,7 @@ impl Registry {
                 for (grant, slot) in permit.grants.iter().zip(path.slots()) {
                     self.services.at_mut(*slot).breaker.release_overdue(*grant);
                 }
-                path.call_ended(&mut self.services);
+                self.release_in_flight(&permit);
                 self.end_permitted(now, &permit, None);
                 self.services.touch(permit.service);
             }
@@ -251,7 +266,7 @@ impl Registry {
 
     fn settle_permit(&mut self, context: &mut Context<'_>, permit: &Permit, result: CallResult<'_>) -> ReportFate {
         let path = self.services.path(permit.service);
-        path.call_ended(&mut self.services);
+        self.release_in_flight(permit);
         let fate = self.settle_along(context, path, CompletedCalls { permit: Some(permit), calls: 1, result });
         path.slots().iter().for_each(|slot| self.publish_probe_wait(context, *slot));
         self.services.touch(permit.service);

@@ -83,6 +83,11 @@ impl Backlogs {
         self.all().any(Backlog::is_limited_by_agent)
     }
 
+    /// Describes the bound that overdue calls have reached, while they limit new ones.
+    pub fn describe_limit(&self) -> Option<String> {
+        self.all().find_map(Backlog::describe_limit)
+    }
+
     /// The number of overdue direct calls.
     pub fn overdue(&self) -> u64 {
         self.direct().map(Backlog::overdue).sum()

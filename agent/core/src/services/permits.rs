@@ -47,6 +47,8 @@ pub struct Permit {
     pub is_probe: bool,
     /// Whether a fully enforced policy would have rejected the call.
     pub is_unenforced: bool,
+    /// Whether its call counts as in flight. One that a drill delays does not.
+    pub is_in_flight: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,6 +121,13 @@ impl Permits {
     pub fn peek(&self, id: PermitId) -> Option<&Permit> {
         let cell = self.cells.get(id.index() as usize)?;
         cell.permit.as_ref().filter(|_| cell.serial == id.serial())
+    }
+
+    /// Stops counting a permit's call as in flight. Returns the permit as it was.
+    pub fn leave_flight(&mut self, id: PermitId) -> Option<Permit> {
+        let cell = self.cells.get_mut(id.index() as usize).filter(|cell| cell.serial == id.serial())?;
+        let permit = cell.permit.as_mut()?;
+        Some(std::mem::replace(permit, Permit { is_in_flight: false, ..*permit }))
     }
 
     /// Consumes a permit.

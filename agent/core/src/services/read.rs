@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use super::service::Service;
-use super::{OpeningView, Services, SlotId, Unserved};
+use super::{OpeningView, Rejected, Services, SlotId, Unserved};
 use crate::baseline::UsualLatency;
 use crate::calls::answer_times::AnswerTimes;
 use crate::calls::durations::Durations;
@@ -15,6 +15,12 @@ use crate::policy::PolicyResolver;
 use crate::time::MonoTime;
 
 impl Services {
+    /// The text of a rejection, with its cause.
+    pub fn explain(&self, Rejected { service, refusal }: &Rejected) -> String {
+        let view = self.view(service.as_str());
+        view.map_or_else(|| refusal.reason.to_string(), |view| view.breaker.explain(&refusal.reason))
+    }
+
     pub fn view(&self, name: &str) -> Option<&Service> {
         self.find(name).map(|slot| self.at(slot))
     }

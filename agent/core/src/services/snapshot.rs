@@ -53,7 +53,7 @@ fn kept(now: MonoTime, service: &Service) -> Option<Snapshot> {
     Some(Snapshot {
         service: service.name.clone(),
         state,
-        reason: breaker.reason().map(|reason| Arc::from(reason.to_string())),
+        reason: breaker.cause().or(breaker.reason()).map(|reason| Arc::from(reason.to_string())),
         openings: breaker.openings(),
         row: if is_shared { 0 } else { breaker.row(now) },
         window: if is_shared { Counts::default() } else { *breaker.tally(now).counts() },

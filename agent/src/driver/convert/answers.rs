@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use breaker_client::views::LatencyBaseline;
 use breaker_client::wire::{
-    CallReport, Failure, FailureCode, FallbackRule, Operator, Permit, Recovery, Rejection, Response, Retry,
-    ServiceStatus, Standing, WindowStatus,
+    CallReport, Failure, FailureCode, FallbackRule, Operator, Permit, Reason as WireReason, Recovery, Rejection,
+    Response, Retry, ServiceStatus, Standing, WindowStatus,
 };
 
 use super::encoding::{micros, millis, millis_up, reason, state};
@@ -54,12 +54,17 @@ pub fn failure(code: FailureCode, text: String) -> Failure {
 }
 
 /// Builds a rejection. `opening` is the opening that the refusing service is in, if any.
-pub fn rejection(rejected: &Rejected, opening: Option<&OpeningView>) -> Rejection {
+pub fn rejection(now: MonoTime, services: &Services, rejected: &Rejected) -> Rejection {
+    let opening = services.opening_view(now, rejected.service.as_str());
+    rejection_in(rejected, services.explain(rejected), opening.as_ref())
+}
+
+pub fn rejection_in(rejected: &Rejected, text: String, opening: Option<&OpeningView>) -> Rejection {
     let Refusal { state: kind, reason: why, retry_after } = &rejected.refusal;
     Rejection {
         service: rejected.service.to_string(),
         state: state(*kind),
-        reason: reason(why),
+        reason: WireReason { code: why.code().to_owned(), text },
         evidence: evidence::whose(*kind, opening),
         retry_after_ms: retry_after.map(millis_up),
         number: opening.map(|opening| opening.stay.number),

@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use breaker_client::wire::{DRILL, DrillHost, DrillReport, DrillState, Evidence, Faults, Reason, Rejection, State};
 
-use super::answers;
 use super::encoding::millis;
 use crate::core::drill::{DrillCounts, DrillRequest, DrillStage, DrillSummary, HostSummary};
 use crate::core::name::ServiceName;
-use crate::core::services::{OpeningView, Rejected};
 use crate::core::time::{Moment, MonoTime};
 
 pub(crate) fn request(service: ServiceName, faults: Faults) -> DrillRequest {
@@ -69,9 +67,8 @@ pub(crate) fn restored(report: DrillReport, away: Duration) -> DrillSummary {
     }
 }
 
-/// A refusal by the drill's breaker.
-pub(crate) fn refused(rejected: &Rejected, opening: Option<&OpeningView>) -> Rejection {
-    let rejection = answers::rejection(rejected, opening);
+/// Marks a rejection that a drill has caused.
+pub(crate) fn refused(rejection: Rejection) -> Rejection {
     let text = format!("drill in progress: {}", rejection.reason.text);
     Rejection { reason: Reason { code: DRILL.to_owned(), text }, ..rejection }
 }

@@ -87,7 +87,7 @@ fn nobody() -> MemberList {
 fn a_refusal_says_whose_evidence_it_is_on_and_shows_what_was_judged() {
     use Evidence::{Cluster, Hearsay, Operator, Own};
     let of = |state, opening: Option<OpeningView>| {
-        let rejection = convert::answers::rejection(&refused_in(state), opening.as_ref());
+        let rejection = convert::answers::rejection_in(&refused_in(state), String::new(), opening.as_ref());
         (rejection.evidence, rejection.number, rejection.judged)
     };
     for state in [StateKind::Open, StateKind::HalfOpen] {

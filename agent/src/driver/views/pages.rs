@@ -120,6 +120,7 @@ impl Driver {
             caller_calls: caller_calls.into_iter().map(|(caller, calls)| (caller.to_owned(), calls)).collect(),
             latency: latency.buckets().map(|(took, calls)| (micros(took), calls)).collect(),
             workers: self.queries().workers(now, Some(view.name.as_str())),
+            rejections: self.reported_rejections(view.name.as_str()),
             states: self.states(now, view),
             callers: callers.map(|(caller, last)| (caller.to_owned(), millis(now.since(last)))).collect(),
             events: events.into_iter().map(|(at, event)| (millis(at.age(now)), event.clone())).collect(),

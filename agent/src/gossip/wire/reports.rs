@@ -7,6 +7,7 @@ use prost::Message;
 
 use super::copies::WireCopy;
 use super::digest::{decode, encode};
+use super::rejections::WirePeriod;
 use crate::history::host_report::{Question, ReportMessage, ReportPage, Scope, UnappliedOverride};
 use crate::history::impact;
 
@@ -34,6 +35,8 @@ struct TaggedReport {
     caller_calls: std::collections::BTreeMap<String, u64>,
     #[prost(message, repeated, tag = "10")]
     workers: Vec<TaggedWorkers>,
+    #[prost(message, repeated, tag = "13")]
+    rejections: Vec<WirePeriod>,
 }
 
 #[derive(Message)]
@@ -88,6 +91,7 @@ pub(crate) fn to_tagged(message: ReportMessage) -> Vec<u8> {
             }
             tagged.unapplied_omitted = page.unapplied_omitted;
             let detail = page.detail.unwrap_or_default();
+            tagged.rejections = detail.rejections.into_iter().map(WirePeriod::of).collect();
             tagged.caller_calls = detail.caller_calls.into_iter().collect();
             for WorkerUse { service, caller, workers, source, pools, held } in detail.workers {
                 tagged.workers.push(TaggedWorkers { service, caller, workers, source: source as u32, pools, held });
@@ -118,6 +122,7 @@ pub(crate) fn from_tagged(bytes: &[u8]) -> Option<ReportMessage> {
             }
             page.unapplied_omitted = tagged.unapplied_omitted;
             if let Some(detail) = &mut page.detail {
+                detail.rejections = tagged.rejections.into_iter().map(WirePeriod::into_period).collect();
                 detail.caller_calls = tagged.caller_calls.into_iter().collect();
                 for TaggedWorkers { service, caller, workers, source, pools, held } in tagged.workers {
                     let source = SizeSource::ALL.get(source as usize).copied().unwrap_or_default();

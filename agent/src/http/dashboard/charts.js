@@ -44,19 +44,36 @@ export function sparkline(traffic) {
 }
 
 /**
- * A host's states over the last five minutes.
+ * A host's states over the last five minutes, and above them the periods in which a limit rejected calls.
  * @param {Lane} host
+ * @param {number} nowMs
  */
-export function lane({ states }) {
+export function lane({ states, rejections = [] }, nowMs) {
   const spans = states.map(({ ago_ms, state }, index) => {
-    const [from, to] = [ago_ms, states[index + 1]?.ago_ms ?? 0].map((ms) => Math.min(ms, PERIOD_MS));
-    const span = element(`span.${["closed", "open", "half_open", "ramping"].includes(state) ? state : "override"}`);
-    span.style.right = `${(to / PERIOD_MS) * 100}%`;
-    span.style.width = `${((from - to) / PERIOD_MS) * 100}%`;
-    span.title = `${state.replace("_", "-")} from ${duration(ago_ms)} ago`;
-    return span;
+    const kind = ["closed", "open", "half_open", "ramping"].includes(state) ? state : "override";
+    return span(kind, ago_ms, states[index + 1]?.ago_ms ?? 0, `${state.replace("_", "-")} from ${duration(ago_ms)} ago`);
   });
-  return element("div.lane", ...spans);
+  const limits = rejections
+    .filter(({ is_limit, last_ms }) => is_limit && nowMs - last_ms < PERIOD_MS)
+    .map(({ code, calls, first_ms, last_ms }) =>
+      span(code === "drill" ? "override" : "limited", nowMs - first_ms, nowMs - last_ms, `${number(calls)} rejected: ${code}`),
+    );
+  return element("div.lane", ...spans, ...limits);
+}
+
+/**
+ * @param {string} kind
+ * @param {number} fromAgoMs
+ * @param {number} toAgoMs
+ * @param {string} title
+ */
+function span(kind, fromAgoMs, toAgoMs, title) {
+  const [from, to] = [fromAgoMs, toAgoMs].map((ms) => Math.min(Math.max(ms, 0), PERIOD_MS));
+  const made = element(`span.${kind}`);
+  made.style.right = `${(to / PERIOD_MS) * 100}%`;
+  made.style.width = `${((from - to) / PERIOD_MS) * 100}%`;
+  made.title = title;
+  return made;
 }
 
 /**

@@ -9,6 +9,7 @@ import { byId, element, fill, fillTable, serviceLink, serviceName, timeOf } from
 import { covered, duration, latency, number, percent, plural, someOf } from "./format.js";
 import { offerOverrides } from "./override.js";
 import { drawPools } from "./pools.js";
+import { drawRejections } from "./rejections.js";
 import { RATE_TITLES, badges, drawRows, rateCells, since } from "./services.js";
 
 const POLICY_EVERY_MS = 15000;
@@ -54,7 +55,8 @@ function draw(view) {
   const percentiles = Object.entries(quantiles ?? {}).map(([name, us]) => `${name.slice(0, 3)} ${latency(us)}`);
   fill("quantiles", quantiles && `last 1–2 minutes: ${percentiles.join(", ")}`);
   const period = element("span.period", element("span", "5 minutes ago"), element("span", "now"));
-  fillTable("lanes", ["Host", "State", period, ...RATE_TITLES], view.hosts.map(laneRow));
+  fillTable("lanes", ["Host", "State", period, ...RATE_TITLES], view.hosts.map((host) => laneRow(host, coverage.at_ms)));
+  drawRejections(view);
   byId("instances-section").hidden = instances.length === 0;
   drawRows("instances", "Instance", instances);
   const callers = view.callers.map(({ service, hosts, last_call_ms }) =>
@@ -103,15 +105,19 @@ function fullestPool(lanes) {
   return ["Fullest worker pool", `holds ${number(held)} of ${plural(workers, "worker")}`, element("small", where)];
 }
 
-/** @param {Lane} host */
-function laneRow(host) {
-  const { node, zone, state, enforced_ppm } = host;
+/**
+ * @param {Lane} host
+ * @param {number} nowMs
+ */
+function laneRow(host, nowMs) {
+  const { node, zone, state, enforced_ppm, rejections = [] } = host;
+  const limit = rejections.some(({ is_limit, is_ongoing }) => is_limit && is_ongoing) && element("small", "rejecting calls");
   const share = enforced_ppm === null ? "no answer" : enforced_ppm < 1e6 && `${percent(enforced_ppm, 1e6)} enforced`;
   return element(
     "tr",
     element("td.name", node, zone && element("small", zone)),
-    element("td.status", state.replace("_", "-"), share && element("small", enforced_ppm === 0 ? "shadow mode" : share)),
-    element("td.picture", lane(host)),
+    element("td.status", state.replace("_", "-"), limit, share && element("small", enforced_ppm === 0 ? "shadow mode" : share)),
+    element("td.picture", lane(host, nowMs)),
     ...rateCells(host.rates),
   );
 }

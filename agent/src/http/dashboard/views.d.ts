@@ -65,6 +65,23 @@ export interface Lane {
   enforced_ppm: number | null;
   rates: Calls<number> | null;
   states: { ago_ms: number; state: string }[];
+  rejections?: RejectionPeriod[];
+}
+
+export interface RejectionPeriod {
+  service: string;
+  code: string;
+  first_ms: number;
+  last_ms: number;
+  calls: number;
+  is_ongoing: boolean;
+  is_limit: boolean;
+  cause: {
+    text: string;
+    measured: string | null;
+    limit: string | null;
+    settings: { key: string; value: string; source: string; layer: string | null }[];
+  } | null;
 }
 
 export interface ServiceView {

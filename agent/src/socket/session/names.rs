@@ -73,7 +73,10 @@ pub(super) fn resolved_view(naming: &Naming, mut request: ViewRequest) -> ViewRe
 
 pub(super) fn resolved_command(naming: &Naming, mut command: Command) -> Command {
     match &mut command {
-        Command::Override(Override { service, .. }) | Command::Policy { service } | Command::Baseline { service } => {
+        Command::Override(Override { service, .. })
+        | Command::Policy { service }
+        | Command::Baseline { service }
+        | Command::Rejections { service } => {
             naming.resolve(service);
         }
         Command::Workers { service } => service.iter_mut().for_each(|name| naming.resolve(name)),

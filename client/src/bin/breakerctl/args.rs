@@ -12,7 +12,7 @@ use breaker_client::{DEADLINE_MAX, Operation, Reach};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 
-use super::help;
+use super::{help, when};
 
 /// Inspect and control this host's breakerd agent, and guard calls with it
 #[derive(Clone, Debug, PartialEq, Eq, Parser)]
@@ -65,8 +65,15 @@ pub(crate) enum Verb {
     },
     /// Live view of the services of all hosts (q to quit)
     Top,
-    /// Explain a service's state, its cause, and what happens next
-    Explain { service: String },
+    /// Explain a service's state, why its calls are rejected, and which setting governs that
+    Explain {
+        service: String,
+        /// Explain the rejections at this time in the last 7 days, such as 14:03, 2026-12-30T14:03:07Z or "10m ago"
+        ///
+        /// A time without an offset is in this host's time zone.
+        #[arg(long, value_name = "TIME", value_parser = when::parse)]
+        at: Option<when::Window>,
+    },
     /// Ask whether a call is allowed, and print its permit
     ///
     /// Pass the permit to `report --permit`. A call that is never reported counts as hung.

@@ -120,6 +120,9 @@ fn hosts(lanes: &[HostLane]) -> Table {
             Some(1_000_000..) => String::new(),
             ppm => format!("{} enforced", percent(ppm)),
         };
+        let limit = lane.rejections.iter().find(|period| period.is_ongoing && period.is_limit);
+        let limit = limit.map(|period| format!("rejecting calls ({})", period.code));
+        let note = limit.into_iter().chain(Some(note).filter(|note| !note.is_empty())).collect::<Vec<_>>().join("; ");
         let cells = [lane.node.as_str().into(), Cell::of_state(lane.state)];
         table.push(cells.into_iter().chain(rates(lane.rates)).chain([note.into()]).collect());
     }

@@ -91,13 +91,20 @@ fn drilled(report: &DrillReport) -> impl Iterator<Item = &DrillHost> {
 
 /// Returns the result as a sentence.
 fn verdict(report: &DrillReport) -> String {
-    let service = &report.service;
+    let (service, is_unaffected) = (&report.service, drilled(report).all(|host| host.opened_ms.is_none()));
     match (&report.state, report.has_passed()) {
         (DrillState::Broken { why }, _) => format!("Ended early: {why}."),
         (DrillState::Failing | DrillState::Recovering, _) => "The drill is still running.".to_owned(),
+        (DrillState::Over, Some(true)) if report.faults.delay_ms > 0 => {
+            "Passed: the breakers or limits rejected calls, and traffic returned.".to_owned()
+        }
         (DrillState::Over, Some(true)) => "Passed: the breakers opened and recovered.".to_owned(),
         (DrillState::Over, None) => "Inconclusive: the participating hosts did not call the service.".to_owned(),
-        (DrillState::Over, Some(false)) if drilled(report).all(|host| host.opened_ms.is_none()) => {
+        (DrillState::Over, Some(false)) if is_unaffected && report.faults.fail_ppm == 0 => {
+            "Failed: no call was rejected, because the delay stayed within the callers' pools and the policy's limits."
+                .to_owned()
+        }
+        (DrillState::Over, Some(false)) if is_unaffected => {
             format!("Failed: no breaker opened. `breakerctl advise {service}` suggests better thresholds.")
         }
         (DrillState::Over, Some(false)) => {

@@ -14,6 +14,7 @@ mod details;
 mod drill;
 mod evidence;
 mod exit;
+mod explain;
 mod help;
 mod history;
 mod incidents;
@@ -32,6 +33,7 @@ mod text;
 mod top;
 mod verbs;
 mod view;
+mod when;
 
 use std::borrow::Cow;
 use std::ffi::OsString;

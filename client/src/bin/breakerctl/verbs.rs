@@ -27,7 +27,8 @@ use super::output::{Output, Reader};
 use super::screen::Screen;
 use super::view::FULLY_ENFORCED_PPM;
 use super::{
-    access, cluster, details, drill, history, incidents, keys, members, pools, report, status, status_detail, top, view,
+    access, cluster, details, drill, explain, history, incidents, keys, members, pools, report, status, status_detail,
+    top, view,
 };
 
 /// Creates a client from the flags.
@@ -56,7 +57,8 @@ pub(crate) async fn carry_out(cli: &Cli, verb: &Verb, output: &Output) -> Result
             show_one(&client, service, args::with_peers(*peers), output).await
         }
         Verb::Top => top::top(&client, output.screen()).await,
-        Verb::Explain { service } => explain(&client, service, output).await,
+        Verb::Explain { service, at: Some(window) } => explain::at(&client, service, *window, output).await,
+        Verb::Explain { service, at: None } => explain(&client, service, output).await,
         Verb::Events { service, since } => events(&client, service.as_deref(), *since, output).await,
         Verb::History { service, here } => history::history(&client, service.as_deref(), *here, output).await,
         Verb::Incidents { service, here } => incidents::incidents(&client, service.as_deref(), *here, output).await,

@@ -7,7 +7,7 @@ use breaker_client::documents::{Applied, NameDocument, OperatedDocument};
 use breaker_client::namespace::plain_of;
 use breaker_client::text::visible;
 use breaker_client::wire::{
-    Action, Deploy, Event, EventsPage, LimitExceeded, Permit, Receipt, Rejection, Reloaded, ServiceDetails,
+    Action, Deploy, Event, EventsPage, LIMIT_OVER, LimitExceeded, Permit, Receipt, Rejection, Reloaded, ServiceDetails,
     ShareChange, Standing,
 };
 use breaker_client::{Operation, Reach};
@@ -150,6 +150,12 @@ pub(crate) fn event(at: SystemTime, event: &Event, passwd: &str) -> String {
                 ShareChange::Delay => format!("{service}: ramping down: target share {share}, because latency rose"),
                 ShareChange::Failures => format!("{service}: ramping down: target share {share}, because calls failed"),
             }
+        }
+        Event::Exceeded { service, reason } if reason.code == LIMIT_OVER => {
+            format!("{service}: no longer rejecting calls: {}", reason.text)
+        }
+        Event::Exceeded { service, reason } if event.is_of_limit() => {
+            format!("{service}: rejecting calls ({}): {}", reason.code, reason.text)
         }
         Event::Exceeded { service, reason } => format!("{service}: would have tripped: {}", reason.text),
         Event::Opening { service, number, step } => format!("{service}: {}", evidence::step(*number, step)),

@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep};
 use super::AcquireResult;
 use crate::agent_loss::is_loss;
 use crate::call::permit::{Permit, Standing};
+use crate::call::workers::record_drill_delay;
 use crate::client::Client;
 use crate::deadline;
 use crate::error::{AskError, Rejected};
@@ -148,6 +149,7 @@ async fn exchange<'s>(
         Response::Rejected(rejection) => Ok(Err(Rejected::with_reason(rejection))),
         Response::Delayed(Delayed { wait_us, answer: granted }) => {
             let wait = Duration::from_micros(wait_us);
+            record_drill_delay(entry, wait);
             // Built before the sleep, so that dropping the future cancels or abandons the permit as usual.
             let granted = granted.map(|permit| Permit::granted(client, entry, answer.connection, &permit, wait));
             sleep(wait).await;

@@ -1,5 +1,7 @@
 //! The reserve of the application's worker pool. Of eight workers a service gets six, and no trial calls.
 
+use std::process::Stdio;
+
 use breaker_client::State;
 use breaker_tests::harness::{Agent, Folder, policy, wait_for};
 use rustix::process::Signal;
@@ -46,6 +48,18 @@ pub(crate) fn hanging_services_leave_a_worker_for_others(language: Language) {
     assert_eq!(application.ask("burst pay 6"), "6");
     agent.ctl(&["disable", "pay"]).well();
     wait_for("the rule to be off", || (application.ask("burst pay 2") == "2").then_some(()));
+}
+
+pub(crate) fn a_pool_that_a_drill_has_filled_rejects_in_its_name(language: Language) {
+    let (agent, mut application) = start(language, "drills: on", "8", &["pay"]);
+    let mut drill =
+        agent.ctl_command(&["drill", "pay", "--delay", "2s", "--for", "1m"]).stderr(Stdio::null()).spawn().unwrap();
+    wait_for("the drill", || agent.ctl(&["drills"]).well().out.contains("pay").then_some(()));
+    assert_eq!(application.ask("burst pay 6"), "6");
+    let answer = application.call("pay", "ok");
+    drill.kill().unwrap();
+    drill.wait().unwrap();
+    assert!(rejection(&answer).1.contains("drill in progress: slow calls hold 6 of 8 workers"), "{answer}");
 }
 
 pub(crate) fn slowness_rejects_nothing_while_the_pool_has_room(language: Language) {

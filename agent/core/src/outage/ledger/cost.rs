@@ -75,10 +75,11 @@ impl Ledger {
         }
     }
 
-    /// Records a call that a drill rejected. That is an operator's doing, spares nothing, and is no incident.
-    pub fn record_drilled(&mut self, services: &Services, service: &str) {
+    /// Records calls that a drill rejected. That is an operator's doing, spares nothing, and is no incident.
+    pub fn record_drilled(&mut self, services: &Services, service: &str, calls: u32) {
         if let Some(view) = services.view(service) {
-            self.account(services, &view.name).outage_stats.refused[RefusalCause::Operator as usize] += 1;
+            self.account(services, &view.name).outage_stats.refused[RefusalCause::Operator as usize] +=
+                u64::from(calls);
         }
     }
 

@@ -50,6 +50,7 @@ fn permit(holder: Holder, until: MonoTime, is_probe: bool) -> Permit {
         grants: [Grant::Unenforced; SEGMENTS_MAX],
         is_probe,
         is_unenforced: false,
+        is_in_flight: true,
     }
 }
 

@@ -99,7 +99,7 @@ final class Link implements Agent, Connection.Listener {
     if (worker.phase == Worker.Phase.REJECTED) {
       reports.noteRejection(share);
       Reserve.Usage usage = share.pool.usage(share);
-      throw share.tally.reject("pool_full",
+      throw share.tally.rejectForPool(
           "slow calls hold " + usage.total() + " of " + usage.workers() + " workers, and the rest are reserved");
     }
     return share;
@@ -165,8 +165,10 @@ final class Link implements Agent, Connection.Listener {
   private Grant grant(PoolShare use, Line answer) {
     switch (answer.text(0)) {
       case "granted":
+        use.tally.recordDrillDelay(1000 * answer.number(1));
         return use.tally.allowWithPermit(answer);
       case "rejected":
+        use.tally.recordDrillDelay(1000 * answer.number(1));
         throw new RejectedException(answer.rejection(2), 1000 * answer.number(1));
       case "error":
         refusal.log("breakerd does not guard \"" + use.tally.name() + "\": " + answer.text(1));

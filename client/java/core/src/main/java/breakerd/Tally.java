@@ -30,6 +30,9 @@ final class Tally implements Grant.Ledger {
   /** The last known timeout, which still applies without an agent. */
   volatile long timeoutNanos;
 
+  /** Until when calls that a drill has delayed may hold workers. */
+  private volatile long drilledUntil = System.nanoTime();
+
   /** The last known limits, or null. */
   volatile Limits limits;
 
@@ -142,6 +145,18 @@ final class Tally implements Grant.Ledger {
       countRejection();
       throw reject("max_concurrent", most + (most == 1 ? " call" : " calls") + " in flight (max_concurrent)");
     }
+  }
+
+  /** Until a second after a drill's delay, a full pool is the drill's doing. */
+  void recordDrillDelay(long nanos) {
+    if (nanos > 0) {
+      drilledUntil = System.nanoTime() + nanos + 1000 * MILLISECOND;
+    }
+  }
+
+  RejectedException rejectForPool(String reason) {
+    boolean isDrill = System.nanoTime() - drilledUntil < 0;
+    return isDrill ? reject("drill", "drill in progress: " + reason) : reject("pool_full", reason);
   }
 
   /** Returns the rejection for a limit of this process. */

@@ -1,0 +1,77 @@
+//! Describes periods of rejections and their causes in sentences. All functions are pure.
+
+use std::time::{Duration, SystemTime};
+
+use crate::text::plural;
+use crate::views::{GoverningSetting, HostLane, RejectionCause, RejectionPeriod, Rejections, some_of};
+
+/// The present cause of rejections on this host, or else its latest period; then the other hosts that reject calls.
+pub(crate) fn latest(service: &str, own: &Rejections, peers: &[&HostLane]) -> Vec<String> {
+    let ongoing: Vec<_> = own.periods.iter().filter(|period| period.is_ongoing).take(ONGOING_MAX).collect();
+    let mut sentences: Vec<String> = match &own.current {
+        _ if !ongoing.is_empty() => ongoing.iter().flat_map(|of| period("This host", of)).collect(),
+        Some(current) => cause(current),
+        None => own.periods.first().map(|of| period("This host last", of)).unwrap_or_default(),
+    };
+    let rejecting = peers.iter().filter_map(|lane| Some((lane.node.as_str(), lane.rejections.first()?)));
+    let rejecting: Vec<_> = rejecting.filter(|(_, of)| sentences.is_empty() || of.is_ongoing).collect();
+    let Some((node, newest)) = rejecting.iter().max_by_key(|(_, of)| (of.is_ongoing, of.last_ms)) else {
+        return sentences;
+    };
+    if sentences.is_empty() {
+        sentences.push(format!("This host has no record of a rejected call to {service}."));
+        sentences.extend(period(node, newest));
+    }
+    let nodes: Vec<String> = rejecting.iter().take(NODES_MAX).map(|(node, _)| (*node).to_owned()).collect();
+    let nodes = some_of(&nodes, rejecting.len() as u64);
+    sentences.push(format!("For the rejections on another host, run `breakerctl explain {service}` there: {nodes}."));
+    sentences
+}
+
+/// Describes a period of the host that `subject` names.
+#[must_use]
+pub fn period(subject: &str, period: &RejectionPeriod) -> Vec<String> {
+    let RejectionPeriod { service, code, calls, .. } = period;
+    let (calls, first, last) = (plural(*calls, "call"), time(period.first_ms), time(period.last_ms));
+    let rejected = match period.is_ongoing {
+        true => format!("has rejected {calls} to {service} since {first}"),
+        false if first == last => format!("rejected {calls} to {service} at {first}"),
+        false => format!("rejected {calls} to {service} from {first} to {last}"),
+    };
+    let headline = match &period.cause {
+        Some(cause) => format!("{subject} {rejected}: {}.", cause.text),
+        None => format!("{subject} {rejected}, with the reason code {code}."),
+    };
+    std::iter::once(headline).chain(period.cause.iter().flat_map(cause)).collect()
+}
+
+/// A time in milliseconds since 1970, in RFC 3339 with whole seconds.
+#[must_use]
+pub fn time(unix_ms: u64) -> String {
+    let time = SystemTime::UNIX_EPOCH + Duration::from_millis(unix_ms.min(YEAR_9999_MS));
+    humantime::format_rfc3339_seconds(time).to_string()
+}
+
+fn cause(cause: &RejectionCause) -> Vec<String> {
+    let settings = cause.settings.iter().map(setting).collect::<Vec<_>>().join("; ");
+    let facts = [
+        ("Reason code", Some(&cause.code)),
+        ("Measured", cause.measured.as_ref()),
+        ("Limit", cause.limit.as_ref()),
+        ("Governed by", Some(&settings).filter(|settings| !settings.is_empty())),
+    ];
+    facts.into_iter().filter_map(|(title, fact)| Some(format!("{title}: {}.", fact?))).collect()
+}
+
+fn setting(GoverningSetting { key, value, source, layer }: &GoverningSetting) -> String {
+    let layer = layer.as_ref().map(|layer| format!(", under {layer}")).unwrap_or_default();
+    format!("`{key}: {value}` ({source}{layer})")
+}
+
+/// Many instances can be open at once.
+const ONGOING_MAX: usize = 3;
+
+const NODES_MAX: usize = 5;
+
+/// The latest time that RFC 3339 can express.
+const YEAR_9999_MS: u64 = 253_402_300_799_000;
