@@ -39,6 +39,8 @@ struct Sending<'a> {
     bytes: u64,
     /// When the last byte was sent.
     sent_ms: Option<u64>,
+    /// The time from the first byte to the last, if the configuration logs it.
+    upload_ms: Option<u64>,
     /// Whether the service needs more of the body before it can respond.
     is_uploading: bool,
 }
@@ -55,8 +57,7 @@ struct Record<'a> {
     header_ms: &'a str,
     total_ms: &'a str,
     retry_after: &'a str,
-    /// When the call began to wait for its response.
-    sent_ms: u64,
+    sending: Sending<'a>,
     is_upload_cancelled: bool,
 }
 
@@ -106,7 +107,7 @@ impl LineReader {
             header_ms,
             total_ms,
             retry_after,
-            sent_ms,
+            sending,
             is_upload_cancelled,
         };
         let (header_ms, total_ms): (Option<u64>, u64) = (number(header_ms)?, number(total_ms)?.unwrap_or_default());
@@ -164,9 +165,21 @@ impl<'a> Sending<'a> {
         let is_upgrade = !parts.next()?.starts_with('-');
         let (sent_ms, bytes) = (number(parts.next()?)?, parts.next()?.parse().ok()?);
         let (request, is_grpc) = (parts.next()?, parts.next()? == "application/grpc");
+        let upload_ms = parts.next().and_then(|ms| ms.parse().ok());
         // A request without any bytes waits for a connection.
         let is_uploading = sent_ms.is_none() && bytes > 0 && !is_upgrade && (!is_grpc || is_grpc_upload(bytes));
-        Some(Self { request, bytes, sent_ms, is_uploading })
+        Some(Self { request, bytes, sent_ms, upload_ms, is_uploading })
+    }
+
+    /// The time to the response header without the upload, whose pace the caller sets. A response that interrupts the
+    /// request has none. Without `upload_ms`, the wait for a connection cannot be told from the upload.
+    fn latency_ms(&self, header_ms: u64) -> Option<u64> {
+        match self.sent_ms {
+            Some(sent_ms) => {
+                (sent_ms <= header_ms).then(|| header_ms.saturating_sub(self.upload_ms.unwrap_or(sent_ms)))
+            }
+            None => (!self.is_uploading).then_some(header_ms),
+        }
     }
 }
 
@@ -196,9 +209,12 @@ impl Record<'_> {
             Some(_) if self.is_upload_cancelled => Attempt::UploadCancelled,
             Some(_) => Attempt::of_envoy(status, grpc, self.flags),
         };
-        let upload_ms = if attempt == Attempt::CallerLeft { self.sent_ms } else { 0 };
-        let took = number(self.header_ms)?.or(number(self.total_ms)?);
-        let took = took.map(|ms: u64| Duration::from_millis(ms.saturating_sub(upload_ms)));
+        let upload_ms = self.sending.sent_ms.filter(|_| attempt == Attempt::CallerLeft).unwrap_or(0);
+        let took = match number(self.header_ms)? {
+            Some(header_ms) => self.sending.latency_ms(header_ms),
+            None => number(self.total_ms)?.map(|ms: u64| ms.saturating_sub(upload_ms)),
+        };
+        let took = took.map(Duration::from_millis);
         let call = report(attempt, took, Some(self.retry_after).filter(|value| *value != "-"));
         let call = ProxiedCalls { is_stream, ..ProxiedCalls::one(Target::new(&service, host), call) };
         // While Envoy does not ask, a caller can send the permit's header with any value.

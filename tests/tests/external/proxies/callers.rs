@@ -7,7 +7,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread::spawn;
+use std::thread::{sleep, spawn};
 use std::time::{Duration, Instant};
 
 use breaker_client::wire::State;
@@ -90,6 +90,29 @@ fn haproxy_does_not_count_slow_silent_or_small_uploads() {
     assert_eq!(silent.map(|caller| status_of(&response(caller))), [Some(504); CALLERS]);
     assert_stays_healthy(&ground, &names);
     assert!(!ground.agent.log().contains("concurrency limit started"));
+}
+
+#[test]
+#[ignore = "needs Envoy"]
+fn a_slow_upload_is_no_slow_call_behind_envoy() {
+    let instances = [(); 2].map(|()| instance(Arc::default()));
+    for config in [&printed("envoy.md"), include_str!("../../../data/2753efd7/envoy.yaml")] {
+        let ground = Ground::start(|places| envoy_with(&ProxyAddresses { instances, ..places.clone() }, config));
+        let policy = "circuit_breaker: {failure_criteria: {slow_call_rate: 50%, slow_call_duration: 600ms}}";
+        ground.agent.plan().folder().write("config.yaml", policy);
+        ground.agent.ctl(&["reload"]).well();
+        let callers = [(); 20].map(|()| send(&ground, ("POST /", "Content-Length: 4\r\n", "bo")));
+        sleep(Duration::from_millis(800));
+        for mut caller in callers {
+            caller.write_all(b"dy").expect("the proxy reads");
+            assert_eq!(status_of(&response(caller)), Some(200));
+        }
+        wait_for("the calls to be counted", || {
+            let status = ground.agent.service("payments");
+            assert_eq!((status.state, status.window.slow), (State::Closed, 0));
+            (status.window.total > 20).then_some(())
+        });
+    }
 }
 
 fn check(proxy: fn(&ProxyAddresses, &str) -> Command, config: &str, unguarded: fn(&str) -> String) {

@@ -1,13 +1,16 @@
 //! Envoy obeys the agent, tells it of calls, and goes on when the agent is dead or silent.
 
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use breaker_client::wire::State;
-use breaker_tests::harness::{Ended, WebHealth, free_address, wait_for};
+use breaker_tests::harness::{Ended, Folder, WebHealth, free_address, wait_for};
 use rustix::process::Signal;
+use serde_json::json;
 
 use super::ground::{
-    Ground, ProxyAddresses, a_service_is_refused_until_probes_succeed, exchange, printed, without_an_agent_calls_go,
+    Ground, ProxyAddresses, a_service_is_refused_until_probes_succeed, between, changed, exchange, printed,
+    without_an_agent_calls_go,
 };
 
 /// What a refused caller gets.
@@ -58,6 +61,67 @@ fn an_instance_that_fails_gets_no_calls_until_it_is_well() {
         (ground.agent.service(&ground.instance(0)).state == State::Closed).then_some(())
     });
     assert!(!is_left_out(&ground));
+}
+
+#[test]
+#[ignore = "needs Envoy"]
+fn an_endpoint_that_leaves_discovery_gets_no_calls() {
+    let folder = Folder::new();
+    let publish = |places: &ProxyAddresses, count: usize| {
+        let endpoints = places.instances.map(|instance| {
+            let address = json!({"socket_address": {"address": instance.ip(), "port_value": instance.port()}});
+            json!({"endpoint": {"address": address, "health_check_config": {"address": {"pipe": {"path": places.http}}}}})
+        });
+        let assignment = json!({
+            "@type": "type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment",
+            "cluster_name": "payments",
+            "endpoints": [{"lb_endpoints": endpoints[..count]}],
+        });
+        let new = folder.write("new.json", json!({"resources": [assignment]}).to_string());
+        std::fs::rename(new, folder.join("endpoints.json")).expect("the folder is the test's own");
+    };
+    let page = printed("envoy.md");
+    let source = json!({"eds_config": {"path_config_source": {"path": folder.join("endpoints.json")}}});
+    let discovery = format!("    type: EDS\n    eds_cluster_config: {source}\n");
+    let config = changed(&page, between(&page, "    load_assignment:", "    health_checks:"), &discovery);
+    let mut addresses = None;
+    let ground = Ground::start(|places| {
+        publish(addresses.insert(places.clone()), 2);
+        envoy_with(places, &config)
+    });
+    wait_for("the endpoint to get calls", || (calls_to(&ground, 1) > 0).then_some(()));
+    publish(&addresses.expect("Envoy was started"), 1);
+    wait_for("the endpoint to get no calls", || (calls_to(&ground, 1) == 0).then_some(()));
+}
+
+#[test]
+#[ignore = "needs Envoy"]
+fn the_health_check_does_not_end_an_outlier_ejection() {
+    let config = changed(
+        &printed("envoy.md"),
+        "# outlier_detection: {",
+        "outlier_detection: {consecutive_5xx: 2, max_ejection_percent: 50, ",
+    );
+    let ground = Ground::start(|places| envoy_with(places, &config));
+    ground.instances[0].be(WebHealth::Failing);
+    let before = ground.answered()[0];
+    wait_for("two failures", || (ground.call().status == 500 && ground.answered()[0] == before + 2).then_some(()));
+    wait_for("the ejection", || (calls_to(&ground, 0) == 0).then_some(()));
+    let began = Instant::now();
+    wait_for("three health checks", || {
+        assert_eq!(calls_to(&ground, 0), 0);
+        (began.elapsed() > Duration::from_millis(1_500)).then_some(())
+    });
+    assert_eq!(ground.agent.service(&ground.instance(0)).state, State::Closed, "only Envoy has ejected it");
+}
+
+/// Makes ten calls, and returns how many of them an instance got.
+fn calls_to(ground: &Ground, instance: usize) -> u64 {
+    let before = ground.answered()[instance];
+    for _ in 0..10 {
+        ground.call();
+    }
+    ground.answered()[instance] - before
 }
 
 #[test]

@@ -96,6 +96,24 @@ fn an_upload_counts_only_if_the_service_blocks_it() {
 }
 
 #[test]
+fn latency_includes_the_wait_for_a_connection_but_not_the_upload() {
+    for (sent_ms, upload_ms, latency_ms) in [
+        ("900", "\t880", Some(70)),
+        ("900", "\t0", Some(950)),
+        // The configuration of 0.1.1.
+        ("900", "", Some(50)),
+        // The response came before the end of the request.
+        ("990", "\t990", None),
+        ("-", "\t-", None),
+    ] {
+        let line = format!("UpstreamEnd,pay,-,10.0.0.5:80,200,--,-,-,950,995,-,--\t{sent_ms}\t300\t7.aa\t-{upload_ms}");
+        let entries = LineReader::default().read(&line.replace(',', "\n")).unwrap();
+        let [LogEntry::Passed(one)] = entries.as_slice() else { panic!("{entries:?}") };
+        assert_eq!(one.call, report(Attempt::Http(200), latency_ms.map(Duration::from_millis), None), "{line}");
+    }
+}
+
+#[test]
 fn the_format_with_bars_is_still_read() {
     let counted = |rest: &str| {
         LineReader::default()
