@@ -49,6 +49,7 @@ pub mod import;
 mod naming;
 pub mod nginx;
 mod policy;
+mod salvage;
 mod schema;
 mod secrets;
 mod show;
@@ -83,6 +84,7 @@ pub struct Config {
     naming: Naming,
     health_checks: Arc<BTreeMap<ServiceName, HealthCheck>>,
     health_checks_skipped: usize,
+    is_salvaged: bool,
 }
 
 /// What happens to services that are not listed.
@@ -290,6 +292,7 @@ impl Config {
             naming: Naming::new(shared, is_shared_by_default),
             health_checks: Arc::default(),
             health_checks_skipped: 0,
+            is_salvaged: false,
         };
         config.with_health_checks()
     }

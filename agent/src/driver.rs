@@ -339,6 +339,7 @@ impl Driver {
     /// Uses the notices shared with the edges.
     pub fn with_notices(mut self, notices: Arc<Notices>) -> Self {
         self.engine.notices = notices;
+        self.update_config_notice(MonoTime::START, self.engine.config.is_salvaged());
         self
     }
 

@@ -76,11 +76,7 @@ impl Driver {
     /// Applies the result of a reload and answers the requests that waited for it.
     pub(super) fn configure(&mut self, now: MonoTime, read: Result<Box<Update>, String>) {
         let waiting = std::mem::take(&mut self.reload_in_progress);
-        // Everybody can read notices, so this one does not quote the errors.
-        let text = "the last reload failed, so the previous configuration is in effect and a restart may fail; \
-                    the log has the errors";
-        let rejected = read.is_err().then(|| notice("config_rejected", text.to_owned()));
-        self.engine.notices.update(Source::Configuration, rejected.into_iter().collect(), now);
+        self.update_config_notice(now, read.is_err());
         match read {
             Ok(update) => self.reconfigure(now, *update, waiting),
             Err(text) => {
@@ -89,6 +85,17 @@ impl Driver {
                 waiting.into_iter().for_each(|waiting| self.reply(waiting, response.clone()));
             }
         }
+    }
+
+    /// Raises or clears the notice of an invalid file. Everybody can read notices, so it does not quote the errors.
+    pub(super) fn update_config_notice(&self, now: MonoTime, is_rejected: bool) {
+        let effect = if self.engine.config.is_salvaged() {
+            "the configuration is invalid, so the agent runs the default policy in shadow mode"
+        } else {
+            "the last reload failed, so the previous configuration is in effect and a restart may fail"
+        };
+        let rejected = is_rejected.then(|| notice("config_rejected", format!("{effect}; the log has the errors")));
+        self.engine.notices.update(Source::Configuration, rejected.into_iter().collect(), now);
     }
 
     fn reconfigure(&mut self, now: MonoTime, update: Update, waiting: Vec<ReplyTo>) {

@@ -4,8 +4,8 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
-use breaker_client::wire::State;
-use breaker_tests::harness::{Agent, Folder, Plan, policy, wait_for};
+use breaker_client::wire::{CallReport, State};
+use breaker_tests::harness::{Agent, Ended, Folder, Plan, policy, wait_for};
 use rustix::process::Signal;
 
 fn write(agent: &Agent, config: &str) {
@@ -75,6 +75,35 @@ fn a_watched_config_map_is_reloaded_and_an_invalid_one_raises_a_notice() {
     publish(&agent, "2", &policy("failure_threshold: 4"));
     wait_for("the reload", || agent.log().contains("failure_threshold: 2 -> 4").then_some(()));
     assert!(!is_rejected());
+}
+
+#[test]
+fn a_tolerant_agent_rejects_no_call_until_its_configuration_is_valid() {
+    let plan = || Plan::new("a", &policy("failure_treshold: 3")).flags(&["--gossip-listen", "off", "--watch-config"]);
+    assert_eq!(Ended::of(&mut plan().command()).code, 2);
+    let agent = plan().flags(&["--tolerate-invalid-config"]).start();
+    wait_for("the error in the log", || agent.log().contains("failure_treshold").then_some(()));
+    assert!(agent.notices().iter().any(|notice| notice.code == "config_rejected" && notice.text.contains("shadow")));
+    agent.report(&["pay"], &CallReport::failure("connect"), 30);
+    agent.ctl(&["run", "pay", "--", "true"]).well();
+
+    publish(&agent, "1", &policy("failure_threshold: 3"));
+    wait_for("the policy to apply", || (agent.ctl(&["run", "pay", "--", "false"]).code == 75).then_some(()));
+    assert!(agent.notices().iter().all(|notice| notice.code != "config_rejected"));
+}
+
+#[test]
+fn a_tolerant_agent_keeps_its_policy_without_the_files_that_it_names() {
+    let files = Folder::new();
+    let missing = files.join("missing/file").display().to_string();
+    let config = format!(
+        "{}\ngossip: {{keyring: {missing}}}\nhttp: {{token_file: {missing}}}\nproxies: {{nginx: {{log: {missing}}}}}",
+        policy("failure_threshold: 1")
+    );
+    let agent = Plan::new("a", &config).flags(&["--tolerate-invalid-config"]).start();
+    let causes = ["http.token_file", "keyring", "proxies.nginx.log"];
+    wait_for("each error in the log", || causes.iter().all(|cause| agent.log().contains(cause)).then_some(()));
+    assert_eq!([(); 2].map(|()| agent.ctl(&["run", "pay", "--", "false"]).code), [1, 75]);
 }
 
 #[test]

@@ -35,6 +35,9 @@ pub(crate) struct Cli {
     /// Reload when the configuration file or the token file changes
     #[arg(long, env = "BREAKERD_WATCH_CONFIG", value_parser = BoolishValueParser::new())]
     pub(crate) watch_config: bool,
+    /// Start in shadow mode if the configuration is invalid, instead of exiting
+    #[arg(long, env = "BREAKERD_TOLERATE_INVALID_CONFIG", value_parser = BoolishValueParser::new())]
+    pub(crate) tolerate_invalid_config: bool,
     /// What to do instead of running the agent.
     #[command(subcommand)]
     pub(crate) command: Option<Command>,

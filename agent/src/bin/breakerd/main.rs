@@ -102,14 +102,31 @@ fn main() -> ExitCode {
 
 fn run_agent(cli: &Cli, overrides: &Overrides) -> Result<(), BoxError> {
     let loaded = Arc::new(LoadedFiles::default());
-    let config = load_with_token(cli.flags.config.as_deref(), overrides, &loaded)?;
-    let (log, filter) = start::logging(cli.log_format)?;
     let file = cli.flags.config.clone();
-    let (again, overrides) = (file.clone(), overrides.clone());
+    let (config, errors) = match (load_with_token(file.as_deref(), overrides, &loaded), &file) {
+        (Err(errors), Some(file)) if cli.tolerate_invalid_config => (salvage(file, overrides)?, Some(errors)),
+        (config, _) => (config?, None),
+    };
+    let (log, filter) = start::logging(cli.log_format)?;
+    if let Some(errors) = errors {
+        tracing::error!(text = %config::redact_errors(&errors.to_string()), "invalid configuration; starting anyway");
+    }
+    let overrides = overrides.clone();
     let watched = cli.watch_config.then(|| Arc::clone(&loaded));
     let read =
-        Arc::new(move || load_with_token(again.as_deref(), &overrides, &loaded).map_err(|error| error.to_string()));
-    start::run(config, file.as_deref(), read, watched, cli.log_format, log.writer(), filter)
+        Arc::new(move || load_with_token(file.as_deref(), &overrides, &loaded).map_err(|error| error.to_string()));
+    start::run(config, cli, read, watched, log.writer(), filter)
+}
+
+/// Loads what can be used of a configuration that `load_with_token` has rejected.
+fn salvage(file: &Path, overrides: &Overrides) -> Result<Config, BoxError> {
+    // If only the token file is at fault, the policy applies, and HTTP over TCP is read-only.
+    let mut config = load_config(Some(file), overrides).or_else(|_| {
+        let bytes = read_config_file(file).unwrap_or_default();
+        Config::salvage(&bytes, &file.display().to_string(), &start::with_host(overrides))
+    })?;
+    config.http.token = config.http.token_file.value.as_deref().and_then(|path| read_token(path).ok());
+    Ok(config)
 }
 
 /// Loads the configuration of a running agent, including the token in `http.token_file`.
@@ -121,11 +138,15 @@ fn load_with_token(file: Option<&Path>, overrides: &Overrides, loaded: &LoadedFi
     let mut config = load_config(file, overrides)?;
     if let Some(path) = &config.http.token_file.value {
         loaded.record(path);
-        let bytes = read_config_file(path).map_err(|error| format!("http.token_file: {error}"))?;
-        let token = decode(&bytes).map_err(|error| error.to_string()).and_then(|text| Token::read(&text));
-        config.http.token = Some(token.map_err(|error| format!("http.token_file {}: {error}", path.display()))?);
+        config.http.token = Some(read_token(path)?);
     }
     Ok(config)
+}
+
+fn read_token(path: &Path) -> Result<Token, String> {
+    let bytes = read_config_file(path).map_err(|error| format!("http.token_file: {error}"))?;
+    let token = decode(&bytes).map_err(|error| error.to_string()).and_then(|text| Token::read(&text));
+    token.map_err(|error| format!("http.token_file {}: {error}", path.display()))
 }
 
 /// Loads the configuration, with overrides from flags and the environment.

@@ -13,6 +13,7 @@ mod watch;
 
 use std::collections::BTreeSet;
 use std::error::Error;
+use std::fmt::Display;
 use std::io::{IsTerminal, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -45,7 +46,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, reload};
 
-use crate::cli::LogFormat;
+use crate::cli::{Cli, LogFormat};
 use crate::log::{Log, LogWriter};
 
 pub(crate) use watch::LoadedFiles;
@@ -113,13 +114,13 @@ pub(crate) fn with_host(overrides: &Overrides) -> Overrides {
 /// Runs the agent until SIGTERM or SIGINT. It reloads on SIGHUP, and when one of the `watched` files changes.
 pub(crate) fn run(
     config: Config,
-    file: Option<&Path>,
+    cli: &Cli,
     read: Arc<dyn Fn() -> Result<Config, String> + Send + Sync>,
     watched: Option<Arc<LoadedFiles>>,
-    format: LogFormat,
     writer: LogWriter,
     filter: LogFilter,
 ) -> Result<(), Box<dyn Error>> {
+    let (file, format, is_tolerant) = (cli.flags.config.as_deref(), cli.log_format, cli.tolerate_invalid_config);
     open_files::raise_limit();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let ended = runtime.block_on(async {
@@ -128,13 +129,13 @@ pub(crate) fn run(
         let operators = operators(&config, uid)?;
         let mut listener = listener(&config, access)?;
         let path = listener.path().to_path_buf();
-        let mut http = http::doors(&config, &listener, access)?;
+        let mut http = http::doors(&config, &listener, access, is_tolerant)?;
         if !config.socket.trust_other_containers.value {
             http.socket.iter_mut().chain([&mut listener]).for_each(UnixSocket::distrust_other_containers);
         }
-        let proxies = proxies::doors(&config.proxies)?;
-        let gossip = gossip_seam(&config, &path).await?;
-        let fleet = fleet_seam(&config, &path).await?;
+        let proxies = optional("proxies", proxies::doors(&config.proxies), is_tolerant)?;
+        let gossip = optional("gossip", gossip_seam(&config, &path).await, is_tolerant)?;
+        let fleet = optional("fleet", fleet_seam(&config, &path).await, is_tolerant)?;
         let mut seed = [0; 32];
         SysRng.try_fill_bytes(&mut seed).map_err(|error| format!("cannot get random bytes (/dev/random): {error}"))?;
         let born_ms = clock::wall_ms();
@@ -186,6 +187,17 @@ pub(crate) fn run(
     // A pending DNS lookup would block a normal shutdown until the name server answers.
     runtime.shutdown_background();
     ended
+}
+
+/// Leaves out a part that cannot start, if the agent tolerates an invalid configuration.
+fn optional<T: Default, E: Display>(part: &str, started: Result<T, E>, is_tolerant: bool) -> Result<T, E> {
+    match started {
+        Err(error) if is_tolerant => {
+            tracing::error!(part, %error, "cannot start this part; running without it until a restart");
+            Ok(T::default())
+        }
+        started => started,
+    }
 }
 
 /// Creates the shared page. If the system does not support it, clients ask for each call.
@@ -354,7 +366,13 @@ fn announce(
     mut writer: LogWriter,
 ) {
     let node = config.node.id.value.as_ref().map(|id| id.as_str().to_owned()).unwrap_or_default();
-    let policy = file.map_or("built-in defaults (no --config)".to_owned(), |file| file.display().to_string());
+    let policy = match file {
+        None => "built-in defaults (no --config)".to_owned(),
+        Some(file) if config.is_salvaged() => {
+            format!("built-in defaults, in shadow mode ({} is invalid)", file.display())
+        }
+        Some(file) => file.display().to_string(),
+    };
     let cluster = config.gossip.cluster.value.as_str();
     let talk = match gossip {
         None => "off: this agent decides alone".to_owned(),

@@ -1,7 +1,7 @@
 //! Binds the listeners of the HTTP interface.
 //!
 //! If the default socket next to the agent's own cannot be created, the agent warns and runs without it. An explicitly
-//! configured listener must work, or the agent does not start.
+//! configured listener must work, or the agent does not start. `--tolerate-invalid-config` excuses the socket.
 
 use std::error::Error;
 use std::ffi::OsStr;
@@ -19,7 +19,12 @@ use tokio::net::{TcpListener, TcpSocket};
 use super::activation;
 
 /// Binds the configured listeners. `main` is the agent's own socket.
-pub(super) fn doors(config: &Config, main: &UnixSocket, access: Access) -> Result<Doors, Box<dyn Error>> {
+pub(super) fn doors(
+    config: &Config,
+    main: &UnixSocket,
+    access: Access,
+    is_tolerant: bool,
+) -> Result<Doors, Box<dyn Error>> {
     let http = &config.http;
     let path = match &http.socket.value {
         HttpSocket::Off => None,
@@ -33,7 +38,7 @@ pub(super) fn doors(config: &Config, main: &UnixSocket, access: Access) -> Resul
         None => UnixSocket::bind(&location, access),
     };
     let socket = match path.map(ListenPath::given).map(bind).transpose() {
-        Err(error) if http.socket.source == Source::Default => {
+        Err(error) if is_tolerant || http.socket.source == Source::Default => {
             tracing::warn!(%error, "cannot create the HTTP socket; set another path with `http: {{socket: PATH}}`, or disable it with \
                  `http: off`");
             None
