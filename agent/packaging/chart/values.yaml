@@ -1,5 +1,8 @@
 # The manual is agent/docs/kubernetes.md.
 
+# For a parent chart: `condition: breakerd.enabled`.
+enabled: true
+
 # daemonset: one agent on each node. sidecar: one in each application pod of the release's namespace.
 mode: daemonset
 
@@ -14,8 +17,11 @@ imagePullSecrets: []
 # The agent's configuration, as a map or as text (--set-file config=breakerd.yaml). Agents reload it after an upgrade.
 # The chart sets the node id, the socket, the listen addresses and the keyring, and adds its own seed.
 config:
+# A Job checks the configuration before each installation, upgrade and rollback, and fails the release if it is invalid.
+configCheck:
+  enabled: true
 
-# A Secret with the entry `keyring`, from `breakerd keygen`. By default the chart generates one and keeps it.
+# A Secret with the entry `keyring`, from `breakerd keygen`. By default a hook generates one, once.
 # Set it if you render the chart without a cluster, as `helm template` and Argo CD do: each run would make a new key.
 keyringSecret: ""
 # A Secret with the entry `token`, which allows changes through the dashboard and over TCP.
@@ -33,7 +39,35 @@ resources:
 extraVolumes: []
 extraVolumeMounts: []
 
-# The namespaces whose pods may use the DaemonSet. They must exist. Each gets a claim on the socket's directory.
+# For all objects of the chart.
+commonLabels: {}
+
+# For the chart's own pods: the agents of the DaemonSet, and the check. Those under `daemonset` apply in addition.
+podLabels: {}
+podAnnotations: {}
+nodeSelector: {}
+affinity: {}
+tolerations: []
+podSecurityContext: {}
+# The agent does not use the Kubernetes API, and gets no token.
+serviceAccount:
+  create: false
+  # Default: the name of the release's objects with `create`, and the namespace's default account without.
+  name: ""
+  annotations: {}
+
+# For the agent's container, in both modes. Each field replaces that of the default, which passes the Pod Security level
+# `restricted` as user 65525. null removes a field.
+securityContext: {}
+
+sidecar:
+  # Delays the application until the agent is ready. Do not use it with Kubernetes 1.35.0 to 1.35.3.
+  startupProbe: false
+  # Restarts an agent that hangs. The pod is not ready until the new one runs.
+  livenessProbe: true
+
+# The namespaces whose pods may use the DaemonSet. They must exist. Each gets a claim on the socket's directory, which
+# stays until you delete it.
 applicationNamespaces: []
 
 daemonset:
@@ -43,8 +77,9 @@ daemonset:
   # An existing PriorityClass. By default the chart creates one with the value below.
   priorityClassName: ""
   priority: 1000000
-  # Calls on a node are unguarded while its agent is replaced.
-  maxUnavailable: 1
+  # Calls on a node are unguarded while its agent is replaced. A number, a percentage, or auto: one more than the agents
+  # that are unavailable at the upgrade, and at least 2.
+  maxUnavailable: auto
   nodeSelector: {kubernetes.io/os: linux}
   tolerations: [{operator: Exists}]
   podAnnotations: {}

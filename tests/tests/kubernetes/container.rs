@@ -1,5 +1,6 @@
 //! A container under runc, with its own PID and mount namespaces, in the network namespace of its pod.
 
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 
@@ -37,8 +38,13 @@ impl Container {
     }
 
     pub(crate) fn wait_for_success(mut self) {
+        assert!(self.wait_for_exit().0);
+    }
+
+    /// Returns whether it succeeded, and its log.
+    pub(crate) fn wait_for_exit(&mut self) -> (bool, String) {
         eventually("a container to exit", || self.runc.child.try_wait().unwrap().is_some());
-        assert!(self.runc.child.wait().unwrap().success());
+        (self.runc.child.wait().unwrap().success(), fs::read_to_string(self.bundle.join("container.log")).unwrap())
     }
 
     /// Sends SIGTERM, and expects a clean stop.

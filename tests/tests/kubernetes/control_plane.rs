@@ -1,12 +1,13 @@
-//! etcd, the API server and the controller that binds claims, on the loopback of a network namespace.
+//! etcd, the API server and the controllers of claims, Jobs and DaemonSets, on the loopback of a network namespace.
 
+use std::fs;
 use std::process::Command;
 
 use breaker_tests::harness::{Ended, Folder, Space};
 use breaker_tests::tidy::root;
 use serde_json::{Value, json};
 
-use crate::process::{Process, eventually};
+use crate::process::{Process, eventually, text};
 
 pub(crate) struct ControlPlane {
     servers: Vec<Process>,
@@ -28,6 +29,11 @@ impl ControlPlane {
             Ended::of(plane.command("curl").args(request.split(' '))).code == 0
         });
         plane.serve("kube-controller-manager", CONTROLLERS);
+        plane.serve("openssl", LOG_SERVER);
+        let addresses = [json!({"type": "InternalIP", "address": space.address()})];
+        let status = json!({"addresses": addresses, "daemonEndpoints": {"kubeletEndpoint": {"Port": 10250}}});
+        let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "hooks"}, "status": status});
+        plane.create("default", &node.to_string(), &[]).well();
         plane
     }
 
@@ -71,10 +77,26 @@ impl ControlPlane {
         Ended::of(self.command("kubectl").arg("--warnings-as-errors").args(words))
     }
 
-    /// Installs or upgrades the release `breakerd`.
+    /// Runs a verb on the release `breakerd`.
     pub(crate) fn helm(&self, namespace: &str, words: &[&str]) -> Ended {
-        let chart = root().join("agent/packaging/chart");
-        Ended::of(self.command("helm").args(words).args(["-n", namespace, "breakerd"]).arg(chart))
+        Ended::of(self.command("helm").args([words[0], "-n", namespace, "breakerd"]).args(&words[1..]))
+    }
+
+    pub(crate) fn set_status(&self, pod: &Value, status: &Value) -> Ended {
+        let (namespace, name) = (text(&pod["metadata"]["namespace"]), text(&pod["metadata"]["name"]));
+        let patch = json!({"status": status}).to_string();
+        self.kubectl(&["-n", namespace, "patch", "pod", name, "--subresource=status", "--patch", &patch])
+    }
+
+    /// Binds a pod to the node whose logs the API server can read, and publishes the log of its first container.
+    pub(crate) fn publish_log(&self, pod: &Value, log: &str) {
+        let (namespace, name) = (text(&pod["metadata"]["namespace"]), text(&pod["metadata"]["name"]));
+        let directory = self.folder.join(&format!("containerLogs/{namespace}/{name}"));
+        fs::create_dir_all(&directory).unwrap();
+        fs::write(directory.join(text(&pod["spec"]["containers"][0]["name"])), log).unwrap();
+        let binding =
+            json!({"apiVersion": "v1", "kind": "Binding", "metadata": {"name": name}, "target": {"name": "hooks"}});
+        self.create(namespace, &binding.to_string(), &[]).well();
     }
 
     fn serve(&mut self, program: &str, flags: &str) {
@@ -90,6 +112,13 @@ impl ControlPlane {
     }
 }
 
+pub(crate) fn chart() -> String {
+    root().join("agent/packaging/chart").display().to_string()
+}
+
+/// Serves files at the kubelet's port.
+const LOG_SERVER: &str = "s_server -WWW -accept 10250 -cert cert.pem -key key.pem";
+
 const CERTIFICATE: &str = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out cert.pem
     -subj /CN=kubernetes -addext subjectAltName=IP:127.0.0.1";
 
@@ -98,7 +127,8 @@ const API_SERVER: &str = "--etcd-servers http://127.0.0.1:2379 --bind-address 12
     --service-account-key-file cert.pem --service-account-signing-key-file key.pem
     --service-account-issuer https://127.0.0.1:6443 --watch-cache=false";
 
-const CONTROLLERS: &str = "--kubeconfig kubeconfig --controllers persistentvolume-binder-controller
+const CONTROLLERS: &str = "--kubeconfig kubeconfig
+    --controllers persistentvolume-binder-controller,job-controller,daemonset-controller
     --pvclaimbinder-sync-period 1s --leader-elect=false --secure-port 0";
 
 const KUBECONFIG: &str = "

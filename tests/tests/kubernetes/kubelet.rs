@@ -8,6 +8,7 @@ use std::fs::{self, Permissions};
 use std::net::IpAddr;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
+use std::thread;
 
 use breaker_tests::harness::{Ended, Folder, Network, Space};
 use rustix::process::{Pid, Signal, kill_process};
@@ -22,7 +23,9 @@ pub(crate) struct Kubelet<'a> {
     network: &'a Network,
     cluster: &'a ControlPlane,
     image: Image,
-    service: Value,
+    release_namespace: &'a str,
+    /// The release's Service, while it has one.
+    service: Option<Value>,
     endpoints: BTreeSet<IpAddr>,
     dns: Process,
     /// The number of pods so far. Each gets a new address.
@@ -37,7 +40,7 @@ pub(crate) struct Pod {
 }
 
 impl<'a> Kubelet<'a> {
-    pub(crate) fn start(network: &'a Network, cluster: &'a ControlPlane, release_namespace: &str) -> Self {
+    pub(crate) fn start(network: &'a Network, cluster: &'a ControlPlane, release_namespace: &'a str) -> Self {
         let (folder, server) = (Folder::new(), network.host(0));
         let search = format!("search {release_namespace}.svc.cluster.local svc.cluster.local cluster.local");
         folder.write("resolv.conf", format!("nameserver {}\n{search}\noptions ndots:5\n", server.address()));
@@ -45,9 +48,39 @@ impl<'a> Kubelet<'a> {
         dnsmasq.args(["--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts", "--local=/cluster.local/"]);
         let dns = Process::start(dnsmasq.arg("--addn-hosts").arg(folder.write("records", "")), folder.join("dns.log"));
         eventually("DNS", || fs::read_to_string(folder.join("dns.log")).unwrap().contains("records"));
-        let (image, service) = (Image::unpack(folder.path()), cluster.get(release_namespace, "service/breakerd"));
-        assert_eq!(service["spec"]["clusterIP"], "None");
-        Self { network, cluster, image, service, endpoints: BTreeSet::new(), dns, started: 0, folder }
+        let (image, endpoints) = (Image::unpack(folder.path()), BTreeSet::new());
+        Self { network, cluster, image, release_namespace, service: None, endpoints, dns, started: 0, folder }
+    }
+
+    /// Runs a verb on the release, and meanwhile the pods of its hooks.
+    pub(crate) fn helm(&mut self, words: &[&str]) -> Ended {
+        let (cluster, namespace) = (self.cluster, self.release_namespace);
+        let of_jobs =
+            |verb: &[&str]| cluster.kubectl(&[&["-n", namespace], verb, &["pods", "-l", "job-name"]].concat());
+        let ended = thread::scope(|scope| {
+            let helm = scope.spawn(|| cluster.helm(namespace, words));
+            eventually("Helm to end", || {
+                let pods = of_jobs(&["get", "-o", "json"]).well().json();
+                items(&pods["items"])
+                    .filter(|pod| pod["status"]["phase"] == "Pending")
+                    .for_each(|pod| self.run_hook(pod));
+                helm.is_finished()
+            });
+            helm.join().unwrap()
+        });
+        // No garbage collector runs.
+        of_jobs(&["delete"]).well();
+        self.service = items(&cluster.get(namespace, "services")["items"]).next().cloned();
+        self.publish_endpoints();
+        ended
+    }
+
+    fn run_hook(&self, object: &Value) {
+        let pod = Pod { object: object.clone(), space: self.network.host(0).clone(), containers: BTreeMap::new() };
+        let mut container = self.start_container(&pod, &object["spec"]["containers"][0], &self.sync_volumes(&pod));
+        let (has_succeeded, log) = container.wait_for_exit();
+        self.cluster.publish_log(object, &log);
+        self.cluster.set_status(object, &json!({"phase": if has_succeeded { "Succeeded" } else { "Failed" }})).well();
     }
 
     /// Submits a pod to the API server, and starts its containers in order.
@@ -60,7 +93,7 @@ impl<'a> Kubelet<'a> {
         object["spec"]["nodeName"] = json!(format!("node-{node}"));
         let mut object = self.cluster.create(namespace, &object.to_string(), &[]).well().json();
         object["status"]["podIP"] = json!(space.address());
-        if selects(&self.service["spec"]["selector"], &object) {
+        if self.service.as_ref().is_some_and(|service| selects(&service["spec"]["selector"], &object)) {
             self.endpoints.insert(space.address());
             self.publish_endpoints();
         }
@@ -146,9 +179,12 @@ impl<'a> Kubelet<'a> {
     }
 
     fn publish_endpoints(&self) {
-        let metadata = &self.service["metadata"];
-        let name = format!("{}.{}.svc.cluster.local", text(&metadata["name"]), text(&metadata["namespace"]));
-        let records: Vec<String> = self.endpoints.iter().map(|address| format!("{address} {name}\n")).collect();
+        let mut records = Vec::new();
+        if let Some(service) = &self.service {
+            assert_eq!(service["spec"]["clusterIP"], "None");
+            let name = format!("{}.{}.svc.cluster.local", text(&service["metadata"]["name"]), self.release_namespace);
+            records.extend(self.endpoints.iter().map(|address| format!("{address} {name}\n")));
+        }
         self.folder.write("records", records.concat());
         kill_process(Pid::from_child(&self.dns.child), Signal::HUP).unwrap();
     }

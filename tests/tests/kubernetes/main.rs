@@ -11,6 +11,7 @@ mod image;
 mod kubelet;
 mod process;
 mod scenario;
+mod slips;
 
 use std::fs;
 
@@ -18,9 +19,9 @@ use breaker_tests::harness::{Network, Web, require_root};
 use breaker_tests::tidy::root;
 use serde_json::{Value, json};
 
-use control_plane::ControlPlane;
+use control_plane::{ControlPlane, chart};
 use kubelet::{Kubelet, Pod};
-use process::{eventually, items, text};
+use process::{items, text};
 
 #[test]
 #[ignore = "needs root, Kubernetes, helm, buildah, runc and dnsmasq"]
@@ -30,19 +31,19 @@ fn a_daemon_set_serves_restricted_pods_through_an_outage_and_a_replacement() {
     let cluster = ControlPlane::start(network.host(0));
     cluster.create_namespace("breakerd", "privileged");
     cluster.create_namespace("shop", "restricted");
-    cluster.helm("breakerd", &["install", "--set", "applicationNamespaces={shop}"]).well();
+    let mut kubelet = Kubelet::start(&network, &cluster, "breakerd");
+    slips::upgrade_from_the_release(&cluster, &mut kubelet);
     let application = connect_example(&cluster, "breakerd");
-    the_claim_is_bound_and_read_only(&cluster, &application);
+    slips::the_claim_is_bound_and_read_only(&cluster, &application);
 
     let template = || cluster.get("breakerd", "daemonset/breakerd")["spec"]["template"].take();
     let agent = template();
-    let mut kubelet = Kubelet::start(&network, &cluster, "breakerd");
     let applications = [0, 1, 2].map(|node| kubelet.run("shop", &application, node));
     let mut agents = Vec::from([0, 1, 2].map(|node| kubelet.run("breakerd", &agent, node)));
     assert_eq!(agents[0].object["spec"]["priority"], 1_000_000);
     scenario::wait_for_members(&agents);
     scenario::only_the_agents_container_operates(&agents[0], &applications[0]);
-    scenario::an_upgrade_reloads_the_policy(&cluster, &kubelet, &agents);
+    scenario::an_upgrade_reloads_the_policy(&cluster, &mut kubelet, &agents);
     assert_eq!(template(), agent, "a new policy restarts no agent");
 
     let mut web = Web::start_in(network.host(0));
@@ -56,33 +57,35 @@ fn a_daemon_set_serves_restricted_pods_through_an_outage_and_a_replacement() {
     scenario::all_remember(&agents, &incident);
     applications[0].application().ctl(&["check", "pay"]).well();
 
-    optional_values_are_admitted(&cluster);
+    optional_values_are_admitted(&cluster, &mut kubelet);
     assert_ne!(template()["metadata"], agent["metadata"], "a new gossip setting restarts the agents");
+    slips::broken_nodes_do_not_block_an_upgrade(&cluster, &mut kubelet);
+    slips::the_claim_outlives_the_release(&cluster, &mut kubelet, &application);
 }
 
 #[test]
 #[ignore = "needs root, Kubernetes, helm, buildah, runc and dnsmasq"]
 fn sidecars_serve_restricted_pods_through_an_outage_and_a_replacement() {
     require_root();
-    let network = Network::new(7).unwrap();
+    let network = Network::new(8).unwrap();
     let cluster = ControlPlane::start(network.host(0));
     cluster.create_namespace("shop", "restricted");
     cluster
         .kubectl(&["-n", "shop", "create", "secret", "generic", "token", "--from-literal=token=0123456789abcdef"])
         .well();
     let example = format!("config={}", root().join("agent/breakerd.example.yaml").display());
-    cluster.helm("shop", &["install", "--set", "mode=sidecar,tokenSecret=token", "--set-file", &example]).well();
+    let mut kubelet = Kubelet::start(&network, &cluster, "shop");
+    kubelet.helm(&["install", &chart(), "--set", "mode=sidecar,tokenSecret=token", "--set-file", &example]).well();
     let config = cluster.get("shop", "configmap/breakerd");
     assert!(text(&config["data"]["breakerd.yaml"]).contains("\ndrills: off\n"), "the file stays as written: {config}");
     assert_eq!(cluster.get("shop", "networkpolicies")["items"], json!([]), "the application is not isolated");
     let application = connect_example(&cluster, "shop");
 
-    let mut kubelet = Kubelet::start(&network, &cluster, "shop");
     let mut pods: Vec<Pod> = (0..3).map(|node| kubelet.run("shop", &application, node)).collect();
     scenario::wait_for_members(&pods);
     scenario::only_the_agents_container_operates(&pods[0], &pods[0]);
     pods[0].loopback("/v1/keys", &["--oauth2-bearer", "0123456789abcdef"]).well();
-    scenario::an_upgrade_reloads_the_policy(&cluster, &kubelet, &pods);
+    scenario::an_upgrade_reloads_the_policy(&cluster, &mut kubelet, &pods);
 
     let mut web = Web::start_in(network.host(0));
     let incident = scenario::outage(&mut web, &pods, &pods);
@@ -94,6 +97,10 @@ fn sidecars_serve_restricted_pods_through_an_outage_and_a_replacement() {
     }
     scenario::wait_for_members(&pods);
     scenario::all_remember(&pods, &incident);
+
+    slips::a_misspelt_policy_fails_the_release(&cluster, &mut kubelet);
+    slips::a_rollback_restores_no_key(&cluster, &mut kubelet);
+    slips::a_sidecar_starts_after_all_slips(&cluster, &mut kubelet, &application);
 }
 
 /// Creates the example application, patches it as the manual says, and returns its pod template.
@@ -106,31 +113,22 @@ fn connect_example(cluster: &ControlPlane, release_namespace: &str) -> Value {
     patched.well().json()["spec"]["template"].take()
 }
 
-fn the_claim_is_bound_and_read_only(cluster: &ControlPlane, application: &Value) {
-    eventually("the claim to be bound", || cluster.get("shop", "pvc/breakerd")["status"]["phase"] == "Bound");
-    let rejection = |volume: Value| {
-        let mut spec = application["spec"].clone();
-        spec["volumes"] = json!([volume]);
-        let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "trial"}, "spec": spec});
-        cluster.create("shop", &pod.to_string(), &["--dry-run=server"]).err
-    };
-    let host_path = rejection(json!({"name": "breakerd", "hostPath": {"path": "/run/breakerd"}}));
-    assert!(host_path.contains("violates PodSecurity"), "{host_path}");
-    eventually("the API server to load the admission policy", || {
-        rejection(json!({"name": "breakerd", "persistentVolumeClaim": {"claimName": "breakerd"}}))
-            .contains("needs persistentVolumeClaim.readOnly")
-    });
-}
-
-fn optional_values_are_admitted(cluster: &ControlPlane) {
+fn optional_values_are_admitted(cluster: &ControlPlane, kubelet: &mut Kubelet<'_>) {
     for kind in ["PodMonitor", "PrometheusRule"] {
         cluster.define("monitoring.coreos.com", kind);
     }
     let values = "networkPolicy.restrictEgress=true,networkPolicy.httpFrom=null,daemonset.priority=5000000,\
-        daemonset.maxUnavailable=10%,config.gossip.interval=1s,monitoring.runbookUrl=https://wiki.example/runbooks";
-    cluster.helm("breakerd", &["upgrade", "--set", values]).well();
+        daemonset.maxUnavailable=10%,config.gossip.interval=1s,monitoring.runbookUrl=https://wiki.example/runbooks,\
+        commonLabels.team=edge,podLabels.tier=node,tolerations[0].key=gpu,serviceAccount.create=true,\
+        podSecurityContext.runAsUser=2000,securityContext.readOnlyRootFilesystem=false";
+    kubelet.helm(&["upgrade", &chart(), "--set", values]).well();
 
     let pod = cluster.get("breakerd", "daemonset/breakerd")["spec"]["template"].take();
+    assert!(kubelet::selects(&json!({"team": "edge", "tier": "node"}), &pod));
+    let (spec, security) = (&pod["spec"], &pod["spec"]["containers"][0]["securityContext"]);
+    assert_eq!([&spec["serviceAccountName"], &spec["tolerations"][1]["key"]], ["breakerd", "gpu"]);
+    assert_eq!(json!([security["runAsUser"], security["readOnlyRootFilesystem"]]), json!([2000, false]));
+    assert_eq!(spec["initContainers"][0]["args"][2], "2000");
     let monitor = cluster.get("breakerd", "podmonitor/breakerd")["spec"].take();
     assert!(kubelet::selects(&monitor["selector"]["matchLabels"], &pod));
     let scraped = &monitor["podMetricsEndpoints"][0]["port"];
@@ -141,6 +139,6 @@ fn optional_values_are_admitted(cluster: &ControlPlane) {
     assert!(kubelet::selects(&policy["podSelector"]["matchLabels"], &pod));
     assert_eq!((items(&policy["ingress"]).count(), items(&policy["egress"]).count()), (1, 2), "{policy}");
 
-    let misspelt = cluster.helm("breakerd", &["upgrade", "--set", "applicationNamespace=shop"]);
+    let misspelt = cluster.helm("breakerd", &["upgrade", &chart(), "--set", "applicationNamespace=shop"]);
     assert!(misspelt.code != 0 && misspelt.err.contains("applicationNamespace"), "{misspelt:?}");
 }

@@ -4,7 +4,7 @@ use breaker_tests::harness::Web;
 use serde_json::{Value, json};
 
 use crate::container::CTL;
-use crate::control_plane::ControlPlane;
+use crate::control_plane::{ControlPlane, chart};
 use crate::kubelet::{Kubelet, Pod};
 use crate::process::{eventually, items, text};
 
@@ -36,14 +36,14 @@ pub(crate) fn only_the_agents_container_operates(agent: &Pod, application: &Pod)
     assert!(agent.loopback("/metrics", &[]).well().out.contains("breakerd_build_info"));
 }
 
-pub(crate) fn an_upgrade_reloads_the_policy(cluster: &ControlPlane, kubelet: &Kubelet<'_>, agents: &[Pod]) {
+pub(crate) fn an_upgrade_reloads_the_policy(cluster: &ControlPlane, kubelet: &mut Kubelet<'_>, agents: &[Pod]) {
     let namespace = agents[0].namespace();
     let keyring = || cluster.get(namespace, "secret/breakerd")["data"].take();
     let before = keyring();
     // Helm reads numbers as floats. The wait keeps the outage's slow callers from all being probes.
     let policy = json!({"failure_criteria": {"failure_count": 7_654_321}, "cluster": {"recovery_timeout": "3s"}});
     let config = format!("config={}", json!({"services": {"pay": {"circuit_breaker": policy}}}));
-    cluster.helm(namespace, &["upgrade", "--reset-then-reuse-values", "--set-json", &config]).well();
+    kubelet.helm(&["upgrade", &chart(), "--reset-then-reuse-values", "--set-json", &config]).well();
     assert_eq!(keyring(), before);
     for agent in agents {
         kubelet.sync_volumes(agent);

@@ -14,6 +14,7 @@
 {{- $seed := printf "%s.%s.svc:7373" (include "breakerd.name" .) .Release.Namespace }}
 {{- $_ = set $config.gossip "seeds" (prepend ($config.gossip.seeds | default list) $seed | uniq) }}
 {{- $_ = set $config.gossip "keyring" "/etc/breakerd/secrets/keyring" }}
+{{- $_ = unset $config.gossip "listen" }}
 {{- $_ = unset $config.gossip "advertise" }}
 {{- /* Probes and Prometheus connect to the pod's address, and `kubectl port-forward` to loopback. */}}
 {{- $_ = set $config.http "listen" "[::]:7374" }}
@@ -50,6 +51,25 @@ image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 {{- end }}
 
+{{/* The security context of the agent's container. The user's fields replace the defaults, and null removes one. */}}
+{{- define "breakerd.securityContext" -}}
+{{- $isSidecar := eq .Values.mode "sidecar" }}
+{{- /* Without an fsGroup, which is the application's to choose, a sidecar's keyring belongs to group 0. */}}
+{{- $context := dict
+  "runAsNonRoot" true "runAsUser" 65525 "runAsGroup" ($isSidecar | ternary 0 65525)
+  "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true
+  "capabilities" (dict "drop" (list "ALL")) "seccompProfile" (dict "type" "RuntimeDefault") }}
+{{- /* Kubernetes would prefer the container's defaults to the user's values for the pod. */}}
+{{- $ofPod := pick (.Values.podSecurityContext | default dict) "runAsNonRoot" "runAsUser" "runAsGroup" "seccompProfile" }}
+{{- range list $ofPod .Values.securityContext }}
+  {{- range $field, $value := . }}
+    {{- $_ := set $context $field $value }}
+    {{- if kindIs "invalid" $value }}{{ $_ = unset $context $field }}{{ end }}
+  {{- end }}
+{{- end }}
+{{- toYaml $context }}
+{{- end }}
+
 {{/* The agent's container, in both modes. */}}
 {{- define "breakerd.container" -}}
 {{- $isSidecar := eq .Values.mode "sidecar" -}}
@@ -64,6 +84,9 @@ env:
   {{- if $isSidecar }}
   - name: BREAKERD_NAMESPACE
     valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+  {{- /* A sidecar that exits takes its pod out of service. An older image ignores these variables, but not a flag. */}}
+  - {name: BREAKERD_TOLERATE_INVALID_CONFIG, value: "true"}
+  - {name: BREAKERD_HTTP_LISTEN, value: "[::]:7374"}
   {{- end }}
   - {name: BREAKERD_CONFIG, value: /etc/breakerd/config/breakerd.yaml}
   - {name: BREAKERD_GOSSIP_LISTEN, value: "$(POD_IP):7373"}
@@ -71,13 +94,17 @@ env:
 ports:
   - {name: breakerd-gossip, containerPort: 7373, protocol: UDP}
   - {name: breakerd-http, containerPort: 7374}
+{{- if or (not $isSidecar) (.Values.sidecar).startupProbe }}
 startupProbe:
   httpGet: {path: /-/ready, port: 7374}
   periodSeconds: 1
   failureThreshold: 60
+{{- end }}
+{{- if or (not $isSidecar) (ne (toString (.Values.sidecar).livenessProbe) "false") }}
 livenessProbe:
   httpGet: {path: /-/healthy, port: 7374}
   timeoutSeconds: 5
+{{- end }}
 {{- if $isSidecar }}
 {{- /* It has no readiness probe, because a slow agent must not take the application out of service. */}}
 restartPolicy: Always
@@ -87,15 +114,7 @@ readinessProbe:
   timeoutSeconds: 5
 {{- end }}
 resources: {{- toYaml .Values.resources | nindent 2 }}
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 65525
-  {{- /* Without an fsGroup, which is the application's to choose, the keyring belongs to group 0. */}}
-  runAsGroup: {{ $isSidecar | ternary 0 65525 }}
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities: {drop: [ALL]}
-  seccompProfile: {type: RuntimeDefault}
+securityContext: {{- include "breakerd.securityContext" . | nindent 2 }}
 volumeMounts:
   - {name: breakerd, mountPath: /run/breakerd}
   - {name: breakerd-state, mountPath: /var/lib/breakerd}

@@ -1,11 +1,13 @@
+{{- if include "breakerd.isOn" . }}
 {{- $settings := .Values.monitoring }}
 {{- $served := .Capabilities.APIVersions }}
+{{- $metadata := include "breakerd.metadata" . | fromYaml }}
+{{- $_ := mergeOverwrite $metadata.labels ($settings.labels | default dict) }}
 {{- if include "breakerd.hasPodMonitor" . }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
-metadata: {{- include "breakerd.metadata" . | nindent 2 }}
-  {{- with $settings.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+metadata: {{- toYaml $metadata | nindent 2 }}
 spec:
   selector:
     matchLabels: {{- include "breakerd.selector" . | nindent 6 }}
@@ -18,8 +20,7 @@ spec:
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
-metadata: {{- include "breakerd.metadata" . | nindent 2 }}
-  {{- with $settings.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+metadata: {{- toYaml $metadata | nindent 2 }}
 spec: {{- fromYaml $rules | toYaml | nindent 2 }}
 {{- end }}
 {{- if $settings.grafanaDashboard }}
@@ -33,4 +34,5 @@ metadata:
     grafana_dashboard: "1"
 data:
   breakerd.json: | {{- .Files.Get "files/dashboard.json" | trim | nindent 4 }}
+{{- end }}
 {{- end }}

@@ -1,12 +1,18 @@
+{{- if include "breakerd.isOn" . }}
 {{- $settings := .Values.networkPolicy }}
 {{- if include "breakerd.enabled" (list $settings.enabled (eq .Values.mode "daemonset")) }}
 {{- $agents := dict "matchLabels" (include "breakerd.selector" . | fromYaml) }}
 {{- $peers := prepend $settings.gossipPeers (dict "podSelector" $agents) }}
+{{- $isolated := deepCopy $agents }}
+{{- if eq .Values.mode "daemonset" }}
+  {{- /* An upgrade that omits `mode: sidecar` must not isolate the applications, which have the agents' label. */}}
+  {{- $_ := set $isolated.matchLabels "app.kubernetes.io/name" "breakerd" }}
+{{- end }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {{- include "breakerd.metadata" . | nindent 2 }}
 spec:
-  podSelector: {{ toJson $agents }}
+  podSelector: {{ toJson $isolated }}
   policyTypes: [Ingress{{ if $settings.restrictEgress }}, Egress{{ end }}]
   ingress:
     - from: {{ toJson $peers }}
@@ -23,4 +29,5 @@ spec:
     - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
     {{- with $settings.extraEgress }}{{ toYaml . | nindent 4 }}{{ end }}
   {{- end }}
+{{- end }}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- if include "breakerd.isOn" . }}
 # A strategic merge patch that connects a workload to breakerd. APPLICATION stands for the name of its container.
 apiVersion: v1
 kind: ConfigMap
@@ -38,3 +39,4 @@ data:
             - name: breakerd
               persistentVolumeClaim: {claimName: {{ include "breakerd.name" . }}, readOnly: true}
           {{- end }}
+{{- end }}

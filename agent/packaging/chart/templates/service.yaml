@@ -1,3 +1,4 @@
+{{- if include "breakerd.isOn" . }}
 # Its name resolves to all agents, and is their seed.
 apiVersion: v1
 kind: Service
@@ -13,3 +14,4 @@ spec:
   ports:
     - {name: gossip, port: 7373, protocol: UDP}
     - {name: http, port: 7374}
+{{- end }}
