@@ -25,8 +25,7 @@ impl ControlPlane {
         plane.serve("kube-apiserver", &format!("{API_SERVER} --advertise-address {}", space.address()));
         eventually("the API server", || {
             plane.servers.iter_mut().for_each(Process::assert_running);
-            let request = "--fail --cacert cert.pem --oauth2-bearer test https://127.0.0.1:6443/readyz";
-            Ended::of(plane.command("curl").args(request.split(' '))).code == 0
+            plane.request("GET", "/readyz").code == 0
         });
         plane.serve("kube-controller-manager", CONTROLLERS);
         plane.serve("openssl", LOG_SERVER);
@@ -75,6 +74,12 @@ impl ControlPlane {
 
     pub(crate) fn kubectl(&self, words: &[&str]) -> Ended {
         Ended::of(self.command("kubectl").arg("--warnings-as-errors").args(words))
+    }
+
+    /// Calls the API server directly, which is cheaper than kubectl.
+    pub(crate) fn request(&self, method: &str, path: &str) -> Ended {
+        let flags = ["--fail", "--cacert", "cert.pem", "--oauth2-bearer", "test", "--request", method];
+        Ended::of(self.command("curl").args(flags).arg(format!("https://127.0.0.1:6443{path}")))
     }
 
     /// Runs a verb on the release `breakerd`.

@@ -55,12 +55,11 @@ impl<'a> Kubelet<'a> {
     /// Runs a verb on the release, and meanwhile the pods of its hooks.
     pub(crate) fn helm(&mut self, words: &[&str]) -> Ended {
         let (cluster, namespace) = (self.cluster, self.release_namespace);
-        let of_jobs =
-            |verb: &[&str]| cluster.kubectl(&[&["-n", namespace], verb, &["pods", "-l", "job-name"]].concat());
+        let of_jobs = format!("/api/v1/namespaces/{namespace}/pods?labelSelector=job-name");
         let ended = thread::scope(|scope| {
             let helm = scope.spawn(|| cluster.helm(namespace, words));
             eventually("Helm to end", || {
-                let pods = of_jobs(&["get", "-o", "json"]).well().json();
+                let pods = cluster.request("GET", &of_jobs).well().json();
                 items(&pods["items"])
                     .filter(|pod| pod["status"]["phase"] == "Pending")
                     .for_each(|pod| self.run_hook(pod));
@@ -69,7 +68,7 @@ impl<'a> Kubelet<'a> {
             helm.join().unwrap()
         });
         // No garbage collector runs.
-        of_jobs(&["delete"]).well();
+        cluster.request("DELETE", &of_jobs).well();
         self.service = items(&cluster.get(namespace, "services")["items"]).next().cloned();
         self.publish_endpoints();
         ended
