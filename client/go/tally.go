@@ -29,9 +29,9 @@ type tally struct {
 	streamsHangUntil atomic.Int64
 	// Until when calls that a drill has delayed may hold workers.
 	drilledUntil atomic.Int64
-	streams          streamHistory
-	status           status
-	fallback         fallbackStore
+	streams      streamHistory
+	status       status
+	fallback     fallbackStore
 
 	mutex                           sync.Mutex
 	isListed                        bool // Whether it is in the next batch.

@@ -15,7 +15,7 @@ use breaker_client::wire::{Event, EventId, EventsPage, FRAME_MAX, Failure, Openi
 use super::convert::answers;
 use super::convert::encoding::{PAGE_RESERVE, encoded_len, millis};
 use crate::core::time::{Moment, MonoTime};
-use retention::{Retention, service_of};
+use retention::Retention;
 
 #[derive(Debug, Default)]
 pub(super) struct Events {
@@ -106,7 +106,7 @@ impl Events {
 
     /// The events of one service, newest first.
     pub(super) fn of_service<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a (Moment, Event)> {
-        self.kept.values().rev().filter(move |(_, event)| service_of(event) == Some(name))
+        self.kept.values().rev().filter(move |(_, event)| event.service() == Some(name))
     }
 
     /// Up to `limit` events for a service's view, newest first. The kinds of events share the room, and of the ramp
@@ -149,7 +149,7 @@ impl Events {
                 page.missed += number - previous - 1;
             }
             previous = number;
-            let is_of_it = service.as_ref().is_none_or(|service| service_of(event) == Some(service.as_str()));
+            let is_of_it = service.as_ref().is_none_or(|service| event.service() == Some(service.as_str()));
             let is_known =
                 !event.is_of_limit() || wanted.version.is_none_or(|version| event.since_version() <= version);
             if !is_of_it || !is_known || !is_wanted(at) {

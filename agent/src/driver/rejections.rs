@@ -66,7 +66,7 @@ impl Driver {
         }
     }
 
-    /// Ends the periods that have had no rejection for a while, unless their breaker is still open.
+    /// Ends the periods that have had no rejection for a while.
     pub(super) fn review_rejections(&mut self, now: MonoTime) {
         let (unix_ms, services) = (self.engine.unix_ms(now), self.engine.services());
         let is_open =
@@ -82,7 +82,7 @@ impl Driver {
                     view.is_some_and(|view| is_open(view) && view.breaker.cause().is_some_and(|of| of.code() == code))
                 }
             };
-            !continues && period.last_ms.abs_diff(unix_ms) >= GAP_MS
+            period.last_ms.abs_diff(unix_ms) >= if continues { QUIET_GAP_MS } else { GAP_MS }
         });
         self.rejections.expire(unix_ms);
         self.announce_ends(now, ended);
@@ -124,8 +124,9 @@ impl Driver {
     }
 }
 
-/// Rejections that are further apart belong to separate periods, unless their cause has lasted.
+/// Rejections that are further apart belong to separate periods. The longer gap applies while their cause lasts.
 const GAP_MS: u64 = 5_000;
+const QUIET_GAP_MS: u64 = 60_000;
 
 const REPORTED_MAX: usize = 32;
 const REPORTED_CAUSES: usize = 2;

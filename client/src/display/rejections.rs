@@ -7,11 +7,12 @@ use crate::views::{GoverningSetting, HostLane, RejectionCause, RejectionPeriod, 
 
 /// The present cause of rejections on this host, or else its latest period; then the other hosts that reject calls.
 pub(crate) fn latest(service: &str, own: &Rejections, peers: &[&HostLane]) -> Vec<String> {
+    let mut describer = Describer::default();
     let ongoing: Vec<_> = own.periods.iter().filter(|period| period.is_ongoing).take(ONGOING_MAX).collect();
     let mut sentences: Vec<String> = match &own.current {
-        _ if !ongoing.is_empty() => ongoing.iter().flat_map(|of| period("This host", of)).collect(),
+        _ if !ongoing.is_empty() => ongoing.iter().flat_map(|of| describer.period("This host", of)).collect(),
         Some(current) => cause(current),
-        None => own.periods.first().map(|of| period("This host last", of)).unwrap_or_default(),
+        None => own.periods.first().map(|of| describer.period("This host last", of)).unwrap_or_default(),
     };
     let rejecting = peers.iter().filter_map(|lane| Some((lane.node.as_str(), lane.rejections.first()?)));
     let rejecting: Vec<_> = rejecting.filter(|(_, of)| sentences.is_empty() || of.is_ongoing).collect();
@@ -20,7 +21,7 @@ pub(crate) fn latest(service: &str, own: &Rejections, peers: &[&HostLane]) -> Ve
     };
     if sentences.is_empty() {
         sentences.push(format!("This host has no record of a rejected call to {service}."));
-        sentences.extend(period(node, newest));
+        sentences.extend(describer.period(node, newest));
     }
     let nodes: Vec<String> = rejecting.iter().take(NODES_MAX).map(|(node, _)| (*node).to_owned()).collect();
     let nodes = some_of(&nodes, rejecting.len() as u64);
@@ -28,21 +29,33 @@ pub(crate) fn latest(service: &str, own: &Rejections, peers: &[&HostLane]) -> Ve
     sentences
 }
 
-/// Describes a period of the host that `subject` names.
-#[must_use]
-pub fn period(subject: &str, period: &RejectionPeriod) -> Vec<String> {
-    let RejectionPeriod { service, code, calls, .. } = period;
-    let (calls, first, last) = (plural(*calls, "call"), time(period.first_ms), time(period.last_ms));
-    let rejected = match period.is_ongoing {
-        true => format!("has rejected {calls} to {service} since {first}"),
-        false if first == last => format!("rejected {calls} to {service} at {first}"),
-        false => format!("rejected {calls} to {service} from {first} to {last}"),
-    };
-    let headline = match &period.cause {
-        Some(cause) => format!("{subject} {rejected}: {}.", cause.text),
-        None => format!("{subject} {rejected}, with the reason code {code}."),
-    };
-    std::iter::once(headline).chain(period.cause.iter().flat_map(cause)).collect()
+/// Describes periods. Those with the same code and settings usually agree, so only the first gets the details.
+#[derive(Debug, Default)]
+pub struct Describer {
+    detailed: Vec<(String, Vec<GoverningSetting>)>,
+}
+
+impl Describer {
+    /// Describes a period of the host that `subject` names.
+    pub fn period(&mut self, subject: &str, period: &RejectionPeriod) -> Vec<String> {
+        let RejectionPeriod { service, code, calls, .. } = period;
+        let (calls, first, last) = (plural(*calls, "call"), time(period.first_ms), time(period.last_ms));
+        let rejected = match period.is_ongoing {
+            true => format!("has rejected {calls} to {service} since {first}"),
+            false if first == last => format!("rejected {calls} to {service} at {first}"),
+            false => format!("rejected {calls} to {service} from {first} to {last}"),
+        };
+        let Some(of) = &period.cause else {
+            return vec![format!("{subject} {rejected}, with the reason code {code}.")];
+        };
+        let mut sentences = vec![format!("{subject} {rejected}: {}.", of.text)];
+        let key = (code.clone(), of.settings.clone());
+        if !self.detailed.contains(&key) {
+            self.detailed.push(key);
+            sentences.extend(cause(of));
+        }
+        sentences
+    }
 }
 
 /// A time in milliseconds since 1970, in RFC 3339 with whole seconds.

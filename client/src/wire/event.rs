@@ -102,6 +102,21 @@ const LIMIT_CODES: [&str; 7] =
     ["pool_full", "calls_overdue", "max_concurrent", "permits_out", "unconfirmed", DRILL, LIMIT_OVER];
 
 impl Event {
+    /// The service that it concerns.
+    #[must_use]
+    pub fn service(&self) -> Option<&str> {
+        match self {
+            Self::Transition { service, .. }
+            | Self::Exceeded { service, .. }
+            | Self::Opening { service, .. }
+            | Self::Share { service, .. }
+            | Self::Warning { service, .. }
+            | Self::TooSlow { service, .. }
+            | Self::Deploy { service, .. } => Some(service),
+            Self::Missed { .. } => None,
+        }
+    }
+
     /// Whether it says that a limit or a drill has begun to reject calls, or has stopped.
     #[must_use]
     pub fn is_of_limit(&self) -> bool {

@@ -87,7 +87,10 @@ impl Reason {
             }
             Self::PoolFull { held, workers } => Rule::new(
                 format!("calls to this service hold {held} of {workers} workers"),
-                "three workers for each one that is spare".to_owned(),
+                format!(
+                    "three for each spare worker: {} if no other service or instance holds any",
+                    u64::from(*workers).saturating_sub(1) * 3 / 4 + 1
+                ),
                 &[ADAPTIVE],
             ),
             Self::Overloaded(Overload::Queue { latency, usual }) => Rule::new(

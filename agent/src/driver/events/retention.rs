@@ -50,21 +50,8 @@ impl Retention {
     }
 }
 
-pub(super) fn service_of(event: &Event) -> Option<&str> {
-    match event {
-        Event::Transition { service, .. }
-        | Event::Exceeded { service, .. }
-        | Event::Opening { service, .. }
-        | Event::Share { service, .. }
-        | Event::Warning { service, .. }
-        | Event::TooSlow { service, .. }
-        | Event::Deploy { service, .. } => Some(service),
-        Event::Missed { .. } => None,
-    }
-}
-
 fn owner(event: &Event) -> &str {
-    service_of(event).map_or("", top_of)
+    event.service().map_or("", top_of)
 }
 
 /// The events of about three outages.

@@ -55,9 +55,10 @@ export function lane({ states, rejections = [] }, nowMs) {
   });
   const limits = rejections
     .filter(({ is_limit, last_ms }) => is_limit && nowMs - last_ms < PERIOD_MS)
-    .map(({ code, calls, first_ms, last_ms }) =>
-      span(code === "drill" ? "override" : "limited", nowMs - first_ms, nowMs - last_ms, `${number(calls)} rejected: ${code}`),
-    );
+    .map(({ code, calls, first_ms, last_ms, is_ongoing }) => {
+      const kind = code === "drill" ? "override" : "limited";
+      return span(kind, nowMs - first_ms, is_ongoing ? 0 : nowMs - last_ms, `${number(calls)} rejected: ${code}`);
+    });
   return element("div.lane", ...spans, ...limits);
 }
 

@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use breaker_client::queries::Source;
-use breaker_client::rejections::{period, time};
+use breaker_client::rejections::{Describer, time};
 use breaker_client::views::{
     Coverage, HistoryQuery, IncidentSummary, RejectionPeriod, Rejections, ServiceView, ViewRequest,
 };
@@ -92,7 +92,8 @@ impl PastRejections {
         let mut sentences = vec![format!("{service} from {from} to {until}, on {}:", coverage.describe())];
         sentences.extend(self.incidents.iter().map(incident));
         let this_host = format!("This host, {},", coverage.node);
-        sentences.extend(self.periods.iter().flat_map(|of| period(&this_host, of)));
+        let mut describer = Describer::default();
+        sentences.extend(self.periods.iter().flat_map(|of| describer.period(&this_host, of)));
         if self.periods.is_empty() {
             sentences.push(match self.from_ms < self.complete_since_ms {
                 true => {
@@ -103,10 +104,8 @@ impl PastRejections {
         }
         let nearest = self.nearest.as_ref().map(|of| time(of.first_ms));
         sentences.extend(nearest.map(|first| format!("Its nearest rejections began at {first}.")));
-        for (index, HostPeriods { node, periods }) in self.hosts.iter().take(HOSTS_MAX).enumerate() {
-            // One cause is enough, because hosts usually agree.
-            let lines = if index == 0 && self.periods.is_empty() { usize::MAX } else { 1 };
-            sentences.extend(periods.iter().flat_map(|of| period(node, of).into_iter().take(lines)));
+        for HostPeriods { node, periods } in self.hosts.iter().take(HOSTS_MAX) {
+            sentences.extend(periods.iter().flat_map(|of| describer.period(node, of)));
         }
         let more = self.hosts.len().saturating_sub(HOSTS_MAX) as u64;
         sentences.extend((more > 0).then(|| format!("So did {}.", plural(more, "more host"))));

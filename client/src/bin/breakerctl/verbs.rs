@@ -159,7 +159,17 @@ async fn events(
     since: Option<Duration>,
     output: &Output,
 ) -> Result<Exit, CliError> {
-    let page = client.events(service, since).await?;
+    let page = match service.filter(|_| output.format() == Format::Text) {
+        // People expect the events of its instances too. JSON keeps the released selection.
+        Some(service) => {
+            let (mut page, name) = (client.events(None, since).await?, full_name(client, service).await?);
+            let is_within =
+                |of: &str| of.strip_prefix(&name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+            page.events.retain(|recorded| recorded.event.service().is_some_and(is_within));
+            page
+        }
+        None => client.events(service, since).await?,
+    };
     let now = SystemTime::now();
     output.answer(|_| view::events(now, &page, &access::passwd()), &EventsDocument::new(&page, now))?;
     if page.events.is_empty() && output.format() == Format::Text {
