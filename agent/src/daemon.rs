@@ -189,7 +189,7 @@ pub async fn run<L: Listener>(
         views: views.clone(),
     };
     let mut server = spawn_owned(server::run(listener, links));
-    let _tuning = spawn_owned(tune(shown.clone(), mailbox.clone(), stop.clone()));
+    let _tuning = spawn_owned(tune(shown.clone(), mailbox.clone(), views.clone(), stop.clone()));
     let web = http::Links {
         mailbox: mailbox.clone(),
         happened: happened.clone(),

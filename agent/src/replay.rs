@@ -63,6 +63,8 @@ pub struct Replay<'a> {
     config: &'a Config,
     /// Whether the policy's `enforce` is overridden.
     enforces_all: bool,
+    /// Whether the caller has reported the size of its pool.
+    knows_pool: bool,
     service: ServiceName,
     registry: Registry,
     rng: StdRng,
@@ -92,6 +94,7 @@ impl<'a> Replay<'a> {
         Self {
             config,
             enforces_all: false,
+            knows_pool: false,
             service: service.clone(),
             registry: Registry::new(settings),
             rng,
@@ -241,9 +244,9 @@ impl<'a> Replay<'a> {
 
     /// Whether the call may go ahead, and its permit; at the agent's limit it may without one.
     fn ask(&mut self, holder: Holder) -> (bool, Option<PermitId>) {
-        let service = self.service.clone();
+        let (service, knows_pool) = (self.service.clone(), self.knows_pool);
         self.with_context(|registry, context| {
-            let ask = Ask { service: service.as_str(), holder, timeout: None, is_picked: false, knows_pool: false };
+            let ask = Ask { service: service.as_str(), holder, timeout: None, is_picked: false, knows_pool };
             match registry.acquire(context, ask) {
                 Ok(Answer::Granted(granted)) => (true, Some(granted.permit)),
                 Ok(Answer::Untracked) => (true, None),

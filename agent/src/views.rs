@@ -5,7 +5,7 @@
 //! they merge the reports in an order that does not depend on the host, so every host shows the same.
 
 mod calls;
-mod history;
+pub(crate) mod history;
 mod hosts;
 mod overrides;
 mod pools;

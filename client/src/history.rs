@@ -33,6 +33,8 @@ impl Client {
                 is_end_unknown: false,
                 is_overload: false,
                 would_reject: 0,
+                shadow: None,
+                outage: None,
             };
             view.incidents = self.incidents(service.as_deref(), reach).await?.incidents.into_iter().map(bare).collect();
             view.coverage = Coverage { hosts: page.hosts, answered: page.answered, ..Coverage::default() };

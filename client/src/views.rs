@@ -16,7 +16,8 @@ use crate::text::plural;
 
 pub use calls::{CallsView, HostCalls};
 pub use history::{
-    Avoided, HistoryQuery, HistoryView, Impact, IncidentSummary, Period, ServiceImpact, ServiceTotals, Step,
+    Avoided, HistoryQuery, HistoryView, Impact, IncidentSummary, Outage, Period, ServiceImpact, ServiceTotals,
+    ShadowCalls, Step,
 };
 pub use pools::{PoolService, PoolSummary};
 pub use rejections::{GoverningSetting, RejectionCause, RejectionPeriod, Rejections};

@@ -36,8 +36,9 @@ use breaker_agent::observe::Observer;
 use breaker_agent::seal::keyring::{Keyring, Ring};
 use breaker_agent::storage::MemoryDisk;
 use breaker_agent::storage::peers::SavedPeers;
+use breaker_client::views::HistoryQuery;
 use breaker_client::wire::WithPeers;
-use breaker_client::{Client, Connector, Options, Reach};
+use breaker_client::{Client, Connector, Options};
 use futures_util::FutureExt;
 use rand::rngs::StdRng;
 use rand::{Rng, RngExt, SeedableRng};
@@ -405,11 +406,8 @@ impl Host {
             }
             let asked_about = self.lock().asked_about.take();
             if let Some(service) = asked_about {
-                let name = Some(service.as_str());
-                let ended = client.history(name, Reach::Host).await;
-                let incidents = client.incidents(name, Reach::Host).await;
-                let known = ended.ok().zip(incidents.ok());
-                self.lock().remembered = known.map(|(ended, incidents)| Remembered { service, past: ended, incidents });
+                let history = client.history_view(&HistoryQuery::new(Some(&service), false)).await.ok();
+                self.lock().remembered = history.map(|history| Remembered { service, history });
             }
         }
     }

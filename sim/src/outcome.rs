@@ -6,7 +6,7 @@ pub mod twin;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use breaker_client::wire::{HistoryPage, IncidentsPage};
+use breaker_client::views::HistoryView;
 use serde::{Deserialize, Serialize};
 
 use self::twin::TwinFigures;
@@ -121,9 +121,7 @@ pub struct SideOutcome {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Remembered {
     pub service: String,
-    pub past: HistoryPage,
-    /// When it was refused.
-    pub incidents: IncidentsPage,
+    pub history: HistoryView,
 }
 
 /// One fault of a run.

@@ -4,6 +4,7 @@
 
 mod error_rate;
 mod exception_lists;
+mod failing_period;
 mod first_failure;
 mod incident;
 mod ledger;
@@ -13,8 +14,9 @@ mod significance;
 mod stats;
 mod symptoms;
 
+pub use failing_period::FailingPeriod;
 pub use first_failure::{Failures, FirstFailure, KindFailures, OutageFailures};
-pub use incident::{Cost, Finding, Incident, Symptom, Trigger};
+pub use incident::{Cost, Finding, Incident, ShadowCost, Symptom, Trigger};
 pub use ledger::{HostState, IncidentsOf, Ledger};
 pub use significance::CallCount;
 pub use stats::{CAUSES, FALLBACKS, OutageStats, RefusalCause, STATES};

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use breaker_client::wire::{DrillReport, DrillState, HistoryPage, IncidentReport, IncidentsPage, Request, Response};
+use breaker_client::wire::{IncidentReport, Request, Response};
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -17,10 +17,16 @@ use super::upkeep::ask;
 use crate::config::Config;
 use crate::core::name::ServiceName;
 use crate::mail::Mail;
-use crate::replay::advice::{Advice, Candidate, ScoredCalls, ServiceCalls};
+use crate::replay::advice::{Advice, Candidate, Evidence, SyntheticCalls};
+use crate::views::Views;
 
 /// Checks periodically for new incidents and tunes their services.
-pub(super) async fn tune(config: watch::Receiver<Arc<Config>>, mailbox: mpsc::Sender<Mail>, stop: CancellationToken) {
+pub(super) async fn tune(
+    config: watch::Receiver<Arc<Config>>,
+    mailbox: mpsc::Sender<Mail>,
+    views: Views,
+    stop: CancellationToken,
+) {
     // The incidents already evaluated, by service.
     let mut learned: BTreeMap<ServiceName, Vec<IncidentReport>> = BTreeMap::new();
     while stop.run_until_cancelled(sleep(CHECK_EVERY)).await.is_some() {
@@ -35,17 +41,20 @@ pub(super) async fn tune(config: watch::Receiver<Arc<Config>>, mailbox: mpsc::Se
         services.sort();
         services.dedup();
         for service in services.into_iter().filter(|service| config.tuning_for(service).is_some()) {
-            let Some((history, incidents, drills)) = remembered(&mailbox, &service).await else { return };
+            let Ok(history) = views.history(Some(service.as_str()), 0, false).await else { continue };
+            let Some(Response::Drills(drills)) = ask(&mailbox, Request::Drills).await else { return };
+            let incidents = history.incidents_page().incidents;
             let is_over = |report: &IncidentReport| report.incident.lasted_ms.is_some();
-            let is_known = learned.get(&service).is_some_and(|known| is_alike(known, &incidents.incidents));
-            if is_known || !incidents.incidents.iter().all(is_over) {
+            let is_known = learned.get(&service).is_some_and(|known| is_alike(known, &incidents));
+            let mut own = incidents.iter().filter(|report| report.incident.service == service.as_str());
+            if is_known || !own.all(is_over) {
                 continue;
             }
-            learned.insert(service.clone(), incidents.incidents.clone());
+            learned.insert(service.clone(), incidents);
             let (config, name) = (Arc::clone(&config), service.clone());
             let chosen = tokio::task::spawn_blocking(move || {
-                let calls = ServiceCalls::remembered(name.as_str(), &history, &incidents.incidents, &drills)?;
-                best(&config, &name, &calls)
+                let calls = SyntheticCalls::of(&name, &history, &drills).ok()?;
+                best(&config, &calls.evidence(&config, None))
             });
             if let Ok(Some(policy)) = chosen.await
                 && mailbox.send(Mail::Tune { service, policy }).await.is_err()
@@ -57,12 +66,13 @@ pub(super) async fn tune(config: watch::Receiver<Arc<Config>>, mailbox: mpsc::Se
 }
 
 /// Returns a policy within the configured bounds that is clearly better than the one in effect.
-fn best(config: &Config, service: &ServiceName, calls: &ServiceCalls) -> Option<&'static str> {
+fn best(config: &Config, evidence: &Evidence<'_>) -> Option<&'static str> {
+    let service = evidence.service();
     let bounds = config.tuning_for(service)?;
     let mut candidates = Candidate::layered(config, service);
     candidates.retain(|candidate| bounds.allows(&candidate.config.policy_of(service)));
     candidates.push(Candidate::yours(config));
-    Advice::of(&ScoredCalls::new(service, calls, config), &candidates, &mut |_| {}).change()
+    Advice::of(evidence, &candidates, &mut |_| {}).change()
 }
 
 /// Whether both lists hold the same incidents, ignoring their ages.
@@ -72,29 +82,13 @@ fn is_alike(known: &[IncidentReport], now: &[IncidentReport]) -> bool {
     known.len() == now.len() && known.iter().zip(now).all(alike)
 }
 
-async fn remembered(
-    mailbox: &mpsc::Sender<Mail>,
-    service: &ServiceName,
-) -> Option<(HistoryPage, IncidentsPage, Vec<DrillReport>)> {
-    let name = || Some(service.to_string());
-    let history = ask(mailbox, Request::Past { service: name(), cluster: false }).await;
-    let incidents = ask(mailbox, Request::Incidents { service: name(), cluster: false }).await;
-    let drills = ask(mailbox, Request::Drills).await;
-    match (history, incidents, drills) {
-        (Some(Response::Past(history)), Some(Response::Incidents(incidents)), Some(Response::Drills(mut drills))) => {
-            drills.retain(|drill| drill.state == DrillState::Over);
-            Some((history, incidents, drills))
-        }
-        _ => None,
-    }
-}
-
 /// How often to check for new incidents. A few minutes is soon enough for the next one.
 const CHECK_EVERY: Duration = Duration::from_secs(300);
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::replay::advice::{ScoredCalls, ServiceCalls};
 
     fn service() -> ServiceName {
         ServiceName::parse("pay").unwrap()
@@ -103,7 +97,8 @@ mod tests {
     /// The choice after an outage of four seconds, at ten calls a second.
     fn chosen(config: &Config) -> Option<&'static str> {
         let call = |call: u64| (call * 100, Duration::from_millis(20), (600..640).contains(&call));
-        best(config, &service(), &ServiceCalls::made("pay", (0..1_200).map(call)))
+        let calls = ServiceCalls::made("pay", (0..1_200).map(call));
+        best(config, &ScoredCalls::new(&service(), &calls, config, None).into())
     }
 
     fn config(keys: &str) -> Config {

@@ -9,7 +9,7 @@ use crate::core::breaker::notice::Notice;
 use crate::core::name::ServiceName;
 use crate::core::outage::{CallCount, HostState, Incident, IncidentsOf, Ledger};
 use crate::core::outcome::Call;
-use crate::core::services::Service;
+use crate::core::services::{Service, SlotId};
 use crate::core::time::MonoTime;
 use crate::history::incidents::{INCIDENTS_MAX, NotedIncident};
 use crate::notices::{Source, notice};
@@ -89,6 +89,7 @@ impl Driver {
         for view in levels.into_iter().filter_map(|path| services.view(path)) {
             let are_stragglers = self.ledger.record_failed(now, view, call, began, calls);
             self.failures.record(services, now, view, call, calls, are_stragglers);
+            self.ledger.extend_failing_period(&self.failures, now, view);
         }
     }
 
@@ -110,6 +111,11 @@ impl Driver {
         let spared_ppm = ledger.record_refused(host, now, service, calls)
             + ledger.record_limited(host.services, now, service, calls);
         self.engine.counters.failures_spared_ppm.add(spared_ppm);
+    }
+
+    pub(super) fn record_unenforced_by_pool(&mut self, now: MonoTime, slot: SlotId, calls: u32) {
+        let (ledger, host) = self.ledger_mut();
+        ledger.record_unenforced_by_pool(host, now, host.services.at(slot), calls);
     }
 
     /// Records calls without a permit, if the registry's count of unenforced calls has risen from `before`.

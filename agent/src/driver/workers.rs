@@ -73,6 +73,9 @@ impl Driver {
         if let Some(drill) = self.drills.current_mut().filter(|_| is_drilled) {
             drill.update_pool(&mut context, service.as_str(), update);
         }
+        if update.would_reject > 0 && !is_drilled {
+            self.record_unenforced_by_pool(now, slot, update.would_reject);
+        }
         let full = Reason::PoolFull { held: update.usage.held, workers: update.usage.workers };
         let by = if is_drilled { RejectedBy::Drill } else { RejectedBy::Rule(&service, &full) };
         self.record_rejections(now, asker, service.as_str(), update.rejected, by);

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use breaker_client::views::{Outage, ShadowCalls};
 use breaker_client::wire::{Cost, Incident, IncidentReport};
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +28,12 @@ pub struct IncidentNote {
     pub origin: Option<Origin>,
     /// Completed calls that a fully enforced policy would have rejected.
     pub unenforced: u64,
+    /// Gossip has a tag for this, and the state file a field.
+    #[serde(skip)]
+    pub shadow: Option<ShadowCalls>,
+    /// Only the host itself and its state file have this.
+    #[serde(skip)]
+    pub outage: Option<Outage>,
     /// Whether its host departed before its end. After a merge, whether no other host saw the end either.
     #[serde(skip)]
     pub is_end_unknown: bool,

@@ -5,6 +5,9 @@
 //! recovered sooner under less load.
 
 mod access;
+mod evidence;
+mod pool;
+mod run;
 mod score;
 mod synthetic_calls;
 mod time;
@@ -12,9 +15,12 @@ mod trial;
 
 use crate::config::Config;
 use crate::core::name::ServiceName;
+use trial::mean;
 
 pub use access::{Access, AccessError, AccessFormat, AccessReader, FormatError, ServiceCalls, Summary};
+pub use evidence::{Evidence, NoAdvice};
 pub use score::{BadCalls, ScoredCalls};
+pub use synthetic_calls::SyntheticCalls;
 pub use trial::Verdict;
 
 /// A policy to try.
@@ -35,6 +41,8 @@ pub struct Advice {
     pub present: &'static str,
     /// The candidate to use; `None` if the service is better off without a breaker.
     pub best: Option<&'static str>,
+    /// Why the evidence does not suffice, if so. `best` is then the present candidate.
+    pub withheld: Option<NoAdvice>,
 }
 
 impl Candidate {
@@ -56,25 +64,49 @@ impl Advice {
     ///
     /// # Panics
     /// If there are no candidates.
-    pub fn of(calls: &ScoredCalls<'_>, candidates: &[Candidate], progress: &mut dyn FnMut(usize)) -> Self {
-        let verdicts = candidates.iter().enumerate().map(|(index, Candidate { name, config })| {
-            (*name, Verdict::of(config, calls, &mut |played| progress(index * calls.scores.len() + played)))
+    pub fn of(evidence: &Evidence<'_>, candidates: &[Candidate], progress: &mut dyn FnMut(usize)) -> Self {
+        let played = candidates.iter().enumerate().map(|(index, Candidate { config, .. })| {
+            evidence.play(config, &mut |played| progress(index * evidence.work() + played))
         });
-        let verdicts: Vec<(&'static str, Verdict)> = verdicts.collect();
-        let yours = verdicts.iter().find(|(name, _)| *name == YOURS);
-        let present = yours.or(verdicts.first()).expect("invariant: advice has at least one candidate");
+        let played: Vec<Vec<Verdict>> = played.collect();
+        let means: Vec<Verdict> = played.iter().map(|samples| evidence.mean(samples)).collect();
+        let yours = candidates.iter().position(|candidate| candidate.name == YOURS);
+        let present = yours.unwrap_or(0);
 
-        let isolated = calls.isolated();
+        let isolated = mean(evidence.likely.iter().map(ScoredCalls::isolated));
         let beats = |one: &Verdict, other: &Verdict| is_clearly_better(one, other, isolated);
+        let is_never_worse = |index: &usize| {
+            let mut pairs = played[*index].iter().zip(&played[present]);
+            pairs.by_ref().take(evidence.likely.len()).all(|(new, old)| new.cost < old.cost)
+                && pairs.all(|(new, old)| !is_clearly_better(old, new, 0))
+        };
+        let mut better = (0..means.len()).filter(|index| beats(&means[*index], &means[present]));
+        let safe = better.clone().filter(is_never_worse);
         // Near ties go to the earlier candidate, so that chance does not decide between them.
-        let better = verdicts.iter().filter(|(_, verdict)| beats(verdict, &present.1));
-        let unbeaten = better.clone().find(|(_, verdict)| !better.clone().any(|(_, other)| beats(other, verdict)));
-        let (name, best) = unbeaten.unwrap_or(present);
+        let unbeaten = safe.clone().find(|one| !safe.clone().any(|other| beats(&means[other], &means[*one])));
 
-        let unguarded = Verdict::unguarded(calls);
-        let is_needless = if yours.is_some() { beats(&unguarded, best) } else { unguarded.cost <= best.cost };
-        let best = (calls.has_outage() || !is_needless).then_some(*name);
-        Self { present: present.0, best, verdicts }
+        let bad = evidence.bad().total();
+        let withheld = if evidence.recorded.as_ref().is_some_and(|cost| !cost.is_reproduced_by(&means[present])) {
+            Some(NoAdvice::Cluster)
+        } else if better.next().is_none() {
+            None
+        } else if bad + means[present].lost < AFFECTED_CALLS_MIN {
+            Some(NoAdvice::FewFailures)
+        } else {
+            unbeaten.is_none().then_some(NoAdvice::Uncertain)
+        };
+        let best = unbeaten.filter(|_| withheld.is_none()).unwrap_or(present);
+
+        let unguarded = Verdict::unguarded(bad);
+        let is_needless =
+            if yours.is_some() { beats(&unguarded, &means[best]) } else { unguarded.cost <= means[best].cost };
+        let is_needed = withheld.is_some() || !is_needless || evidence.likely.iter().any(ScoredCalls::has_outage);
+        Self {
+            present: candidates[present].name,
+            best: is_needed.then_some(candidates[best].name),
+            verdicts: candidates.iter().map(|candidate| candidate.name).zip(means).collect(),
+            withheld,
+        }
     }
 
     /// The policy to switch to, if any.
@@ -112,6 +144,9 @@ pub const POLICIES: [&str; 8] = [
     "{detection: adaptive, recovery_timeout: 5s}",
     "{failure_threshold: 5, recovery_timeout: 5s}",
 ];
+
+/// Fewer bad and lost calls say little about the next incident. This is the default `minimum_throughput`.
+const AFFECTED_CALLS_MIN: u64 = 20;
 
 /// A call or two is no reason to change a policy.
 const SAVED_CALLS_MIN: f64 = 3.0;

@@ -1,4 +1,4 @@
-//! What advice needs of a replay: calls that overlap, and copies that continue with other jitter.
+//! What advice needs of a replay: calls that overlap, a worker pool, and copies that continue with other jitter.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,9 +8,11 @@ use rand::rngs::StdRng;
 
 use super::Replay;
 use crate::config::Config;
+use crate::core::backlog::{InFlightChange, PoolUpdate};
 use crate::core::name::ServiceName;
 use crate::core::outcome::{Call, Outcome};
 use crate::core::policy::{Policy, PolicyResolver, Rate, ResolvedPolicy};
+use crate::core::services::Service;
 use crate::core::time::MonoTime;
 
 /// The policies of a configuration, with every service admitted and every refusal enforced.
@@ -37,6 +39,23 @@ impl<'a> Replay<'a> {
     pub(crate) fn add_refused(&mut self, calls: u32) {
         let service = self.service.clone();
         self.with_context(|registry, context| registry.used(context, service.as_str(), 0, calls).ok());
+    }
+
+    /// Takes a library's report on its worker pool, which also shows that the caller is running.
+    pub(crate) fn update_pool(&mut self, now: MonoTime, update: PoolUpdate) {
+        (self.now, self.knows_pool) = (now, true);
+        let service = self.service.clone();
+        self.with_context(|registry, context| {
+            registry.track_in_flight(context, service.as_str(), InFlightChange::default());
+            if let Ok(Some(slot)) = registry.resolve(context, service.as_str()) {
+                registry.update_pool(context, slot, update);
+            }
+        });
+    }
+
+    /// Whether the policy allows a limit on calls in flight.
+    pub(crate) fn may_limit(&self) -> bool {
+        self.registry.services().view(self.service.as_str()).is_some_and(Service::may_limit)
     }
 
     /// Records a call that bypassed the breaker. Returns its outcome as the core sees it: an abandoned call is either

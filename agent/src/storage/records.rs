@@ -20,6 +20,7 @@
 
 use std::collections::BTreeMap;
 
+use breaker_client::views::{Outage, ShadowCalls};
 use breaker_client::wire::{DrillReport, IncidentReport, RecordedEvent};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -55,6 +56,10 @@ struct IncidentRecord {
     note: IncidentNote,
     #[serde(default)]
     undetected_ms: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    shadow: Option<ShadowCalls>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    outage: Option<Outage>,
 }
 
 /// Rebuilds the state from records in order of key.
@@ -105,7 +110,13 @@ fn encode_service(mut service: SavedService, at_ms: u64, records: &mut Vec<Recor
     }
     let incidents = service.take_incidents().into_iter();
     let mut incidents: Vec<_> = incidents
-        .map(|NotedIncident { report, note, undetected_ms }| IncidentRecord { report, note, undetected_ms })
+        .map(|NotedIncident { report, note, undetected_ms }| IncidentRecord {
+            shadow: note.shadow,
+            outage: note.outage,
+            report,
+            note,
+            undetected_ms,
+        })
         .collect();
     if !incidents.is_empty() {
         incidents.iter_mut().for_each(|record| to_time(&mut record.report.incident.ago_ms, at_ms));
@@ -172,9 +183,10 @@ impl Decoder {
             ("incidents", name) => {
                 let mut records: Vec<IncidentRecord> = from_json(value)?;
                 records.iter_mut().for_each(|record| to_age(&mut record.report.incident.ago_ms, at_ms));
-                let incidents = records.into_iter().map(|IncidentRecord { report, note, undetected_ms }| {
-                    NotedIncident { report, note, undetected_ms }
-                });
+                let incidents =
+                    records.into_iter().map(|IncidentRecord { report, note, undetected_ms, shadow, outage }| {
+                        NotedIncident { report, note: IncidentNote { shadow, outage, ..note }, undetected_ms }
+                    });
                 let incidents = incidents.collect();
                 let service = self.service(name);
                 *service = std::mem::take(service).with_incidents(incidents);

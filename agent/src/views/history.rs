@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use breaker_client::views::{HistoryView, Impact, IncidentSummary, Period, ServiceImpact, ServiceTotals, Step};
+use breaker_client::views::{
+    HistoryView, Impact, IncidentSummary, Period, ServiceImpact, ServiceTotals, ShadowCalls, Step,
+};
 use breaker_client::wire::IncidentReport;
 
 use super::reports::{HostReports, sum};
@@ -85,16 +87,33 @@ fn aged(incident: &NotedIncident, age_ms: u64) -> NotedIncident {
     aged
 }
 
-fn summary((report, notes): (IncidentReport, Vec<IncidentNote>)) -> IncidentSummary {
+pub(crate) fn summary((report, notes): (IncidentReport, Vec<IncidentNote>)) -> IncidentSummary {
     let origins = notes.iter().filter_map(|note| note.origin.as_ref());
+    let (would_reject, shadow) = (sum(notes.iter().map(|note| note.unenforced)), shadow_calls(&notes));
+    // Enforcing would have kept the slow calls below the limit, and so allowed many of these.
+    let is_only_slow = origins.clone().all(|origin| origin.symptom().is_some())
+        && shadow.is_some_and(|shadow| shadow.would_avoid < would_reject / 2);
     IncidentSummary {
         cause: cause_of_incident(origins.clone()).map(|cause| with_dependency(cause, report.first_cause.as_deref())),
         is_override: origins.clone().next().is_some_and(Origin::is_override),
-        is_overload: origins.clone().any(depends_on_load),
+        is_overload: is_only_slow || origins.clone().any(depends_on_load),
         is_end_unknown: notes.iter().any(|note| note.is_end_unknown),
-        would_reject: sum(notes.iter().map(|note| note.unenforced)),
+        would_reject,
+        shadow,
+        outage: notes.first().filter(|_| notes.len() == 1).and_then(|note| note.outage),
         report,
     }
+}
+
+/// Returns `None` if shadow mode allowed no call, or if a host did not record the outcomes.
+fn shadow_calls(notes: &[IncidentNote]) -> Option<ShadowCalls> {
+    let has_calls = |note: &&IncidentNote| note.unenforced > 0 || note.shadow.is_some_and(|of| of.pool_full > 0);
+    let parts: Vec<ShadowCalls> = notes.iter().filter(has_calls).map(|note| note.shadow).collect::<Option<_>>()?;
+    (!parts.is_empty()).then(|| ShadowCalls {
+        would_avoid: sum(parts.iter().map(|part| part.would_avoid)),
+        would_save_ms: sum(parts.iter().map(|part| part.would_save_ms)),
+        pool_full: sum(parts.iter().map(|part| part.pool_full)),
+    })
 }
 
 fn depends_on_load(origin: &Origin) -> bool {

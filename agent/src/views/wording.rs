@@ -141,6 +141,8 @@ fn enforcement(affected: &[Affected<'_>]) -> Option<String> {
         (_, 0) if is_limited => Some("shadow mode: calls would be limited".to_owned()),
         _ if is_limited => Some("calls are limited".to_owned()),
         _ if !is_tripped => None,
+        // The application's own breaker may reject the calls before the agent sees them.
+        (_, 0) if calls == 0 => Some("shadow mode: calls would be rejected".to_owned()),
         (_, 0) => Some(format!("shadow mode: would have rejected {}", plural(calls, "call"))),
         (1_000_000.., _) => None,
         _ => Some(format!("partly enforced: would have rejected {}", plural(calls, "more call"))),

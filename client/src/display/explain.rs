@@ -119,6 +119,9 @@ fn rejected_by_parent(service: &ServiceStatus, refusal: &Rejection) -> String {
 fn enforcement(summary: &Summary<'_>) -> Option<String> {
     let calls = summary.status.would_refuse;
     match summary.details?.enforced_ppm {
+        0 if calls == 0 => {
+            Some("Shadow mode (enforce: 0%): this host has seen no call that it would reject.".to_owned())
+        }
         0 => Some(format!("Shadow mode (enforce: 0%): this host would have rejected {}.", plural(calls, "call"))),
         1_000_000.. => None,
         ppm => Some(format!(

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::namespace::namespace_of;
 use crate::text::time_ago;
-use crate::views::{Avoided, HistoryView, IncidentSummary};
+use crate::views::{Avoided, HistoryView, IncidentSummary, ShadowCalls};
 use crate::wire::{Cost, Incident, Stretch};
 
 /// The latest incidents, newest first.
@@ -49,6 +49,9 @@ struct ReportDocument<'a> {
     cause: Option<&'a str>,
     /// Calls that were made, and that a fully enforced policy would have rejected.
     would_reject: u64,
+    /// What became of them, if that is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shadow: Option<ShadowCalls>,
     /// Whether the service was overloaded or throttled calls. `would_reject` then does not predict enforcement.
     is_overload: bool,
     /// Whether its hosts departed before it ended. `lasted_ms` is then a lower bound.
@@ -80,6 +83,7 @@ impl<'a> IncidentsDocument<'a> {
             cost: summary.report.cost,
             cause: summary.cause.as_deref(),
             would_reject: summary.would_reject,
+            shadow: summary.shadow,
             is_overload: summary.is_overload,
             is_end_unknown: summary.is_end_unknown,
             is_spared_complete: matches!(Avoided::of(summary.report.cost), Avoided::About(_)),

@@ -92,6 +92,8 @@ impl<'a> Summary<'a> {
     pub fn enforcement(&self) -> Option<String> {
         let calls = self.status.would_refuse;
         match self.details?.enforced_ppm {
+            // The application's own breaker may reject the calls before the agent sees them.
+            0 if calls == 0 => Some("shadow mode".to_owned()),
             0 => Some(format!("shadow mode: would have rejected {}", plural(calls, "call"))),
             1_000_000.. => None,
             ppm => Some(format!("{} enforced: would have rejected {}", percent(Some(ppm)), plural(calls, "more call"))),

@@ -119,7 +119,8 @@ pub struct IncidentSummary {
     pub cause: Option<String>,
     /// Whether an override began it.
     pub is_override: bool,
-    /// Whether the service was overloaded or throttled calls. Shadow mode then cannot show the effect of enforcing.
+    /// Whether the service was overloaded, throttled calls, or in shadow mode answered the calls above a limit. Shadow
+    /// mode then cannot show the effect of enforcing.
     #[serde(default)]
     pub is_overload: bool,
     /// Whether its hosts departed before it ended. `lasted_ms` is then a lower bound.
@@ -127,6 +128,43 @@ pub struct IncidentSummary {
     pub is_end_unknown: bool,
     /// Calls that were made, and that a fully enforced policy would have rejected.
     pub would_reject: u64,
+    /// What became of those calls. Absent if there were none, or if an earlier release recorded some of them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shadow: Option<ShadowCalls>,
+    /// The part in which calls failed. Only a view of a single host has it, unless an earlier release recorded it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outage: Option<Outage>,
+}
+
+/// What enforcing would have changed in an incident.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
+pub struct ShadowCalls {
+    /// The calls of `would_reject` that failed. The others succeeded, and enforcing would have lost them.
+    pub would_avoid: u64,
+    /// The total duration of those that failed, in milliseconds.
+    pub would_save_ms: u64,
+    /// The calls for which a worker pool had no room. Their outcomes are unknown, and enforcing would have rejected
+    /// fewer, because it frees workers.
+    pub pool_full: u64,
+}
+
+/// One host's calls from the start of an incident to its last failures.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
+pub struct Outage {
+    /// Its length, in milliseconds.
+    pub lasted_ms: u64,
+    /// Completed calls.
+    pub calls: u64,
+    /// Those of them that failed.
+    pub failed: u64,
+    /// Calls that were rejected.
+    pub rejected: u64,
+    /// The mean duration of the failed calls in milliseconds; `null` if they were not timed.
+    pub failure_ms: Option<u64>,
+    /// Whether the hosts of a cluster decided together.
+    pub is_shared: bool,
 }
 
 /// The most recent steps of one row of the history.
@@ -225,6 +263,14 @@ impl ServiceTotals {
     }
 }
 
+impl IncidentSummary {
+    /// The calls that shadow mode allowed although a worker pool had no room.
+    #[must_use]
+    pub fn pool_full(&self) -> u64 {
+        self.shadow.map_or(0, |shadow| shadow.pool_full)
+    }
+}
+
 impl HistoryQuery {
     /// Selects the stretches and the incidents, which do not depend on a period.
     #[must_use]
@@ -244,11 +290,17 @@ impl HistoryView {
     /// Whether a service, or any, was overloaded in shadow mode during the period.
     #[must_use]
     pub fn has_shadow_overload(&self, service: Option<&str>) -> bool {
+        let mut overloads =
+            self.incidents_in_period().filter(|summary| summary.is_overload && summary.would_reject > 0);
+        overloads.any(|summary| service.is_none_or(|service| is_within(service, &summary.report.incident.service)))
+    }
+
+    /// The incidents that had not ended when the period began.
+    pub fn incidents_in_period(&self) -> impl Iterator<Item = &IncidentSummary> {
         let period_ms = self.step_ms.saturating_mul(self.steps.len() as u64);
-        let overloads = self.incidents.iter().filter(|summary| summary.is_overload && summary.would_reject > 0);
-        overloads.map(|summary| &summary.report.incident).any(|incident| {
-            service.is_none_or(|service| is_within(service, &incident.service))
-                && incident.lasted_ms.is_none_or(|lasted_ms| incident.ago_ms.saturating_sub(lasted_ms) < period_ms)
+        self.incidents.iter().filter(move |summary| {
+            let incident = &summary.report.incident;
+            incident.lasted_ms.is_none_or(|lasted_ms| incident.ago_ms.saturating_sub(lasted_ms) < period_ms)
         })
     }
 

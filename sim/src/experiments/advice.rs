@@ -10,7 +10,7 @@ use std::ops::ControlFlow;
 
 use breaker_agent::config::Config;
 use breaker_agent::core::name::ServiceName;
-use breaker_agent::replay::advice::{Advice, Candidate, POLICIES, ScoredCalls, ServiceCalls};
+use breaker_agent::replay::advice::{Advice, Candidate, NoAdvice, POLICIES, SyntheticCalls};
 
 use super::runner::{Runner, in_parallel};
 use crate::outcome::{Outcome, Remembered};
@@ -54,12 +54,13 @@ pub struct AdviceResults {
 }
 
 /// Returns the policy that `breakerctl advise` would pick; `None` if the agent recorded no incident.
-pub fn advice(Remembered { service, past, incidents }: &Remembered) -> Option<&'static str> {
-    let calls = ServiceCalls::remembered(service, past, &incidents.incidents, &[])?;
-    let name = ServiceName::parse(service).ok()?;
-    let config = Config::default();
-    let calls = ScoredCalls::new(&name, &calls, &config);
-    let advice = Advice::of(&calls, &Candidate::layered(&config, &name), &mut |_| {});
+pub fn advice(Remembered { service, history }: &Remembered) -> Option<&'static str> {
+    let (name, config) = (ServiceName::parse(service).ok()?, Config::default());
+    let calls = match SyntheticCalls::of(&name, history, &[]) {
+        Ok(calls) => calls,
+        Err(why) => return (why != NoAdvice::NoIncident).then_some(POLICIES[0]),
+    };
+    let advice = Advice::of(&calls.evidence(&config, None), &Candidate::layered(&config, &name), &mut |_| {});
     Some(advice.change().unwrap_or(advice.present))
 }
 

@@ -85,6 +85,8 @@ fn shadow_mode_counts_what_enforcing_would_have_changed_across_a_restart() {
         let figures = ["would_reject", "would_avoid", "would_lose", "would_save_ms"].map(|key| total[key].as_u64());
         assert_eq!(figures, [175, 160, 15, 160].map(Some), "{total}");
         assert_eq!(agent.service("pay").would_refuse, 175);
+        let incident = agent.ctl(&["--format", "json", "incidents"]).well().json()["incidents"][0].take();
+        assert_eq!(["would_avoid", "would_save_ms"].map(|key| incident["shadow"][key].as_u64()), [Some(160); 2]);
         for verb in ["incidents", "top"] {
             let text = agent.ctl(&[verb]).well().out;
             assert!(text.contains("HTTP 503") && text.contains("would have rejected 175 calls"), "{text}");

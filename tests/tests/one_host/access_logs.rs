@@ -101,3 +101,18 @@ fn a_long_read_shows_progress() {
     assert!(child.wait().unwrap().success());
     assert!(first_line.join().unwrap().unwrap().unwrap().starts_with("reading: "));
 }
+
+#[test]
+fn every_service_that_would_lose_calls_is_shown_with_its_losses() {
+    let folder = Folder::new();
+    let slow = (0..11).map(|number| log(&format!("slow{number}"), 170..240, (200, 4.0)));
+    folder.write("log", slow.chain([log("cart", 0..20, (200, 0.02))]).collect::<String>());
+    let text = replay(&folder, &["log", "--workers", "8"]).well().out;
+    assert_eq!(text.matches("The default would lose ").count(), 10, "{text}");
+    for said in ["\nslow9 would lose ", "; 11 would lose ", "; 1 never failed\n"] {
+        assert!(text.contains(said), "{text}");
+    }
+    assert_eq!(services(&replay(&folder, &["log", "--workers", "8", "--format", "json"]).well()).len(), 11);
+    assert!(replay(&folder, &["log", "--workers", "10000"]).well().out.ends_with("12 services; 12 never failed\n"));
+    assert_eq!(replay(&folder, &["log", "--workers", "0"]).code, 2);
+}

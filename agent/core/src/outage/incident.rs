@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use super::failing_period::FailingPeriod;
 use crate::reason::Reason;
 use crate::time::{Moment, MonoTime};
 
@@ -24,6 +25,19 @@ pub struct Incident {
     pub trigger: Option<Trigger>,
     /// Completed calls that a fully enforced policy would have rejected.
     pub unenforced: u64,
+    /// Both are unknown if an earlier release recorded it.
+    pub shadow: Option<ShadowCost>,
+    pub failing: Option<FailingPeriod>,
+}
+
+/// What enforcing would have changed in an incident.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ShadowCost {
+    /// The unenforced calls that failed, and their total duration.
+    pub failed: u64,
+    pub waited: Duration,
+    /// The calls for which a worker pool had no room. Their outcomes are not reported separately.
+    pub pool_full: u64,
 }
 
 /// What kind of incident it is.
@@ -85,6 +99,8 @@ impl Incident {
             cost: Cost::default(),
             trigger: Some(trigger),
             unenforced: 0,
+            shadow: Some(ShadowCost::default()),
+            failing: None,
         }
     }
 

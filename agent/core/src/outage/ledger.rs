@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::time::Duration;
 
+use super::failing_period::FailingPeriod;
 use super::first_failure::Failures;
 use super::incident::{Cost, Finding, Incident, Incidents, Symptom, Trigger};
 use super::limited::LimitedCalls;
@@ -249,11 +250,13 @@ impl Ledger {
         // No failure belongs to two incidents. The count restarts if the service was evicted.
         let counted = if account.failed_before <= count.failed { account.failed_before } else { 0 };
         incident.cost.failed = count.failed - before.failed.max(counted);
+        incident.failing = Some(FailingPeriod { calls_before: Some(before.calls), ..FailingPeriod::default() });
         let (refused_at, refused) = std::mem::take(&mut account.refused_before);
         incident.cost.refused = if refused_at >= since { refused } else { 0 };
         let of_peers = |period| host.successes_of_peers(now, view, period);
         account.incidents.begin(now, incident, before.calls.saturating_sub(before.failed), of_peers);
         account.incidents.extend_to(since.max(refused_at));
+        self.extend_failing_period(host.failures, now, view);
     }
 
     fn end(&mut self, now: MonoTime, service: &ServiceName, recovered: bool, count: CallCount) {
@@ -300,6 +303,9 @@ impl Finding {
 
 impl Account {
     fn follow_breaker(&mut self, now: MonoTime, view: &Service) {
+        if let Some(failing) = self.incidents.current().and_then(|incident| incident.failing.as_mut()) {
+            failing.is_shared |= view.opening().is_some();
+        }
         let ramp = view.breaker.ramp();
         let allowed = ramp.map(Ramp::allowed_share);
         if let Some(progress) = &mut self.ramp {

@@ -24,18 +24,22 @@ pub(crate) fn advise(asked: &Replay, config: Option<&Config>) -> Result<(), BoxE
     let selection = Selection::of(&log, asked, config.unwrap_or(&Config::default()))?;
     let mut hint = "";
     for Selected { service, calls, .. } in selection.shown() {
-        let needs_breaker = logged::print_advice(service, calls, config, asked.format)?;
+        let needs_breaker = logged::print_advice(service, calls, config, asked)?;
         if !needs_breaker && calls.service.is_empty() && calls.failed > 0 {
             hint = UNNAMED_HINT;
         }
     }
-    let summary = format!("{}{hint}{selection}", log.summary);
+    let pool = if asked.workers.is_none() && selection.loses_calls() { POOL_HINT } else { "" };
+    let summary = format!("{}{hint}{pool}{selection}", log.summary);
     let summary: String = summary.lines().map(|line| format!("{}\n", visible(line))).collect();
     match asked.format {
         LogFormat::Text => print(&summary),
         LogFormat::Json => Ok(io::stderr().write_all(summary.as_bytes())?),
     }
 }
+
+const POOL_HINT: &str =
+    "assumed: the caller's worker pool has an unknown size, as a proxy's; for a library, give --workers\n";
 
 const UNNAMED_HINT: &str = "hint: the calls name no service, so healthy services may hide an outage of another; \
                             log the upstream or the host, such as $proxy_host or $host\n";

@@ -14,7 +14,8 @@ use breaker_agent::config::{Given, GivenBy, Overrides};
 use breaker_agent::core::name::ServiceName;
 use breaker_agent::replay::advice::AccessFormat;
 use breaker_client::text::visible;
-use clap::builder::BoolishValueParser;
+use breaker_client::wire::workers::WORKERS_MAX;
+use clap::builder::{BoolishValueParser, RangedI64ValueParser};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
@@ -220,6 +221,11 @@ pub(crate) struct Replay {
     /// keys, such as time=ts,status=code,duration_ms=took,service=upstream.name
     #[arg(long, value_name = "FORMAT", value_parser = access_format, requires = "access_log")]
     pub(crate) log_format: Option<Box<AccessFormat>>,
+    /// The size of the caller's worker pool; without it, a size is assumed, as for a proxy
+    ///
+    /// The libraries use 10000 for event loops, goroutines and virtual threads.
+    #[arg(long, value_name = "N", value_parser = workers(), requires = "access_log")]
+    pub(crate) workers: Option<u32>,
     /// The output format of the policy comparison
     #[arg(long, value_enum, default_value = "text", requires = "access_log")]
     pub(crate) format: LogFormat,
@@ -240,6 +246,9 @@ pub(crate) struct Advise {
     /// The agent's socket; defaults to the standard locations
     #[arg(long, value_name = "PATH")]
     pub(crate) socket: Option<PathBuf>,
+    /// The size of the caller's worker pool; without it, a size is assumed, as for a proxy
+    #[arg(long, value_name = "N", value_parser = workers())]
+    pub(crate) workers: Option<u32>,
     /// Write a clearly better policy into the configuration, preserving the rest of the file
     #[arg(long)]
     pub(crate) write: bool,
@@ -318,6 +327,10 @@ impl Flags {
 
 fn access_format(text: &str) -> Result<Box<AccessFormat>, String> {
     AccessFormat::parse(text).map(Box::new).map_err(|error| error.to_string())
+}
+
+fn workers() -> RangedI64ValueParser<u32> {
+    clap::value_parser!(u32).range(1..=i64::from(WORKERS_MAX))
 }
 
 fn upstream(text: &str) -> Result<(String, Option<String>), String> {

@@ -4,11 +4,12 @@
 
 use std::time::Duration;
 
+use breaker_client::views::{Outage, ShadowCalls};
 use breaker_client::wire::{self, IncidentReport, KindCount};
 
 use super::encoding::millis;
 use crate::core::name::ServiceName;
-use crate::core::outage::{Cost, FirstFailure, Incident, KindFailures, Trigger};
+use crate::core::outage::{CallCount, Cost, FailingPeriod, FirstFailure, Incident, KindFailures, ShadowCost, Trigger};
 use crate::core::time::{Moment, MonoTime};
 use crate::history::incidents::{IncidentNote, NotedIncident, Origin};
 
@@ -25,7 +26,19 @@ pub(crate) fn origin(Trigger { code, text, kind }: Trigger) -> Origin {
 }
 
 pub(crate) fn noted(now: MonoTime, service: &ServiceName, incident: Incident) -> NotedIncident {
-    let Incident { at, undetected, noticed, lasted, recovered, first_cause, cost, trigger, unenforced } = incident;
+    let Incident {
+        at,
+        undetected,
+        noticed,
+        lasted,
+        recovered,
+        first_cause,
+        cost,
+        trigger,
+        unenforced,
+        shadow,
+        failing,
+    } = incident;
     let Cost { failed, refused, spared_ppm } = cost;
     let (noticed_by, noticed_before) = noticed.unzip();
     let to_trip = noticed_before.unwrap_or_default();
@@ -39,9 +52,22 @@ pub(crate) fn noted(now: MonoTime, service: &ServiceName, incident: Incident) ->
         hosts: 1,
     };
     let report = IncidentReport { incident, first_cause, cost: wire::Cost { failed, refused, spared_ppm } };
+    let shadow = shadow.map(|ShadowCost { failed, waited, pool_full }| ShadowCalls {
+        would_avoid: failed,
+        would_save_ms: millis(waited),
+        pool_full,
+    });
+    let outage = failing.map(|period| Outage {
+        lasted_ms: millis(period.lasted),
+        calls: period.count.calls,
+        failed: period.count.failed,
+        rejected: period.refused,
+        failure_ms: period.failure_took.map(millis),
+        is_shared: period.is_shared,
+    });
     NotedIncident {
         report,
-        note: IncidentNote { origin: trigger.map(origin), unenforced, is_end_unknown: false },
+        note: IncidentNote { origin: trigger.map(origin), unenforced, shadow, outage, is_end_unknown: false },
         undetected_ms: millis(undetected),
     }
 }
@@ -60,5 +86,18 @@ pub(crate) fn restored(NotedIncident { report, note, undetected_ms }: NotedIncid
         cost: Cost { failed, refused, spared_ppm },
         trigger: note.origin.map(|Origin { code, text, kind }| Trigger { code, text, kind }),
         unenforced: note.unenforced,
+        shadow: note.shadow.map(|ShadowCalls { would_avoid, would_save_ms, pool_full }| ShadowCost {
+            failed: would_avoid,
+            waited: Duration::from_millis(would_save_ms),
+            pool_full,
+        }),
+        failing: note.outage.map(|outage| FailingPeriod {
+            lasted: Duration::from_millis(outage.lasted_ms),
+            count: CallCount { calls: outage.calls, failed: outage.failed },
+            refused: outage.rejected,
+            failure_took: outage.failure_ms.map(Duration::from_millis),
+            is_shared: outage.is_shared,
+            calls_before: None,
+        }),
     }
 }

@@ -1,10 +1,14 @@
 //! Advice from an agent's recorded history, checked against the real calls.
 
+use breaker_client::views::{HistoryView, Outage, Period, ShadowCalls};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::replay::advice::{Advice, Candidate, ScoredCalls, ServiceCalls};
+use crate::history::host_report::{Cursor, Scope};
+use crate::history::incidents::merge_noted;
+use crate::replay::advice::{Advice, Candidate, Evidence, NoAdvice, ScoredCalls, ServiceCalls, SyntheticCalls};
+use crate::views::history::summary;
 
 /// The calls of a service with some outages: when each began, and whether it would fail.
 fn lived(rng: &mut StdRng) -> Vec<(u64, bool)> {
@@ -25,7 +29,12 @@ fn lived(rng: &mut StdRng) -> Vec<(u64, bool)> {
 }
 
 /// Runs the calls through an agent, which refuses some, and reconstructs them from its history.
-fn remembered(mut stand: Stand, calls: &[(u64, bool)]) -> Option<ServiceCalls> {
+fn remembered(mut stand: Stand, calls: &[(u64, bool)]) -> Result<SyntheticCalls, NoAdvice> {
+    play(&mut stand, calls);
+    SyntheticCalls::of(&service(), &stand.history(), &[])
+}
+
+fn play(stand: &mut Stand, calls: &[(u64, bool)]) {
     let mut client = stand.connect(Some(1));
     for (at_ms, fails) in calls {
         stand.pass((MonoTime::START + Duration::from_millis(*at_ms)).since(stand.now));
@@ -34,23 +43,132 @@ fn remembered(mut stand: Stand, calls: &[(u64, bool)]) -> Option<ServiceCalls> {
             stand.report(&mut client, permit, call.took(TOOK));
         }
     }
-    let service = Some(S.to_owned());
-    let past = match stand.ask(&mut client, Request::Past { service: service.clone(), cluster: false }) {
-        Response::Past(past) => past,
-        other => panic!("{other:?}"),
-    };
-    match stand.ask(&mut client, Request::Incidents { service, cluster: false }) {
-        Response::Incidents(page) => ServiceCalls::remembered(S, &past, &page.incidents, &[]),
-        other => panic!("{other:?}"),
+}
+
+impl Stand {
+    /// The stretches and the incidents of this host's view.
+    pub(super) fn history(&mut self) -> HistoryView {
+        let scope = Scope::History { service: Some(S.into()), period: Period::of(0), itemized: Vec::new() };
+        let history = self.report_page(scope, Cursor::default()).history.unwrap();
+        let incidents = merge_noted([history.incidents].into_iter(), &[]).into_iter().map(summary).collect();
+        HistoryView { stretches: history.figures, incidents, ..HistoryView::default() }
     }
 }
 
+fn service() -> ServiceName {
+    ServiceName::parse(S).unwrap()
+}
+
+fn config(policy: &str) -> Config {
+    Config::load(&format!("circuit_breaker: {policy}"), "test.yaml").unwrap()
+}
+
 /// The advice for a service whose policy is `base`.
-fn advice(base: &str, calls: &ServiceCalls) -> Advice {
-    let service = ServiceName::parse(S).unwrap();
-    let config = Config::load(&format!("circuit_breaker: {base}"), "test.yaml").unwrap();
-    let scored = ScoredCalls::new(&service, calls, &config);
-    Advice::of(&scored, &Candidate::layered(&config, &service), &mut |_| {})
+fn advice(base: &str, evidence: &Evidence<'_>) -> Advice {
+    Advice::of(evidence, &Candidate::layered(&config(base), &service()), &mut |_| {})
+}
+
+fn made(calls: &[(u64, bool)]) -> ServiceCalls {
+    ServiceCalls::made(S, calls.iter().map(|(at_ms, fails)| (*at_ms, TOOK, *fails)))
+}
+
+/// Five calls a second for 100 s. From the 40th second, this share of them fails for this many seconds.
+fn outage(share: f64, seconds: u64, seed: u64) -> Vec<(u64, bool)> {
+    let mut rng = StdRng::seed_from_u64(seed);
+    (0..500).map(|call| (call * 200, (200..200 + seconds * 5).contains(&call) && rng.random_bool(share))).collect()
+}
+
+#[test]
+fn an_outage_keeps_its_failure_rate_and_its_length() {
+    for (policy, share) in [("{}", 0.2), ("{}", 0.5), ("{}", 0.8), ("{}", 1.0), ("{enforce: 0%}", 0.5)] {
+        let calls = outage(share, 45, 1);
+        let known = remembered(Stand::with(&format!("circuit_breaker: {policy}")), &calls).unwrap();
+        let (config, made) = (config(policy), made(&calls));
+        let (evidence, truly) = (known.evidence(&config, None), ScoredCalls::new(&service(), &made, &config, None));
+        let (bad, true_bad) = (evidence.bad().total(), truly.bad.total());
+        assert!(bad.abs_diff(true_bad) <= true_bad / 5, "{policy} at {share}: {bad} failures for {true_bad}");
+        let (cost, true_cost) = (evidence.verdict(&config).cost, Evidence::from(truly).verdict(&config).cost);
+        assert!((cost - true_cost).abs() <= true_cost / 3.0, "{policy} at {share}: a cost of {cost} for {true_cost}");
+    }
+}
+
+#[test]
+#[ignore = "needs an optimized build"]
+#[expect(clippy::print_stdout, reason = "the manual quotes these figures")]
+fn the_advised_policy_is_no_worse_when_a_partial_outage_recurs() {
+    let config = Config::default();
+    for share in [0.2, 0.45, 0.8, 1.0] {
+        let Ok(known) = remembered(Stand::new(), &outage(share, 45, 2)) else { panic!("no calls at {share}") };
+        let advice = advice("{}", &known.evidence(&config, None));
+        let advised = advice.change().unwrap_or(advice.present);
+        let costs = [advice.present, advised].map(|policy| {
+            let config = config.tuned(&service(), policy).unwrap();
+            let cost = |seed| {
+                let calls = made(&outage(share, 45, seed));
+                Evidence::from(ScoredCalls::new(&service(), &calls, &config, None)).verdict(&config).cost
+            };
+            (advice.verdict(policy).unwrap().cost, (10..15).map(cost).sum::<f64>() / 5.0)
+        });
+        println!("{share}: promised and real costs of the default and of {advised}: {costs:.0?}");
+        assert!(costs[1].1 <= costs[0].1, "{share}");
+    }
+}
+
+#[test]
+fn thin_records_give_no_advice() {
+    let why = |history: &HistoryView| SyntheticCalls::of(&service(), history, &[]).err();
+    assert_eq!(why(&Stand::new().history()), Some(NoAdvice::NoIncident));
+    let strict = Stand::with("circuit_breaker: {failure_threshold: 5}");
+    assert_eq!(remembered(strict, &outage(1.0, 1, 1)).err(), Some(NoAdvice::FewFailures));
+
+    let mut stand = Stand::new();
+    play(&mut stand, &outage(1.0, 20, 1));
+    let history = stand.history();
+    let recorded = history.incidents[0].outage.unwrap();
+    for (outage, expected) in [
+        (Some(recorded), None),
+        (None, Some(NoAdvice::Uncounted)),
+        (Some(Outage { failure_ms: Some(10_000), ..recorded }), Some(NoAdvice::Hang)),
+        (Some(Outage { failed: 5, calls: 5, ..recorded }), Some(NoAdvice::Uneven)),
+    ] {
+        let mut history = history.clone();
+        history.incidents[0].outage = outage;
+        assert_eq!(why(&history), expected);
+    }
+
+    let mut restarted = Stand::new();
+    restarted.driver = restarted.driver.restored(stand.saved(), SECOND);
+    assert_eq!(restarted.history().incidents[0].outage, Some(recorded));
+}
+
+#[test]
+fn a_cluster_s_incident_gives_advice_only_if_one_host_reproduces_it() {
+    let mut stand = Stand::new();
+    play(&mut stand, &outage(1.0, 20, 1));
+    let mut history = stand.history();
+    let mut withheld = |failed: Option<u64>| {
+        let summary = &mut history.incidents[0];
+        let outage = summary.outage.as_mut().unwrap();
+        outage.is_shared = true;
+        if let Some(failed) = failed {
+            (outage.failed, outage.calls, outage.rejected, summary.report.cost.failed) =
+                (failed, failed, 3_000, failed);
+        }
+        let (known, config) = (SyntheticCalls::of(&service(), &history, &[]).unwrap(), Config::default());
+        Advice::of(&known.evidence(&config, None), &[Candidate::yours(&config)], &mut |_| {}).withheld
+    };
+    assert_eq!(withheld(None), None);
+    assert_eq!(withheld(Some(10)), Some(NoAdvice::Cluster), "other hosts sent the probes");
+}
+
+#[test]
+fn an_incident_in_shadow_mode_counts_the_good_calls_that_enforcing_would_lose() {
+    let mut stand =
+        Stand::with("circuit_breaker: {enforce: 0%, recovery_timeout: 20s, backoff: {jitter: none}, ramp: off}");
+    play(&mut stand, &outage(1.0, 10, 1));
+    let summary = stand.history().incidents.remove(0);
+    assert_eq!(summary.shadow, Some(ShadowCalls { would_avoid: 40, would_save_ms: 800, pool_full: 0 }));
+    assert_eq!((summary.would_reject, summary.is_overload), (99, false));
 }
 
 /// Returns the costs of the base policy, of the advised one and of the best one, summed over four services.
@@ -59,11 +177,12 @@ fn costs(base: &str) -> [f64; 3] {
     let (mut rng, mut sums) = (StdRng::seed_from_u64(1), [0.0; 3]);
     for _ in 0..4 {
         let calls = lived(&mut rng);
-        let Some(known) = remembered(Stand::new(), &calls) else { continue };
-        let truly = advice(base, &ServiceCalls::made(S, calls.iter().map(|(at_ms, fails)| (*at_ms, TOOK, *fails))));
+        let (known, config) = (remembered(Stand::new(), &calls), config(base));
+        let advised = known.ok().and_then(|known| advice(base, &known.evidence(&config, None)).change());
+        let truly = advice(base, &ScoredCalls::new(&service(), &made(&calls), &config, None).into());
         let cost = |policy: Option<&str>| truly.verdict(policy.unwrap_or(truly.present)).unwrap().cost;
         let least = truly.verdicts.iter().map(|(_, verdict)| verdict.cost).fold(f64::MAX, f64::min);
-        let costs = [cost(None), cost(advice(base, &known).change()), least];
+        let costs = [cost(None), cost(advised), least];
         sums.iter_mut().zip(costs).for_each(|(sum, cost)| *sum += cost);
     }
     println!("{base}: the default, the advised and the best policy cost {sums:.0?}");
@@ -100,8 +219,9 @@ fn shadow_mode_gets_the_same_advice_as_enforcement() {
     ];
     for (mode, stand) in stands {
         let known = remembered(stand, &calls).unwrap();
-        assert!((45..=60).contains(&known.failed), "{mode}: {} failed", known.failed);
-        assert_eq!(advice("{enforce: 0%}", &known).best, Some("{detection: adaptive}"), "{mode}");
+        let evidence = known.evidence(&config("{enforce: 0%}"), None);
+        assert!((45..=60).contains(&evidence.bad().failed), "{mode}: {:?}", evidence.bad());
+        assert_eq!(advice("{enforce: 0%}", &evidence).best, Some("{detection: adaptive}"), "{mode}");
     }
 }
 

@@ -1,5 +1,6 @@
 //! Reports on worker pools, and the pools that the agent counts.
 
+use breaker_client::views::IncidentSummary;
 use breaker_client::wire::workers::{PoolReport, ReserveMode, SizeSource};
 
 use super::*;
@@ -65,6 +66,8 @@ fn the_policy_sets_the_limits_of_a_library_and_of_a_shared_pool() {
         assert_eq!((limits.mode, limits.max_concurrent), (mode, max_concurrent), "{policy}");
         assert_eq!(decision(&mut stand, &mut late), last, "{policy}");
         assert_eq!(stand.service(&mut late, S).would_refuse, would_reject, "{policy}");
+        let in_incidents: u64 = stand.history().incidents.iter().map(IncidentSummary::pool_full).sum();
+        assert_eq!(in_incidents, would_reject, "{policy}");
     }
 }
 

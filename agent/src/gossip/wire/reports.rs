@@ -1,6 +1,6 @@
 //! The tagged form of a report's question or answer. A reader skips unknown tags, so a new field needs only a new tag.
 
-use breaker_client::views::{INCIDENTS_LISTED, ServiceTotals, Step, WorkerUse};
+use breaker_client::views::{INCIDENTS_LISTED, ServiceTotals, ShadowCalls, Step, WorkerUse};
 use breaker_client::wire::workers::SizeSource;
 use breaker_client::wire::{FIGURES, Figures};
 use prost::Message;
@@ -10,6 +10,7 @@ use super::digest::{decode, encode};
 use super::rejections::WirePeriod;
 use crate::history::host_report::{Question, ReportMessage, ReportPage, Scope, UnappliedOverride};
 use crate::history::impact;
+use crate::history::incidents::NotedIncident;
 
 #[derive(Message)]
 struct TaggedReport {
@@ -37,6 +38,19 @@ struct TaggedReport {
     workers: Vec<TaggedWorkers>,
     #[prost(message, repeated, tag = "13")]
     rejections: Vec<WirePeriod>,
+    /// By the index of their incident in the history.
+    #[prost(btree_map = "uint64, message", tag = "20")]
+    shadow: std::collections::BTreeMap<u64, TaggedShadow>,
+}
+
+#[derive(PartialEq, Message)]
+struct TaggedShadow {
+    #[prost(uint64, tag = "1")]
+    would_avoid: u64,
+    #[prost(uint64, tag = "2")]
+    would_save_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pool_full: u64,
 }
 
 #[derive(Message)]
@@ -97,6 +111,12 @@ pub(crate) fn to_tagged(message: ReportMessage) -> Vec<u8> {
                 tagged.workers.push(TaggedWorkers { service, caller, workers, source: source as u32, pools, held });
             }
             let history = page.history.unwrap_or_default();
+            for (index, NotedIncident { note, .. }) in (0..).zip(&history.incidents) {
+                let shadow = note.shadow.filter(|shadow| note.unenforced > 0 || shadow.pool_full > 0);
+                if let Some(ShadowCalls { would_avoid, would_save_ms, pool_full }) = shadow {
+                    tagged.shadow.insert(index, TaggedShadow { would_avoid, would_save_ms, pool_full });
+                }
+            }
             tagged.estimated = history.estimated.into_iter().collect();
             tagged.itemized = history.itemized.into_iter().map(TaggedTotals::of).collect();
         }
@@ -130,6 +150,12 @@ pub(crate) fn from_tagged(bytes: &[u8]) -> Option<ReportMessage> {
                 }
             }
             if let Some(history) = &mut page.history {
+                for (index, incident) in (0..).zip(&mut history.incidents) {
+                    let shadow = tagged.shadow.get(&index);
+                    incident.note.shadow = shadow.map(|&TaggedShadow { would_avoid, would_save_ms, pool_full }| {
+                        ShadowCalls { would_avoid, would_save_ms, pool_full }
+                    });
+                }
                 history.estimated = tagged.estimated.into_iter().collect();
                 history.itemized = tagged.itemized.into_iter().map(TaggedTotals::into_totals).collect();
             }

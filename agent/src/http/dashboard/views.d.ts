@@ -123,6 +123,7 @@ export interface Incident {
   cost: { failed: number; refused: number };
   cause: string | null;
   would_reject: number;
+  shadow?: { would_avoid: number; would_save_ms: number; pool_full: number };
   is_overload: boolean;
   is_end_unknown: boolean;
 }

@@ -52,6 +52,8 @@ pub struct ServiceCalls {
     /// In the order in which they began.
     pub calls: Vec<Logged>,
     pub failed: usize,
+    /// Whether the log has durations.
+    pub(super) is_timed: bool,
     /// The names of its instances, without the service's.
     instances: Vec<String>,
     /// For each retried call, the attempts before the last.
@@ -114,7 +116,7 @@ impl ServiceCalls {
         };
         let calls: Vec<Logged> = calls.map(call).collect();
         let failed = calls.iter().filter(|call| call.has_failed()).count();
-        Self { service: service.to_owned(), calls, failed, ..Self::default() }
+        Self { service: service.to_owned(), calls, failed, is_timed: true, ..Self::default() }
     }
 
     /// From the first call to the last.

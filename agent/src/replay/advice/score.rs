@@ -4,6 +4,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::ops::Range;
 
 use serde::Serialize;
 
@@ -21,6 +22,8 @@ pub struct ScoredCalls<'a> {
     pub service: ServiceName,
     pub calls: &'a ServiceCalls,
     pub bad: BadCalls,
+    /// The size of the caller's pool. Without it, the agent assumes one.
+    pub(super) workers: Option<u32>,
     pub(super) scores: Vec<Score>,
 }
 
@@ -55,16 +58,23 @@ pub(super) enum Cause {
 
 impl<'a> ScoredCalls<'a> {
     /// Scores the calls by the `exceptions`, `ignore` and latency limits of the service's policy.
-    pub fn new(service: &ServiceName, calls: &'a ServiceCalls, config: &Config) -> Self {
+    pub fn new(service: &ServiceName, calls: &'a ServiceCalls, config: &Config, workers: Option<u32>) -> Self {
         let policy = &config.policy_of(service);
         let mut scores: Vec<Score> = calls.calls.iter().map(|call| Score::of(&call.call(), policy)).collect();
         if calls.calls.iter().any(|call| call.call().outcome == Outcome::Abandoned) {
             score_abandoned(Replay::enforcing(config, service), calls, policy, &mut scores);
         }
-        let count = |cause| scores.iter().filter(|score| **score == Score::Bad(cause)).count() as u64;
-        let [failed, abandoned, throttled, slow] =
-            [Cause::Failed, Cause::Abandoned, Cause::Throttled, Cause::Slow].map(count);
-        Self { service: service.clone(), calls, bad: BadCalls { failed, abandoned, throttled, slow }, scores }
+        Self { service: service.clone(), calls, bad: BadCalls::of(&scores), workers, scores }
+    }
+
+    /// Counts the bad calls outside these ranges of indices as neither good nor bad.
+    pub(super) fn with_bad_calls_only_in(mut self, ranges: &[Range<usize>]) -> Self {
+        for (index, score) in self.scores.iter_mut().enumerate() {
+            if *score != Score::Good && !ranges.iter().any(|range| range.contains(&index)) {
+                *score = Score::Neutral;
+            }
+        }
+        Self { bad: BadCalls::of(&self.scores), ..self }
     }
 
     /// Whether the service was ever down: several calls in a row were bad, or none was good.
@@ -86,6 +96,13 @@ impl<'a> ScoredCalls<'a> {
 }
 
 impl BadCalls {
+    fn of(scores: &[Score]) -> Self {
+        let count = |cause| scores.iter().filter(|score| **score == Score::Bad(cause)).count() as u64;
+        let [failed, abandoned, throttled, slow] =
+            [Cause::Failed, Cause::Abandoned, Cause::Throttled, Cause::Slow].map(count);
+        Self { failed, abandoned, throttled, slow }
+    }
+
     pub fn total(self) -> u64 {
         self.failed + self.abandoned + self.throttled + self.slow
     }

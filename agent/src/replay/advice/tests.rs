@@ -29,12 +29,16 @@ fn advice(calls: &ServiceCalls, present: Option<&str>) -> Advice {
     let (service, yours) = (ServiceName::parse("pay").unwrap(), config(present.unwrap_or("{}")));
     let mut candidates = Candidate::layered(&Config::default(), &service);
     candidates.extend(present.map(|_| Candidate::yours(&yours)));
-    Advice::of(&ScoredCalls::new(&service, calls, &yours), &candidates, &mut |_| {})
+    Advice::of(&ScoredCalls::new(&service, calls, &yours, None).into(), &candidates, &mut |_| {})
 }
 
 fn played(policy: &str, calls: &ServiceCalls) -> (BadCalls, Verdict) {
+    played_in_pool(policy, calls, None)
+}
+
+fn played_in_pool(policy: &str, calls: &ServiceCalls, workers: Option<u32>) -> (BadCalls, Verdict) {
     let config = config(policy);
-    let scored = ScoredCalls::new(&ServiceName::parse("pay").unwrap(), calls, &config);
+    let scored = ScoredCalls::new(&ServiceName::parse("pay").unwrap(), calls, &config, workers);
     (scored.bad, Verdict::of(&config, &scored, &mut |_| {}))
 }
 
@@ -109,8 +113,12 @@ fn an_outage_is_never_answered_with_no_breaker() {
         // Further candidates could only make a breaker look better.
         let (service, yours) = (ServiceName::parse("pay").unwrap(), config("{recovery_timeout: 1m}"));
         for candidate in [Candidate::layered(&Config::default(), &service).remove(0), Candidate::yours(&yours)] {
-            let (name, scored) = (candidate.name, ScoredCalls::new(&service, &calls, &yours));
-            assert!(Advice::of(&scored, &[candidate], &mut |_| {}).best.is_some(), "{} failed, {name}", calls.failed);
+            let (name, scored) = (candidate.name, ScoredCalls::new(&service, &calls, &yours, None));
+            assert!(
+                Advice::of(&scored.into(), &[candidate], &mut |_| {}).best.is_some(),
+                "{} failed, {name}",
+                calls.failed
+            );
         }
     }
 }
@@ -159,4 +167,47 @@ fn a_caller_who_left_early_is_neither_failed_nor_lost() {
     });
     let (bad, verdict) = played("{recovery_timeout: 1m}", &calls);
     assert_eq!((bad.total(), verdict.trips, verdict.spared, verdict.lost), (10, 1, 0, 0));
+}
+
+#[test]
+fn the_pool_s_size_decides_what_a_slowdown_loses() {
+    // For a minute, 600 calls take 6 s each. A pool of 32 lets 24 to 28 of them run at once.
+    let calls = trouble(60..120, (200, 6_000));
+    let lost = |policy, workers| played_in_pool(policy, &calls, workers).1.lost;
+    assert!((320..=360).contains(&lost("{}", Some(32))), "{}", lost("{}", Some(32)));
+    assert!(lost("{}", Some(200)) <= 10, "only the sixth second looks like a total hang");
+    assert_eq!(lost("{adaptive_concurrency: off}", Some(32)), 0);
+    assert!(lost("{}", None) > 10, "the assumed pool is too small");
+}
+
+#[test]
+fn a_call_that_waits_briefly_for_a_worker_is_not_lost() {
+    let calls = log(|number| (200, if (600..603).contains(&number) { 600 } else { 20 }));
+    assert_eq!(played_in_pool("{}", &calls, Some(3)).1.lost, 0);
+}
+
+#[test]
+fn the_waiting_saved_is_that_of_the_avoided_calls() {
+    let (_, verdict) = played("{recovery_timeout: 20s, backoff: {jitter: none}}", &trouble(30..40, (503, 200)));
+    assert!(verdict.spared > 80 && verdict.waiting_saved_ms == Some(verdict.spared * 200), "{verdict:?}");
+    let untimed = Access::read(&b"{\"msec\":1776852000.001,\"status\":503}\n"[..]).unwrap().services.remove(0);
+    assert_eq!(played("{}", &untimed).1.waiting_saved_ms, None);
+}
+
+#[test]
+fn the_policy_s_timeout_loses_slow_answers_and_shortens_failures() {
+    let calls = log(|number| match number % 800 {
+        400 => (200, 1_500),
+        600 => (504, 5_000),
+        _ => (200, 20),
+    });
+    let (_, verdict) = played("{timeout: 1s}", &calls);
+    assert_eq!((verdict.lost, verdict.failed, verdict.waiting_saved_ms), (3, 3, Some(12_000)));
+}
+
+#[test]
+fn a_few_failures_change_no_policy() {
+    let calls = ServiceCalls::made("pay", (0..15).map(|call| (call * 100, Duration::ZERO, true)));
+    let advice = advice(&calls, Some("{failure_threshold: 50}"));
+    assert_eq!((advice.withheld, advice.change()), (Some(NoAdvice::FewFailures), None));
 }

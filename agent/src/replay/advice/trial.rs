@@ -5,19 +5,12 @@
 //! plays all calls, and the other draws branch from it when it trips and rejoin it when all have closed. A long log with
 //! a few outages then takes little more than one run.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
-use std::ops::{AddAssign, Range};
-
 use serde::Serialize;
 
-use super::score::{Score, ScoredCalls};
+use super::run::{Run, Tally};
+use super::score::ScoredCalls;
 use crate::config::Config;
 use crate::core::breaker::REFUSALS_PER_PROBE;
-use crate::core::breaker::state::StateKind;
-use crate::core::services::permits::PermitId;
-use crate::core::time::MonoTime;
-use crate::replay::Replay;
 
 /// What a policy would have done, on average.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
@@ -26,8 +19,10 @@ pub struct Verdict {
     pub failed: u64,
     /// Bad calls that would have been refused.
     pub spared: u64,
-    /// Good calls that would have been refused.
+    /// Good calls that would have been refused, or cut short by the policy's timeout.
     pub lost: u64,
+    /// The time that callers would not have spent on bad calls; `None` if the calls have no durations.
+    pub waiting_saved_ms: Option<u64>,
     /// How often the breaker would have tripped.
     pub trips: u64,
     /// Trips that refused more good calls than bad ones.
@@ -40,75 +35,85 @@ pub struct Verdict {
     pub draws: usize,
 }
 
-/// The counts of one draw.
-#[derive(Clone, Copy, Debug, Default)]
-struct Tally {
-    spared: u64,
-    lost: u64,
-    trips: u64,
-    false_trips: u64,
-}
-
-/// A breaker at some point in the calls.
-struct Run<'a> {
-    breaker: Replay<'a>,
-    /// How many calls sooner the first early probe of each trip comes.
-    probe_shift: u32,
-    /// Each call's end time, index and permit.
-    in_flight: BinaryHeap<Reverse<(u64, usize, PermitId)>>,
-    /// The calls refused since the trip; `None` while the breaker is closed.
-    trip: Option<Tally>,
-}
-
 impl Verdict {
     /// Plays the calls against their service's policy in `config`. `progress` receives the number played so far.
     pub fn of(config: &Config, calls: &ScoredCalls<'_>, progress: &mut dyn FnMut(usize)) -> Self {
-        let breaker = Replay::enforcing(config, &calls.service);
-        let mut main = Run { breaker, probe_shift: 0, in_flight: BinaryHeap::new(), trip: None };
-        let mut tallies = vec![Tally::default(); DRAWS_MAX];
+        Self::of_sample(config, calls, 1, progress)
+    }
+
+    /// The same for one of several samples, which share the draws.
+    pub(super) fn of_sample(
+        config: &Config,
+        calls: &ScoredCalls<'_>,
+        samples: usize,
+        progress: &mut dyn FnMut(usize),
+    ) -> Self {
+        let draws_for = |branched_calls| (draws_for(branched_calls) / samples).max(2);
+        let mut main = Run::new(config, calls);
+        let mut tallies = vec![Tally::default(); draws_for(0)];
         let (mut branches, mut branched_calls) = (Vec::<Run<'_>>::new(), 0);
         for start in (0..calls.scores.len()).step_by(STEP) {
             let step = start..calls.scores.len().min(start + STEP);
-            let before = branches.is_empty().then(|| main.branch(0, start));
-            let tally = main.play(calls, step.clone());
+            let before = branches.is_empty().then(|| main.branch(0, 0));
+            let tally = main.play(step.clone());
             if let Some(before) = before.filter(|_| tally.trips > 0) {
-                branches = (1..tallies.len()).map(|draw| before.branch(draw, start)).collect();
+                // Few draws still spread over all shifts.
+                let shift = |draw| draw * PROBE_SHIFTS.div_ceil(tallies.len()) % PROBE_SHIFTS;
+                let branch = |draw| before.branch((start * DRAWS_MAX + draw) as u64, shift(draw) as u32);
+                branches = (1..tallies.len()).map(branch).collect();
             }
             tallies[0] += tally;
             for (draw, sum) in tallies.iter_mut().enumerate().skip(1) {
-                let branch = branches.get_mut(draw - 1);
-                *sum += branch.map_or(tally, |branch| branch.play(calls, step.clone()));
+                *sum += branches.get_mut(draw - 1).map_or(tally, |branch| branch.play(step.clone()));
             }
             if !branches.is_empty() {
                 branched_calls += step.len();
                 tallies.truncate(draws_for(branched_calls));
                 branches.truncate(tallies.len() - 1);
             }
-            if branches.iter().chain([&main]).all(|run| run.trip.is_none()) {
+            if !branches.iter().chain([&main]).any(Run::is_tripped) {
                 branches.clear();
             }
             progress(step.end);
         }
-        Self::mean(&tallies, calls.bad.total())
+        Self::of_draws(&tallies, calls)
     }
 
     /// The verdict of having no breaker.
-    pub(super) fn unguarded(calls: &ScoredCalls<'_>) -> Self {
-        Self { failed: calls.bad.total(), cost: calls.bad.total() as f64, ..Self::default() }
+    pub(super) fn unguarded(bad: u64) -> Self {
+        Self { failed: bad, cost: bad as f64, ..Self::default() }
     }
 
-    fn mean(tallies: &[Tally], bad: u64) -> Self {
-        let draws = tallies.len() as f64;
-        let mean = |count: fn(&Tally) -> u64| (tallies.iter().map(count).sum::<u64>() as f64 / draws).round() as u64;
+    /// The mean over samples, which have `bad` bad calls on average.
+    pub(super) fn mean(verdicts: &[Self], bad: u64) -> Self {
+        let samples = verdicts.len() as f64;
+        let spared = mean(verdicts.iter().map(|verdict| verdict.spared)).min(bad);
+        let saved_ms: Option<Vec<u64>> = verdicts.iter().map(|verdict| verdict.waiting_saved_ms).collect();
+        Self {
+            failed: bad - spared,
+            spared,
+            lost: mean(verdicts.iter().map(|verdict| verdict.lost)),
+            waiting_saved_ms: saved_ms.map(|saved_ms| mean(saved_ms.into_iter())),
+            trips: mean(verdicts.iter().map(|verdict| verdict.trips)),
+            false_trips: mean(verdicts.iter().map(|verdict| verdict.false_trips)),
+            cost: to_tenths(verdicts.iter().map(|verdict| verdict.cost).sum::<f64>() / samples),
+            cost_error: to_tenths(verdicts.iter().map(|verdict| verdict.cost_error).fold(0.0, f64::hypot) / samples),
+            draws: verdicts.iter().map(|verdict| verdict.draws).sum(),
+        }
+    }
+
+    fn of_draws(tallies: &[Tally], calls: &ScoredCalls<'_>) -> Self {
+        let (draws, bad) = (tallies.len() as f64, calls.bad.total());
+        let mean = |count: fn(&Tally) -> u64| mean(tallies.iter().map(count));
         let costs = tallies.iter().map(|tally| (bad - tally.spared + LOST_WEIGHT * tally.lost) as f64);
         let cost = costs.clone().sum::<f64>() / draws;
         let variance = costs.map(|one| (one - cost).powi(2)).sum::<f64>() / (draws - 1.0);
         let spared = mean(|tally| tally.spared);
-        let to_tenths = |number: f64| (number * 10.0).round() / 10.0;
         Self {
             failed: bad - spared,
             spared,
             lost: mean(|tally| tally.lost),
+            waiting_saved_ms: calls.calls.is_timed.then(|| mean(|tally| tally.saved_ms)),
             trips: mean(|tally| tally.trips),
             false_trips: mean(|tally| tally.false_trips),
             cost: to_tenths(cost),
@@ -118,80 +123,14 @@ impl Verdict {
     }
 }
 
-impl Run<'_> {
-    /// Returns the copy that plays a draw from the call at `start`.
-    fn branch(&self, draw: usize, start: usize) -> Self {
-        let breaker = self.breaker.fork((start * DRAWS_MAX + draw) as u64);
-        Self { breaker, probe_shift: (draw % PROBE_SHIFTS) as u32, in_flight: self.in_flight.clone(), trip: self.trip }
-    }
-
-    /// Plays the next calls, and returns their counts.
-    fn play(&mut self, scored: &ScoredCalls<'_>, step: Range<usize>) -> Tally {
-        let calls = &scored.calls.calls;
-        let at = |ms: u64| MonoTime::from_millis(ms - calls[0].began_ms);
-        let mut tally = Tally::default();
-        for index in step.clone() {
-            let call = &calls[index];
-            let answer = self.breaker.begin(at(call.began_ms));
-            self.follow_state(&mut tally);
-            match answer {
-                Some(permit) => {
-                    let ended_ms = call.began_ms + u64::from(call.took_ms);
-                    self.in_flight.extend(permit.map(|permit| Reverse((ended_ms, index, permit))));
-                }
-                None => {
-                    let refused = Tally::refused(scored.scores[index]);
-                    tally += refused;
-                    self.trip.iter_mut().for_each(|trip| *trip += refused);
-                }
-            }
-            let next_ms = calls.get(index + 1).map_or(u64::MAX, |next| next.began_ms);
-            while let Some(&Reverse((ended_ms, ended, permit))) = self.in_flight.peek()
-                && ended_ms <= next_ms
-            {
-                self.in_flight.pop();
-                scored.calls.end(&calls[ended], &mut self.breaker, at(ended_ms), permit);
-                self.follow_state(&mut tally);
-            }
-        }
-        if step.end == calls.len() {
-            self.end_trip(&mut tally);
-        }
-        tally
-    }
-
-    fn follow_state(&mut self, tally: &mut Tally) {
-        if self.breaker.state() == StateKind::Closed {
-            self.end_trip(tally);
-        } else if self.trip.is_none() {
-            tally.trips += 1;
-            self.trip = Some(Tally::default());
-            self.breaker.add_refused(self.probe_shift);
-        }
-    }
-
-    fn end_trip(&mut self, tally: &mut Tally) {
-        tally.false_trips += u64::from(self.trip.take().is_some_and(|trip| trip.lost > trip.spared));
-    }
+/// The rounded mean.
+pub(super) fn mean(counts: impl ExactSizeIterator<Item = u64>) -> u64 {
+    let len = counts.len().max(1) as u64;
+    (counts.sum::<u64>() + len / 2) / len
 }
 
-impl Tally {
-    fn refused(score: Score) -> Self {
-        match score {
-            Score::Good => Self { lost: 1, ..Self::default() },
-            Score::Bad(_) => Self { spared: 1, ..Self::default() },
-            Score::Neutral => Self::default(),
-        }
-    }
-}
-
-impl AddAssign for Tally {
-    fn add_assign(&mut self, other: Self) {
-        self.spared += other.spared;
-        self.lost += other.lost;
-        self.trips += other.trips;
-        self.false_trips += other.false_trips;
-    }
+fn to_tenths(number: f64) -> f64 {
+    (number * 10.0).round() / 10.0
 }
 
 /// The number of draws, given the calls that each branch has played.

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use breaker_client::Client;
 use breaker_client::documents::HistoryDocument;
 use breaker_client::text::visible;
-use breaker_client::views::{Avoided, HistoryQuery, HistoryView, IncidentSummary, Period};
+use breaker_client::views::{Avoided, HistoryQuery, HistoryView, IncidentSummary, Period, ShadowCalls};
 use breaker_client::wire::{Cost, Figures, IncidentReport, STRETCHES};
 
 use super::exit::{CliError, Exit};
@@ -119,10 +119,22 @@ fn incident(summary: &IncidentSummary, now: SystemTime) -> String {
 pub(super) fn story(summary: &IncidentSummary) -> Vec<String> {
     let IncidentReport { incident, first_cause, .. } = &summary.report;
     let cause = summary.cause.clone().or_else(|| first_cause.as_ref().map(|cause| format!("caused by {cause}")));
-    let shadow = match summary.would_reject {
-        0 => None,
-        _ if summary.is_overload => Some("would have limited calls".to_owned()),
-        calls => Some(format!("would have rejected {}", plural(calls, "call"))),
+    let is_limited = summary.pool_full() > 0;
+    let least = if is_limited { "at least " } else { "" };
+    let shadow = match (summary.would_reject, summary.shadow) {
+        (0, _) if !is_limited => None,
+        (calls, _) if calls == 0 || summary.is_overload => Some("would have limited calls".to_owned()),
+        (calls, None) => Some(format!("would have rejected {}", plural(calls, "call"))),
+        (calls, Some(ShadowCalls { would_avoid, would_save_ms, .. })) => {
+            let saved =
+                if would_save_ms > 0 { format!(", {} of waiting saved", brief(would_save_ms)) } else { String::new() };
+            let (lost, avoided) =
+                (plural(calls.saturating_sub(would_avoid), "good call"), plural(would_avoid, "failure"));
+            Some(format!(
+                "would have rejected {least}{} ({lost} lost, {avoided} avoided{saved})",
+                plural(calls, "call")
+            ))
+        }
     };
     let began = match (&incident.noticed_by, incident.noticed_ms) {
         (Some(by), Some(ms)) => Some(format!("tripped {} after it began on {by}", brief(ms))),

@@ -105,6 +105,8 @@ mod tests {
                 is_end_unknown: false,
                 is_overload,
                 would_reject: 7,
+                shadow: None,
+                outage: None,
             }
         };
         let coverage = Coverage { hosts: 3, answered: 2, missing: vec!["web-3".into()], ..Coverage::default() };

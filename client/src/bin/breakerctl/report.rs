@@ -253,14 +253,17 @@ impl Document {
             .then(|| format!("Fallbacks answered {} of {}.", all.fallbacks_answered, plural(all.fallbacks, "attempt")));
         let drills = (self.drills > 0).then(|| format!("Drills passed: {} of {}.", self.drills_passed, self.drills));
         let first = format!("Since {}, for {}.", self.since, self.scope);
-        let shadow = self.shadow.first().map(ShadowRow::sentence);
         let method = (all.refused > all.unestimated).then(|| METHOD.to_owned());
         let partial = self.is_partial.then(|| {
             format!(
                 "The total covers all services, and the other rows those of the latest {INCIDENTS_LISTED} incidents."
             )
         });
-        [Some(first), spared, fallbacks, shadow, drills, partial, method, note].into_iter().flatten().collect()
+        let enforced = [Some(first), spared, fallbacks].into_iter().flatten();
+        enforced
+            .chain(shadow::sentences(&self.shadow))
+            .chain([drills, partial, method, note].into_iter().flatten())
+            .collect()
     }
 }
 

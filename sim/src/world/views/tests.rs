@@ -89,6 +89,8 @@ fn listing(incidents: &[(u64, Option<u64>, u64)]) -> impl Fn(&Stand, u64) {
             is_end_unknown: false,
             is_overload: false,
             would_reject: 0,
+            shadow: None,
+            outage: None,
         }
     };
     let incidents = incidents.iter().map(summary).collect();

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{Account, HostState, Ledger};
 use crate::breaker::state::{LocalOverride, StateKind};
 use crate::name::levels;
+use crate::outage::first_failure::Failures;
 use crate::outage::incident::{Incident, Trigger};
 use crate::outage::significance::CallCount;
 use crate::outage::stats::RefusalCause;
@@ -39,6 +40,30 @@ impl Ledger {
         incident.lasted.is_some()
     }
 
+    /// Extends the failing period of a service's current incident to the failures that were recorded last.
+    pub fn extend_failing_period(&mut self, failures: &Failures, now: MonoTime, view: &Service) {
+        if let Some(incident) = self.accounts.get_mut(&view.name).and_then(|account| account.incidents.current()) {
+            let (age, took) = (incident.at.age(now), failures.mean_duration(view));
+            let ended = CallCount { calls: view.ended_total, failed: incident.cost.failed };
+            incident.failing =
+                incident.failing.and_then(|period| period.after_failure(age, ended, incident.cost.refused, took));
+        }
+    }
+
+    /// Records calls for which a worker pool had no room, and that only shadow mode allowed.
+    pub fn record_unenforced_by_pool(&mut self, host: HostState<'_>, now: MonoTime, view: &Service, calls: u32) {
+        if !self.ongoing.contains(&view.name) {
+            self.review(host, now, &view.name);
+        }
+        let mut path = levels(view.name.as_str()).filter_map(|path| host.services.view(path));
+        if let Some(by) = path.find(|view| self.ongoing.contains(&view.name))
+            && let Some(incident) = self.account(host.services, &by.name).incidents.current()
+            && let Some(shadow) = &mut incident.shadow
+        {
+            shadow.pool_full += u64::from(calls);
+        }
+    }
+
     /// Records identical completed calls that a fully enforced policy would have rejected. Each took `took`.
     pub fn record_unenforced(
         &mut self,
@@ -71,6 +96,10 @@ impl Ledger {
             && let Some(incident) = account.incidents.list.back_mut()
         {
             incident.unenforced += u64::from(calls);
+            if let Some(shadow) = incident.shadow.as_mut().filter(|_| is_failure) {
+                shadow.failed += u64::from(calls);
+                shadow.waited = shadow.waited.saturating_add(took.saturating_mul(calls));
+            }
             account.incidents.extend_to(now.before(took));
         }
     }

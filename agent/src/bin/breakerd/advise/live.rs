@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use breaker_agent::config::{Amended, Config, amended_file};
 use breaker_agent::core::name::ServiceName;
-use breaker_agent::replay::advice::{Candidate, ScoredCalls, ServiceCalls};
+use breaker_agent::replay::advice::{Candidate, SyntheticCalls};
 use breaker_agent::storage::edit::{EditError, edit};
 use breaker_client::commands::Command;
 use breaker_client::queries::empty_if_too_old;
 use breaker_client::socket_path::Environment;
-use breaker_client::text::visible;
-use breaker_client::views::HistoryQuery;
-use breaker_client::wire::{DrillReport, DrillState, HistoryPage, IncidentsPage};
+use breaker_client::text::{plural, visible};
+use breaker_client::views::{HistoryQuery, HistoryView};
+use breaker_client::wire::DrillReport;
 use breaker_client::{AskError, Client, Connector, Options};
 
 use super::report::Report;
@@ -31,8 +31,7 @@ struct ConfigFile<'a> {
 struct Records {
     /// Its full name.
     service: ServiceName,
-    history: HistoryPage,
-    page: IncidentsPage,
+    history: HistoryView,
     drills: Vec<DrillReport>,
     running: Result<Config, String>,
 }
@@ -45,10 +44,11 @@ pub(crate) fn live(asked: &Advise, named: Option<&Path>, socket: Option<&Path>) 
     if asked.write && named.or(packaged).is_none() {
         return Err("--write needs --config FILE".into());
     }
-    let Records { service, history, page, drills, running } = ask(&asked.service, asked.socket.as_deref().or(socket))?;
+    let Records { service, history, drills, running } = ask(&asked.service, asked.socket.as_deref().or(socket))?;
     let service = &service;
-    let Some(calls) = ServiceCalls::remembered(service.as_str(), &history, &page.incidents, &drills) else {
-        return Report::print_none(service, asked.format);
+    let calls = match SyntheticCalls::of(service, &history, &drills) {
+        Ok(calls) => calls,
+        Err(why) => return Report::print_none(service, why, asked.format),
     };
     let file = named.or(packaged.filter(|_| asked.write)).map(ConfigFile::read).transpose()?;
     // Not every user may read the packaged file.
@@ -59,25 +59,35 @@ pub(crate) fn live(asked: &Advise, named: Option<&Path>, socket: Option<&Path>) 
     let default = Config::default();
     let present = file.as_ref().map(|file| &file.config).or(running.as_ref());
     let present = present.or(packaged.as_ref().map(|file| &file.config)).unwrap_or(&default);
-    let scored = ScoredCalls::new(service, &calls, present);
+    let evidence = calls.evidence(present, asked.workers);
     let others = Candidate::layered(present, service).into_iter().filter(|candidate| candidate.name != "{}");
     let others =
         others.map(|candidate| file.iter().fold(candidate, |candidate, file| file.as_written(service, candidate)));
     let candidates: Vec<Candidate> = [Candidate::yours(present)].into_iter().chain(others).collect();
 
-    let drills = drills.iter().filter(|drill| drill.service == service.as_str()).count();
-    let drills = if drills == 0 { String::new() } else { format!(" and drills ({drills})") };
-    let source = format!("synthesized from recent incidents on this host ({}){drills}", page.incidents.len());
-    let mut report = Report::new(&scored, &candidates);
+    let drills = if calls.drills == 0 { String::new() } else { format!(" and drills ({})", calls.drills) };
+    let source = format!("synthesized from recent incidents on this host ({}){drills}", calls.incidents);
+    let mut report = Report::new(&evidence, &candidates).with_notes(notes(&calls));
     if let Some(running) = running.as_ref().filter(|running| running.policy_of(service) != present.policy_of(service)) {
         report = report.with_running(running);
     }
     report.print(asked.format, &source)?;
     match (file.filter(|_| asked.write), report.advice.change()) {
         (None, _) => Ok(()),
+        (Some(_), None) if report.advice.withheld.is_some() => print("The file was not changed.\n"),
         (Some(_), None) => print("No changes are needed.\n"),
         (Some(file), Some(policy)) => file.write(service, policy),
     }
+}
+
+/// Says what the figures do not cover.
+fn notes(calls: &SyntheticCalls) -> Vec<String> {
+    let left_out = (calls.left_out > 0).then(|| {
+        let incidents = plural(calls.left_out as u64, "incident");
+        format!("This leaves out {incidents} that cannot be reconstructed, such as hangs and overloads.")
+    });
+    let cut = calls.is_cut.then(|| "A long outage was shortened, so its real figures are larger.".to_owned());
+    left_out.into_iter().chain(cut).collect()
 }
 
 impl<'a> ConfigFile<'a> {
@@ -137,15 +147,9 @@ fn ask(service: &ServiceName, socket: Option<&Path>) -> Result<Records, BoxError
         let full = details.services.first().and_then(|details| ServiceName::parse(&details.service).ok());
         let full = full.unwrap_or_else(|| service.clone());
         let running = running_policy(&client, &full).await;
-        let service = Some(full.as_str());
-        let mut view = client.history_view(&HistoryQuery::new(service, false)).await?;
-        // An instance has a breaker of its own, and an override says nothing about the service.
-        view.incidents.retain(|found| Some(found.report.incident.service.as_str()) == service && !found.is_override);
-        let page = view.incidents_page();
-        let history = HistoryPage { stretches: view.stretches, ..HistoryPage::default() };
-        let drills = empty_if_too_old(client.drills().await)?.into_iter();
-        let drills = drills.filter(|drill| drill.state == DrillState::Over).collect();
-        Ok::<_, AskError>(Records { service: full, history, page, drills, running })
+        let history = client.history_view(&HistoryQuery::new(Some(full.as_str()), false)).await?;
+        let drills = empty_if_too_old(client.drills().await)?;
+        Ok::<_, AskError>(Records { service: full, history, drills, running })
     });
     Ok(answers?)
 }

@@ -6,7 +6,7 @@ use breaker_agent::replay::advice::{Candidate, POLICIES, ScoredCalls, ServiceCal
 use breaker_client::text::brief;
 
 use super::report::Report;
-use crate::cli::LogFormat;
+use crate::cli::{LogFormat, Replay};
 use crate::{BoxError, print};
 
 /// Plays the calls against the built-in policies and against `config`, and prints the result. Returns whether
@@ -15,7 +15,7 @@ pub(super) fn print_advice(
     service: &ServiceName,
     calls: &ServiceCalls,
     config: Option<&Config>,
-    format: LogFormat,
+    asked: &Replay,
 ) -> Result<bool, BoxError> {
     let mut candidates = Vec::new();
     for name in POLICIES {
@@ -24,11 +24,11 @@ pub(super) fn print_advice(
     // A configuration that does not admit the service has no policy for it.
     let config = config.filter(|config| config.admits(service));
     candidates.extend(config.map(Candidate::yours));
-    let scored = ScoredCalls::new(service, calls, config.unwrap_or(&Config::default()));
+    let evidence = ScoredCalls::new(service, calls, config.unwrap_or(&Config::default()), asked.workers).into();
     let span = brief(u64::try_from(calls.span().as_millis()).unwrap_or(u64::MAX));
-    let report = Report::new(&scored, &candidates);
-    report.print(format, &format!("in {span}"))?;
-    if format == LogFormat::Text {
+    let report = Report::new(&evidence, &candidates);
+    report.print(asked.format, &format!("in {span}"))?;
+    if asked.format == LogFormat::Text {
         print("\n")?;
     }
     Ok(report.advice.best.is_some())

@@ -103,6 +103,7 @@ impl Collected {
             _ => {}
         }
         self.untimed_left += u64::from(attempt == Attempt::CallerLeft && entry.took_ms.is_none());
+        self.calls.is_timed |= entry.took_ms.is_some();
         let mut retries = None;
         if !entry.retries.is_empty() {
             let attempts = entry.retries.iter().map(|(instance, attempt)| self.attempt(*instance, *attempt)).collect();

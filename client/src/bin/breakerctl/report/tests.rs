@@ -1,6 +1,6 @@
 //! What is summed up, and how it reads.
 
-use breaker_client::views::{Coverage, IncidentSummary, ServiceImpact};
+use breaker_client::views::{Coverage, IncidentSummary, ServiceImpact, ShadowCalls};
 use breaker_client::wire::{Cost, Figures, Incident};
 
 use super::*;
@@ -47,6 +47,8 @@ fn overload(cost: Cost) -> Vec<IncidentSummary> {
         is_end_unknown: false,
         is_overload: true,
         would_reject: 175,
+        shadow: None,
+        outage: None,
     }]
 }
 
@@ -82,6 +84,8 @@ all                   175     160         15  48s
 pay                   175     160         15  48s
 Shadow mode: enforcing would have rejected 175 calls. That would have avoided
 160 failed calls (worth 3.20) and 48s of waiting, and cost 15 successful calls.
+Calls that an application's own breaker rejected never reach the agent, and are
+not counted.
 ";
     let text = render(&document, Screen { palette: Palette::Plain, width: Some(80) });
     assert!(text.ends_with(expected), "{text}");
@@ -157,4 +161,21 @@ fn overload_with_trips_gives_no_figure_unless_the_service_was_down() {
         let view = HistoryView { incidents: overload(Cost { failed: 9, refused: 100, spared_ppm }), ..view(outage()) };
         assert_eq!(report(&view).services[0].cells()[5], without);
     }
+}
+
+#[test]
+fn shadow_mode_names_a_service_that_filled_its_pool_and_gives_no_figure() {
+    let mut view = HistoryView { incidents: overload(Cost::default()), ..view(outage()) };
+    let shadow = Some(ShadowCalls { pool_full: 900, ..ShadowCalls::default() });
+    view.incidents[0] = IncidentSummary { is_overload: false, would_reject: 0, shadow, ..view.incidents[0].clone() };
+    let document = report(&view);
+    assert_eq!(document.shadow[1].cells(), ["pay", "unknown", "unknown", "unknown", "unknown"]);
+    assert!(render(&document, Screen::PIPE).contains("no room for 900 calls"));
+
+    let impact = Impact { would_reject: 175, would_avoid: 160, ..Impact::default() };
+    view.services = vec![ServiceImpact { service: "pay".into(), impact }];
+    view.steps[0].impact = Impact { would_reject: 180, ..impact };
+    let document = report(&view);
+    assert_eq!(document.shadow[1].cells(), ["pay", "175+", "160+", "15+", "unknown"]);
+    assert!(render(&document, Screen::PIPE).contains("omits would have lost 5 successful calls"));
 }

@@ -300,8 +300,7 @@ fn a_table_marks_shadow_mode_and_what_refuses_above_and_notices_come_first() {
     let expected = "\
 WRONG KEY: 2 peers have another key
 SERVICE       STATE   FAILED  SLOW  CALLS  RETRY  WHY
-a             closed       -     -      7      -  shadow mode: would have
-                                                  rejected 0 calls
+a             closed       -     -      7      -  shadow mode
 b             closed       -     -      7      -  25% enforced: would have
                                                   rejected 0 more calls
 shop          open       60%  0.5%     20  12.5s  down for 17.5s

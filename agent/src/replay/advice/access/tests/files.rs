@@ -48,7 +48,7 @@ fn bad_calls_include_throttled_and_slow_ones_but_no_impatient_caller() {
     let log = [200, 404, 408, 429, 499, 499, 500, 504].map(|status| line(0, status)).concat();
     let log = log + &line(9, 200).replace('\n', " 5.001\n") + &line(9, 101).replace('\n', " 600.000\n");
     let config = Config::load("circuit_breaker: {failure_criteria: {slow_call_rate: 50%}}", "test.yaml").unwrap();
-    let bad = ScoredCalls::new(&ServiceName::parse("pay").unwrap(), &read(&log).services[0], &config).bad;
+    let bad = ScoredCalls::new(&ServiceName::parse("pay").unwrap(), &read(&log).services[0], &config, None).bad;
     assert_eq!(bad, BadCalls { failed: 2, throttled: 1, abandoned: 0, slow: 1 });
 }
 
