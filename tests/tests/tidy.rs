@@ -168,7 +168,12 @@ fn every_reason_code_has_an_entry_in_the_manual_and_every_entry_a_code() {
     let arms = reasons.split_once("pub fn code(").unwrap().1.split_once("\n    }\n").unwrap().0;
     let of_agent = arms.lines().filter_map(|line| line.split_once("=> \"")?.1.strip_suffix("\","));
     let codes: BTreeSet<&str> = of_agent.chain(["drill", "limit_over", "local_breaker", "unconfirmed"]).collect();
-    let entries = manual.lines().filter_map(|line| Some(line.strip_prefix("| `")?.split_once("` |")?.0));
+    let entries = manual
+        .split_once("## Codes of rejections")
+        .unwrap()
+        .1
+        .lines()
+        .filter_map(|line| Some(line.strip_prefix("| `")?.split_once("` |")?.0));
     assert_eq!(entries.collect::<BTreeSet<_>>(), codes);
 }
 

@@ -41,6 +41,7 @@ pub mod proxy;
 pub mod reason;
 pub mod recovery;
 pub mod registry;
+pub mod rule;
 pub mod services;
 pub mod time;
 pub mod warnings;

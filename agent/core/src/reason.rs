@@ -3,15 +3,12 @@
 //! Every transition and every rejection carries one, because "it is open" without "why" is what users of other breakers
 //! complain of first.
 
-mod rule;
-
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::outcome::Kind;
 use super::policy::Rate;
-pub use rule::Rule;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Reason {
@@ -213,18 +210,18 @@ impl fmt::Display for RateOf {
 }
 
 /// `1 probe`, `2 probes`.
-fn many<N: Copy + Into<u64>>(count: &N, what: &str) -> String {
+pub(crate) fn many<N: Copy + Into<u64>>(count: &N, what: &str) -> String {
     let count = (*count).into();
     format!("{count} {what}{}", if count == 1 { "" } else { "s" })
 }
 
 /// The rate in whole tenths of a percent, unless that would show it below the threshold.
-fn rate(part: &u64, total: &u64, threshold: &Rate) -> Rate {
+pub(crate) fn rate(part: &u64, total: &u64, threshold: &Rate) -> Rate {
     let exact = Rate::of(*part, *total).unwrap_or(Rate::ALL);
     Rate::from_ppm(exact.ppm() / 1_000 * 1_000).filter(|rounded| rounded >= threshold).unwrap_or(exact)
 }
 
-fn rounded(time: &Duration) -> String {
+pub(crate) fn rounded(time: &Duration) -> String {
     format!("{time:.*?}", usize::from(time.as_secs() > 0))
 }
 

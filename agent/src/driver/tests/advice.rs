@@ -178,11 +178,14 @@ fn costs(base: &str) -> [f64; 3] {
     for _ in 0..4 {
         let calls = lived(&mut rng);
         let (known, config) = (remembered(Stand::new(), &calls), config(base));
-        let advised = known.ok().and_then(|known| advice(base, &known.evidence(&config, None)).change());
+        let given = known.map(|known| advice(base, &known.evidence(&config, None)));
+        let withheld = given.as_ref().map_or_else(|why| Some(*why), |given| given.withheld);
+        let advised = given.ok().and_then(|given| given.change());
         let truly = advice(base, &ScoredCalls::new(&service(), &made(&calls), &config, None).into());
         let cost = |policy: Option<&str>| truly.verdict(policy.unwrap_or(truly.present)).unwrap().cost;
         let least = truly.verdicts.iter().map(|(_, verdict)| verdict.cost).fold(f64::MAX, f64::min);
         let costs = [cost(None), cost(advised), least];
+        println!("{base}: {advised:?}, withheld: {withheld:?}, costs: {costs:.0?}");
         sums.iter_mut().zip(costs).for_each(|(sum, cost)| *sum += cost);
     }
     println!("{base}: the default, the advised and the best policy cost {sums:.0?}");

@@ -1,10 +1,10 @@
 //! The rule behind a reason: what was measured, its limit, and the policy keys that govern it.
 
-use super::{Overload, RateOf, Reason, many, rate, rounded};
 use crate::backlog::{QUEUE_RUN, THROTTLED_MIN};
 use crate::cluster::quorum::{QUORUM_MIN, quorum};
 use crate::judgement::Judgement;
 use crate::policy::Rate;
+use crate::reason::{Overload, RateOf, Reason, many, rate, rounded};
 use crate::registry::PERMITS_MAX;
 use crate::services::Service;
 
