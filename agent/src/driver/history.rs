@@ -97,7 +97,7 @@ impl Driver {
         let outermost = services.iter().filter(|name| !services.iter().any(|other| other.is_above(name)));
         let below = outermost.flat_map(|name| self.incidents(now, IncidentsOf::ServiceAndInstances(name)));
         let mut incidents: Vec<NotedIncident> = own.chain(below.filter(|noted| !is_itemized(noted))).collect();
-        incidents.sort_by_key(|noted| (!is_itemized(noted), noted.began_ago_ms()));
+        incidents.sort_by_key(|noted| (!is_itemized(noted), noted.note.is_retired, noted.began_ago_ms()));
         encoding::page(incidents.into_iter(), PAGE_BYTES, usize::MAX).0
     }
 

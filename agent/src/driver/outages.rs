@@ -34,14 +34,14 @@ impl Driver {
 
     pub(super) fn host_state(&self) -> HostState<'_> {
         let Self { engine, failures, warnings, symptoms, .. } = self;
-        let (services, peers) = (engine.services(), engine.registry.peers());
-        HostState { services, failures, warnings, symptoms, peers, node: &engine.identity.node }
+        let (services, peers, cluster) = (engine.services(), engine.registry.peers(), engine.registry.cluster());
+        HostState { services, failures, warnings, symptoms, peers, cluster, node: &engine.identity.node }
     }
 
     fn ledger_mut(&mut self) -> (&mut Ledger, HostState<'_>) {
         let Self { engine, failures, warnings, symptoms, ledger, .. } = self;
-        let (services, peers) = (engine.services(), engine.registry.peers());
-        (ledger, HostState { services, failures, warnings, symptoms, peers, node: &engine.identity.node })
+        let (services, peers, cluster) = (engine.services(), engine.registry.peers(), engine.registry.cluster());
+        (ledger, HostState { services, failures, warnings, symptoms, peers, cluster, node: &engine.identity.node })
     }
 
     /// Starts and ends the incidents that no transition announces. Healthy services cost only a sample of their totals.
@@ -55,9 +55,15 @@ impl Driver {
         let warned = self.warnings.warned().filter_map(|name| services.find(name));
         let suspects = self.symptoms.sample(now, services, waiting).into_iter().chain(warned);
         let suspects = suspects.map(|slot| services.name_at(slot)).chain(self.failures.watched());
-        let names: BTreeSet<ServiceName> = suspects.chain(self.ledger.ongoing()).cloned().collect();
+        let names: BTreeSet<ServiceName> = suspects.chain(self.ledger.watched()).cloned().collect();
         // In reverse order, an instance can take the blame before its service does.
         for name in names.iter().rev() {
+            let (ledger, host) = self.ledger_mut();
+            if ledger.review_pause(host, now, name)
+                && let Some(view) = self.engine.services().view(name.as_str())
+            {
+                self.failures.end(view);
+            }
             self.failures.review(&self.engine.registry, now, name);
             // The delays and rejections that a drill injects are no incident.
             if self.ledger.ongoing().contains(name)
@@ -129,7 +135,7 @@ impl Driver {
 
     /// The recent incidents of these services, newest first.
     pub(super) fn incidents(&self, now: MonoTime, of: IncidentsOf<'_>) -> Vec<NotedIncident> {
-        let incidents = self.ledger.incidents(of, INCIDENTS_MAX);
+        let incidents = self.ledger.incidents(now, of, INCIDENTS_MAX);
         incidents.into_iter().map(|(service, incident)| convert::noted(now, service, incident)).collect()
     }
 }

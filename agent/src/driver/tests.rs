@@ -27,6 +27,7 @@ mod lines;
 mod operators;
 mod overload;
 mod overrides;
+mod pauses;
 mod proxies;
 mod rejections;
 mod reload;

@@ -13,6 +13,7 @@ use serde::Serialize;
 
 use super::incidents::NotedIncident;
 use crate::core::fnv::Fnv;
+use crate::core::outage::{Relevance, by_relevance};
 use crate::core::time::MonoTime;
 
 /// An incident as its host last recorded it.
@@ -98,7 +99,7 @@ impl Copies {
             let is_final = !copy.is_ongoing() && known.incident.report.cost == copy.incident.report.cost;
             let course = |copy: &IncidentCopy| {
                 let incident = &copy.incident.report.incident;
-                (copy.incarnation, incident.noticed_ms, incident.lasted_ms)
+                (copy.incarnation, incident.noticed_ms, incident.lasted_ms, copy.incident.note.is_retired)
             };
             course(known) == course(&copy) && (is_final || now.since(entry.stored_at) < refresh_after)
         };
@@ -107,7 +108,7 @@ impl Copies {
         }
     }
 
-    /// Stores a copy, unless it is outdated. At the limit, the one that ended first makes room.
+    /// Stores a copy, unless it is outdated. At the limit, the least relevant one makes room.
     pub fn store(&mut self, now: MonoTime, copy: IncidentCopy) {
         if let Some(index) = self.position(now, &copy) {
             let known = &self.entries[index].copy;
@@ -119,7 +120,10 @@ impl Copies {
         self.numbered += 1;
         self.entries.push(Entry { copy, stored_at: now, number: self.numbered, holders: BTreeSet::new() });
         if self.entries.len() > COPIES_MAX {
-            self.entries.sort_by_key(|entry| entry.ended_ago_ms(now));
+            self.entries = by_relevance(std::mem::take(&mut self.entries), |entry| Relevance {
+                age: Duration::from_millis(entry.ended_ago_ms(now)),
+                ..entry.copy.incident.relevance(0)
+            });
             self.entries.pop();
         }
     }

@@ -140,6 +140,9 @@ pub struct ServiceReport {
     pub trouble: Option<Box<Trouble>>,
     /// Its last incident, if that has ended recently.
     pub recovered: Option<Box<Recovered>>,
+    /// Whether it is an instance that has retired. Failure digests and earlier releases do not say.
+    #[serde(skip)]
+    pub is_retired: Option<bool>,
 }
 
 /// Figures for each bucket, the current one first. Trailing zeros are left out.

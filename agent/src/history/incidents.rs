@@ -2,13 +2,14 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use breaker_client::views::{Outage, ShadowCalls};
 use breaker_client::wire::{Cost, Incident, IncidentReport};
 use serde::{Deserialize, Serialize};
 
 use crate::core::name::levels;
-use crate::core::outage::Symptom;
+use crate::core::outage::{Relevance, Symptom, by_relevance};
 use crate::core::reason::Reason;
 
 /// An incident with what the binary protocol has no fields for.
@@ -37,6 +38,9 @@ pub struct IncidentNote {
     /// Whether its host departed before its end. After a merge, whether no other host saw the end either.
     #[serde(skip)]
     pub is_end_unknown: bool,
+    /// Whether it was brief, and ended because its instance retired. `false` from earlier releases.
+    #[serde(skip)]
+    pub is_retired: bool,
 }
 
 /// What began an incident: the breaker's reason, and the most frequent kind of failure.
@@ -54,6 +58,21 @@ impl NotedIncident {
 
     pub fn ended_ago_ms(&self) -> Option<u64> {
         Some(self.report.incident.ago_ms.saturating_sub(self.report.incident.lasted_ms?))
+    }
+
+    /// `age_ms` is the time since it was recorded.
+    pub fn relevance(&self, age_ms: u64) -> Relevance {
+        relevance(&self.report, self.began_ago_ms().saturating_add(age_ms), self.note.is_retired)
+    }
+}
+
+fn relevance(IncidentReport { incident, cost, .. }: &IncidentReport, began_ago_ms: u64, is_retired: bool) -> Relevance {
+    Relevance {
+        age: Duration::from_millis(began_ago_ms),
+        is_of_instance: levels(&incident.service).nth(1).is_some(),
+        is_ongoing: incident.lasted_ms.is_none(),
+        is_retired,
+        lost: cost.failed.saturating_add(cost.refused),
     }
 }
 
@@ -107,9 +126,15 @@ pub fn merge_noted(
     }
     let wanted = services.iter().filter(|(service, _)| listed.is_empty() || listed.contains(service));
     let groups = wanted.flat_map(|(_, groups)| groups.iter().rev());
-    let mut incidents: Vec<_> = groups.filter_map(|group| Some((group, merge(group.clone())?))).collect();
-    incidents.sort_by_key(|(_, (report, _))| report.incident.ago_ms);
+    let incidents = groups.filter_map(|group| Some((group, merge(group.clone())?))).collect();
+    let mut incidents = by_relevance(incidents, |(_, (report, notes))| {
+        // A host that departed during a deploy could not see the instance retire.
+        let is_retired =
+            notes.iter().any(|note| note.is_retired) && notes.iter().all(|note| note.is_retired || note.is_end_unknown);
+        relevance(report, report.incident.ago_ms, is_retired)
+    });
     incidents.truncate(INCIDENTS_MAX);
+    incidents.sort_by_key(|(_, (report, _))| report.incident.ago_ms);
     for (group, (report, _)) in &mut incidents {
         add_instances(report, group, services.values().flatten().flatten());
     }

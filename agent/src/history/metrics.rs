@@ -32,6 +32,8 @@ pub struct Measures {
     pub workers: Option<WorkerUse>,
     /// Whether it is Open or HalfOpen, but has no calls, no proxy that asks and no failing health check.
     pub is_unused: bool,
+    /// Whether it is an instance that has retired.
+    pub is_retired: bool,
     /// Whether its policy enforces no rejections.
     pub is_shadow: bool,
     /// The failed share of its window, where that is defined.

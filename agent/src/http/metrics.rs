@@ -162,11 +162,11 @@ impl Scrape {
     fn encode_services(&self, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let mut states = to.encode_descriptor(
             "state",
-            "1 for the breaker's current state, 0 for the others.",
+            "1 for the breaker's current state, 0 for the others; absent for a retired instance.",
             None,
             MetricType::Gauge,
         )?;
-        for (name, service) in self.named() {
+        for (name, service) in self.named().filter(|(_, service)| !service.is_retired) {
             for state in STATES {
                 let labels = service_labels(name, Some(("state", state.as_str())));
                 states.encode_family(&labels)?.encode_gauge(&truth(service.state == state))?;

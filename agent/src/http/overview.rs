@@ -26,7 +26,7 @@ pub(super) struct Overview {
     notices: Vec<Reason>,
     /// The proxies of all hosts, in order of host.
     proxies: Vec<HostProxy>,
-    /// This host's services, in order of name.
+    /// This host's services without retired instances, in order of name.
     services: Vec<Service>,
     /// The services of all hosts, as `/v1/cluster/services` lists them by default.
     cluster: ServicesView,
@@ -95,7 +95,7 @@ pub(super) async fn overview(
         members: MemberCounts::of(&members),
         notices,
         proxies,
-        services: services.iter().filter(|service| service.is_used()).map(Service::of).collect(),
+        services: services.iter().filter(|service| service.is_used() && !service.is_retired).map(Service::of).collect(),
         cluster,
     };
     off_thread(move || json(&overview())).await

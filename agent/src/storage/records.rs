@@ -60,6 +60,8 @@ struct IncidentRecord {
     shadow: Option<ShadowCalls>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     outage: Option<Outage>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_retired: bool,
 }
 
 /// Rebuilds the state from records in order of key.
@@ -113,6 +115,7 @@ fn encode_service(mut service: SavedService, at_ms: u64, records: &mut Vec<Recor
         .map(|NotedIncident { report, note, undetected_ms }| IncidentRecord {
             shadow: note.shadow,
             outage: note.outage,
+            is_retired: note.is_retired,
             report,
             note,
             undetected_ms,
@@ -183,10 +186,13 @@ impl Decoder {
             ("incidents", name) => {
                 let mut records: Vec<IncidentRecord> = from_json(value)?;
                 records.iter_mut().for_each(|record| to_age(&mut record.report.incident.ago_ms, at_ms));
-                let incidents =
-                    records.into_iter().map(|IncidentRecord { report, note, undetected_ms, shadow, outage }| {
-                        NotedIncident { report, note: IncidentNote { shadow, outage, ..note }, undetected_ms }
-                    });
+                let incidents = records.into_iter().map(
+                    |IncidentRecord { report, note, undetected_ms, shadow, outage, is_retired }| NotedIncident {
+                        report,
+                        note: IncidentNote { shadow, outage, is_retired, ..note },
+                        undetected_ms,
+                    },
+                );
                 let incidents = incidents.collect();
                 let service = self.service(name);
                 *service = std::mem::take(service).with_incidents(incidents);

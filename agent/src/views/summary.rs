@@ -56,7 +56,7 @@ pub(super) fn rows<'a>(reports: &HostReports<'a>) -> Vec<Row<'a>> {
             row.add_recovered(&select(&instances.recovered));
         }
         if let Some((parent, _)) = name.rsplit_once('/') {
-            let is_retired = row.judgement.is_abandoned();
+            let is_retired = row.summary.is_retired || row.judgement.is_abandoned();
             row.is_listed = row.summary.verdict != Verdict::Healthy && !is_retired && !row.judgement.is_inherited();
             let of_parent = instances.entry(parent).or_default();
             of_parent.in_use += u64::from(!is_retired);
@@ -93,7 +93,10 @@ impl<'a> Row<'a> {
         let since = start::of_current(&judgement, &on_hosts, copies);
         let affected = judgement.affected.iter().map(|of| of.on_host.host.node.as_str()).collect();
         let mut row = Self { on_hosts, judgement, summary, affected, is_listed: true, since };
-        if row.summary.verdict == Verdict::Healthy {
+        if row.summary.verdict == Verdict::Healthy && row.has_retired() {
+            row.summary.is_retired = true;
+            row.summary.progress = Some("retired: no longer called".to_owned());
+        } else if row.summary.verdict == Verdict::Healthy {
             row.add_last_incident(copies);
         }
         row
@@ -111,6 +114,12 @@ impl<'a> Row<'a> {
             traffic: traffic::series(&self.on_hosts, timeline, buckets),
             ..self.summary.clone()
         }
+    }
+
+    /// Whether a host has retired it, and no other still calls it.
+    fn has_retired(&self) -> bool {
+        self.on_hosts.iter().any(|of| of.report.is_retired == Some(true))
+            && traffic::attempted(traffic::counts(&self.on_hosts, &traffic::RECENT)) == 0
     }
 
     /// The incident lasted from its start until the last host had recovered.

@@ -26,6 +26,7 @@ fn healthy(service: &str) -> ServiceReport {
         enforced_ppm: 1_000_000,
         trouble: None,
         recovered: None,
+        is_retired: None,
     }
 }
 
@@ -190,6 +191,15 @@ fn instances_count_for_their_service_until_they_are_retired() {
     };
     let retired = || with(open("db/old", 90_000), |trouble| trouble.idle_ms = 60_000);
     assert_eq!(listed(vec![healthy("db"), healthy("db/a"), retired()]), ["db healthy: "]);
+    let reported = ServiceReport {
+        is_retired: Some(true),
+        state: State::Open,
+        buckets: Some(Buckets::default()),
+        ..healthy("db/old")
+    };
+    assert_eq!(listed(vec![healthy("db"), reported, open("db/b", 1)])[0], "db down: 1 of 1 instance down");
+    let wanted = ServiceReport { is_retired: Some(false), ..retired() };
+    assert_eq!(listed(vec![healthy("db"), healthy("db/a"), wanted])[1], "db degraded: 1 of 2 instances down");
     let one = listed(vec![healthy("db"), healthy("db/a"), open("db/b", 1), retired()]);
     assert_eq!(one, ["db/b down: probing", "db degraded: 1 of 2 instances down"]);
     assert_eq!(listed(vec![healthy("db"), open("db/b", 1)])[0], "db down: 1 of 1 instance down");

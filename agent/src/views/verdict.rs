@@ -166,9 +166,10 @@ impl Judgement<'_> {
         self.is_so(|trouble| matches!(trouble.condition, Condition::AncestorOpen(_)))
     }
 
-    /// Whether it is open, and no host has tried to call it for a while. Such an instance has probably been removed.
+    /// Whether it is open and has had no calls for a while, on hosts that do not say whether an instance has retired.
     pub(super) fn is_abandoned(&self) -> bool {
-        self.is_so(|trouble| trouble.condition == Condition::Open && trouble.idle_ms >= ABANDONED_MS)
+        self.affected.iter().all(|of| of.on_host.report.is_retired.is_none())
+            && self.is_so(|trouble| trouble.condition == Condition::Open && trouble.idle_ms >= ABANDONED_MS)
     }
 
     fn is_so(&self, holds: fn(&Trouble) -> bool) -> bool {

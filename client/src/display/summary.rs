@@ -30,6 +30,12 @@ impl<'a> Summary<'a> {
         self.health.as_ref().map(|health| health.verdict)
     }
 
+    /// Whether it is an instance that this host no longer calls.
+    #[must_use]
+    pub fn is_retired(&self) -> bool {
+        self.health.as_ref().is_some_and(|health| health.is_retired)
+    }
+
     /// The verdict with its duration, extent and cause, as in `down for 19s on 3 hosts (HTTP 503)`.
     #[must_use]
     pub fn headline(&self) -> Option<String> {
@@ -38,6 +44,9 @@ impl<'a> Summary<'a> {
             return Some(format!("down for at least {} on {}", brief(ms), plural(peers, "other host")));
         }
         let HostVerdict { verdict, lasted_ms, cause, .. } = self.health.as_ref()?;
+        if self.is_retired() {
+            return None;
+        }
         let extent = match (verdict, lasted_ms.map(brief)) {
             (Verdict::Overridden, _) if self.status.operator.is_some() => return self.overridden(),
             (Verdict::Healthy, _) | (_, None) => String::new(),
@@ -78,7 +87,9 @@ impl<'a> Summary<'a> {
     #[must_use]
     pub fn open_elsewhere_ms(&self) -> Option<u64> {
         let is_idle = self.status.window.total == 0 && self.verdict().unwrap_or_default() == Verdict::Healthy;
-        self.open_peers().map(|peer| peer.since_ms).max().filter(|_| is_idle && self.status.state == State::Closed)
+        // An instance that a peer no longer tries to call may have been removed.
+        let peers = self.open_peers().filter(|peer| peer.flags.wanted || !self.status.service.contains('/'));
+        peers.map(|peer| peer.since_ms).max().filter(|_| is_idle && self.status.state == State::Closed)
     }
 
     /// Whether the policy calls for rejections. The progress then says how far they are enforced.

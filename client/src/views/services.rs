@@ -76,6 +76,9 @@ pub struct ServiceSummary {
     pub cause: Option<String>,
     /// Whether it is getting better, such as `45% of calls allowed`.
     pub progress: Option<String>,
+    /// Whether it is an instance that had trouble, and that is no longer called. Its verdict is then `healthy`.
+    #[serde(default)]
+    pub is_retired: bool,
     /// Whether an affected host only records what it would have rejected.
     pub is_shadow: bool,
     /// The hosts that have called it in the last five minutes, or are affected.
@@ -104,11 +107,14 @@ pub struct HostVerdict {
     pub cause: Option<String>,
     /// Whether it is getting better, such as `45% of calls allowed`.
     pub progress: Option<String>,
+    /// Whether it is an instance that had trouble, and that is no longer called.
+    #[serde(default)]
+    pub is_retired: bool,
 }
 
 impl From<ServiceSummary> for HostVerdict {
-    fn from(ServiceSummary { service, verdict, lasted_ms, cause, progress, .. }: ServiceSummary) -> Self {
-        Self { service, verdict, lasted_ms, cause, progress }
+    fn from(ServiceSummary { service, verdict, lasted_ms, cause, progress, is_retired, .. }: ServiceSummary) -> Self {
+        Self { service, verdict, lasted_ms, cause, progress, is_retired }
     }
 }
 

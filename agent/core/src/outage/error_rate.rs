@@ -84,6 +84,11 @@ impl ErrorRate {
         if ended > self.latest.calls { 0 } else { self.streak }
     }
 
+    /// The last run of consecutive failures, and the counts just after it.
+    pub(super) fn last_streak(&self) -> (u64, CallCount) {
+        (self.streak, self.latest)
+    }
+
     /// Records that the last `calls` of `ended` calls have failed.
     pub(super) fn record(&mut self, now: MonoTime, began: MonoTime, kind: &str, ended: u64, calls: u64) {
         let before = self.count(ended.saturating_sub(calls));
@@ -243,7 +248,9 @@ impl Episode {
         let rate = self.recent.rate().min(shared.unwrap_or(1.0));
         let between_failures = self.last_at.since(self.onset.at).div_f64(self.calls().failed.max(1.0));
         let idle_max = if tail.calls > 0.0 && shared.is_none() { QUIET_MAX } else { IDLE_MAX };
-        quiet >= BATCH_TIME && tail.refutes(rate, self.calls().failed, usual)
+        let is_back = self.recent.rate() >= TOTAL_RATE && tail.calls >= BACK_CALLS && tail.failed == 0.0;
+        is_back && quiet >= BACK_AFTER && shared.is_none()
+            || quiet >= BATCH_TIME && tail.refutes(rate, self.calls().failed, usual)
             || quiet >= idle_max.max(between_failures * 4)
     }
 }
@@ -254,6 +261,11 @@ const BATCH_TIME: Duration = Duration::from_secs(1);
 /// An episode ends this long after its last failure, if a call has succeeded since, and after [`IDLE_MAX`] otherwise.
 const QUIET_MAX: Duration = Duration::from_secs(30);
 const IDLE_MAX: Duration = Duration::from_secs(300);
+
+/// If nearly all calls failed, a few successes over some time end an episode. A quiet host has no more.
+const TOTAL_RATE: f64 = 0.9;
+const BACK_CALLS: f64 = 2.0;
+const BACK_AFTER: Duration = Duration::from_secs(10);
 
 /// The time over which the usual rate is averaged, and after which a low rate that has lasted becomes the usual one.
 const USUAL_AFTER: Duration = Duration::from_secs(3_600);

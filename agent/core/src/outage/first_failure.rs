@@ -109,6 +109,18 @@ impl Failures {
         self.rate(view).map_or(0, |rate| rate.streak(view.ended_total))
     }
 
+    /// The last run of consecutive failures, and the counts just after it.
+    pub(super) fn last_streak(&self, view: &Service) -> Option<(u64, CallCount)> {
+        self.rate(view).map(ErrorRate::last_streak)
+    }
+
+    /// Ends a service's episode, if it has one.
+    pub fn end(&mut self, view: &Service) {
+        if let Some(rate) = self.rate_mut(view) {
+            rate.end(view.ended_total);
+        }
+    }
+
     /// Returns the counts at the start of the outage that has just opened a service. That is its first failure if it
     /// was recent, and otherwise now.
     pub(super) fn before_opening(&self, now: MonoTime, view: &Service) -> CallCount {
@@ -331,7 +343,7 @@ fn is_tripped(view: &Service) -> bool {
     matches!(view.state(), StateKind::Open | StateKind::HalfOpen)
 }
 
-fn is_failing(failed: u64, calls: u64) -> bool {
+pub(super) fn is_failing(failed: u64, calls: u64) -> bool {
     failed > 0 && failed * 10 >= calls
 }
 

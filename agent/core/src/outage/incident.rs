@@ -18,6 +18,8 @@ pub struct Incident {
     pub lasted: Option<Duration>,
     /// Whether it ended without an operator's help.
     pub recovered: bool,
+    /// Whether it was brief, and ended because other instances took over. Each instance of a rolling deploy has one.
+    pub is_retired: bool,
     /// The dependency at the root of it.
     pub first_cause: Option<String>,
     pub cost: Cost,
@@ -85,6 +87,19 @@ pub(super) struct Incidents {
     pub(super) affected_at: Option<Moment>,
     /// The service's successful calls when the last one ended.
     succeeded_at_end: u64,
+    ending: Ending,
+}
+
+/// What it takes for further trouble to be another incident.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Ending {
+    /// Some calls succeeded during the last one too, so it takes [`PROOF_CALLS`] successes.
+    #[default]
+    Partial,
+    /// All its calls failed, so it takes one success.
+    Total,
+    /// Nothing: it is known to be over.
+    Sealed,
 }
 
 impl Incident {
@@ -95,6 +110,7 @@ impl Incident {
             noticed: None,
             lasted: None,
             recovered: false,
+            is_retired: false,
             first_cause: None,
             cost: Cost::default(),
             trigger: Some(trigger),
@@ -174,11 +190,13 @@ impl Incidents {
         if let Some(last) = self.list.back_mut() {
             let ended_ago = last.ended_ago(now).unwrap_or_default();
             let proof = succeeded.saturating_sub(self.succeeded_at_end).saturating_add(of_peers(ended_ago));
-            let gap_max = if proof >= PROOF_CALLS { GAP_MAX } else { UNPROVEN_GAP_MAX };
-            let is_close = ended_ago.saturating_sub(incident.at.age(now)) <= gap_max;
+            let is_proven = proof >= PROOF_CALLS || self.ending == Ending::Total && succeeded > self.succeeded_at_end;
+            let gap_max = if is_proven { GAP_MAX } else { UNPROVEN_GAP_MAX };
+            let is_close = ended_ago.saturating_sub(incident.at.age(now)) <= gap_max && self.ending != Ending::Sealed;
             if is_close && last.recovered && !last.is_override() && !incident.is_override() {
                 last.lasted = None;
                 last.recovered = false;
+                last.is_retired = false;
                 last.cost.failed = last.cost.failed.saturating_add(incident.cost.failed);
                 last.cost.refused = last.cost.refused.saturating_add(incident.cost.refused);
                 return;
@@ -189,10 +207,10 @@ impl Incidents {
         self.push(incident);
     }
 
-    /// Adds an incident. If there are too many, a brief one without a trip makes room, or else the oldest.
+    /// Adds an incident. If there are too many, a brief one without a trip or a retired one makes room, or else the oldest.
     pub(super) fn push(&mut self, incident: Incident) {
         if self.list.len() == INCIDENTS_KEPT {
-            let is_minor = |old: &Incident| old.symptom().is_some() && old.lasted < Some(MINOR_BELOW);
+            let is_minor = |old: &Incident| old.is_retired || old.symptom().is_some() && old.lasted < Some(MINOR_BELOW);
             let index = self.list.iter().take(INCIDENTS_KEPT - 1).position(is_minor);
             self.list.remove(index.unwrap_or(0));
         }
@@ -210,6 +228,35 @@ impl Incidents {
             incident.lasted = Some(incident.at.age(now).saturating_sub(quiet));
             incident.recovered = recovered;
             self.succeeded_at_end = succeeded;
+            self.ending = Ending::Partial;
+        }
+    }
+
+    /// Notes that the last incident ended with `streak` consecutive failures, before which `succeeded` calls had
+    /// succeeded.
+    pub(super) fn ended_with(&mut self, streak: u64, succeeded: u64) {
+        let failed = self.list.back().map_or(0, |last| last.cost.failed);
+        // At the edges of an outage, successes and failures mix.
+        if streak >= TOTAL_STREAK_MIN && streak >= failed - failed / 4 {
+            self.succeeded_at_end = succeeded;
+            self.ending = Ending::Total;
+        }
+    }
+
+    /// Keeps further trouble from continuing the last incident.
+    pub(super) fn seal(&mut self) {
+        self.ending = Ending::Sealed;
+    }
+
+    /// Notes that no caller was affected after `time`, whatever the breaker did.
+    pub(super) fn end_by(&mut self, time: MonoTime) {
+        self.affected_at = self.affected_at.min(Some(Moment::before(time, Duration::ZERO)));
+    }
+
+    /// Notes that other instances have taken over. A long incident remains an outage.
+    pub(super) fn mark_retired(&mut self) {
+        if let Some(last) = self.list.back_mut() {
+            last.is_retired = last.lasted.is_some_and(|lasted| lasted <= REPLACEMENT_MAX);
         }
     }
 }
@@ -220,6 +267,11 @@ const GAP_MAX: Duration = Duration::from_secs(5);
 /// The same, if fewer than [`PROOF_CALLS`] calls of all hosts have succeeded since the incident was over.
 const UNPROVEN_GAP_MAX: Duration = Duration::from_secs(60);
 const PROOF_CALLS: u64 = 20;
+
+const TOTAL_STREAK_MIN: u64 = 3;
+
+/// Service discovery drops a removed instance within this time.
+const REPLACEMENT_MAX: Duration = Duration::from_secs(120);
 
 const UNDETECTED_MIN: Duration = Duration::from_millis(1);
 

@@ -1,8 +1,9 @@
 //! Starts and ends the incidents of all services. An incident lasts while a breaker is not closed, or the service has a
-//! symptom (`findings`). `cost` counts the calls that it affects.
+//! symptom (`findings`), unless its calls stop (`pauses`). `cost` counts the calls that it affects.
 
 mod cost;
 mod findings;
+mod pauses;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -13,11 +14,13 @@ use super::first_failure::Failures;
 use super::incident::{Cost, Finding, Incident, Incidents, Symptom, Trigger};
 use super::limited::LimitedCalls;
 use super::ramp_progress::RampProgress;
+use super::selection::{Relevance, by_relevance};
 use super::significance::CallCount;
 use super::stats::{OutageStats, RefusalCause, STATES};
 use super::symptoms::Symptoms;
 use crate::breaker::notice::{ClusterNotice, Notice, Transition};
 use crate::breaker::state::{State, StateKind};
+use crate::cluster::Cluster;
 use crate::cluster::peers::Peers;
 use crate::name::ServiceName;
 use crate::reason::Reason;
@@ -26,6 +29,7 @@ use crate::services::{Service, Services};
 use crate::time::{Moment, MonoTime};
 use crate::warnings::Warnings;
 use cost::{UnconfirmedSpared, share};
+use pauses::Pauses;
 
 /// The accounts of all services that have one.
 #[derive(Clone, Debug, Default)]
@@ -33,6 +37,8 @@ pub struct Ledger {
     accounts: BTreeMap<ServiceName, Account>,
     /// The services that are in an incident.
     ongoing: BTreeSet<ServiceName>,
+    /// Those, and the services that have not been seen healthy since their last trouble.
+    watched: BTreeSet<ServiceName>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -40,6 +46,7 @@ struct Account {
     limited: LimitedCalls,
     outage_stats: OutageStats,
     incidents: Incidents,
+    pauses: Pauses,
     /// When the breaker tripped, until it closes.
     tripped: Option<Moment>,
     ramp: Option<RampProgress>,
@@ -73,6 +80,7 @@ pub struct HostState<'a> {
     pub warnings: &'a Warnings,
     pub symptoms: &'a Symptoms,
     pub peers: &'a Peers,
+    pub cluster: &'a Cluster,
     /// This host.
     pub node: &'a str,
 }
@@ -95,8 +103,8 @@ impl Ledger {
         self.accounts.get(service)?.incidents.list.iter().rfind(|incident| incident.lasted.is_some())
     }
 
-    /// At most `limit` recent incidents, newest first.
-    pub fn incidents(&self, of: IncidentsOf<'_>, limit: usize) -> Vec<(&ServiceName, Incident)> {
+    /// The `limit` most relevant incidents, newest first.
+    pub fn incidents(&self, now: MonoTime, of: IncidentsOf<'_>, limit: usize) -> Vec<(&ServiceName, Incident)> {
         let accounts: Vec<(&ServiceName, &Account)> = match of {
             IncidentsOf::All => self.accounts.iter().collect(),
             IncidentsOf::Service(service) => self.accounts.get_key_value(service).into_iter().collect(),
@@ -110,12 +118,15 @@ impl Ledger {
         for (name, account) in accounts {
             found.extend(account.incidents.list.iter().map(|incident| (name, incident)));
         }
-        let newest = |(_, incident): &(&ServiceName, &Incident)| std::cmp::Reverse(incident.at);
-        if found.len() > limit {
-            found.select_nth_unstable_by_key(limit, newest);
-            found.truncate(limit);
-        }
-        found.sort_by_key(newest);
+        let mut found = by_relevance(found, |(name, incident)| Relevance {
+            age: incident.at.age(now),
+            is_of_instance: name.top() != name.as_str(),
+            is_ongoing: incident.lasted.is_none(),
+            is_retired: incident.is_retired,
+            lost: incident.cost.failed.saturating_add(incident.cost.refused),
+        });
+        found.truncate(limit);
+        found.sort_by_key(|(_, incident)| std::cmp::Reverse(incident.at));
         found.into_iter().map(|(service, incident)| (service, incident.clone())).collect()
     }
 
@@ -127,6 +138,13 @@ impl Ledger {
         away: Duration,
         incidents: Vec<Incident>,
     ) {
+        let is_open = services.view(service.as_str()).is_some_and(|view| view.state() != StateKind::Closed);
+        if let Some(last) = incidents.last().filter(|last| is_open || last.lasted.is_none()) {
+            self.watched.insert(service.clone());
+            if last.lasted.is_some() && service.top() != service.as_str() {
+                self.account(services, service).pauses = Pauses::retired();
+            }
+        }
         for incident in incidents {
             if incident.lasted.is_none() {
                 self.ongoing.insert(service.clone());
@@ -162,6 +180,7 @@ impl Ledger {
 
     /// Updates a service's account from a notice.
     pub fn record(&mut self, host: HostState<'_>, now: MonoTime, view: &Service, notice: &Notice) {
+        self.resume(now, view);
         let account = self.account(host.services, &view.name);
         match notice {
             Notice::Changed(change) => {
@@ -200,6 +219,9 @@ impl Ledger {
         let first = findings.iter().min_by_key(|finding| finding.since).filter(|_| !self.ongoing.contains(service));
         if let Some(first) = first.filter(|first| !self.is_recorded_nearby(host, now, slot, first)) {
             self.begin(host, now, view, first.since, first.symptom.trigger(host.kind(view)));
+        } else if first.is_some() && view.parent.is_some() && self.watched.insert(service.clone()) {
+            // Its service has the incident, but the instance must retire too.
+            self.account(host.services, service).pauses.begin(host, now, view, true);
         }
         let Some(account) = self.accounts.get_mut(service) else { return };
         let Some(incident) = account.incidents.current() else { return };
@@ -217,6 +239,15 @@ impl Ledger {
         );
         if is_at_rest && findings.is_empty() {
             self.end(now, service, true, host.failures.count(view));
+            self.note_last_failures(host, view);
+        }
+    }
+
+    /// Tells the incident that has just ended how its failures ended.
+    fn note_last_failures(&mut self, host: HostState<'_>, view: &Service) {
+        if let Some((account, (streak, count))) = self.accounts.get_mut(&view.name).zip(host.failures.last_streak(view))
+        {
+            account.incidents.ended_with(streak, count.calls.saturating_sub(count.failed));
         }
     }
 
@@ -236,17 +267,21 @@ impl Ledger {
 
     /// Starts an incident at `since`, or at the first failure if that was earlier, unless one is in progress.
     fn begin(&mut self, host: HostState<'_>, now: MonoTime, view: &Service, since: MonoTime, trigger: Trigger) {
-        if !self.ongoing.insert(view.name.clone()) {
+        self.resume(now, view);
+        if self.is_retired(view) || !self.ongoing.insert(view.name.clone()) {
             return;
         }
+        self.watched.insert(view.name.clone());
         let is_related =
             |began: MonoTime| host.failures.episode(view).is_some() || since.since(began) <= RELATED_WITHIN;
         let onset = host.failures.onset(view).filter(|onset| is_related(onset.began));
         let count = host.failures.count(view);
         let before = onset.map_or(count, |onset| onset.before);
-        let mut incident = Incident::new(now, onset.map_or(since, |onset| onset.began.min(since)), trigger);
-        incident.first_cause = host.warnings.cause(now, view.name.as_str()).map(str::to_owned);
         let account = self.account(host.services, &view.name);
+        let began = onset.map_or(since, |onset| onset.began.min(since)).max(account.pauses.resumed_at);
+        let mut incident = Incident::new(now, began, trigger);
+        incident.first_cause = host.warnings.cause(now, view.name.as_str()).map(str::to_owned);
+        account.pauses.begin(host, now, view, false);
         // No failure belongs to two incidents. The count restarts if the service was evicted.
         let counted = if account.failed_before <= count.failed { account.failed_before } else { 0 };
         incident.cost.failed = count.failed - before.failed.max(counted);

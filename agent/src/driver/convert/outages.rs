@@ -32,6 +32,7 @@ pub(crate) fn noted(now: MonoTime, service: &ServiceName, incident: Incident) ->
         noticed,
         lasted,
         recovered,
+        is_retired,
         first_cause,
         cost,
         trigger,
@@ -67,7 +68,14 @@ pub(crate) fn noted(now: MonoTime, service: &ServiceName, incident: Incident) ->
     });
     NotedIncident {
         report,
-        note: IncidentNote { origin: trigger.map(origin), unenforced, shadow, outage, is_end_unknown: false },
+        note: IncidentNote {
+            origin: trigger.map(origin),
+            unenforced,
+            shadow,
+            outage,
+            is_end_unknown: false,
+            is_retired,
+        },
         undetected_ms: millis(undetected),
     }
 }
@@ -82,6 +90,7 @@ pub(crate) fn restored(NotedIncident { report, note, undetected_ms }: NotedIncid
         noticed: incident.noticed_by.zip(incident.noticed_ms.map(Duration::from_millis)),
         lasted: incident.lasted_ms.map(|ms| to_trip + Duration::from_millis(ms)),
         recovered: incident.recovered,
+        is_retired: note.is_retired,
         first_cause,
         cost: Cost { failed, refused, spared_ppm },
         trigger: note.origin.map(|Origin { code, text, kind }| Trigger { code, text, kind }),

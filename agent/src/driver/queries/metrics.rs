@@ -54,6 +54,7 @@ impl Queries<'_> {
             overdue: view.backlogs.overdue(),
             workers: self.workers_of(now, view).into_iter().max_by_key(|pool| (pool.held_percent(), pool.source)),
             is_unused: view.is_unused(now),
+            is_retired: self.ledger.is_retired(view),
             is_shadow: view.breaker.policy().enforce.ppm() == 0,
             failed_ppm: window.failure_rate_ppm,
             slow_ppm: window.slow_rate_ppm,

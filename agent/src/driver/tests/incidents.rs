@@ -71,7 +71,8 @@ fn the_successes_of_peers_separate_the_outages_of_a_quiet_host() {
     for (reported, successes_of_peer, expected) in [(S, 0, 1), (S, 100, 2), ("payments/a", 100, 2)] {
         let policy = "circuit_breaker: {recovery_timeout: 1s, ramp: off, backoff: {jitter: none}}";
         let mut stand = Stand::start(policy, GossipHealth::Running);
-        call(&mut stand, &[S], 1, failing(7));
+        // After a partial outage, this host's few successes prove nothing.
+        call(&mut stand, &[S], 2, failing(5));
         call(&mut stand, &["payments/a"], 2, failing(0));
         stand.pass(25 * SECOND);
         let mut digest = FailureDigest::of(ServiceName::parse(reported).unwrap(), StateKind::Closed);

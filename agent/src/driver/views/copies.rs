@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use super::trouble::RECOVERED_FOR_MS;
 use crate::core::members::MemberView;
 use crate::core::name::{HostId, ServiceName, levels};
-use crate::core::outage::IncidentsOf;
+use crate::core::outage::{IncidentsOf, by_relevance};
 use crate::core::time::MonoTime;
 use crate::driver::Driver;
 use crate::driver::convert::encoding::{millis, page};
@@ -63,6 +63,7 @@ impl Driver {
     /// The incidents of departed hosts, for the history of one service and its instances, or of all.
     pub(in crate::driver) fn departed_copies(&self, now: MonoTime, service: Option<&str>) -> Vec<IncidentCopy> {
         let copies = self.copying.copies.newest(now, |copy| is_about(copy, service) && self.is_departed(copy));
+        let copies = by_relevance(copies, |copy| copy.incident.relevance(copy.age_ms));
         page(copies.into_iter(), 2 * PAGE_BYTES, COPIES_MAX).0
     }
 
@@ -75,7 +76,7 @@ impl Driver {
         let is_troubled =
             |name: ServiceName| self.ledger.ongoing().contains(&name) || self.engine.registry.peers().report_on(&name);
         let matters = |copy: &IncidentCopy| {
-            copy.ended_ago_ms() < RECOVERED_FOR_MS
+            copy.ended_ago_ms() < RECOVERED_FOR_MS && !copy.incident.note.is_retired
                 || copy.is_ongoing() && ServiceName::from_peer(copy.service()).is_ok_and(is_troubled)
         };
         page(copies.into_iter().rev().filter(matters), PAGE_BYTES / 2, COPIES_MAX).0
@@ -92,7 +93,21 @@ impl Driver {
             return;
         }
         let clock = self.clock(now);
-        for incident in self.incidents(clock.now, IncidentsOf::All) {
+        // An incident that has left the list may still end or retire, and its copies must follow.
+        let me = self.engine.me();
+        let unfinished = self.copying.copies.newest(now, |copy| {
+            let is_watched = |name: ServiceName| self.ledger.watched().contains(&name);
+            copy.host == me.as_str()
+                && !copy.incident.note.is_retired
+                && (copy.is_ongoing() || ServiceName::from_peer(copy.service()).is_ok_and(is_watched))
+        });
+        let mut incidents = self.incidents(clock.now, IncidentsOf::All);
+        for copy in &unfinished {
+            let Ok(name) = ServiceName::from_peer(copy.service()) else { continue };
+            let own = self.incidents(clock.now, IncidentsOf::Service(&name));
+            incidents.extend(own.into_iter().filter(|own| copy.matches(name.as_str(), own.began_ago_ms())));
+        }
+        for incident in incidents {
             let copy = IncidentCopy {
                 host: self.engine.me().to_string(),
                 incarnation: self.engine.members.incarnation(),

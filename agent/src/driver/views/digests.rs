@@ -73,6 +73,7 @@ fn report(clock: ReportClock, made: Moment, digest: &FailureDigest) -> ServiceRe
         enforced_ppm: Rate::ALL.ppm(),
         trouble: condition.map(trouble).map(Box::new),
         recovered: None,
+        is_retired: None,
     }
 }
 

@@ -1,7 +1,7 @@
 //! Builds the pages of this host's report. Each takes a bounded amount of work, so calls are answered in between.
 
 use breaker_client::views::StateChange;
-use breaker_client::wire::Event;
+use breaker_client::wire::{Event, State};
 
 use super::ReportClock;
 use crate::core::name::ServiceName;
@@ -105,6 +105,7 @@ impl Driver {
             enforced_ppm: view.breaker.policy().enforce.ppm(),
             recovered: self.recovered(clock, view).map(Box::new),
             trouble: trouble.map(Box::new),
+            is_retired: Some(self.ledger.is_retired(view)),
         }
     }
 
@@ -168,10 +169,11 @@ fn has_own_trouble(trouble: Option<&Trouble>) -> bool {
     trouble.is_some_and(|trouble| !matches!(trouble.condition, Condition::AncestorOpen(_)))
 }
 
-/// Instances come and go, so a healthy one is listed only while it has calls.
+/// Instances come and go, so a healthy one is listed only while it has calls, and a retired one until it closes.
 fn is_listed(view: &Service, report: &ServiceReport) -> bool {
     let has_calls = report.buckets.as_ref().is_some_and(|buckets| *buckets != Buckets::default());
-    has_calls || has_own_trouble(report.trouble.as_deref()) || view.parent.is_none() && view.was_called()
+    let is_retired = report.is_retired == Some(true) && report.state != State::Closed;
+    has_calls || is_retired || has_own_trouble(report.trouble.as_deref()) || view.parent.is_none() && view.was_called()
 }
 
 /// Most services examined for one page.

@@ -21,6 +21,9 @@ use crate::history::incidents::Origin;
 impl Driver {
     pub(super) fn trouble(&self, clock: ReportClock, slot: SlotId) -> Option<Trouble> {
         let (now, view) = (clock.now, self.engine.services().at(slot));
+        if self.ledger.is_retired(view) {
+            return None;
+        }
         let finding = self.finding(now, slot);
         let (condition, since) = self.condition(clock, slot, finding)?;
         let (incident, failures) = (self.ongoing_incident(view), self.failures.of_outage(view));
@@ -57,7 +60,7 @@ impl Driver {
 
     /// The service's last ended incident, if that is recent.
     pub(super) fn recovered(&self, clock: ReportClock, view: &Service) -> Option<Recovered> {
-        let incident = self.ledger.last_ended(&view.name)?;
+        let incident = self.ledger.last_ended(&view.name).filter(|_| !self.ledger.is_retired(view))?;
         let began = clock.stamp(incident.at);
         let ended = clock.ago(began.ago_ms.saturating_sub(millis(incident.lasted?)));
         let origin = || incident.trigger.clone().map(outages::origin);

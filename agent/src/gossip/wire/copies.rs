@@ -34,6 +34,8 @@ pub(super) struct WireCopy {
     positional: Vec<u8>,
     #[prost(uint64, tag = "7")]
     undetected_ms: u64,
+    #[prost(bool, tag = "8")]
+    is_retired: bool,
 }
 
 pub(crate) fn to_bytes(message: CopyMessage) -> Vec<u8> {
@@ -63,13 +65,15 @@ impl WireCopy {
         IncidentCopy { host, incarnation, uptime_ms, began_unix_ms, age_ms, incident }: IncidentCopy,
     ) -> Self {
         let (positional, undetected_ms) = (encode(&incident), incident.undetected_ms);
-        Self { host, incarnation, uptime_ms, began_unix_ms, age_ms, positional, undetected_ms }
+        let is_retired = incident.note.is_retired;
+        Self { host, incarnation, uptime_ms, began_unix_ms, age_ms, positional, undetected_ms, is_retired }
     }
 
     pub(super) fn into_copy(self) -> Option<IncidentCopy> {
-        let Self { host, incarnation, uptime_ms, began_unix_ms, age_ms, positional, undetected_ms } =
+        let Self { host, incarnation, uptime_ms, began_unix_ms, age_ms, positional, undetected_ms, is_retired } =
             Some(self).filter(|copy| copy.encoded_len() <= COPY_BYTES_MAX)?;
-        let incident = NotedIncident { undetected_ms, ..decode(&positional).ok()? };
+        let mut incident = NotedIncident { undetected_ms, ..decode(&positional).ok()? };
+        incident.note.is_retired = is_retired;
         ServiceName::from_peer(&incident.report.incident.service).ok()?;
         Some(IncidentCopy { host, incarnation, uptime_ms, began_unix_ms, age_ms, incident })
     }

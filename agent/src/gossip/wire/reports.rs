@@ -36,6 +36,12 @@ struct TaggedReport {
     caller_calls: std::collections::BTreeMap<String, u64>,
     #[prost(message, repeated, tag = "10")]
     workers: Vec<TaggedWorkers>,
+    /// For each service.
+    #[prost(bool, repeated, tag = "11")]
+    retired_services: Vec<bool>,
+    /// For each incident of the history.
+    #[prost(bool, repeated, tag = "12")]
+    retired_incidents: Vec<bool>,
     #[prost(message, repeated, tag = "13")]
     rejections: Vec<WirePeriod>,
     /// By the index of their incident in the history.
@@ -99,6 +105,7 @@ pub(crate) fn to_tagged(message: ReportMessage) -> Vec<u8> {
         ReportMessage::Question { .. } => {}
         ReportMessage::Answer { mut page, .. } => {
             tagged.undetected_ms = undetected(&mut page).map(|ms| *ms).collect();
+            tagged.retired_services = page.services.iter().map(|report| report.is_retired == Some(true)).collect();
             tagged.copies = page.copies.into_iter().map(WireCopy::of).collect();
             for UnappliedOverride { service, is_replaced_in_pool, text } in page.unapplied {
                 tagged.unapplied.push(TaggedOverride { service, is_replaced_in_pool, text });
@@ -117,6 +124,7 @@ pub(crate) fn to_tagged(message: ReportMessage) -> Vec<u8> {
                     tagged.shadow.insert(index, TaggedShadow { would_avoid, would_save_ms, pool_full });
                 }
             }
+            tagged.retired_incidents = history.incidents.iter().map(|incident| incident.note.is_retired).collect();
             tagged.estimated = history.estimated.into_iter().collect();
             tagged.itemized = history.itemized.into_iter().map(TaggedTotals::of).collect();
         }
@@ -136,6 +144,9 @@ pub(crate) fn from_tagged(bytes: &[u8]) -> Option<ReportMessage> {
         ReportMessage::Question { .. } => {}
         ReportMessage::Answer { page, .. } => {
             undetected(page).zip(tagged.undetected_ms).for_each(|(field, ms)| *field = ms);
+            for (report, is_retired) in page.services.iter_mut().zip(tagged.retired_services) {
+                report.is_retired = Some(is_retired);
+            }
             page.copies = tagged.copies.into_iter().filter_map(WireCopy::into_copy).collect();
             for TaggedOverride { service, is_replaced_in_pool, text } in tagged.unapplied {
                 page.unapplied.push(UnappliedOverride { service, is_replaced_in_pool, text });
@@ -155,6 +166,9 @@ pub(crate) fn from_tagged(bytes: &[u8]) -> Option<ReportMessage> {
                     incident.note.shadow = shadow.map(|&TaggedShadow { would_avoid, would_save_ms, pool_full }| {
                         ShadowCalls { would_avoid, would_save_ms, pool_full }
                     });
+                }
+                for (incident, is_retired) in history.incidents.iter_mut().zip(tagged.retired_incidents) {
+                    incident.note.is_retired = is_retired;
                 }
                 history.estimated = tagged.estimated.into_iter().collect();
                 history.itemized = tagged.itemized.into_iter().map(TaggedTotals::into_totals).collect();
@@ -191,9 +205,11 @@ impl TaggedTotals {
 #[cfg(test)]
 mod tests {
     use breaker_client::views::Period;
+    use breaker_client::wire::{Cost, Incident, IncidentReport};
 
     use super::*;
     use crate::history::host_report::{Cursor, HostHistory, ServiceDetail};
+    use crate::history::incidents::{IncidentNote, NotedIncident};
 
     fn question(services: usize) -> ReportMessage {
         let scope = Scope::History { service: None, period: Period::of(0), itemized: vec!["pay".into(); services] };
@@ -205,7 +221,13 @@ mod tests {
         let figures = Figures::of(std::array::from_fn(|index| index as u64 + 1));
         let totals = Step { figures, ..impact::unpack(figures) };
         let itemized = vec![ServiceTotals { service: "pay".into(), totals }];
-        let history = Some(HostHistory { estimated: vec![(2, 9)], itemized, ..HostHistory::default() });
+        let (service, lasted_ms) = ("pay/old".into(), Some(1));
+        let incident =
+            Incident { service, ago_ms: 2, noticed_by: None, noticed_ms: None, lasted_ms, recovered: true, hosts: 1 };
+        let report = IncidentReport { incident, first_cause: None, cost: Cost::default() };
+        let note = IncidentNote { is_retired: true, ..IncidentNote::default() };
+        let incidents = vec![NotedIncident { report, note, undetected_ms: 1 }];
+        let history = Some(HostHistory { estimated: vec![(2, 9)], itemized, incidents, ..HostHistory::default() });
         let detail = Some(ServiceDetail {
             caller_calls: vec![(String::new(), 3), ("web".into(), 9)],
             workers: vec![WorkerUse {

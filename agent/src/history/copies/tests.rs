@@ -69,6 +69,17 @@ fn a_delayed_copy_does_not_replace_a_later_one() {
 }
 
 #[test]
+fn the_copies_of_retired_instances_make_room_first() {
+    let mut copies = Copies::default();
+    for second in 0..530 {
+        let mut copy = copy(second, second, Some(0));
+        copy.incident.note.is_retired = second > 0;
+        copies.store(at(second), copy);
+    }
+    assert_eq!(copies.newest(at(530), |copy| !copy.incident.note.is_retired).len(), 1);
+}
+
+#[test]
 fn copies_are_bounded_in_number_and_age() {
     let mut copies = Copies::default();
     (0..600).for_each(|second| copies.store(at(second), copy(second, second, Some(0))));

@@ -25,10 +25,12 @@ impl StatusView {
         self.status.summary(service, &self.passwd)
     }
 
-    /// The services to list: this host's own, and those that are down on other hosts.
+    /// The services to list: this host's own without retired instances, and those that are down on other hosts.
     pub(crate) fn listed(&self) -> impl Iterator<Item = &ServiceStatus> {
-        let is_listed =
-            |service: &&ServiceStatus| !is_untracked(service) || self.summary(service).open_elsewhere_ms().is_some();
+        let is_listed = |service: &&ServiceStatus| {
+            let summary = self.summary(service);
+            !is_untracked(service) && !summary.is_retired() || summary.open_elsewhere_ms().is_some()
+        };
         self.status.page.services.iter().filter(is_listed)
     }
 

@@ -256,7 +256,7 @@ impl Document {
         let method = (all.refused > all.unestimated).then(|| METHOD.to_owned());
         let partial = self.is_partial.then(|| {
             format!(
-                "The total covers all services, and the other rows those of the latest {INCIDENTS_LISTED} incidents."
+                "The total covers all services, and the other rows those of the {INCIDENTS_LISTED} listed incidents."
             )
         });
         let enforced = [Some(first), spared, fallbacks].into_iter().flatten();

@@ -30,6 +30,7 @@ impl Ledger {
     /// Adds failed calls that began at `began` to the incident in which they were in flight, if any. Returns whether
     /// that has ended since.
     pub fn record_failed(&mut self, now: MonoTime, view: &Service, call: &Call, began: MonoTime, calls: u32) -> bool {
+        self.resume(now, view);
         let Some(account) = self.accounts.get_mut(&view.name) else { return false };
         if !matches!(view.breaker.policy().classify(call), Outcome::Failure | Outcome::Timeout | Outcome::Throttled) {
             return false;
@@ -138,6 +139,7 @@ impl Ledger {
         let refuses = |view: &&Service| view.state() != StateKind::Closed && !view.never_refuses();
         let by = path().find(|view| view.state() == StateKind::ForcedOpen).or_else(|| path().find(refuses));
         let Some(asked) = services.view(service) else { return 0 };
+        path().for_each(|view| self.resume(now, view));
         let Some(by) = by else {
             // A limit may be over before the next review.
             if asked.backlog_reason().is_some() && !self.ongoing.contains(&asked.name) {

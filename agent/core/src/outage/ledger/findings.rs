@@ -12,7 +12,9 @@ impl Ledger {
     /// The symptoms of a service whose breaker allows calls, the most serious first.
     pub fn findings(&self, host: HostState<'_>, now: MonoTime, slot: SlotId) -> Vec<Finding> {
         let view = host.services.at(slot);
-        if matches!(view.state(), StateKind::Open | StateKind::HalfOpen | StateKind::ForcedOpen) {
+        if matches!(view.state(), StateKind::Open | StateKind::HalfOpen | StateKind::ForcedOpen)
+            || self.is_retired(view)
+        {
             return Vec::new();
         }
         let failing = host.failures.episode(view).map(|episode| Finding {
@@ -71,9 +73,10 @@ impl Ledger {
         finding: &Finding,
     ) -> bool {
         let (services, view) = (host.services, host.services.at(slot));
-        let is_recent =
-            |ended_ago: Duration| ended_ago <= now.since(finding.since).min(now.since(finding.until) + LAG_MAX);
         let covering = |slot: SlotId| {
+            // The instances of a rolling deploy fail one after another.
+            let lag = if self.is_retired(services.at(slot)) { now.since(finding.since) } else { LAG_MAX };
+            let is_recent = |ago: Duration| ago <= now.since(finding.since).min(now.since(finding.until) + lag);
             self.latest(&services.at(slot).name).filter(|incident| incident.ended_ago(now).is_none_or(is_recent))
         };
         let failed = host
