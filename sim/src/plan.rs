@@ -65,6 +65,16 @@ pub struct Scenario {
     pub may_end_early: bool,
     /// Whether the seed alone decides when requests arrive, so that all modes get the same ones.
     pub has_fixed_arrivals: bool,
+    pub assumed: Assumptions,
+}
+
+/// The values that a capture could not measure, and that nobody has replaced.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Assumptions {
+    /// Their paths, as `--set` takes them.
+    pub keys: BTreeSet<String>,
+    /// The values of those that are timeouts.
+    pub timeouts: BTreeSet<Duration>,
 }
 
 /// Hosts that fail together.
@@ -336,6 +346,7 @@ impl Scenario {
             measured_from: Duration::ZERO,
             may_end_early: true,
             has_fixed_arrivals: false,
+            assumed: Assumptions::default(),
         }
     }
 

@@ -16,8 +16,10 @@ pub struct Ranking {
     pub after_s: f64,
     /// The scenario without any fault.
     pub baseline: Option<RankedCase>,
-    /// By the requests lost with breakerd, the most first.
+    /// By the requests lost with breakerd, the most first. Those that follow from an assumed value come last.
     pub cases: Vec<RankedCase>,
+    /// The keys of the scenario's values that are still assumed.
+    pub assumed: Vec<String>,
     /// The runs that have no result.
     pub failures: Vec<FailedRun>,
     /// The runs in which the agents broke an invariant. Their figures are valid.
@@ -29,6 +31,8 @@ pub struct RankedCase {
     /// As `--what-if` names it.
     #[serde(serialize_with = "as_text")]
     pub case: Case,
+    /// The key of the assumed value from which its result follows. Such a case has no rank.
+    pub assumed: Option<String>,
     pub with_breakerd: CaseRun,
     pub without_breakerd: CaseRun,
 }
@@ -40,12 +44,21 @@ pub struct CaseRun {
     pub summary: String,
     pub warnings: Vec<String>,
     pub callers: CallerFigures,
+    /// Whether the 99th percentile of the latency is only an assumed timeout.
+    pub is_latency_assumed: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct FailedRun {
     pub command: String,
     pub error: String,
+}
+
+impl Ranking {
+    /// Returns the cases that have a rank, and those that follow from an assumed value.
+    pub fn ranked_and_assumed(&self) -> (&[RankedCase], &[RankedCase]) {
+        self.cases.split_at(self.cases.partition_point(|case| case.assumed.is_none()))
+    }
 }
 
 impl RankedCase {

@@ -53,7 +53,7 @@ impl Scenario<'_> {
         let coverage = &self.snapshot.hosts.coverage;
         let at = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(coverage.at_ms));
         yaml.comment(0, &format!("Captured at {at} from {}, over at most five minutes.", coverage.describe()));
-        yaml.comment(0, "The agents cannot know the values marked \"assumed\". Replace them with yours.");
+        yaml.comment(0, "The agents cannot know the values marked \"assumed\". Enter yours, and remove the marks.");
         self.reservations().iter().for_each(|sentence| yaml.comment(0, sentence));
         yaml.line(0, "name: captured\nduration: 120s");
         yaml.noted(0, "faults: []", "breaker-sim what-if supplies its own");

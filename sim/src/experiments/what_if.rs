@@ -48,8 +48,12 @@ impl Analysis {
             if request.mode == Mode::Gossip && outcome.broken().next().is_some() {
                 broken_invariants.extend(outcome.complaints().into_iter().next().map(failed));
             }
-            let Outcome { summary, warnings, callers, .. } = outcome;
-            let run = CaseRun { command: request.to_string(), summary, warnings, callers };
+            let Outcome { summary, mut warnings, callers, .. } = outcome;
+            // The ranking marks the case as a whole.
+            let of_case = request.what_if.as_ref().and_then(|what_if| what_if.case.warning(scenario));
+            warnings.retain(|warning| Some(warning) != of_case.as_ref());
+            let is_latency_assumed = callers.total.latency.p99_ms.is_some_and(|ms| is_assumed_timeout(scenario, ms));
+            let run = CaseRun { command: request.to_string(), summary, warnings, callers, is_latency_assumed };
             runs.extend(request.what_if.as_ref().map(|what_if| ((what_if.case.clone(), request.mode), run)));
             false
         })?;
@@ -58,11 +62,12 @@ impl Analysis {
         }
         let ranked = |case: &Case| {
             let [with, without] = MODES.map(|mode| runs.remove(&(case.clone(), mode)));
-            Some(RankedCase { case: case.clone(), with_breakerd: with?, without_breakerd: without? })
+            let assumed = case.assumed_key(scenario);
+            Some(RankedCase { case: case.clone(), assumed, with_breakerd: with?, without_breakerd: without? })
         };
         let (mut baseline, mut cases): (Vec<_>, Vec<_>) =
             self.cases.iter().filter_map(ranked).partition(|ranked| ranked.case == Case::NoFault);
-        cases.sort_by_key(|ranked| Reverse(ranked.lost()));
+        cases.sort_by_key(|ranked| (ranked.assumed.is_some(), Reverse(ranked.lost())));
         Ok(Ranking {
             scenario: scenario.name.clone(),
             hosts: scenario.hosts(),
@@ -71,10 +76,16 @@ impl Analysis {
             after_s: WhatIf::after(self.lasts).as_secs_f64(),
             baseline: baseline.pop(),
             cases,
+            assumed: scenario.assumed.keys.iter().cloned().collect(),
             failures,
             broken_invariants,
         })
     }
+}
+
+/// A request that times out may also have spent some time before the call, and the histogram rounds.
+fn is_assumed_timeout(scenario: &Scenario, latency_ms: f64) -> bool {
+    scenario.assumed.timeouts.iter().any(|timeout| (0.97..=1.05).contains(&(latency_ms / 1e3 / timeout.as_secs_f64())))
 }
 
 const MODES: [Mode; 2] = [Mode::Gossip, Mode::Unguarded];

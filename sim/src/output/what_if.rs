@@ -17,7 +17,8 @@ pub fn title(ranking: &Ranking) -> String {
 
 /// Names the worst fault, and those in which breakerd makes the most difference.
 pub fn headline(ranking: &Ranking) -> String {
-    let Some(worst) = ranking.cases.first() else { return "No fault has a result.".to_owned() };
+    let (ranked, _) = ranking.ranked_and_assumed();
+    let Some(worst) = ranked.first() else { return "No fault has a result.".to_owned() };
     let against = |case: &RankedCase| {
         let total = &case.with_breakerd.callers.total;
         let (with, share) = (count(total.lost as f64, "request"), percent_of(total.lost, total.requests));
@@ -25,10 +26,10 @@ pub fn headline(ranking: &Ranking) -> String {
     };
     let by_saving = |one: &&RankedCase, other: &&RankedCase| one.saved().total_cmp(&other.saved());
     let matters = |case: &&RankedCase| case.saved().abs() > NOTABLE * case.with_breakerd.callers.total.requests as f64;
-    let best = ranking.cases.iter().filter(|case| case.saved() > 0.0).filter(matters).max_by(by_saving);
-    let costliest = ranking.cases.iter().filter(|case| case.saved() < 0.0).filter(matters).min_by(by_saving);
+    let best = ranked.iter().filter(|case| case.saved() > 0.0).filter(matters).max_by(by_saving);
+    let costliest = ranked.iter().filter(|case| case.saved() < 0.0).filter(matters).min_by(by_saving);
     let first = match worst.lost() {
-        (0, _) => "With breakerd, no fault loses a request.".to_owned(),
+        (0, _) => "With breakerd, no ranked fault loses a request.".to_owned(),
         _ => format!("The worst case is that {}: {}.", worst.case.in_words(), against(worst)),
     };
     let best = best.map_or_else(
@@ -48,6 +49,23 @@ pub fn method(ranking: &Ranking) -> String {
          is their 99th percentile, whatever their result.",
         thousands(requests as f64)
     )
+}
+
+/// Says which figures are only as good as an assumed value; `None` if the scenario has none.
+pub fn assumptions(ranking: &Ranking) -> Option<String> {
+    let has_users = ranking.assumed.iter().any(|key| key.ends_with(".users.rate"));
+    let shares =
+        if has_users { " The rate of users is among them, and so each share of requests is a guess." } else { "" };
+    let mut runs = ranking.cases.iter().flat_map(|case| [&case.with_breakerd, &case.without_breakerd]);
+    let marks =
+        if runs.any(|run| run.is_latency_assumed) { " A latency with * is only an assumed timeout." } else { "" };
+    (!ranking.assumed.is_empty()).then(|| {
+        format!(
+            "The scenario has {} marked \"assumed\", which can change any figure.{shares}{marks} Enter the real values, \
+             and remove their marks.",
+            count(ranking.assumed.len() as f64, "value")
+        )
+    })
 }
 
 pub fn checks(ranking: &Ranking) -> String {
@@ -78,30 +96,39 @@ pub fn losses(run: &CaseRun) -> String {
 }
 
 pub fn latency(run: &CaseRun) -> String {
-    run.callers.total.latency.p99_ms.map_or_else(|| "-".to_owned(), millis)
+    let mark = if run.is_latency_assumed { "*" } else { "" };
+    run.callers.total.latency.p99_ms.map_or_else(|| "-".to_owned(), millis) + mark
 }
 
 /// Returns the warnings of a case, such as a service that does not recover.
 pub fn warnings(case: &RankedCase) -> impl Iterator<Item = String> {
     let runs = [("With breakerd", &case.with_breakerd), ("Without breakerd", &case.without_breakerd)];
-    runs.into_iter()
+    let of_runs = runs
+        .into_iter()
         .filter(|(_, run)| !run.warnings.is_empty())
-        .map(|(mode, run)| format!("{mode}, {}.", run.warnings.join("; ")))
+        .map(|(mode, run)| format!("{mode}, {}.", run.warnings.join("; ")));
+    case.assumed.iter().map(|key| format!("Assumed: {key}.")).chain(of_runs)
 }
 
 impl fmt::Display for RankingText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ranking = self.0;
-        for paragraph in [title(ranking), headline(ranking), checks(ranking), method(ranking)] {
+        let paragraphs = [title(ranking), headline(ranking), checks(ranking), method(ranking)];
+        for paragraph in paragraphs.into_iter().chain(assumptions(ranking)) {
             writeln!(f, "{}\n", wrapped(&paragraph, Indent::NONE))?;
         }
         writeln!(f, "{:LABEL$}{:>RUN$}{:>RUN$}", "", "with breakerd", "without")?;
         let titles = cells("requests lost", "latency");
         writeln!(f, "{:LABEL$}{titles}{titles}", "")?;
-        for (rank, case) in (1..).zip(&ranking.cases) {
+        let (ranked, assumed) = ranking.ranked_and_assumed();
+        for (rank, case) in (1..).zip(ranked) {
             row(f, &format!("{rank}."), case)?;
         }
         ranking.baseline.iter().try_for_each(|baseline| row(f, "", baseline))?;
+        if !assumed.is_empty() {
+            writeln!(f, "\n{UNRANKED}:")?;
+        }
+        assumed.iter().try_for_each(|case| row(f, "?", case))?;
         writeln!(f, "\nAdd --mode unguarded to a command for the run without breakerd.")?;
         for (label, run) in problems(ranking) {
             writeln!(f, "\n{label}: {}\n{}", run.command, wrapped(&run.error, Indent::BELOW))?;
@@ -125,6 +152,9 @@ fn row(f: &mut fmt::Formatter<'_>, rank: &str, case: &RankedCase) -> fmt::Result
 fn cells(lost: &str, latency: &str) -> String {
     format!(" {lost:>16} {latency:>8}")
 }
+
+/// The heading of the cases without a rank.
+pub const UNRANKED: &str = "Not ranked, because each result follows from an assumed value";
 
 /// The columns of a row's label, and of the figures of one run.
 const LABEL: usize = PAGE - 2 * RUN;

@@ -23,6 +23,7 @@
 
 mod agent;
 mod applications;
+mod assumed;
 mod error;
 mod expect;
 mod faults;
@@ -107,7 +108,7 @@ impl File<'_> {
         let mut findings = Findings::default();
         let scenario = top::scenario(&tree, changes, &mut findings);
         match scenario.filter(|_| findings.count() == 0) {
-            Some(scenario) => Ok(Scenario { policy_file, ..scenario }),
+            Some(scenario) => Ok(Scenario { policy_file, assumed: assumed::read(&tree, self.text), ..scenario }),
             None => Err(self.errors(findings)),
         }
     }

@@ -1,9 +1,11 @@
 //! The faults of a what-if. Each replaces the faults of a scenario, and all run for the same time.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use crate::plan::application::Step;
 use crate::plan::routing::is_at_or_below;
 use crate::plan::{Cuts, Down, Endpoint, Fault, FaultKind, Scenario};
 
@@ -15,6 +17,8 @@ pub enum Case {
     /// The service refuses connections.
     Dies(String),
     Hangs(String),
+    /// Its calls take [`SLOWDOWN`] times their usual mean. Its capacity stays, because no capture knows that.
+    Slow(String),
     LosesHalf(String),
     /// The zone is cut off from all other hosts, and from the services.
     CutOff(String),
@@ -28,9 +32,10 @@ pub struct WhatIf {
 }
 
 impl Case {
-    /// Returns the baseline, three cases for each service, and one for each of several zones.
+    /// Returns the baseline, four cases for each service, and one for each of several zones.
     pub fn all(scenario: &Scenario) -> Vec<Self> {
-        let of_service = |name: &str| [Self::Dies, Self::Hangs, Self::LosesHalf].map(|case| case(name.to_owned()));
+        let of_service =
+            |name: &str| [Self::Dies, Self::Hangs, Self::Slow, Self::LosesHalf].map(|case| case(name.to_owned()));
         let zones = scenario.zones.iter().filter_map(|zone| zone.name.clone()).filter(|_| scenario.zones.len() > 1);
         let services = scenario.named_services().into_iter().flat_map(of_service);
         [Self::NoFault].into_iter().chain(services).chain(zones.map(Self::CutOff)).collect()
@@ -38,7 +43,9 @@ impl Case {
 
     pub fn service(&self) -> Option<&str> {
         match self {
-            Self::Dies(service) | Self::Hangs(service) | Self::LosesHalf(service) => Some(service),
+            Self::Dies(service) | Self::Hangs(service) | Self::Slow(service) | Self::LosesHalf(service) => {
+                Some(service)
+            }
             Self::NoFault | Self::CutOff(_) => None,
         }
     }
@@ -54,24 +61,61 @@ impl Case {
             Self::NoFault => "nothing fails".to_owned(),
             Self::Dies(service) => format!("{service} dies"),
             Self::Hangs(service) => format!("{service} hangs"),
+            Self::Slow(service) => format!("{service} is {SLOWDOWN} times as slow"),
             Self::LosesHalf(service) => format!("{service} loses half of its capacity"),
             Self::CutOff(zone) => format!("zone {zone} is cut off"),
         }
     }
 
+    /// Returns the key of the value that decides the size of its fault, if that value is assumed.
+    pub fn assumed_key(&self, scenario: &Scenario) -> Option<String> {
+        let (service, key) = match self {
+            Self::Slow(service) => (service, "latency"),
+            Self::LosesHalf(service) => (service, "workers"),
+            Self::NoFault | Self::Dies(_) | Self::Hangs(_) | Self::CutOff(_) => return None,
+        };
+        let mut keys = ["services", "applications"].into_iter().map(|section| format!("{section}.{service}.{key}"));
+        keys.find(|key| scenario.assumed.keys.contains(key))
+    }
+
+    /// Returns the warning of a run, if the case has an [assumed key](Self::assumed_key).
+    pub fn warning(&self, scenario: &Scenario) -> Option<String> {
+        self.assumed_key(scenario).map(|key| format!("this result follows from the assumed value of {key}"))
+    }
+
     fn faults(&self, scenario: &Scenario) -> Result<Vec<FaultKind>, String> {
-        let each = |name: &str, fault: fn(String) -> FaultKind| {
+        let each = |name: &str, fault: &dyn Fn(String) -> FaultKind| {
             let faults: Vec<_> = scenario.instances_of(name).cloned().map(fault).collect();
             if faults.is_empty() { Err(format!("the scenario has no service '{name}'")) } else { Ok(faults) }
         };
         match self {
             Self::NoFault => Ok(Vec::new()),
-            Self::Dies(name) => each(name, |service| FaultKind::ServiceDown { service, mode: Down::Refuse }),
-            Self::Hangs(name) => each(name, |service| FaultKind::ServiceDown { service, mode: Down::Hang }),
-            Self::LosesHalf(name) => each(name, |service| FaultKind::Capacity { service, to: 0.5 }),
+            Self::Dies(name) => each(name, &|service| FaultKind::ServiceDown { service, mode: Down::Refuse }),
+            Self::Hangs(name) => each(name, &|service| FaultKind::ServiceDown { service, mode: Down::Hang }),
+            Self::Slow(name) => {
+                let usual = mean_latencies(scenario);
+                each(name, &|service| {
+                    let by = usual[service.as_str()] * f64::from(SLOWDOWN - 1);
+                    let by = Duration::try_from_secs_f64(by).unwrap_or(DELAY_MAX).min(DELAY_MAX);
+                    FaultKind::ServiceSlow { service, by }
+                })
+            }
+            Self::LosesHalf(name) => each(name, &|service| FaultKind::Capacity { service, to: 0.5 }),
             Self::CutOff(zone) => cut_off(scenario, zone).map(|fault| vec![fault]),
         }
     }
+}
+
+/// Returns the mean latency of each service without load, in seconds. That of an application includes its calls.
+fn mean_latencies(scenario: &Scenario) -> BTreeMap<&str, f64> {
+    let mut means: BTreeMap<&str, f64> =
+        scenario.services.iter().map(|(name, service)| (name.as_str(), service.shape.mean(service.latency))).collect();
+    for application in scenario.applications.iter().rev() {
+        let of_call = |step: &Step| step.share * means.get(step.callers().service.as_str()).unwrap_or(&0.0);
+        let handling = application.latency.as_secs_f64() + application.calls.iter().map(of_call).sum::<f64>();
+        means.entry(&application.name).and_modify(|mean| *mean += handling);
+    }
+    means
 }
 
 /// A zone that is a whole pool keeps the services of that pool.
@@ -145,6 +189,7 @@ impl fmt::Display for Case {
             Self::NoFault => f.write_str("none"),
             Self::Dies(service) => write!(f, "die:{service}"),
             Self::Hangs(service) => write!(f, "hang:{service}"),
+            Self::Slow(service) => write!(f, "slow:{service}"),
             Self::LosesHalf(service) => write!(f, "half:{service}"),
             Self::CutOff(zone) => write!(f, "cut:{zone}"),
         }
@@ -159,9 +204,19 @@ impl FromStr for Case {
             None if text == "none" => Ok(Self::NoFault),
             Some(("die", service)) => Ok(Self::Dies(service.to_owned())),
             Some(("hang", service)) => Ok(Self::Hangs(service.to_owned())),
+            Some(("slow", service)) => Ok(Self::Slow(service.to_owned())),
             Some(("half", service)) => Ok(Self::LosesHalf(service.to_owned())),
             Some(("cut", zone)) => Ok(Self::CutOff(zone.to_owned())),
-            _ => Err("expected die:SERVICE, hang:SERVICE, half:SERVICE, cut:ZONE or none".to_owned()),
+            _ => Err("expected die:SERVICE, hang:SERVICE, slow:SERVICE, half:SERVICE, cut:ZONE or none".to_owned()),
         }
     }
 }
+
+/// The factor by which the mean latency of a slow service rises.
+const SLOWDOWN: u32 = 10;
+
+/// The longest duration that a scenario can state.
+const DELAY_MAX: Duration = Duration::from_secs(24 * 3_600);
+
+#[cfg(test)]
+mod tests;

@@ -110,8 +110,9 @@ fn a_what_if_ranks_its_cases_resumes_and_can_be_replayed() {
     let cases = ranking["cases"].as_array().unwrap();
     let lost: Vec<_> =
         cases.iter().map(|case| case["with_breakerd"]["callers"]["total"]["lost"].as_u64().unwrap()).collect();
-    assert!(lost.len() == 4 && lost.is_sorted_by(|one, next| one >= next) && lost[2] > 0, "{lost:?}");
-    assert_eq!((&cases[2]["case"], &cases[3]["case"], lost[3]), (&"cut:west".into(), &"half:main".into(), 0));
+    assert!(lost.len() == 5 && lost.is_sorted_by(|one, next| one >= next) && lost[2] > 0, "{lost:?}");
+    let harmless = [2, 3, 4].map(|rank| cases[rank]["case"].as_str().unwrap());
+    assert_eq!((harmless, lost[3]), (["cut:west", "slow:main", "half:main"], 0));
 
     let worst = &cases[0]["with_breakerd"];
     let replayed = json(&folder, worst["command"].as_str().unwrap().strip_prefix("breaker-sim ").unwrap());
@@ -119,9 +120,9 @@ fn a_what_if_ranks_its_cases_resumes_and_can_be_replayed() {
 
     let journal = folder.path().join("runs.jsonl");
     let whole = fs::read_to_string(&journal).unwrap();
-    fs::write(&journal, whole.split_inclusive('\n').take(9).collect::<String>()).unwrap();
+    fs::write(&journal, whole.split_inclusive('\n').take(11).collect::<String>()).unwrap();
     assert_eq!(json(&folder, &format!("{what_if} --resume --html page.html")), ranking);
-    assert_eq!(fs::read_to_string(&journal).unwrap().lines().count(), 10);
+    assert_eq!(fs::read_to_string(&journal).unwrap().lines().count(), 12);
     let page = fs::read_to_string(folder.path().join("page.html")).unwrap();
     assert!(page.contains("<svg") && page.contains("zone west is cut off"), "{page}");
 }

@@ -30,7 +30,8 @@ pub(crate) fn capture(words: &CaptureArgs) -> Result<(), CommandError> {
         Some(path) => Page::create(path)?.write(&captured.text)?,
         None => write(&captured.text)?,
     }
-    let next = "Edit the values marked \"assumed\", then give the file to breaker-sim what-if.";
+    let next =
+        "Replace the values marked \"assumed\" and remove their marks, then give the file to breaker-sim what-if.";
     writeln!(stderr(), "{}\n{next}", wrapped(&shown(&captured.summary), Indent::NONE)).ok();
     Ok(())
 }

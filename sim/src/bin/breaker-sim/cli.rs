@@ -33,7 +33,7 @@ pub(crate) enum Verb {
     Compare(CompareArgs),
     /// Write the scenario of the running cluster
     Capture(CaptureArgs),
-    /// Make each service die, hang and lose half of its capacity, cut off each zone, and rank the losses
+    /// Make each service die, hang, slow down and lose half of its capacity, cut off each zone, and rank the losses
     WhatIf(WhatIfArgs),
     /// Disable each guard in turn, and check that the simulator detects it
     Mutants(MutantsArgs),
@@ -96,7 +96,7 @@ struct RunChanges {
 
 #[derive(Clone, Debug, Args)]
 struct FaultArgs {
-    /// Replace the scenario's faults by die:SERVICE, hang:SERVICE, half:SERVICE, cut:ZONE or none
+    /// Replace the scenario's faults by die:SERVICE, hang:SERVICE, slow:SERVICE, half:SERVICE, cut:ZONE or none
     #[arg(long, value_name = "CASE")]
     what_if: Option<Case>,
     /// The length of that fault, 1s to 1h [default: 30s]

@@ -100,7 +100,9 @@ fn run(words: &RunArgs) -> Result<(), CommandError> {
     let progress = || if words.supervised { Progress::hidden() } else { Progress::new() };
     let twin = (planned.scenario.has_twin && planned.mode == Mode::Gossip)
         .then(|| Run { mode: Mode::Unguarded, ..planned.clone() });
+    let warning = request.what_if.as_ref().and_then(|what_if| what_if.case.warning(&planned.scenario));
     let mut outcome = simulate(planned, &request, words.trace.as_deref(), progress())?;
+    outcome.warnings.splice(..0, warning);
     if let Some(twin) = twin {
         let twin = simulate(twin, &request, None, progress())?;
         outcome.invariants.extend(outcome.twin_figures.compare(&twin.twin_figures));

@@ -56,7 +56,7 @@ pub(super) fn figure(scenario: &Scenario, ranking: &Ranking) -> String {
     format!(
         "{}{}<div class=\"graph\"><svg xmlns=\"http://www.w3.org/2000/svg\" role=\"img\" aria-label=\"Call graph\" \
          font-size=\"12\" style=\"max-width:{width}px;min-width:{:.0}px\" viewBox=\"0 0 {width} {height}\">\n{ARROWHEAD}{arrows}{boxes}</svg></div>\n{}",
-        element("p", "Each service shows its worst fault, and the share of all requests that this loses."),
+        element("p", "Each service shows its worst ranked fault, and the share of all requests that this loses."),
         legend(shades.chain(lines.map(|(mark, meaning)| (format!("color:{LINE}"), mark, meaning)))),
         width * 0.7,
         if hidden.is_empty() {
@@ -120,7 +120,7 @@ fn labelled_box(node: Node<'_>, (x, y): (f64, f64), scenario: &Scenario, ranking
         Node::Named(name) => name,
     };
     let of_service = |case: &&RankedCase| node == Node::Named(name) && case.case.service() == Some(name);
-    let cases = || ranking.cases.iter().filter(of_service);
+    let cases = || ranking.ranked_and_assumed().0.iter().filter(of_service);
     let with = cases().rev().max_by_key(|case| case.lost().0).map(|case| (&case.case, &case.with_breakerd));
     let without = cases().rev().max_by_key(|case| case.lost().1).map(|case| (&case.case, &case.without_breakerd));
     let lines = match with.zip(without) {
@@ -152,6 +152,7 @@ fn worst(mode: &str, (case, run): (&Case, &CaseRun)) -> String {
     let fault = match case {
         Case::Dies(_) => " (dies)",
         Case::Hangs(_) => " (hangs)",
+        Case::Slow(_) => " (slow)",
         Case::LosesHalf(_) => " (half)",
         Case::NoFault | Case::CutOff(_) => "",
     };

@@ -45,7 +45,7 @@ fn requests() -> impl Strategy<Value = Request> {
     let built_in = (0..BUILT_IN.len()).prop_map(|index| Source::BuiltIn(&BUILT_IN[index]));
     let set = ("[a-z/0-9._'-]{1,12}", any::<String>()).prop_map(|(path, value)| Set { path, value });
     let modes = prop::sample::select(vec![Mode::Gossip, Mode::Local, Mode::Steps, Mode::Oracle]);
-    let what_if = ("none|(die|hang|half|cut):[a-z:*'/]{1,8}", 1_000..100_000_u64)
+    let what_if = ("none|(die|hang|slow|half|cut):[a-z:*'/]{1,8}", 1_000..100_000_u64)
         .prop_map(|(case, ms)| WhatIf { case: case.parse().unwrap(), lasts: Duration::from_millis(ms) });
     let fabrics = prop::option::of(prop::sample::select(vec![FabricKind::Turmoil, FabricKind::Memory]));
     (
