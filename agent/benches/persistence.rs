@@ -32,15 +32,13 @@ fn main() {
     println!("{:<34} {:>10} {:>10} {:>9} {:>11} {:>9}", "", "99.9 %", "slowest", "/ quiet", "written", "peak");
     let quiet = agent.measure("quiet", None, || sleep(Duration::from_secs(10)));
     agent.measure("a save after no call", Some(quiet), || sleep(SAVE_INTERVAL));
-    for (name, services) in [("saves after calls to 100", 100), ("saves after calls to 10,000", SERVICES)] {
-        let mut connection = agent.connect();
-        for first in (0..services).step_by(100) {
-            let entry = |number| BatchEntry { service: service(number), call: CallReport::success(), repeat: 1 };
-            connection.ask(Request::ReportBatch { entries: (first..first + 100).map(entry).collect() });
-        }
-        // The history takes up the calls within 40 s, so this covers every save that they cause.
-        agent.measure(name, Some(quiet), || sleep(SAVE_INTERVAL * 5 / 2));
+    let mut connection = agent.connect();
+    for first in (0..SERVICES).step_by(100) {
+        let entry = |number| BatchEntry { service: service(number), call: CallReport::success(), repeat: 1 };
+        connection.ask(Request::ReportBatch { entries: (first..first + 100).map(entry).collect() });
     }
+    // With this many services, every twentieth save writes their counts.
+    agent.measure("saves after calls to all", Some(quiet), || sleep(SAVE_INTERVAL * 20));
     agent.measure("ten scrapes", Some(quiet), || repeat(10, || agent.scrape()));
     agent.measure("ten reloads", Some(quiet), || repeat(10, || drop(agent.connect().ask(Request::Reload))));
 }

@@ -3,6 +3,7 @@
 pub mod edit;
 mod first_format;
 pub mod incarnation;
+mod pacing;
 pub mod peers;
 mod records;
 pub mod replace;

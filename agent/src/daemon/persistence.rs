@@ -129,5 +129,5 @@ async fn fetch(mailbox: &mpsc::Sender<Mail>, part: SavePart) -> Option<SavedPage
     answered.await.ok()
 }
 
-/// How often counts and history are saved, and so the most of them that a crash can lose.
+/// The time between two periodic saves.
 const SAVE_INTERVAL: Duration = Duration::from_secs(30);

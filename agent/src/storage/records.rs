@@ -40,6 +40,15 @@ pub(super) struct Record {
     pub(super) fingerprint: u64,
 }
 
+/// The records of a service. They are written together, because its history continues from its counts.
+pub(super) struct ServiceRecords {
+    pub(super) records: Vec<Record>,
+    /// The fingerprint of the key `service/NAME`.
+    pub(super) id: u64,
+    /// The fingerprint of its breaker's state and its incidents, which ordinary calls do not change.
+    pub(super) state: u64,
+}
+
 #[derive(Serialize, Deserialize)]
 struct AgentRecord {
     node: String,
@@ -71,8 +80,8 @@ pub struct Decoder {
     indices: BTreeMap<String, usize>,
 }
 
-/// The records of a page's services and overrides, and if `has_agent` of everything else.
-pub(super) fn encode(mut page: Saved, has_agent: bool) -> Vec<Record> {
+/// The records of a page's overrides, if `has_agent` of all else that belongs to no service, and of its services.
+pub(super) fn encode(mut page: Saved, has_agent: bool) -> (Vec<Record>, Vec<ServiceRecords>) {
     let at_ms = page.at_ms;
     let mut records = Vec::new();
     if has_agent {
@@ -99,12 +108,11 @@ pub(super) fn encode(mut page: Saved, has_agent: bool) -> Vec<Record> {
         records.push(if shard.is_empty() { Record::deletion(key) } else { Record::json(key, &shard) });
     }
     records.extend(page.removed.iter().map(|name| Record::deletion(format!("service/{}", name.for_peers()))));
-    page.services.into_iter().for_each(|service| encode_service(service, at_ms, &mut records));
-    records
+    (records, page.services.into_iter().map(|service| encode_service(service, at_ms)).collect())
 }
 
-fn encode_service(mut service: SavedService, at_ms: u64, records: &mut Vec<Record>) {
-    let name = service.name.clone();
+fn encode_service(mut service: SavedService, at_ms: u64) -> ServiceRecords {
+    let (name, mut records) = (service.name.clone(), Vec::new());
     for (prefix, series) in [("history", service.past.take()), ("impact", service.impact.take())] {
         let parts = series.map(|series| series.parts()).into_iter().flatten().enumerate();
         let parts = parts.filter(|(_, bytes)| !bytes.is_empty());
@@ -121,9 +129,11 @@ fn encode_service(mut service: SavedService, at_ms: u64, records: &mut Vec<Recor
             undetected_ms,
         })
         .collect();
+    let mut of_incidents = None;
     if !incidents.is_empty() {
         incidents.iter_mut().for_each(|record| to_time(&mut record.report.incident.ago_ms, at_ms));
         records.push(Record::json(format!("incidents/{name}"), &incidents));
+        of_incidents = records.last().map(|record| record.fingerprint);
     }
     // A time that is over stays zero, so that the record does not change.
     if let Some(remaining) = service.remaining_ms().filter(|remaining| **remaining > 0) {
@@ -135,7 +145,10 @@ fn encode_service(mut service: SavedService, at_ms: u64, records: &mut Vec<Recor
         *known_ms /= 3_600_000;
         record.fingerprint = fingerprint(&to_json(&service));
     }
+    let id = fingerprint(record.key.as_bytes());
     records.push(record);
+    let state = fingerprint(&to_json(&(service.breaker_state(), of_incidents)));
+    ServiceRecords { records, id, state }
 }
 
 impl Record {

@@ -228,6 +228,11 @@ impl SavedService {
         self.held.as_mut().and_then(|held| held.left_ms.as_mut()).or(self.away_ms.as_mut())
     }
 
+    /// What a restart must not take from an outdated record. A single failure in a row is ordinary traffic.
+    pub(super) fn breaker_state(&self) -> impl Serialize {
+        (self.away_ms, &self.held, &self.reason, self.openings, self.row / 2)
+    }
+
     /// The length of its baseline's history, if it has one.
     pub(super) fn known_ms(&mut self) -> Option<&mut u64> {
         self.usual.as_mut().map(|baseline| &mut baseline.known_ms)

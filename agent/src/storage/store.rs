@@ -1,4 +1,5 @@
 //! The state file: a redb database to which a save writes only the records that changed, in one synced transaction.
+//! Changed counts may wait for a later save (`pacing`).
 //!
 //! Whenever the file cannot be updated in place, the next save builds a new one beside it and renames it. That one path
 //! covers the first start, the migration from format 1, a removed file, and recovery from a failed write. The old file
@@ -22,7 +23,8 @@ use redb::{
 };
 
 use super::first_format::{self, BYTES_MAX, is_first_format};
-use super::records::{self, Decoder, Record, SAVED_AT, fingerprint};
+use super::pacing::Pacing;
+use super::records::{self, Decoder, Record, SAVED_AT, ServiceRecords, fingerprint};
 use super::replace::{PRIVATE, create_replacement, install_replacement, replace, with_suffix};
 use super::rollback::RollbackFile;
 use super::saved::Saved;
@@ -37,6 +39,7 @@ pub struct Store {
     medium: Medium,
     /// The stored records, by the fingerprint of their key.
     stored: BTreeMap<u64, Stored>,
+    pacing: Pacing,
     /// The key changes that are known to be on disk.
     keys: Option<String>,
     rollback: Option<RollbackFile>,
@@ -130,6 +133,10 @@ impl Store {
         {
             self.abandon();
         }
+        match wanted {
+            Scope::Partial => self.pacing.write_all(),
+            Scope::Complete => self.pacing.begin_periodic_save(),
+        }
         if self.database.is_some() {
             return Ok(wanted);
         }
@@ -139,7 +146,20 @@ impl Store {
     /// Adds a page to the save. `has_agent` says that it has the state that belongs to no service.
     pub fn stage(&mut self, page: Saved, has_agent: bool) -> Result<(), String> {
         self.rollback.iter_mut().for_each(|file| file.follow(&page, has_agent));
-        self.attempt(|store| store.write(records::encode(page, has_agent)))
+        if page.ended {
+            self.pacing.write_all();
+        }
+        self.attempt(|store| {
+            let (mut records, services) = records::encode(page, has_agent);
+            for ServiceRecords { records: of_service, id, state } in services {
+                if store.pacing.admit(id, state) || !store.stored.contains_key(&id) {
+                    records.extend(of_service);
+                } else {
+                    of_service.iter().for_each(|record| store.keep(record));
+                }
+            }
+            store.write(records)
+        })
     }
 
     /// Ends the save. When this returns, it is on disk. If nothing changed, nothing is written.
@@ -176,13 +196,15 @@ impl Store {
         self.transaction = None;
         self.database = None;
         self.stored.clear();
+        self.pacing = Pacing::default();
         if let Medium::Files { file: file @ StateFile::Installed(_), .. } = &mut self.medium {
             *file = StateFile::Replacement;
         }
     }
 
     fn on(medium: Medium) -> Self {
-        Self { transaction: None, database: None, medium, stored: BTreeMap::new(), keys: None, rollback: None }
+        let (stored, pacing) = Default::default();
+        Self { transaction: None, database: None, medium, stored, pacing, keys: None, rollback: None }
     }
 
     /// Runs one step of a save. After a failure the database may not be used again.
@@ -307,6 +329,11 @@ impl Store {
         Ok(())
     }
 
+    /// Keeps the stored version of a record, if there is one.
+    fn keep(&mut self, record: &Record) {
+        self.stored.entry(fingerprint(record.key.as_bytes())).and_modify(|stored| stored.is_seen = true);
+    }
+
     fn delete_unseen(&mut self) -> Result<(), Failure> {
         if self.stored.values().all(|stored| stored.is_seen) {
             return Ok(());
@@ -314,6 +341,7 @@ impl Store {
         let mut stored = std::mem::take(&mut self.stored);
         stored.retain(|_, stored| stored.is_seen);
         self.transaction()?.open_table(RECORDS)?.retain(|key, _| stored.contains_key(&fingerprint(key.as_bytes())))?;
+        self.pacing.retain(|id| stored.contains_key(id));
         self.stored = stored;
         Ok(())
     }
@@ -370,7 +398,7 @@ fn database(backend: impl StorageBackend) -> Result<Database, DatabaseError> {
 const RECORDS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("breakerd-state 2");
 
 /// Bounds the memory for cached and modified pages. The kernel caches the file anyway.
-const CACHE_BYTES: usize = 2 << 20;
+const CACHE_BYTES: usize = 512 << 10;
 
 /// An agent stops within four seconds.
 const LOCK_ATTEMPTS: u32 = 80;

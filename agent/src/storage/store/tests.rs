@@ -111,6 +111,34 @@ fn the_passing_of_time_writes_nothing() {
     assert!(fs::read(folder.state()).unwrap() == before);
 }
 
+/// A state in which each service has had `calls` calls, and the first one has `state`.
+fn many_services(services: usize, calls: u64, state: &SnapshotState) -> Saved {
+    let service = |number| {
+        let mut kept = kept(if number == 0 { state.clone() } else { SnapshotState::Closed });
+        (kept.service, kept.totals.granted) = (ServiceName::parse(&format!("s{number:04}")).unwrap(), calls);
+        SavedService::of(&kept, None)
+    };
+    Saved { services: (0..services).map(service).collect(), ..saved_state(1_000, SnapshotState::Closed) }
+}
+
+#[test]
+fn many_services_save_their_counts_less_often_but_their_states_at_once() {
+    let disk = MemoryDisk::default();
+    let (mut store, _) = Store::in_memory(&disk, "web-07");
+    let mut calls_on_disk = |saved: Saved| {
+        save(&mut store, &saved).unwrap();
+        let read = Store::in_memory(&disk, "web-07").1.saved.unwrap().services;
+        assert_eq!(read.len(), saved.services.len());
+        [0, 1].map(|index| read[index].clone().kept().unwrap().0.totals.granted)
+    };
+    let (closed, open) = (SnapshotState::Closed, SnapshotState::Away { left: Duration::from_secs(30) });
+    assert_eq!([1, 2].map(|calls| calls_on_disk(many_services(50, calls, &closed))), [[1, 1], [2, 2]]);
+    let found = [3, 4, 5, 6].map(|calls| calls_on_disk(many_services(150, calls, &closed))[1]);
+    assert_eq!(found, [3, 3, 3, 6]);
+    assert_eq!(calls_on_disk(many_services(150, 7, &open)), [7, 6]);
+    assert_eq!(calls_on_disk(Saved { ended: true, ..many_services(150, 8, &open) }), [8, 8]);
+}
+
 #[test]
 fn a_partial_save_keeps_other_records_and_a_complete_one_deletes_them() {
     let folder = Folder::new();
