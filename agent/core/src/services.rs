@@ -293,5 +293,5 @@ impl Unserved {
     }
 }
 
-/// Most services one agent tracks: 10,000 of about 1.5 KB each stay within the memory a guest may take.
+/// Most services one agent tracks. `agent/docs/sizing.md` gives the memory of each.
 pub const SERVICES_MAX: usize = 10_000;

@@ -20,12 +20,12 @@ use crate::history::series::{self, Series};
 use crate::history::{impact, incidents};
 use crate::mail::{HistoryKind, HistoryRequest};
 
-/// The history of each service that has one.
+/// The history of each service that has one. Each is boxed, because up to half of a map's room is unused.
 #[derive(Debug, Default)]
 pub(super) struct Histories {
-    of: BTreeMap<ServiceName, Series>,
+    of: BTreeMap<ServiceName, Box<Series>>,
     /// Only services that have had an outage have a history of their impact.
-    impact: BTreeMap<ServiceName, Series>,
+    impact: BTreeMap<ServiceName, Box<Series>>,
     /// The last service sampled; `None` at the start of a round.
     last_sampled: Option<ServiceName>,
 }
@@ -146,12 +146,12 @@ impl Driver {
 impl Histories {
     /// A service's history of figures, and that of its impact.
     pub(super) fn saved(&self, service: &ServiceName) -> (Option<Box<Series>>, Option<Box<Series>>) {
-        (self.of.get(service).cloned().map(Box::new), self.impact.get(service).cloned().map(Box::new))
+        (self.of.get(service).cloned(), self.impact.get(service).cloned())
     }
 
     pub(super) fn restore(&mut self, service: &ServiceName, figures: Option<Box<Series>>, impact: Option<Box<Series>>) {
-        self.of.extend(figures.map(|series| (service.clone(), *series)));
-        self.impact.extend(impact.map(|series| (service.clone(), *series)));
+        self.of.extend(figures.map(|series| (service.clone(), series)));
+        self.impact.extend(impact.map(|series| (service.clone(), series)));
     }
 
     fn note(&mut self, now: u64, view: &Service, outage_stats: Option<OutageStats>) {
@@ -179,18 +179,18 @@ impl Histories {
 
 /// The series of a service and its instances, or of all services.
 fn selected<'a>(
-    all: &'a BTreeMap<ServiceName, Series>,
+    all: &'a BTreeMap<ServiceName, Box<Series>>,
     service: Option<&'a ServiceName>,
 ) -> impl Iterator<Item = (&'a ServiceName, &'a Series)> {
     let from = service.map_or(Bound::Unbounded, |service| Bound::Included(service.clone()));
     let begins_alike = move |name: &ServiceName| service.is_none_or(|of| name.as_str().starts_with(of.as_str()));
     let is_wanted = move |name: &ServiceName| service.is_none_or(|service| name == service || service.is_above(name));
     let alike = all.range((from, Bound::Unbounded)).take_while(move |(name, _)| begins_alike(name));
-    alike.filter(move |(name, _)| is_wanted(name))
+    alike.filter(move |(name, _)| is_wanted(name)).map(|(name, series)| (name, &**series))
 }
 
 /// Adds up the series of a service and its instances, or of all services.
-fn sum(all: &BTreeMap<ServiceName, Series>, service: Option<&ServiceName>, unix_ms: u64) -> Vec<Stretch> {
+fn sum(all: &BTreeMap<ServiceName, Box<Series>>, service: Option<&ServiceName>, unix_ms: u64) -> Vec<Stretch> {
     series::sum(selected(all, service).flat_map(|(_, series)| series.stretches(unix_ms)))
 }
 

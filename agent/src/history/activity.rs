@@ -2,9 +2,8 @@
 //!
 //! Nothing is recorded per call. When a bucket ends, the increase of each service's totals is stored. Buckets start at
 //! multiples of their length on the wall clock as of the agent's start, so those of all hosts line up. An empty bucket
-//! takes no memory, and a service that is called all the time takes 1.5 KB.
+//! takes no memory, and the others about ten bytes each.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::host_report::{BUCKET_MS, BUCKETS, Buckets};
@@ -27,8 +26,8 @@ struct Recent {
     serial: u32,
     /// Its totals at that time.
     before: Counts,
-    /// Oldest first.
-    finished: VecDeque<Bucket>,
+    /// The encoded buckets, oldest first.
+    finished: Vec<u8>,
 }
 
 /// Succeeded, failed and rejected calls, those that would have been rejected, timed calls, and their microseconds.
@@ -66,11 +65,16 @@ impl Activity {
         let number = self.current;
         for (slot, service) in services.taken() {
             let (recent, counts) = (self.recent(slot, service), counts(&service.totals));
-            while recent.finished.front().is_some_and(|oldest| number.wrapping_sub(oldest.number) as usize >= BUCKETS) {
-                recent.finished.pop_front();
+            let mut kept = &recent.finished[..];
+            while let Some((oldest, rest)) = Bucket::decode(kept)
+                && number.wrapping_sub(oldest.number) as usize >= BUCKETS
+            {
+                kept = rest;
             }
+            let expired = recent.finished.len() - kept.len();
+            recent.finished.drain(..expired);
             if counts != recent.before {
-                recent.finished.push_back(Bucket::between(number, recent.before, counts));
+                Bucket::between(number, recent.before, counts).encode(&mut recent.finished);
                 recent.before = counts;
             } else if recent.finished.is_empty() {
                 recent.finished.shrink_to_fit();
@@ -94,7 +98,9 @@ impl Activity {
             let recent = self.services.get(slot.index()).filter(|recent| recent.serial == service.serial);
             let before = recent.map(|recent| recent.before).unwrap_or_default();
             let current = Bucket::between(self.current, before, counts(&service.totals));
-            for bucket in recent.into_iter().flat_map(|recent| &recent.finished).chain([&current]) {
+            let oldest = recent.and_then(|recent| Bucket::decode(&recent.finished));
+            let finished = std::iter::successors(oldest, |(_, rest)| Bucket::decode(rest));
+            for bucket in finished.map(|(bucket, _)| bucket).chain([current]) {
                 let Some(sum) = sums.get_mut(self.current.wrapping_sub(bucket.number) as usize) else { continue };
                 let [succeeded, failed, rejected, would_reject] = bucket.calls.map(u64::from);
                 let timed = if bucket.mean_us == 0 { 0 } else { succeeded + failed };
@@ -137,9 +143,63 @@ impl Bucket {
         let mean_us = took_us.checked_div(timed).map_or(0, |mean| narrow(mean.max(1)));
         Self { number, calls: [succeeded, failed, rejected, would_reject].map(narrow), mean_us }
     }
+
+    /// Appends each field as LEB128: seven bits in a byte, whose highest bit says that more follow.
+    fn encode(self, bytes: &mut Vec<u8>) {
+        if bytes.capacity() - bytes.len() < ENCODED_MAX {
+            bytes.reserve_exact(2 * ENCODED_MAX);
+        }
+        for mut field in [self.number, self.mean_us].into_iter().chain(self.calls) {
+            while field >= 0x80 {
+                bytes.push(field as u8 | 0x80);
+                field >>= 7;
+            }
+            bytes.push(field as u8);
+        }
+    }
+
+    /// Returns the first bucket and the bytes after it, or `None` at the end.
+    fn decode(mut bytes: &[u8]) -> Option<(Self, &[u8])> {
+        let mut fields = [0; FIELDS];
+        for field in &mut fields {
+            for shift in (0..u32::BITS).step_by(7) {
+                let byte = *bytes.split_off_first()?;
+                *field |= u32::from(byte & 0x7f) << shift;
+                if byte < 0x80 {
+                    break;
+                }
+            }
+        }
+        let [number, mean_us, calls @ ..] = fields;
+        Some((Self { number, calls, mean_us }, bytes))
+    }
 }
 
 fn counts(totals: &Totals) -> Counts {
     let Totals { ended, rejected, would_refuse, timed, took_us, .. } = *totals;
     [ended.succeeded + ended.ignored, ended.unsuccessful(), rejected, would_refuse, timed, took_us]
+}
+
+/// The numbers in a [`Bucket`], and the most bytes that they take.
+const FIELDS: usize = 6;
+const ENCODED_MAX: usize = FIELDS * 5;
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn bucket_is_decoded_unchanged(
+            fields in prop::array::uniform6((0_u32..32).prop_flat_map(|bits| 0..=u32::MAX >> bits)),
+        ) {
+            let [number, mean_us, calls @ ..] = fields;
+            let mut bytes = Vec::new();
+            Bucket { number, calls, mean_us }.encode(&mut bytes);
+            let (bucket, rest) = Bucket::decode(&bytes).unwrap();
+            prop_assert_eq!((bucket.number, bucket.mean_us, bucket.calls, rest.len()), (number, mean_us, calls, 0));
+        }
+    }
 }

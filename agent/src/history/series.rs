@@ -2,7 +2,7 @@
 //!
 //! There are four independent rows of buckets (*stretches* in the protocol): 12 of five minutes, 24 of an hour, 7 of a
 //! day, 5 of a week. They are aligned to the wall clock (UTC), so the buckets of all hosts line up. An empty bucket
-//! takes no memory, and finished ones are kept encoded: a service that is called all the time takes about 1.7 KB.
+//! takes no memory, and finished ones are kept encoded.
 //!
 //! The clock never decides what is dropped. A row drops its least recently used bucket when it is full, so a wrong clock
 //! only hides history until it is corrected.

@@ -85,6 +85,9 @@ impl Ages {
                 self.overdue_len -= usize::from(is_overdue);
             }
         }
+        if self.cohorts.is_empty() {
+            self.cohorts.shrink_to(IDLE_CAPACITY);
+        }
         overdue
     }
 
@@ -117,6 +120,9 @@ const RESOLUTION: Duration = Duration::from_millis(10);
 
 /// Enough for ages between 10 ms and an hour to be within a tenth.
 const COHORTS_MAX: usize = 255;
+
+/// The room that stays when no call is in flight. The rest was needed for a hang or a burst.
+const IDLE_CAPACITY: usize = 16;
 
 #[cfg(test)]
 mod tests {

@@ -2,15 +2,21 @@
 //!
 //! Each power of two has 32 buckets of one width, so a bucket is at most 1/32 of its values wide and its middle at most
 //! 1/64 away from them. It counts microseconds, and caps durations at 71 minutes.
+//!
+//! A service has about ten of these, which makes them the largest part of its memory. So a count takes only as many bytes
+//! as the largest one needs.
 
+use std::ops::Range;
 use std::time::Duration;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Durations {
+    /// The blocks of buckets from the shortest duration seen to the longest. Each count is little-endian.
+    counts: Box<[u8]>,
     /// The number of the first bucket that is kept.
-    first: usize,
-    /// From the shortest duration seen to the longest.
-    counts: Vec<u32>,
+    first: u16,
+    /// A count takes `1 << scale` bytes.
+    scale: u8,
     total: u64,
 }
 
@@ -20,15 +26,14 @@ impl Durations {
     }
 
     pub fn merge(&mut self, other: &Self) {
-        for (index, count) in other.counts.iter().enumerate().filter(|(_, count)| **count > 0) {
-            self.add(other.first + index, *count);
+        for (bucket, count) in other.counts_from(0) {
+            self.add(bucket, count);
         }
     }
 
     /// The non-empty buckets: a duration in each, and the number of its calls. Noting them rebuilds the histogram.
     pub fn buckets(&self) -> impl Iterator<Item = (Duration, u32)> {
-        let buckets = (self.first..).zip(&self.counts).filter(|(_, count)| **count > 0);
-        buckets.map(|(bucket, count)| (middle_of(bucket), *count))
+        self.counts_from(0).map(|(bucket, count)| (middle_of(bucket), count))
     }
 
     pub fn total(&self) -> u64 {
@@ -37,7 +42,7 @@ impl Durations {
 
     /// Returns the number of calls that took longer.
     pub fn above(&self, limit: Duration) -> u64 {
-        self.counts.iter().skip((bucket_of(limit) + 1).saturating_sub(self.first)).map(|count| u64::from(*count)).sum()
+        self.counts_from(bucket_of(limit) + 1).map(|(_, count)| u64::from(count)).sum()
     }
 
     pub fn mean(&self) -> Option<Duration> {
@@ -61,28 +66,80 @@ impl Durations {
     pub fn quantile(&self, per_mille: u32) -> Option<Duration> {
         let wanted = (self.total * u64::from(per_mille.min(1_000))).div_ceil(1_000).max(1);
         let mut seen = 0;
-        let index = self.counts.iter().position(|count| {
+        let found = self.counts_from(0).find(|(_, count)| {
             seen += u64::from(*count);
             seen >= wanted
         });
-        index.map(|index| middle_of(self.first + index))
+        found.map(|(bucket, _)| middle_of(bucket))
+    }
+
+    fn kept(&self) -> Range<usize> {
+        let first = usize::from(self.first);
+        first..first + (self.counts.len() >> self.scale)
+    }
+
+    /// The numbers and counts of the non-empty buckets, from `lowest` on.
+    fn counts_from(&self, lowest: usize) -> impl Iterator<Item = (usize, u32)> {
+        let Range { start, end } = self.kept();
+        let mut bucket = start.max(lowest);
+        std::iter::from_fn(move || {
+            while bucket < end {
+                let count = self.count_at(bucket - start);
+                bucket += 1;
+                if count > 0 {
+                    return Some((bucket - 1, count));
+                }
+            }
+            None
+        })
+    }
+
+    fn count_at(&self, index: usize) -> u32 {
+        let (bytes, at) = (&self.counts, index << self.scale);
+        match self.scale {
+            0 => bytes[at].into(),
+            1 => u16::from_le_bytes([bytes[at], bytes[at + 1]]).into(),
+            _ => u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]),
+        }
+    }
+
+    /// The bucket must be kept, and the count must fit.
+    fn set(&mut self, bucket: usize, count: u32) {
+        let (at, bytes) = ((bucket - usize::from(self.first)) << self.scale, count.to_le_bytes());
+        match self.scale {
+            0 => self.counts[at] = bytes[0],
+            1 => self.counts[at..at + 2].copy_from_slice(&bytes[..2]),
+            _ => self.counts[at..at + 4].copy_from_slice(&bytes),
+        }
     }
 
     fn add(&mut self, bucket: usize, count: u32) {
-        if self.counts.is_empty() {
-            self.first = bucket;
+        let kept = self.kept();
+        let is_kept = kept.contains(&bucket);
+        let before = if is_kept { self.count_at(bucket - kept.start) } else { 0 };
+        let after = before.saturating_add(count);
+        let scale = u8::from(after > u8::MAX.into()) + u8::from(after > u16::MAX.into());
+        if !is_kept || scale > self.scale {
+            self.grow(bucket, scale.max(self.scale));
         }
-        if bucket < self.first {
-            self.counts.splice(0..0, std::iter::repeat_n(0, self.first - bucket));
-            self.first = bucket;
+        self.set(bucket, after);
+        self.total += u64::from(after - before);
+    }
+
+    /// Makes room for the block of a bucket, and for counts of this scale.
+    #[cold]
+    fn grow(&mut self, bucket: usize, scale: u8) {
+        let block = bucket / BLOCK * BLOCK;
+        let kept = if self.counts.is_empty() { block..block } else { self.kept() };
+        let (first, end) = (kept.start.min(block), kept.end.max(block + BLOCK));
+        let counts = vec![0; (end - first) << scale].into();
+        let mut grown = Self { counts, first: first as u16, scale, total: self.total };
+        if scale == self.scale {
+            grown.counts[(kept.start - first) << scale..][..self.counts.len()].copy_from_slice(&self.counts);
+        } else {
+            self.counts_from(0).for_each(|(bucket, count)| grown.set(bucket, count));
         }
-        let index = bucket - self.first;
-        if index >= self.counts.len() {
-            self.counts.resize(index + 1, 0);
-        }
-        let count = count.min(u32::MAX - self.counts[index]);
-        self.counts[index] += count;
-        self.total += u64::from(count);
+        *self = grown;
     }
 }
 
@@ -102,6 +159,9 @@ fn middle_of(bucket: usize) -> Duration {
 
 /// 2^5 buckets for each power of two.
 const BITS: u32 = 5;
+
+/// Buckets are allocated in blocks, so that few calls cause an allocation.
+const BLOCK: usize = 16;
 
 #[cfg(test)]
 mod tests {
@@ -140,6 +200,22 @@ mod tests {
                 prop_assert_eq!(sent, of_one_host);
             }
             prop_assert_eq!(merged, whole);
+        }
+
+        #[test]
+        fn counts_of_every_size_are_exact(
+            notes in prop::collection::vec((0_usize..200, (0_u32..32).prop_flat_map(|bits| 1..=u32::MAX >> bits)), 1..100),
+        ) {
+            let (mut durations, mut expected) = (Durations::default(), std::collections::BTreeMap::new());
+            for (bucket, calls) in notes {
+                durations.note(middle_of(bucket), calls);
+                let count: &mut u32 = expected.entry(middle_of(bucket)).or_default();
+                *count = count.saturating_add(calls);
+            }
+            let above = |limit| expected.iter().filter(|(took, _)| **took > limit).map(|(_, count)| u64::from(*count));
+            prop_assert_eq!(durations.above(middle_of(100)), above(middle_of(100)).sum::<u64>());
+            prop_assert_eq!(durations.total(), expected.values().copied().map(u64::from).sum::<u64>());
+            prop_assert_eq!(Vec::from_iter(durations.buckets()), Vec::from_iter(expected));
         }
     }
 

@@ -27,7 +27,7 @@ use crate::time::MonoTime;
 /// Failed calls of this host, by service.
 #[derive(Clone, Debug, Default)]
 pub struct Failures {
-    services: BTreeMap<ServiceName, ServiceFailures>,
+    services: BTreeMap<ServiceName, Box<ServiceFailures>>,
     /// The services with recent failures.
     watched: BTreeSet<ServiceName>,
     pub lists: ExceptionLists,

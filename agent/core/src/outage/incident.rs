@@ -214,6 +214,7 @@ impl Incidents {
             let index = self.list.iter().take(INCIDENTS_KEPT - 1).position(is_minor);
             self.list.remove(index.unwrap_or(0));
         }
+        self.list.reserve_exact(1);
         self.list.push_back(incident);
     }
 

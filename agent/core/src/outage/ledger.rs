@@ -34,7 +34,7 @@ use pauses::Pauses;
 /// The accounts of all services that have one.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
-    accounts: BTreeMap<ServiceName, Account>,
+    accounts: BTreeMap<ServiceName, Box<Account>>,
     /// The services that are in an incident.
     ongoing: BTreeSet<ServiceName>,
     /// Those, and the services that have not been seen healthy since their last trouble.
@@ -105,7 +105,7 @@ impl Ledger {
 
     /// The `limit` most relevant incidents, newest first.
     pub fn incidents(&self, now: MonoTime, of: IncidentsOf<'_>, limit: usize) -> Vec<(&ServiceName, Incident)> {
-        let accounts: Vec<(&ServiceName, &Account)> = match of {
+        let accounts: Vec<(&ServiceName, _)> = match of {
             IncidentsOf::All => self.accounts.iter().collect(),
             IncidentsOf::Service(service) => self.accounts.get_key_value(service).into_iter().collect(),
             IncidentsOf::ServiceAndInstances(service) => {
