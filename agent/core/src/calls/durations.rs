@@ -212,7 +212,7 @@ mod tests {
                 let count: &mut u32 = expected.entry(middle_of(bucket)).or_default();
                 *count = count.saturating_add(calls);
             }
-            let above = |limit| expected.iter().filter(|(took, _)| **took > limit).map(|(_, count)| u64::from(*count));
+            let above = |limit| expected.iter().filter(move |(took, _)| **took > limit).map(|(_, count)| u64::from(*count));
             prop_assert_eq!(durations.above(middle_of(100)), above(middle_of(100)).sum::<u64>());
             prop_assert_eq!(durations.total(), expected.values().copied().map(u64::from).sum::<u64>());
             prop_assert_eq!(Vec::from_iter(durations.buckets()), Vec::from_iter(expected));

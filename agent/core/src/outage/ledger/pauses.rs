@@ -56,7 +56,9 @@ impl Ledger {
     /// Whether it is an instance that had trouble, and that nobody has tried to call since.
     pub fn is_retired(&self, view: &Service) -> bool {
         let is_idle = |account: &Account| account.pauses.idle.is_some() && account.pauses.attempts == attempts(view);
-        view.parent.is_some() && !view.state().is_overridden() && self.accounts.get(&view.name).is_some_and(is_idle)
+        view.parent.is_some()
+            && !view.state().is_overridden()
+            && self.accounts.get(&view.name).is_some_and(|account| is_idle(account))
     }
 
     /// The services that need [`Self::review_pause`].
@@ -76,7 +78,9 @@ impl Ledger {
         let view = host.services.at(slot);
         self.resume(now, view);
         let (is_ongoing, is_closed) = (self.ongoing.contains(service), view.state() == StateKind::Closed);
-        let Some(Account { pauses, incidents, .. }) = self.accounts.get_mut(service) else { return false };
+        let Some(Account { pauses, incidents, .. }) = self.accounts.get_mut(service).map(Box::as_mut) else {
+            return false;
+        };
         let (count, served) = (host.failures.count(view), host.served(view));
         let is_waiting = view.in_flight_total > 0 || host.symptoms.at(now, slot, view).waiting > 0;
         if pauses.attempts != attempts(view) || pauses.idle.is_none() && (is_waiting || view.state().is_overridden()) {
@@ -139,7 +143,9 @@ impl Ledger {
 
     /// Notes the first attempt after a long pause. It must precede whatever that call adds to an incident.
     pub(super) fn resume(&mut self, now: MonoTime, view: &Service) {
-        let Some(Account { pauses, incidents, .. }) = self.accounts.get_mut(&view.name) else { return };
+        let Some(Account { pauses, incidents, .. }) = self.accounts.get_mut(&view.name).map(Box::as_mut) else {
+            return;
+        };
         let Some(count) = pauses.idle.filter(|_| pauses.attempts != attempts(view)) else { return };
         incidents.end_by(pauses.active_at);
         pauses.record(now, view);
