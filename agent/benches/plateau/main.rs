@@ -22,7 +22,7 @@ fn main() {
     }
     let filter = std::env::args().skip(1).find(|argument| !argument.starts_with('-')).unwrap_or_default();
     let healthy = Workload { services: 8, callers: 1, peers: 0, outages: (0, DAY) };
-    let troubled = Workload { outages: (healthy.services, DAY * 6), ..healthy };
+    let troubled = Workload { services: 32, outages: (32, DAY * 6), ..healthy };
     println!("{:<30}{:>10}{:>10}{:>10}", "bytes per service after", "30 min", "8 weeks", "16 weeks");
     for (name, workload) in [
         ("memory, healthy", healthy),

@@ -109,13 +109,18 @@ fn probes_and_the_ramp_name_the_trip_and_the_record_outlasts_a_restart() {
     assert_eq!(rejection.reason.text, "10 failures in a row (limit 10); 1 probe in flight (the limit)");
     assert_eq!(counts(&stand), [("consecutive_failures".into(), 5, true)], "a quiet caller's outage is one period");
 
+    // Only a busy service needs a ramp.
+    for _ in 0..20 {
+        stand.pass(STEP);
+        reject_by_page(&mut stand, &mut client, S, 50);
+    }
     stand.report(&mut client, probe, CallReport::success());
     reject_by_page(&mut stand, &mut client, S, 9);
     let ramp = periods(&stand).remove(0).cause;
     assert!(ramp.as_ref().unwrap().text.starts_with("10 failures in a row (limit 10); recovering: 10 %"), "{ramp:?}");
     assert!(facts(ramp).contains("/ ramp: "));
     stand.pass(6 * SECOND);
-    assert_eq!(counts(&stand), [("ramping".into(), 9, false), ("consecutive_failures".into(), 5, false)]);
+    assert_eq!(counts(&stand), [("ramping".into(), 9, false), ("consecutive_failures".into(), 1_005, false)]);
     assert!(limit_events(&mut stand, &mut client).is_empty(), "transitions are the events of a trip");
 
     let (saved, before) = (stand.saved(), periods(&stand));

@@ -15,7 +15,7 @@ use crate::core::name::ServiceName;
 pub struct Evidence<'a> {
     /// The figures are the mean over these. There is at least one.
     pub(super) likely: Vec<ScoredCalls<'a>>,
-    /// Samples at the limits of what the records allow. They can only rule a policy out.
+    /// Samples at the limits of what the records allow. They count against a policy, but not in its figures.
     pub(super) extreme: Vec<ScoredCalls<'a>>,
     /// What really happened, if other hosts had a part in it.
     pub(super) recorded: Option<RecordedCost>,

@@ -241,7 +241,7 @@ impl Sample {
 
 /// For each sample, how many standard errors its failure rate lies from the recorded one, and which share of the unseen
 /// calls belongs to the outage.
-const SAMPLES: [(f64, f64); 6] = [(0.0, 0.0), (0.0, 0.25), (0.0, 0.5), (0.0, 0.75), (-1.5, 0.5), (1.5, 1.0)];
+const SAMPLES: [(f64, f64); 6] = [(0.0, 0.0), (0.0, 0.25), (0.0, 0.5), (0.0, 0.75), (-2.5, 0.5), (2.5, 1.0)];
 const LIKELY_SAMPLES: usize = 4;
 
 /// The failures that must have been seen: as many as trip the default policy.

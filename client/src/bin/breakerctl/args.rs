@@ -65,7 +65,7 @@ pub(crate) enum Verb {
     },
     /// Live view of the services of all hosts (q to quit)
     Top,
-    /// Explain a service's state, why its calls are rejected, and which setting governs that
+    /// Explain a service's state, and why its calls are rejected
     Explain {
         service: String,
         /// Explain the rejections at this time in the last 7 days, such as 14:03, 2026-12-30T14:03:07Z or "10m ago"
