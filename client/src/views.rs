@@ -20,7 +20,7 @@ pub use history::{
     ShadowCalls, Step,
 };
 pub use pools::{PoolService, PoolSummary};
-pub use rejections::{GoverningSetting, RejectionCause, RejectionPeriod, Rejections};
+pub use rejections::{GoverningSetting, RecordGap, RejectionCause, RejectionPeriod, Rejections};
 pub use services::{
     CallCounts, Caller, ClusterEvent, HostLane, HostSummary, HostVerdict, HostsView, Rates, ServiceSummary,
     ServiceView, ServicesView, StateChange, Traffic, Verdict, VerdictCounts,

@@ -108,10 +108,11 @@ impl Driver {
 
     /// The retained periods of a service, and the cause of the rejection that a call would get now.
     pub(super) fn rejections_of(&self, now: MonoTime, service: &str) -> Rejections {
-        let cause = Cause::find(self.engine.services(), service, RejectedBy::Client).filter(|cause| !cause.is_guess());
+        let cause = Cause::find(self.engine.services(), service, RejectedBy::Client).filter(Cause::rejects_next_calls);
         Rejections {
             current: cause.map(|cause| self.describe_cause(now, &cause)),
             periods: self.rejections.of(service).cloned().collect(),
+            gaps: self.rejections.gaps().to_vec(),
             complete_since_ms: self.rejections.complete_since_ms(self.engine.unix_ms(now)),
         }
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use breaker_client::text::plural;
+use breaker_client::views::RecordGap;
 
 use super::Driver;
 use super::convert::drills;
@@ -136,7 +137,8 @@ impl Driver {
         let life = if saved.ended { saved.life } else { self.engine.identity.incarnation };
         self.events.restore(life, saved.told, saved.events, away);
         if let Some(rejections) = saved.rejections {
-            self.rejections = RejectionLog::restore(rejections);
+            let gap = RecordGap { from_ms: saved.at_ms, until_ms: self.engine.unix_ms(now) };
+            self.rejections = RejectionLog::restore(rejections, gap);
         }
         self.drills.restore(saved.drills.into_iter().map(|report| drills::restored(report, away)).collect());
         for mut service in saved.services {

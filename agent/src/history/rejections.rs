@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use breaker_client::views::{RejectionCause, RejectionPeriod};
+use breaker_client::views::{RecordGap, RejectionCause, RejectionPeriod};
 use serde::{Deserialize, Serialize};
 
 use crate::core::name::{levels, top_of};
@@ -21,12 +21,14 @@ pub struct RejectionLog {
     next: u64,
     /// When recording began, or the last rejection of a period that was dropped early.
     complete_since_ms: u64,
+    gaps: Vec<RecordGap>,
 }
 
 /// The log as the state file has it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedRejections {
     pub complete_since_ms: u64,
+    pub gaps: Vec<RecordGap>,
     /// Each period after its number.
     pub periods: Vec<(u64, RejectionPeriod)>,
 }
@@ -36,9 +38,13 @@ impl RejectionLog {
         Self { complete_since_ms: unix_ms, ..Self::default() }
     }
 
-    /// Restored periods have ended.
-    pub fn restore(saved: SavedRejections) -> Self {
-        let mut log = Self::since(saved.complete_since_ms);
+    /// Restored periods have ended. `gap` is the time from the last save to the agent's start.
+    pub fn restore(saved: SavedRejections, gap: RecordGap) -> Self {
+        let mut log = Self { gaps: saved.gaps, ..Self::since(saved.complete_since_ms) };
+        log.gaps.push(gap);
+        for dropped in log.gaps.drain(..log.gaps.len().saturating_sub(GAPS_MAX)) {
+            log.complete_since_ms = log.complete_since_ms.max(dropped.until_ms);
+        }
         for (number, period) in saved.periods {
             log.next = log.next.max(number);
             log.insert(RejectionPeriod { is_ongoing: false, ..period });
@@ -48,7 +54,7 @@ impl RejectionLog {
 
     pub fn saved(&self) -> SavedRejections {
         let periods = self.periods.iter().map(|(number, period)| (*number, period.clone())).collect();
-        SavedRejections { complete_since_ms: self.complete_since_ms, periods }
+        SavedRejections { complete_since_ms: self.complete_since_ms, gaps: self.gaps.clone(), periods }
     }
 
     /// Adds calls to the ongoing period with this code. Returns whether there is one.
@@ -114,6 +120,10 @@ impl RejectionLog {
         periods.filter(move |period| is_within(&period.service, service) || is_within(service, &period.service))
     }
 
+    pub fn gaps(&self) -> &[RecordGap] {
+        &self.gaps
+    }
+
     pub fn complete_since_ms(&self, unix_ms: u64) -> u64 {
         self.complete_since_ms.max(unix_ms.saturating_sub(RETENTION_MS))
     }
@@ -159,8 +169,10 @@ impl RejectionLog {
 /// A week, so that a weekend's rejections can still be explained.
 const RETENTION_MS: u64 = 7 * 86_400_000;
 
-/// About 1.5 MB.
+/// Each takes less than a kilobyte.
 const PERIODS_MAX: usize = 2_048;
+
+const GAPS_MAX: usize = 32;
 
 #[cfg(test)]
 mod tests {
@@ -199,7 +211,7 @@ mod tests {
         let mut log = RejectionLog::default();
         add_ended(&mut log, 10, "pay");
         log.expire(10 + RETENTION_MS);
-        assert_eq!(RejectionLog::restore(log.saved()), log);
+        assert_eq!(RejectionLog::restore(log.saved(), RecordGap::default()).periods, log.periods);
         assert_eq!(starts(&log, "pay"), [10]);
         log.expire(11 + RETENTION_MS);
         assert_eq!((starts(&log, "pay"), log.complete_since_ms(11 + RETENTION_MS)), (vec![], 11));

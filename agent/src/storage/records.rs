@@ -9,7 +9,7 @@
 //! impact/P/NAME    the same for what its breaker saved, or would have in shadow mode
 //! incidents/NAME   a service's incidents
 //! overrides/N      a shard of the override register
-//! rejections       the time from which the log of rejections is complete
+//! rejections       the time from which the log of rejections is complete, and its gaps
 //! rejections/N     16 periods of rejections, from number 16 N on
 //! saved_at         the wall-clock time of the last write
 //! service/NAME     a service's breaker and counts
@@ -90,8 +90,8 @@ pub(super) fn encode(mut page: Saved, has_agent: bool) -> (Vec<Record>, Vec<Serv
         records.extend(page.cluster.iter().map(|cluster| Record::json("cluster".to_owned(), cluster)));
         page.drills.iter_mut().for_each(|drill| to_time(&mut drill.ago_ms, at_ms));
         records.push(Record::json("drills".to_owned(), &page.drills));
-        if let Some(SavedRejections { complete_since_ms, periods }) = &page.rejections {
-            records.push(Record::json("rejections".to_owned(), complete_since_ms));
+        if let Some(SavedRejections { complete_since_ms, gaps, periods }) = &page.rejections {
+            records.push(Record::json("rejections".to_owned(), &(complete_since_ms, gaps)));
             for chunk in periods.chunk_by(|one, other| one.0 / PERIODS_PER_RECORD == other.0 / PERIODS_PER_RECORD) {
                 records.push(Record::json(format!("rejections/{:020}", chunk[0].0 / PERIODS_PER_RECORD), &chunk));
             }
@@ -215,7 +215,10 @@ impl Decoder {
                 shard.ages_ms().for_each(|time| to_age(time, at_ms));
                 self.saved.shards.push(shard);
             }
-            ("rejections", "") => self.saved.rejections.get_or_insert_default().complete_since_ms = from_json(value)?,
+            ("rejections", "") => {
+                let log = self.saved.rejections.get_or_insert_default();
+                (log.complete_since_ms, log.gaps) = from_json(value)?;
+            }
             ("rejections", _) => self.saved.rejections.get_or_insert_default().periods.append(&mut from_json(value)?),
             ("service", name) => {
                 let mut read: SavedService = from_json(value)?;

@@ -183,7 +183,10 @@ fn why(summary: &Summary<'_>, events: &[RecordedEvent]) -> Option<String> {
         _ if service.is_degraded() => Some(format!(
             "{recent}. Rejecting calls did not help, so the breaker is tolerating failures and stops only retries."
         )),
-        (State::Closed, None) => Some(format!("{recent}. The breaker is closed.")),
+        // After a restart, `since_ms` counts from the agent's start.
+        (State::Closed, reason) if reason.as_ref().is_none_or(|reason| reason.code == "before_restart") => {
+            Some(format!("{recent}. The breaker is closed."))
+        }
         (State::Closed, Some(reason)) => {
             Some(format!("{recent}. The breaker closed {} ago: {}.", brief(service.since_ms), plain(reason)))
         }

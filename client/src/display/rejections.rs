@@ -11,7 +11,7 @@ pub(crate) fn latest(service: &str, own: &Rejections, peers: &[&HostLane]) -> Ve
     let ongoing: Vec<_> = own.periods.iter().filter(|period| period.is_ongoing).take(ONGOING_MAX).collect();
     let mut sentences: Vec<String> = match &own.current {
         _ if !ongoing.is_empty() => ongoing.iter().flat_map(|of| describer.period("This host", of)).collect(),
-        Some(current) => cause(current),
+        Some(current) => [vec![format!("This host would reject calls: {}.", current.text)], cause(current)].concat(),
         None => own.periods.first().map(|of| describer.period("This host last", of)).unwrap_or_default(),
     };
     let rejecting = peers.iter().filter_map(|lane| Some((lane.node.as_str(), lane.rejections.first()?)));

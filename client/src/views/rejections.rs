@@ -10,8 +10,20 @@ pub struct Rejections {
     pub current: Option<RejectionCause>,
     /// The retained periods, newest first.
     pub periods: Vec<RejectionPeriod>,
-    /// No period after this time is missing. In milliseconds since 1970.
+    /// No period after this time is missing, except in the gaps. In milliseconds since 1970.
     pub complete_since_ms: u64,
+    /// The restarts of the agent, oldest first.
+    pub gaps: Vec<RecordGap>,
+}
+
+/// The time from an agent's last save to its next start, in milliseconds since 1970.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
+pub struct RecordGap {
+    /// Its start.
+    pub from_ms: u64,
+    /// Its end.
+    pub until_ms: u64,
 }
 
 /// A period in which a host rejected calls for one reason.
@@ -59,7 +71,7 @@ pub struct RejectionCause {
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct GoverningSetting {
-    /// A key of `circuit_breaker`, the agent's key `drills`, or `workers` for the size of a caller's pool.
+    /// A key of `circuit_breaker`, the agent's key `drills`, `override`, or `workers` for the size of a caller's pool.
     pub key: String,
     /// Its value.
     pub value: String,

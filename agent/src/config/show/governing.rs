@@ -13,21 +13,27 @@ impl Config {
         let mut policy = Listing { notes: Vec::new(), lines: Vec::new() };
         let complete = self.services.interactions(service).layer.completed_by(self.services.effective(service).layer());
         self.push_layer(&mut policy, &[], &complete);
-        keys.iter().filter_map(|key| policy.setting(key).or_else(|| self.show_host().setting(key))).collect()
+        let settings = |key: &String| match policy.settings(key) {
+            none if none.is_empty() => self.show_host().settings(key),
+            settings => settings,
+        };
+        keys.iter().flat_map(settings).collect()
     }
 }
 
 impl Listing {
-    fn setting(&self, key: &str) -> Option<GoverningSetting> {
-        // The name of a kind may contain dots.
-        let is_wanted = |line: &&ListingLine| key.starts_with(&line.path[0]) && line.path.join(".") == key;
-        let line = self.lines.iter().find(is_wanted)?;
-        let value = line.shown.json();
-        Some(GoverningSetting {
-            key: key.to_owned(),
-            value: value.as_str().map_or_else(|| value.to_string(), str::to_owned),
-            source: line.source.clone(),
-            layer: line.layer.clone(),
-        })
+    /// The value of a key, or the values below it if it is a map.
+    fn settings(&self, key: &str) -> Vec<GoverningSetting> {
+        let setting = |line: &ListingLine| {
+            let (path, value) = (line.path.join("."), line.shown.json());
+            let is_wanted = path.strip_prefix(key).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
+            is_wanted.then(|| GoverningSetting {
+                key: path,
+                value: value.as_str().map_or_else(|| value.to_string(), str::to_owned),
+                source: line.source.clone(),
+                layer: line.layer.clone(),
+            })
+        };
+        self.lines.iter().filter(|line| key.starts_with(&line.path[0])).filter_map(setting).collect()
     }
 }

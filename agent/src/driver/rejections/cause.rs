@@ -8,6 +8,7 @@ use breaker_client::wire::workers::SizeSource;
 use super::RejectedBy;
 use crate::core::breaker::state::StateKind;
 use crate::core::name::levels;
+use crate::core::policy::Rate;
 use crate::core::reason::Reason;
 use crate::core::rule::Rule;
 use crate::core::services::{Service, Services};
@@ -75,6 +76,11 @@ impl<'a> Cause<'a> {
         !matches!(self.kind, CauseKind::State(_))
     }
 
+    /// A ramp at its full share rejects only what exceeds its limit on calls in flight.
+    pub(super) fn rejects_next_calls(&self) -> bool {
+        !self.is_guess() && self.by.breaker.ramp().is_none_or(|ramp| ramp.share() < Rate::ALL)
+    }
+
     pub(super) fn is_guess(&self) -> bool {
         matches!(self.kind, CauseKind::Unconfirmed)
     }
@@ -104,6 +110,12 @@ impl Driver {
             _ => None,
         };
         settings.splice(..0, pool.map(pool_size));
+        settings.extend((by.state() == StateKind::ForcedOpen).then(|| GoverningSetting {
+            key: "override".to_owned(),
+            value: "force-open".to_owned(),
+            source: format!("an operator's command; breakerctl force-close {} removes it", by.name),
+            layer: None,
+        }));
         RejectionCause { code: cause.code().to_owned(), text, measured, limit, settings }
     }
 }

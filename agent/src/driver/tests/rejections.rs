@@ -118,7 +118,7 @@ fn probes_and_the_ramp_name_the_trip_and_the_record_outlasts_a_restart() {
     reject_by_page(&mut stand, &mut client, S, 9);
     let ramp = periods(&stand).remove(0).cause;
     assert!(ramp.as_ref().unwrap().text.starts_with("10 failures in a row (limit 10); recovering: 10 %"), "{ramp:?}");
-    assert!(facts(ramp).contains("/ ramp: "));
+    assert!(facts(ramp).contains("/ ramp.steps: "));
     stand.pass(6 * SECOND);
     assert_eq!(counts(&stand), [("ramping".into(), 9, false), ("consecutive_failures".into(), 1_005, false)]);
     assert!(limit_events(&mut stand, &mut client).is_empty(), "transitions are the events of a trip");
@@ -127,6 +127,7 @@ fn probes_and_the_ramp_name_the_trip_and_the_record_outlasts_a_restart() {
     let mut next = Stand::with("circuit_breaker: {failure_threshold: 99}");
     next.driver = next.driver.restored(saved, SECOND);
     assert_eq!(periods(&next), before, "the settings are those of that time");
+    assert_eq!(next.driver.rejections_of(next.now, S).gaps.len(), 1, "rejections since the last save are unknown");
 }
 
 #[test]

@@ -38,7 +38,7 @@ pub enum NoAdvice {
     Uncounted,
     #[error("too few calls failed to compare policies")]
     FewFailures,
-    #[error("the calls hung, and the agent's totals do not show which of the rejected ones would have been answered")]
+    #[error("calls were slow or hung, and the agent's totals do not show which rejected ones would have been answered")]
     Hang,
     #[error("the service was overloaded or throttled calls, and the outcome of each call depended on the others")]
     Overload,

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use breaker_client::queries::Source;
 use breaker_client::rejections::{Describer, time};
 use breaker_client::views::{
-    Coverage, HistoryQuery, IncidentSummary, RejectionPeriod, Rejections, ServiceView, ViewRequest,
+    Coverage, HistoryQuery, IncidentSummary, RecordGap, RejectionPeriod, Rejections, ServiceView, ViewRequest,
 };
 use breaker_client::{AskError, Client};
 use serde::Serialize;
@@ -27,6 +27,8 @@ struct PastRejections {
     /// If there are none, its closest one.
     nearest: Option<RejectionPeriod>,
     complete_since_ms: u64,
+    /// A restart of this host's agent in the window.
+    gap: Option<RecordGap>,
     /// The other hosts that rejected calls in the window.
     hosts: Vec<HostPeriods>,
     /// The cluster's incidents in the window. They also cover departed hosts and earlier releases.
@@ -82,6 +84,7 @@ impl PastRejections {
             periods,
             nearest,
             complete_since_ms: own.complete_since_ms,
+            gap: own.gaps.into_iter().find(|gap| gap.from_ms <= until_ms && from_ms <= gap.until_ms),
             incidents,
         }
     }
@@ -94,7 +97,10 @@ impl PastRejections {
         let this_host = format!("This host, {},", coverage.node);
         let mut describer = Describer::default();
         sentences.extend(self.periods.iter().flat_map(|of| describer.period(&this_host, of)));
-        if self.periods.is_empty() {
+        if let Some(RecordGap { from_ms, until_ms }) = self.gap {
+            let (from, until) = (time(from_ms), time(until_ms));
+            sentences.push(format!("{this_host} has no record from {from} to {until}, because its agent stopped."));
+        } else if self.periods.is_empty() {
             sentences.push(match self.from_ms < self.complete_since_ms {
                 true => {
                     format!("{this_host} has no record of that time: it begins at {}.", time(self.complete_since_ms))
@@ -109,7 +115,8 @@ impl PastRejections {
         }
         let more = self.hosts.len().saturating_sub(HOSTS_MAX) as u64;
         sentences.extend((more > 0).then(|| format!("So did {}.", plural(more, "more host"))));
-        let first_failure = || self.incidents.iter().find_map(|summary| summary.report.incident.noticed_by.as_ref());
+        let mut rejecting = self.incidents.iter().filter(|summary| summary.report.cost.refused > 0);
+        let first_failure = || rejecting.find_map(|summary| summary.report.incident.noticed_by.as_ref());
         let to_ask = self.hosts.first().map(|host| &host.node).or_else(first_failure);
         if let Some(node) = to_ask.filter(|node| **node != coverage.node && self.periods.is_empty()) {
             sentences.push(format!("Each host has its own causes and settings. Run this command on {node}."));

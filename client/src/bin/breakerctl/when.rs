@@ -20,7 +20,7 @@ fn parse_at(text: &str, now: &ZonedDateTime) -> Result<Window, String> {
     let text = text.trim().trim_matches(['[', ']']).replace(" UTC", "Z");
     let expected = "expected a time such as 14:03, \"2026-12-30 14:03:07\", 2026-12-30T14:03:07Z or \"10m ago\"";
     let (at, has_seconds) = match duration::parse(text.trim_end_matches("ago")) {
-        Ok(ago) => (now.timestamp().checked_sub(ago).ok(), false),
+        Ok(ago) => (now.timestamp().checked_sub(ago).ok(), ago.as_secs() % 60 > 0),
         Err(_) if text.contains(':') => (absolute(&text, now), has_seconds(&text)),
         Err(_) => (None, false),
     };
@@ -29,7 +29,9 @@ fn parse_at(text: &str, now: &ZonedDateTime) -> Result<Window, String> {
         return Err(format!("{at} is in the future; a time without an offset is in this host's time zone"));
     }
     let from_ms = u64::try_from(at.as_second()).ok().ok_or(expected)? * 1_000;
-    Ok(Window { from_ms, until_ms: from_ms + if has_seconds { 1_000 } else { 60_000 } })
+    let next_second_ms = (now.timestamp().as_second().unsigned_abs() + 1) * 1_000;
+    let until_ms = (from_ms + if has_seconds { 1_000 } else { 60_000 }).min(next_second_ms);
+    Ok(Window { from_ms, until_ms })
 }
 
 fn absolute(text: &str, now: &ZonedDateTime) -> Option<Timestamp> {
@@ -86,6 +88,8 @@ mod tests {
             ("2026-12-29 14:03:07 -0500", "2026-12-29T19:03:07Z", 1),
             ("[29/Dec/2026:14:03:07 +0200]", "2026-12-29T12:03:07Z", 1),
             ("10m ago", "2026-12-30T13:20:00Z", 60),
+            ("12s ago", "2026-12-30T13:29:48Z", 1),
+            ("14:30", "2026-12-30T13:30:00Z", 1),
             ("2h", "2026-12-30T11:30:00Z", 60),
         ] {
             let from_ms = from.parse::<Timestamp>().unwrap().as_millisecond() as u64;
