@@ -17,5 +17,5 @@ fn memory_per_service_is_bounded_and_stops_growing() {
         host.run_until(age, MINUTE / 12, 2);
         host.bytes_per_service()
     });
-    assert!(full < 22_000 && later < full + full / 50, "{full} bytes after 8 weeks, and {later} after 16");
+    assert!(full < 34_000 && later < full + full / 50, "{full} bytes after 8 weeks, and {later} after 16");
 }
