@@ -109,7 +109,7 @@ impl<'a> Report<'a> {
         let mut lines = vec![format!("{subject} would {}.", effect(&verdict(present)))];
         match (withheld, best) {
             (Some(why), _) => {
-                lines.push(format!("{}: {why}, so there is no advice.", visible(self.evidence.service().as_str())))
+                lines.push(format!("{}: {why}, so there is no advice.", visible(self.evidence.service().as_str())));
             }
             (None, None) => lines.push("best: no breaker: the failures were too few or too scattered".to_owned()),
             (None, Some(YOURS)) => lines.push(format!("best: {YOURS}")),
