@@ -17,7 +17,7 @@ pub enum Case {
     /// The service refuses connections.
     Dies(String),
     Hangs(String),
-    /// Its calls take [`SLOWDOWN`] times their usual mean. Its capacity stays, because no capture knows that.
+    /// Its calls take `SLOWDOWN` times their usual mean. Its capacity stays, because no capture knows that.
     Slow(String),
     LosesHalf(String),
     /// The zone is cut off from all other hosts, and from the services.
