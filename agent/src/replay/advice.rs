@@ -81,14 +81,11 @@ impl Advice {
                 && pairs.all(|(new, old)| !is_clearly_better(old, new, 0))
         };
         let mut better = (0..means.len()).filter(|index| beats(&means[*index], &means[present]));
-        let safe = better.clone().filter(is_never_worse);
-        // Their worst samples decide, so that the advice does not depend on a lucky record. Near ties go to the earlier
-        // candidate.
-        let worst = |index: usize| {
-            let samples = played[index].iter().filter(|_| !evidence.extreme.is_empty());
-            samples.max_by(|one, other| one.cost.total_cmp(&other.cost)).unwrap_or(&means[index])
-        };
-        let unbeaten = safe.clone().find(|one| !safe.clone().any(|other| beats(worst(other), worst(*one))));
+        // A policy that wins by not tripping depends on the failure rate staying below its threshold.
+        let is_supported = |index: &usize| !evidence.is_rate_uncertain || means[*index].trips > 0;
+        let safe = better.clone().filter(is_never_worse).filter(is_supported);
+        // Near ties go to the earlier candidate, so that chance does not decide between them.
+        let unbeaten = safe.clone().find(|one| !safe.clone().any(|other| beats(&means[other], &means[*one])));
 
         let bad = evidence.bad().total();
         let withheld = if evidence.recorded.as_ref().is_some_and(|cost| !cost.is_reproduced_by(&means[present])) {

@@ -15,10 +15,12 @@ use crate::core::name::ServiceName;
 pub struct Evidence<'a> {
     /// The figures are the mean over these. There is at least one.
     pub(super) likely: Vec<ScoredCalls<'a>>,
-    /// Samples at the limits of what the records allow. They count against a policy, but not in its figures.
+    /// Samples at the limits of what the records allow. They can only rule a policy out.
     pub(super) extreme: Vec<ScoredCalls<'a>>,
     /// What really happened, if other hosts had a part in it.
     pub(super) recorded: Option<RecordedCost>,
+    /// Whether the failure rate rests on few outcomes.
+    pub(super) is_rate_uncertain: bool,
 }
 
 /// The failed and lost calls under the policy in use. The outcomes of rejected calls are unknown, hence the range.
@@ -52,7 +54,7 @@ pub enum NoAdvice {
 
 impl<'a> From<ScoredCalls<'a>> for Evidence<'a> {
     fn from(calls: ScoredCalls<'a>) -> Self {
-        Self { likely: vec![calls], extreme: Vec::new(), recorded: None }
+        Self { likely: vec![calls], extreme: Vec::new(), recorded: None, is_rate_uncertain: false }
     }
 }
 

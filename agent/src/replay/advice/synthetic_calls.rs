@@ -31,6 +31,7 @@ pub struct SyntheticCalls {
     /// One for each of [`SAMPLES`].
     samples: Vec<Sample>,
     recorded: Option<RecordedCost>,
+    is_rate_uncertain: bool,
 }
 
 #[derive(Debug)]
@@ -104,6 +105,7 @@ impl SyntheticCalls {
             service: service.clone(),
             samples: (0..SAMPLES.len()).map(|number| Sample::new(service, &outages, usual, number)).collect(),
             recorded,
+            is_rate_uncertain: outages.iter().map(|outage| outage.outcomes).sum::<f64>() < RATE_OUTCOMES_MIN,
         })
     }
 
@@ -115,7 +117,7 @@ impl SyntheticCalls {
         });
         let mut likely: Vec<ScoredCalls<'_>> = scored.collect();
         let extreme = likely.split_off(LIKELY_SAMPLES);
-        Evidence { likely, extreme, recorded: self.recorded.clone() }
+        Evidence { likely, extreme, recorded: self.recorded.clone(), is_rate_uncertain: self.is_rate_uncertain }
     }
 }
 
@@ -241,11 +243,14 @@ impl Sample {
 
 /// For each sample, how many standard errors its failure rate lies from the recorded one, and which share of the unseen
 /// calls belongs to the outage.
-const SAMPLES: [(f64, f64); 6] = [(0.0, 0.0), (0.0, 0.25), (0.0, 0.5), (0.0, 0.75), (-2.5, 0.5), (2.5, 1.0)];
+const SAMPLES: [(f64, f64); 6] = [(0.0, 0.0), (0.0, 0.25), (0.0, 0.5), (0.0, 0.75), (-1.5, 0.5), (1.5, 1.0)];
 const LIKELY_SAMPLES: usize = 4;
 
 /// The failures that must have been seen: as many as trip the default policy.
 const FAILURES_MIN: f64 = 10.0;
+
+/// With this many outcomes, the standard error of a failure rate is at most five points.
+const RATE_OUTCOMES_MIN: f64 = 100.0;
 
 /// Clients report in batches, so shorter periods cannot be measured.
 const REPORT_DELAY_MS: u64 = 100;
