@@ -25,11 +25,9 @@ node:
 socket:
   # At most 107 bytes. Default: $BREAKERD_SOCKET, or /run/breakerd/agent.sock if
   # that is writable, or else a path under $XDG_RUNTIME_DIR or the temporary
-  # directory.
+  # directory. For a container, mount the directory instead of the file, which
+  # is recreated each time the agent starts.
   #   path: /run/breakerd/agent.sock
-  # For a container, mount the directory instead of the file, which is recreated
-  # each time the agent starts.
-  #
   # The socket's permissions, in octal. 0660: the owner and the group; 0666: all
   # users. One user's reports never cause another user's successful calls to be
   # rejected.
@@ -62,14 +60,17 @@ http:
 
 # Integration with proxies on this host.
 proxies:
+  # How HAProxy asks for the state of its servers.
   agent_check:
     # The listener for HAProxy's agent-check: an address, a loopback port, or
     # off.
     listen: off
+  # How the agent learns the outcomes of HAProxy's calls.
   haproxy:
     # Where HAProxy serves its statistics: the path of its "stats socket", an
     # address, or off.
     stats: off
+  # How the agent exchanges outcomes and decisions with nginx.
   nginx:
     # The socket that the agent creates for nginx to log to: a path, or off.
     # nginx reads the decisions from the directory PATH.d.
@@ -95,19 +96,19 @@ gossip:
   # The file with the encryption keys; generate one with "breakerd keygen".
   #   keyring: /etc/breakerd/keyring
 
-# Makes this agent a gateway, which links its cluster, as one pool, with the
-# pools of other regions. Set it on two or three hosts of each pool, and leave
-# it out on all others.
+# Makes this agent a gateway, which links its cluster with those of other
+# regions. Set it on two or three hosts of each region, and leave it out on all
+# others. Changes require a restart.
 fleet:
-  # The name of this pool: 1 to 64 of A-Z a-z 0-9 . _ -. It must be the same on
-  # the pool's gateways, and unique in the fleet.
+  # The name of this region: 1 to 64 of A-Z a-z 0-9 . _ -. It must be the same
+  # on the region's gateways, and unique in the fleet.
   #   pool: eu-west
   # The UDP address to listen on for other gateways. Default: 127.0.0.1:7375.
   #   listen: 10.0.0.7:7375
   # The address at which other gateways reach this one. Default: the listen
   # address. Required with 0.0.0.0.
   #   advertise: 203.0.113.7:7375
-  # Gateways to join through, as host:port, at most 100. List one of each pool.
+  # Gateways to join through, as host:port, at most 100. List one per region.
   #   seeds: [gateway.us-east.example.org:7375]
   # The file with the gateways' keys; generate one with "breakerd keygen". Any
   # address but loopback requires it.
@@ -191,7 +192,8 @@ defaults:
     # compared in the same way.
     ignore: []
 
-    # The timeout for calls whose client sets none, or off.
+    # The time limit that libraries get for a call, or off. They cannot
+    # interrupt every kind of call, such as a synchronous one in Python or Java.
     timeout: off
 
     # The maximum number of calls in flight on this host, across all
@@ -210,8 +212,8 @@ defaults:
     # ancestors' policies. It also suspends timeout and max_concurrent.
     enforce: 100%
 
-    # Whether all pools of a fleet call the same service, such as a payment
-    # provider. After it trips in one pool, the others trip at their first
+    # Whether all regions of a fleet call the same service, such as a payment
+    # provider. After it trips in one region, the others trip at their first
     # failures, and their ramps allow for each other. Set it on gateways too.
     global: false
 
@@ -265,6 +267,7 @@ defaults:
       # The share of calls, including failed ones, that took longer than
       # slow_call_duration. A call in flight counts once it is that old.
       slow_call_rate: off
+      # The duration above which a call is slow. It trips nothing by itself.
       slow_call_duration: 5s
       # The share of calls that timed out.
       timeout_rate: off

@@ -3,6 +3,8 @@
 //! It is made from the example file, which names every key with its meaning and its default: one text for people who read the file
 //! and for those who write theirs. Values are not checked by it; `config check` does that better.
 
+mod nested;
+
 use serde_json::{Map, Value, json};
 
 /// The schema of the whole file.
@@ -48,6 +50,8 @@ pub fn schema() -> Value {
                 // Validation of the value is left to `config check`.
                 entry = json!({ "description": entry["description"] });
                 match value.strip_suffix("  # default").or(setting.is_none().then_some(value)) {
+                    Some("[]") => entry["default"] = json!([]),
+                    Some("{}") => entry["default"] = json!({}),
                     Some(default) => entry["default"] = json!(default.trim_matches('"')),
                     None => entry["examples"] = json!([value.trim_matches('"')]),
                 }
@@ -59,7 +63,8 @@ pub fn schema() -> Value {
         }
         if setting.is_some() { is_used = true } else { comment.clear() }
     }
-    let policy = top["properties"]["defaults"]["properties"]["circuit_breaker"].take();
+    let mut policy = top["properties"]["defaults"]["properties"]["circuit_breaker"].take();
+    nested::add_to(&mut policy);
     let one = json!({ "type": ["object", "null"], "additionalProperties": false, "properties": { "circuit_breaker": { "$ref": POLICY } } });
     top["definitions"] = json!({ "circuit_breaker": policy });
     top["properties"]["defaults"]["properties"]["circuit_breaker"] = json!({ "$ref": POLICY });
@@ -91,37 +96,4 @@ const EXAMPLE: &str = include_str!("../../breakerd.example.yaml");
 const POLICY: &str = "#/definitions/circuit_breaker";
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::config::Config;
-    use crate::config::policy::layer::PATHS;
-
-    /// The schema of a key, by its path.
-    fn entry<'a>(schema: &'a Value, path: &[&str]) -> &'a Value {
-        path.iter().fold(schema, |at, key| {
-            let at = if at["$ref"] == POLICY { &schema["definitions"]["circuit_breaker"] } else { at };
-            &at["properties"][*key]
-        })
-    }
-
-    #[test]
-    fn every_key_there_is_has_a_description() {
-        let schema = schema();
-        let policy = PATHS.iter().map(|path| [&["circuit_breaker"][..], path].concat());
-        let shown = Config::default().show().json();
-        let host = ["node", "socket", "http", "gossip", "cluster"].map(|section| (section, shown[section].clone()));
-        let host = host.iter().flat_map(|(section, keys)| {
-            keys.as_object()
-                .into_iter()
-                .flat_map(|keys| keys.keys())
-                .map(|key| vec![*section, key.as_str()])
-                .collect::<Vec<_>>()
-        });
-        for path in policy.chain(host) {
-            let description = entry(&schema, &path)["description"].as_str().unwrap_or_default();
-            assert!(description.len() > 10, "{path:?}: {}", entry(&schema, &path));
-        }
-        assert_eq!(entry(&schema, &["circuit_breaker", "failure_threshold"])["default"], "10");
-        assert_eq!(schema["additionalProperties"], false);
-    }
-}
+mod tests;
