@@ -1,9 +1,11 @@
 //! Every key of `circuit_breaker`, from YAML to its effect on calls, on one host and on three.
 //!
 //! `cases` is the table, `scenarios` has the ways in which the service misbehaves, and `run` plays one in virtual time.
-//! "Policies in a cluster" in `agent/docs/configuration.md` describes the same behaviour.
+//! "Policies in a cluster" in `agent/docs/configuration.md` describes the same behaviour. `recipes` checks the policies
+//! that the manual recommends.
 
 mod cases;
+mod recipes;
 mod run;
 mod scenarios;
 #[path = "../../core/tests/support/mod.rs"]
@@ -65,7 +67,8 @@ fn every_key_of_the_schema_has_a_case_that_shows_an_effect() {
     let schema = schema();
     let mut keys = BTreeSet::new();
     for (key, entry) in schema["definitions"]["circuit_breaker"]["properties"].as_object().unwrap() {
-        match entry["properties"].as_object() {
+        // A setting that takes either a word or a map has no type, and counts as one key.
+        match entry["properties"].as_object().filter(|_| entry.get("type").is_some()) {
             Some(section) => keys.extend(section.keys().map(|inner| format!("{key}.{inner}"))),
             None => keys.extend([key.clone()]),
         }

@@ -82,6 +82,11 @@ impl Run {
         self.rejected.last().copied().unwrap_or(NEVER)
     }
 
+    /// The first time at or after `from` at which a call reached the service.
+    pub(crate) fn first_call_from(&self, from: u64) -> u64 {
+        self.allowed.iter().copied().find(|at| *at >= from).unwrap_or(NEVER)
+    }
+
     /// The longest time between two calls that reached the service.
     pub(crate) fn longest_pause(&self) -> u64 {
         self.allowed.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or(NEVER)
@@ -120,7 +125,7 @@ impl Run {
     }
 }
 
-fn world(config: &Config, hosts: usize) -> World {
+pub(crate) fn world(config: &Config, hosts: usize) -> World {
     let mut world = World::with(hosts, &config.policy_of(&service()), |cluster| {
         cluster.authority = config.cluster.authority.value;
         cluster.shortest_span = config.cluster.sustained.value.index();

@@ -29,7 +29,7 @@ pub(crate) const DOWN_THEN_HANGS: Scenario =
 pub(crate) const DOWN_THEN_CANCELLED: Scenario =
     lasting(10, |at, _| if at < 1_000 { failure() } else { taking(10, Outcome::Cancelled) });
 
-const fn lasting(seconds: u64, response: fn(u64, usize) -> Call) -> Scenario {
+pub(crate) const fn lasting(seconds: u64, response: fn(u64, usize) -> Call) -> Scenario {
     Scenario { lasts_ms: seconds * 1_000, response, is_open_in_another_pool: false }
 }
 
@@ -37,7 +37,7 @@ pub(crate) fn success() -> Call {
     taking(10, Outcome::Success)
 }
 
-fn failure() -> Call {
+pub(crate) fn failure() -> Call {
     Call { kind: Kind::parse("http_503").ok(), ..taking(10, Outcome::Failure) }
 }
 
@@ -45,6 +45,6 @@ fn fails_if(fails: bool) -> Call {
     if fails { failure() } else { success() }
 }
 
-fn taking(ms: u64, outcome: Outcome) -> Call {
+pub(crate) fn taking(ms: u64, outcome: Outcome) -> Call {
     Call { duration: Some(Duration::from_millis(ms)), ..Call::of(outcome) }
 }
