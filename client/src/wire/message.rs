@@ -291,7 +291,7 @@ impl Action {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[expect(missing_docs, reason = "each variant is defined in agent/docs/glossary.md")]
+#[expect(missing_docs, reason = "each variant is defined in agent/docs/concepts.md")]
 pub enum State {
     Closed,
     Open,
