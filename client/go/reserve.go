@@ -1,6 +1,6 @@
 package breakerd
 
-// The rule of agent/docs/workers.md. It follows client/src/reserve.rs, which explains the fields and constants.
+// A port of client/src/reserve.rs, which specifies the rule and explains the fields and constants.
 
 import "time"
 

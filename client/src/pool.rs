@@ -1,4 +1,4 @@
-//! The application's worker pool: one for a client and its clones. `agent/docs/workers.md` specifies it.
+//! The application's worker pool: one for a client and its clones. The header of `reserve.rs` specifies its rule.
 //!
 //! A call that asks the agent takes a [`Worker`], under a lock. So does every call of a small or busy pool. Otherwise
 //! the page decides alone, and the pool reads those calls from their striped counters.

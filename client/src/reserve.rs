@@ -1,6 +1,39 @@
-//! The rule that keeps a slow service from taking the last workers of a pool. `agent/docs/workers.md` specifies it.
+//! The rule that keeps a slow service from taking the last workers of a pool.
 //!
-//! It is pure: times are durations since any fixed moment. The agent uses it for pools of several processes.
+//! This header is the specification for all five libraries, so change their ports together with this file. The rule is
+//! pure: times are durations since any fixed moment. The agent uses it for pools of several processes.
+//!
+//! Each call in flight counts as one worker, probes included. The *spare* workers are those that the calls to all
+//! services would leave after one more.
+//!
+//! 1. **A service may hold three workers for each spare one.** Alone, its *share* is 2 of 3 workers, 24 of 32, or 150
+//!    of 200. Each further service gets its part of the rest. Only a service without a call in flight gets the last
+//!    worker, unless it has just been slow.
+//! 2. **Beyond that, a call waits** for another to end. If the service keeps answering in time, it gets a *larger
+//!    share*: seven workers for each spare one, while two are spare. That is 28 of 32, or 175 of 200.
+//! 3. **If it does not answer in time for 0.75 s**, or four times its usual latency if that is longer, the waiting
+//!    calls are rejected with the code `pool_full`. So are later calls without room, at once, until it does. Probes use
+//!    the larger share, at doubling intervals.
+//!
+//! A service answers *in time* while the mean of its latest calls is within 100 ms, or three times its usual mean. The
+//! pool learns that mean over five minutes or more, and not while it rejects calls.
+//!
+//! The rule does not apply in these cases:
+//!
+//! - The pool has a single worker.
+//! - The service usually fills the pool, as in a batch job, or has not answered yet. Protection then begins when one of
+//!   its calls fails slowly, and lasts until its next answer.
+//! - More calls are waiting or in flight than there are workers, as in a fan-out. An answer in time then releases all
+//!   that wait.
+//!
+//! `adaptive_concurrency: off` and the overrides `disable` and `metrics-only` turn the rule off. Shadow mode only
+//! counts its rejections, and any other value of `enforce` applies them all. `failure_criteria.sustained` does not
+//! delay them. A change of this mode reaches a process that makes calls in about a second.
+//!
+//! A process applies the rule by itself, so a stalled or absent agent does not lift it. It keeps each service's last
+//! mode and `max_concurrent`. A process that has never reached an agent applies the rule only with an explicit size or
+//! an in-process breaker. An agent of 0.1.1 or earlier cannot state its mode, so the libraries leave the protection to
+//! it.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-// The rule of agent/docs/workers.md. It follows client/src/reserve.rs, which explains the fields and constants.
+// A port of client/src/reserve.rs, which specifies the rule and explains the fields and constants.
 
 const SHARE = 3;
 const EXTENDED_SHARE = 7;

@@ -1,7 +1,7 @@
 package breakerd;
 
 /**
- * What one pool knows about one service: the rule of agent/docs/workers.md. It is a port of client/src/reserve.rs, which explains
+ * What one pool knows about one service: a port of client/src/reserve.rs, which specifies the rule and explains
  * the fields and constants. Its owner provides the lock, and the time in nanoseconds since any fixed moment in the past.
  */
 final class Reserve {
