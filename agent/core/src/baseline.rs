@@ -3,6 +3,9 @@
 //! It is a histogram of about the last ten minutes of answers. They are learned in samples. An unusual sample is held
 //! back, so that trouble does not become the norm. Held samples are learned if the episode was brief, replace the
 //! baseline if it lasts, and are discarded otherwise.
+//!
+//! A sample is unusual if it is clearly slower or faster, has over a fifth of failures, or falls in a time of limited
+//! calls. Nothing is learned from a recognized queue, and only the first answers during a ramp.
 
 use std::mem::take;
 use std::time::Duration;

@@ -7,6 +7,8 @@
 //! by exactly one settlement; only a probe round exceeds the limit. Open is timed from its transition, and no outcome ends
 //! it. Reading never changes anything.
 //!
+//! `tests/data/breaker_vectors.json` checks these rules.
+//!
 //! **Invariant:** `generation` changes with every change of state and with nothing else.
 
 pub mod adaptive;
@@ -326,6 +328,7 @@ impl Breaker {
     }
 
     /// Records the outcome of a call made without a permit.
+    /// It counts only in Closed and MetricsOnly.
     pub fn settle_unasked(&mut self, now: MonoTime, call: Classified, rng: &mut dyn Rng) -> Settled {
         match self.state {
             State::Closed | State::MetricsOnly { .. } => self.settle_in_window(now, call, rng),

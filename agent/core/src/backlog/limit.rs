@@ -3,6 +3,12 @@
 //! A *stall* is a few overdue calls with no answer since they began. A *pile* is many more overdue calls than the
 //! baseline explains, although the service answers others. Both limit only callers whose `pool` is assumed, once they hold
 //! their share of it. A *total hang* is a long stall of many calls, and limits every caller.
+//!
+//! A trial is what the manual calls a probe during a hang. While a limit holds, calls are not retried, and each
+//! successful trial makes room for more. The same pacing applies to the probes of a tripped breaker.
+//!
+//! Stuck calls may time out long after their hang is over. Their failures then count in the totals and in the hang's
+//! incident, but must not trip the breaker of a service that has recovered.
 
 use std::time::Duration;
 

@@ -2,6 +2,9 @@
 //!
 //! A library that knows the size protects the pool itself, and only reports that it is full. For any other caller the
 //! agent assumes a size.
+//!
+//! The assumed size keeps calls through bursts, surges, heavy tails, long polls, a pause of 400 ms, or ten times the
+//! usual latency up to about 2 s. `agent/docs/breaker.md` says what a wrong assumption costs.
 
 use std::time::Duration;
 

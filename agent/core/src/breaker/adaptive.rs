@@ -5,6 +5,10 @@
 //! logarithms it adds to a score, which is never below zero. No test with as few false alarms finds a change sooner
 //! (Lorden 1971, Moustakides 1986).
 //!
+//! A failure adds `ln(t / u)` and a success subtracts `ln((1 - u) / (1 - t))`, where `u` is the baseline and `t` the
+//! failure rate of the hypothesis. The baseline comes from the last two hours, and from yesterday at this time and an
+//! hour later. So the failures of a nightly job are usual at night, but not by day.
+//!
 //! **The limit** comes from a budget of one false trip per period: with independent calls a score reaches x about once
 //! in e^x calls. Real failures come in bursts, so the limit also exceeds every harmless score of the last day. That
 //! includes openings that ended with the first probes. Outside a deploy, two failures never trip.

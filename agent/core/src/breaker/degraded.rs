@@ -4,6 +4,9 @@
 //! While that is high, only a run of failures that the rate cannot explain trips it again. The rate is updated only by
 //! successes, so an outage never becomes a part of it. Failures that depend on load are left to the ramp, which keeps
 //! the share below them.
+//!
+//! That run is one with a chance below one in a million: 28 failures at a rate of 60 %, and 62 at 80 %. The cluster
+//! needs as many pooled calls, failing at a rate halfway from the tolerated one to 100 %, plus its usual margin.
 
 use std::time::Duration;
 

@@ -4,6 +4,9 @@
 //! calls earn a probe, but no sooner than a pause after the last failure. The pause doubles with each failure until the
 //! breaker closes. A failed early probe does not reopen the breaker: it stays HalfOpen, as in a cluster's opening, so that
 //! an outage is not a stream of transitions.
+//!
+//! If calls become few again, the whole wait of Open applies, and a failed probe reopens. The retry time of a rejection
+//! is therefore the latest one: more calls can shorten it.
 
 use std::time::Duration;
 

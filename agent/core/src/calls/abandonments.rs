@@ -2,6 +2,8 @@
 //!
 //! One short wait proves nothing: the caller may have cancelled a slow query. It counts once most calls have been abandoned
 //! for a while. A wait that barely exceeds the usual latency needs more evidence: a [`Silence`].
+//!
+//! So a few cancelled queries trip nothing, but a hang trips although its callers leave early or have tight timeouts.
 
 use std::time::Duration;
 

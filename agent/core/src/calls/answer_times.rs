@@ -52,6 +52,7 @@ impl AnswerTimes {
 
     /// Whether an abandoned call belongs to a burst, as when clients close their long polls: the service answered
     /// later calls while it waited, and several others have already counted as timeouts since the latest answer.
+    /// The rule applies only with `degraded_mode`.
     #[cold]
     pub fn is_burst(&self, now: MonoTime, waited: Duration) -> bool {
         self.timeouts >= BURST && self.succeeded > now.before(waited) + self.patience()

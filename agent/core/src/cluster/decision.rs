@@ -145,6 +145,7 @@ impl<'a> EligibleCallers<'a> {
 
     /// Whether the failures after a recent opening are the peers' own: this host has none, and either it has succeeded
     /// while most of them never recovered, or it has already followed them twice without one.
+    /// It then ignores them for the longest span, or it would enter each new opening and end it with its probes.
     fn has_recovered_alone(&self, service: &Service) -> bool {
         let has_succeeded = service.evidence.left_after_success || self.own.spans[SPANS - 1].calls > 0;
         let is_recent = self.cutoff.closed_ago < span(SPANS - 1);

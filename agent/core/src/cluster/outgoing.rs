@@ -2,6 +2,8 @@
 //!
 //! A digest holds the state of a service and the host's own calls, never what peers reported. An alert is a digest that
 //! should not wait. A single failure raises one too, and the cluster's budget decides how far it travels.
+//!
+//! Second-hand evidence is never a vote, so hosts cannot keep an opening alive by echoing each other.
 
 use std::time::Duration;
 

@@ -6,6 +6,8 @@
 //! what chance adds at a threshold of one half; without it a service with 30 % errors opens many times a day. At high
 //! thresholds calls cannot fail that often: there the margin is three quarters of what is left. A shorter span trips too
 //! where so many calls have failed that good ones up to the minimum would change nothing.
+//! The shortest sufficient span trips a busy service within a quarter of a second, and still works for one that is
+//! called once a minute. No fixed window can do both.
 //!
 //! **Enough hosts** are 30 % of all callers, and two at least. In a short span few callers of a quiet service have a
 //! call at all. So a host that calls once in four spans counts as four, up to a fifth of those needed; one that calls

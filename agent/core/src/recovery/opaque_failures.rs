@@ -3,6 +3,9 @@
 //! An application may replace an inner guard's rejection with an error of its own, which the outer guard reports. Such
 //! a failure is *opaque*: it names no status, connection error or timeout. If the outage began with failures that did,
 //! opaque ones are doubted until a probe fails so while no call was rejected.
+//!
+//! The totals always count them. If all of a service's failures have custom kinds, only the library can recognize a
+//! rejection, and only if the application keeps it as the error's cause.
 
 use std::time::Duration;
 

@@ -23,6 +23,7 @@
 //!
 //! The numbers below were found with a model of 20 and 100 hosts that call a cold service, a warm one, and one that
 //! loses half of its capacity, and hold in the simulator with whole agents. The exact values are not critical.
+//! `breaker-sim compare rivals` and the scenarios `recovery-*` exercise them.
 
 mod belief;
 mod delays;
@@ -184,6 +185,11 @@ impl Ramp {
 
     /// Returns the limit on calls in flight, if there is one. By Little's law, it is the number in flight if the
     /// level's part of the cache misses took half the target latency. So it binds before the share does.
+    /// The time is at least twice the unloaded latency. With fixed steps it is the tolerable latency.
+    ///
+    /// For example, probes of 20 ms and a timeout of 500 ms give unloaded, target and tolerable latencies of 26, 87
+    /// and 200 ms. A climbing host with 200 calls a second at a level of 50 % then allows 0.5 x 200 x 0.052 + 2 calls,
+    /// or about seven.
     fn limit(&self, demand: u32) -> Option<u64> {
         let (baseline, tolerable) = (self.unloaded.time(), self.out.tolerable);
         let target = baseline + tolerable.saturating_sub(baseline) * DELAY_TARGET / delays::TOLERABLE;

@@ -186,6 +186,7 @@ impl Service {
 
     /// Tells the breaker how many direct calls in flight have become slow within its window. Returns when that may next
     /// change its verdict.
+    /// Ancestors count a slow call only when it ends.
     #[inline]
     pub fn count_slow_in_flight(&mut self, now: MonoTime) -> Option<MonoTime> {
         let policy = self.breaker.policy();

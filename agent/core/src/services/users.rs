@@ -10,6 +10,10 @@
 //!   successes must not hide another's failures.
 //!
 //! An opening of the cluster holds for all users, because it rests on several hosts.
+//!
+//! The agent cannot verify a report, so a false one must affect only its sender. For the same reason, a breaker that is
+//! open for one user alone is no evidence for the cluster. The price is two failed calls for each additional user when
+//! a service is down.
 
 use std::sync::Arc;
 

@@ -2,6 +2,16 @@
 //!
 //! Failures and long delays cut the level anyway, so an experiment accompanies those cuts. A level that stays near the
 //! target delay is cut on a schedule instead, until the delay halves, and then restored.
+//!
+//! If the failures stop after a cut, they depend on load, and the share stays a little above that point. Otherwise the
+//! ramp accepts them and climbs again:
+//!
+//! - Errors are accepted if the experiment finds no improvement, or if they continue at a light share.
+//! - Timeouts are accepted likewise, but only while other calls are prompt and no old queue can remain.
+//! - Throttled calls are accepted if a quarter of the traffic is throttled as often. That needs a sample of successes
+//!   at each share, so it can take a minute or more.
+//!
+//! Time alone never leads to acceptance, so a long overload cannot become the norm.
 
 use std::time::Duration;
 
