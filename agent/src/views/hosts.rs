@@ -1,4 +1,7 @@
 //! The view of the hosts, and their problems.
+//!
+//! A host that stopped cleanly is not missing. One that vanished counts until it returns or a day has passed.
+//! If a new host replaces it, it still counts for ten minutes, because it may only be partitioned.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,6 @@
 //! Summarizes each service. All views use this, so they agree.
+//!
+//! An instance is listed only while it is not healthy, has not retired, and does not merely repeat an open ancestor.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};

@@ -1,4 +1,7 @@
 //! Fetches the reports of this host and its peers, page by page. No other code queries peers for display.
+//!
+//! A round that runs out of bytes or time covers only some services, and the view says so. Hosts send unhealthy
+//! services first. A service's own view has its own round, so it is still complete.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

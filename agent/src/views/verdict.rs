@@ -1,4 +1,13 @@
 //! Decides a service's verdict from the conditions on its hosts.
+//!
+//! - Down: the breaker is open or half-open on more hosts than still have successful calls, or all calls fail or hang.
+//!   `summary` adds the case in which all instances are down.
+//! - Degraded: the service has a symptom (`core/src/outage/ledger/findings.rs`), or is down for only some hosts.
+//! - Recovering: traffic is ramping up.
+//! - Overridden: an override or a drill applies, and no host has a symptom. Failures under `disable` or `metrics-only`
+//!   are a symptom. An expired `force-open` counts as an override until its probes have decided.
+//!
+//! Shadow mode does not change a verdict.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,4 +1,8 @@
 //! The incidents of one service: periods in which its callers lost calls or waited, with or without a trip.
+//!
+//! An incident runs from the first affected call to the last. Both are known only a few calls later, and a trip does
+//! not move the start. An override that rejects calls is an incident of its own, but a drill is not. Incidents that
+//! earlier releases recorded are timed from their trip.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -2,6 +2,13 @@
 //!
 //! Calls that hang have no outcome yet. And a slowdown raises no warning if all of a caller's services slow down
 //! together, because the caller may be at fault.
+//!
+//! - Hanging: several calls wait, and none has completed for the longest of 10 s, five times the baseline's mean and
+//!   twice its p99.
+//! - Slow: in four samples, the mean latency is at least 200 ms and five times the baseline's.
+//! - Saturated: `max_concurrent` rejects a tenth of the calls.
+//!
+//! Ignored calls, such as a 404, count as successes.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
 //! The baseline latency and failure rate of one caller's calls to one service: over the last days, and by time of day.
+//!
+//! It keeps a caller with heavy requests from causing a warning, and a nightly slowdown from warning more than once. It
+//! is not saved across restarts.
 
 use std::time::Duration;
 

@@ -60,7 +60,8 @@ impl Course {
         self.healthy_from.is_some_and(|from| from >= time)
     }
 
-    /// Whether a dependency that the service suffered from during `spell` can be the cause of its trouble.
+    /// Whether a dependency that the service suffered from during `spell` can be the cause of its trouble. It cannot
+    /// if the service failed long before it, kept failing after it, refuses connections, or stayed healthy despite it.
     pub(super) fn fits(&self, spell: Spell) -> bool {
         let came_first = self.established_at.is_some_and(|established| established < spell.began);
         let outlasts = spell.ended.is_some_and(|ended| self.last_unusual.since(ended) > STRAGGLERS);

@@ -1,4 +1,8 @@
 //! Collects a service's symptoms. Incidents and verdicts both follow from them.
+//!
+//! The symptoms are failures above the usual rate (`error_rate`), an overload or a held ramp (`ramp_progress`), overdue
+//! calls that limit new ones, a latency warning, and those that `symptoms` samples. A warning counts only if the calls
+//! are not quick: their mean has tripled, or is above 100 ms.
 
 use std::time::Duration;
 

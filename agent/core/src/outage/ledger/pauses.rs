@@ -4,6 +4,10 @@
 //! - A service's incident does not span a long pause in its calls, or a recovery that the peers have seen.
 //!
 //! A pause is long only if it is twice as long as the earlier ones, so a rare caller keeps its incident.
+//!
+//! An attempted call, a proxy's query and a failed health check each keep an instance from retiring, and so does an
+//! override. Without calls, a host cannot tell one outage from two, so a job that sends bursts of calls into one outage
+//! has an incident for each burst.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
