@@ -164,12 +164,12 @@ fn every_alert_has_a_runbook_and_every_runbook_an_alert() {
 #[test]
 fn every_reason_code_has_an_entry_in_the_manual_and_every_entry_a_code() {
     let read = |path: &str| fs::read_to_string(root().join(path)).unwrap();
-    let (reasons, manual) = (read("agent/core/src/reason.rs"), read("agent/docs/rejections.md"));
+    let (reasons, manual) = (read("agent/core/src/reason.rs"), read("agent/docs/troubleshooting.md"));
     let arms = reasons.split_once("pub fn code(").unwrap().1.split_once("\n    }\n").unwrap().0;
     let of_agent = arms.lines().filter_map(|line| line.split_once("=> \"")?.1.strip_suffix("\","));
     let codes: BTreeSet<&str> = of_agent.chain(["drill", "limit_over", "local_breaker", "unconfirmed"]).collect();
     let entries = manual
-        .split_once("## Codes of rejections")
+        .split_once("## Reason codes")
         .unwrap()
         .1
         .lines()
