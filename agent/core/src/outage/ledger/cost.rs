@@ -1,4 +1,8 @@
 //! Counts the failed and rejected calls of incidents, and estimates how many failures the rejections avoided.
+//!
+//! The estimate is the rejected calls times the failure rate since the incident began. Only the rejections of an open
+//! or half-open breaker, or in a confirmed hang, have one: what an overloaded service would have done with more calls
+//! is unknown. Each avoided call is assumed to have taken as long as the outage's failed calls on this host.
 
 use std::time::Duration;
 
