@@ -15,6 +15,7 @@ fn agent(config: &str) -> Agent {
 fn every_line_of_the_manual_with_curl_works() {
     let agent = agent(&policy("failure_threshold: 3"));
     let page = std::fs::read_to_string(root().join("agent/docs/http.md")).expect("there is a page");
+    let page = page.replace("\\\n", "");
     let lines: Vec<&str> = page.lines().filter_map(|line| line.strip_prefix("$ ")).collect();
     assert!(lines.len() >= 6, "{lines:?}");
     let mut permit = String::new();
