@@ -2,6 +2,13 @@
 //!
 //! The clock is simulated, and the figures do not depend on the build's optimization. An argument selects the lines
 //! whose names contain it.
+//!
+//! Memory is that of a real driver with eight services, or 32 with outages. It leaves out the parts that have one limit
+//! for the whole host: the logs of events and rejections, the copies of incidents, and the state file's cache of
+//! 0.5 MB. With three hosts, the peers' failure digests are never withdrawn. It levels off once the latency baselines
+//! cover two days and the history five weeks.
+//!
+//! Disk is an hour of saves to a real file, with full histories, calls to every service and two outages.
 #![expect(clippy::print_stdout, reason = "a benchmark prints")]
 
 mod allocator;

@@ -293,5 +293,5 @@ impl Unserved {
     }
 }
 
-/// Most services one agent tracks. `agent/docs/sizing.md` gives the memory of each.
+/// Most services one agent tracks. `agent/docs/limits.md` gives the memory of each.
 pub const SERVICES_MAX: usize = 10_000;
