@@ -1,4 +1,4 @@
-// Classifies errors, as agent/docs/outcomes.md specifies.
+// Classifies errors, as agent/docs/libraries.md specifies.
 
 import { outcomeOfCode, outcomeOfType } from "./codes";
 import { outcomeOfDatabaseError } from "./database";
