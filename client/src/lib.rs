@@ -106,3 +106,8 @@ pub use wire::{CallReport, Outcome, State};
 
 // The names of earlier releases.
 pub use self::{BulkheadPermit as Placed, BulkheadSlot as Place, RetryPolicy as Attempts};
+
+/// Compiles the README's first example.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -10,6 +10,11 @@ use tokio::time::Instant;
 use crate::wire::{CallReport, Evidence, Outcome, Reason, Rejection, State};
 
 /// The settings of [`crate::Client::with_local_breaker`]. The default is 5 failures and 5 seconds.
+///
+/// The breaker starts half-open if the agent's was open or half-open. A success or an ignored answer resets its count.
+/// A probe is not retried, and frees its slot if it is cancelled or still runs after another wait. An abandoned call
+/// counts as a timeout if no other was answered meanwhile, and it ran for twice the latest latency, within 90 ms to
+/// 1 s. `OnAgentLoss` applies before this breaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LocalBreaker {
     failures: u32,

@@ -17,6 +17,12 @@ pub struct Options {
     ///
     /// A call that the agent may refuse waits longer, because a busy host delays answers too: until the agent has been
     /// silent for another 250 ms. Later calls then wait only for the deadline until it answers again.
+    /// While the agent answers other requests, the wait lasts up to 2 s.
+    ///
+    /// An unanswered call is rejected if it needs a permit for a ramp, a limit or a probe, for as long as the agent's
+    /// decisions are valid. One that is only tracked, in a drill or with `enforce` below 100%, is allowed after the
+    /// deadline. A process's first call to a service is allowed too, after up to a second if the agent restricts any
+    /// service, and after 250 ms if the process has never been connected.
     pub deadline: Duration,
     /// The length of the request queue, 1 to 65,536. The default of 1,024 is what a busy process sends within one
     /// deadline. More costs memory and yields only late answers. While the agent answers, calls that wait for a permit

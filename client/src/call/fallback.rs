@@ -124,6 +124,8 @@ impl<T: Clone> WithFallback<T> {
     /// Falls back as the service's policy says. It follows reloads, and keeps the last rule while no agent answers.
     /// `bytes` returns an answer's size in memory, for the cache. A `default_value` that is not a `T` is logged and
     /// skipped. For `degraded_function`, add [`Self::or_degraded`].
+    ///
+    /// One call a second asks the agent for the rule, and waits for at most 25 ms.
     #[must_use]
     pub fn or_policy(mut self, bytes: fn(&T) -> usize) -> Self
     where
@@ -180,6 +182,7 @@ impl<T: Clone> WithFallback<T> {
     /// Calls the service, and tries the fallbacks if the call is refused, times out or fails according to `classify`.
     /// `make` builds the call for the service it is given. `question` is the cache key, and must hold all that the
     /// answer depends on. An ignored answer, such as "forbidden" or "not found", evicts its entry.
+    /// All calls of this value and its clones share the keys, so begin each key with the name of its operation.
     ///
     /// # Errors
     /// The primary service's [`CallError`], if no fallback has an answer. An `Ok` response classified as a failure is

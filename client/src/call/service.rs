@@ -50,6 +50,15 @@ impl Service {
     }
 
     /// Acquires a permit. By default, if no agent answers, the permit is [`crate::Standing::Unguarded`].
+    ///
+    /// The permit covers the guards that its task runs before it reports. The call then takes one probe, and counts
+    /// once if the report follows the inner guard without an `await`. Prefer `call`, which has none of these limits:
+    ///
+    /// - A second `acquire` is a separate call.
+    /// - A guard in a task that `EnclosingGuards` wraps shares the probe, but counts beside the permit.
+    /// - A failure that only the permit reports counts beside the guard's success.
+    /// - The permit and the guard each take a worker, and a slot of `max_concurrent`.
+    /// - A permit for an instance around a guard of its parent counts twice for the parent.
     #[inline(always)]
     pub fn acquire(&self) -> Acquire<'_> {
         self.acquire_with(AcquireOptions::default())

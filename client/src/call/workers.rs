@@ -18,6 +18,9 @@ impl Client {
     /// then cannot take the last of these workers: its calls wait briefly, and are rejected with the code `pool_full`.
     ///
     /// The number is clamped to 1 to 1,000,000. The default is `BREAKERD_WORKERS` on a Unix socket, or else 10,000.
+    ///
+    /// A wait for a worker ends within the task's deadline. Below 10,000 workers, each call takes a lock and allocates.
+    /// A larger pool does that only once it is half full, which it notices within 5 to 100 ms.
     #[must_use]
     pub fn with_workers(self, workers: u32) -> Self {
         self.pool().ledger().resize(Size::explicit(workers));

@@ -53,6 +53,7 @@ impl CallReport {
 
     /// Adds how long the service has asked its callers to wait, as with the header `Retry-After`. If such calls trip
     /// the breaker, it probes after that time. Call this after setting the kind.
+    /// The adapters do so themselves, but reqwest's error for a status has no headers.
     #[must_use]
     pub fn retry_after(self, wait: Duration) -> Self {
         let word = self.kind.as_deref().map_or("", |kind| split_retry_after(kind).0);

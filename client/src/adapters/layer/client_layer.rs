@@ -28,6 +28,10 @@ type BoxError = Box<dyn Error + Send + Sync>;
 /// rejection as `Unavailable`, and for HTTP its sources end with an I/O error `ConnectionRefused`. Waiting for an
 /// upload's source does not count against the service, nor does cancelling the call while data flows.
 ///
+/// hyper-util's error cannot be created from outside, so `is_connect()` does not apply to a rejection. Put this layer
+/// outside tower-http's `FollowRedirect`, or each hop counts. Mark a gRPC stream with `ExpectStream` if it is
+/// bidirectional, or if its server sends no headers before the first message.
+///
 /// Callers send the body `B`. The client sends `C`, and returns the body `A` or the error `E`.
 pub struct ClientLayer<B, C, A, E> {
     breaker: BreakerLayer<Request<C>, Response<A>, E, WholeAnswer>,

@@ -129,4 +129,5 @@ impl<T> Store<T> {
     }
 }
 
+/// Bounds the evicted keys that are tracked. When the list is dropped, no call then in flight stores its result.
 const INVALIDATIONS_MAX: usize = 1_024;

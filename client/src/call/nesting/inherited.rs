@@ -9,6 +9,7 @@ use crate::call::permit::{Delegate, HeldPermit};
 use crate::wire::CallReport;
 
 /// The guards around the running code. Guards in another task or thread share their permits only through this.
+/// Without it their calls count beside the outer guard, and recovery takes a few more requests.
 ///
 /// ```no_run
 /// # async fn charge() {}
