@@ -71,10 +71,12 @@ class Counters:
 class Client:
     """A client of this host's agent. It connects on first use, so creating one needs no agent.
 
-    `path` is the agent's socket; by default the standard paths are tried. `deadline` limits each request to the agent,
-    in seconds; a call that the agent may reject waits until it has been silent for 250 ms more. `service_name` is the name
-    that callers use for this process, so that agents can name the service where an outage began; it defaults to
-    `OTEL_SERVICE_NAME`.
+    `path` is the agent's socket. It defaults to `BREAKERD_SOCKET`, and without either the standard paths are tried. A wrong
+    path raises no exception: calls are allowed, and `counters.unguarded` grows. `deadline` limits each request to the agent,
+    in seconds, up to 3,600; a call that the agent may reject waits until it has been silent for 250 ms more.
+
+    `service_name` is the name that callers use for this process, so that agents can name the service where an outage began;
+    it defaults to `OTEL_SERVICE_NAME`.
 
     `namespace` separates this client's services from those of the same name elsewhere. It defaults to `BREAKERD_NAMESPACE`,
     and an empty one is none. With an invalid one, the client logs the reason and allows all calls.
@@ -83,6 +85,13 @@ class Client:
 
     `workers` is the number of requests that the whole application can serve at once. It defaults to `BREAKERD_WORKERS`, or
     else to the server's number.
+    With gunicorn's sync workers, uWSGI without threads and Celery's prefork, the pool is all worker processes, and each call
+    asks the agent. Otherwise it is the threads of one process, or Celery's concurrency. With autoscaling it is the maximum.
+    It follows gunicorn's `TTIN` and `TTOU`, but not `pool_grow` in Celery's prefork.
+
+    A client survives a fork, with its listeners and caches. uWSGI's master starts no thread, so its calls each ask the agent.
+    So do those of a child that C code has forked without `PyOS_AfterFork_Child` after the library started a thread. A stream
+    in such a child holds its probe until it ends.
     """
 
     _raises_mistakes = False  # A test double raises the error of an adapter's `key`.
@@ -177,6 +186,9 @@ class Client:
         """Adds a listener for the services that this process uses, and returns the function that removes it.
 
         It gets a `CallRejected` in the caller's thread and context, and a `StateChanged` in a background thread.
+        That thread polls at most every 50 ms, so it can miss a brief state. In asyncio, pass its events on with
+        `loop.call_soon_threadsafe`. The first state that is learned is no change. A listener may call the library, and its
+        exceptions affect no call. A forked child follows a service from its first call.
         """
         forks.check()
         remove = self._events.listen(listener)

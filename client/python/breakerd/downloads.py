@@ -1,4 +1,7 @@
-"""Tracks the body of an aiohttp response. The application reads it directly, so its progress is polled."""
+"""Tracks the body of an aiohttp response. The application reads it directly, so its progress is polled.
+
+Such a body never counts as in flight.
+"""
 
 from __future__ import annotations
 

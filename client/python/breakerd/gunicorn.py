@@ -1,4 +1,7 @@
-"""Server hooks that tell the library how many workers gunicorn has. Import them in `gunicorn.conf.py`."""
+"""Server hooks that tell the library how many workers gunicorn has. Import them in `gunicorn.conf.py`.
+
+If that file has its own hooks with these names, call these from them.
+"""
 
 from __future__ import annotations
 

@@ -79,7 +79,26 @@ class PolicyDecorator(Protocol):
 
 
 class Service:
-    """The calls to one service. Made by `Client.service`."""
+    """The calls to one service. Made by `Client.service`.
+
+    An exception is classified with its causes: by `raise … from`, by a `raise` in an `except` block, and inside the errors
+    of retry libraries. In an exception group, a failure outweighs the other members. A policy's `exceptions` and `ignore`
+    match the classes and base classes of all of these. An unknown exception's kind is its name, such as `key_error`.
+    An invalid request is not counted. A value that cannot be encoded as text or JSON, or is out of range, is ignored.
+    A request that httpx drops at a graceful HTTP/2 `GOAWAY` is abandoned, but it is retried and runs the fallback.
+
+    The exceptions with which a task of Celery, Dramatiq, RQ, arq or Huey retries, skips or ends itself are not counted,
+    run no fallback and are not retried. If one is raised while an error of the service is handled, or is given a caught
+    exception as in `self.retry(exc=error)`, that error counts. A guard cannot see a status that the task only reads, so
+    call `raise_for_status()` or use an adapter. The redirects and aborts of Werkzeug, Starlette and aiohttp count by their
+    status. Django's `Http404`, `PermissionDenied` and `BadRequest` are ignored.
+
+    A query on a closed database connection is a failure, because drivers report it like a lost connection.
+
+    Nested guards find each other through `contextvars`, which reach tasks and `asyncio.to_thread`, but not a thread pool
+    or a new greenlet. There, a failure still counts once and is logged, but a success counts twice and the call takes two
+    slots of `max_concurrent`. An instance's guard around its parent's then also counts failures twice for the parent.
+    """
 
     def __init__(self, client: AgentClient, path: str) -> None:
         check_form(path)
@@ -127,7 +146,13 @@ class Service:
         return self._client._prompt_streams
 
     def acquire(self) -> Permit:
-        """Returns a permit for one call, or raises `Rejected`. If the agent does not answer, the call is allowed."""
+        """Returns a permit for one call, or raises `Rejected`. If the agent does not answer, the call is allowed.
+
+        Use the permit in a `with` block, where every exception counts. A permit that is held without `with` also covers
+        the guards that run before it reports, but they take their own slots of `max_concurrent`. The library notices such
+        nesting only on a service's first call or at a nested failure; until then, a success counts twice. A second
+        `acquire` without `with` is a separate call.
+        """
         turn = self._turn
         if turn.words[turn.index] != turn.word or enclosing()._moment is not None or not unforked[0]:
             return self._acquire_to_hold()
@@ -196,13 +221,20 @@ class Service:
 
         The call ends when its answer has been read or has failed, even if the function returns earlier with a
         generator, context manager, future or other awaitable. An HTTP response is classified by its status.
+        A response is an object with `raise_for_status`, `getcode` or `getheader`, or with `headers` and no `id`. Leaving
+        an iteration early is no failure. A returned context manager is timed until it is entered, and an exception in its
+        body counts only if it is a status, a timeout, a network error, or comes from the entered object or its library.
 
         A rejected call runs `fallback` with the same arguments, or raises `Rejected`. An awaited call is cancelled at
         the policy's time-out. A synchronous call cannot be interrupted, so its late answer is reported as a time-out.
         With `on_failure`, the fallback also answers a call that has failed by the time the function returns.
+        A function that returns a coroutine must then be `async def`.
 
         `classify` gets what the function has returned or raised. It returns `success`, `failure`, `timeout`, `throttled`,
         `ignored` or `cancelled`, a pair such as `("failure", "sold_out")` to name the kind, or None for the default.
+        If it raises or returns anything else, the default applies, and that is logged once a minute. It does not see
+        rejections, cancellations, a generator's items, or gRPC's futures and streams. It cannot withdraw a failure that
+        an adapter inside the call has reported. Fallbacks and retries follow its result.
 
         A guard inside the function, for the same service, a parent or an instance, shares this call's permit.
         """
@@ -233,6 +265,15 @@ class Service:
         `key` gets the call's arguments, including a method's `self`, and must return all that the result depends on.
         Each decorated function has its own keys, unless functions of the service give the same name as `cache`.
         If the policy has no answer, `fallback` runs, or else the call ends as it would have.
+
+        The keys `7` and `"7"` differ. A function that is decorated again for each call needs a `cache` name, and one that
+        returns a coroutine must be `async def`. Results are pickled, so each caller gets a copy. Iterators, streamed bodies
+        and results that cannot be pickled are not cached. Nor is a result whose last inner guard or adapter did not succeed,
+        or that had a failure among concurrent inner calls. If that failure shared this call's permit, the fallback answers.
+
+        An ignored answer other than 408 evicts the key's result, and so does an exception that `classify` calls a success.
+        An ignored answer to an inner guard evicts too, unless the call goes on to succeed. An error that only the policy's
+        `ignore` excludes evicts nothing.
         """
         if not callable(key):
             raise TypeError(f"the key must be a function of the call's arguments, not {key!r}")
@@ -254,6 +295,8 @@ class Service:
         `attempts` includes the first. The wait starts at `backoff` seconds and doubles. No retry waits for longer than
         `max_wait`, or starts later than `deadline` after the first attempt. If the guard's `classify` decides returned
         values, pass it here too.
+
+        tenacity needs no `stop`. The caller gets the last response or exception unchanged.
         """
         earn = functools.partial(self._client._earn_retry, self.path)
         spend = functools.partial(self._client._spend_retry, self.path)

@@ -10,8 +10,13 @@ Each request is a call to the service named by `key`, by default its host. The c
 within the service. A rejection is both a `breakerd.Rejected` and the client's `ConnectError`. The shorter of the request's
 timeouts and the policy's applies until the response begins.
 
+Host names are in lower case, without the scheme's default port. If `key` raises or returns an invalid name, the request
+counts for its host, and that is logged once a minute. A redirect to another service, or one that is not followed, is a
+success. Set `verify` and `http2` on the inner transport: `BreakerTransport(client, httpx.HTTPTransport(http2=True))`.
+
 A call ends when its response has been read or reading fails, even with `stream()`. 5xx is a failure, 429 is throttled,
 and other 4xx are ignored.
+A download that is closed, dropped or cancelled while data arrives is a success. A failed upload source is not counted.
 """
 
 from __future__ import annotations

@@ -9,8 +9,13 @@ the redirects that are followed within the service. A rejection is both a `break
 `requests.ConnectionError`. Proxies, `verify` and certificates come from the session. The shorter of the request's timeout
 and the policy's applies until the call returns.
 
+Host names are in lower case, without the scheme's default port. If `key` raises or returns an invalid name, the request
+counts for its host, and that is logged once a minute. A redirect to another service, or one that is not followed, is a
+success. `max_retries` does not repeat a rejection. To tell a rejection from a connection error, catch `Rejected` first.
+
 A call ends when its response has been read or reading fails, even with `stream=True`. 5xx is a failure, 429 is
 throttled, and other 4xx are ignored.
+A download that is closed, dropped or cancelled while data arrives is a success. A failed upload source is not counted.
 """
 
 from __future__ import annotations
