@@ -40,7 +40,9 @@ public class BreakerClient implements AutoCloseable {
 
   /**
    * Takes the number of workers from the running server of a Spring Boot application context, unless it is explicit. The starter
-   * and the bridge call this for each client that is a bean.
+   * and the bridge call this for each client that is a bean. For Tomcat, it is the {@code maxThreads} of the first connector or
+   * of its executor. For Jetty, it is the maximum of threads, less those of acceptors and selectors. A reactive application
+   * has 10,000.
    */
   public void detectWorkers(Object applicationContext) {
     agent.useServer(PoolSize.ofApplication(applicationContext));
@@ -69,7 +71,11 @@ public class BreakerClient implements AutoCloseable {
     return agent.states();
   }
 
-  /** Adds a listener for rejections, and for changes of the services in use. Its exceptions are only logged. */
+  /**
+   * Adds a listener for rejections, and for changes of the services in use. It must be thread-safe, and its exceptions are only
+   * logged. It follows a closed service for an hour after its last use. If {@link Service#acquireAsync} has to ask the agent, its
+   * rejection arrives on a thread of the library, outside the caller's span.
+   */
   public Registration listen(Consumer<? super BreakerEvent> listener) {
     return agent.listeners().add(Objects.requireNonNull(listener));
   }

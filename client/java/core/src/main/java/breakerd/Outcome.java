@@ -56,7 +56,33 @@ public record Outcome(Result result, String kind, boolean ownFault, Duration ret
     return new Outcome(result, kind, false, Duration.ZERO, List.of());
   }
 
-  /** Classifies an exception by a database's error code, or else by the innermost of its causes that has a meaning. */
+  /**
+   * Classifies an exception by a database's error code, or else by the innermost of its causes that has a meaning. Beyond the
+   * rules that all libraries share (agent/docs/libraries.md), these apply:
+   *
+   * <ul>
+   *   <li>Ignored: a denial of Spring Security, failed Bean Validation, a request that the HTTP client refuses to send, a servlet
+   *       client that has left or sent too much, an empty {@code Optional}, and a status below 500 other than 429 from
+   *       {@code ResponseStatus} or a {@code WebApplicationException}.
+   *   <li>Not counted, unless its cause is a known error, and thrown without the fallback: Spring AMQP's requeue, reject and
+   *       acknowledge, {@code KafkaBackoffException}, {@code BpmnError} and Scala's {@code ControlThrowable}.
+   *   <li>Abandoned, but retried and given the fallback: {@code GOAWAY received} and {@code too many concurrent streams} from the
+   *       JDK's HTTP/2 client.
+   *   <li>PostgreSQL's driver reports {@code setQueryTimeout} and {@code Statement.cancel} alike. Through Spring or JPA,
+   *       that is a timeout. Through plain JDBC, the call is abandoned and not retried. The server's {@code statement_timeout}
+   *       is always a timeout.
+   *   <li>A policy's {@code exceptions} and {@code ignore} match the class, its superclasses and those of its causes.
+   * </ul>
+   *
+   * <p>These guesses are deprecated, so use {@link Service#classify} instead of relying on them:
+   *
+   * <ul>
+   *   <li>An unknown exception with {@code Timeout} in its class name is a timeout.
+   *   <li>A value that a driver refuses is recognized by the class that throws, and a refused HTTP request by its message.
+   *   <li>A PostgreSQL query that is cancelled within a second is always abandoned. A later one runs the fallback, but through
+   *       plain JDBC only if the call was timed.
+   * </ul>
+   */
   public static Outcome ofException(Throwable error) {
     return Classifier.ofException(error, 0);
   }

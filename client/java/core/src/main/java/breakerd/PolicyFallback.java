@@ -17,7 +17,8 @@ import java.util.function.UnaryOperator;
  * Makes calls that the policy's {@code fallback} answers if they are rejected or fail. It is immutable.
  *
  * <p>The client caches results by service, type and key. A key must contain all that the result depends on, such as the
- * operation and the user.
+ * operation and the user. All instances share the cache, and a {@code List<Price>} has the same type as a {@code List<Order>}.
+ * Streams and other closeable results are not cached.
  *
  * @param <T> the result of the calls
  */

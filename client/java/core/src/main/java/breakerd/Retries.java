@@ -21,7 +21,7 @@ public final class Retries {
     this.longestWait = longestWait;
   }
 
-  /** Returns whether to retry after this exception. If so, it takes a retry from the service's budget. */
+  /** Returns whether to retry after this exception. If so, it takes a retry from the budget, also after the last attempt. */
   public boolean allows(Throwable error) {
     if (!(Futures.unwrap(error) instanceof Exception)) {
       return false;

@@ -17,7 +17,8 @@ import java.util.function.Supplier;
  * Something that the program calls. It is safe for concurrent use.
  *
  * <p>A fallback provides the result if a call is rejected or fails. Exceptions that do not count against the service,
- * such as a 404 or an interruption, are thrown as they are.
+ * such as a 404 or an interruption, are thrown as they are, and so is an {@link Error}. A failed result, such as a response
+ * with the status 503, is returned, unless a {@link PolicyFallback} answers.
  */
 public final class Service {
   private static final Warning UNCLASSIFIED = new Warning();
@@ -47,7 +48,9 @@ public final class Service {
 
   /**
    * Returns this service with the application's own rule for results and exceptions. The rule sees no rejection. If it throws
-   * or returns an outcome without a result, the default applies to that call.
+   * or returns an outcome without a result, the default applies to that call, and the client logs that once a minute.
+   * Fallbacks, retries and enclosing guards follow an exception's outcome. The rule cannot excuse a failure that an inner guard
+   * or the HTTP interceptor has counted.
    */
   public Service classify(OutcomeClassifier rule) {
     return new Service(agent, name, isAsynchronous, usesBreaker, Objects.requireNonNull(rule));
@@ -117,6 +120,7 @@ public final class Service {
   /**
    * Starts a call on this thread, and reports its outcome when it completes. The result fails with {@link
    * RejectedException}, or at the policy's timeout. Cancelling or completing it does the same to the call's future.
+   * It never waits for a worker. {@code orTimeout} counts as a timeout; apply it inside the guard if a fallback should answer.
    */
   public <T> CompletableFuture<T> callAsync(Supplier<? extends CompletionStage<T>> call) {
     Permit permit;
@@ -195,7 +199,10 @@ public final class Service {
     return result;
   }
 
-  /** Returns a permit for one call, or throws {@link RejectedException}. */
+  /**
+   * Returns a permit for one call, or throws {@link RejectedException}. The permit holds its worker until it is reported. A
+   * thread that is interrupted while it waits for a worker gets the rejection, and stays interrupted.
+   */
   public Permit acquire() {
     try {
       Permit permit = Permit.acquire(this);
