@@ -128,7 +128,15 @@ pub(crate) enum ConfigCommand {
     },
     /// Convert the resilience4j settings of a Spring application
     ///
-    /// Prints a configuration. Standard error lists the settings that it lacks.
+    /// Prints a configuration. Standard error lists the settings that it lacks, and those that differ.
+    ///
+    /// Each of up to 1,000 instances becomes an entry under `services`, with the values that it inherits and
+    /// resilience4j's defaults. `configs.default` becomes `defaults`, or a pattern if the files set
+    /// `breakerd.namespace`. Keys may have any of Spring's spellings. A placeholder takes its value from the files, or
+    /// else its default.
+    ///
+    /// JSON has the fields `config`, `namespace`, `not_imported` and `differences`. The exit status is 2 if a file is
+    /// malformed, or none has a key of resilience4j.
     Import {
         /// YAML or .properties files; later ones take precedence
         #[arg(value_name = "FILE", required = true)]

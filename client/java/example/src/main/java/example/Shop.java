@@ -11,7 +11,11 @@ import org.springframework.web.bind.annotation.GetMapping;
 import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.client.RestClient;
 
-/** Serves {@code /price} with the answer of {@code $PAYMENTS_URL}, or with a fallback. */
+/**
+ * Serves {@code /price} with the answer of {@code $PAYMENTS_URL}, or with a fallback. Start {@code breakerd}, run
+ * {@code PAYMENTS_URL=http://localhost:9000 mvn spring-boot:run} in client/java/example, and request
+ * {@code http://localhost:8080/price}.
+ */
 @SpringBootApplication
 @RestController
 public class Shop {

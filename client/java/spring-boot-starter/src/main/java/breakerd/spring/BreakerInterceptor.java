@@ -30,6 +30,18 @@ import org.springframework.http.client.ClientHttpResponse;
 /**
  * Guards the requests of a {@code RestClient} or {@code RestTemplate}. Pass its request factory to {@link #around}. A call
  * ends with its body, so a truncated response is a failure. A stream is a success once it is established.
+ *
+ * <p>Use {@code requestInterceptor(breaker)} only for a breaker outside other interceptors. It guards the whole request, with the
+ * retries of interceptors that were added later, and Spring then holds uploads in memory. In the {@code Bean} method of a
+ * {@code LoadBalanced} builder, it runs before the load balancer, and has one breaker for all instances.
+ *
+ * <p>A call's latency leaves out the time between the application's reads. A response that is closed, interrupted or
+ * garbage-collected before its end is a success, unless its body has stalled. So is one whose read timeout expires between two
+ * reads. A quiet or unread body does not delay recovery. A timeout during a name lookup counts against the service.
+ *
+ * <p>A request and its redirects are one call. With {@code around} directly on one of Spring's factories, a failure after a
+ * redirect to another service is not counted. It does count with {@code requestInterceptor}, and if the client of the JDK, Jetty
+ * or Reactor gets no response there.
  */
 public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
   private static final Pattern STREAMS =
@@ -62,6 +74,10 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
   /**
    * Returns an interceptor that throws a {@link ConnectException} with the {@link RejectedException} as its cause. Spring wraps
    * that in a {@code ResourceAccessException}, so the handlers and retry rules for a refused connection apply.
+   *
+   * <p>Listeners, {@code Retries} and enclosing guards still see a rejection. A fallback gets the {@code RejectedException}, or
+   * the client's exception if it takes only that. In a handler, {@link RejectedException#unwrap} finds the rejection. A
+   * {@link Guarded} method that is itself rejected always throws {@code RejectedException}.
    */
   public BreakerInterceptor rejectAsConnectException() {
     return new BreakerInterceptor(client, name, true);
@@ -69,7 +85,14 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
 
   /**
    * Returns a factory whose requests are guarded, after all interceptors and load balancing. It keeps uploads streamed,
-   * whereas Spring holds the whole body of a request in memory once a client has any interceptor.
+   * whereas Spring holds the whole body of a request in memory once a client has any interceptor. A slow or failed source
+   * of a streamed upload does not count against the service. A load balancer that retries takes a rejected request to the next
+   * instance.
+   *
+   * <p>To keep Spring Boot's own factory and its timeouts, inject a {@code ClientHttpRequestFactoryBuilder<?>} and the
+   * {@code HttpClientSettings} ({@code ClientHttpRequestFactorySettings} in Boot 3.4 and 3.5), and pass
+   * {@code factories.build(settings)}. A {@code RestTemplateBuilder} takes
+   * {@code requestFactoryBuilder(settings -> breaker.around(factories.build(settings)))}.
    */
   public ClientHttpRequestFactory around(ClientHttpRequestFactory factory) {
     // RestTemplateBuilder looks through this class of wrapper to set the timeouts.

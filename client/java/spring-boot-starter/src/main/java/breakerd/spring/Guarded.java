@@ -10,7 +10,23 @@ import java.lang.annotation.Target;
 /**
  * Treats each call of a bean's method as a call to a service. A method that returns a {@code CompletionStage} or a
  * {@code CompletableFuture} ends when that completes. Calls from within the same bean are not guarded. The method may
- * be declared by an interface, such as an HTTP client or a repository.
+ * be declared by an interface, such as an HTTP client, a Feign client, a repository or a MyBatis mapper.
+ *
+ * <p>A missing fallback stops the application at startup. So does a private, static or final method, and one that returns a
+ * {@code Mono}, a {@code Flux} or a plain {@code Future}. A lazy bean is checked when it is created.
+ *
+ * <p>Among other advice, the guard and its fallback run:
+ *
+ * <ul>
+ *   <li>Inside Spring Security. A denied call throws and does not count, also while the breaker is open. {@code PostAuthorize}
+ *       and {@code PostFilter} check the fallback's result. A rejected call skips the checks in the method's body, in the beans
+ *       that it calls, and those woven in by AspectJ.
+ *   <li>Inside {@code Async}, resilience4j's {@code Retry} and aspects with an order up to {@code LOWEST_PRECEDENCE - 4}, so
+ *       each attempt of a retry is a call.
+ *   <li>Around {@code Transactional} and {@code Cacheable}, unless they are ordered before one of the above. Cache hits bypass
+ *       the breaker, and the fallback's result is not cached.
+ *   <li>Around any other aspect.
+ * </ul>
  */
 @Documented
 @Retention(RetentionPolicy.RUNTIME)
@@ -22,7 +38,11 @@ public @interface Guarded {
   /**
    * The method of the same bean that provides the result if the call is rejected or fails. It has the same parameters,
    * optionally followed by an exception. Of several such methods, the one with the closest exception type is called.
-   * Its own annotations apply, unless it is private, static or final. In an interface, use a default method.
+   * In an interface, use a default method.
+   *
+   * <p>It is called through the bean's proxy, so its own annotations apply, unless it is private, static or final, or its own
+   * fallbacks lead back to the method. In a {@code Transactional} class or interface, a fallback without annotations is also
+   * called directly, so that it answers while the database is down.
    */
   String fallback() default "";
 
