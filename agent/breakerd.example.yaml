@@ -120,7 +120,7 @@ fleet:
 # replaces authority and recovery_timeout for its services.
 cluster:
   # The effect of peers' reports on this host: authoritative (they open
-  # services), accelerate (the local breaker trips sooner) or advisory (this
+  # services), accelerate (this host trips sooner) or advisory (this
   # host shares and displays reports, but never follows the cluster).
   authority: authoritative
   # The shortest period that is evaluated: 16ms, 64ms, 256ms, 1024ms, 4096ms,
@@ -262,7 +262,7 @@ defaults:
     # one is enough. A rate trips at or above its value, given at least one such
     # call.
     failure_criteria:
-      # The share of calls that failed, on this host or pooled in the cluster.
+      # The share of calls that failed, on this host or in the whole cluster.
       #   error_rate: 50%  # default
       # The share of calls, including failed ones, that took longer than
       # slow_call_duration. A call in flight counts once it is that old.
@@ -276,7 +276,7 @@ defaults:
       # The limit on the mean call duration, such as 800ms.
       average_response_time: off
       # How long a condition must hold before it trips; off means immediately.
-      # It also applies to the cluster's pooled error rate.
+      # It also applies to the cluster's combined error rate.
       sustained: off
       # Conditions for individual failure kinds, at most 16: a share of the
       # calls, or a count in the window.
@@ -315,7 +315,7 @@ defaults:
 
     # Replaces keys of the top-level cluster section for this service.
     cluster:
-      # Whether peers' reports open this service (authoritative), make its local
+      # Whether peers' reports open this service (authoritative), make this host's
       # breaker trip sooner (accelerate) or have no effect (advisory). Only the
       # top-level key decides whether this host follows cluster-wide overrides.
       #   authority: advisory

@@ -104,11 +104,11 @@ counters! {
         events_missed,
         /// Responses that were dropped because a client's queue was full.
         answers_lost,
-        /// Gossip alerts, which are urgent failure reports, that were queued for peers.
+        /// Urgent messages, which report failures, that were queued for peers.
         alerts_raised,
-        /// Gossip alerts that were dropped because the queue was full.
+        /// Urgent messages that were dropped because the queue was full.
         alerts_lost,
-        /// Gossip alerts from peers that the agent processed.
+        /// Urgent messages from peers that the agent processed.
         alerts_heard,
         /// Total age of the gossip alerts from peers at the time they were processed.
         alerts_heard_age_us,
@@ -203,19 +203,19 @@ counters! {
         gossip_stale_values,
         /// Peers, or failure digests of a peer, that were dropped at a limit.
         gossip_beyond_limits,
-        /// Gossip alerts that this host sent, including the peer reports that it attached as evidence.
+        /// Urgent messages that this host sent, including the peer reports that it attached as evidence.
         gossip_alerts_sent,
-        /// Gossip alerts received from peers, including duplicates.
+        /// Urgent messages received from peers, including duplicates.
         gossip_alerts_received,
         /// Received gossip alerts that were relayed to other peers.
         gossip_alerts_relayed,
-        /// Gossip alerts that were not sent or relayed because they were redundant.
+        /// Urgent messages that were not sent or relayed because they were redundant.
         gossip_alerts_suppressed,
-        /// Gossip alerts dropped at any limit, including the routine rate limit on isolated failures.
+        /// Urgent messages dropped at any limit, including the routine rate limit on isolated failures.
         gossip_alerts_dropped,
-        /// Gossip alerts dropped at a queue or size limit.
+        /// Urgent messages dropped at a queue or size limit.
         gossip_alerts_overflowed,
-        /// Gossip alerts that were not sent or relayed because they had waited too long.
+        /// Urgent messages that were not sent or relayed because they had waited too long.
         gossip_alerts_late,
         /// Received gossip alerts that were invalid or belonged to another cluster.
         gossip_alerts_malformed,

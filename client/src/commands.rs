@@ -58,9 +58,9 @@ pub struct Override {
 pub enum OverrideScope {
     /// This host.
     Host,
-    /// All hosts of this pool.
+    /// All hosts of this region.
     Cluster,
-    /// All hosts of all pools.
+    /// All hosts of all regions.
     Fleet,
 }
 

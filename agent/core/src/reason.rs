@@ -65,11 +65,11 @@ pub enum Reason {
     OverrideExpired,
     /// This host reached the judgement itself. If open breakers made the quorum, their failures may precede the span.
     #[error(
-        "failing on {failing_hosts} of {callers} hosts{} (opening {number})",
+        "failing on {failing_hosts} of {callers} hosts{} (cluster trip {number})",
         if *.failed == 0 { String::new() } else { format!(": {} of {} calls failed within {:?}", .failed, .calls, .span) }
     )]
     ClusterOpened { number: u64, failed: u64, calls: u64, failing_hosts: u32, callers: u32, span: Duration },
-    #[error("open on {hosts} of {callers} hosts (opening {number})")]
+    #[error("open on {hosts} of {callers} hosts (cluster trip {number})")]
     ClusterAdopted { number: u64, hosts: u32, callers: u32 },
     /// Peer reports lowered the threshold for local calls.
     #[error("{failed} of {calls} calls failed on this host, and {failing_hosts} of {callers} hosts see failures")]
@@ -77,8 +77,8 @@ pub enum Reason {
     /// A global service has tripped elsewhere, which lowered the threshold for this pool's calls.
     #[error(
         "{failed} of {calls} calls failed {}, and it is open in {}",
-        if *.is_opening { "in this pool" } else { "on this host" },
-        many(.pools, "other pool")
+        if *.is_opening { "in this region" } else { "on this host" },
+        many(.pools, "other region")
     )]
     FleetHastened { failed: u64, calls: u64, pools: u32, is_opening: bool },
     #[error("recovering: {} % of calls are allowed", .share.ppm().div_ceil(10_000))]
@@ -89,7 +89,7 @@ pub enum Reason {
     RampOver,
     #[error("still failing with almost no traffic")]
     RampFailed,
-    #[error("recovering on most hosts (opening {number})")]
+    #[error("recovering on most hosts (cluster trip {number})")]
     RampAdopted { number: u64 },
     /// No real call has succeeded since.
     #[error("{} in a row from {}", many(.failed, "failed health check"), many(.hosts, "host"))]
@@ -101,7 +101,7 @@ pub enum Reason {
     /// What it was before the agent was restarted.
     #[error("{0}")]
     Before(Arc<str>),
-    #[error("only probe calls are allowed, one at a time across the cluster (opening {number})")]
+    #[error("only probe calls are allowed, one at a time across the cluster (cluster trip {number})")]
     NotOurProbe { number: u64 },
 }
 

@@ -60,7 +60,7 @@ impl Reason {
             ),
             Self::FleetHastened { failed, calls, .. } => Rule::new(
                 format!("{failed} of {} failed", many(calls, "call")),
-                "the first few failures, while the service is open in another pool".to_owned(),
+                "the first few failures, while the service is open in another region".to_owned(),
                 &["global"],
             ),
             Self::ChecksFail { .. } => Rule {

@@ -104,7 +104,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: info, service: cart, first_cause: pay}
             exp_annotations:
-              summary: "cart is slow or failing more than its baseline; first cause: pay"
+              summary: "cart is slow or failing more than its baseline; root cause: pay"
               description: "`breakerctl status pay` shows its latency and failures."
               runbook: "file:///usr/share/doc/breakerd/runbooks.md#serviceunusual"
   - name: a lasting limit raises one alert, unless the service is silenced or open

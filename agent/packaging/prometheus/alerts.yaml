@@ -265,7 +265,7 @@ groups:
         for: 2m
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.service }} is slow or failing more than its baseline; first cause: {{ $labels.first_cause }}"
+          summary: "{{ $labels.service }} is slow or failing more than its baseline; root cause: {{ $labels.first_cause }}"
           description: "`breakerctl status {{ $labels.first_cause }}` shows its latency and failures."
           runbook: "file:///usr/share/doc/breakerd/runbooks.md#serviceunusual"
       - alert: OperatorsWordForgotten
@@ -399,6 +399,6 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The agent on {{ $labels.instance }} has a problem with the links between pools: {{ $labels.code }}"
-          description: "Fleet-wide overrides and trips may not reach all pools. `breakerctl status` there shows the cause."
+          summary: "The agent on {{ $labels.instance }} has a problem with the links between regions: {{ $labels.code }}"
+          description: "Fleet-wide overrides and trips may not reach all regions. `breakerctl status` there shows the cause."
           runbook: "file:///usr/share/doc/breakerd/runbooks.md#fleetlinkfailing"

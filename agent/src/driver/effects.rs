@@ -139,9 +139,9 @@ impl Engine {
                     WayIn::Adopted => &self.counters.openings_adopted,
                 };
                 counter.one();
-                tracing::info!(%service, number, from, ?how, on_hearsay, "cluster opening entered");
+                tracing::info!(%service, number, from, ?how, on_hearsay, "cluster trip entered");
             }
-            ClusterNotice::HalfOpen { number } => tracing::info!(%service, number, "cluster opening half-open"),
+            ClusterNotice::HalfOpen { number } => tracing::info!(%service, number, "cluster trip half-open"),
             ClusterNotice::Probe { number, probe } => {
                 self.counters.probes_claimed.one();
                 tracing::debug!(%service, number, probe, "probe claimed");
@@ -150,7 +150,7 @@ impl Engine {
             ClusterNotice::Probed { number, probe, good } => {
                 tracing::debug!(%service, number, probe, good, "probe finished");
             }
-            ClusterNotice::Left { number, reason } => tracing::info!(%service, number, %reason, "cluster opening left"),
+            ClusterNotice::Left { number, reason } => tracing::info!(%service, number, %reason, "cluster trip left"),
         }
     }
 

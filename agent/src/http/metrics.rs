@@ -246,7 +246,8 @@ impl Scrape {
     }
 
     fn encode_causes(&self, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        let help = "1 while a failing or slow dependency explains any trouble of the service; absent otherwise.";
+        let help =
+            "1 while a failing or slow dependency explains the failures or delays of the service; absent otherwise.";
         let mut causes = to.encode_descriptor("caused_by", help, None, MetricType::Gauge)?;
         for (name, root) in self.named().filter_map(|(name, service)| Some((name, service.first_cause.as_deref()?))) {
             causes.encode_family(&service_labels(name, Some(("first_cause", root))))?.encode_gauge(&1.0)?;

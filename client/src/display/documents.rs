@@ -194,12 +194,12 @@ pub fn unsaved(notices: &[Reason]) -> Option<&str> {
     notices.iter().find(|notice| notice.code == "state_unsaved").map(|notice| notice.text.as_str())
 }
 
-/// An operator's action and its effect, including that on other pools.
+/// An operator's action and its effect, including that on other regions.
 #[cfg(feature = "_internal")]
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema), schemars(rename = "AppliedDocument"))]
 pub struct OverrideDocument<'a> {
-    /// The effect on this pool.
+    /// The effect on this region.
     #[serde(flatten)]
     pub in_pool: AppliedDocument<'a>,
     /// For an action on the fleet, why some pools will apply it only later. Otherwise absent.

@@ -29,10 +29,10 @@ impl PoolSummary {
         let others = || pools.iter().filter(|pool| !pool.is_own);
         let lost: Vec<_> = others().filter(|pool| pool.unreachable_ms.is_some()).map(|pool| &*pool.pool).collect();
         if others().next().is_none() {
-            return Some("no other pool is reachable; each will apply this when it returns".to_owned());
+            return Some("no other region is reachable; each will apply this when it returns".to_owned());
         }
         (!lost.is_empty())
-            .then(|| format!("cannot reach {} now; a pool will apply this when it returns", lost.join(", ")))
+            .then(|| format!("cannot reach {} now; a region will apply this when it returns", lost.join(", ")))
     }
 }
 

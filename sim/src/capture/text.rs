@@ -81,7 +81,7 @@ impl Scenario<'_> {
         let sick: Vec<_> = graph.services.iter().filter(|it| it.usual.calm_s == 0).map(|it| &it.name).collect();
         let sick =
             (!sick.is_empty()).then(|| format!("In trouble all the time, so without usual figures: {}.", list(&sick)));
-        let pool = snapshot.is_pool.then(|| "The other pools of the fleet are left out.".to_owned());
+        let pool = snapshot.is_pool.then(|| "The other regions of the fleet are left out.".to_owned());
         let guessed: Vec<_> =
             graph.services.iter().filter(|it| !it.usual.are_callers_counted).map(|it| &it.name).collect();
         let guessed = (!guessed.is_empty()).then(|| {

@@ -35,7 +35,7 @@ fn pools_share_outages_and_overrides_and_survive_a_cut_link() {
     }
     let shown = hosts.agents[3].ctl(&["status", "--cluster", "pay"]).well().out;
     assert!(
-        shown.contains("Pool eu: pay is down on 2 of 2 hosts") && shown.contains("open in 1 other pool"),
+        shown.contains("Region eu: pay is down on 2 of 2 hosts") && shown.contains("open in 1 other region"),
         "{shown}"
     );
 

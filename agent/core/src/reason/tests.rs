@@ -65,8 +65,8 @@ fn a_reason_says_its_figures() {
     assert_eq!(said[4], "rate of http_503 60 % >= 50 % (12 of 20 calls)");
     assert_eq!(said[6], "7 failures of kind http_503 in the window (limit 7)");
     assert_eq!(said[7], "average response time 1.5s >= 1.0s");
-    let opened = "failing on 9 of 20 hosts: 61 of 80 calls failed within 256ms (opening 3)";
+    let opened = "failing on 9 of 20 hosts: 61 of 80 calls failed within 256ms (cluster trip 3)";
     assert_eq!(said[17], opened);
-    assert_eq!(said[18], "open on 11 of 20 hosts (opening 3)");
+    assert_eq!(said[18], "open on 11 of 20 hosts (cluster trip 3)");
     assert_eq!(said[19], "2 of 3 calls failed on this host, and 9 of 20 hosts see failures");
 }

@@ -35,7 +35,7 @@ impl FleetSettings {
         let section = found.section(KEYS, findings);
         let pool = Sourced::read(&section, "pool", None, findings, Some);
         if section.found("pool").is_none() && KEYS.iter().any(|key| section.found(key).is_some()) {
-            found.complain(findings, "expected the key pool, with the name of this host's pool");
+            found.complain(findings, "expected the key pool, with the name of this host's region");
         }
         let mut settings = Self::of(pool.value?);
         settings.pool.source = pool.source;

@@ -101,7 +101,7 @@ impl Interactions<'_> {
         [
             (
                 written_key(&layer.window_size, WINDOW_SIZE).filter(|_| is_pooled && is_too_long),
-                "is too long to pool, so the cluster trips only if enough hosts trip by themselves",
+                "is too long to combine across hosts, so the cluster trips only if enough hosts trip by themselves",
             ),
             (
                 written_key(&layer.error_rate, &["failure_criteria", "error_rate"])
@@ -111,7 +111,7 @@ impl Interactions<'_> {
             (
                 written_key(&layer.failure_threshold, &["failure_threshold"])
                     .filter(|_| is_pooled && is_raised && trips_at_once),
-                "does not delay a cluster trip on the pooled error rate; failure_criteria.sustained does",
+                "does not delay a cluster trip on the combined error rate; failure_criteria.sustained does",
             ),
             (
                 self.most_specific(layer.wait_keys()).filter(|_| has_openings && layer.opening_wait.is_none()),

@@ -47,7 +47,7 @@ const NOTES: &[(&str, &[&str])] = &[
     ("{failure_criteria: {slow_call_duration: 1s, slow_call_rate: 50%}}", &[]),
     ("{ramp: off}", &[]),
     ("{sliding_window: {size: 65s}}", &[]),
-    ("{sliding_window: {size: 66s}}", &["sliding_window.size is too long to pool"]),
+    ("{sliding_window: {size: 66s}}", &["sliding_window.size is too long to combine"]),
     ("{sliding_window: {size: 5}}", &[]),
     ("{sliding_window: {size: 5ms}}", &[]),
     ("{sliding_window: {type: count}}", &[]),

@@ -15,7 +15,7 @@ impl Driver {
             [gossip(gateway), names, lost_pools(now, gateway)].into_iter().flatten().collect()
         } else {
             let is_cut_off = self.engine.members.missing().has_lost_gateway();
-            let text = "no gateway of this pool is reachable, so it works without the other pools";
+            let text = "no gateway of this region is reachable, so it works without the other regions";
             Vec::from_iter(is_cut_off.then(|| notice("gateways_unreachable", text.to_owned())))
         };
         self.engine.notices.update(Source::Fleet, notices, now);
@@ -30,7 +30,7 @@ impl Driver {
                 )
             }
             Misnamed::Shared { node } => {
-                format!("{node} also calls its pool {own}, but is not in this cluster: give each a unique fleet.pool")
+                format!("{node} also calls its region {own}, but is not in this cluster: give each a unique fleet.pool")
             }
         };
         Some(notice("pool_misnamed", text))
@@ -43,7 +43,7 @@ fn gossip(gateway: &Gateway) -> Option<Reason> {
         ("keys_differ", Some((address, _))) => {
             format!("{address} has other keys: give all gateways the same fleet.keyring, and restart those that change")
         }
-        ("peers_missing", _) => of.text.replace("this agent decides alone", "this gateway has lost the other pools"),
+        ("peers_missing", _) => of.text.replace("this agent decides alone", "this gateway has lost the other regions"),
         _ => of.text.replace("gossip.", "fleet."),
     };
     let texts: Vec<_> = gateway.outlets.notices.list().into_iter().map(restate).collect();

@@ -21,7 +21,7 @@ impl Driver {
     /// The host to record in a fleet-wide override, unless this pool is not part of a fleet.
     pub(in crate::driver) fn fleet_host(&self) -> Result<HostId, Failure> {
         if self.gateway.is_none() && self.peer_gateways().next().is_none() {
-            let text = "this cluster has no gateway to other pools: override it cluster-wide, or configure `fleet` on \
+            let text = "this cluster has no gateway to other regions: override it cluster-wide, or configure `fleet` on \
                         some of its hosts";
             return Err(answers::failure(FailureCode::InvalidArgument, text.to_owned()));
         }
@@ -66,7 +66,7 @@ impl Driver {
         let is_unused =
             |entry: &ClusterOverride| is_replicated && fleet.is_automatic_elsewhere(now, &report.pool, &entry.service);
         for ended in lifted.update(now, replaced.into_iter().filter(is_unused)) {
-            tracing::info!(service = %ended.service, "fleet-wide override ended, because every pool has lifted it");
+            tracing::info!(service = %ended.service, "fleet-wide override ended, because every region has lifted it");
             register.merge_override(now, ended);
         }
     }

@@ -13,12 +13,12 @@ const NAMED_MAX = 5;
  */
 export function drawPools(id, pools) {
   byId(id).hidden = pools.length === 0;
-  fill(id, ...pools.map((pool) => element("div", element("dt", `Pool ${pool.pool}`), element("dd", ...describe(pool)))));
+  fill(id, ...pools.map((pool) => element("div", element("dt", `Region ${pool.pool}`), element("dd", ...describe(pool)))));
 }
 
 /** @param {Pool} pool */
 function describe({ is_own, unreachable_ms, hosts, services, omitted }) {
-  if (is_own) return [`this pool, ${plural(hosts, "host")}`];
+  if (is_own) return [`this region, ${plural(hosts, "host")}`];
   if (unreachable_ms !== null) return [element("span.badge.degraded", "unreachable"), ` for ${duration(unreachable_ms)}`];
   const named = services.slice(0, NAMED_MAX).map(({ service, verdict, affected, hosts: callers, lasted_ms }) =>
     element(

@@ -285,7 +285,7 @@ pub(crate) struct OverrideArgs {
     /// Apply to all hosts, including those that start later
     #[arg(long)]
     pub(crate) cluster: bool,
-    /// Apply to all hosts of all pools
+    /// Apply to all hosts of all regions
     #[arg(long)]
     pub(crate) fleet: bool,
 }
@@ -315,7 +315,7 @@ pub(crate) struct Done {
     /// Apply to all hosts, including those that start later
     #[arg(long)]
     pub(crate) cluster: bool,
-    /// Apply to all hosts of all pools
+    /// Apply to all hosts of all regions
     #[arg(long)]
     pub(crate) fleet: bool,
 }
@@ -496,7 +496,7 @@ Exit status:
   1    any other error
   2    invalid arguments
   10   check: the call is rejected
-  11   unknown service
+  11   the agent refuses the name (unknown_services: refuse)
   12   the agent is unreachable or did not respond in time
   13   permission denied
   14   unknown permit

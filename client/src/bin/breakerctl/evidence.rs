@@ -17,7 +17,7 @@ use super::text::{brief, count, state};
 /// Returns the cluster's opening and judgement as titled facts.
 pub(crate) fn facts(service: &Summary<'_>) -> Vec<(&'static str, String)> {
     let Some(cluster) = &service.status.cluster else { return Vec::new() };
-    let opening = cluster.opening.as_ref().map(|opening| ("opening", stay(opening)));
+    let opening = cluster.opening.as_ref().map(|opening| ("trip", stay(opening)));
     // The judgement is about a new trip, so it would mislead for a service that is down or overridden.
     let can_trip =
         matches!(service.status.state, State::Closed | State::Ramping) && service.open_elsewhere_ms().is_none();
@@ -35,17 +35,17 @@ pub(crate) fn of_refusal(rejection: &Rejection) -> Option<String> {
         Evidence::Cluster => "calls on this host and its peers",
         Evidence::Hearsay => "calls on other hosts",
     };
-    let number = rejection.number.map(|number| format!(", opening {number}")).unwrap_or_default();
+    let number = rejection.number.map(|number| format!(", cluster trip {number}")).unwrap_or_default();
     let judged = rejection.judged.as_ref().map(|judged| format!(": {}", judgement(judged))).unwrap_or_default();
     Some(format!("{whose}{number}{judged}"))
 }
 
-/// A step in an opening, as it happens: `opening 3 started: 27 of 40 calls failed in 256ms …`.
+/// A step in an opening, as it happens: `cluster trip 3 started: 27 of 40 calls failed in 256ms …`.
 pub(crate) fn step(number: u64, step: &OpeningStep) -> String {
     let what = match step {
         OpeningStep::Entered { how, from, evidence, judged } => {
             let hearsay = if *evidence == Evidence::Hearsay { " on peer reports" } else { "" };
-            let from = from.map(|from| format!(", from opening {from}")).unwrap_or_default();
+            let from = from.map(|from| format!(", from trip {from}")).unwrap_or_default();
             format!(" {}{hearsay}{from}: {}", entry(*how), judgement(judged))
         }
         OpeningStep::Capped { refused, used } => {
@@ -57,7 +57,7 @@ pub(crate) fn step(number: u64, step: &OpeningStep) -> String {
         OpeningStep::ProbeOver { probe, good: false } => format!(", probe {probe} failed"),
         OpeningStep::Left { reason } => format!(" closed: {}", reason.text),
     };
-    format!("opening {number}{what}")
+    format!("cluster trip {number}{what}")
 }
 
 /// What peers say, as a table; the calls are those of the span that was judged.
@@ -122,10 +122,9 @@ fn judgement(judged: &JudgementStatus) -> String {
     let hosts = |hosts| format!("{hosts} of {callers} hosts{over} (threshold {hosts_needed})");
     let good = if judged.first_hand_good { "; few calls fail on this host" } else { "" };
     if judged.trips && failed < failed_needed {
-        return format!("local breakers open on {}; {calls}{good}", hosts(standing_hosts));
+        return format!("breakers tripped on {}; {calls}{good}", hosts(standing_hosts));
     }
-    let open =
-        if *standing_hosts == 0 { String::new() } else { format!(", {standing_hosts} with an open local breaker") };
+    let open = if *standing_hosts == 0 { String::new() } else { format!(", {standing_hosts} tripped") };
     format!("{calls} (threshold {failed_needed}) on {}{open}{good}", hosts(failing_hosts))
 }
 

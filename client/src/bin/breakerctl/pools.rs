@@ -15,12 +15,12 @@ pub(crate) fn lines(pools: &[PoolSummary], subject: &str, screen: Screen) -> Str
     let (quiet, troubled): (Vec<_>, Vec<_>) = others.partition(|of| trouble(of).is_none());
     let quiet: Vec<_> = quiet.iter().map(|of| of.pool.as_str()).collect();
     let rest = match (quiet.is_empty(), troubled.is_empty()) {
-        (true, true) => " No other pool is connected.".to_owned(),
+        (true, true) => " No other region is connected.".to_owned(),
         (true, false) => String::new(),
         (false, _) => format!(" {subject} closed in {}.", quiet.join(", ")),
     };
     let troubled = troubled.into_iter().filter_map(trouble).map(|line| screen.inked(&line, Ink::Warning));
-    std::iter::once(screen.sentence(&format!("This is pool {}.{rest}", own.pool))).chain(troubled).collect()
+    std::iter::once(screen.sentence(&format!("This is region {}.{rest}", own.pool))).chain(troubled).collect()
 }
 
 /// Says which pools a command for the fleet cannot reach now, if any.
@@ -32,12 +32,12 @@ pub(crate) async fn out_of_reach(client: &Client) -> Result<Option<String>, CliE
 
 fn trouble(PoolSummary { pool, unreachable_ms, services, omitted, .. }: &PoolSummary) -> Option<String> {
     if let Some(ms) = unreachable_ms {
-        return Some(format!("Pool {pool}: unreachable for {}.", brief(*ms)));
+        return Some(format!("Region {pool}: unreachable for {}.", brief(*ms)));
     }
     let mut parts: Vec<_> = services.iter().take(NAMED_MAX).map(service).collect();
     let more = omitted.saturating_add((services.len() - parts.len()) as u64);
     parts.extend((more > 0).then(|| format!("{} not shown", plural(more, "service"))));
-    (!parts.is_empty()).then(|| format!("Pool {pool}: {}.", parts.join("; ")))
+    (!parts.is_empty()).then(|| format!("Region {pool}: {}.", parts.join("; ")))
 }
 
 fn service(PoolService { service, verdict, hosts, affected, lasted_ms }: &PoolService) -> String {

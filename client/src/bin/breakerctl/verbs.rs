@@ -321,7 +321,7 @@ async fn operate(client: &Client, verb: &Verb, output: &Output) -> Result<Exit, 
     let operated = view::operated_document(&operation, details.services.first());
     let enforced_ppm = details.services.first().map_or(FULLY_ENFORCED_PPM, |details| details.enforced_ppm);
     let text = |screen: Screen| {
-        let forwarded = "Gateways forward it to the other pools. Check them with `breakerctl status --cluster`.";
+        let forwarded = "Gateways forward it to the other regions. Check them with `breakerctl status --cluster`.";
         let forwarded = if verb.is_for_fleet() { screen.sentence(forwarded) } else { String::new() };
         view::operated(&operation, verb.reach(), &applied, enforced_ppm, screen) + &forwarded
     };

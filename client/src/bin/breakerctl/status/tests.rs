@@ -237,8 +237,8 @@ fn one_service_shows_the_evidence_and_who_gave_it_over_the_judged_span() {
 payments: down for 800ms on 2 hosts; next probe in 1.2s
   breaker  open for 800ms
   why      the cluster finds it failing
-  opening  #3, open for 800ms; cause: 61 of 80 calls failed in 256ms (threshold
-           54) on 9 of 20 hosts (threshold 6), 2 with an open local breaker
+  trip     #3, open for 800ms; cause: 61 of 80 calls failed in 256ms (threshold
+           54) on 9 of 20 hosts (threshold 6), 2 tripped
   rates";
     assert!(text.contains(head), "{text}");
     let table = "

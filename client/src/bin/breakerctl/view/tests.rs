@@ -80,8 +80,8 @@ fn a_refusal_by_the_cluster_shows_its_evidence() {
         Rejection { evidence: Evidence::Cluster, number: Some(3), judged: Some(judged), ..rejection("payments") };
     let expected = "\
 rejected: payments is open: failure rate 60 % >= 50 %; retry after 12.5s
-  evidence calls on this host and its peers, opening 3: 61 of 80 calls failed in
-           16.3s (threshold 54) on 9 of 20 hosts (threshold 6)
+  evidence calls on this host and its peers, cluster trip 3: 61 of 80 calls
+           failed in 16.3s (threshold 54) on 9 of 20 hosts (threshold 6)
 ";
     assert_eq!(refused("payments", &by_cluster, PLAIN), expected);
     let document = written(&AnswerDocument::refused("payments", &by_cluster, None));
@@ -89,11 +89,11 @@ rejected: payments is open: failure rate 60 % >= 50 %; retry after 12.5s
     assert_eq!(document["rejection"]["judged"]["failing_hosts"], 9);
     let by_breakers = JudgementStatus { failed: 29, standing_hosts: 9, ..judged };
     let by_breakers = Rejection { judged: Some(by_breakers), ..by_cluster.clone() };
-    let expected = "local breakers open on 9 of 20 hosts (threshold 6); 29 of 80 calls failed in 16.3s\n";
+    let expected = "breakers tripped on 9 of 20 hosts (threshold 6); 29 of 80 calls failed in 16.3s\n";
     let text = refused("payments", &by_breakers, Screen::PIPE);
     assert!(text.ends_with(expected), "{text}");
     let hearsay = Rejection { evidence: Evidence::Hearsay, ..by_cluster };
-    let expected = "\n  evidence calls on other hosts, opening 3: 61 of 80 calls";
+    let expected = "\n  evidence calls on other hosts, cluster trip 3: 61 of 80 calls";
     assert!(refused("payments", &hearsay, PLAIN).contains(expected));
 }
 
@@ -171,7 +171,7 @@ fn the_life_of_an_opening_is_told_in_the_words_of_status() {
     let reason = Reason { code: "probes_succeeded".into(), text: "3 probes succeeded".into() };
     let steps = [
         (entered(Entry::Started, None, Evidence::Cluster), format!(" started: {calls}")),
-        (entered(Entry::Joined, Some(2), Evidence::Cluster), format!(" joined, from opening 2: {calls}")),
+        (entered(Entry::Joined, Some(2), Evidence::Cluster), format!(" joined, from trip 2: {calls}")),
         (entered(Entry::Adopted, None, Evidence::Hearsay), format!(" adopted on peer reports: {calls}")),
         (
             OpeningStep::Capped { refused: 4, used: 8 },
@@ -187,7 +187,7 @@ fn the_life_of_an_opening_is_told_in_the_words_of_status() {
         let step = Event::Opening { service: "pay".into(), number: 3, step };
         assert_eq!(
             event(SystemTime::UNIX_EPOCH, &step, ""),
-            format!("1970-01-01T00:00:00.000Z  pay: opening 3{text}\n")
+            format!("1970-01-01T00:00:00.000Z  pay: cluster trip 3{text}\n")
         );
     }
     let probe =
