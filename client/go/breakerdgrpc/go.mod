@@ -3,7 +3,7 @@ module example.com/breakerd/breakerdgrpc
 go 1.25.0
 
 require (
-	example.com/breakerd v0.1.0
+	example.com/breakerd v0.2.0
 	google.golang.org/grpc v1.81.1
 )
 
