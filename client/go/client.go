@@ -29,7 +29,9 @@ type Options struct {
 	// LocalBreaker decides calls while no agent answers. With nil, those calls are allowed.
 	LocalBreaker *LocalBreaker
 	// Workers is how many requests the application can serve at once, up to 1,000,000. Slow calls cannot take the last ones.
-	// Each client has a pool of its own. The default is $BREAKERD_WORKERS, or else 10,000.
+	// Each client has a pool of its own. The default is $BREAKERD_WORKERS, or else 10,000. An invalid size is logged
+	// and ignored. A call without room waits briefly, and may be rejected with the code "pool_full". If its context ends
+	// first, it returns the context's error.
 	Workers int
 }
 

@@ -12,7 +12,13 @@ import (
 // Do runs call unless the service's breaker rejects it, and reports the outcome. A rejection is a [*RejectedError].
 //
 // An error is classified by [OutcomeOfError], and an [*http.Response] by its status. The context of call ends at the
-// policy's timeout, unless call has returned by then. Pass it on, so that nested guards share this call's permit.
+// policy's timeout, unless call has returned by then. Pass it on, so that nested guards share this call's permit
+// and worker. Rows, transactions, bodies and streams stay usable after call has returned, and for results of such types
+// the context's Deadline does not show the policy's timeout.
+//
+// If the context ends during the call, a driver's own error for that counts as the context's. If it had ended before,
+// the call is not counted. A panic is a failure. [http.ErrAbortHandler] is not counted, as an error or as a panic,
+// unless the context has ended.
 func Do[T any](ctx context.Context, service *Service, call func(context.Context) (T, error)) (T, error) {
 	var outcome ended
 	return guard(ctx, service, call, &outcome)
@@ -21,6 +27,9 @@ func Do[T any](ctx context.Context, service *Service, call func(context.Context)
 // DoWithFallback is like [Do], but returns the result of fallback if the call is rejected, fails, or is cancelled by its
 // own timer. Errors that do not count against the service, such as a 404, a duplicate key or the cancellation of ctx, are
 // returned as they are.
+//
+// A cancellation inside call is taken for its own timer after 50 ms. With lib/pq, a query that ends at a deadline set
+// inside call is such a cancellation: it counts as abandoned, and the fallback runs.
 func DoWithFallback[T any](
 	ctx context.Context, service *Service, call func(context.Context) (T, error), fallback func(error) (T, error),
 ) (T, error) {

@@ -20,6 +20,8 @@ type Event struct {
 
 // Listen adds a listener, and returns a function that removes it. A rejection arrives in the caller's goroutine, with its
 // context. Changes of the services in use arrive in order, in another goroutine. A listener's panic is only logged.
+//
+// A listener must be safe for concurrent use. It follows a closed service for an hour after its last use.
 func (c *Client) Listen(receive func(context.Context, Event)) (remove func()) {
 	all, added := c.agent.events(), &listener{receive: receive, warn: c.agent.warn}
 	all.mutex.Lock()

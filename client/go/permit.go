@@ -14,6 +14,9 @@ import (
 // A permit that is acquired with the context of a related one borrows its grant, so that the call takes one probe or
 // slot and counts once. The borrower reports a failure at once. It hands any other outcome back, because the lender
 // may still find that the call has failed.
+//
+// Use a permit for a call that does not fit into [Do], and apply [Permit.Timeout] yourself. For a stream, also use
+// [Permit.ExpectStream], [Permit.Responded] and [Permit.Established].
 type Permit struct {
 	parent    context.Context
 	service   *Service

@@ -1,6 +1,6 @@
 package breakerd
 
-// The rule of agent/docs/workers.md. It follows client/src/reserve.rs, which explains the fields and constants.
+// The reserve of a worker pool. It follows client/src/reserve.rs, which explains the fields and constants.
 
 import "time"
 

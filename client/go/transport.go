@@ -15,6 +15,16 @@ import (
 
 // Transport is an [http.RoundTripper] that guards each request. A call ends when its body is read or closed, so a
 // truncated response is a failure. A stream is a success once it is established.
+//
+// A quiet stream or an unread body does not delay recovery. A body that is not read for a second returns its slot of
+// max_concurrent. A failed upload source, a cancellation while data flows and a late Close do not count against the
+// service, and the latency leaves out the caller's time. The policy's timeout limits the wait for the response, and
+// then each single read of a body that is not a stream.
+//
+// A redirect within a service continues the call, which counts by its last response. Any other redirect is a success.
+// So is one that is not followed within 50 ms of its body's end. During a recovery, the next call waits for that.
+//
+// A timeout during the name lookup is a failure of this host. Under [Do] alone and in gRPC, it is the service's timeout.
 type Transport struct {
 	// Client decides the calls. It is required.
 	Client *Client

@@ -14,6 +14,9 @@ import (
 )
 
 // Interceptors guard the calls of a gRPC connection.
+//
+// A stream's latency is the time to its headers. A cancelled upload, and a message that is invalid or too large, do not
+// count against the service.
 type Interceptors struct {
 	// Client decides the calls. It is required.
 	Client *breakerd.Client

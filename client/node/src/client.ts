@@ -22,10 +22,12 @@ export interface ClientOptions {
   readonly localBreaker?: boolean | LocalBreakerOptions | undefined;
   /**
    * How many requests the application can serve at once, up to 1,000,000. Slow calls cannot take the last ones. Each client
-   * has a pool of its own. The default is `$BREAKERD_WORKERS`, or else 10,000.
+   * has a pool of its own. The default is `$BREAKERD_WORKERS`, or else 10,000. An invalid option throws a `RangeError`.
+   *
+   * A call without room waits briefly, or until its `signal` is aborted, and may be rejected with the code `pool_full`.
    */
   readonly workers?: number | undefined;
-  /** The default is `console`. */
+  /** Its `warn` receives the loss and the return of the agent, and invalid names and callbacks. The default is `console`. */
   readonly logger?: Logger;
 }
 
@@ -37,7 +39,10 @@ export interface Counters {
   readonly outcomesLost: number;
 }
 
-/** A connection to the host's agent. Create one for the process. It needs no running agent. */
+/**
+ * A connection to the host's agent. Create one for the process. It needs no running agent. It never blocks the event
+ * loop or keeps the process alive, and sends its last outcomes at exit.
+ */
 export class Client {
   /** @internal */
   readonly agent: Agent;
@@ -76,7 +81,8 @@ export class Client {
 
   /**
    * Adds a listener for the services that this process uses, and returns the function that removes it. A rejection
-   * arrives in the context of its caller.
+   * arrives in the context of its caller. Changes arrive for the services used in the last hour, and for older ones
+   * until they close.
    */
   listen(listener: (event: BreakerEvent) => unknown): () => void {
     return this.agent.events.listen(listener);

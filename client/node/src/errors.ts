@@ -1,4 +1,4 @@
-// Classifies errors, as agent/docs/outcomes.md specifies.
+// Classifies errors, as agent/docs/libraries.md specifies.
 
 import { outcomeOfCode, outcomeOfType } from "./codes";
 import { outcomeOfDatabaseError } from "./database";
@@ -46,7 +46,20 @@ export function rejectionOf(error: unknown): RejectedError | undefined {
   return rejection;
 }
 
-/** Classifies an error by the innermost of its causes that has a meaning. */
+/**
+ * Classifies an error by the innermost of its causes that has a meaning.
+ *
+ * - Another guard's `RejectedError` is not counted. Neither is a framework's control flow, such as Next.js's `redirect`
+ *   and `notFound` or BullMQ's `DelayedError`, which runs no fallback.
+ * - A `TimeoutError`, a code such as `ETIMEDOUT`, and a plain `Error` that says "timeout", "timed out" or "deadline"
+ *   are timeouts. An `AbortError` abandons the call.
+ * - An HTTP or gRPC status, as in the errors of axios, got and grpc-js, counts as that status.
+ * - Throttling errors of the AWS SDK count by their codes. So do the errors of pg, Postgres.js, mysql2, ioredis and
+ *   node-redis, also inside those of Prisma, Sequelize, Knex and Drizzle. A driver's error without a `name` or a code is
+ *   recognized by its class, message or stack. That guess is deprecated, and `classify` replaces it.
+ * - A failed name lookup, a missing route and a lack of sockets are failures of this host alone.
+ * - Anything else is a failure. A policy's `ignore` matches its class, `name` and `code`.
+ */
 export function outcomeOfError(error: unknown, depth = 0): Outcome {
   const classes: string[] = [];
   let outcome: Outcome | undefined;

@@ -30,7 +30,18 @@ export interface RouteOptions<Request, Response> {
   readonly fallback?: (request: Request, response: Response, rejection: RejectedError, next: Next) => unknown;
 }
 
-/** Returns middleware that treats the handlers after it as a call to the service. The response's status is the outcome. */
+/**
+ * Returns middleware that treats the handlers after it as a call to the service. The response's status is the outcome.
+ * In TypeScript, name Express's types: `guardRoute<Request, Response>(…)`.
+ *
+ * A response that the application breaks off is a failure. A failed request goes to your error handler, not to the
+ * fallback. A handler that exceeds the policy's `timeout` counts as a timeout, but is not interrupted. A quiet stream
+ * does not delay recovery.
+ *
+ * A client that cancels its upload or download causes no failure. Nor does another guard's `RejectedError`, if the
+ * handler throws it or at once answers with an error status. To see that error, the middleware appends an error handler
+ * to the route, which passes every error on.
+ */
 export function guardRoute<Request extends IncomingMessage, Response extends ServerResponse>(
   service: Service,
   { fallback }: RouteOptions<Request, Response> = {},

@@ -17,20 +17,49 @@ import { Upload } from "./upload";
 const MISTAKEN_CODES = /^UND_ERR_(INVALID_ARG|NOT_SUPPORTED|REQ_CONTENT_LENGTH_MISMATCH)$/;
 
 export interface FetchOptions {
-  /** Sends the requests. The default is the global `fetch`, whose later mocks are followed by a deprecated guess. */
+  /**
+   * Sends the requests. With `{ fetch }`, you can install the result globally, also inside a wrapper. In a test, pass
+   * your mock, or `(...args) => fetch(...args)` to follow every replacement of the global function. Do not install that
+   * result globally.
+   *
+   * The default is the global `fetch`. Unless the result is installed globally, a deprecated guess follows later mocks:
+   * those of `node:test`, Sinon, nock and MSW, functions without parameters, and some whose source plainly creates a
+   * response. Even a comment can defeat the guess. Requests then reach the real server, and the first logs a warning.
+   * If you spy on the installed function before its first call, the spy and a wrapper can run twice for that request,
+   * which is sent once.
+   */
   readonly fetch?: typeof fetch;
   /** Returns the service of a request. The default is its host, with the port unless that is the scheme's default. */
   readonly name?: (url: URL) => string;
   /**
    * Fails a rejected request as `fetch` fails a refused connection, so that existing handlers and retry rules apply. The
-   * error is a `TypeError`, and its `cause` a `RejectedError` with the code `ECONNREFUSED`. The default is false.
+   * error is a `TypeError`, and its `cause` a `RejectedError` with the code `ECONNREFUSED`. Guards, fallbacks and
+   * `shouldRetry` still see a rejection, and `rejectionOf` returns it with its own code. It is never node-fetch's
+   * `FetchError`.
+   *
+   * By default the `RejectedError` itself is thrown. The OpenAI SDK takes it for a timeout if its reason mentions one.
    */
   readonly rejectAsNetworkError?: boolean;
 }
 
 /**
  * Returns a `fetch` that guards each request. A call ends with its body, so a truncated response is a failure. A stream
- * is a success once it is established.
+ * is a success once it is established, and a quiet one does not delay recovery.
+ *
+ * The latency leaves out the time in which the call waits for you. The policy's `timeout` limits the wait for the
+ * response, and then each wait for a chunk, also of an error. A longer download is not interrupted, but counts as a
+ * timeout.
+ *
+ * | what happens | the call counts as |
+ * |---|---|
+ * | the arguments are invalid, or the source of an upload fails | nothing |
+ * | you abort a streamed upload that is making progress | nothing |
+ * | you cancel a download that is making progress | a success |
+ * | you leave 64 KB unread, or stop reading for a second | a success at that time; the body stays readable |
+ * | you cancel a read after a silence of 250 ms and three times the longest earlier pause | abandoned |
+ * | a redirect within the service | one call, by its last response |
+ * | a redirect to another service | a success; that request is neither guarded nor counted |
+ * | a timeout during a name lookup | a failure of this host; under a plain `guard`, a timeout |
  */
 export function guardFetch(client: Client, options: FetchOptions = {}): typeof fetch {
   if (!hasMethod(client, "service")) throw new TypeError("guardFetch needs a Client as its first argument");

@@ -1,4 +1,4 @@
-// Defines outcomes, and classifies responses as agent/docs/outcomes.md specifies.
+// Defines outcomes, and classifies responses as agent/docs/libraries.md specifies.
 
 import { hasMethod, isObject, property } from "./shape";
 

@@ -1,4 +1,4 @@
-// The rule of agent/docs/workers.md. It follows client/src/reserve.rs, which explains the fields and constants.
+// The reserve of a worker pool. It follows client/src/reserve.rs, which explains the fields and constants.
 
 const SHARE = 3;
 const EXTENDED_SHARE = 7;

@@ -38,7 +38,10 @@ export interface GuardOptions<F> {
   readonly fallback?: (error: unknown) => F | PromiseLike<F>;
   /** Ends the call. A `TimeoutError` counts as a timeout, and any other reason abandons the call. */
   readonly signal?: AbortSignal | undefined;
-  /** Classifies an error. If it returns nothing or an invalid value, or throws, the default applies. */
+  /**
+   * Classifies an error. If it returns nothing, the default applies. The same holds if it throws or returns an invalid
+   * value, which the client logs once a minute.
+   */
   readonly classify?: (error: unknown) => Outcome | undefined;
 }
 
@@ -60,7 +63,20 @@ export class Service {
     readonly name: string,
   ) {}
 
-  /** Runs `call` unless the breaker rejects it, and reports the outcome. A rejection is a `RejectedError`. */
+  /**
+   * Runs `call` unless the breaker rejects it, and reports the outcome. A rejection is a `RejectedError`. The guard ends
+   * when the call's signal is aborted, even if `call` ignores it.
+   *
+   * `outcomeOfError` classifies an error. A result that is an HTTP response counts by its status, and is returned
+   * without the fallback. It must come from an HTTP client, or have `status`, `headers` and only such other fields as
+   * `body`. So `{ status, body }` is plain data, and a success.
+   *
+   * A bare `abort()` does not say whether a timer or a user called it. Inside `call`, it is taken for a deadline if the
+   * call has lasted 90 ms and longer than the latest success, and the fallback then runs.
+   *
+   * A guard inside `call` for the same service, a parent or an instance shares the permit and the worker. Where the
+   * context of `AsyncLocalStorage` is lost, the call counts twice, but the service still recovers.
+   */
   guard<T, F = never>(call: (call: Call) => T | PromiseLike<T>, options?: GuardOptions<F>): Promise<T | F> {
     // This is no async function, which would cost each call a second promise.
     const plain = options?.signal ? undefined : PlainCall.begin(this.agent, this.name);
@@ -105,6 +121,10 @@ export class Service {
    * Like `guard`, but the policy's `fallback` answers a rejection, a failure or a failed response. `key` names the result
    * in the cache that all calls to the service share, so it must hold the operation and all that the result depends on.
    * If the policy has no answer, `fallback` runs, or else the call ends as it would have.
+   *
+   * The keys `7`, `7n` and `"7"` differ. A result that contains a `Response` or a stream is not cached. Plain objects,
+   * arrays, maps, sets, dates and buffers are copied, and instances of other classes are shared. Strings, keys and
+   * buffers count towards `max_bytes` by their bytes, and any other value as 8 bytes.
    */
   async guardWithPolicy<T, F = never>(
     key: Key,
@@ -145,7 +165,8 @@ export class Service {
 
   /**
    * Returns p-retry's `shouldRetry` for calls to this service. It allows the retry of a failure while the breaker and the
-   * budget do, and first waits for any `Retry-After`.
+   * budget do, and first waits for any `Retry-After`. p-retry then adds its backoff. To retry a failed `fetch` response,
+   * throw an error that has it as its `response`.
    */
   shouldRetry(options: RetryOptions = {}): (attempt: unknown) => Promise<boolean> {
     return retryPredicate(this.agent, this.name, options);
