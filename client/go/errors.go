@@ -22,8 +22,8 @@ import (
 // lookup, a missing route and a lack of sockets are failures of this host alone. Anything else is a failure.
 //
 // A policy's exceptions and ignore lists match the types of an error and of those that it wraps, such as PgError. An
-// unrecognized error whose types all come from errors, fmt, net/url or net/http has no name, so it always counts, unless
-// [WithOutcome] gives it a Kind.
+// unrecognized error whose types all come from errors, fmt, net/url or net/http has no name, so it always counts,
+// unless [WithOutcome] gives it a Kind.
 //
 // The errors of database/sql, pgx, lib/pq, MySQL, SQLite, GORM and go-redis also have kinds that a policy can list:
 //   - sql_23505, mysql_1062, sqlite_19 or redis_oom, for example: the server's code

@@ -10,8 +10,8 @@ import (
 
 // Retries has the predicate and the wait function for a retry library. Use both, and put the retry around the guard.
 //
-// Each true result of Allows spends a retry, also after the last attempt. To pass on an HTTP status and its Retry-After,
-// wrap an error with [WithOutcome] and [OutcomeOfStatus].
+// Each true result of Allows spends a retry, also after the last attempt. To pass on an HTTP status and its
+// Retry-After, wrap an error with [WithOutcome] and [OutcomeOfStatus].
 type Retries struct {
 	// Service is the service that is called. It is required.
 	Service *Service

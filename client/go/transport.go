@@ -24,7 +24,8 @@ import (
 // A redirect within a service continues the call, which counts by its last response. Any other redirect is a success.
 // So is one that is not followed within 50 ms of its body's end. During a recovery, the next call waits for that.
 //
-// A timeout during the name lookup is a failure of this host. Under [Do] alone and in gRPC, it is the service's timeout.
+// A timeout during the name lookup is a failure of this host. Under [Do] alone and in gRPC, it is the service's
+// timeout.
 type Transport struct {
 	// Client decides the calls. It is required.
 	Client *Client

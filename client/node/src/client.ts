@@ -27,7 +27,7 @@ export interface ClientOptions {
    * A call without room waits briefly, or until its `signal` is aborted, and may be rejected with the code `pool_full`.
    */
   readonly workers?: number | undefined;
-  /** Its `warn` receives the loss and the return of the agent, and invalid names and callbacks. The default is `console`. */
+  /** Is told of the loss and return of the agent, and of invalid names and callbacks. The default is `console`. */
   readonly logger?: Logger;
 }
 

@@ -55,8 +55,8 @@ export function rejectionOf(error: unknown): RejectedError | undefined {
  *   are timeouts. An `AbortError` abandons the call.
  * - An HTTP or gRPC status, as in the errors of axios, got and grpc-js, counts as that status.
  * - Throttling errors of the AWS SDK count by their codes. So do the errors of pg, Postgres.js, mysql2, ioredis and
- *   node-redis, also inside those of Prisma, Sequelize, Knex and Drizzle. A driver's error without a `name` or a code is
- *   recognized by its class, message or stack. That guess is deprecated, and `classify` replaces it.
+ *   node-redis, also inside those of Prisma, Sequelize, Knex and Drizzle. A driver's error without a `name` or a code
+ *   is recognized by its class, message or stack. That guess is deprecated, and `classify` replaces it.
  * - A failed name lookup, a missing route and a lack of sockets are failures of this host alone.
  * - Anything else is a failure. A policy's `ignore` matches its class, `name` and `code`.
  */

@@ -64,8 +64,8 @@ export class Service {
   ) {}
 
   /**
-   * Runs `call` unless the breaker rejects it, and reports the outcome. A rejection is a `RejectedError`. The guard ends
-   * when the call's signal is aborted, even if `call` ignores it.
+   * Runs `call` unless the breaker rejects it, and reports the outcome. A rejection is a `RejectedError`. The guard
+   * ends when the call's signal is aborted, even if `call` ignores it.
    *
    * `outcomeOfError` classifies an error. A result that is an HTTP response counts by its status, and is returned
    * without the fallback. It must come from an HTTP client, or have `status`, `headers` and only such other fields as
@@ -165,8 +165,8 @@ export class Service {
 
   /**
    * Returns p-retry's `shouldRetry` for calls to this service. It allows the retry of a failure while the breaker and the
-   * budget do, and first waits for any `Retry-After`. p-retry then adds its backoff. To retry a failed `fetch` response,
-   * throw an error that has it as its `response`.
+   * budget do, and first waits for any `Retry-After`. p-retry then adds its backoff. To retry a failed `fetch`
+   * response, throw an error that has it as its `response`.
    */
   shouldRetry(options: RetryOptions = {}): (attempt: unknown) => Promise<boolean> {
     return retryPredicate(this.agent, this.name, options);
