@@ -6,6 +6,16 @@
 //!
 //! **Invariant:** the agent never says `ready`, `drain` or `maint`. Those words set what an operator sets at HAProxy's own
 //! socket, and each check would undo it.
+//!
+//! Weights are relative, so the rules of `docs/haproxy.md` take a service's share from its server in the backend
+//! `breakerd`. They follow the site's logins and redirects, and leave `nbsrv` unchanged. The check of the server
+//! `agent` ends rejections 2 s after the agent dies, or 4 s after it hangs. Its `rise 4` lets a restarted agent update
+//! all servers first.
+//!
+//! While waiting calls are overdue, the reply is `down` without a trip, except for about one probe a second. The first
+//! answer restores the weight. Their baseline is HAProxy's average response time, and established streams and TCP
+//! sessions never count as waiting. Queues and peers' overdue calls do not lower the weight, but a ramp that
+//! applications or peers start lowers it at once.
 
 mod checks;
 mod counters;

@@ -3,6 +3,11 @@
 //! Neither the counters nor the log can tell: a caller that stops sending and a server that hangs both end in `eresp`
 //! and `sH`. The list is meant for debugging and varies between releases, so only named fields are read, and a session
 //! waits for its server unless they show otherwise.
+//!
+//! An unfinished request is not in flight, and does not count if its caller leaves or stays silent until `timeout
+//! server`. The exceptions are a server that stops reading, and an HTTP/2 stream under 4 KiB without a length, which
+//! may await a reply. Without a list, uploads count like waiting calls, and `uploads` recognizes a cancelled one by its
+//! size.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
