@@ -7,6 +7,10 @@
 //! The router's upstream log has a line for each attempt, and another every second while it lasts, which shows that a
 //! stream is established, or that a call still waits. It does not say why Envoy gave up on an attempt. The access log
 //! does, and it reports calls with a permit at once, in one line for all attempts.
+//!
+//! A stream counts at the first periodic line after its response header, or when it ends if that header took over ten
+//! seconds. An upload does not count if its caller cancels or stops it. It waits for the service only after 256 KiB and
+//! a second without progress. A gRPC stream is an upload after 4 KiB without a response.
 
 use std::str::FromStr;
 use std::sync::Arc;
