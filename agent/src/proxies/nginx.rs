@@ -2,6 +2,16 @@
 //!
 //! nginx sends each log line as a syslog datagram and never waits for the agent. `line` parses them. `gates` writes the
 //! files whose presence makes nginx refuse calls, and `responder` answers those.
+//!
+//! While a service is watched, the mirror logs each call's start, which takes a permit. If no line follows within three
+//! seconds, another probe may start. `$breaker_previous` carries a call that failed before its mirror ran.
+//!
+//! If a quorum of peers has overdue calls and this host has no recent answer, the gates pass about two calls at a time
+//! until one is answered, unless the service serves streams. If an application of nginx's user has overdue calls, they
+//! pass only probes. In an overload they pass the ramp's share.
+//!
+//! While a service is half-open or ramping, calls do not count in the windows or totals of its instances. An open
+//! instance takes its probes from the calls of the ramp, and a failing one shows as degraded or down.
 
 mod gates;
 mod line;

@@ -3,6 +3,8 @@
 //! nginx's default key is the URL that `proxy_pass` requests, and a rejection replaces that directive. No variable holds
 //! the URL, so a `map` rebuilds it. A map can neither escape nor unescape a path. For a path that would need this, it
 //! yields the request's parts with spaces between them. No URL has a space, so such a key cannot match another request's.
+//!
+//! Such a path is fetched once more, and no longer shares an entry with others that are rewritten to the same URL.
 
 use super::pass::Pass;
 use super::report::Note;

@@ -1,4 +1,18 @@
 //! Places the lines of a plan: each guard, and what it needs in its server, in `http` and in the error pages.
+//!
+//! A template that copies the lines must follow the same rules:
+//!
+//! - The server's `if` for the mirror comes first. A location's lines follow its `if` blocks and precede any `break`.
+//!   Nested locations need their own, and the `if` block has the location's protocol, as in `grpc_pass
+//!   breakerd_refused;`.
+//! - The agent's `access_log` applies to every location in which a request can end.
+//! - `add_header Retry-After` goes beside the headers that apply to the location and its error pages. Inherited mirrors
+//!   are repeated, without `mirror_request_body off`.
+//! - An error page with an unguarded upstream needs two `set` lines.
+//! - A cache needs a key without `$proxy_host`, which the default key contains. Background updates need `log_subrequest
+//!   on`.
+//! - With `proxy_bind`, rejections go to an upstream whose only server is `down`, and whose name contains
+//!   `breakerd_refused`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -5,6 +5,10 @@
 //! `$upstream_…` variables.
 //!
 //! A line with `|` between its fields comes from a configuration that asks the agent with `auth_request`.
+//!
+//! Uploads that their callers cancel or stop do not count, including gRPC streams that sent 4 KiB without a response. A
+//! stream that sent less may have been waiting for a response, so it counts as abandoned. If the service stops reading,
+//! `proxy_send_timeout` makes that a timeout.
 
 use std::net::SocketAddr;
 use std::time::Duration;
