@@ -116,7 +116,7 @@ pub(super) struct Operate {
     /// Whether it applies to all hosts, including those that start later, instead of this one alone.
     #[serde(default)]
     pub(super) cluster: bool,
-    /// Whether it applies to all hosts of all pools. The answer counts only the hosts of this pool.
+    /// Whether it applies to all hosts of all regions. The answer counts only the hosts of this region.
     #[serde(default)]
     pub(super) fleet: bool,
     /// The duration in milliseconds. Default: until another action. Not allowed for force_close and reset.
