@@ -3,6 +3,8 @@
 //! Two rules keep changes on both sides of a partition from splitting the cluster. A key is not removed while a member
 //! is unreachable. And the host that removes a key accepts it until every member has followed, which covers the seconds
 //! before a partition is noticed.
+//!
+//! A host that started after a member's departure refuses a removal only while a peer still lists that member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

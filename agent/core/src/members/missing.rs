@@ -3,11 +3,13 @@
 //! A killed host and a partitioned one look the same, and gossip forgets both after ten minutes. But autoscaling starts
 //! a host for each one that it kills. So each arrival is paired with the departure nearest in time, and a host that
 //! vanished and has no such replacement is missing until it returns, or for a day. Clean stops take part in the pairing,
-//! so that a rolling replacement does not hide a partition.
+//! so that a rolling replacement does not hide a partition. A cluster that grows during a partition does hide it,
+//! because the new hosts pass for replacements. The sides still rejoin when it ends.
 //!
 //! An agent knows only the departures that it saw. Each publishes whether it misses hosts, for those that started later.
 //! Nor can a new agent tell which of the hosts that it finds are replacements, itself included. So each also publishes the
 //! size of the cluster. The hosts beyond that size are a surplus, which covers the first departures.
+//! A host is no longer missed once all agents that saw it have restarted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
