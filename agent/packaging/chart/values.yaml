@@ -16,8 +16,10 @@ imagePullSecrets: []
 
 # The agent's configuration, as a map or as text (--set-file config=breakerd.yaml). Agents reload it after an upgrade.
 # The chart sets the node id, the socket, the listen addresses and the keyring, and adds its own seed.
+# Helm reads a map as YAML 1.1, so quote words such as NO. It reads only gossip, http and socket of a text that way.
 config:
 # A Job checks the configuration before each installation, upgrade and rollback, and fails the release if it is invalid.
+# Helm 3.18 and newer print the errors. The failed Job keeps its log for an hour.
 configCheck:
   enabled: true
 
@@ -30,7 +32,7 @@ tokenSecret: ""
 # text or json.
 logFormat: text
 
-# There is no CPU limit, because a throttled agent delays decisions.
+# There is no CPU limit, because a throttled agent delays decisions. A sidecar's files count as its memory.
 resources:
   requests: {cpu: 50m, memory: 32Mi}
   limits: {memory: 256Mi}
@@ -71,7 +73,8 @@ sidecar:
 applicationNamespaces: []
 
 daemonset:
-  # Directories on the node. A second release on the same nodes needs other ones.
+  # Directories on the node. A second release on the same nodes needs other ones. Before you change
+  # socketDirectory, remove each namespace's claim, volume and admission policy, as the manual describes.
   socketDirectory: /run/breakerd
   stateDirectory: /var/lib/breakerd
   # An existing PriorityClass. By default the chart creates one with the value below.
@@ -99,6 +102,7 @@ networkPolicy:
 
 monitoring:
   # Resources of the Prometheus Operator: true, false or auto, which is true if the cluster has their definitions.
+  # Without a PodMonitor, the Service gets prometheus.io annotations.
   podMonitor: auto
   rules: auto
   # The labels by which your Prometheus selects them.

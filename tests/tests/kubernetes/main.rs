@@ -2,6 +2,19 @@
 //!
 //! A control plane is slow to start, so each mode of the chart has one test, which follows an installation through its
 //! life. `BREAKERD_IMAGE` names an image to test; by default, one is built from the programs under test.
+//! `tests/second-tier restricted_pods` runs both tests.
+//!
+//! - Helm installs the chart on a real API server, which admits the example's pods under the Pod Security level
+//!   `restricted`. The controller manager binds the claim, and replaces the DaemonSet's agents although two nodes are
+//!   broken.
+//! - The release is upgraded from chart 0.1.1, given a misspelt policy, rolled back, uninstalled, and installed as a
+//!   subchart.
+//! - runc runs the check, and the image as three hosts in network namespaces. The agents join through DNS, reload a
+//!   policy, share an outage, and keep its incident while all are replaced. The dashboard is read on the pod's
+//!   loopback, as `kubectl port-forward` would read it.
+//!
+//! No scheduler, registry, network plugin, Argo CD or Prometheus Operator runs, so the priority, the network policy and
+//! the monitors are only admitted. Resource limits, seccomp, `SELinux` and sandboxed runtimes are untested.
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
