@@ -1,6 +1,15 @@
 //! A rolling upgrade: agents of an older release beside those of today judge a service together, and bring it back together.
 //!
 //! `tests/second-tier` builds the released agents, and names their directory in `BREAKERD_RELEASES`.
+//!
+//! `agent/docs/upgrades.md` lists the main limits of a mixed cluster. These are the minor ones:
+//!
+//! - Agents up to bae63d9 report no overdue calls, but count as callers in that quorum. Their libraries count every
+//!   open call as in flight.
+//! - Agents up to acdfae3 cause more gossip traffic, and do not bound their member list. Their history has no causes
+//!   and no figures for shadow mode. With them, `top` and `explain` show only the host's own view.
+//! - Libraries up to acdfae3 report no ignored calls. If the library or the agent is that old, a call that outlasts a
+//!   trip and its recovery may not be counted.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
