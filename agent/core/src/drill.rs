@@ -7,6 +7,10 @@
 //!
 //! `plan` validates a drill and chooses its hosts, `run` joins and aborts it together with the peers, and `schedule`
 //! starts the weekly ones.
+//!
+//! The shadow registry starts from what the agent has learned about the service. Injected failures reach callers as
+//! rejections, because a library cannot construct an application's error types. Proxies take no part, because they
+//! acquire no permits while a breaker is Closed.
 
 mod plan;
 mod run;

@@ -130,6 +130,16 @@ impl<'a> Report<'a> {
         lines.iter().chain(&self.notes).map(|line| format!("{line}\n")).collect()
     }
 
+    /// The line of `--format json`.
+    ///
+    /// - `calls` and `seconds` are the service's calls and the time that they span.
+    /// - `failed`, `abandoned`, `throttled` and `slow` are the bad calls, by cause.
+    /// - `policies` has a `policy` and a `verdict` for each row. In a verdict, `spared` is the column `AVOIDED`, and
+    ///   `waiting_saved_ms` is `SAVED`.
+    /// - `present` is the policy that the others had to beat. `best` is the advised one, `present` without advice, or
+    ///   `null` for no breaker.
+    /// - `no_advice` is `null`, or the `code` and the `text` of a `NoAdvice`.
+    /// - `workers` is the value of `--workers`, and `notes` says what the figures leave out.
     fn document(&self) -> Value {
         let BadCalls { failed, abandoned, throttled, slow } = self.evidence.bad();
         let policies = self.rows().map(|(policy, verdict)| json!({ "policy": policy, "verdict": verdict }));
