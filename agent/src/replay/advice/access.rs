@@ -3,6 +3,9 @@
 //! A line passes through these modules: `wrapper` removes what Docker or syslog put around it, `format` matches it
 //! against the named formats or the user's own, `entry` derives the call from the matched fields, and `services` stores
 //! it. `summary` records what was read, assumed and skipped. Outcomes are classified by [`Attempt`], as they are live.
+//!
+//! The formats were checked against logs of nginx 1.22, Apache 2.4, HAProxy 2.6, Envoy 1.40, Traefik 3.7 and Caddy
+//! 2.11. For ingress-nginx and Istio, nginx and Envoy ran with their format strings. ALB follows published examples.
 
 mod entry;
 mod extra;
