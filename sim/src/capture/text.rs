@@ -1,4 +1,7 @@
 //! Writes a captured cluster as a scenario, with an assumption for everything that the agents cannot know.
+//!
+//! An application is assumed to run where it makes calls, with equal load on each host, and instances to share their
+//! calls evenly. Calls are not retried and fail their request, and repeated calls to one service are concurrent.
 
 use std::time::{Duration, UNIX_EPOCH};
 
