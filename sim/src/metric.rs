@@ -3,6 +3,9 @@
 //! One table serves a scenario's `expect`, the reports and the summaries, so that they cannot disagree. A scenario
 //! names a metric without its `_ms` and writes times as durations. A bound is an upper one unless higher is better. A
 //! bound on a metric that the run did not measure counts as unmet.
+//!
+//! All times are simulated. A metric without data is a dash in the table, and `null` in JSON. The outage is the first
+//! `service_down`, or else the first partition that cuts callers off from a service.
 
 use std::collections::BTreeMap;
 
@@ -39,54 +42,88 @@ pub enum Better {
 
 /// All of them, in the order in which they are shown.
 pub const METRICS: &[Metric] = &[
+    // Requests from the first fault on without a good response in time. One includes its retries, failover and fan-out.
     number("lost_requests"),
+    // How long their callers waited, whatever the result.
     millis("latency_p50_ms"),
     millis("latency_p99_ms"),
+    // Failed calls from the start of the outage until 99 % of the live callers reject calls.
     number("doomed_calls"),
+    // From the outage until the first trip, and until 99 % of the callers have tripped or limited their calls.
     millis("first_trip_ms"),
     millis("all_protected_ms"),
+    // From the first trip until 99 % of the other hosts have heard of it.
     millis("alert_p99_ms"),
+    // Trips that rejected calls for over 1 s, though the service had been healthy and reachable for 3 s.
     number("false_opens"),
+    // From the end of the last fault until all live callers are in the same cluster-wide trip, or in none, for good.
     millis("converged_within_ms"),
+    // Calls allowed in HalfOpen.
     number("probes"),
+    // Load relative to capacity since the last outage ended: the peak in any second, and the time above 1.
     number("overshoot"),
     number("overload_seconds"),
+    // The longest wait in a service's queue.
     millis("queue_delay_max_ms"),
+    // How long calls, other than probes, waited for over 0.8 of their callers' timeout.
     number("collapse_seconds"),
+    // Timely responses as a share of those possible while capacity was reduced.
     Metric { name: "brownout_goodput", unit: Unit::Share, better: Better::Higher },
+    // From the end of the last fault that affects the callers until the first 5 s with 98.5 % of the demand served.
     millis("recovered_ms"),
+    // The same for the oracle, and how much longer the agents took.
     millis("oracle_recovered_ms"),
     millis("recovered_excess_ms"),
+    // Demand lost until then beyond what the oracle lost, in seconds of demand.
     number("lost_demand_seconds"),
+    // How often half of one second's demand was lost again after that.
     number("relapses"),
+    // Calls, including retries. Those that timed out are among the failed ones.
     Metric { name: "succeeded_calls", unit: Unit::Number, better: Better::Higher },
     number("failed_calls"),
     number("timed_out_calls"),
     number("rejected_calls"),
+    // Rejected calls that would have succeeded. A call with an even chance counts as half.
     number("needless_rejections"),
+    // Requested calls without a successful response, for any reason.
     number("unserved_calls"),
+    // The share of the demand that was served, from the first fault to the planned end.
     Metric { name: "served_share", unit: Unit::Share, better: Better::Higher },
+    // The share served of users' requests that arrive during a fault and, at any depth, need no call that it affects.
     Metric { name: "unrelated_served", unit: Unit::Share, better: Better::Higher },
+    // Per 100 requested calls: 1 for a call without a good answer, plus 0.1 for a failed attempt or 1 for a timeout.
     number("cost"),
+    // The agents' estimate of the rejected calls that would have failed.
     number("spared_calls"),
+    // The views' verdicts during real incidents, and the share that was right. `world/views` defines the truth.
     Metric { name: "verdicts_in_trouble", unit: Unit::Number, better: Better::Higher },
     Metric { name: "right_verdicts", unit: Unit::Share, better: Better::Higher },
+    // Their verdicts on healthy services, and the share that showed an incident.
     Metric { name: "verdicts_in_health", unit: Unit::Number, better: Better::Higher },
     share("false_alarms"),
+    // The largest errors of a start and an end, in a view or an incident.
     millis("start_error_ms"),
     millis("end_error_ms"),
+    // How often an incident's start moved by over 2 s.
     number("moved_starts"),
+    // The share of trends that the calls contradict.
     share("wrong_trends"),
+    // The share of the real incidents' failed calls that no recorded incident has.
     share("missing_failures"),
+    // Health checks per service and interval in each connected group of hosts, and the longest gap in intervals.
     number("pings_per_interval"),
     number("ping_gap"),
+    // Idle gossip traffic, without that between gateways, and the largest failure digest.
     number("gossip_bytes_per_host_s"),
     number("datagrams_per_host_s"),
     number("digest_bytes_max"),
+    // From the first trip until the other hosts have heard of it.
     millis("spread_p50_ms"),
     millis("spread_p99_ms"),
     millis("spread_max_ms"),
+    // From the first trip of a global service until all hosts of the other regions know of it.
     millis("fleet_spread_ms"),
+    // The gossip traffic that spreading the first trip took.
     number("spread_datagrams_per_host"),
     number("spread_bytes_per_host"),
 ];

@@ -4,6 +4,9 @@
 //! scenario's text, and the outcome or error. A file can be resumed only if every line matches a requested run apart
 //! from the seed. So a sweep can gain seeds, but cannot change hosts or scenario. An unterminated last line was
 //! interrupted by a crash; it is truncated and its run repeated.
+//!
+//! Later releases must read these files. The format dates from the first 0.1.0, and that of what-if journals and of
+//! captures from 0.1.1.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

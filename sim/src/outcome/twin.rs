@@ -1,5 +1,15 @@
 //! Compares a run with its twin: the same scenario without a breaker.
 //!
+//! The checks assume that the system is healthy apart from its faults.
+//!
+//! - T1: before the first fault, at most 0.1 % of the calls are rejected.
+//! - T2: the same from 15 s plus ten median latencies after the last fault, if 90 % of the twin's calls and requests
+//!   succeed by then.
+//! - T3: from 20 s into the faults, users' requests that need nothing faulty get 95 % of the twin's result. That is
+//!   85 % if under 90 % of the twin's calls to one of their services succeed, and there is no bound under 40 %. Two
+//!   standard deviations allow for chance.
+//! - T4: in the same time, 95 % of those requests are served if none of their services depends on a faulty one.
+//!
 //! **Invariant:** the bounds here are what a user may expect. None derives from a constant of the agent.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,6 @@
 //! Applies the errors and quotas of single hosts. As in a gateway, a call that they stop uses no capacity of the service.
+//!
+//! As with a sick host, the recovery metrics leave out what these hosts lose, and the oracle does not pace them.
 
 use std::time::Duration;
 

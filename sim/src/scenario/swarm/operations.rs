@@ -3,6 +3,9 @@
 //! They have a random stream of their own, so they do not change the other draws of a seed. Orders go to a service of
 //! their own, because an override would keep the other faults from taking effect. Some hosts never call that service.
 //! One seed in eight is long enough for gossip to collect deleted values, and some of those to forget dead hosts.
+//!
+//! Long runs last 180 to 720 s on eight hosts, because gossip collects deleted values after 60 s and forgets dead hosts
+//! after 600 s. They have autoscaling, and so do half of the other runs with operations.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

@@ -2,6 +2,9 @@
 //! failover.
 //!
 //! Each call of a fan-out is a demand of its own. A pattern that a caller does not use draws no random number.
+//!
+//! An outer guard reports the first error of its calls, and a rejection as cancelled. A call that its caller drops
+//! counts as timed out if it had waited for the service's median response time, and otherwise only as unserved.
 
 use std::io;
 use std::time::Duration;

@@ -7,6 +7,16 @@
 //! Overdue calls also hold back probes, so the bound starts after their limit. S15 checks that this ends.
 //!
 //! Services with parents or instances are left to L2, because their waits add up.
+//!
+//! Its parts follow each other:
+//!
+//! 1. A `Retry-After`, the host's own or that of a trip's quorum, of at most 1.1 times `recovery_timeout`.
+//! 2. The wait for a probe. Alone, that is `REJECTIONS` and `PAUSE`, or else the Open time. In a cluster-wide trip, it
+//!    is the Open time and then `TURN` for each calling host.
+//! 3. 2 + log3 N + `success_threshold` requests, one after another. N is the permits of a request, plus those that
+//!    streams and outer guards hold. Streams and impatient requests do not count.
+//! 4. `RAMP`, or `RAMP_AFTER_CUTS` if it began before the bound did. It may take longer with fixed steps, with a queue,
+//!    or with less capacity than twice the demand.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
