@@ -315,8 +315,8 @@ defaults:
 
     # Replaces keys of the top-level cluster section for this service.
     cluster:
-      # Whether peers' reports open this service (authoritative), make this host's
-      # breaker trip sooner (accelerate) or have no effect (advisory). Only the
+      # Whether peers' reports open this service (authoritative), make this
+      # host trip sooner (accelerate) or have no effect (advisory). Only the
       # top-level key decides whether this host follows cluster-wide overrides.
       #   authority: advisory
       # How long the cluster rejects calls to this service before it probes:
