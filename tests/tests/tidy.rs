@@ -194,13 +194,20 @@ fn packages_and_the_manual_have_the_workspaces_version() {
         ("agent/packaging/chart/Chart.yaml", "\nversion: "),
         ("agent/packaging/chart/Chart.yaml", "\nappVersion: "),
         ("client/python/pyproject.toml", "\nversion = \""),
+        ("client/node/package.json", "\"version\": \""),
+        ("client/node/README.md", "#node-"),
+        ("client/java/pom.xml", "<version>"),
+        ("client/java/example/pom.xml", "breakerd-spring-boot-starter</artifactId>\n      <version>"),
+        ("client/java/README.md", "breakerd-client:"),
+        ("agent/docs/spring.md", "<version>"),
+        ("client/go/breakerdgrpc/go.mod", "example.com/breakerd v"),
         ("agent/CHANGELOG.md", "\n## "),
         ("agent/docs/upgrades.md", "\n### "),
         ("agent/docs/installation.md", "./breakerd_"),
         ("agent/docs/kubernetes.md", "/breakerd:"),
     ] {
         let text = fs::read_to_string(root().join(path)).unwrap().replace("\n## Unreleased", "");
-        let first = text.split_once(before).and_then(|(_, rest)| rest.split(['-', '"', ' ', '\n']).next());
+        let first = text.split_once(before).and_then(|(_, rest)| rest.split(['-', '"', ' ', '\n', '<', '`']).next());
         assert_eq!(first, Some(version), "{path}, after {before:?}");
     }
 }

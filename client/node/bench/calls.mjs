@@ -1,4 +1,5 @@
 // Compares a successful call through each breaker. It needs a running agent with the default policy.
+// The row "signal" is breakerd with the caller's own signal.
 //
 // Each breaker runs in a process of its own, because AsyncLocalStorage slows all promises of a process before Node 24.
 
@@ -10,13 +11,17 @@ import { circuitBreaker, ConsecutiveBreaker, handleAll } from "cockatiel";
 import Opossum from "opossum";
 
 const work = async () => 1;
+
+function guarded(options) {
+  const client = new Client();
+  const service = client.service("bench");
+  process.on("exit", () => (process.exitCode = client.counters.unguarded + client.counters.outcomesLost && 1));
+  return () => service.guard(work, options);
+}
+
 const breakers = {
-  breakerd() {
-    const client = new Client();
-    const service = client.service("bench");
-    process.on("exit", () => (process.exitCode = client.counters.unguarded + client.counters.outcomesLost && 1));
-    return () => service.guard(work);
-  },
+  breakerd: () => guarded(),
+  signal: () => guarded({ signal: new AbortController().signal }),
   cockatiel() {
     const breaker = circuitBreaker(handleAll, { halfOpenAfter: 10_000, breaker: new ConsecutiveBreaker(10) });
     return () => breaker.execute(work);

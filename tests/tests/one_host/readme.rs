@@ -24,7 +24,7 @@ fn readme() -> String {
 
 fn walk() -> Vec<Step> {
     let readme = readme();
-    let section = readme.split("\n## ").find(|section| section.starts_with("A first walk")).expect("it has a walk");
+    let section = readme.split("\n## ").find(|section| section.starts_with("Quick start")).expect("it has a walk");
     let blocks = section.split("```").skip(1).step_by(2);
     let mut steps: Vec<Step> = Vec::new();
     for line in blocks.filter(|block| block.contains("\n$ ")).flat_map(|block| block.lines().skip(1)) {
@@ -133,11 +133,10 @@ fn what_the_readme_installs_is_there() {
     let client = package("breaker-client");
     let rust = client["rust_version"].as_str().expect("it says which Rust it takes");
     assert!(readme.contains(&format!("Rust {rust} or newer")), "{rust}");
-    let line =
-        readme.lines().find(|line| line.contains("breaker-client = {")).expect("the README names the dependency");
+    let page = std::fs::read_to_string(root().join("client/README.md")).expect("the client has a README");
     let features = client["features"].as_object().expect("it has features").keys();
     for feature in features.filter(|feature| !feature.starts_with('_')) {
-        assert!(line.contains(&format!("`{feature}`")), "the README does not name the feature {feature}");
+        assert!(page.contains(&format!("`{feature}`")), "the client's README does not name the feature {feature}");
     }
 }
 
