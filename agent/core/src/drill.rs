@@ -11,6 +11,8 @@
 //! The shadow registry starts from what the agent has learned about the service. Injected failures reach callers as
 //! rejections, because a library cannot construct an application's error types. Proxies take no part, because they
 //! acquire no permits while a breaker is Closed.
+//!
+//! Totals count a drill's calls as rejected, with the evidence `operator`. Their fallbacks are not counted.
 
 mod plan;
 mod run;

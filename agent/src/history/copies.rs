@@ -3,6 +3,8 @@
 //! A host's *carriers* are the two hosts that follow it on a hash ring. It offers them each change until they confirm
 //! it. Once it has departed, they offer its incidents to whichever hosts become carriers. Copies are not saved, because
 //! a restarted carrier receives them again.
+//!
+//! An incident is lost only if its host and both carriers stop within seconds of each other.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,7 @@
 //! Keeps a service's impact in a [`Series`](super::series::Series), as the first six of its figures.
+//!
+//! In shadow mode, the rejections that were not enforced were real calls, so their outcomes are counted, not estimated.
+//! A failed call that was not timed adds the mean of the others to the waiting that enforcing would have saved.
 
 use breaker_client::views::{Impact, ServiceImpact, Step};
 use breaker_client::wire::Figures;

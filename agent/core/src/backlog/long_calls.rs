@@ -1,6 +1,9 @@
 //! When a call is overdue, and the share of calls that usually become so, such as long polls.
 //!
 //! The baseline has those that are answered. Others stay open for minutes, so they are measured among the first calls.
+//!
+//! A partial hang that is present from the start therefore looks like long polls, until five of its calls have timed
+//! out.
 
 use std::time::Duration;
 

@@ -160,6 +160,7 @@ impl Breaker {
     }
 
     /// Returns the ramp's parameters, or `None` if no ramp is needed. The default share depends on the outage's length.
+    /// With `recovery_mode: fixed`, an outage of under a second needs no ramp.
     fn start(
         &self,
         now: MonoTime,

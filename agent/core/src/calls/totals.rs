@@ -1,4 +1,8 @@
 //! Running totals of a service, for as long as it is tracked. No breaker decides by them.
+//!
+//! Totals, history, metrics and incidents follow the calls, whatever the breaker does with them. A probe counts like
+//! any other call. A call that is in flight at a trip or an override counts when it ends, and also as `dropped`,
+//! because it stays out of the window. A throttled call counts as failed, although metrics list it separately.
 
 use crate::outcome::Outcome;
 

@@ -6,6 +6,8 @@
 //!
 //! The merged values only grow, so duplicates and reordering are harmless: the highest failed probe is a maximum, and
 //! each host counts its own successes above it. A host's successes are left out until it knows of the latest failure.
+//!
+//! Each side of a partition has its own budget, so P sides send at most P times as many probes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;

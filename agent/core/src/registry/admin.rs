@@ -3,6 +3,8 @@
 //!
 //! An override takes precedence while it lasts. Afterwards the service rejoins its opening, if that continues. Closing
 //! by hand leaves all openings known at that time.
+//!
+//! Resetting a closed breaker empties its window without a transition, so outstanding permits stay valid.
 
 use std::time::Duration;
 

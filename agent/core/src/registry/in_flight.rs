@@ -2,6 +2,10 @@
 //!
 //! Reports only record. A review follows a moment later, when the rest of the client's batch has arrived. A service
 //! whose calls end in time needs none.
+//!
+//! After a client reconnects, its earlier calls are known only as held workers, and do not count against
+//! `max_concurrent`. The Python library makes up for that, but the agent does not see its rejections, and may show the
+//! service as healthy.
 
 use std::time::Duration;
 

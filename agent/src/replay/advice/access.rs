@@ -6,6 +6,9 @@
 //!
 //! The formats were checked against logs of nginx 1.22, Apache 2.4, HAProxy 2.6, Envoy 1.40, Traefik 3.7 and Caddy
 //! 2.11. For ingress-nginx and Istio, nginx and Envoy ran with their format strings. ALB follows published examples.
+//!
+//! Instances beyond 5,000 of a service count as the service itself. A line longer than 1 MiB is skipped, and a file in
+//! UTF-16 has at most 256 MiB.
 
 mod entry;
 mod extra;

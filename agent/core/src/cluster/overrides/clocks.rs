@@ -3,6 +3,9 @@
 //! It is this host's wall clock, unless that differs by more than [`SKEW_MAX`] from the median of a few peers' clocks
 //! and its own. Then it is that median. Samples are kept relative to the monotonic clock, so they stay valid through a
 //! partition and when this host's wall clock is stepped.
+//!
+//! Commands that are given less than two seconds apart, on hosts that cannot reach each other, may apply in either
+//! order.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -8,6 +8,9 @@
 //! An attempted call, a proxy's query and a failed health check each keep an instance from retiring, and so does an
 //! override. Without calls, a host cannot tell one outage from two, so a job that sends bursts of calls into one outage
 //! has an incident for each burst.
+//!
+//! A retired instance's breaker stays open, and the next attempted call makes it visible again. With few calls, two
+//! outages less than a minute apart can be recorded as one incident.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,6 +1,14 @@
 //! The call that the fields of a line describe.
 //!
 //! This module only translates each program's way of logging. [`Attempt`] classifies the result.
+//!
+//! No healthy instance is a failure, and 504 a timeout. 499, ALB's 460, 0 in Envoy and Caddy, and HAProxy's `CH` mean
+//! that the caller left. A cancelled upload is neither good nor bad. 101, 0 in Traefik and an established TCP session
+//! are successes. The proxy's own responses and rejections, and connections without a request, are skipped.
+//!
+//! After an internal redirect in nginx, only one upstream's attempts count: the last if `$proxy_host` names the
+//! service, and otherwise the first. Without mutual TLS, Istio omits an inbound call's service, so services that share
+//! an authority can merge. The output reports both cases.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,8 @@
 //! The named log formats, and the one that the user gives with `--log-format`.
+//!
+//! A call's duration is `$upstream_response_time` in ingress-nginx, and `target_processing_time` in ALB. In HAProxy it
+//! is `%Tr` or else `%Ta`, and for TCP `%Tc` or else `%Tt`. In Envoy and Istio it is the upstream service time, or else
+//! `%DURATION%`. Traefik and Caddy log the whole call.
 
 use super::extra::{Doubt, ExtraFields};
 use super::field::{Field, Record, Role, Topic, Unit};

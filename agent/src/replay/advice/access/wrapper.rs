@@ -1,4 +1,8 @@
 //! What container runtimes, `kubectl`, the journal and syslog put around a log line.
+//!
+//! The accepted inputs, also when nested: Docker's `json-file`, CRI, `kubectl logs --prefix --timestamps`,
+//! `docker logs --timestamps`, `docker compose logs`, syslog (files, RFC 3164 and RFC 5424), `journalctl` (`short`
+//! styles and JSON), and JSON with the line in `log` or `message`.
 
 use std::borrow::Cow;
 
