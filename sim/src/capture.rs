@@ -2,6 +2,8 @@
 //!
 //! `fetch` asks one agent for its views. The rest is pure: `usual` finds each service's traffic outside of incidents,
 //! `layout` scales the hosts down, `graph` turns named callers into applications, and `text` writes the file.
+//!
+//! An agent before 0.1.1 cannot answer a capture. As a peer, its callers get equal rates, marked as assumed.
 
 mod fetch;
 mod graph;

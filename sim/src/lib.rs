@@ -8,6 +8,8 @@
 //!
 //! The program adds the command line, and `entropy`, without which a run would not repeat: whatever draws from the
 //! operating system is given a seed too.
+//!
+//! Reports cover the first eight partitions with eight sides each, and plot the twelve worst services and 200 hosts.
 
 pub mod capture;
 pub mod cluster;

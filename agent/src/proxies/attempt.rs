@@ -2,6 +2,9 @@
 //!
 //! The live logs of proxies and the replay of access logs both use it. Statuses are classified by the client library,
 //! so an application, a proxy and a replay count the same call alike. `tests/data/outcomes.json` holds the cases.
+//!
+//! A proxy cannot tell a truncated body from a stream that ends, so the status decides. What it answers by itself, such
+//! as a login, a cache hit or a route without an upstream, is not counted.
 
 use breaker_client::classify::{grpc_answer, http_answer};
 use breaker_client::wire::{CallReport, Outcome};

@@ -17,6 +17,9 @@
 //! Calls that have waited a second for a response header are in flight once there are ten, from several bursts, without
 //! any answer. While they are overdue, Envoy forwards only probes. If a quorum of peers has overdue calls and this host
 //! has no recent answer, it forwards two calls at a time. Either limit ends with the first answer.
+//!
+//! An unreported probe fails, so a configuration without the logs must use the path `…/envoy/ask` instead of
+//! `…/envoy/acquire`. Only other clients or hosts can then close the breaker.
 
 pub(crate) mod log;
 pub(super) mod otlp;

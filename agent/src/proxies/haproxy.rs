@@ -16,6 +16,8 @@
 //! answer restores the weight. Their baseline is HAProxy's average response time, and established streams and TCP
 //! sessions never count as waiting. Queues and peers' overdue calls do not lower the weight, but a ramp that
 //! applications or peers start lowers it at once.
+//!
+//! HAProxy's calls count as those of the agent's own user.
 
 mod checks;
 mod counters;

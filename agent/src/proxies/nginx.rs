@@ -12,6 +12,12 @@
 //!
 //! While a service is half-open or ramping, calls do not count in the windows or totals of its instances. An open
 //! instance takes its probes from the calls of the ramp, and a failing one shows as degraded or down.
+//!
+//! Once a stream's handshake has timed out, the agent waits that long for later ones, so it notices a hang after two
+//! timeouts. A probe waits at most half of `half_open.permit_lease`. With longer timeouts, a hanging service therefore
+//! periodically gets calls.
+//!
+//! Since nginx never asks, a burst can exceed the number of probes, and a host forwards its first call to a service.
 
 mod gates;
 mod line;

@@ -87,7 +87,12 @@ class Client:
     else to the server's number.
     With gunicorn's sync workers, uWSGI without threads and Celery's prefork, the pool is all worker processes, and each call
     asks the agent. Otherwise it is the threads of one process, or Celery's concurrency. With autoscaling it is the maximum.
-    It follows gunicorn's `TTIN` and `TTOU`, but not `pool_grow` in Celery's prefork.
+    It follows gunicorn's `TTIN` and `TTOU`, but not `pool_grow` in Celery's prefork. In an event loop, only `async def`
+    guards and the httpx adapter wait for a free worker, unless they are inside a guard of the same service. Other calls
+    there are allowed instead of waiting.
+
+    Failures are reported at once, and successes by a background thread. So a process that is killed or calls `os._exit`
+    loses the successes of its last few milliseconds, but no failures.
 
     A client survives a fork, with its listeners and caches. uWSGI's master starts no thread, so its calls each ask the agent.
     So do those of a child that C code has forked without `PyOS_AfterFork_Child` after the library started a thread. A stream

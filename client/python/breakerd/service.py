@@ -93,6 +93,8 @@ class Service:
     call `raise_for_status()` or use an adapter. The redirects and aborts of Werkzeug, Starlette and aiohttp count by their
     status. Django's `Http404`, `PermissionDenied` and `BadRequest` are ignored.
 
+    The errors of psycopg 2 and 3, asyncpg, pg8000, PyMySQL, MySQL Connector, `sqlite3` and redis-py are recognized, also
+    inside those of SQLAlchemy, Django and peewee. Other DB-API drivers are classified by their standard classes.
     A query on a closed database connection is a failure, because drivers report it like a lost connection.
 
     Nested guards find each other through `contextvars`, which reach tasks and `asyncio.to_thread`, but not a thread pool

@@ -3,6 +3,11 @@
 //! After a second, the outcome so far is reported: a success if the service has responded, and otherwise nothing. A task
 //! does that, because the application may never poll the body. Once a caller has waited in vain for a stream or a body,
 //! the service's next calls keep their permits, so that a hanging service does not look healthy.
+//!
+//! All libraries follow this rule. A success has the time to its response as its latency. A known stream without a
+//! response is reported as cancelled, and any other call without one keeps its permit. A wait is in vain if it times
+//! out or is abandoned after a second or more. Nothing is then reported early for 25 s, or until a call with a permit
+//! succeeds or any call fails in another way.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

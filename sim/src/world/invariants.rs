@@ -12,6 +12,23 @@
 //!
 //! L2, L3 and S14 rely on a steady rate of calls, so they leave out those of applications, which L12 covers. S14, S16,
 //! L10 and L11 read every agent's status once a second, which happens only in scenarios that are `is_operated`.
+//!
+//! | name | what must hold |
+//! |---|---|
+//! | S1, S2, L9 | a cluster-wide trip needs real failures on enough hosts |
+//! | S8, S12 | a cluster-wide trip does not repeat without new calls |
+//! | S4, S13 | gossip ignores replayed datagrams, and stays within its budget |
+//! | S5, S6, S7 | only the permitted probes and the ramp's share get through |
+//! | S14, S15 | every rejection has a current cause |
+//! | S16, L11 | agents list live hosts, and forget departed ones |
+//! | L1 | an outage is detected after few failed calls |
+//! | L2, L3, L4, L12 | traffic returns to a healthy service within a bound |
+//! | L5, L6, L7 | hosts catch up after a partition, a restart or a pause |
+//! | L8 | an unhealthy host recognizes its own fault |
+//! | L10 | the latest override reaches every host |
+//! | V1 | no status or incident is wrong for, or by, over 20 s (see `--format views`) |
+//!
+//! T1 to T4 compare a run with its unguarded twin, in `outcome/twin.rs`.
 
 use std::time::Duration;
 

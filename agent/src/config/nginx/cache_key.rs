@@ -5,6 +5,8 @@
 //! yields the request's parts with spaces between them. No URL has a space, so such a key cannot match another request's.
 //!
 //! Such a path is fetched once more, and no longer shares an entry with others that are rewritten to the same URL.
+//!
+//! With over a hundred cached locations, nginx may ask for a larger `variables_hash_max_size` for these maps.
 
 use super::pass::Pass;
 use super::report::Note;

@@ -13,6 +13,8 @@
 //!   on`.
 //! - With `proxy_bind`, rejections go to an upstream whose only server is `down`, and whose name contains
 //!   `breakerd_refused`.
+//!
+//! In a template, `error_page 502 =503` inside the `if` block changes the status of rejections alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -6,6 +6,8 @@
 //! before the empty line that would end them.
 //!
 //! It is a process of its own, so that nginx does not wait for an agent that is busy or stopped.
+//!
+//! gRPC clients see `UNAVAILABLE`, but some streams see `UNKNOWN` or `INTERNAL`, as they do with a dead service.
 
 use std::fs;
 use std::io::{self, ErrorKind};

@@ -3,6 +3,14 @@
 //! An inner guard borrows the permit, so it needs no second probe, share or slot. Its failure is reported at once, and
 //! the outer guard then reports nothing. Any other outcome waits for the outer guard, which may still find that the
 //! response was a failure. Only one inner guard borrows at a time: concurrent ones are separate calls.
+//!
+//! All libraries also follow these rules:
+//!
+//! - A borrowed permit does not allow a call to a service that has since been forced open.
+//! - If the inner name is deeper, the outer permit is returned and a new one is requested. The call counts once, for
+//!   the deeper name.
+//! - Further inner calls count and are checked separately. During recovery they reuse the outer permit, so that the
+//!   outer call is not rejected halfway.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

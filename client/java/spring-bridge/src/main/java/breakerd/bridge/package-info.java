@@ -40,7 +40,8 @@
  * <p>A {@code CompletionStage}, a {@code Mono}, a {@code Flux} and a call after {@code tryAcquirePermission()} count as
  * asynchronous for the worker pool. The bridge never waits on a thread of Reactor, Netty, RxJava's computation scheduler, XNIO
  * or Kotlin's dispatchers. If an annotated publisher or a {@code ReactiveCircuitBreaker} needs the agent's answer there, it is
- * subscribed afterwards, on Reactor's parallel scheduler. {@code SparePermits} decides other calls.
+ * subscribed afterwards, on Reactor's parallel scheduler. Other calls, such as those of {@code CircuitBreakerOperator} or
+ * with a {@code CompletableFuture}, start before the answer, so a burst can exceed a limit (see {@code SparePermits}).
  *
  * <p>With a decorator or {@code CircuitBreakerOperator}, resilience4j does not identify a call. A cancellation among concurrent
  * calls is then not counted, and a stream is in flight until it ends. {@code OpenCalls} limits the permits without an outcome.
