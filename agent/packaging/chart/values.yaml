@@ -20,6 +20,7 @@ imagePullSecrets: []
 config:
 # A Job checks the configuration before each installation, upgrade and rollback, and fails the release if it is invalid.
 # Helm 3.18 and newer print the errors. The failed Job keeps its log for an hour.
+# It runs before the release's other objects exist, so disable it if it needs a pull secret or an account among them.
 configCheck:
   enabled: true
 
@@ -63,7 +64,8 @@ serviceAccount:
 securityContext: {}
 
 sidecar:
-  # Delays the application until the agent is ready. Do not use it with Kubernetes 1.35.0 to 1.35.3.
+  # Delays the application until the agent is ready, so that its first calls are guarded. Do not use it with Kubernetes
+  # 1.35.0 to 1.35.3, which then do not restart a crashed application after a kubelet restart.
   startupProbe: false
   # Restarts an agent that hangs. The pod is not ready until the new one runs.
   livenessProbe: true
@@ -94,7 +96,8 @@ networkPolicy:
   # Who may read metrics, the dashboard and the API. `kubectl port-forward` needs no entry.
   httpFrom:
     - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}
-  # Agents outside this release, in the same format.
+  # Agents outside this release, in the same format. To join two releases into one cluster, give them the same keyring,
+  # and name each other here and in config.gossip.seeds.
   gossipPeers: []
   # Limits outgoing traffic to gossip, DNS and `extraEgress`, which must then cover the targets of health checks.
   restrictEgress: false

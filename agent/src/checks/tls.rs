@@ -2,6 +2,7 @@
 //!
 //! Trusted certificates are read on another thread, once for all pings that need them, and again when they are stale.
 //! So a replaced CA file takes effect without a reload. Sessions are not resumed, so each ping verifies the certificate.
+//! It offers HTTP/1.1 for `http` and HTTP/2 for `grpc`. A certificate's common name is ignored.
 
 use std::collections::BTreeMap;
 use std::io;

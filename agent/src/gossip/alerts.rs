@@ -14,6 +14,8 @@
 //! When hundreds of services fail at once, alerts beyond the budget go only to the listeners, which do not relay them.
 //! All hosts choose the same listeners, so a few hosts still have all the evidence and can judge.
 //!
+//! Probe claims and results have a lower priority than failures. The polls of a ramp are never relayed.
+//!
 //! The first alert is sent at once. Later ones are batched for a millisecond or two, and longer as the budget runs low.
 //! Opening updates queue only behind each other, so a report does not slow them down; with the budget spent, they wait
 //! until it covers a fan-out. Each alert carries its age, and is dropped after waiting for [`WAIT_MAX`].

@@ -294,7 +294,8 @@ impl Size {
 }
 
 /// The largest list. Chitchat panics at 65,407 bytes; the rest of a message is for values. An entry takes at most 117
-/// bytes (a 64-byte id and an IPv6 address), so 529 hosts always fit.
+/// bytes (a 64-byte id and an IPv6 address), so 529 hosts always fit. Besides its id, an entry takes 41 bytes with IPv4
+/// and 53 with IPv6.
 const LIMIT: Size = Size { entries: 1_024, bytes: 62_000 };
 
 /// Evictions aim at this size, so that one makes room for dozens of restarts.

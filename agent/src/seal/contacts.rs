@@ -125,7 +125,8 @@ impl Contact {
 }
 
 /// The silence after which an address may have no agent. It is longer than a refusal is remembered, so that occasional
-/// handshakes do not look like lost answers.
+/// handshakes do not look like lost answers. An exchange with such an address begins with an 80-byte datagram, so
+/// departed hosts and dead seeds cost little.
 pub(super) const ABSENT_AFTER: Duration = Duration::from_secs(40);
 
 /// Most addresses with a known boot id: as many as senders.

@@ -10,6 +10,13 @@
 //!   and no figures for shadow mode. With them, `top` and `explain` show only the host's own view.
 //! - Libraries up to acdfae3 report no ignored calls. If the library or the agent is that old, a call that outlasts a
 //!   trip and its recovery may not be counted.
+//! - Agents up to acdfae3 appear in views without traffic, cause or start, and durations then read `at least`. Clients
+//!   of that age are answered when a save starts, not when it is synced.
+//! - A Rust library up to bae63d9 asks for its fallback only once, so it raises `fallback_unused` after the agent
+//!   restarts.
+//! - If an agent is too old to supply its policy, `advise` warns and takes `yours` from `--config`, the packaged file
+//!   or the defaults. That agent's incidents give no advice (`uncounted`).
+//! - Agents before 0.1.1 apply nothing from a namespace, and may show such a name with U+FDD0 in place of `*`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

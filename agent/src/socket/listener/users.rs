@@ -3,6 +3,7 @@
 //! In a user namespace the kernel reports all unmapped users as one overflow uid, usually 65534. That is also the uid
 //! of `nobody`, so an agent running as `nobody` would mistake them all for its own user. They are treated as unknown
 //! instead. Where every user is mapped, as outside containers, 65534 is an ordinary user. (`user_namespaces(7)`)
+//! An unknown user may acquire and report, but gets no detached permits, so its permits end with the connection.
 //!
 //! A container chooses its own uid, so that uid proves no right. But it cannot enter the agent's PID namespace, and the
 //! kernel reports process 0 for a client outside it. Such clients can be mapped to a range of their own, as a user
