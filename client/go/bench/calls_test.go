@@ -59,6 +59,10 @@ func BenchmarkTrip(b *testing.B) {
 		}
 		began := time.Now()
 		for report(failing, name, breakerd.Failure); report(watching, name, breakerd.Cancelled); {
+			// A client that is paused until the first probe is never rejected, because its probes are cancelled.
+			if time.Since(began) > 5*time.Second {
+				b.Fatal("the client missed a trip; use an idle machine and a new agent")
+			}
 			time.Sleep(50 * time.Microsecond)
 		}
 		times[round] = time.Since(began).Seconds() * 1000
