@@ -79,14 +79,14 @@ fn a_rate_limited_api_is_left_alone_for_as_long_as_it_asks() {
 /// Starts a job of five minutes every ten minutes. Returns which runs were allowed, and the state after the last.
 fn batch_runs(file: &str, outcomes: &[Outcome]) -> (Vec<bool>, StateKind) {
     const FIVE_MINUTES_MS: u64 = 300_000;
-    let mut world = world(&Config::load(file, "breakerd.yaml").unwrap(), 1);
+    let mut world = world(&Config::load(file, "breakerd.yaml").expect(file), 1);
     let host = &mut world.hosts[0];
     let mut allowed = Vec::new();
     for outcome in outcomes {
         let answer = host.wait_ms(FIVE_MINUTES_MS).advance().ask(S);
         host.wait_ms(FIVE_MINUTES_MS).advance();
         if let Answer::Granted(granted) = &answer {
-            host.report_call(granted.permit, &taking(FIVE_MINUTES_MS, *outcome)).unwrap();
+            host.report_call(granted.permit, &taking(FIVE_MINUTES_MS, *outcome)).expect("the permit is kept");
         }
         allowed.push(matches!(answer, Answer::Granted(_)));
     }

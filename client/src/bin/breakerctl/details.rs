@@ -144,7 +144,7 @@ fn parent(path: &str) -> Option<&str> {
 }
 
 fn never_came(kinds: &[String]) -> String {
-    format!("the policy lists {}, but no such failure has occurred; check the spelling", kinds.join(", "))
+    format!("the policy lists {}, but no such failure was reported; check the spelling", kinds.join(", "))
 }
 
 /// Most services named in a sentence about all of them.

@@ -305,7 +305,7 @@ b             closed       -     -      7      -  25% enforced: would have
                                                   rejected 0 more calls
 shop          open       60%  0.5%     20  12.5s  down for 17.5s
 shop/refunds  closed       -     -      7  12.5s  parent shop is open
-b: the policy lists conect, but no such failure has occurred; check the spelling
+b: the policy lists conect, but no such failure was reported; check the spelling
 ";
     let text = render(&seen, WithPeers::Yes, PLAIN);
     assert!(text.ends_with(expected), "{text}");
@@ -347,7 +347,7 @@ fn one_service_shows_how_its_calls_fail_and_who_refuses_them() {
         "  rejected parent shop is open: 10 failures in a row; retry after 9s",
         "  failures 12 connect, last 300ms ago; 2 http_404 (not counted), last 300ms ago",
         "  first    connect, 42s ago on web-2",
-        "  unseen   the policy lists conect, but no such failure has occurred; check the spelling",
+        "  unseen   the policy lists conect, but no such failure was reported; check the spelling",
     ] {
         assert!(text.lines().any(|shown| shown == line), "no {line:?} in\n{text}");
     }
