@@ -23,6 +23,7 @@
     <module>spring-bridge</module>
   </modules>
   <properties>
+    <earlier.dependencies/>
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
@@ -80,8 +81,8 @@
   <profiles>
     <!--
       Puts the licence into each jar, and installs the jar as version 0.1.0 too, which the instructions of earlier releases name.
-      The POM of that version relocates Maven to this one, with a warning. Its jar replaces a faulty one in the local
-      repository, for tools that follow no relocation to another version, such as Gradle.
+      That replaces a faulty jar in the local repository. The POM of 0.1.0 has this version's dependencies. It cannot
+      be a relocation, because Gradle would then omit the jar.
     -->
     <profile>
       <id>library</id>
@@ -114,7 +115,7 @@
                 </configuration>
               </execution>
               <execution>
-                <id>relocation</id>
+                <id>earlier-version</id>
                 <phase>package</phase>
                 <goals>
                   <goal>copy-resources</goal>
@@ -125,7 +126,7 @@
                     <resource>
                       <directory>..</directory>
                       <includes>
-                        <include>relocation.xml</include>
+                        <include>earlier-version.xml</include>
                       </includes>
                       <filtering>true</filtering>
                     </resource>
@@ -138,14 +139,14 @@
             <artifactId>maven-install-plugin</artifactId>
             <executions>
               <execution>
-                <id>relocation</id>
+                <id>earlier-version</id>
                 <phase>install</phase>
                 <goals>
                   <goal>install-file</goal>
                 </goals>
                 <configuration>
                   <file>${project.build.directory}/${project.build.finalName}.jar</file>
-                  <pomFile>${project.build.directory}/relocation.xml</pomFile>
+                  <pomFile>${project.build.directory}/earlier-version.xml</pomFile>
                 </configuration>
               </execution>
             </executions>

@@ -7,12 +7,23 @@
     <version>0.2.0</version>
   </parent>
   <artifactId>breakerd-spring-boot-starter</artifactId>
+  <properties>
+    <boot.version>3.5.16</boot.version>
+    <!-- For ../earlier-version.xml. -->
+    <earlier.dependencies><![CDATA[
+      <dependency>
+        <groupId>org.springframework.boot</groupId>
+        <artifactId>spring-boot-starter</artifactId>
+        <version>${boot.version}</version>
+      </dependency>
+    ]]></earlier.dependencies>
+  </properties>
   <dependencyManagement>
     <dependencies>
       <dependency>
         <groupId>org.springframework.boot</groupId>
         <artifactId>spring-boot-dependencies</artifactId>
-        <version>3.5.16</version>
+        <version>${boot.version}</version>
         <type>pom</type>
         <scope>import</scope>
       </dependency>

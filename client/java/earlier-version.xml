@@ -5,10 +5,13 @@
   <groupId>breakerd</groupId>
   <artifactId>${project.artifactId}</artifactId>
   <version>0.1.0</version>
-  <distributionManagement>
-    <relocation>
+  <dependencies>
+    <dependency>
+      <groupId>breakerd</groupId>
+      <artifactId>breakerd-client</artifactId>
       <version>${project.version}</version>
-      <message>some builds of 0.1.0 have a security fault, so depend on ${project.version}</message>
-    </relocation>
-  </distributionManagement>
+    </dependency>
+    <!-- Maven and Gradle ignore a dependency on another version of the same artifact, so its dependencies are repeated. -->
+    ${earlier.dependencies}
+  </dependencies>
 </project>
