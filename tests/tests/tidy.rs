@@ -200,7 +200,6 @@ fn packages_and_the_manual_have_the_workspaces_version() {
         ("client/java/example/pom.xml", "breakerd-spring-boot-starter</artifactId>\n      <version>"),
         ("client/java/README.md", "breakerd-client:"),
         ("agent/docs/spring.md", "<version>"),
-        ("client/go/breakerdgrpc/go.mod", "example.com/breakerd v"),
         ("agent/CHANGELOG.md", "\n## "),
         ("agent/docs/upgrades.md", "\n### "),
         ("agent/docs/installation.md", "./breakerd_"),

@@ -3,7 +3,7 @@ module example.com/breakerd/bench
 go 1.22.0
 
 require (
-	example.com/breakerd v0.2.0
+	example.com/breakerd v0.1.0
 	github.com/sony/gobreaker/v2 v2.4.0
 )
 

@@ -3,7 +3,8 @@ module example.com/breakerd/breakerdgrpc
 go 1.25.0
 
 require (
-	example.com/breakerd v0.2.0
+	// Do not raise this version: applications that use a clone would not build until they run `go mod tidy`.
+	example.com/breakerd v0.1.0
 	google.golang.org/grpc v1.81.1
 )
 

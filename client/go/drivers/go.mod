@@ -3,7 +3,7 @@ module example.com/breakerd/drivers
 go 1.25.0
 
 require (
-	example.com/breakerd v0.2.0
+	example.com/breakerd v0.1.0
 	github.com/avast/retry-go/v4 v4.6.1
 	github.com/jackc/pgx/v5 v5.13.0
 	github.com/lib/pq v1.12.3

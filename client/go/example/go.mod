@@ -2,6 +2,6 @@ module example.com/shop
 
 go 1.22
 
-require example.com/breakerd v0.2.0
+require example.com/breakerd v0.1.0
 
 replace example.com/breakerd => ../
