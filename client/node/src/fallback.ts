@@ -11,7 +11,7 @@ export type Answer<T> =
   | { readonly source: "fresh" | "default" | "fallback"; readonly value: T }
   | { readonly source: "cached"; readonly value: T; readonly ageMs: number };
 
-/** Identifies a cached result. A number must be a safe integer, because larger ones round to each other. */
+/** Identifies a result. Only a string is cached, because a number cannot tell user 7 from product 7. */
 export type Key = string | number | bigint;
 
 export interface Rule {
@@ -68,11 +68,11 @@ export class PolicyFallback {
    * the older one.
    */
   store(key: Key, result: unknown, began: number): void {
-    if (this.rule.strategy !== "cached_response" || began < (this.invalidatedAt.get(key) ?? this.forgottenAt)) return;
+    if (this.rule.strategy !== "cached_response" || !this.checkKey(key)) return;
+    if (began < (this.invalidatedAt.get(key) ?? this.forgottenAt)) return;
     this.remove(key);
     try {
-      if (!isKey(key)) throw new TypeError("its key is neither a string nor a safe integer");
-      const keyBytes = Buffer.byteLength(String(key));
+      const keyBytes = Buffer.byteLength(key);
       const { value, bytes } = new Snapshot(result, this.rule.maxBytes - keyBytes);
       this.entries.set(key, { value, bytes: keyBytes + bytes, storedAt: performance.now() });
       this.bytes += keyBytes + bytes;
@@ -84,9 +84,9 @@ export class PolicyFallback {
 
   /** Removes the key's result, and keeps the calls in flight from restoring it. */
   invalidate(key: Key): void {
-    if (!isKey(key)) return;
+    if (typeof key !== "string") return;
     this.remove(key);
-    if (!this.invalidatedAt.has(key)) this.invalidatedBytes += Buffer.byteLength(String(key));
+    if (!this.invalidatedAt.has(key)) this.invalidatedBytes += Buffer.byteLength(key);
     this.invalidatedAt.set(key, performance.now());
     if (this.invalidatedAt.size > INVALIDATIONS_MAX || this.invalidatedBytes > INVALIDATED_BYTES_MAX) {
       this.forgottenAt = performance.now();
@@ -104,6 +104,18 @@ export class PolicyFallback {
       this.log.warn(() => `breakerd cannot read the fallback of ${this.service}: ${text(error, "message")}`, "cache");
       return undefined;
     }
+  }
+
+  /** Returns whether a key can be cached, and warns once if it cannot. */
+  private checkKey(key: Key): key is string {
+    if (typeof key === "string") return true;
+    const advice = 'use a string that begins with the operation, such as "product:7"';
+    this.log.warn(
+      () => `breakerd does not cache a result of ${this.service}: its key has the type ${typeof key}; ${advice}`,
+      "key",
+      Infinity,
+    );
+    return false;
   }
 
   private find(key: Key): Answer<unknown> | undefined {
@@ -126,8 +138,4 @@ export class PolicyFallback {
     this.bytes -= this.entries.get(key)?.bytes ?? 0;
     this.entries.delete(key);
   }
-}
-
-function isKey(key: unknown): boolean {
-  return typeof key === "string" || typeof key === "bigint" || Number.isSafeInteger(key);
 }

@@ -15,10 +15,10 @@ export class Log {
 
   constructor(private readonly logger: Logger) {}
 
-  /** Logs a message. Of those with the same topic, it logs one a minute. */
-  warn(message: () => string, topic?: string): void {
+  /** Logs a message. Of those with the same topic, it logs one in `repeatMs`. */
+  warn(message: () => string, topic?: string, repeatMs = REPEAT_MS): void {
     if (topic) {
-      if (performance.now() - (this.lastByTopic.get(topic) ?? -Infinity) < REPEAT_MS) return;
+      if (performance.now() - (this.lastByTopic.get(topic) ?? -Infinity) < repeatMs) return;
       this.lastByTopic.set(topic, performance.now());
     }
     try {

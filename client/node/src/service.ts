@@ -122,7 +122,7 @@ export class Service {
    * in the cache that all calls to the service share, so it must hold the operation and all that the result depends on.
    * If the policy has no answer, `fallback` runs, or else the call ends as it would have.
    *
-   * The keys `7`, `7n` and `"7"` differ. A result that contains a `Response` or a stream is not cached. Plain objects,
+   * A result is not cached if its key is not a string, or if it contains a `Response` or a stream. Plain objects,
    * arrays, maps, sets, dates and buffers are copied, and instances of other classes are shared. Strings, keys and
    * buffers count towards `max_bytes` by their bytes, and any other value as 8 bytes.
    */

@@ -83,15 +83,25 @@ test("the fallback follows inner guards", async (context) => {
   }
 });
 
-test("integers are keys of their own", async (context) => {
+test("only string keys are cached, and any other key causes one warning", async (context) => {
   const { fake } = caching(context);
-  const call = async (key) => (await fake.service("pay").guardWithPolicy(key, () => key)).value;
-  const valid = [0, 1, "1", 2n ** 53n];
-  const invalid = [true, 1.5, NaN, 2 ** 53, undefined, {}];
-  for (const key of [...valid, ...invalid]) assert.equal(await call(key), key);
+  const call = async (key, value) =>
+    (await fake.service("pay").guardWithPolicy(key, () => value, { fallback: () => "unavailable" })).value;
+  const invalid = [0, 7, 7n, true, 1.5, NaN, undefined, {}];
+  let now = performance.now();
+  context.mock.method(performance, "now", () => now);
+  await call("7", "text");
+  for (const key of invalid) {
+    assert.equal(await call(key, "profile"), "profile");
+    now += 61_000;
+  }
   fake.openBreaker("pay");
-  for (const key of valid) assert.equal(await call(key), key);
-  for (const key of invalid) await assert.rejects(call(key));
+  for (const key of invalid) assert.equal(await call(key, "product"), "unavailable");
+  assert.equal(await call("7"), "text");
+  assert.equal(console.warn.mock.callCount(), 1);
+  assert.match(console.warn.mock.calls[0].arguments[0], /"product:7"/);
+  fake.defaultValue("pay", "default");
+  assert.equal(await call(7), "default");
 });
 
 test("only a negative answer evicts", async (context) => {
@@ -121,7 +131,7 @@ test("only a negative answer evicts", async (context) => {
 
 test("an earlier call does not undo an eviction", async (context) => {
   const { fake, call } = caching(context);
-  for (const keys of [["k"], ["k", ...Array(1024).keys()], ["other"]]) {
+  for (const keys of [["k"], ["k", ...Array.from(Array(1024).keys(), String)], ["other"]]) {
     let finish;
     const slow = call(new Promise((resolve) => (finish = resolve)));
     for (const key of keys) await fake.service("pay").guardWithPolicy(key, () => ({ status: 403, headers: {} }));
