@@ -61,6 +61,15 @@ export function rejectionOf(error: unknown): RejectedError | undefined {
  * - Anything else is a failure. A policy's `ignore` matches its class, `name` and `code`.
  */
 export function outcomeOfError(error: unknown, depth = 0): Outcome {
+  try {
+    return outcomeOfCauses(error, depth);
+  } catch {
+    // A proxy can refuse inspection, and its call must still end.
+    return { result: "failure", kind: text(error, "name") };
+  }
+}
+
+function outcomeOfCauses(error: unknown, depth: number): Outcome {
   const classes: string[] = [];
   let outcome: Outcome | undefined;
   let innermost = error;

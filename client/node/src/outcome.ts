@@ -71,7 +71,12 @@ export function outcomeOfStatus(status: number, headers?: unknown): Outcome {
 
 /** Classifies a result by its HTTP status, if it is a response. Anything else is a success. */
 export function outcomeOfValue(value: unknown): Outcome {
-  if (!isObject(value) || !("headers" in value) || !isResponse(value)) return SUCCESS;
+  try {
+    if (!isObject(value) || !("headers" in value) || !isResponse(value)) return SUCCESS;
+  } catch {
+    // A proxy can refuse inspection, and its call must still end.
+    return SUCCESS;
+  }
   return outcomeOfStatus(statusOf(value) ?? 200, property(value, "headers"));
 }
 
@@ -97,10 +102,14 @@ export function acceptsStream(accept: string | null | undefined): boolean {
   return STREAMS.test(accept ?? "");
 }
 
-/** Reads a header from a `Headers`, or from a plain object with lower-case keys. */
+/** Reads a header from a `Headers`, or from a plain object with lower-case keys. It is empty if unreadable. */
 export function header(headers: unknown, name: string): string {
-  const value = hasMethod(headers, "get") ? (headers as Headers).get(name) : property(headers, name);
-  return typeof value === "string" || typeof value === "number" ? String(value).trim() : "";
+  try {
+    const value = hasMethod(headers, "get") ? (headers as Headers).get(name) : property(headers, name);
+    return typeof value === "string" || typeof value === "number" ? String(value).trim() : "";
+  } catch {
+    return "";
+  }
 }
 
 /** Reads `Retry-After` as seconds or as a date. A date counts from the response's own, because clocks differ. */

@@ -113,3 +113,20 @@ test("the size comes from the option or the environment", async (context) => {
   }
   assert.throws(() => new Client({ socket: "absent", workers: 0 }), RangeError);
 });
+
+test("a call frees its worker if its result, its error or a callback cannot be evaluated", async (context) => {
+  const { pay, pool } = await startPool(context);
+  const broken = () => {
+    throw new Error("broken");
+  };
+  for (const value of [{ status: 503, headers: { get: broken } }, new Proxy({}, { has: broken })]) {
+    for (const options of [{}, { signal: new AbortController().signal, classify: broken, fallback: broken }]) {
+      const [returned] = await Promise.allSettled([
+        pay.guard(() => value, options),
+        pay.guard(() => Promise.reject(value), options),
+      ]);
+      assert.equal(pool.total, 0);
+      assert.equal(returned.value, value);
+    }
+  }
+});

@@ -65,7 +65,11 @@ final class Classifier {
   }
 
   static boolean isRejection(Throwable error) {
-    return causes(error).anyMatch(RejectedException.class::isInstance);
+    try {
+      return causes(error).anyMatch(RejectedException.class::isInstance);
+    } catch (RuntimeException | LinkageError unreadable) {
+      return false;
+    }
   }
 
   /** Returns whether the exception is an instruction to a framework, such as to requeue a message. */
@@ -88,7 +92,11 @@ final class Classifier {
 
   /** Classifies a result by its HTTP status, if it is a response. Anything else is a success. */
   static Outcome ofValue(Object value) {
-    return isResponse(value) ? ofStatusIn(value, 0).orElse(Outcome.SUCCESS) : Outcome.SUCCESS;
+    try {
+      return isResponse(value) ? ofStatusIn(value, 0).orElse(Outcome.SUCCESS) : Outcome.SUCCESS;
+    } catch (RuntimeException | LinkageError problem) {
+      return ofUnreadable(value, problem);
+    }
   }
 
   static boolean isResponse(Object value) {
@@ -100,9 +108,13 @@ final class Classifier {
     try {
       return ofCauses(causes(error).toList(), tookNanos);
     } catch (RuntimeException | LinkageError problem) {
-      UNREADABLE.log("breakerd cannot read a " + error.getClass().getName() + ", so it counts as a failure: " + problem);
-      return Outcome.of(Result.FAILURE, error.getClass().getSimpleName());
+      return ofUnreadable(error, problem);
     }
+  }
+
+  private static Outcome ofUnreadable(Object ending, Throwable problem) {
+    UNREADABLE.log("breakerd cannot read a " + ending.getClass().getName() + ", so it counts as a failure: " + problem);
+    return Outcome.of(Result.FAILURE, ending.getClass().getSimpleName());
   }
 
   private static Outcome ofCauses(List<Throwable> causes, long tookNanos) {

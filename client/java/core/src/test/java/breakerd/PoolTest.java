@@ -2,15 +2,20 @@ package breakerd;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import breakerd.Protocol.Limits;
 import breakerd.Protocol.Mode;
 import breakerd.Reserve.Usage;
+import java.lang.reflect.Proxy;
+import java.net.http.HttpResponse;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
+import java.util.TreeMap;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ForkJoinPool;
 import java.util.stream.IntStream;
@@ -104,6 +109,33 @@ class PoolTest {
           EnclosingGuards.current().around(ForkJoinPool.commonPool()))).join();
       assertEquals(0, pool.usage(share).total());
     }
+  }
+
+  @Test
+  void unreadableExceptionFreesItsWorker() {
+    RuntimeException error = new RuntimeException() {
+      @Override
+      public Throwable getCause() {
+        throw new IllegalStateException();
+      }
+    };
+    assertThrows(error.getClass(), () -> pay.classify((result, thrown) -> null).execute(() -> {
+      throw error;
+    }));
+  }
+
+  /** A response with a map of headers. */
+  public interface Response extends HttpResponse<String> {
+    Map<?, ?> getHeaders();
+  }
+
+  @Test
+  void unreadableResponseFreesItsWorker() {
+    // Looking up a name among these keys throws ClassCastException.
+    Map<Integer, String> headers = new TreeMap<>(Map.of(1, ""));
+    Object response = Proxy.newProxyInstance(getClass().getClassLoader(), new Class<?>[] {Response.class},
+        (proxy, method, arguments) -> method.getName().equals("statusCode") ? 503 : headers);
+    assertSame(response, pay.callAsync(() -> CompletableFuture.completedFuture(response)).getNow(null));
   }
 
   @Test
