@@ -21,7 +21,7 @@ def is_named_timeout(names: Iterable[str]) -> bool:
 
 def is_named_response(kind: type) -> bool:
     """Whether a class without the interface of a response is named like one."""
-    return any(base.__name__.endswith(("Response", "Resp", "Reply", "Answer")) for base in kind.__mro__)
+    return any(base.__name__.endswith(("Response", "Resp", "Reply", "Result", "Answer")) for base in kind.__mro__)
 
 
 def is_raised_by_handler(error: BaseException, context: BaseException) -> bool:
