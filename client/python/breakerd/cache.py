@@ -9,6 +9,7 @@ import io
 import pickle
 import threading
 from collections import OrderedDict
+from dataclasses import dataclass, field
 from time import monotonic
 from types import FunctionType
 from typing import Any, NamedTuple
@@ -25,14 +26,22 @@ class Limits(NamedTuple):
     size: int = 0
 
 
-class Key(NamedTuple):
-    """Identifies a result. `scope` is the name of a shared cache, or an object that only one decorated function has."""
+@dataclass(frozen=True)
+class Key:
+    """Identifies a result. `scope` is the name of a cache, or stands for a function."""
 
     scope: object
     value: str | int
+    owner: object = field(compare=False)  # Stands for the decoration that makes the call.
+    is_shared: bool = field(compare=False)
+
+    def may_read(self, stored: Key) -> bool:
+        """Returns whether this call may get the result of one with an equal key."""
+        return self.owner is stored.owner or (self.is_shared and stored.is_shared)
 
 
 class _Entry(NamedTuple):
+    key: Key
     frozen: str | bytes | tuple[bytes, list[object]]
     size: int
     stored_at: float
@@ -66,7 +75,8 @@ class Cache:
         """
         try:
             frozen = value if type(value) is str or type(value) is bytes else _freeze(value)
-            entry = _Entry(frozen, len(str(key.value)) + len(frozen[0] if isinstance(frozen, tuple) else frozen), monotonic())
+            size = len(str(key.value)) + len(frozen[0] if isinstance(frozen, tuple) else frozen)
+            entry = _Entry(key, frozen, size, monotonic())
         except Exception as error:
             mistakes.warn("result for cached_response", error, "it is not cached")
             entry = None
@@ -92,7 +102,7 @@ class Cache:
         """Returns a copy of the key's result, and its age."""
         with self._lock:
             entry = self._entries.get(key)
-            if entry is None or (age := monotonic() - entry.stored_at) > self._limits.age:
+            if entry is None or not key.may_read(entry.key) or (age := monotonic() - entry.stored_at) > self._limits.age:
                 return None
             self._entries.move_to_end(key)
         try:

@@ -18,6 +18,7 @@ from .classifier import Classifier, Classify
 from .inner import InnerCalls
 from .outcomes import FAILURES, GOOD, as_reported, is_negative, is_unserved, of_answer
 from .results import IGNORED, SUCCESS
+from .scopes import CacheScope
 from .wire import CACHED, DEFAULT, DEGRADED
 
 T = TypeVar("T")
@@ -74,7 +75,7 @@ class Fallbacks:
     guard: Callable[[Function, None, tuple[Any, ...], dict[str, Any], Classifier | None], Any]
     function: Function
     key: Callable[..., object] | None
-    scope: object
+    scope: CacheScope
     fallback: Function | None
     classify: Classify | None
 
@@ -128,7 +129,7 @@ class Fallbacks:
         except Exception as error:
             key = error
         if isinstance(key, (str, int)) and not isinstance(key, bool):
-            return Key(self.scope, key)
+            return self.scope.key(key)
         mistakes.warn("key of a fallback", key, "expected a string or an integer, so the call does not use the cache")
         return None
 

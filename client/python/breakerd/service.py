@@ -43,6 +43,7 @@ from .proxy import GeneratorFunction
 from .rejected import EVIDENCE, STATES, WHOSE, Rejected
 from .results import SUCCESS
 from .retries import Retries
+from .scopes import CacheScope
 from .wire import PICK_AGENT, PICK_CLIENT, Answer
 
 P = ParamSpec("P")
@@ -221,11 +222,12 @@ class Service:
     ) -> Any:
         """Decorates a function or an async function: each call of it is a call to the service.
 
-        The call ends when its answer has been read or has failed, even if the function returns earlier with a
-        generator, context manager, future or other awaitable. An HTTP response is classified by its status.
-        A response is an object with `raise_for_status`, `getcode` or `getheader`, or with `headers` and no `id`. Leaving
-        an iteration early is no failure. A returned context manager is timed until it is entered, and an exception in its
-        body counts only if it is a status, a timeout, a network error, or comes from the entered object or its library.
+        The call ends when its answer has been read or has failed, even if the function returns earlier with a generator,
+        context manager, future or other awaitable. An HTTP response is classified by its status. A response is an object with
+        `raise_for_status`, `getcode` or `getheader`, or with `headers` and no `id`. A deprecated guess adds classes whose
+        names end in `Response`, `Resp`, `Reply`, `Result` or `Answer`. Leaving an iteration early is no failure. A returned
+        context manager is timed until it is entered, and an exception in its body counts only if it is a status, a timeout, a
+        network error, or comes from the entered object or its library.
 
         A rejected call runs `fallback` with the same arguments, or raises `Rejected`. An awaited call is cancelled at
         the policy's time-out. A synchronous call cannot be interrupted, so its late answer is reported as a time-out.
@@ -268,10 +270,14 @@ class Service:
         Each decorated function has its own keys, unless functions of the service give the same name as `cache`.
         If the policy has no answer, `fallback` runs, or else the call ends as it would have.
 
-        The keys `7` and `"7"` differ. A function that is decorated again for each call needs a `cache` name, and one that
-        returns a coroutine must be `async def`. Results are pickled, so each caller gets a copy. Iterators, streamed bodies
-        and results that cannot be pickled are not cached. Nor is a result whose last inner guard or adapter did not succeed,
-        or that had a failure among concurrent inner calls. If that failure shared this call's permit, the fallback answers.
+        A function that is decorated again keeps its results if its code, bound instance, defaults and captured values match,
+        and so does the code of `key` and `classify`. Up to about 500 values of plain data match by content, and other objects
+        by identity. So the key must cover global state and the attributes of such objects.
+
+        The keys `7` and `"7"` differ. A function that returns a coroutine must be `async def`. Results are pickled, so each
+        caller gets a copy. Iterators, streamed bodies and results that cannot be pickled are not cached. Nor is a result
+        whose last inner guard or adapter did not succeed, or that had a failure among concurrent inner calls. If that failure
+        shared this call's permit, the fallback answers.
 
         An ignored answer other than 408 evicts the key's result, and so does an exception that `classify` calls a success.
         An ignored answer to an inner guard evicts too, unless the call goes on to succeed. An error that only the policy's
@@ -318,7 +324,7 @@ class Service:
         classify: Classify | None,
         function: Function,
     ) -> Any:
-        run, scope = self._runner(function, classify), object() if cache is None else cache
+        run, scope = self._runner(function, classify), CacheScope(cache, function, (key, classify))
         fallbacks = Fallbacks(self._client, self.path, run, function, key, scope, fallback, classify)
 
         def call(*args: Any, **kwargs: Any) -> Any:
@@ -444,7 +450,13 @@ class Service:
                 return await instead if inspect.isawaitable(instead) else instead
         if classifier is not None:
             permit._classifier = classifier
-        return await awaited(function(*args, **kwargs), permit)
+        try:
+            coroutine = function(*args, **kwargs)
+        except BaseException:
+            # The arguments do not match, so no call was made.
+            permit.cancel()
+            raise
+        return await awaited(coroutine, permit)
 
     def permit_ended(self) -> None:
         """Notes the end of a call that had a permit. After a probe, the next call asks the agent, and so sees its effect."""
