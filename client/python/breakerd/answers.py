@@ -34,12 +34,17 @@ Follow = Callable[[Any, Permit], Any]
 def followed(answer: Any, permit: Permit) -> Any:
     """Returns the answer or a wrapper for it, and ends the call as soon as its outcome is known."""
     kind = type(answer)
-    follow = _ways.get(kind)
-    if follow is None:
-        if len(_ways) >= WAYS_MAX:
-            _ways.clear()
-        follow = _ways[kind] = _way(kind)
-    return follow(answer, permit)
+    try:
+        follow = _ways.get(kind)
+        if follow is None:
+            if len(_ways) >= WAYS_MAX:
+                _ways.clear()
+            follow = _ways[kind] = _way(kind)
+        return follow(answer, permit)
+    except BaseException:
+        # The traceback would keep the permit and its worker.
+        permit.cancel()
+        raise
 
 
 async def awaited(answer: Awaitable[Any], permit: Permit) -> Any:

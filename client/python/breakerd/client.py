@@ -238,7 +238,11 @@ class Client:
             if kind == DELAYED:
                 wait_us, (kind, *fields) = fields
                 service.drilled_until = began + wait_us * 1000 + DRILLED_CALL_NS
-                began -= 0 if _has_waited(wait_us / 1e6) else wait_us * 1000
+                try:
+                    began -= 0 if _has_waited(wait_us / 1e6) else wait_us * 1000
+                except BaseException:
+                    session.give_back((kind, *fields))
+                    raise
             if kind == REJECTED:
                 path, state, code, reason, evidence, retry_ms, _, _ = fields
                 rejected = Rejected(path, STATES[state], reason, EVIDENCE[evidence], retry_ms and retry_ms / 1e3, code=code)

@@ -186,8 +186,16 @@ class Permit:
 
     def _end_if_classified(self, answer: object, took_us: int | None = None) -> None:
         """Ends the call if the guard's `classify` decides its answer."""
-        if hasattr(self, "_classifier") and (outcome := self._classifier.decide(answer, of_answer(answer))):
+        if hasattr(self, "_classifier") and (outcome := self._classify(answer, of_answer(answer))):
             self._end(*outcome, took_us, wait_in_headers(outcome[1], attribute(answer, "headers")))
+
+    def _classify(self, ending: object, default: Outcome) -> Outcome | None:
+        """Applies the guard's `classify`. If that is interrupted, the call ends without counting."""
+        try:
+            return self._classifier.decide(ending, default)
+        except BaseException:
+            self._end(CANCELLED)
+            raise
 
     def _watch(self, outcome: Outcome, took_us: int | None = None) -> None:
         """Sets the outcome so far of a call that may stay open. During recovery, it is reported after a second."""
@@ -259,7 +267,7 @@ class Permit:
             return
         outcome, service, decided = outcome or of_error(error), self._service(), None
         if hasattr(self, "_classifier") and not is_interruption(error) and rejection_in(error) is None:
-            decided = self._classifier.decide(error, outcome)
+            decided = self._classify(error, outcome)
         if decided is not None:
             outcome, is_callers = decided, decided[0] not in FAILURES
         if service is not None and self._began is not None:

@@ -7,7 +7,9 @@ import importlib
 import os
 import sys
 import threading
+import weakref
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 from . import forks
@@ -38,16 +40,35 @@ def is_instance(value: object, module: str, name: str) -> bool:
 
 
 def anyio_threads() -> float | None:
-    """Returns the size of AnyIO's thread pool, which Starlette uses, if this is one of its threads."""
-    if "anyio.to_thread" not in sys.modules:
+    """Returns the size of AnyIO's thread pool, which Starlette uses, if this is one of its threads.
+
+    AnyIO's public API waits for the event loop, which may itself wait for a lock that the caller holds.
+    """
+    thread = getattr(sys.modules.get("anyio._core._eventloop"), "threadlocals", None)
+    # AnyIO 3 calls it `loop`, and later versions of AnyIO 4 wrap it.
+    token = getattr(thread, "current_token", None) or getattr(thread, "loop", None)
+    if token is None or hasattr(_thread, "is_forked"):
         return None
-    if not hasattr(_thread, "limiter"):
-        to_thread, from_thread = map(importlib.import_module, ("anyio.to_thread", "anyio.from_thread"))
-        try:
-            _thread.limiter = from_thread.run_sync(to_thread.current_default_thread_limiter)
-        except RuntimeError:
-            _thread.limiter = None
-    return None if _thread.limiter is None else float(_thread.limiter.total_tokens)
+    loop = getattr(token, "native_token", token)
+    if loop not in _limiters:
+        _find_limiter(loop)
+    limiter = _limiters[loop]
+    return None if limiter is None else float(limiter.total_tokens)
+
+
+def _find_limiter(loop: Any) -> None:
+    """Reads the limiter from the loop's variables. Where that fails, as with Trio, the loop supplies it for later calls."""
+
+    def supply() -> None:
+        with suppress(Exception):
+            _limiters[loop] = sys.modules["anyio.to_thread"].current_default_thread_limiter()
+
+    variables = getattr(sys.modules.get("anyio.lowlevel"), "_run_vars", {}).get(loop, {})
+    by_name = {getattr(variable, "_name", variable): value for variable, value in variables.copy().items()}
+    if _limiters.setdefault(loop, by_name.get("_default_thread_limiter")) is None:
+        # The loop may have been closed.
+        with suppress(RuntimeError):
+            (getattr(loop, "run_sync_soon", None) or loop.call_soon_threadsafe)(supply)
 
 
 def watch_celery() -> None:
@@ -80,6 +101,7 @@ def _uwsgi() -> Server | None:
 
 
 _describe: Callable[[], Server | None] = _uwsgi
+_limiters: weakref.WeakKeyDictionary[object, Any] = weakref.WeakKeyDictionary()  # By event loop.
 _thread = threading.local()
-forks.in_child(lambda: vars(_thread).update(limiter=None))
+forks.in_child(lambda: vars(_thread).update(is_forked=True))
 watch_celery()

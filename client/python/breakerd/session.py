@@ -150,7 +150,7 @@ class Session:
             if answer is not None and isinstance(error, TimeoutError):
                 return answer
             if answer is not None:
-                self._give_back(answer)
+                self.give_back(answer)
             raise
         return acquire.result[None] or (FAILED, None, "the request was withdrawn")
 
@@ -345,7 +345,7 @@ class Session:
 
     def _answer(self, acquire: _Acquire, answer: Answer) -> None:
         if acquire.result.setdefault(None, answer) is None:
-            self._give_back(answer)
+            self.give_back(answer)
 
     def _locate(self, service: Service) -> None:
         self._send(pack("nt", LOCATE, service.path), functools.partial(self._place, service))
@@ -448,8 +448,8 @@ class Session:
             if self._backlog:
                 self.wake()
 
-    def _give_back(self, answer: Answer) -> None:
-        """Cancels a permit that arrived after its caller stopped waiting."""
+    def give_back(self, answer: Answer) -> None:
+        """Cancels a permit whose caller has stopped waiting for it."""
         if answer[0] == DELAYED:
             answer = answer[2]
         if answer[0] == GRANTED and answer[1] is not None:

@@ -53,7 +53,7 @@ class Agent:
         self.folder = Path(tempfile.mkdtemp(prefix="brk-py-"))
         self.socket = self.folder / "a.sock"
         # A window that holds whatever a test does, on however busy a machine.
-        config = "circuit_breaker: {backoff: {jitter: none}, sliding_window: {size: 10m}, " + policy + "}"
+        config = "drills: on\ncircuit_breaker: {backoff: {jitter: none}, sliding_window: {size: 10m}, " + policy + "}"
         (self.folder / "config.yaml").write_text(config)
         self.start()
 

@@ -4,6 +4,7 @@ import asyncio
 import os
 import subprocess
 import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
@@ -13,7 +14,7 @@ import breakerd
 from breakerd import pool, reserve, sizes, wire
 from breakerd.reading import Reading
 
-from .stage import DEADLINE, PATIENCE, ROOT, Stage, wait_for
+from .stage import DEADLINE, PATIENCE, PROGRAM, ROOT, Stage, wait_for
 
 FORKING = """
 import os, types, sys, breakerd
@@ -163,6 +164,62 @@ class Pools(Stage):
             return [sizes.current(None), *threads]
 
         self.assertEqual(asyncio.run(run()), [sizes.EVENT_LOOP, sizes.Size(7, sizes.SERVER), sizes.UNKNOWN])
+
+    def test_finding_the_size_does_not_wait_for_the_event_loop(self) -> None:
+        async def run(limiter: anyio.CapacityLimiter | None) -> None:
+            loop, is_found, waits = asyncio.get_running_loop(), threading.Event(), []
+
+            def find() -> None:
+                loop.call_soon_threadsafe(lambda: waits.append(is_found.wait(PATIENCE)))
+                sizes.current(None)
+                is_found.set()
+
+            await anyio.to_thread.run_sync(find, limiter=limiter)
+            self.assertEqual(waits, [True])
+            anyio.to_thread.current_default_thread_limiter().total_tokens = 9
+            self.assertEqual(await anyio.to_thread.run_sync(sizes.current, None), sizes.Size(9, sizes.SERVER))
+
+        for limiter in (None, anyio.CapacityLimiter(1)):
+            asyncio.run(run(limiter))
+
+    def test_an_exception_around_the_call_frees_its_worker(self) -> None:
+        def interrupt(*_: object) -> None:
+            raise KeyboardInterrupt
+
+        self.start()
+        for name, call in {
+            "wrong arguments": lambda: asyncio.run(self.pay.call(asyncio.sleep)),
+            "classifying a result": self.pay.guard(int, classify=interrupt),
+            "classifying an error": self.pay.guard(lambda: 1 / 0, classify=interrupt),
+            "following a future": self.pay.guard(type("Future", (), {"add_done_callback": interrupt})),
+            "fallback": self.pay.guard(lambda: 1 / 0, fallback=interrupt, on_failure=True),
+        }.items():
+            with self.subTest(name), self.assertRaises((TypeError, KeyboardInterrupt)):
+                try:
+                    call()
+                finally:
+                    self.assertEqual(self.held(), 0)
+
+    def test_an_interrupted_drill_delay_frees_the_worker_of_a_shared_pool(self) -> None:
+        def is_interrupted() -> bool:
+            try:
+                return self.pay.call(bool)
+            except KeyboardInterrupt:
+                return True
+
+        agent = self.agent()
+        with (
+            mock.patch.object(sizes, "current", return_value=sizes.Size(3, sizes.SERVER, group=7, threads=1)),
+            mock.patch("breakerd.client._has_waited", side_effect=KeyboardInterrupt),
+        ):
+            self.start(agent.socket)
+            command = [PROGRAM.with_name("breakerctl"), "--socket", agent.socket, "drill", "pay", "--delay=2s", "--for=1m"]
+            drill = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+            self.addCleanup(drill.wait)
+            self.addCleanup(drill.kill)
+            wait_for("a delayed call", is_interrupted)
+        self.assertTrue(self.caller.flush(PATIENCE))
+        self.assertEqual([use["held"] for use in agent.service("pay")["workers"]], [0])
 
     def test_an_invalid_variable_is_logged_once_and_ignored(self) -> None:
         with self.assertLogs("breakerd") as logs:
