@@ -62,6 +62,21 @@ pub(crate) fn a_pool_that_a_drill_has_filled_rejects_in_its_name(language: Langu
     assert!(rejection(&answer).1.contains("drill in progress: slow calls hold 6 of 8 workers"), "{answer}");
 }
 
+pub(crate) fn every_ending_of_a_call_frees_its_worker(language: Language) {
+    let config = "drills: on\nservices: {shadowed: {circuit_breaker: {enforce: 0%}}}";
+    let (agent, mut application) = start(language, config, "8", &["pay", "drilled"]);
+    let mut drill = agent.ctl_command(&["drill", "drilled", "--for", "1m"]).stderr(Stdio::null()).spawn().unwrap();
+    application.until_rejected("drilled");
+    for names in ["drilled", "page,drilled", "shadowed", "stock", "cart,cart/a", "page,search"] {
+        for action in ["ok", "ignored", "cancelled", "twice", "spoil", "timeout", "fail"] {
+            application.ask(&format!("call {names} {action} 3"));
+        }
+    }
+    drill.kill().unwrap();
+    drill.wait().unwrap();
+    assert_hang_stops_at_the_share(&mut application);
+}
+
 pub(crate) fn slowness_rejects_nothing_while_the_pool_has_room(language: Language) {
     let (agent, mut application) = start(language, &policy(""), "32", &["pay"]);
     assert_eq!(application.ask("burst pay 18"), "18");
