@@ -1,0 +1,67 @@
+"""Compares the results of a release's tests with exceptions.txt.
+
+Usage: judge.py LANGUAGE LEFT_OUT REPORT...
+
+LEFT_OUT has a line for each test that was left out. The reports are the output of the language's test runner.
+"""
+
+import re
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from xml.etree import ElementTree
+
+EXCEPTIONS = Path(__file__).with_name("exceptions.txt")
+ENTRY = re.compile(r"(rust|python|java|node|go) \| (.+?) \| (?:security|wrong result): \S.*")
+TAP = r"^(?P<result>ok|not ok) (\d+ )?- (?P<name>.+?)(?P<skip> # (SKIP|TODO).*)?$"
+RESULT_LINES = {
+    "rust": r"^test (?P<name>\S+)( - should panic)? \.\.\. (?P<result>ok|FAILED)$",
+    "python": TAP,
+    "node": TAP,
+    "go": r"^--- (?P<result>PASS|FAIL|SKIP): (?P<name>\S+)",
+}
+# A runner prints this line unless it crashes or the tests do not compile.
+END_LINES = {"rust": r"^test result: ", "python": r"^Ran \d+ test", "node": r"^# tests ", "go": r"^(PASS|FAIL)\n.*\t[\d.]+s$"}
+
+
+def read_results(language: str, report: Path) -> Iterator[tuple[str, bool]]:
+    """Yields each test's name, and whether it passed. A skipped test has not passed."""
+    if language == "java":
+        for case in ElementTree.parse(report).iter("testcase"):
+            yield f"{case.get('classname')}.{case.get('name')}", not any(c.tag in ("failure", "error", "skipped") for c in case)
+        return
+    text = report.read_text(errors="replace")
+    if not re.search(END_LINES[language], text, re.MULTILINE):
+        sys.exit(f"{language}: the tests did not finish")
+    for line in re.finditer(RESULT_LINES[language], text, re.MULTILINE):
+        yield line["name"], line["result"] in ("ok", "PASS") and not line.groupdict().get("skip")
+
+
+def read_exceptions(language: str) -> Iterator[str]:
+    for number, line in enumerate(EXCEPTIONS.read_text().splitlines(), 1):
+        if not line or line.startswith("#"):
+            continue
+        entry = ENTRY.fullmatch(line)
+        if not entry:
+            sys.exit(f"{EXCEPTIONS}:{number}: expected a language, a test and a reason, as the file's header describes")
+        if entry[1] == language:
+            yield entry[2]
+
+
+def main(language: str, left_out: str, *reports: str) -> None:
+    results = [result for report in reports for result in read_results(language, Path(report))]
+    ran = {name for name, _ in results}
+    failed = {name for name, has_passed in results if not has_passed}
+    listed = set(read_exceptions(language))
+    omitted = len(Path(left_out).read_text().splitlines())
+    print(f"{language}: {len(ran)} ran, {len(failed)} failed ({len(failed & listed)} listed), {omitted} left out")
+    errors = [f"failed, and is not in {EXCEPTIONS.name}: {name}" for name in sorted(failed - listed)]
+    errors += [f"is in {EXCEPTIONS.name}, but passed or does not exist: {name}" for name in sorted(listed - failed)]
+    if not ran:
+        errors.append("no test ran")
+    if errors:
+        sys.exit("\n".join(f"{language}: {error}" for error in errors))
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
