@@ -6,9 +6,9 @@ use std::process::Command;
 
 use serde_json::Value;
 
-#[test]
-fn capture_and_what_if_journal_of_2753efd7_resume_without_repeating_a_run() {
-    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/data/2753efd7");
+/// Resumes a release's what-if journal, and checks that its runs are reused. Returns the added runs and the ranking.
+fn resume_what_if(commit: &str) -> (Vec<String>, Value) {
+    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/data").join(commit);
     let folder = tempfile::tempdir().unwrap();
     for name in ["capture.yaml", "what-if.jsonl"] {
         fs::copy(released.join(name), folder.path().join(name)).unwrap();
@@ -22,15 +22,26 @@ fn capture_and_what_if_journal_of_2753efd7_resume_without_repeating_a_run() {
 
     let journal = fs::read_to_string(released.join("what-if.jsonl")).unwrap();
     let resumed = fs::read_to_string(folder.path().join("what-if.jsonl")).unwrap();
-    let added: Vec<_> = resumed.strip_prefix(&journal).expect("the recorded runs are unchanged").lines().collect();
-    assert!(added.len() == 2 && added.iter().all(|run| run.contains("--what-if slow:catalog")), "{added:?}");
+    let added = resumed.strip_prefix(&journal).expect("the recorded runs are unchanged");
     let runs: Vec<Value> = journal.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let ranking: Value = serde_json::from_slice(&output.stdout).unwrap();
     let worst = &ranking["cases"][0]["with_breakerd"];
     let recorded = runs.iter().find(|run| run["run"] == worst["command"]).expect("the journal has this run");
     assert!(worst["callers"]["total"]["lost"].as_u64().unwrap() > 0, "{worst}");
     assert_eq!(worst["callers"]["total"]["lost"], recorded["outcome"]["callers"]["total"]["lost"]);
+    (added.lines().map(str::to_owned).collect(), ranking)
+}
 
+#[test]
+fn capture_and_what_if_journal_of_0ac7a7f3_resume_without_repeating_a_run() {
+    let (added, _) = resume_what_if("0ac7a7f3");
+    assert!(added.is_empty(), "{added:?}");
+}
+
+#[test]
+fn capture_and_what_if_journal_of_2753efd7_resume_without_repeating_a_run() {
+    let (added, ranking) = resume_what_if("2753efd7");
+    assert!(added.len() == 2 && added.iter().all(|run| run.contains("--what-if slow:catalog")), "{added:?}");
     let last = &ranking["cases"][3];
     assert_eq!((&last["case"], &last["assumed"]), (&"half:catalog".into(), &"services.catalog.workers".into()));
     let hang = ranking["cases"].as_array().unwrap().iter().find(|case| case["case"] == "hang:catalog").unwrap();

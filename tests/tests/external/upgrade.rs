@@ -1,6 +1,7 @@
 //! A rolling upgrade: agents of an older release beside those of today judge a service together, and bring it back together.
 //!
-//! `tests/second-tier` builds the released agents, and names their directory in `BREAKERD_RELEASES`.
+//! `tests/second-tier` builds the released agents, and names their directory in `BREAKERD_RELEASES`. The gate has
+//! only the last release's agent, so a test that needs an earlier one has `older_release` in its name.
 //!
 //! `agent/docs/upgrades.md` lists the main limits of a mixed cluster. These are the minor ones:
 //!
@@ -55,31 +56,37 @@ pub(crate) fn released(commit: &str) -> PathBuf {
 
 #[test]
 #[ignore = "needs the agent of release 29c3c7d"]
-fn agents_of_29c3c7d_trip_and_recover_with_current_ones() {
+fn agents_of_older_release_29c3c7d_trip_and_recover_with_current_ones() {
     trip_and_recover_together("29c3c7d", WITHOUT_OLD_AGENTS);
 }
 
 #[test]
 #[ignore = "needs the agent of release acdfae3"]
-fn agents_of_acdfae3_trip_and_recover_with_current_ones() {
+fn agents_of_older_release_acdfae3_trip_and_recover_with_current_ones() {
     trip_and_recover_together("acdfae3", WITHOUT_OLD_AGENTS);
 }
 
 #[test]
 #[ignore = "needs the agent of release bae63d9"]
-fn agents_of_bae63d9_trip_and_recover_with_current_ones() {
+fn agents_of_older_release_bae63d9_trip_and_recover_with_current_ones() {
     trip_and_recover_together("bae63d9", "4 of 4 hosts");
 }
 
 #[test]
 #[ignore = "needs the agent of release 2753efd7"]
-fn agents_of_2753efd7_trip_and_recover_with_current_ones() {
+fn agents_of_older_release_2753efd7_trip_and_recover_with_current_ones() {
     trip_and_recover_together("2753efd7", "4 of 4 hosts");
 }
 
 #[test]
+#[ignore = "needs the agent of release 0ac7a7f3"]
+fn agents_of_0ac7a7f3_trip_and_recover_with_current_ones() {
+    trip_and_recover_together("0ac7a7f3", "4 of 4 hosts");
+}
+
+#[test]
 #[ignore = "needs the released agents"]
-fn override_falls_back_to_the_binary_protocol() {
+fn override_falls_back_to_the_binary_protocol_of_an_older_release() {
     for commit in ["acdfae3", "bae63d9"] {
         let agent = member("old", None, &[], "").run_by(&released(commit)).start();
         agent.ctl(&["force-open", "pay", "--cluster"]).well();
@@ -136,25 +143,31 @@ fn trip_and_recover_together(commit: &str, coverage: &str) {
 
 #[test]
 #[ignore = "needs the agent of release acdfae3"]
-fn overrides_pass_between_agents_of_acdfae3_and_current_ones() {
+fn overrides_pass_between_agents_of_older_release_acdfae3_and_current_ones() {
     exchange_overrides("acdfae3");
 }
 
 #[test]
 #[ignore = "needs the agent of release bae63d9"]
-fn overrides_pass_between_agents_of_bae63d9_and_current_ones() {
+fn overrides_pass_between_agents_of_older_release_bae63d9_and_current_ones() {
     exchange_overrides("bae63d9");
 }
 
 #[test]
 #[ignore = "needs the agent of release 2753efd7"]
-fn overrides_pass_between_agents_of_2753efd7_and_current_ones() {
+fn overrides_pass_between_agents_of_older_release_2753efd7_and_current_ones() {
     exchange_overrides("2753efd7");
 }
 
 #[test]
+#[ignore = "needs the agent of release 0ac7a7f3"]
+fn overrides_pass_between_agents_of_0ac7a7f3_and_current_ones() {
+    exchange_overrides("0ac7a7f3");
+}
+
+#[test]
 #[ignore = "needs the agent of release bae63d9"]
-fn an_agent_of_bae63d9_carries_namespaces_apart_from_its_own_services() {
+fn an_agent_of_older_release_bae63d9_carries_namespaces_apart_from_its_own_services() {
     let old = member("old", None, &[], "").run_by(&released("bae63d9")).start();
     let mut new = member("new", None, &[old.gossip_address()], "").start();
     wait_for("both to see each other", || (old.members().len() == 2 && new.members().len() == 2).then_some(()));

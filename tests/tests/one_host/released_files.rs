@@ -24,6 +24,7 @@ struct Release {
 const ACDFAE3: Release = Release { commit: "acdfae3", saved_at: 1_798_229_880 };
 const BAE63D9: Release = Release { commit: "bae63d9", saved_at: 1_798_372_876 };
 const V0_1_1: Release = Release { commit: "2753efd7", saved_at: 1_798_585_438 };
+const V0_2_0: Release = Release { commit: "0ac7a7f3", saved_at: 1_798_709_108 };
 
 impl Release {
     fn fixture(&self, name: &str) -> PathBuf {
@@ -79,6 +80,12 @@ fn assert_contains(current: &Value, released: &Value, path: &str) {
             let apart = current.as_u64().zip(left.as_u64()).map(|(current, left)| current.abs_diff(left));
             assert!(apart.is_some_and(|ms| ms < DRIFT_MAX_MS), "{path}: {current}, released {left}");
         }
+        // The last calls before the shutdown enter the history about a second after the start.
+        Value::Number(least) if matches!(path.split_once(".figures."), Some((_, "calls" | "timed" | "took_us"))) => {
+            let least = least.as_u64().expect("it is a sum");
+            let expected = least..=least + least / 10;
+            assert!(current.as_u64().is_some_and(|sum| expected.contains(&sum)), "{path}: {current}, released {least}");
+        }
         _ => assert_eq!(current, released, "{path}"),
     }
 }
@@ -101,7 +108,12 @@ fn overrides_keys_and_records_of_2753efd7_are_kept() {
 }
 
 #[test]
-fn saved_peers_and_gateways_of_2753efd7_are_read() {
+fn overrides_keys_and_records_of_0ac7a7f3_are_kept() {
+    assert_eq!(assert_kept(&V0_2_0).service("staging*pay").state, State::ForcedOpen);
+}
+
+#[test]
+fn saved_peers_and_gateways_are_read() {
     for (file, cluster, address) in
         [("agent.peers", "breakerd", "127.0.0.1:27376"), ("agent.gateways", "breakerd-fleet", "127.0.0.1:27378")]
     {
@@ -110,7 +122,9 @@ fn saved_peers_and_gateways_of_2753efd7_are_read() {
             seeds: [address.to_owned()].into(),
             addresses: [address.parse().unwrap()].into(),
         };
-        assert_eq!(SavedPeers::read(V0_1_1.read(file).as_bytes()), Some(expected));
+        for release in [V0_1_1, V0_2_0] {
+            assert_eq!(SavedPeers::read(release.read(file).as_bytes()).as_ref(), Some(&expected), "{}", release.commit);
+        }
     }
 }
 
@@ -151,7 +165,14 @@ fn at_the_time_of_the_files_every_answer_is_that_of_2753efd7() {
     assert_same_answers(&V0_1_1);
 }
 
-fn assert_same_answers(release: &Release) {
+#[test]
+#[ignore = "needs faketime"]
+fn at_the_time_of_the_files_every_answer_is_that_of_0ac7a7f3() {
+    let agent = assert_same_answers(&V0_2_0);
+    assert_same_answer(&agent, &V0_2_0, "explain ledger --at 2026-12-31T09:24:00.138Z");
+}
+
+fn assert_same_answers(release: &Release) -> Agent {
     let age = |answer: Value| answer["incidents"][0]["incident"]["ago_ms"].as_u64().expect("it has an age");
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970").as_secs();
     let mut agent = release.plan().clock_offset(release.saved_at + 1 - i64::try_from(now).expect("it fits")).start();
@@ -163,6 +184,7 @@ fn assert_same_answers(release: &Release) {
         assert!(ago_ms.abs_diff(age(release.answer("incidents --here"))) < DRIFT_MAX_MS, "{ago_ms}");
         restart(&mut agent);
     }
+    agent
 }
 
 /// How much longer a start and a restart may take here than when the answers were recorded.

@@ -70,7 +70,7 @@ pub(crate) fn an_idle_breaker_reads_half_open_once_a_probe_is_due(language: Lang
     assert_eq!(changes, ["pay:open>half_open", "pay:half_open>open", "pay:open>half_open"]);
 }
 
-pub(crate) fn the_last_release_of_the_agent_gives_states_and_events(language: Language) {
+pub(crate) fn an_older_release_of_the_agent_gives_states_and_events(language: Language) {
     let agent = member("old", None, &[], "").run_by(&released("bae63d9")).start();
     agent.ctl(&["force-open", "search"]).well();
     let mut application = Application::connected(language, &agent);

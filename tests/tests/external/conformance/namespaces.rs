@@ -35,15 +35,20 @@ pub(crate) fn a_namespace_separates_services_unless_they_are_shared(language: La
     assert_eq!((before.in_flight, before.window.failed), (0, 0));
 }
 
-pub(crate) fn an_unusable_namespace_is_logged_and_shares_nothing(language: Language) {
-    let old = member("old", None, &[], "").run_by(&released("bae63d9")).start();
-    for (agent, namespace, message) in [(Agent::alone(""), "a b", "invalid namespace"), (old, "test", "for namespaces")]
-    {
-        agent.ctl(&["force-open", "api"]).well();
-        let mut application = Application::in_namespace(language, &agent.socket(), namespace);
-        assert_eq!(application.ask("call api ok 20"), "ok");
-        wait_for(message, || application.log().contains(message).then_some(()));
-        application.finish();
-        assert_eq!(agent.service("api").rejected, 0);
-    }
+pub(crate) fn an_invalid_namespace_is_logged_and_shares_nothing(language: Language) {
+    assert_unguarded(language, &Agent::alone(""), "a b", "invalid namespace");
+}
+
+pub(crate) fn an_older_release_without_namespaces_is_logged_and_shares_nothing(language: Language) {
+    let agent = member("old", None, &[], "").run_by(&released("bae63d9")).start();
+    assert_unguarded(language, &agent, "test", "for namespaces");
+}
+
+fn assert_unguarded(language: Language, agent: &Agent, namespace: &str, message: &str) {
+    agent.ctl(&["force-open", "api"]).well();
+    let mut application = Application::in_namespace(language, &agent.socket(), namespace);
+    assert_eq!(application.ask("call api ok 20"), "ok");
+    wait_for(message, || application.log().contains(message).then_some(()));
+    application.finish();
+    assert_eq!(agent.service("api").rejected, 0);
 }

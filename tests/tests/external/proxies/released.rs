@@ -50,6 +50,26 @@ fn haproxy_of_2753efd7() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
+fn nginx_of_0ac7a7f3() {
+    let config = include_str!("../../../data/0ac7a7f3/nginx.conf").replace(" http_500;", ";");
+    a_service_is_refused_until_probes_succeed(&Ground::start(|places| nginx_with(places, &config)), 502);
+}
+
+#[test]
+#[ignore = "needs Envoy"]
+fn envoy_of_0ac7a7f3() {
+    let ground = Ground::start(|places| envoy_with(places, include_str!("../../../data/0ac7a7f3/envoy.yaml")));
+    a_service_is_refused_until_probes_succeed(&ground, 429);
+}
+
+#[test]
+#[ignore = "needs HAProxy"]
+fn haproxy_of_0ac7a7f3() {
+    assert_haproxy_obeys(include_str!("../../../data/0ac7a7f3/haproxy.cfg"));
+}
+
+#[test]
 #[ignore = "needs HAProxy"]
 fn haproxy_with_a_second_backend() {
     assert_haproxy_obeys(include_str!("../../../data/acdfae3/haproxy.cfg"));
