@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use breaker_client::wire::{
-    BATCH_MAX, BatchEntry, Failure, FailureCode, Hold, Pick, REPEAT_MAX, Receipt, Request, RequestFrame, Response,
-    ResponseFrame, SUCCESSES_MAX, Verdict,
+    BATCH_MAX, BatchEntry, Delayed, Failure, FailureCode, Hold, Pick, REPEAT_MAX, Receipt, Request, RequestFrame,
+    Response, ResponseFrame, SUCCESSES_MAX, Verdict,
 };
 
 use super::acknowledgements::Change;
@@ -41,13 +41,11 @@ impl Driver {
         let RequestFrame { id, request } = frame;
         let response = match request {
             Request::Acquire { service, timeout_us, hold, pick } => {
-                let answer = self.acquire(now, asker, &service, timeout_us, hold, pick);
-                answer.map(|answer| self.intercept(now, asker, &service, answer))
+                self.acquire(now, asker, &service, timeout_us, hold, pick)
             }
-            Request::Report { permit, call } => match answers::call(&call) {
-                Ok(call) => self.report(now, asker, permit, &call),
-                Err(invalid) => Err(invalid),
-            },
+            Request::Report { permit, call } => answers::call(&call)
+                .inspect_err(|_| self.free_worker(now, asker, permit, Outcome::Cancelled))
+                .and_then(|call| self.report(now, asker, permit, &call)),
             Request::Cancel { permit } => self.report(now, asker, permit, &Call::of(Outcome::Cancelled)),
             Request::ReportBatch { entries } => self.report_batch(now, asker, &entries),
             Request::Query { service } => self.query(now, asker.caller(), &service),
@@ -129,11 +127,8 @@ impl Driver {
         let (is_picked, knows_pool) = (pick == Pick::Client, pool.is_some());
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
         let answer = registry.acquire(&mut context, Ask { service, holder, timeout, is_picked, knows_pool });
-        Ok(match answer {
+        let response = match answer {
             Ok(Answer::Granted(granted)) => {
-                if let Some(member) = worker {
-                    self.workers.shared.begin(now, member, service, granted.permit.as_u64());
-                }
                 self.engine.counters.calls_granted.one();
                 Response::Granted(answers::permit(
                     &granted,
@@ -153,7 +148,15 @@ impl Driver {
                 self.engine.counters.calls_unserved.one();
                 Response::Failed(answers::failed(unserved))
             }
-        })
+        };
+        // Only a permit that reaches the client takes a worker. Nobody reports one that a drill has revoked.
+        let response = self.intercept(now, asker, service, response);
+        if let Response::Granted(permit) | Response::Delayed(Delayed { answer: Ok(permit), .. }) = &response
+            && let Some((member, id)) = worker.zip(permit.id)
+        {
+            self.workers.shared.begin(now, member, service, id);
+        }
+        Ok(response)
     }
 
     pub(super) fn report(
@@ -163,9 +166,7 @@ impl Driver {
         permit: u64,
         call: &Call,
     ) -> Result<Response, Failure> {
-        if let Some(connection) = asker.connection {
-            self.workers.shared.end(now, connection, permit, call.outcome);
-        }
+        self.free_worker(now, asker, permit, call.outcome);
         let permit = PermitId::from_u64(permit);
         let theirs = self.engine.registry.permits().peek(permit).is_some_and(|permit| asker.may_use(permit.holder));
         let ended = if theirs { self.end_call(now, asker, permit, call) } else { Err(unknown_permit()) };

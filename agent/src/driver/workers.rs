@@ -11,6 +11,7 @@ use super::rejections::RejectedBy;
 use super::{Asker, Driver};
 use crate::core::backlog::{InFlightChange, PoolUpdate};
 use crate::core::breaker::Refusal;
+use crate::core::outcome::Outcome;
 use crate::core::reason::Reason;
 use crate::core::services::{Rejected, SlotId};
 use crate::core::time::MonoTime;
@@ -63,6 +64,13 @@ impl Driver {
             Rejected { service: view.name.clone(), refusal: Refusal { state: view.state(), reason, retry_after } };
         let rejection = answers::rejection(now, self.engine.services(), &rejected);
         Err(Box::new(if is_drill { drills::refused(rejection) } else { rejection }))
+    }
+
+    /// Any report ends a call of a shared pool, even if it is invalid or its permit has expired.
+    pub(super) fn free_worker(&mut self, now: MonoTime, asker: Asker<'_>, permit: u64, outcome: Outcome) {
+        if let Some(connection) = asker.connection {
+            self.workers.shared.end(now, connection, permit, outcome);
+        }
     }
 
     fn update_pool(&mut self, now: MonoTime, asker: Asker<'_>, slot: SlotId, update: PoolUpdate) {

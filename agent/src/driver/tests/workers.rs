@@ -2,6 +2,7 @@
 
 use breaker_client::views::IncidentSummary;
 use breaker_client::wire::workers::{PoolReport, ReserveMode, SizeSource};
+use breaker_client::wire::{Delayed, Faults};
 
 use super::*;
 
@@ -48,6 +49,43 @@ fn the_last_process_waits_and_is_then_rejected_until_a_worker_is_free() {
     assert_eq!(decision(&mut stand, &mut other_user), "granted");
     stand.driver.apply(stand.now, Mail::Gone { connection: pool[1].id, by_shutdown: false });
     assert_eq!(decision(&mut stand, &mut pool[2]), "granted");
+}
+
+fn assert_held(stand: &Stand, held: u32) {
+    assert_eq!(shown(stand), [format!("payments holds {held} of 3 workers (size from the server)")]);
+}
+
+#[test]
+fn a_drilled_call_holds_a_worker_only_if_it_gets_a_permit() {
+    for (fail_ppm, delay_ms) in [(1_000_000, 0), (1_000_000, 100), (0, 100)] {
+        let mut stand = Stand::start("drills: on", GossipHealth::Running);
+        let ([mut client, _second, _third], mut operator) =
+            (processes(&mut stand, USER), stand.connect(Some(OPERATOR)));
+        let faults = Faults { fail_ppm, delay_ms, hosts_ppm: 1_000_000, for_ms: 10_000 };
+        let started = stand.ask(&mut operator, Request::Drill { service: S.into(), faults });
+        assert!(matches!(started, Response::Drills(_)), "{started:?}");
+        // The drill's own breaker rejects the later calls.
+        for _ in 0..15 {
+            let response = stand.acquire(&mut client, S);
+            assert_held(&stand, u32::from(fail_ppm == 0));
+            if let Response::Delayed(Delayed { answer: Ok(permit), .. }) = response {
+                stand.report(&mut client, permit.id.unwrap(), CallReport::success());
+            }
+            assert_held(&stand, 0);
+        }
+    }
+}
+
+#[test]
+fn an_invalid_or_repeated_report_frees_the_worker_once() {
+    let mut stand = Stand::new();
+    let mut pool = processes(&mut stand, USER);
+    let [permit, _] = [0, 1].map(|process| stand.granted(&mut pool[process], S));
+    let invalid = Request::Report { permit, call: CallReport { duration_us: Some(u64::MAX), ..CallReport::success() } };
+    assert_eq!(refused(&stand.ask(&mut pool[0], invalid)), FailureCode::InvalidArgument);
+    assert_held(&stand, 1);
+    stand.report(&mut pool[0], permit, CallReport::success());
+    assert_held(&stand, 1);
 }
 
 #[test]
