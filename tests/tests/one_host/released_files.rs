@@ -80,12 +80,6 @@ fn assert_contains(current: &Value, released: &Value, path: &str) {
             let apart = current.as_u64().zip(left.as_u64()).map(|(current, left)| current.abs_diff(left));
             assert!(apart.is_some_and(|ms| ms < DRIFT_MAX_MS), "{path}: {current}, released {left}");
         }
-        // The last calls before the shutdown enter the history about a second after the start.
-        Value::Number(least) if matches!(path.split_once(".figures."), Some((_, "calls" | "timed" | "took_us"))) => {
-            let least = least.as_u64().expect("it is a sum");
-            let expected = least..=least + least / 10;
-            assert!(current.as_u64().is_some_and(|sum| expected.contains(&sum)), "{path}: {current}, released {least}");
-        }
         _ => assert_eq!(current, released, "{path}"),
     }
 }
