@@ -34,6 +34,26 @@ fn a_hang_is_limited_before_any_call_fails_and_traffic_returns_at_once() {
 }
 
 #[test]
+fn a_known_pool_loses_no_call_to_a_pause_or_a_slowdown_and_is_limited_in_a_total_hang() {
+    let usual = Load { threads: 1_000, knows_pool: true, ..HEALTHY };
+    let hanging = Load { hanging: 1.0, timeout: NO_TIMEOUT, ..usual };
+    for hosts in [1, 3] {
+        for (trouble, ms) in [(hanging, 2_500), (Load { latency: 2_500.0, sigma: 0.1, ..usual }, 10_000)] {
+            let mut pools = warmed_up(hosts, usual);
+            let during = pools.run(trouble, ms);
+            pools.release();
+            assert_eq!(during.rejected + pools.run(usual, 5_000).rejected, 0, "{hosts} hosts: {trouble:?}");
+        }
+        let mut pools = warmed_up(hosts, usual);
+        let seen = pools.run(hanging, 30_000);
+        assert!(seen.threads <= usual.threads / 2, "{hosts} hosts: {seen:?}");
+        pools.release();
+        pools.run(usual, 300);
+        assert_eq!(pools.run(usual, 3_000).rejected, 0, "{hosts} hosts");
+    }
+}
+
+#[test]
 fn a_slow_start_does_not_stay_the_baseline() {
     let mut pools = warmed_up(1, Load { latency: 500.0, ..HEALTHY });
     pools.run(HEALTHY, 8_000);

@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
-use breaker_core::backlog::InFlightChange;
+use breaker_core::backlog::{InFlightChange, PoolUpdate, PoolUse};
 use breaker_core::outcome::{Call, Outcome};
 use breaker_core::policy::Policy;
-use breaker_core::registry::Answer;
+use breaker_core::registry::{Answer, Ask};
 use breaker_core::services::permits::PermitId;
 
 use super::world::World;
-use crate::support::S;
 use crate::support::dice::Dice;
+use crate::support::{CLIENT, S};
 
 /// The callers and the service. Times are in milliseconds.
 #[derive(Clone, Copy, Debug)]
@@ -21,6 +21,8 @@ pub(crate) struct Load {
     /// Calls a second from each host.
     pub(crate) rate: f64,
     pub(crate) threads: usize,
+    /// Whether the hosts report that size. The libraries' own reserve is not modelled.
+    pub(crate) knows_pool: bool,
     pub(crate) timeout: u64,
     /// The median and the sigma of a log-normal latency.
     pub(crate) latency: f64,
@@ -47,6 +49,7 @@ pub(crate) const NO_TIMEOUT: u64 = 1 << 40;
 pub(crate) const HEALTHY: Load = Load {
     rate: 50.0,
     threads: 200,
+    knows_pool: false,
     timeout: 30_000,
     latency: 20.0,
     sigma: 0.4,
@@ -145,7 +148,10 @@ impl Pools {
             }
             self.serve(load);
             if self.now().is_multiple_of(10) {
-                self.world.ids().for_each(|host| self.send_batch(host));
+                self.world.ids().for_each(|host| self.send_batch(host, load));
+            }
+            if load.knows_pool && self.now().is_multiple_of(1_000) {
+                self.callers.clone().for_each(|host| self.report_pool(host, load));
             }
         }
         std::mem::take(&mut self.seen)
@@ -166,7 +172,7 @@ impl Pools {
         let permit = if outlook.is_some_and(|of| !of.needs_permit && of.share.ppm() > 0) {
             self.clients[host].began += 1;
             None
-        } else if let Answer::Granted(granted) = self.world.hosts[host].ask(S) {
+        } else if let Answer::Granted(granted) = self.acquire(host, load) {
             Some(granted.permit)
         } else {
             self.seen.rejected += 1;
@@ -180,6 +186,20 @@ impl Pools {
             self.started,
             Pending { host, began: self.now(), expected, generation: self.generation(host), permit },
         );
+    }
+
+    fn acquire(&mut self, host: usize, load: Load) -> Answer {
+        let ask = Ask { service: S, holder: CLIENT, timeout: None, is_picked: false, knows_pool: load.knows_pool };
+        self.world.hosts[host].context(|registry, context| registry.acquire(context, ask)).expect("the name is valid")
+    }
+
+    fn report_pool(&mut self, host: usize, load: Load) {
+        let usage = PoolUse { held: self.clients[host].threads as u32, workers: load.threads as u32 };
+        self.world.hosts[host].context(|registry, context| {
+            if let Some(slot) = registry.services().find(S) {
+                registry.update_pool(context, slot, PoolUpdate { usage, ..PoolUpdate::default() });
+            }
+        });
     }
 
     /// Hands a call to the service. Returns its latency without a queue.
@@ -241,14 +261,14 @@ impl Pools {
         }
     }
 
-    fn send_batch(&mut self, host: usize) {
+    fn send_batch(&mut self, host: usize, load: Load) {
         let ended = std::mem::take(&mut self.clients[host].ended);
         let change = InFlightChange {
             began: std::mem::take(&mut self.clients[host].began),
             ended: ended.len() as u32,
-            knows_pool: false,
+            knows_pool: load.knows_pool,
         };
-        if change == InFlightChange::default() {
+        if (change.began, change.ended) == (0, 0) {
             return;
         }
         let current = self.generation(host);
