@@ -87,7 +87,7 @@ impl Cluster {
             let setup = Setup {
                 agent,
                 chance: rng.random(),
-                arrivals: scenario.has_fixed_arrivals.then(|| rng.random()),
+                arrivals: scenario.has_fixed_requests.then(|| rng.random()),
                 starts_after: Duration::from_millis(rng.random_range(0..START_SPREAD_MS)),
                 joins_at: scenario.joins_at(number),
                 disk: scenario.saved_state.then(MemoryDisk::default),

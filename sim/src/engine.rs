@@ -298,7 +298,8 @@ impl<'a> Engine<'a> {
             }),
             summary: findings.summary,
             callers: findings.callers,
-twin_figures: findings.twin_figures,
+            twin_figures: findings.twin_figures,
+            twin: None,
             warnings: findings.warnings,
             wrong_views: findings.wrong_views,
             timeline: findings.timeline,
@@ -376,12 +377,13 @@ fn no_bugs(counters: &BTreeMap<String, u64>, scenario: &Scenario) -> InvariantOu
     // Replayed datagrams may be sealed with a key that has been removed.
     let is_expected = |name: &&str| *name == "seal_wrong_key" && scenario.faults.iter().any(rotates);
     let counted = NEVER.iter().find(|name| count(name) > 0 && !is_expected(name));
-    InvariantOutcome {
-        name: "counters".to_owned(),
-        says: "no agent increments a counter that indicates a bug".to_owned(),
-        held: counted.is_none(),
-        first_violation: counted.map(|name| format!("{name}: {}", count(name))),
-    }
+    let violation = counted.map(|name| format!("{name}: {}", count(name)));
+    InvariantOutcome::new(
+        "counters",
+        "no agent increments a counter that indicates a bug",
+        !counters.is_empty(),
+        violation,
+    )
 }
 
 /// Counters that must stay zero, because the simulator forges no datagrams and sends no invalid requests.

@@ -1,6 +1,7 @@
 //! The result of a run, as one JSON document.
 
 mod callers;
+pub mod totals;
 pub mod twin;
 
 use std::collections::BTreeMap;
@@ -9,6 +10,7 @@ use std::fmt;
 use breaker_client::views::HistoryView;
 use serde::{Deserialize, Serialize};
 
+use self::totals::TwinTotals;
 use self::twin::TwinFigures;
 use crate::metric::plain;
 use crate::plan::Mode;
@@ -39,6 +41,9 @@ pub struct Outcome {
     pub callers: CallerFigures,
     #[serde(skip)]
     pub twin_figures: TwinFigures,
+    /// The totals beside those of the twin, if the run has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub twin: Option<TwinTotals>,
     /// Bad results that do not fail the run.
     #[serde(default)]
     pub warnings: Vec<String>,
@@ -143,8 +148,11 @@ pub struct InvariantOutcome {
     pub name: String,
     /// What it says.
     pub says: String,
-    /// Whether it held.
+    /// Whether the run did not break it.
     pub held: bool,
+    /// Whether the run had nothing for it to judge.
+    #[serde(default)]
+    pub not_applicable: bool,
     /// When and how it was broken first.
     pub first_violation: Option<String>,
 }
@@ -188,7 +196,35 @@ impl fmt::Display for OpeningOutcome {
     }
 }
 
+impl InvariantOutcome {
+    /// `has_judged` is whether the run had anything that could break the invariant.
+    pub fn new(name: &str, says: &str, has_judged: bool, first_violation: Option<String>) -> Self {
+        let held = first_violation.is_none();
+        Self {
+            name: name.to_owned(),
+            says: says.to_owned(),
+            held,
+            not_applicable: held && !has_judged,
+            first_violation,
+        }
+    }
+
+    pub fn verdict(&self) -> &'static str {
+        match (self.held, self.not_applicable) {
+            (false, _) => "broken",
+            (true, false) => "held",
+            (true, true) => "not applicable",
+        }
+    }
+}
+
 impl Outcome {
+    /// Adds the totals and the checks that need the run's twin.
+    pub fn compare_with_twin(&mut self, twin: &Self) {
+        self.twin = Some(TwinTotals::new(self.twin_figures.totals, twin.twin_figures.totals));
+        self.invariants.extend(self.twin_figures.compare(&twin.twin_figures));
+    }
+
     /// Returns whether agents decided on the calls.
     pub fn has_agents(&self) -> bool {
         !Mode::ALL.iter().any(|mode| !mode.has_agents() && mode.as_str() == self.mode)

@@ -63,8 +63,9 @@ pub struct Scenario {
     pub measured_from: Duration,
     /// Whether the run ends once the services have recovered.
     pub may_end_early: bool,
-    /// Whether the seed alone decides when requests arrive, so that all modes get the same ones.
-    pub has_fixed_arrivals: bool,
+    /// Whether all modes get the same requests. The seed alone then decides when each arrives, how much work its calls
+    /// take, and which of them meet a random error.
+    pub has_fixed_requests: bool,
     pub assumed: Assumptions,
 }
 
@@ -345,7 +346,7 @@ impl Scenario {
             has_batches: false,
             measured_from: Duration::ZERO,
             may_end_early: true,
-            has_fixed_arrivals: false,
+            has_fixed_requests: false,
             assumed: Assumptions::default(),
         }
     }

@@ -23,6 +23,7 @@ use tokio::time::sleep;
 
 pub use self::callers::batches::Batches;
 use crate::fabric::Ended;
+use crate::outcome::totals::Totals;
 use crate::plan::Run;
 use crate::trace::Recorder;
 
@@ -248,8 +249,8 @@ impl World {
         let metrics = state.watch.finish(&state.facts, at, network).into_iter();
         let metrics = metrics.chain(views.metrics()).chain(caller_log::metrics(&callers.total)).collect();
         Findings {
+            twin_figures: state.facts.twin_figures(Totals::of(state.caller_log.arrived, &callers)),
             callers,
-            twin_figures: state.facts.twin_figures(),
             summary: state.timeline.summary(&state.facts, &milestones),
             timeline: state.timeline.moments(&state.facts, &milestones),
             partitions: state.watch.partitions(&state.facts, state.timeline.names(), at),

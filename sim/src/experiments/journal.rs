@@ -5,6 +5,9 @@
 //! from the seed. So a sweep can gain seeds, but cannot change hosts or scenario. An unterminated last line was
 //! interrupted by a crash; it is truncated and its run repeated.
 //!
+//! A release may change a built-in scenario. Runs of its earlier versions are kept, with a warning. Only an edit to the
+//! user's own files prevents resuming.
+//!
 //! Later releases must read these files. The format dates from the first 0.1.0, and that of what-if journals and of
 //! captures from 0.1.1.
 
@@ -19,16 +22,31 @@ use breaker_agent::core::fnv::Fnv;
 use serde::{Deserialize, Serialize};
 
 use super::runner::Ran;
+use crate::describe::count;
 use crate::outcome::Outcome;
 use crate::output;
-use crate::scenario::request::{Request, RequestError};
+use crate::scenario::request::{Request, RequestError, Source};
 
 /// Runs that are finished, and the file they are in.
 #[derive(Debug, Default)]
 pub struct Journal {
     file: Option<(PathBuf, File)>,
-    texts: BTreeMap<String, String>,
+    versions: BTreeMap<String, Version>,
     done: BTreeMap<(String, u64), Ran>,
+    /// The recorded runs of another version of a built-in scenario.
+    outdated: usize,
+    /// Whether one of those has a policy file without a hash of its own.
+    has_unverified_policy: bool,
+}
+
+/// Identifies the files of a planned run.
+#[derive(Clone, Debug, Default)]
+struct Version {
+    /// The hash of the scenario and its policy file together.
+    text: String,
+    /// The hash of the policy file alone.
+    policy: Option<String>,
+    is_built_in: bool,
 }
 
 /// What to do with a file that has lines already.
@@ -66,6 +84,9 @@ struct JournalRecord {
     of: String,
     seed: u64,
     text: String,
+    /// Releases up to 0.2.0 do not write it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    policy: Option<String>,
     outcome: Option<Outcome>,
     died: Option<String>,
 }
@@ -79,7 +100,7 @@ impl Journal {
         }
         if output::file::is_stream(path) {
             let file = Some((path.to_owned(), output::file::create(path).map_err(io)?));
-            return Ok(Self { file, texts: texts(planned)?, done: BTreeMap::new() });
+            return Ok(Self { file, versions: versions(planned)?, ..Self::default() });
         }
         let mut file = OpenOptions::new().read(true).append(true).create(true).open(path).map_err(io)?;
         let mut text = String::new();
@@ -87,7 +108,7 @@ impl Journal {
         if existing == Existing::Refuse && !text.is_empty() {
             return Err(JournalError::Exists(path.to_owned()));
         }
-        let mut journal = Self { file: None, texts: texts(planned)?, done: BTreeMap::new() };
+        let mut journal = Self { versions: versions(planned)?, ..Self::default() };
         let whole = text.rfind('\n').map_or(0, |end| end + 1);
         for (index, line) in text[..whole].lines().enumerate() {
             journal.read(line, path, index + 1)?;
@@ -100,14 +121,30 @@ impl Journal {
     fn read(&mut self, line: &str, path: &Path, number: usize) -> Result<(), JournalError> {
         let torn = |_not_a_line| JournalError::Torn(path.to_owned(), number);
         let line: JournalRecord = serde_json::from_str(line).map_err(torn)?;
-        match self.texts.get(&line.of) {
-            None => return Err(JournalError::Other(path.to_owned(), number, line.run)),
-            Some(text) if *text != line.text => return Err(JournalError::Edited(path.to_owned(), number, line.run)),
-            Some(_) => {}
+        let Some(version) = self.versions.get(&line.of) else {
+            return Err(JournalError::Other(path.to_owned(), number, line.run));
+        };
+        if version.text != line.text {
+            if !version.is_built_in || line.policy.is_some() && line.policy != version.policy {
+                return Err(JournalError::Edited(path.to_owned(), number, line.run));
+            }
+            self.outdated += 1;
+            self.has_unverified_policy |= line.policy != version.policy;
         }
         let ran = line.outcome.ok_or_else(|| line.died.unwrap_or_default());
         self.done.insert((line.of, line.seed), ran);
         Ok(())
+    }
+
+    /// Returns a warning if some recorded runs differ from those that this release would make.
+    pub fn warning(&self) -> Option<String> {
+        let (path, _) = self.file.as_ref().filter(|_| self.outdated > 0)?;
+        let policy = if self.has_unverified_policy { " or of the policy file" } else { "" };
+        Some(format!(
+            "{}: keeping {} of another version of the built-in scenario{policy}; use a new file for current results",
+            path.display(),
+            count(self.outdated as f64, "run"),
+        ))
     }
 
     /// Returns a run's result, if it is finished.
@@ -122,9 +159,11 @@ impl Journal {
     pub fn add(&mut self, request: &Request, ran: &Ran) -> Result<(), JournalError> {
         let Some((path, file)) = &mut self.file else { return Ok(()) };
         let of = request.but_for_the_seed();
+        let Version { text, policy, .. } = self.versions.get(&of).cloned().unwrap_or_default();
         let line = JournalRecord {
             run: request.to_string(),
-            text: self.texts.get(&of).cloned().unwrap_or_default(),
+            text,
+            policy,
             of,
             seed: request.seed,
             outcome: ran.as_ref().ok().cloned(),
@@ -137,16 +176,21 @@ impl Journal {
     }
 }
 
-/// A hash of each planned scenario's text.
-fn texts(planned: &[Request]) -> Result<BTreeMap<String, String>, JournalError> {
-    let mut texts = BTreeMap::new();
+/// Returns the version of each planned command, apart from its seed.
+fn versions(planned: &[Request]) -> Result<BTreeMap<String, Version>, JournalError> {
+    let hash = |text: &str| format!("{:016x}", Fnv::of(text.as_bytes()).value());
+    let mut versions = BTreeMap::new();
     for request in planned {
-        if let Entry::Vacant(vacant) = texts.entry(request.but_for_the_seed()) {
-            let text = request.text_of_any_seed().map_err(JournalError::Scenario)?;
-            vacant.insert(format!("{:016x}", Fnv::of(text.as_bytes()).value()));
+        if let Entry::Vacant(vacant) = versions.entry(request.but_for_the_seed()) {
+            let (scenario, policy) = request.texts_of_any_seed().map_err(JournalError::Scenario)?;
+            vacant.insert(Version {
+                text: hash(&(scenario + policy.as_deref().unwrap_or_default())),
+                policy: policy.as_deref().map(hash),
+                is_built_in: matches!(request.scenario, Source::BuiltIn(_)),
+            });
         }
     }
-    Ok(texts)
+    Ok(versions)
 }
 
 impl fmt::Display for JournalError {

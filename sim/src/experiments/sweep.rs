@@ -14,6 +14,7 @@ use super::journal::{Journal, JournalError};
 use super::runner::{Ran, Runner, in_parallel};
 use crate::metric::in_order;
 use crate::outcome::Outcome;
+use crate::outcome::totals::TwinTotals;
 use crate::output::table::{Indent, Spread, Table, short, wrapped};
 use crate::scenario::request::Request;
 
@@ -169,6 +170,10 @@ impl fmt::Display for Swept {
         if let [(_, outcomes)] = self.ran.iter().collect::<Vec<_>>().as_slice() {
             self.measured(f, outcomes)?;
             writeln!(f)?;
+        }
+        let twins: Vec<_> = self.ran.values().flatten().filter_map(|outcome| outcome.twin).collect();
+        if let Some(summary) = TwinTotals::summarize(&twins) {
+            writeln!(f, "{}\n", wrapped(&summary, Indent::NONE))?;
         }
         write!(f, "{} repeated", self.twice)?;
         if self.remembered > 0 {

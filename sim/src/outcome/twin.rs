@@ -1,4 +1,4 @@
-//! Compares a run with its twin: the same scenario without a breaker.
+//! Compares a run with its twin: the same scenario and the same requests, without a breaker.
 //!
 //! The checks assume that the system is healthy apart from its faults.
 //!
@@ -9,6 +9,9 @@
 //!   85 % if under 90 % of the twin's calls to one of their services succeed, and there is no bound under 40 %. Two
 //!   standard deviations allow for chance.
 //! - T4: in the same time, 95 % of those requests are served if none of their services depends on a faulty one.
+//! - T5: from the first fault on, the share of all requests that is served is at most one point below the twin's.
+//!
+//! A check without any such call or request is not applicable.
 //!
 //! **Invariant:** the bounds here are what a user may expect. None derives from a constant of the agent.
 
@@ -16,10 +19,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::InvariantOutcome;
+use super::totals::{Totals, TwinTotals};
 
 /// What the comparison needs of one run.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TwinFigures {
+    pub totals: Totals,
     /// The allowed calls before the first fault.
     pub allowed_before: Fraction,
     /// The successful calls to each service during the faults, from [`SETTLING_TIME`] on.
@@ -43,40 +48,50 @@ pub struct Fraction {
     pub all: u64,
 }
 
+/// The result for one group of calls or requests. The error describes a violation.
+type Judgement = Result<(), String>;
+
 impl TwinFigures {
     /// Returns the verdicts on this run.
-    pub fn compare(&self, twin: &Self) -> [InvariantOutcome; 4] {
+    pub fn compare(&self, twin: &Self) -> [InvariantOutcome; 5] {
         // If the twin has not recovered, the trouble has outlasted its fault. Workers that are still stuck make no calls.
         let has_twin_recovered = twin.successes_after.all > 0
             && [twin.successes_after, twin.handled_after].iter().all(|part| part.share() >= HEALTHY);
         [
-            ("T1", "without trouble, calls are not rejected", rejections(self.allowed_before)),
-            ("T2", "after trouble, traffic returns", rejections(self.allowed_after).filter(|_| has_twin_recovered)),
-            ("T3", "requests that need nothing faulty do about as well as unguarded", self.unrelated_losses(twin)),
-            ("T4", "requests that call only healthy services are served", self.cascade(twin)),
+            check("T1", "without trouble, calls are not rejected", rejections(self.allowed_before)),
+            check(
+                "T2",
+                "after trouble, traffic returns",
+                rejections(self.allowed_after).filter(|_| has_twin_recovered),
+            ),
+            check("T3", "requests that need nothing faulty do about as well as unguarded", self.unrelated_losses(twin)),
+            check("T4", "requests that call only healthy services are served", self.cascade(twin)),
+            check("T5", "at most one point fewer requests are served than unguarded", self.total_losses(twin)),
         ]
-        .map(|(name, says, first_violation)| InvariantOutcome {
-            name: name.to_owned(),
-            says: says.to_owned(),
-            held: first_violation.is_none(),
-            first_violation,
-        })
+    }
+
+    fn total_losses(&self, twin: &Self) -> Option<Judgement> {
+        let totals = TwinTotals::new(self.totals, twin.totals);
+        (self.totals.requests > 0).then(|| if totals.is_behind() { Err(totals.to_string()) } else { Ok(()) })
     }
 
     /// This holds even where the twin's pools are full.
-    fn cascade(&self, twin: &Self) -> Option<String> {
-        let is_healthy = |service| {
+    fn cascade(&self, twin: &Self) -> impl Iterator<Item = Judgement> {
+        let is_healthy = move |service| {
             let mut successes = [self, twin].into_iter().filter_map(|run| run.successes_during.get(service));
             !self.affected.contains(service) && successes.all(|calls| calls.share() >= HEALTHY)
         };
-        let (services, Fraction { part, all }) = self.unrelated_during.iter().find(|(services, served)| {
-            services.iter().all(is_healthy) && served.share() + 2.0 * served.variance().sqrt() < SERVED
-        })?;
-        Some(format!("{part} of {all} requests that call {services:?} were served"))
+        let groups = self.unrelated_during.iter().filter(move |(services, _)| services.iter().all(is_healthy));
+        groups.map(|(services, served)| {
+            if served.share() + 2.0 * served.variance().sqrt() >= SERVED {
+                return Ok(());
+            }
+            Err(format!("{} of {} requests that call {services:?} were served", served.part, served.all))
+        })
     }
 
-    fn unrelated_losses(&self, twin: &Self) -> Option<String> {
-        self.unrelated_during.iter().find_map(|(services, guarded)| {
+    fn unrelated_losses(&self, twin: &Self) -> impl Iterator<Item = Judgement> {
+        self.unrelated_during.iter().filter_map(|(services, guarded)| {
             let unguarded = twin.unrelated_during.get(services)?;
             let successes = services.iter().filter_map(|service| twin.successes_during.get(service));
             let least = match successes.map(|calls| calls.share()).fold(1.0, f64::min) {
@@ -84,14 +99,15 @@ impl TwinFigures {
                 WORTH_CALLING.. => SERVED_BESIDE_FAILURES,
                 _ => return None,
             };
-            // The two runs draw different requests.
+            // A group can be small, and chance decides which requests meet a full queue or a rejection.
             let chance = 2.0 * (guarded.variance() + unguarded.variance()).sqrt();
-            (guarded.share() + chance < least * unguarded.share()).then(|| {
-                format!(
-                    "{} of {} requests that call {services:?} were served, and {} of {} without a breaker",
-                    guarded.part, guarded.all, unguarded.part, unguarded.all
-                )
-            })
+            if guarded.share() + chance >= least * unguarded.share() {
+                return Some(Ok(()));
+            }
+            Some(Err(format!(
+                "{} of {} requests that call {services:?} were served, and {} of {} without a breaker",
+                guarded.part, guarded.all, unguarded.part, unguarded.all
+            )))
         })
     }
 }
@@ -106,9 +122,16 @@ impl Fraction {
     }
 }
 
-fn rejections(allowed: Fraction) -> Option<String> {
-    (allowed.share() < ALLOWED)
-        .then(|| format!("{} of {} calls were rejected", allowed.all - allowed.part, allowed.all))
+fn check(name: &str, says: &str, judgements: impl IntoIterator<Item = Judgement>) -> InvariantOutcome {
+    let mut judgements = judgements.into_iter().peekable();
+    InvariantOutcome::new(name, says, judgements.peek().is_some(), judgements.find_map(Result::err))
+}
+
+fn rejections(allowed: Fraction) -> Option<Judgement> {
+    (allowed.all > 0).then(|| match allowed.share() {
+        ALLOWED.. => Ok(()),
+        _ => Err(format!("{} of {} calls were rejected", allowed.all - allowed.part, allowed.all)),
+    })
 }
 
 /// Returns the time within which traffic is back, for calls of this median latency.
@@ -161,7 +184,13 @@ mod tests {
         let run = TwinFigures { allowed_after: percent(60), ..TwinFigures::default() };
         let twin =
             |handled| TwinFigures { successes_after: percent(100), handled_after: percent(handled), ..run.clone() };
-        assert_eq!([89, 90].map(|handled| run.compare(&twin(handled))[1].held), [true, false]);
+        assert_eq!([89, 90].map(|handled| run.compare(&twin(handled))[1].verdict()), ["not applicable", "broken"]);
+    }
+
+    #[test]
+    fn checks_without_calls_are_not_applicable() {
+        let idle = TwinFigures::default();
+        assert_eq!(idle.compare(&idle).map(|check| check.verdict()), ["not applicable"; 5]);
     }
 
     #[test]

@@ -38,13 +38,16 @@ pub fn headline(outcome: &Outcome) -> String {
         _ => format!("Callers lost {} of {all} ({}){since}.", thousands(lost as f64), percent_of(lost, requests)),
     };
     let warning = (!outcome.warnings.is_empty()).then(|| format!("Warning: {}.", outcome.warnings.join("; ")));
-    [losses].into_iter().chain(warning).chain([sentence(&outcome.summary)]).collect::<Vec<_>>().join(" ")
+    let twin = outcome.twin.map(|totals| format!("By the end, {totals}."));
+    [losses].into_iter().chain(warning).chain([sentence(&outcome.summary)]).chain(twin).collect::<Vec<_>>().join(" ")
 }
 
 /// Says whether the invariants held and the expectations were met, which decides the exit status.
 pub fn checks(outcome: &Outcome) -> String {
-    let (all, broken) = (outcome.invariants.len(), outcome.broken().count());
-    let invariants = format!("{} of {} held", all - broken, count(all as f64, "invariant"));
+    let not_applicable = outcome.invariants.iter().filter(|invariant| invariant.not_applicable).count();
+    let (judged, broken) = (outcome.invariants.len() - not_applicable, outcome.broken().count());
+    let others = if not_applicable > 0 { format!("; {not_applicable} more not applicable") } else { String::new() };
+    let invariants = format!("{} of {} held{others}", judged - broken, count(judged as f64, "invariant"));
     match outcome.complaints().len() {
         0 => format!("Checks of the agents: {invariants}."),
         failed => format!("Failed {}: {invariants}.", count(failed as f64, "check")),

@@ -36,10 +36,10 @@ pub fn page(outcome: &Outcome) -> String {
     if !trips.is_empty() {
         body += &(element("h2", "Trips") + &list(&trips));
     }
-    let invariants = outcome.invariants.iter().map(|invariant| {
-        let held = if invariant.held { "held" } else { "broken" };
-        (invariant.name.as_str(), vec![held.to_owned(), invariant.says.clone()])
-    });
+    let invariants = outcome
+        .invariants
+        .iter()
+        .map(|invariant| (invariant.name.as_str(), vec![invariant.verdict().to_owned(), invariant.says.clone()]));
     body += &format!("<details><summary>Invariants</summary>{}</details>\n", table("", invariants));
     body += &element("p", &format!("Trace hash {}", outcome.trace_hash));
     document(&account::title(outcome), "single", &body)

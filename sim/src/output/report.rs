@@ -73,10 +73,16 @@ impl Report<'_> {
     }
 
     fn invariants(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let held: Vec<_> = self.0.invariants.iter().filter(|one| one.held).map(|one| one.name.as_str()).collect();
         writeln!(f)?;
-        if !held.is_empty() {
-            writeln!(f, "{}", wrapped(&format!("held: {}", in_ranges(&held)), Indent::LINE))?;
+        if let Some(totals) = self.0.twin {
+            writeln!(f, "{}", wrapped(&format!("twin: {totals}"), Indent::LINE))?;
+        }
+        let unbroken = self.0.invariants.iter().filter(|invariant| invariant.held);
+        let (not_applicable, held): (Vec<_>, Vec<_>) = unbroken.partition(|invariant| invariant.not_applicable);
+        for group in [held, not_applicable] {
+            let Some(first) = group.first() else { continue };
+            let names: Vec<_> = group.iter().map(|invariant| invariant.name.as_str()).collect();
+            writeln!(f, "{}", wrapped(&format!("{}: {}", first.verdict(), in_ranges(&names)), Indent::LINE))?;
         }
         for invariant in self.0.broken() {
             let first = invariant.first_violation.as_deref().unwrap_or("no details");

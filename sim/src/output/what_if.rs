@@ -71,7 +71,7 @@ pub fn assumptions(ranking: &Ranking) -> Option<String> {
 pub fn checks(ranking: &Ranking) -> String {
     let runs = |listed: &[FailedRun]| count(listed.len() as f64, "run");
     let invariants = match &ranking.broken_invariants[..] {
-        [] => "Checks of the agents: the invariants held in every run.".to_owned(),
+        [] => "Checks of the agents: no run broke an invariant.".to_owned(),
         broken => format!(
             "Checks of the agents: they missed one of their own bounds in {}, listed at the end. The figures include the effect.",
             runs(broken)

@@ -87,15 +87,14 @@ impl Request {
         Ok(self.run_of(scenario, fabric))
     }
 
-    /// Returns the scenario's text before overrides and independent of the seed, to tell files of one name apart.
-    /// That of its policy file follows.
+    /// Returns the scenario's text before overrides and independent of the seed, and that of its policy file, if any.
     ///
     /// # Errors
-    /// If it cannot be read.
-    pub fn text_of_any_seed(&self) -> Result<String, RequestError> {
+    /// If one cannot be read.
+    pub fn texts_of_any_seed(&self) -> Result<(String, Option<String>), RequestError> {
         let text = Self { seed: 0, ..self.clone() }.text(self.fabric.unwrap_or_default())?;
         let policy_file = self.run().ok().and_then(|run| run.scenario.policy_file);
-        Ok(text + &policy_file.map_or(Ok(String::new()), |path| file_text(&path))?)
+        Ok((text, policy_file.map(|path| file_text(&path)).transpose()?))
     }
 
     /// Returns the command-line arguments of this run.

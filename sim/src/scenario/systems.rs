@@ -1,7 +1,9 @@
 //! An ordinary system drawn from the seed, with one fault, to be compared with its [twin](crate::outcome::twin).
 //!
 //! A busy and a quiet application call `leaf` through up to three more tiers, and `other` directly. Pools and timeouts
-//! suit the latencies, so the system is healthy until `leaf` has its fault.
+//! suit the latencies, so the system is healthy until `leaf` has its fault. A third of the calls on that path have
+//! retries. In a quarter of the systems, a request calls `leaf` four times at once. Half of its outages end in a cold
+//! restart.
 //!
 //! **Invariant:** no value here depends on a constant of the agent.
 
@@ -15,13 +17,14 @@ use crate::outcome::twin::recovery_time;
 
 /// What `list` says of it.
 pub const ABOUT: &str =
-    "The seed draws tiers, pools, latencies, timeouts and a fault. An unguarded twin is the reference.";
+    "The seed draws tiers, pools, timeouts, retries, fan-outs and a fault. An unguarded twin is the reference.";
 
 /// The scenario of a draw.
 pub fn text(draw: Draw) -> String {
     let rng = &mut StdRng::seed_from_u64(draw.seed);
     let hosts = draw.hosts.unwrap_or(one_of(rng, [1, 3, 3, 4]));
-    let (leaf, tiers) = (Leaf::draw(rng), one_of(rng, [0, 0, 1, 1, 2, 3]));
+    let fault = one_of(rng, FAULTS);
+    let (leaf, tiers) = (Leaf::draw(rng, fault), one_of(rng, [0, 0, 1, 1, 2, 3]));
     let (busy, quiet) = (one_of(rng, [10.0, 20.0, 40.0]), one_of(rng, [0.5, 2.0, 5.0]));
     let rate = busy + quiet * hosts as f64;
     let name = |tier: usize| if tier < tiers { format!("tier-{}", tier + 1) } else { "leaf".to_owned() };
@@ -48,7 +51,7 @@ pub fn text(draw: Draw) -> String {
         let (workers, call) = (leaf.pool(rng, rate / hosts as f64), leaf.call(rng, &name(tier + 1)));
         lines.push(format!("  {}: {{workers: {workers}, calls: [{call}]}}", name(tier)));
     }
-    lines.push(format!("faults:\n  - {{at: {at:.0}s, for: {lasts}s, {}}}\n", one_of(rng, FAULTS)));
+    lines.push(format!("faults:\n  - {{at: {at:.0}s, for: {lasts}s, {fault}}}\n"));
     lines.join("\n")
 }
 
@@ -58,45 +61,73 @@ struct Leaf {
     spread: f64,
     cache_hits_percent: u32,
     errors_percent: u32,
+    /// The calls that a request makes to it at once.
+    fan_out: u32,
+    /// Whether it restarts with less capacity than the demand.
+    restarts_cold: bool,
 }
 
 impl Leaf {
-    fn draw(rng: &mut StdRng) -> Self {
+    fn draw(rng: &mut StdRng, fault: &str) -> Self {
         let median = one_of(rng, [0.001, 0.005, 0.02, 0.02, 0.08, 0.2, 0.2, 1.0, 5.0, 20.0]);
         let (spread, cache_hits_percent) = one_of(rng, [(0.3, 0), (0.3, 40), (0.3, 80), (0.7, 0), (1.2, 0)]);
-        Self { median, spread, cache_hits_percent, errors_percent: one_of(rng, [0, 0, 1, 5]) }
+        let (errors_percent, fan_out) = (one_of(rng, [0, 0, 1, 5]), one_of(rng, [1, 1, 1, 4]));
+        let restarts_cold = rng.random() && fault.starts_with("service_down");
+        Self { median, spread, cache_hits_percent, errors_percent, fan_out, restarts_cold }
     }
 
     fn keys(&self, rate: f64) -> String {
-        let Self { median, spread, cache_hits_percent, errors_percent } = self;
+        let Self { median, spread, cache_hits_percent, errors_percent, .. } = self;
+        let fan_out = f64::from(self.fan_out);
+        // A few workers with quick calls have so much capacity that they would be warm at once.
+        let size = if self.restarts_cold {
+            format!("capacity: {:.0}/s, queue: 5s, warmup: {{from: 30%, work: 15s}}", 2.0 * rate * fan_out)
+        } else {
+            format!("workers: {:.0}", workers_needed(rate, self.mean()) * fan_out)
+        };
         format!(
-            "workers: {:.0}, latency: {:.0}ms, spread: {spread}, cache_hits: {cache_hits_percent}%, errors: {errors_percent}%",
-            self.workers_needed(rate),
+            "{size}, latency: {:.0}ms, spread: {spread}, cache_hits: {cache_hits_percent}%, errors: {errors_percent}%",
             median * 1e3,
         )
     }
 
-    /// The latency that about one call in a thousand exceeds.
-    fn slowest(&self) -> f64 {
-        self.median * (3.0 * self.spread).exp()
+    fn mean(&self) -> f64 {
+        self.median * (self.spread.powi(2) / 2.0).exp()
     }
 
-    /// Twice the mean number of calls in flight, and room for chance.
-    fn workers_needed(&self, rate: f64) -> f64 {
-        3.0 + 2.0 * rate * self.median * (self.spread.powi(2) / 2.0).exp()
+    /// A bound on the mean time in its queue. Only a leaf without workers has a queue while it is healthy.
+    fn queueing(&self) -> f64 {
+        if self.restarts_cold { 0.1 } else { 0.0 }
+    }
+
+    /// The latency that about one call in a thousand exceeds.
+    fn slowest(&self) -> f64 {
+        self.median * (3.0 * self.spread).exp() + 4.0 * self.queueing()
     }
 
     /// Draws the size of a pool that suffices. The largest stands for an event loop.
     fn pool(&self, rng: &mut StdRng, rate: f64) -> f64 {
-        self.workers_needed(rate).ceil().max(one_of(rng, [4.0, 16.0, 32.0, 200.0, 10_000.0]))
+        // A fan-out waits for its slowest call.
+        let busy = self.mean() * f64::from(self.fan_out).powf(self.spread * 0.7) + self.queueing();
+        workers_needed(rate, busy).ceil().max(one_of(rng, [4.0, 16.0, 32.0, 200.0, 10_000.0]))
     }
 
     /// Draws a call whose timeout suffices. The longest outlasts the run, and stands for none.
     fn call(&self, rng: &mut StdRng, service: &str) -> String {
         let timeout_ms = 1e3 * self.slowest().max(one_of(rng, [0.5, 1.0, 5.0, 30.0, 600.0]));
         let (share, declares) = (one_of(rng, [30, 55, 100]), one_of(rng, ["on", "off"]));
-        format!("{{service: {service}, share: {share}%, timeout: {timeout_ms:.0}ms, declares_timeout: {declares}}}")
+        let retries = one_of(rng, ["", "", "", "", ", retries: 2", ", retries: 2, backoff: 100ms..1s"]);
+        let fan_out = if service == "leaf" { self.fan_out } else { 1 };
+        format!(
+            "{{service: {service}, share: {share}%, timeout: {timeout_ms:.0}ms, declares_timeout: {declares}, \
+             fan_out: {fan_out}{retries}}}"
+        )
     }
+}
+
+/// Twice the mean number of requests in progress, and room for chance.
+fn workers_needed(rate: f64, seconds: f64) -> f64 {
+    3.0 + 2.0 * rate * seconds
 }
 
 fn one_of<T: Copy, const N: usize>(rng: &mut StdRng, all: [T; N]) -> T {

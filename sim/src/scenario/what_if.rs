@@ -155,7 +155,7 @@ impl WhatIf {
         scenario.faults = self.case.faults(scenario)?.into_iter().map(fault).collect();
         scenario.duration = Self::BEFORE + self.lasts + Self::after(self.lasts);
         (scenario.measured_from, scenario.may_end_early) = (Self::BEFORE, false);
-        scenario.has_fixed_arrivals = true;
+        scenario.has_fixed_requests = true;
         scenario.expect.clear();
         Ok(())
     }

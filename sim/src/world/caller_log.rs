@@ -16,6 +16,8 @@ pub(super) struct CallerLog {
     from: Duration,
     pools: Vec<String>,
     started: u64,
+    /// The requests since `from`, including those that are still waiting.
+    pub(super) arrived: u64,
     pending: BTreeMap<u64, Pending>,
     tallies: BTreeMap<(Entry, usize), Tally>,
     calls: BTreeMap<PathId, Durations>,
@@ -66,6 +68,7 @@ impl World {
         let log = &mut self.lock().caller_log;
         log.started += 1;
         if came >= log.from {
+            log.arrived += 1;
             log.pending.insert(log.started, Pending { entry, host, came, patience });
         }
         OpenRequest { world: self.clone(), number: log.started, is_served: false }
@@ -92,7 +95,7 @@ impl CallerLog {
     pub(super) fn new(scenario: &Scenario) -> Self {
         let pools = scenario.topology.pools.iter().map(|pool| pool.name.clone()).collect();
         let (pending, tallies, calls) = Default::default();
-        Self { from: scenario.measured_from, pools, started: 0, pending, tallies, calls }
+        Self { from: scenario.measured_from, pools, started: 0, arrived: 0, pending, tallies, calls }
     }
 
     /// Records a call that was sent, and has succeeded or failed.

@@ -206,7 +206,9 @@ impl Applications {
             return Ok(CallResult::Made(REFUSED));
         }
         let (waiter, answer) = oneshot::channel();
-        let (id, began) = (self.lock().wait(request.route, waiter), Instant::now());
+        // The number seeds all that happens to a fixed request's call, so it must not depend on other requests.
+        let serial = self.world.lock().facts.roster.has_fixed_requests.then(|| rng.random());
+        let (id, began) = (self.lock().wait(request.route, serial, waiter), Instant::now());
         let limit = match request.wait {
             Wait::Patient => patience,
             Wait::Impatient(after) => after,
@@ -276,8 +278,8 @@ impl Applications {
 }
 
 impl CallsInFlight {
-    fn wait(&mut self, route: Route, waiter: oneshot::Sender<Verdict>) -> u64 {
-        let id = route.call_number(self.next);
+    fn wait(&mut self, route: Route, serial: Option<u64>, waiter: oneshot::Sender<Verdict>) -> u64 {
+        let id = route.call_number(serial.unwrap_or(self.next));
         self.next = self.next.wrapping_add(1);
         self.waiting.insert(id, waiter);
         id

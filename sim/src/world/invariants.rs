@@ -7,6 +7,8 @@
 //! Only the first violation of each is kept, since later ones usually follow from it. The run continues, so that other
 //! invariants can show the effects.
 //!
+//! An invariant is not applicable if its subject never occurs, as for one about probes in a run without a trip.
+//!
 //! Two invariants cannot be seen from outside and are tested as laws of the core: S3 (duplicated, late or reordered
 //! datagrams lead to the same state) and S11 (peers cannot alter a host's own testimony).
 //!
@@ -28,9 +30,12 @@
 //! | L10 | the latest override reaches every host |
 //! | V1 | no status or incident is wrong for, or by, over 20 s (see `--format views`) |
 //!
-//! T1 to T4 compare a run with its unguarded twin, in `outcome/twin.rs`.
+//! T1 to T5 compare a run with its unguarded twin, in `outcome/twin.rs`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
+
+use breaker_agent::core::breaker::notice::{ClusterNotice, Notice};
 
 use crate::fabric::host_name;
 use crate::outcome::InvariantOutcome;
@@ -62,6 +67,18 @@ pub(crate) trait Invariant: Send {
     /// What it says.
     fn description(&self) -> &'static str;
 
+    /// Returns whether an event, which it is about to see, gives it something to judge.
+    fn applies(&self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> bool {
+        let _ = (facts, at, what);
+        false
+    }
+
+    /// The same, for what it judges at the end of the run.
+    fn applies_at_end(&self, network: &NetworkFacts) -> bool {
+        let _ = network;
+        false
+    }
+
     /// Checks an event, and describes the violation if there is one.
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         let _ = (facts, at, what);
@@ -77,7 +94,13 @@ pub(crate) trait Invariant: Send {
 
 /// All invariants, and how each was broken first.
 pub(crate) struct Judge {
-    judged: Vec<(Box<dyn Invariant>, Option<String>)>,
+    checks: Vec<Check>,
+}
+
+struct Check {
+    invariant: Box<dyn Invariant>,
+    has_judged: bool,
+    violation: Option<String>,
 }
 
 impl Judge {
@@ -112,40 +135,41 @@ impl Judge {
             Box::new(membership::AllReachEachOther),
             Box::<readmission::Readmitted>::default(),
         ];
-        Self { judged: all.into_iter().map(|invariant| (invariant, None)).collect() }
+        Self {
+            checks: all.into_iter().map(|invariant| Check { invariant, has_judged: false, violation: None }).collect(),
+        }
     }
 
     pub(crate) fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) {
-        for (invariant, broken) in self.judged.iter_mut().filter(|(_, broken)| broken.is_none()) {
-            *broken = invariant.see(facts, at, what).map(|how| violation_text(at, &how));
+        for check in self.checks.iter_mut().filter(|check| check.violation.is_none()) {
+            check.has_judged = check.has_judged || check.invariant.applies(facts, at, what);
+            check.violation = check.invariant.see(facts, at, what).map(|how| violation_text(at, &how));
         }
     }
 
     pub(crate) fn finish(&mut self, facts: &Facts, at: Duration, network: &NetworkFacts) {
-        for (invariant, broken) in self.judged.iter_mut().filter(|(_, broken)| broken.is_none()) {
-            *broken = invariant.finish(facts, at, network).map(|how| violation_text(at, &how));
+        for check in self.checks.iter_mut().filter(|check| check.violation.is_none()) {
+            check.has_judged |= check.invariant.applies_at_end(network);
+            check.violation = check.invariant.finish(facts, at, network).map(|how| violation_text(at, &how));
         }
     }
 
     /// Returns one verdict per name. If checkers share a name, the first violated one counts.
     pub(crate) fn verdicts(&self) -> Vec<InvariantOutcome> {
-        let mut verdicts: Vec<InvariantOutcome> = Vec::new();
-        for (invariant, broken) in &self.judged {
-            match verdicts.iter_mut().find(|verdict| verdict.name == invariant.name()) {
-                Some(verdict) => {
-                    verdict.held &= broken.is_none();
-                    verdict.first_violation = verdict.first_violation.take().or_else(|| broken.clone());
-                }
-                None => verdicts.push(InvariantOutcome {
-                    name: invariant.name().to_owned(),
-                    says: invariant.description().to_owned(),
-                    held: broken.is_none(),
-                    first_violation: broken.clone(),
-                }),
-            }
-        }
-        verdicts
+        let mut names = BTreeSet::new();
+        let verdict = |Check { invariant, .. }: &Check| {
+            let parts = || self.checks.iter().filter(|check| check.invariant.name() == invariant.name());
+            let has_judged = parts().any(|check| check.has_judged);
+            let violation = parts().find_map(|check| check.violation.clone());
+            InvariantOutcome::new(invariant.name(), invariant.description(), has_judged, violation)
+        };
+        self.checks.iter().filter(|check| names.insert(check.invariant.name())).map(verdict).collect()
     }
+}
+
+/// Returns whether a host enters a cluster-wide trip.
+fn is_entry(what: &WorldEvent<'_>) -> bool {
+    matches!(what, WorldEvent::Notice { notice: Notice::Cluster(ClusterNotice::Entered { .. }), .. })
 }
 
 fn violation_text(at: Duration, how: &str) -> String {

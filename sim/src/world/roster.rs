@@ -33,6 +33,8 @@ pub(crate) struct Roster {
     pub(crate) bounded: BTreeSet<String>,
     /// See [`Scenario::is_operated`](crate::plan::Scenario::is_operated).
     pub(crate) is_operated: bool,
+    /// See [`Scenario::has_fixed_requests`](crate::plan::Scenario::has_fixed_requests).
+    pub(crate) has_fixed_requests: bool,
     pub(crate) saved_state: bool,
     /// Whether agents gossip and follow the cluster's orders.
     pub(crate) follows_overrides: bool,
@@ -109,6 +111,7 @@ impl Roster {
             round_trip: scenario.link.latency_min + scenario.link.latency_max,
             bounded: scenario.expect.keys().cloned().collect(),
             is_operated: scenario.is_operated(),
+            has_fixed_requests: scenario.has_fixed_requests,
             saved_state: scenario.saved_state,
             follows_overrides: run.mode.is_clustered()
                 && scenario.agent.gossip.on.value

@@ -34,6 +34,8 @@ pub(crate) struct ServiceQueue {
     answers: BTreeMap<(Duration, u64), Answer>,
     answered: u64,
     rng: StdRng,
+    /// If set, this and a call's number decide its latency and errors, whatever calls came before.
+    call_seed: Option<u64>,
     /// How often each fault took effect.
     pub(crate) bites: FaultHits,
 }
@@ -163,8 +165,14 @@ impl ServiceQueue {
             answers: BTreeMap::new(),
             answered: 0,
             rng: StdRng::seed_from_u64(seed),
+            call_seed: None,
             bites: FaultHits::default(),
         }
+    }
+
+    /// Creates a queue that treats a call alike in every run with this seed.
+    pub(crate) fn for_fixed_requests(service: Service, seed: u64) -> Self {
+        Self { call_seed: Some(seed), ..Self::new(service, seed) }
     }
 
     pub(crate) fn condition(&self) -> Condition {
@@ -274,6 +282,7 @@ impl ServiceQueue {
             return None;
         }
         let call = self.waiting.pop_front()?;
+        self.reseed(call.id);
         let takes = match self.service.shape.workers {
             Some(_) => self.latency().as_secs_f64() * self.service.capacity / capacity,
             None => self.rng.random_range(TURN_MIN..TURN_MAX) / capacity,
@@ -286,6 +295,8 @@ impl ServiceQueue {
     }
 
     fn finish(&mut self, at: Duration, call: Call) {
+        // The complement keeps these draws independent of those at the call's start.
+        self.reseed(!call.id);
         let (fails, hangs) = (self.happens(self.condition.errors), self.happens(self.condition.hangs));
         self.bites.errors += u64::from(fails || hangs);
         if hangs {
@@ -297,6 +308,12 @@ impl ServiceQueue {
         }
         let latency = if self.service.shape.workers.is_some() { Duration::ZERO } else { self.latency() };
         self.answer(at + latency + self.condition.slow, call, if fails { Verdict::Error } else { Verdict::Good });
+    }
+
+    fn reseed(&mut self, key: u64) {
+        if let Some(seed) = self.call_seed {
+            self.rng = StdRng::seed_from_u64(seed ^ key);
+        }
     }
 
     fn happens(&mut self, chance: f64) -> bool {

@@ -71,8 +71,9 @@ impl State {
         let mut rng = StdRng::seed_from_u64(run.seed ^ WORLD_STREAM);
         let roster = Roster::of(run);
         let hosts = roster.hosts();
+        let queue = if roster.has_fixed_requests { ServiceQueue::for_fixed_requests } else { ServiceQueue::new };
         Self {
-            queues: roster.services().map(|(path, service)| (path, ServiceQueue::new(service, rng.random()))).collect(),
+            queues: roster.services().map(|(path, service)| (path, queue(service, rng.random()))).collect(),
             balancers: roster
                 .services()
                 .filter_map(|(path, _)| roster.application(path).map(|_| (path, Balancer::default())))

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::facts::Facts;
 use super::ledger::{Bin, bin_of};
 use super::roster::PathId;
+use crate::outcome::totals::Totals;
 use crate::outcome::twin::{Fraction, SETTLING_TIME, TwinFigures, recovery_time};
 
 impl Facts {
@@ -16,7 +17,7 @@ impl Facts {
         faults().map(|fault| fault.at).min().unwrap_or(end)..last.unwrap_or(end)
     }
 
-    pub(super) fn twin_figures(&self) -> TwinFigures {
+    pub(super) fn twin_figures(&self, totals: Totals) -> TwinFigures {
         let services: Vec<PathId> = self.roster.services().map(|(service, _)| service).collect();
         let slowest = services.iter().map(|service| self.roster.response_time(*service)).max().unwrap_or_default();
         let trouble = self.trouble();
@@ -27,6 +28,7 @@ impl Facts {
             |service: &PathId| (self.roster.name(*service).to_owned(), self.fraction(&[*service], &during, successes));
         let names = services.iter().map(|service| self.roster.name(*service));
         TwinFigures {
+            totals,
             allowed_before: self.fraction(&services, &(Duration::ZERO..trouble.start), allowed),
             successes_during: services.iter().map(of_service).collect(),
             unrelated_during: self.ledger.unrelated_by_services.clone(),

@@ -9,3 +9,4 @@ mod operators;
 mod own_system;
 mod pools;
 mod released_files;
+mod twins;

@@ -1,5 +1,7 @@
 //! Files that a released simulator wrote open whole in this one. Never regenerate them.
 
+#![allow(clippy::unwrap_used, reason = "helpers of tests fail like the tests themselves")]
+
 use std::fs;
 use std::path::Path;
 use std::process::Command;

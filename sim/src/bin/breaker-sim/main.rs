@@ -104,8 +104,7 @@ fn run(words: &RunArgs) -> Result<(), CommandError> {
     let mut outcome = simulate(planned, &request, words.trace.as_deref(), progress())?;
     outcome.warnings.splice(..0, warning);
     if let Some(twin) = twin {
-        let twin = simulate(twin, &request, None, progress())?;
-        outcome.invariants.extend(outcome.twin_figures.compare(&twin.twin_figures));
+        outcome.compare_with_twin(&simulate(twin, &request, None, progress())?);
     }
     if words.advise {
         let advised = outcome.remembered.as_ref().and_then(advice::advice);

@@ -53,10 +53,14 @@ pub(crate) fn planned(request: &Request) -> Result<Run, CommandError> {
 pub(crate) fn journal(words: &BatchArgs, planned: &[Request]) -> Result<Journal, CommandError> {
     let Some(path) = &words.out else { return Ok(Journal::default()) };
     let existing = if words.resume { Existing::Resume } else { Existing::Refuse };
-    Journal::open(path, existing, planned).map_err(|error| match error {
+    let journal = Journal::open(path, existing, planned).map_err(|error| match error {
         JournalError::Io(..) => CommandError::Other(error.into()),
         other => CommandError::asked(other),
-    })
+    })?;
+    if let Some(warning) = journal.warning() {
+        writeln!(stderr(), "breaker-sim: {}", shown(&warning)).ok();
+    }
+    Ok(journal)
 }
 
 pub(crate) fn this_program() -> Result<PathBuf, CommandError> {

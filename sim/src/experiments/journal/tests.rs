@@ -137,3 +137,20 @@ fn without_a_file_nothing_is_remembered_and_what_cannot_be_written_is_said() {
     let nowhere = Journal::open(Path::new("/nonexistent/out"), Existing::Refuse, &planned).unwrap_err();
     assert!(nowhere.to_string().starts_with("/nonexistent/out: "), "{nowhere}");
 }
+
+#[test]
+fn a_built_in_scenario_may_change_but_its_policy_file_may_not() {
+    let (file, policy) = (TempFile::new(), TempFile::new());
+    let planned = [Request { policy: Some(policy.0.display().to_string()), ..of("outage", 1) }];
+    fs::write(&policy.0, "gossip: {interval: 1s}\n").unwrap();
+    file.open(Existing::Refuse, &planned).unwrap().add(&planned[0], &good(1)).unwrap();
+    assert_eq!(file.open(Existing::Resume, &planned).unwrap().warning(), None);
+
+    fs::write(&file.0, file.text().replace(r#""text":""#, r#""text":"0"#)).unwrap();
+    let journal = file.open(Existing::Resume, &planned).unwrap();
+    assert_eq!(journal.finished(&planned[0]), Some(&good(1)));
+    assert!(journal.warning().unwrap().contains("keeping 1 run of another version of the built-in scenario;"));
+
+    fs::write(&policy.0, "gossip: {interval: 2s}\n").unwrap();
+    assert!(file.open(Existing::Resume, &planned).unwrap_err().contains("has changed since"));
+}

@@ -26,6 +26,7 @@ pub(crate) fn broken(request: &Request, name: &str) -> Outcome {
         name: name.to_owned(),
         says: "a rule".to_owned(),
         held: false,
+        not_applicable: false,
         first_violation: Some("h3 at 12 s".to_owned()),
     };
     Outcome { invariants: vec![invariant], ..measured(request, &[]) }

@@ -10,6 +10,7 @@ fn invariant(name: &str, first_violation: Option<&str>) -> InvariantOutcome {
         name: name.to_owned(),
         says: "nobody leaves Closed for a service that is well".to_owned(),
         held: first_violation.is_none(),
+        not_applicable: false,
         first_violation: first_violation.map(str::to_owned),
     }
 }

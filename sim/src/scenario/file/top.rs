@@ -56,6 +56,7 @@ pub(super) fn scenario(tree: &Node, changes: &Changes, findings: &mut Findings) 
     scenario.faults = top.found("faults").map(|found| faults::faults(&found, stage, findings)).unwrap_or_default();
     scenario.measured_from = scenario.faults.first().map_or(Duration::ZERO, |fault| fault.at);
     scenario.has_twin = top.found("twin").map_or(Some(false), |found| switch(&found, findings))?;
+    scenario.has_fixed_requests = scenario.has_twin;
     scenario.has_batches = top.found("batches").map_or(Some(false), |found| switch(&found, findings))?;
     // The share served of a shortened run assumes a constant demand, and no further losses.
     scenario.may_end_early = !scenario.has_twin

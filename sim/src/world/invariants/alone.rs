@@ -23,6 +23,11 @@ impl Invariant for OwnBreakerOnly {
         "with one host, one caller or gossip off, only the local breaker decides"
     }
 
+    fn applies(&self, facts: &Facts, _: Duration, what: &WorldEvent<'_>) -> bool {
+        let WorldEvent::Notice { path, notice: Notice::Changed(_), .. } = what else { return false };
+        !facts.roster.mode.is_clustered() || facts.roster.callers(*path).len() <= 1
+    }
+
     fn see(&mut self, facts: &Facts, _at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         let WorldEvent::Notice { host, path, notice: Notice::Cluster(notice), .. } = what else { return None };
         let callers = facts.roster.callers(*path).len();

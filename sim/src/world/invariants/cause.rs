@@ -33,6 +33,11 @@ impl Invariant for HasCause {
         "every rejection has a current cause: an active override, or a recent failure"
     }
 
+    fn applies(&self, _: &Facts, _: Duration, what: &WorldEvent<'_>) -> bool {
+        let WorldEvent::Polled { status, .. } = what else { return false };
+        status.states.values().any(|state| !matches!(state, State::Closed | State::Disabled | State::MetricsOnly))
+    }
+
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         match what {
             WorldEvent::Notice { host, path, notice: Notice::Changed(change), .. }

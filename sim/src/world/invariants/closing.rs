@@ -84,6 +84,12 @@ impl Invariant for Closing {
         }
     }
 
+    fn applies(&self, facts: &Facts, _: Duration, what: &WorldEvent<'_>) -> bool {
+        let has_bound =
+            |&(host, path): &(usize, PathId)| self.judges(facts, host) && self.ends.bound(facts, host, path).is_some();
+        matches!(what, WorldEvent::Sweep | WorldEvent::Notice { .. }) && self.ends.0.keys().any(has_bound)
+    }
+
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         self.ends.see(facts, at, what);
         let WorldEvent::Sweep = what else { return None };
@@ -190,6 +196,10 @@ impl Invariant for OneNumber {
 
     fn description(&self) -> &'static str {
         "after a partition heals, hosts share one opening number or close within the bound of L2"
+    }
+
+    fn applies(&self, _: &Facts, _: Duration, _: &WorldEvent<'_>) -> bool {
+        !self.divided.is_empty()
     }
 
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {

@@ -17,7 +17,7 @@ use crate::world::facts::{Facts, WorldEvent};
 use crate::world::roster::PathId;
 use crate::world::truth::Window;
 
-use super::{Invariant, breaker_label};
+use super::{Invariant, breaker_label, is_entry};
 
 /// S1, of the host's own calls.
 pub(super) struct NotAgainstOwnCalls;
@@ -29,6 +29,10 @@ impl Invariant for NotAgainstOwnCalls {
 
     fn description(&self) -> &'static str {
         super::trips::WARRANTED
+    }
+
+    fn applies(&self, _: &Facts, _: Duration, what: &WorldEvent<'_>) -> bool {
+        is_entry(what)
     }
 
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {

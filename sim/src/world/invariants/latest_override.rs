@@ -55,6 +55,10 @@ impl Invariant for LatestOverride {
         "the latest override is in force on every host that has been connected for 15 s"
     }
 
+    fn applies(&self, _: &Facts, _: Duration, what: &WorldEvent<'_>) -> bool {
+        matches!(what, WorldEvent::Polled { .. }) && !self.known_by.is_empty()
+    }
+
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         if !facts.roster.follows_overrides || facts.overrides.is_empty() {
             return None;

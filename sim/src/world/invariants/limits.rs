@@ -29,6 +29,10 @@ impl Invariant for LimitsHaveCause {
         "calls are limited without a trip only after a hang, a slowdown, a queue or a quota"
     }
 
+    fn applies(&self, _: &Facts, _: Duration, what: &WorldEvent<'_>) -> bool {
+        is_limit(what)
+    }
+
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         let (host, path, reason) = match what {
             WorldEvent::Limited { host, path, reason } => {
@@ -44,6 +48,14 @@ impl Invariant for LimitsHaveCause {
             _ => return None,
         };
         Some(format!("{} limits calls without a cause: {reason}", breaker_label(facts, *host, *path)))
+    }
+}
+
+/// Returns whether a host limits calls without a trip.
+pub(super) fn is_limit(what: &WorldEvent<'_>) -> bool {
+    match what {
+        WorldEvent::Notice { notice: Notice::Changed(change), .. } => matches!(change.reason, Reason::Overloaded(_)),
+        what => matches!(what, WorldEvent::Limited { .. }),
     }
 }
 

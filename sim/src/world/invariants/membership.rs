@@ -24,6 +24,13 @@ impl Invariant for AllReachEachOther {
         "hosts that have been running and connected for 30 s list each other as live"
     }
 
+    fn applies(&self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> bool {
+        matches!(what, WorldEvent::Polled { .. })
+            && facts.roster.follows_overrides
+            && !facts.truth.is_network_troubled(Window::before(at, SETTLING))
+            && facts.truth.live().filter(|host| facts.truth.host(*host).since + SETTLING <= at).count() > 1
+    }
+
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         let WorldEvent::Polled { host, status } = what else { return None };
         let Facts { truth, roster, .. } = facts;
@@ -50,6 +57,12 @@ impl Invariant for DepartedAreForgotten {
 
     fn description(&self) -> &'static str {
         "a departed host is not listed as live, by agents that started later, or after ten minutes"
+    }
+
+    fn applies(&self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> bool {
+        matches!(what, WorldEvent::Polled { .. })
+            && facts.roster.follows_overrides
+            && facts.truth.down().any(|(_, since)| since + SETTLING < at)
     }
 
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {

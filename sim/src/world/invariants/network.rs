@@ -6,13 +6,11 @@
 
 use std::time::Duration;
 
-use breaker_agent::core::breaker::notice::Notice;
-use breaker_agent::core::reason::Reason;
-
 use crate::fabric::host_name;
 use crate::world::facts::{Facts, IncarnationFacts, NetworkFacts, Spent, WorldEvent};
 
 use super::Invariant;
+use super::limits::is_limit;
 
 /// S4.
 pub(super) struct GenuineOnly;
@@ -24,6 +22,10 @@ impl Invariant for GenuineOnly {
 
     fn description(&self) -> &'static str {
         "replayed datagrams have no effect"
+    }
+
+    fn applies_at_end(&self, network: &NetworkFacts) -> bool {
+        network.lives.iter().any(|life| life.delivered_distinct > 0)
     }
 
     fn finish(&mut self, _: &Facts, _: Duration, network: &NetworkFacts) -> Option<String> {
@@ -52,13 +54,12 @@ impl Invariant for Budgets {
         "a host sends at most 300 datagrams of alerts a second, none at rest, and writes four values"
     }
 
+    fn applies_at_end(&self, network: &NetworkFacts) -> bool {
+        network.lives.iter().any(|life| !life.spent.is_empty())
+    }
+
     fn see(&mut self, _: &Facts, _: Duration, what: &WorldEvent<'_>) -> Option<String> {
-        self.has_limited |= match what {
-            WorldEvent::Notice { notice: Notice::Changed(change), .. } => {
-                matches!(change.reason, Reason::Overloaded(_))
-            }
-            what => matches!(what, WorldEvent::Limited { .. }),
-        };
+        self.has_limited |= is_limit(what);
         None
     }
 

@@ -14,7 +14,7 @@ use crate::world::HostChange;
 use crate::world::facts::{Facts, WorldEvent};
 use crate::world::roster::PathId;
 
-use super::{Invariant, breaker_label};
+use super::{Invariant, breaker_label, is_entry};
 
 /// S8.
 #[derive(Default)]
@@ -38,6 +38,10 @@ impl Invariant for Rising {
 
     fn description(&self) -> &'static str {
         "no host re-enters an opening, and a new opening's number is above all that its host knows"
+    }
+
+    fn applies(&self, _: &Facts, _: Duration, what: &WorldEvent<'_>) -> bool {
+        is_entry(what)
     }
 
     fn see(&mut self, facts: &Facts, _at: Duration, what: &WorldEvent<'_>) -> Option<String> {
@@ -99,6 +103,10 @@ impl Invariant for NoEcho {
 
     fn description(&self) -> &'static str {
         "once calls have stopped and the spans have passed no number rises"
+    }
+
+    fn applies(&self, _: &Facts, _: Duration, what: &WorldEvent<'_>) -> bool {
+        is_entry(what)
     }
 
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {

@@ -32,6 +32,10 @@ impl Invariant for OutlierReport {
         "an outlier detects it within 10 s, and closes one Open time after its fault ends"
     }
 
+    fn applies(&self, _: &Facts, _: Duration, _: &WorldEvent<'_>) -> bool {
+        !self.outlier.is_empty()
+    }
+
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         match what {
             WorldEvent::Host { host, notice: HostNotice::Outlier(true) } => drop(self.outlier.remove(host)),

@@ -31,6 +31,10 @@ impl Invariant for OnlyClaimedProbes {
         DESCRIPTION
     }
 
+    fn applies(&self, facts: &Facts, _: Duration, what: &WorldEvent<'_>) -> bool {
+        matches!(what, WorldEvent::Notice { host, path, .. } if facts.agents.refuses(*host, *path))
+    }
+
     fn see(&mut self, facts: &Facts, _at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         let (host, path) = match what {
             WorldEvent::Granted { host, path } => (*host, *path),

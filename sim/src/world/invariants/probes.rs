@@ -44,6 +44,10 @@ impl Invariant for ProbeBudget {
         "probes per service within a connected group <= 1.25 x budget over any 60 s"
     }
 
+    fn applies(&self, _: &Facts, _: Duration, what: &WorldEvent<'_>) -> bool {
+        matches!(what, WorldEvent::Notice { notice: Notice::Cluster(ClusterNotice::Probe { .. }), .. })
+    }
+
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         let WorldEvent::Notice { host, path, notice: Notice::Cluster(notice), .. } = what else { return None };
         let fast = self.fast.entry(*path).or_default();
@@ -115,6 +119,12 @@ impl Invariant for InTime {
 
     fn description(&self) -> &'static str {
         "HalfOpen and calls arriving: a probe within 0.4 s + 100 ms x log2 N"
+    }
+
+    fn applies(&self, facts: &Facts, _: Duration, what: &WorldEvent<'_>) -> bool {
+        let WorldEvent::Notice { host, path, .. } = what else { return false };
+        facts.agents.of(*host, *path).stay.is_some_and(|stay| stay.phase == Phase::HalfOpen)
+            && facts.roster.lines_to(*host, *path).any(|line| !line.uses_workers)
     }
 
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {

@@ -54,6 +54,10 @@ impl Invariant for Protected {
         "when down for all callers, 99 % of hosts reject it within max(3 x minimum, 0.25 s x demand) failed calls"
     }
 
+    fn applies_at_end(&self, _: &NetworkFacts) -> bool {
+        self.outages.iter().any(|outage| !matches!(outage.end, OutageProgress::Clouded))
+    }
+
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         match what {
             WorldEvent::Fault => self.apply_edge(facts, at),

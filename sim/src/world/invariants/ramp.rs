@@ -48,6 +48,10 @@ impl Invariant for WithinShare {
         permission::DESCRIPTION
     }
 
+    fn applies(&self, _: &Facts, _: Duration, what: &WorldEvent<'_>) -> bool {
+        matches!(what, WorldEvent::Granted { host, path } if self.0.contains_key(&(*host, *path)))
+    }
+
     fn see(&mut self, facts: &Facts, _at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         let asks = |host: usize, path: PathId| {
             facts.roster.covers(path).iter().map(|service| facts.ledger.last(host, *service).asks).sum()
@@ -89,6 +93,11 @@ impl Invariant for StepByStep {
         "a ramp rises by at most one step per dwell time"
     }
 
+    fn applies(&self, _: &Facts, _: Duration, what: &WorldEvent<'_>) -> bool {
+        let WorldEvent::Notice { notice: Notice::Share { share, .. }, before, .. } = what else { return false };
+        before.share.is_some_and(|(old, _)| *share > old)
+    }
+
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         let WorldEvent::Notice { host, path, notice: Notice::Share { share, .. }, before } = what else { return None };
         let (old, since) = before.share?;
@@ -113,6 +122,10 @@ impl Invariant for GoesOn {
 
     fn description(&self) -> &'static str {
         "no stage of a ramp lasts longer than 10 s"
+    }
+
+    fn applies(&self, _: &Facts, _: Duration, what: &WorldEvent<'_>) -> bool {
+        matches!(what, WorldEvent::Notice { notice: Notice::Share { share, .. }, .. } if *share < Rate::ALL)
     }
 
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {

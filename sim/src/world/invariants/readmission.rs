@@ -78,6 +78,10 @@ impl Invariant for Readmitted {
         "a host whose calls would succeed rejects them for at most a probe wait, its probes and a ramp"
     }
 
+    fn applies(&self, _: &Facts, at: Duration, _: &WorldEvent<'_>) -> bool {
+        self.0.values().flat_map(BTreeMap::values).any(|episode| episode.since + BIN < at)
+    }
+
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         match what {
             WorldEvent::Notice { host, path, notice, .. } => self.notice(facts, at, *host, *path, notice),

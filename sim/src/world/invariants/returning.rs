@@ -84,6 +84,10 @@ impl Invariant for Returning {
         }
     }
 
+    fn applies(&self, _: &Facts, _: Duration, _: &WorldEvent<'_>) -> bool {
+        self.awaited.values().any(|awaited| awaited.number.is_some())
+    }
+
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         match what {
             WorldEvent::HostChange { host, lives } => self.host_changed(facts, at, *host, *lives),

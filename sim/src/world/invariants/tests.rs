@@ -66,6 +66,19 @@ fn every_invariant_is_in_the_result_once_and_says_what_it_is() {
 }
 
 #[test]
+fn an_invariant_applies_only_once_its_subject_occurs() {
+    let applicable = |stand: &Stand| -> Vec<String> {
+        stand.finish().invariants.into_iter().filter(|it| !it.not_applicable).map(|it| it.name).collect()
+    };
+    assert_eq!(applicable(stand(5, vec![]).until(100_000)), [""; 0]);
+    let stand = opened(3, vec![]);
+    let has = |name: &str| applicable(&stand).iter().any(|it| it == name);
+    assert_eq!(["S1", "S5", "S6", "L10"].map(has), [true, true, false, false]);
+    stand.until(12_000).half_opens(0, "a").probes(0, "a", 1);
+    assert!(has("S6"));
+}
+
+#[test]
 fn only_the_first_violation_is_kept() {
     let stand = opened(3, vec![]);
     stand.until(20_000).call(0, "a", AttemptOutcome::Good).until(30_000).call(1, "a", AttemptOutcome::Good);

@@ -16,7 +16,7 @@ use crate::world::facts::{Facts, WorldEvent};
 use crate::world::roster::{PathId, Roster};
 use crate::world::truth::{JudgedBy, Viewpoint, Window};
 
-use super::{Invariant, breaker_label};
+use super::{Invariant, breaker_label, is_entry};
 
 /// S1.
 pub(super) struct Warranted;
@@ -28,6 +28,10 @@ impl Invariant for Warranted {
 
     fn description(&self) -> &'static str {
         WARRANTED
+    }
+
+    fn applies(&self, _: &Facts, _: Duration, what: &WorldEvent<'_>) -> bool {
+        is_entry(what)
     }
 
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
@@ -63,6 +67,12 @@ impl Invariant for OthersStayClosed {
 
     fn description(&self) -> &'static str {
         "with under 30 % faulty or lying hosts and a healthy service, no other host leaves Closed"
+    }
+
+    fn applies(&self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> bool {
+        let WorldEvent::Granted { path, .. } = what else { return false };
+        let viewpoint = Viewpoint { by: JudgedBy::Itself, window: Window::before(at, REMEMBERED) };
+        !facts.truth.is_unwell(&facts.roster, *path, viewpoint)
     }
 
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {

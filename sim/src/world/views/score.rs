@@ -65,12 +65,9 @@ impl Score {
     }
 
     pub(crate) fn invariant(&self) -> InvariantOutcome {
-        InvariantOutcome {
-            name: "V1".to_owned(),
-            says: "no view or incident is clearly untrue".to_owned(),
-            held: self.first_untruth.is_none(),
-            first_violation: self.first_untruth.as_ref().map(|first| format!("at {:.3} s: {}", first.at_s, first.text)),
-        }
+        let has_judged = self.in_trouble.all + self.in_health.all + self.failures.all > 0.0;
+        let violation = self.first_untruth.as_ref().map(|first| format!("at {:.3} s: {}", first.at_s, first.text));
+        InvariantOutcome::new("V1", "no view or incident is clearly untrue", has_judged, violation)
     }
 
     /// Returns the wrong views in order of time.
