@@ -4,12 +4,14 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use breaker_agent::config::nginx::{self, BYTES_MAX, Change, Files, Note, Report, Selection};
 use breaker_agent::storage::edit::edit;
 use breaker_client::text::{visible, visible_json};
-use similar::TextDiff;
+use similar::algorithms::{Capture, Compact, Replace, myers};
+use similar::udiff::UnifiedHunkHeader;
+use similar::{DiffOp, group_diff_ops};
 
 use super::cli::{LogFormat, NginxCommand, NginxFiles};
 use super::{BoxError, print};
@@ -67,23 +69,27 @@ fn write(changes: &[Change]) -> Result<(), BoxError> {
 fn diff(change: &Change) -> Vec<u8> {
     let lines = |text| <[u8]>::split_inclusive(text, |byte| *byte == b'\n').collect::<Vec<_>>();
     let (old, new) = (lines(&change.old), lines(&change.new));
-    // The comparison needs text, and would end a line at a carriage return.
-    let decode = |bytes| String::from_utf8_lossy(bytes).replace('\r', "\0");
-    let (old_text, new_text) = (decode(&change.old), decode(&change.new));
     let path = change.path.to_string_lossy();
     let mut text = format!("--- {0}\n+++ {0}\n", visible(&path)).into_bytes();
-    let diff = TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(&old_text, &new_text);
-    for hunk in diff.unified_diff().iter_hunks() {
-        text.extend(format!("{}\n", hunk.header()).bytes());
-        for line in hunk.iter_changes() {
-            let bytes = line.old_index().map(|index| old[index]).or(line.new_index().map(|index| new[index]));
-            text.extend([line.tag().to_string().as_bytes(), bytes.unwrap_or_default()].concat());
+    for hunk in group_diff_ops(edits(&old, &new), CONTEXT_LINES) {
+        text.extend(format!("{}\n", UnifiedHunkHeader::new(&hunk)).bytes());
+        for line in hunk.iter().flat_map(|edit| edit.iter_changes(&old, &new)) {
+            text.extend([line.tag().to_string().as_bytes(), line.value()].concat());
             if !text.ends_with(b"\n") {
                 text.extend(b"\n\\ No newline at end of file\n");
             }
         }
     }
     text
+}
+
+/// Calls Myers' algorithm directly. The library's other entry points compile all of its algorithms, several times each.
+#[expect(clippy::disallowed_methods, reason = "the deadline of a command is in real time")]
+fn edits(old: &[&[u8]], new: &[&[u8]]) -> Vec<DiffOp> {
+    let mut edits = Compact::new(Replace::new(Capture::new()), old, new);
+    let deadline = Some(Instant::now() + DIFF_TIMEOUT);
+    let Ok(()) = myers::diff_deadline(&mut edits, old, 0..old.len(), new, 0..new.len(), deadline);
+    edits.into_inner().into_inner().into_ops()
 }
 
 fn summarize(report: &Report, files: usize, is_written: bool) -> io::Result<()> {
@@ -130,3 +136,5 @@ impl Files for Disk {
 
 /// After this time, a diff is still correct, but may be longer than necessary.
 const DIFF_TIMEOUT: Duration = Duration::from_secs(2);
+
+const CONTEXT_LINES: usize = 3;
