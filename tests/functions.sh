@@ -5,8 +5,10 @@
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 # Where the cargo tools, Kubernetes and the agents of released commits are kept.
 cache=$(realpath -m "${BREAKERD_TEST_CACHE:-$target}")
-# Cargo's arguments for the optimized build. The long tests and the simulations share it.
+# The commit of the latest release.
 # shellcheck disable=SC2034 # The scripts that source this file use it.
+last_release=0ac7a7f3
+# Cargo's arguments for the optimized build. The long tests and the simulations share it.
 optimized=(--locked --profile sim --package breaker-core --package breaker-agent --package breaker-sim)
 
 # Prints a command as a heading, runs it, and prints how long it took.
@@ -102,9 +104,12 @@ build_release() {
   install -D "$releases/target/debug/breakerd" "$agent"
 }
 
-build_releases() {
-  build_release 29c3c7d
-  build_release acdfae3
-  build_release bae63d9
-  build_release 2753efd7
+build_simulator() {
+  # Building a test too enables the same features as tests/optimized, which avoids a rebuild.
+  step cargo build --quiet "${optimized[@]}" --bin breaker-sim --test program
+}
+
+# Prints the number that selects the gate's rotating checks. A commit always gets the same ones.
+rotation() {
+  git rev-list --count HEAD
 }

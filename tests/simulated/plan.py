@@ -1,0 +1,80 @@
+"""The simulations of the gate and of the release tier, apart from those behind the README's figures."""
+
+from pathlib import Path
+
+from runs import Run, seeds
+
+# The gate always runs these.
+SYSTEMS = seeds("systems", 60)
+
+# The last seed of the scenarios that get more than one.
+SWEEPS = {
+    "swarm": 22,
+    "sick-host": 2,
+    "liars": 2,
+    "one-way": 2,
+    "zone-outage": 2,
+    "partition": 2,
+    "two-hosts": 3,
+    "lone-host": 2,
+}
+
+# The first seed of these runs twice, and must give the same result.
+REPEATED = {*SWEEPS, "systems", "outage", "gossip-dead", "rolling-restart", "flapping", "checks"}
+
+# A run's cost grows with the square of its hosts, so the largest scenarios are scaled down.
+HOSTS = {"checks": 20, "slow-callers": 30, "cut-link": 12, "global-outage": 18, "regional-outage": 18}
+
+# Bounds on the cost in the rivals' scenarios: a tenth above the measured one, rounded up.
+COSTS = {
+    "rivals-blip": 2,
+    "rivals-brownout": 31,
+    "rivals-busy-errors-40": 25,
+    "rivals-cache-hits": 15,
+    "rivals-cold": 40,
+    "rivals-errors-35": 23,
+    "rivals-errors-60": 37,
+    "rivals-hang-30": 33,
+    "rivals-hang": 60,
+    "rivals-lone-blip": 2,
+    "rivals-lone-brownout": 31,
+    "rivals-long-calls": 24,
+    "rivals-mild-overload": 9,
+    "rivals-one-caller-blip": 2,
+    "rivals-one-host-glitch": 1,
+    "rivals-outage": 57,
+    "rivals-quota": 38,
+    "rivals-slower-after": 14,
+}
+
+VARIANTS = [
+    Run("usual-errors --hosts 5"),
+    Run("host-quota --hosts 10"),
+    # With few calls, the last region to probe finds a queue that the others have built, and must not take it for its baseline.
+    *seeds("global-outage --hosts 18 --set faults.0.for=15s --set expect.collapse_seconds=2.5", 2),
+]
+
+# The gate runs one in this many of the release tier's runs.
+PARTS = 7
+
+
+def release() -> list[Run]:
+    """Returns the runs of every scenario in the folder, of the other drawn ones, and of the variants."""
+    folder = Path("sim/scenarios")
+    names = sorted("-".join(path.relative_to(folder).with_suffix("").parts) for path in folder.rglob("*.yaml"))
+    return [run for name in [*names, "month", "swarm"] for run in runs_of(name)] + VARIANTS
+
+
+def runs_of(name: str) -> list[Run]:
+    hosts = f" --hosts {HOSTS[name]}" if name in HOSTS else ""
+    bound = f" --set expect.cost={COSTS[name]}" if name in COSTS else ""
+    return seeds(name + hosts + bound, SWEEPS.get(name, 1))
+
+
+def gate(rotation: int) -> list[Run]:
+    # That scenario alone takes minutes.
+    return SYSTEMS + [run for run in release()[rotation % PARTS :: PARTS] if run.scenario != "mass-outage"]
+
+
+def is_repeated(run: Run) -> bool:
+    return run.seed == 1 and run.scenario in REPEATED

@@ -1,0 +1,71 @@
+"""Takes each figure of the README's comparison as a bound on the result of its runs.
+
+A result may differ by a tenth of its figure or by 0.05, and a percentage by two points. The bound
+applies in both directions, so that the README stays true. The scenarios' own `expect` cannot hold these bounds: it
+judges a single run, ignores the rivals, and also applies to users who change the number of hosts.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from statistics import mean, median
+
+from runs import Result, Run, seeds
+
+# The options of each column.
+COLUMNS = {
+    "breakerd": "",
+    "no protection": " --mode unguarded",
+    "per-host breaker": " --mode short-breaker",
+    "concurrency limit": " --mode aimd",
+}
+
+# The scenario, the seeds and the metric of each row.
+ROWS = {
+    "unrelated requests served while a database hangs": ("cascade", 5, "unrelated_served"),
+    "calls that 20 hosts send into an outage of 20 s": ("outage", 10, "failed_calls"),
+    "seconds of traffic lost after that outage": ("outage", 10, "lost_demand_seconds"),
+    "the same, if the service restarts with little capacity": ("cold-recovery", 10, "lost_demand_seconds"),
+    "an overloaded service's possible goodput": ("brownout", 10, "brownout_goodput"),
+}
+
+# The lower end of the range in the first row. With known pools, more calls get stuck below. Those of web then fill its
+# share for checkout, but not its reserve.
+KNOWN_POOLS = (
+    " --set applications.web.declares_workers=on --set applications.checkout.declares_workers=on"
+    " --set expect.unrelated_served=75%"
+)
+
+
+@dataclass(frozen=True)
+class Figure:
+    label: str
+    number: str
+    is_percentage: bool
+    metric: str
+    runs: list[Run]
+
+    def difference(self, results: dict[Run, Result]) -> str | None:
+        values = [value for run in self.runs if (value := results[run].metrics.get(self.metric)) is not None]
+        if len(values) < len(self.runs):
+            return f"README, {self.label}: only {len(values)} of {len(self.runs)} runs measured {self.metric}"
+        stated = float(self.number.replace(",", ""))
+        # `compare` prints the mean of this metric, and `sweep` the median of the others.
+        measured = (mean if self.metric == "unrelated_served" else median)(values) * (100 if self.is_percentage else 1)
+        margin = 2 if self.is_percentage else max(stated / 10, 0.05)
+        if abs(measured - stated) <= margin:
+            return None
+        return f"README, {self.label}: it says {self.number}, but the runs give {measured:.2f}"
+
+
+def figures(readme: str) -> Iterator[Figure]:
+    section = readme.partition("\n## Comparison\n")[2].partition("\n## ")[0]
+    table = [[cell.strip() for cell in line.split("|")[1:-1]] for line in section.splitlines() if line.startswith("| ")]
+    if [row[0] for row in table[1:]] != list(ROWS) or table[0][1:] != list(COLUMNS):
+        raise ValueError("the README's comparison has other rows or columns than tests/simulated/readme.py")
+    for row, *cells in table[1:]:
+        scenario, last_seed, metric = ROWS[row]
+        for (column, mode), cell in zip(COLUMNS.items(), cells, strict=True):
+            numbers = cell.removesuffix(" %").split(" to ")
+            for number, options in zip(numbers, [KNOWN_POOLS, ""][-len(numbers) :], strict=True):
+                runs = seeds(scenario + mode + options, last_seed)
+                yield Figure(f"{row}, {column}", number, cell.endswith("%"), metric, runs)
