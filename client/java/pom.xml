@@ -34,7 +34,7 @@
         <version>3.6.0</version>
         <configuration>
           <configLocation>checkstyle.xml</configLocation>
-          <sourceDirectories>.</sourceDirectories>
+          <sourceDirectories>.,../../tests/released</sourceDirectories>
           <excludes>**/target/**</excludes>
           <consoleOutput>true</consoleOutput>
         </configuration>

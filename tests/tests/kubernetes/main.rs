@@ -2,7 +2,7 @@
 //!
 //! A control plane is slow to start, so each mode of the chart has one test, which follows an installation through its
 //! life. `BREAKERD_IMAGE` names an image to test; by default, one is built from the programs under test.
-//! `tests/second-tier restricted_pods` runs both tests.
+//! `tests/second-tier kubernetes` runs both tests.
 //!
 //! - Helm installs the chart on a real API server, which admits the example's pods under the Pod Security level
 //!   `restricted`. The controller manager binds the claim, and replaces the DaemonSet's agents although two nodes are
