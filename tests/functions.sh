@@ -9,6 +9,7 @@ cache=$(realpath -m "${BREAKERD_TEST_CACHE:-$target}")
 # shellcheck disable=SC2034 # The scripts that source this file use it.
 last_release=0ac7a7f3
 # Cargo's arguments for the optimized build. The long tests and the simulations share it.
+# shellcheck disable=SC2034 # The scripts that source this file use it.
 optimized=(--locked --profile sim --package breaker-core --package breaker-agent --package breaker-sim)
 
 # Prints a command as a heading, runs it, and prints how long it took.
@@ -102,11 +103,6 @@ build_release() {
     cargo build --quiet --locked --package breaker-agent --bin breakerd --target-dir "$releases/target" \
     --config 'profile.dev.package."*".opt-level=0' --config 'profile.dev.package.breaker-agent.opt-level=0'
   install -D "$releases/target/debug/breakerd" "$agent"
-}
-
-build_simulator() {
-  # Building a test too enables the same features as tests/optimized, which avoids a rebuild.
-  step cargo build --quiet "${optimized[@]}" --bin breaker-sim --test program
 }
 
 # Prints the number that selects the gate's rotating checks. A commit always gets the same ones.

@@ -10,7 +10,7 @@ from pathlib import Path
 import known
 import plan
 import readme
-from runs import Result, Run, simulate
+from runs import Result, Run, hunt_mutants, simulate
 
 KNOWN_FAILURES = Path("tests/simulated/known-failures.txt")
 
@@ -18,7 +18,7 @@ KNOWN_FAILURES = Path("tests/simulated/known-failures.txt")
 def run_all(program: str, runs: list[Run]) -> dict[Run, Result]:
     def run_one(number: int, run: Run) -> tuple[Run, Result]:
         started = time.monotonic()
-        result = simulate(program, run, plan.is_repeated(run))
+        result = hunt_mutants(program, run.seed) if run == plan.MUTANTS else simulate(program, run, plan.is_repeated(run))
         verdict = " ".join(result.failures) or "ok"
         sys.stdout.write(f"[{number}/{len(runs)}] {run}: {verdict} ({time.monotonic() - started:.1f} s)\n")
         return run, result
@@ -29,7 +29,7 @@ def run_all(program: str, runs: list[Run]) -> dict[Run, Result]:
 
 def main() -> str | None:
     """Returns the problems, if there are any."""
-    parser = argparse.ArgumentParser(prog="tests/simulations", usage="%(prog)s [gate | release | SCENARIO]")
+    parser = argparse.ArgumentParser(prog="tests/simulations", usage="%(prog)s [gate | release | mutants | SCENARIO]")
     parser.add_argument("program", help=argparse.SUPPRESS)
     parser.add_argument("rotation", type=int, help=argparse.SUPPRESS)
     parser.add_argument("selection", nargs="?", default="all", help="a tier or a scenario; by default, all runs")
@@ -37,7 +37,7 @@ def main() -> str | None:
 
     figures = list(readme.figures(Path("README.md").read_text(encoding="utf-8")))
     gate = [run for figure in figures for run in figure.runs] + plan.gate(options.rotation)
-    tiers = {"gate": gate, "release": plan.release(), "all": gate + plan.release()}
+    tiers = {"gate": gate, "release": plan.release(), "all": [*gate, *plan.release(), plan.MUTANTS]}
     selected = tiers.get(options.selection) or [run for run in tiers["all"] if run.scenario == options.selection]
     if not selected:
         parser.error(f"{options.selection} is neither a tier nor a scenario")

@@ -7,6 +7,9 @@ from runs import Run, seeds
 # The gate always runs these.
 SYSTEMS = seeds("systems", 60)
 
+# Stands for `breaker-sim mutants`. It has one seed, because each survivor is tried again with every seed.
+MUTANTS = Run("mutants")
+
 # The last seed of the scenarios that get more than one.
 SWEEPS = {
     "swarm": 22,

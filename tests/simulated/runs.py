@@ -1,6 +1,7 @@
 """Starts one simulation, and names the checks that it fails."""
 
 import json
+import re
 import subprocess
 from dataclasses import dataclass, field
 
@@ -49,3 +50,12 @@ def simulate(program: str, run: Run, is_repeated: bool) -> Result:
     if is_repeated and subprocess.run(command, capture_output=True, text=True).stdout != ended.stdout:
         failures["determinism"] = "a second run has another result"
     return Result(failures, outcome["metrics"])
+
+
+def hunt_mutants(program: str, seed: int) -> Result:
+    """Switches off each protection of the agent. One whose absence goes unnoticed is a failure."""
+    ended = subprocess.run([program, "mutants", "--seeds", f"{seed}..{seed}"], stdout=subprocess.PIPE, text=True)
+    failures = dict(re.findall(r"^(\w+) .* (SURVIVED|UNCLEAR)$", ended.stdout, re.MULTILINE))
+    if ended.returncode and not failures:
+        failures["exit_status"] = str(ended.returncode)
+    return Result(failures)
