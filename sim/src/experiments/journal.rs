@@ -110,7 +110,7 @@ impl Journal {
         }
         let mut journal = Self { versions: versions(planned)?, ..Self::default() };
         let whole = text.rfind('\n').map_or(0, |end| end + 1);
-        for (index, line) in text[..whole].lines().enumerate() {
+        for (index, line) in text[..whole].lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
             journal.read(line, path, index + 1)?;
         }
         file.set_len(whole as u64).map_err(io)?;

@@ -154,3 +154,11 @@ fn a_built_in_scenario_may_change_but_its_policy_file_may_not() {
     fs::write(&policy.0, "gossip: {interval: 2s}\n").unwrap();
     assert!(file.open(Existing::Resume, &planned).unwrap_err().contains("has changed since"));
 }
+
+#[test]
+fn blank_lines_are_skipped() {
+    let file = TempFile::new();
+    let planned = two_of_three(&file);
+    fs::write(&file.0, file.text().replace('\n', "\n \n")).unwrap();
+    assert_eq!(file.open(Existing::Resume, &planned).unwrap().finished(&planned[0]), Some(&good(1)));
+}
