@@ -75,8 +75,7 @@ def runs_of(name: str) -> list[Run]:
 
 
 def gate(rotation: int) -> list[Run]:
-    # That scenario alone takes minutes.
-    return SYSTEMS + [run for run in release()[rotation % PARTS :: PARTS] if run.scenario != "mass-outage"]
+    return SYSTEMS + release()[rotation % PARTS :: PARTS]
 
 
 def is_repeated(run: Run) -> bool:
