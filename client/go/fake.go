@@ -23,7 +23,7 @@ func NewFake() *Fake {
 	return &Fake{Client: &Client{agent: agent}, agent: agent}
 }
 
-// OpenBreaker rejects all calls to a service and its instances, with a RetryAfter of 30 seconds.
+// OpenBreaker rejects all calls to a service and its endpoints, with a RetryAfter of 30 seconds.
 func (f *Fake) OpenBreaker(service string) {
 	f.change(service, func(b *fakeBreaker) { b.isOpen = true })
 }

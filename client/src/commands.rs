@@ -21,7 +21,7 @@ pub enum Command {
     Policies,
     /// Answered by a list of [`WorkerUse`](crate::views::WorkerUse): the fullest pools of this host.
     Workers {
-        /// Only of this service and its instances.
+        /// Only of this service and its endpoints.
         service: Option<String>,
     },
     /// Answered by this host's [`Rejections`](crate::views::Rejections).

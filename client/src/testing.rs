@@ -76,7 +76,7 @@ impl FakeAgent {
         blocking::Client::connect_with(self.connector(), &Options::with_deadline(DEADLINE))
     }
 
-    /// Rejects all calls to a service and its instances, with a `retry_after` of 30 seconds.
+    /// Rejects all calls to a service and its endpoints, with a `retry_after` of 30 seconds.
     pub fn open_breaker(&self, service: &str) {
         self.breakers().of(service).is_open = true;
     }

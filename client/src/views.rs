@@ -43,7 +43,7 @@ pub enum ViewRequest {
     },
     /// Answered by a [`HistoryView`].
     History {
-        /// Only this service and its instances.
+        /// Only this service and its endpoints.
         service: Option<String>,
         /// The length of the period, in milliseconds.
         since_ms: u64,
@@ -54,7 +54,7 @@ pub enum ViewRequest {
     FullHistory(HistoryQuery),
     /// Answered by a list of [`HostVerdict`], in order of name.
     Verdicts {
-        /// Only this service and its instances.
+        /// Only this service and its endpoints.
         service: Option<String>,
     },
     /// Answered by a [`HostsView`].

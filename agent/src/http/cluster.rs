@@ -14,7 +14,7 @@ use super::problem::Problem;
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ServicesFilter {
-    /// Only services and instances whose name contains this, in any case.
+    /// Only services and endpoints whose name contains this, in any case.
     #[serde(default)]
     filter: String,
     /// The maximum number of services, 1 to 50000. Default: 100.
@@ -35,7 +35,7 @@ pub(super) struct OneService {
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct HistoryFilter {
-    /// Only this service and its instances.
+    /// Only this service and its endpoints.
     service: Option<String>,
     /// The period in milliseconds. Agents keep five weeks. Default: one week.
     since_ms: Option<u64>,

@@ -162,7 +162,7 @@ impl Scrape {
     fn encode_services(&self, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let mut states = to.encode_descriptor(
             "state",
-            "1 for the breaker's current state, 0 for the others; absent for a retired instance.",
+            "1 for the breaker's current state, 0 for the others; absent for a retired endpoint.",
             None,
             MetricType::Gauge,
         )?;

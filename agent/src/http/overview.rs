@@ -26,7 +26,7 @@ pub(super) struct Overview {
     notices: Vec<Reason>,
     /// The proxies of all hosts, in order of host.
     proxies: Vec<HostProxy>,
-    /// This host's services without retired instances, in order of name.
+    /// This host's services without retired endpoints, in order of name.
     services: Vec<Service>,
     /// The services of all hosts, as `/v1/cluster/services` lists them by default.
     cluster: ServicesView,

@@ -169,7 +169,7 @@ impl<'a> Row<'a> {
         let decisive = by_time.filter(|(at, _)| *at >= from).min_by_key(|(at, _)| *at);
         let Some((_, instance)) = decisive else { return };
         let note =
-            format!("{} of {} {}", troubled.len(), plural(in_use, "instance"), instance.summary.verdict.as_str());
+            format!("{} of {} {}", troubled.len(), plural(in_use, "endpoint"), instance.summary.verdict.as_str());
         if matches!(self.summary.verdict, Verdict::Healthy | Verdict::Degraded) {
             let own = self.since.filter(|_| self.summary.verdict == Verdict::Degraded);
             self.summary = ServiceSummary {

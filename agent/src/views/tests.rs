@@ -197,14 +197,14 @@ fn instances_count_for_their_service_until_they_are_retired() {
         buckets: Some(Buckets::default()),
         ..healthy("db/old")
     };
-    assert_eq!(listed(vec![healthy("db"), reported, open("db/b", 1)])[0], "db down: 1 of 1 instance down");
+    assert_eq!(listed(vec![healthy("db"), reported, open("db/b", 1)])[0], "db down: 1 of 1 endpoint down");
     let wanted = ServiceReport { is_retired: Some(false), ..retired() };
-    assert_eq!(listed(vec![healthy("db"), healthy("db/a"), wanted])[1], "db degraded: 1 of 2 instances down");
+    assert_eq!(listed(vec![healthy("db"), healthy("db/a"), wanted])[1], "db degraded: 1 of 2 endpoints down");
     let one = listed(vec![healthy("db"), healthy("db/a"), open("db/b", 1), retired()]);
-    assert_eq!(one, ["db/b down: probing", "db degraded: 1 of 2 instances down"]);
-    assert_eq!(listed(vec![healthy("db"), open("db/b", 1)])[0], "db down: 1 of 1 instance down");
+    assert_eq!(one, ["db/b down: probing", "db degraded: 1 of 2 endpoints down"]);
+    assert_eq!(listed(vec![healthy("db"), open("db/b", 1)])[0], "db down: 1 of 1 endpoint down");
     let slow = troubled("db/b", State::Closed, Condition::Slow, 1);
-    assert_eq!(listed(vec![healthy("db"), healthy("db/a"), slow])[0], "db degraded: 1 of 2 instances degraded");
+    assert_eq!(listed(vec![healthy("db"), healthy("db/a"), slow])[0], "db degraded: 1 of 2 endpoints degraded");
     let below = troubled("db/a", State::Closed, Condition::AncestorOpen("db".to_owned()), 1);
     assert_eq!(listed(vec![open("db", 1), below]), ["db down: probing"]);
 }

@@ -74,7 +74,7 @@ export class Service {
    * A bare `abort()` does not say whether a timer or a user called it. Inside `call`, it is taken for a deadline if the
    * call has lasted 90 ms and longer than the latest success, and the fallback then runs.
    *
-   * A guard inside `call` for the same service, a parent or an instance shares the permit and the worker. Where the
+   * A guard inside `call` for the same service, a parent or an endpoint shares the permit and the worker. Where the
    * context of `AsyncLocalStorage` is lost, the call counts twice, but the service still recovers.
    */
   guard<T, F = never>(call: (call: Call) => T | PromiseLike<T>, options?: GuardOptions<F>): Promise<T | F> {

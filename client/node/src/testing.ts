@@ -31,7 +31,7 @@ export class FakeClient extends Client {
     return super.service(name);
   }
 
-  /** Rejects all calls to a service and its instances, with a `retryAfterMs` of 30 seconds. */
+  /** Rejects all calls to a service and its endpoints, with a `retryAfterMs` of 30 seconds. */
   openBreaker(service: string): void {
     this.fake.breaker(service).isOpen = true;
     this.fake.announce();

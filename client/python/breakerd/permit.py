@@ -48,7 +48,7 @@ class Permit:
     if the call ran far beyond the baseline. `Rejected` from another service is not counted. A permit dropped without a
     report is released.
 
-    Inside the `with` block, a guard of the same service, a parent or an instance shares this permit.
+    Inside the `with` block, a guard of the same service, a parent or an endpoint shares this permit.
     """
 
     __slots__ = (

@@ -100,7 +100,7 @@ class Service:
 
     Nested guards find each other through `contextvars`, which reach tasks and `asyncio.to_thread`, but not a thread pool
     or a new greenlet. There, a failure still counts once and is logged, but a success counts twice and the call takes two
-    slots of `max_concurrent`. An instance's guard around its parent's then also counts failures twice for the parent.
+    slots of `max_concurrent`. An endpoint's guard around its parent's then also counts failures twice for the parent.
     """
 
     def __init__(self, client: AgentClient, path: str) -> None:
@@ -240,7 +240,7 @@ class Service:
         rejections, cancellations, a generator's items, or gRPC's futures and streams. It cannot withdraw a failure that
         an adapter inside the call has reported. Fallbacks and retries follow its result.
 
-        A guard inside the function, for the same service, a parent or an instance, shares this call's permit.
+        A guard inside the function, for the same service, a parent or an endpoint, shares this call's permit.
         """
         if function is None:
             return functools.partial(self.guard, fallback=fallback, on_failure=on_failure, classify=classify)

@@ -60,7 +60,7 @@ class FakeClient(Client):
         return super().service(checked(path))
 
     def open_breaker(self, service: str) -> None:
-        """Rejects all calls to a service and its instances, with a `retry_after` of 30 seconds."""
+        """Rejects all calls to a service and its endpoints, with a `retry_after` of 30 seconds."""
         self._breakers[checked(service)].is_open = True
         self._events.compare()
 

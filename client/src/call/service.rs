@@ -58,7 +58,7 @@ impl Service {
     /// - A guard in a task that `EnclosingGuards` wraps shares the probe, but counts beside the permit.
     /// - A failure that only the permit reports counts beside the guard's success.
     /// - The permit and the guard each take a worker, and a slot of `max_concurrent`.
-    /// - A permit for an instance around a guard of its parent counts twice for the parent.
+    /// - A permit for an endpoint around a guard of its parent counts twice for the parent.
     #[inline(always)]
     pub fn acquire(&self) -> Acquire<'_> {
         self.acquire_with(AcquireOptions::default())
@@ -74,7 +74,7 @@ impl Service {
     /// timeout, if any, the call is dropped and reported as a timeout. If this future is dropped, for example by an
     /// outer timeout, it reports how long the caller waited.
     ///
-    /// A guard inside `future` for the same service, a parent or an instance shares this call's permit.
+    /// A guard inside `future` for the same service, a parent or an endpoint shares this call's permit.
     ///
     /// # Errors
     /// [`CallError`] says whether the call was refused, took too long, or failed.

@@ -81,7 +81,7 @@ fn setting(GoverningSetting { key, value, source, layer }: &GoverningSetting) ->
     format!("`{key}: {value}` ({source}{layer})")
 }
 
-/// Many instances can be open at once.
+/// Many endpoints can be open at once.
 const ONGOING_MAX: usize = 3;
 
 const NODES_MAX: usize = 5;

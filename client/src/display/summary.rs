@@ -30,7 +30,7 @@ impl<'a> Summary<'a> {
         self.health.as_ref().map(|health| health.verdict)
     }
 
-    /// Whether it is an instance that this host no longer calls.
+    /// Whether it is an endpoint that this host no longer calls.
     #[must_use]
     pub fn is_retired(&self) -> bool {
         self.health.as_ref().is_some_and(|health| health.is_retired)

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Coverage, Traffic, WorkerUse};
 
-/// The calls to one top-level service in the last five minutes, including those to its instances.
+/// The calls to one top-level service in the last five minutes, including those to its endpoints.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct CallsView {
     /// The hosts that it covers.

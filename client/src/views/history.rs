@@ -11,7 +11,7 @@ use crate::wire::{Cost, Figures, IncidentReport, IncidentsPage, STRETCHES, Stret
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HistoryQuery {
-    /// Only this service and its instances.
+    /// Only this service and its endpoints.
     pub service: Option<String>,
     /// The length of the period, in milliseconds.
     pub since_ms: u64,
@@ -46,7 +46,7 @@ pub struct HistoryView {
     pub itemized: Vec<ServiceTotals>,
 }
 
-/// One service and its instances over the period.
+/// One service and its endpoints over the period.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct ServiceTotals {
@@ -98,7 +98,7 @@ pub struct Impact {
     pub saved_us: u64,
 }
 
-/// The impact on one service, without its instances.
+/// The impact on one service, without its endpoints.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct ServiceImpact {
@@ -254,7 +254,7 @@ impl Avoided {
 }
 
 impl ServiceTotals {
-    /// Earlier releases list the impact of a service and of each instance separately.
+    /// Earlier releases list the impact of a service and of each endpoint separately.
     #[must_use]
     pub fn of_earlier_release(service: &str, figures: Figures, impacts: &[ServiceImpact]) -> Self {
         let parts = impacts.iter().filter(|part| is_within(&part.service, service));

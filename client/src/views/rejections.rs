@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What one host knows about the rejections of a service, its instances and its ancestors.
+/// What one host knows about the rejections of a service, its endpoints and its ancestors.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct Rejections {

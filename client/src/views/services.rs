@@ -21,7 +21,7 @@ pub struct ServicesView {
     pub counts: VerdictCounts,
     /// The number of services that match the filter, regardless of the limit.
     pub matching: u64,
-    /// The most urgent first. Healthy instances are listed only if they match a filter.
+    /// The most urgent first. Healthy endpoints are listed only if they match a filter.
     pub services: Vec<ServiceSummary>,
 }
 
@@ -32,7 +32,7 @@ pub struct ServicesView {
 pub enum Verdict {
     /// The breaker is open on most of the hosts that call it, or no call succeeds.
     Down,
-    /// Many calls fail or are slow, or it is down for only some hosts or instances.
+    /// Many calls fail or are slow, or it is down for only some hosts or endpoints.
     Degraded,
     /// Traffic is ramping up.
     Recovering,
@@ -76,7 +76,7 @@ pub struct ServiceSummary {
     pub cause: Option<String>,
     /// Whether it is getting better, such as `45% of calls allowed`.
     pub progress: Option<String>,
-    /// Whether it is an instance that had trouble, and that is no longer called. Its verdict is then `healthy`.
+    /// Whether it is an endpoint that had trouble, and that is no longer called. Its verdict is then `healthy`.
     #[serde(default)]
     pub is_retired: bool,
     /// Whether an affected host only records what it would have rejected.
@@ -87,7 +87,7 @@ pub struct ServiceSummary {
     pub affected: u64,
     /// The first few of them.
     pub affected_hosts: Vec<String>,
-    /// Its current traffic, including that of its instances.
+    /// Its current traffic, including that of its endpoints.
     pub rates: Rates,
     /// Its traffic over time.
     pub traffic: Traffic,
@@ -107,7 +107,7 @@ pub struct HostVerdict {
     pub cause: Option<String>,
     /// Whether it is getting better, such as `45% of calls allowed`.
     pub progress: Option<String>,
-    /// Whether it is an instance that had trouble, and that is no longer called.
+    /// Whether it is an endpoint that had trouble, and that is no longer called.
     #[serde(default)]
     pub is_retired: bool,
 }
@@ -181,7 +181,7 @@ pub struct ServiceView {
     pub latency: Option<Quantiles>,
     /// The hosts that track it, affected ones first.
     pub hosts: Vec<HostLane>,
-    /// Its instances, the most urgent first. At most about a hundred of each host are included.
+    /// Its endpoints, the most urgent first. At most about a hundred of each host are included.
     pub instances: Vec<ServiceSummary>,
     /// The services that call it and have named themselves.
     pub callers: Vec<Caller>,
@@ -278,7 +278,7 @@ pub struct HostSummary {
     pub version: Option<String>,
     /// The milliseconds since its agent started.
     pub up_ms: Option<u64>,
-    /// The number of services and instances that it tracks.
+    /// The number of services and endpoints that it tracks.
     pub services: Option<u64>,
     /// The traffic of all of them.
     pub rates: Option<Rates>,

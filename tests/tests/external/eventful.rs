@@ -73,7 +73,7 @@ fn play(observer: &Agent, caller: &Agent, faults: &Faults) {
     let events: [&dyn Fn(); 6] = [
         &|| fail("pay", 10, CallReport::failure("http_503"), "pay", Verdict::Down, "HTTP 503; probes are failing"),
         &|| fail("search", 3, CallReport::of(Outcome::Throttled), "search", Verdict::Degraded, "throttled calls"),
-        &|| fail("db/b", 10, CallReport::of(Outcome::Timeout), "db", Verdict::Degraded, "timeouts; 1 of 2 instances"),
+        &|| fail("db/b", 10, CallReport::of(Outcome::Timeout), "db", Verdict::Degraded, "timeouts; 1 of 2 endpoints"),
         &|| fail("ads", 10, CallReport::failure("connect"), "ads", Verdict::Down, "calls; probes are failing"),
         &|| command(&["drill", "pay", "--hosts", "100%", "--for", "3s"], "drill: 100% of calls fail"),
         &|| command(&["force-open", "pay", "--cluster", "--for", "3s", "--reason", "audit"], "audit"),

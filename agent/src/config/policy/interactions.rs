@@ -73,7 +73,7 @@ impl Interactions<'_> {
             ),
             (
                 written_key(&layer.detection, &["detection"]).filter(|_| layer.is_adaptive()),
-                "replaces failure_threshold and error_rate once a baseline is learned, unless the service has instances",
+                "replaces failure_threshold and error_rate once a baseline is learned, unless the service has endpoints",
             ),
             (written_key(&layer.permits, &["half_open", "permits"]), "replaces success_threshold"),
             (shadow.filter(|_| policy.max_concurrent.is_some()), "is 0%, so max_concurrent rejects no calls"),

@@ -58,7 +58,7 @@ function draw(view) {
   fillTable("lanes", ["Host", "State", period, ...RATE_TITLES], view.hosts.map((host) => laneRow(host, coverage.at_ms)));
   drawRejections(view);
   byId("instances-section").hidden = instances.length === 0;
-  drawRows("instances", "Instance", instances);
+  drawRows("instances", "Endpoint", instances);
   const callers = view.callers.map(({ service, hosts, last_call_ms }) =>
     element("li", serviceLink(service), ` on ${plural(hosts, "host")}`, last_call_ms >= 2000 && `, last call ${duration(last_call_ms)} ago`),
   );

@@ -84,7 +84,7 @@ fn one(view: &ServiceView, screen: Screen) -> String {
         text.extend(["\n".to_owned(), hosts(&view.hosts).render(screen)]);
     }
     if !view.instances.is_empty() {
-        text.extend(["\n".to_owned(), table("INSTANCE", &view.instances).render(screen)]);
+        text.extend(["\n".to_owned(), table("ENDPOINT", &view.instances).render(screen)]);
     }
     text
 }

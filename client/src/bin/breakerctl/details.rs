@@ -25,7 +25,7 @@ impl StatusView {
         self.status.summary(service, &self.passwd)
     }
 
-    /// The services to list: this host's own without retired instances, and those that are down on other hosts.
+    /// The services to list: this host's own without retired endpoints, and those that are down on other hosts.
     pub(crate) fn listed(&self) -> impl Iterator<Item = &ServiceStatus> {
         let is_listed = |service: &&ServiceStatus| {
             let summary = self.summary(service);

@@ -50,7 +50,7 @@ fn render(service: Option<&str>, view: &HistoryView, now: SystemTime, screen: Sc
     let notes = [
         Some(format!("This covers {}.", scope(service, view))),
         (view.incidents.len() >= INCIDENTS_LISTED)
-            .then(|| format!("The list is limited to {INCIDENTS_LISTED}. Name a service or instance to see its own.")),
+            .then(|| format!("The list is limited to {INCIDENTS_LISTED}. Name a service or endpoint to see its own.")),
         avoided_note(view.incidents.iter().map(|summary| Avoided::of(summary.report.cost))),
     ];
     std::iter::once(table.render(screen)).chain(notes.iter().flatten().map(|note| screen.sentence(note))).collect()

@@ -29,7 +29,7 @@ pub(crate) fn render(seen: &StatusView, peers: WithPeers, screen: Screen) -> Str
     text.push_str(&services(seen, &listed).render(screen));
     let retired = seen.status.page.services.iter().filter(|service| seen.summary(service).is_retired()).count();
     if retired > 0 && peers == WithPeers::No {
-        text.push_str(&screen.sentence(&format!("Not listed: {}.", plural(retired as u64, "retired instance"))));
+        text.push_str(&screen.sentence(&format!("Not listed: {}.", plural(retired as u64, "retired endpoint"))));
     }
     let busy = seen.status.workers.iter().filter(|pool| pool.held_percent() >= 50);
     text.extend(busy.map(|pool| screen.sentence(&pool.to_string())));

@@ -37,7 +37,7 @@ pub(super) struct ShadowRow {
     is_waiting_known: bool,
 }
 
-/// The total, then each service or instance with such calls, those that would lose the most first.
+/// The total, then each service or endpoint with such calls, those that would lose the most first.
 pub(super) fn rows(service: Option<&str>, total: Impact, view: &HistoryView, cost: Option<Money>) -> Vec<ShadowRow> {
     let mut parts: BTreeMap<&str, (Impact, u64)> =
         view.services.iter().map(|of| (of.service.as_str(), (of.impact, 0))).collect();

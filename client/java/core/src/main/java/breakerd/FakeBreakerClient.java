@@ -26,7 +26,7 @@ public final class FakeBreakerClient extends BreakerClient {
     return super.service(ServiceNames.require(name));
   }
 
-  /** Rejects all calls to a service and its instances, with a {@code retryAfter} of 30 seconds. */
+  /** Rejects all calls to a service and its endpoints, with a {@code retryAfter} of 30 seconds. */
   public void openBreaker(String service) {
     fake.breaker(service).isOpen = true;
     fake.announce();
