@@ -49,11 +49,12 @@ def wait_for(what: str, look: Callable[[], T | None]) -> T:
 class Agent:
     """A breakerd in a directory of its own."""
 
-    def __init__(self, policy: str = "") -> None:
+    def __init__(self, policy: str = "", *, config: str = "") -> None:
+        """Adds the keys of `policy` to a configuration for tests, unless `config` replaces it."""
         self.folder = Path(tempfile.mkdtemp(prefix="brk-py-"))
         self.socket = self.folder / "a.sock"
         # A window that holds whatever a test does, on however busy a machine.
-        config = "drills: on\ncircuit_breaker: {backoff: {jitter: none}, sliding_window: {size: 10m}, " + policy + "}"
+        config = config or "drills: on\ncircuit_breaker: {backoff: {jitter: none}, sliding_window: {size: 10m}, " + policy + "}"
         (self.folder / "config.yaml").write_text(config)
         self.start()
 
