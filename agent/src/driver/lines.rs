@@ -268,10 +268,18 @@ impl Driver {
         }
     }
 
-    /// A query finds no reason if the next call would be within the share.
+    /// A query finds no reason if the next call would be within the share. During a ramp it may find a limit, which is
+    /// not why a client rejects the calls outside the share.
     fn reason_to_reject(&self, turn: Turn, service: &str, outlook: &Outlook) -> Reason {
         match self.engine.registry.query(turn.now, turn.asker.caller(), service, &*self.engine.config) {
-            Ok(Err(rejected)) => answers::rejection(turn.now, self.engine.services(), &rejected).reason,
+            Ok(Err(rejected)) if outlook.state != StateKind::Ramping => {
+                answers::rejection(turn.now, self.engine.services(), &rejected).reason
+            }
+            // The breaker's own reason says only why the probes began.
+            _ if outlook.state == StateKind::HalfOpen && outlook.share < Rate::ALL => Reason {
+                code: "not_our_probe".to_owned(),
+                text: "the breaker is half-open; only probes are allowed".to_owned(),
+            },
             _ => {
                 let breaker = self.engine.services().view(outlook.by.as_str()).map(|view| &view.breaker);
                 let reason = match outlook.state {

@@ -68,6 +68,19 @@ fn an_invalid_name_costs_only_its_own_lines() {
     assert_eq!(stand.driver.engine.services().view(S).unwrap().breaker.tally(stand.now).counts().total, 7);
 }
 
+#[test]
+fn a_partly_enforced_half_open_breaker_publishes_a_rejection_code() {
+    let mut stand = Stand::with(
+        "circuit_breaker: {enforce: 10%, failure_threshold: 1, success_threshold: 1, recovery_timeout: 1s}",
+    );
+    let client = stand.connect(Some(USER));
+    stand.lines(&client, &["watch payments", "report payments  failure"], false);
+    stand.pass(2 * SECOND);
+    let replies = stand.lines(&client, &["acquire payments 0"; 4], false);
+    let decision = replies.iter().find(|fields| fields[0] == "decision").unwrap();
+    assert_eq!([3, 9, 10].map(|field| &decision[field]), ["900000", "half_open", "not_our_probe"]);
+}
+
 const CACHED: &str = "services: {payments: {circuit_breaker: {fallback: {strategy: cached_response, max_age: 2s}}}}";
 
 #[test]
