@@ -79,8 +79,8 @@ func (l *link) acquire(ctx context.Context, service *Service, sampled int64, int
 // decide gets the breaker's decision on a call that has a worker.
 func (l *link) decide(ctx context.Context, t *tally, sampled int64, into *grant) error {
 	if d := t.decision.Load(); d != nil && sampled == 0 {
-		isSelected, mustAsk := d.share == allCalls, false
-		if !isSelected {
+		isSelected, mustAsk := d.share == allCalls, d.share == 0 && d.claimRetry()
+		if !isSelected && !mustAsk {
 			isSelected, mustAsk = t.selects(d.share)
 		}
 		switch {

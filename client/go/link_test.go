@@ -2,6 +2,7 @@ package breakerd
 
 import (
 	"context"
+	"errors"
 	"io"
 	"strings"
 	"sync"
@@ -40,6 +41,21 @@ func TestSuccessesAreCountedWhileDecisionsChange(t *testing.T) {
 	lines := strings.Split(string(batch), "\n")
 	if outcomes != 20_001 || !strings.HasPrefix(lines[0], "used\tpay\t20001\t0\t0\t") || !strings.HasPrefix(lines[len(lines)-2], "report") {
 		t.Error(outcomes, "outcomes in", lines)
+	}
+}
+
+func TestFirstCallAfterRetryHintAsksAgent(t *testing.T) {
+	l, pay := unconnected()
+	l.problem = notResponding
+	l.receive(strings.Split("decision pay d1 0  0 none 0 pay open failure_rate own 120000000 down", " "))
+	for minutes, code := range []string{"failure_rate", "failure_rate", "unconfirmed", "failure_rate"} {
+		_, err := Do(context.Background(), pay, func(context.Context) (int, error) { return 0, nil })
+		left := time.Duration(max(2-minutes, 0)) * time.Minute
+		var rejected *RejectedError
+		if !errors.As(err, &rejected) || rejected.Code != code || rejected.RetryAfter.Round(time.Minute) != left {
+			t.Fatalf("after %d minutes: %#v", minutes, err)
+		}
+		l.tallyOf(pay).decision.Load().received -= time.Minute
 	}
 }
 

@@ -43,6 +43,7 @@ type decision struct {
 	rejection RejectedError
 	received  time.Duration
 	successes atomic.Int64 // Untimed ones, which the tally has not collected yet.
+	isRetried atomic.Bool  // Whether a call has asked the agent after the retry time.
 }
 
 // fields are the values of a line from the agent.
@@ -82,6 +83,12 @@ func (f fields) decision(of *tally) *decision {
 
 func (f fields) fallback() fallbackRule {
 	return fallbackRule{strategy: f.text(2), ageMax: f.duration(3), entriesMax: f.number(4), bytesMax: f.number(5), json: f.text(6)}
+}
+
+// claimRetry returns whether this is the first call after the retry time. The next decision arrives slightly later.
+func (d *decision) claimRetry() bool {
+	wait := d.rejection.RetryAfter
+	return wait > 0 && now()-d.received >= wait && !d.isRetried.Swap(true)
 }
 
 // reject returns the error for a call that the decision does not allow.

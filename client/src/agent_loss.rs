@@ -76,7 +76,9 @@ impl LastRejection {
 
     fn known_within(&self, now: Instant, ttl: Duration) -> Option<Rejected> {
         let last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        last.as_ref().filter(|(at, _)| now.saturating_duration_since(*at) < ttl).map(|(_, rejected)| rejected.clone())
+        let (at, rejected) = last.as_ref()?;
+        let age = now.saturating_duration_since(*at);
+        (age < ttl).then(|| rejected.repeated_after(age))
     }
 }
 
@@ -127,7 +129,7 @@ const EVERY_SECONDS: u64 = 60;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::{Failure, Word};
+    use crate::wire::{Evidence, Failure, Reason, Rejection, State, Word};
 
     #[test]
     fn a_client_refuses_only_as_it_was_told_to() {
@@ -145,6 +147,25 @@ mod tests {
         assert!(!refuses(OnAgentLoss::LastKnown(ttl), ttl, &gone));
         last.granted();
         assert!(!refuses(OnAgentLoss::LastKnown(ttl), Duration::ZERO, &gone));
+    }
+
+    #[test]
+    fn a_repeated_rejection_keeps_its_code_and_counts_down() {
+        let (now, last) = (Instant::now(), LastRejection::default());
+        let rejection = Rejection {
+            service: "payments".into(),
+            state: State::Open,
+            reason: Reason { code: "failure_rate".into(), text: String::new() },
+            evidence: Evidence::Own,
+            retry_after_ms: Some(5_000),
+            number: None,
+            judged: None,
+        };
+        last.refused(now, Rejected::with_reason(rejection));
+        for (age, left) in [(0, 5), (2, 3), (9, 0)] {
+            let rejected = last.known_within(now + Duration::from_secs(age), Duration::MAX).unwrap();
+            assert_eq!((&*rejected.code(), rejected.retry_after()), ("failure_rate", Some(Duration::from_secs(left))));
+        }
     }
 
     #[test]

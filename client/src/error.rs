@@ -7,6 +7,7 @@ pub(crate) mod as_error;
 pub(crate) mod cold_box;
 pub(crate) mod reasons;
 
+use std::borrow::Cow;
 use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -53,8 +54,10 @@ pub struct Rejected {
     details: ColdBox<Details>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Details {
+    /// Whether the page requires a permit, and the agent did not answer in time.
+    is_unconfirmed: bool,
     by: Option<RejectedBy>,
     source: Option<ClientError>,
 }
@@ -227,19 +230,55 @@ impl Rejected {
         Self::by(RejectedBy::Saturated(most))
     }
 
+    /// Marks a rejection from the page as due to a late answer.
+    pub(crate) fn unconfirmed(self) -> Self {
+        Self { details: ColdBox::new(Details { is_unconfirmed: true, ..Details::default() }), ..self }
+    }
+
+    /// Returns this rejection for a later call, with the wait that is left.
+    pub(crate) fn repeated_after(&self, age: Duration) -> Self {
+        let Some(rejection) = self.rejection() else { return self.clone() };
+        let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
+        let retry_after_ms = rejection.retry_after_ms.map(|wait| wait.saturating_sub(age_ms));
+        Self::with_reason(Rejection { retry_after_ms, ..rejection.clone() })
+    }
+
     fn by(by: RejectedBy) -> Self {
-        Self { word: Word::NOBODY, until: 0, details: ColdBox::new(Details { by: Some(by), source: None }) }
+        Self { word: Word::NOBODY, until: 0, details: ColdBox::new(Details { by: Some(by), ..Details::default() }) }
     }
 
     /// Adds the client's own error for a failure to connect, so that its handlers and retry rules apply.
     #[cfg(feature = "tower")]
     pub(crate) fn with_source(self, source: impl std::error::Error + Send + Sync + 'static) -> Self {
         let source = Some(ClientError(AssertUnwindSafe(Arc::new(source))));
-        Self { details: ColdBox::new(Details { by: self.rejected_by().cloned(), source }), ..self }
+        Self { details: ColdBox::new(Details { source, ..self.details.get().cloned().unwrap_or_default() }), ..self }
     }
 
     fn rejected_by(&self) -> Option<&RejectedBy> {
         self.details.get()?.by.as_ref()
+    }
+
+    fn is_unconfirmed(&self) -> bool {
+        self.details.get().is_some_and(|details| details.is_unconfirmed)
+    }
+
+    /// Returns the reason's code, such as `failure_rate`. The cause of a trip arrives in the background, and until then
+    /// the code is `breaker_open`.
+    #[must_use]
+    pub fn code(&self) -> Cow<'_, str> {
+        Cow::Borrowed(match self.rejected_by() {
+            Some(RejectedBy::Breaker(rejection)) => &rejection.reason.code,
+            Some(RejectedBy::NoAgent(_)) => "no_agent",
+            Some(RejectedBy::Saturated(_)) => "max_concurrent",
+            None if self.is_unconfirmed() => "unconfirmed",
+            None => match (self.state(), reasons::of(self.word)) {
+                (State::Ramping, _) => "ramping",
+                (State::ForcedOpen, _) => "operator",
+                (_, Some(known)) => return Cow::Owned(known.reason.code.clone()),
+                (State::HalfOpen, None) => "not_our_probe",
+                (_, None) => "breaker_open",
+            },
+        })
     }
 
     /// Returns whether a concurrency limit of this process or host refused the call. That says nothing about the
@@ -313,12 +352,12 @@ impl std::fmt::Display for Rejected {
             Some(RejectedBy::Saturated(most)) => {
                 return write!(f, "the call is rejected: the limit on calls in flight ({most}) is reached");
             }
-            None if self.state() == State::Closed => {
+            None if self.is_unconfirmed() => {
                 return f.write_str("the call is rejected: the agent did not confirm a slot for the call in time");
             }
             None => {
                 if let Some(why) = reasons::of(self.word) {
-                    return f.write_str(&why);
+                    return write!(f, "{why}");
                 }
             }
         }

@@ -151,7 +151,7 @@ export class Link implements Agent, Listener, Outbox {
     const { decision } = tally;
     if (decision && sampled === 0) {
       sampled = decision.terms.share;
-      if (sampled < ALL_CALLS && !tally.selects(sampled)) {
+      if (sampled < ALL_CALLS && !tally.selects(sampled) && !(sampled === 0 && decision.claimRetry())) {
         tally.changing().rejected++;
         throw new RejectedError(decision.rejection());
       }

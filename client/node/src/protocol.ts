@@ -33,6 +33,8 @@ export interface Decision {
   /** Whether it allows all calls without a permit or a timeout. */
   readonly isPlain: boolean;
   rejection(): Rejection;
+  /** Whether this is the first call after the retry time. The next decision arrives slightly later. */
+  claimRetry(): boolean;
 }
 
 /** The values of a line from the agent. */
@@ -74,10 +76,17 @@ export function parseRejection(
 export function parseDecision(fields: Fields): Decision {
   const received = performance.now();
   const rejection = (): Rejection => parseRejection(fields.slice(8), performance.now() - received);
+  let retryAt = fields[12] ? received + parseMs(fields[12]) : Infinity;
+  const claimRetry = (): boolean => {
+    // The caller's timer can fire up to a millisecond early.
+    if (performance.now() + 1 < retryAt) return false;
+    retryAt = Infinity;
+    return true;
+  };
   const state = (fields[9] ?? "unknown") as State;
   const terms = parseTerms(fields);
   const isPlain = terms.share === ALL_CALLS && fields[6] === "none" && !terms.timeoutMs;
-  return { state, isPlain, terms, permits: fields[6] ?? "", timesAll: fields[7] === "1", rejection };
+  return { state, isPlain, terms, permits: fields[6] ?? "", timesAll: fields[7] === "1", rejection, claimRetry };
 }
 
 export function parseRule([, , strategy = "off", age, entries = "", bytes = "", json = ""]: Fields): Rule {

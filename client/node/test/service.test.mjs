@@ -171,3 +171,19 @@ test("a busy service does not take the context from another service's call", asy
   await outer;
   assert.equal(fake.outcomes("slow").length, 1);
 });
+
+test("the retry hint counts down, and the first call after it asks the agent", async (context) => {
+  const { client, pay, send, verbs } = await startAgent(context);
+  let now = Math.ceil(performance.now());
+  context.mock.method(performance, "now", () => now);
+  verbs.acquire = () => send("rejected\t0\tpay\thalf_open\tprobes_out\town\t\tprobing");
+  send("decision\tpay\tf\t0\t\t0\tnone\t0\tpay\topen\tfailure_rate\town\t500000\tdown");
+  await client.flush();
+  // The first call after a permit always asks.
+  await assert.rejects(pay.guard(Date));
+  now += 200;
+  await assert.rejects(pay.guard(Date), { code: "failure_rate", retryAfterMs: 300 });
+  now += 300;
+  await assert.rejects(pay.guard(Date), { code: "probes_out" });
+  await assert.rejects(pay.guard(Date), { code: "failure_rate", retryAfterMs: 0 });
+});

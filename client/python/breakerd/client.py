@@ -392,7 +392,7 @@ class Client:
         word = slot and slot.live_word()
         if slot and word and (purpose_of(slot.words, word) not in (None, TRACKING) or not word & SHARE):
             self._count(late=1, rejected=service.placed is None)
-            raise service.refusal_without_permit(slot.words, word)
+            raise service.unconfirmed_rejection(word)
         if self._local and isinstance(trouble, OSError) and not word:
             return self._decide_locally(self._local, service, trouble)
         self._go_unguarded(service, trouble)

@@ -17,7 +17,7 @@ class Rejected(Exception):
         self.reason = reason  # Human-readable.
         self.evidence = evidence  # One of EVIDENCE: the calls or the override behind the decision.
         self.retry_after = retry_after  # Seconds from now; None if unknown.
-        self.code = code  # Identifies the reason, such as `failure_rate` or `local_breaker`; None if unknown.
+        self.code = code  # Identifies the reason, such as `failure_rate` or `local_breaker`. The library always sets it.
         self.is_drill = False  # Whether a drill rejected the call, to test how this program reacts.
 
     def __str__(self) -> str:
@@ -27,6 +27,8 @@ class Rejected(Exception):
 # Indexed as in the protocol and on the page. The last entry treats a newer agent's unknown state as open.
 STATES = ("closed", "open", "half_open", "forced_open", "disabled", "metrics_only", "ramping", "open")
 EVIDENCE = ("own", "operator", "cluster", "hearsay")
+# The codes that follow from a state alone, for when the agent has not given a more specific one.
+CODE_BY_STATE = {"half_open": "not_our_probe", "forced_open": "operator", "ramping": "ramping"}
 WHOSE = {
     "own": "calls on this host",
     "operator": "an operator",

@@ -40,7 +40,7 @@ from .page import (
 from .permit import Permit, enclosing, set_enclosing
 from .pool import Account, Worker
 from .proxy import GeneratorFunction
-from .rejected import EVIDENCE, STATES, WHOSE, Rejected
+from .rejected import CODE_BY_STATE, EVIDENCE, STATES, WHOSE, Rejected
 from .results import SUCCESS
 from .retries import Retries
 from .scopes import CacheScope
@@ -124,6 +124,8 @@ class Service:
         self._probe_turn = threading.Lock()
         # Whether a probe of this process has ended since the agent was last asked. The page may not show that yet.
         self._has_ended_probe = False
+        # The last retry time on the page after which a call has asked the agent.
+        self._claimed_until = 0
         # Whether guards run inside its permits from `acquire`, which the fast path does not record.
         self._has_inner_guards = False
         self._forget_pool()
@@ -469,15 +471,12 @@ class Service:
         word = self._word()
         return word is not None and STATES[word >> STATE_AT & 7] in ("half_open", "ramping")
 
-    def refusal_without_permit(self, words: memoryview, word: int) -> Rejected:
-        """Builds the exception for a call that needs a permit and cannot get one."""
+    def unconfirmed_rejection(self, word: int) -> Rejected:
+        """Builds the exception for a call whose request for a permit was not answered in time."""
         tally = self.placed
         if tally is not None:
             tally.refused.append(None)
         state, evidence = STATES[word >> STATE_AT & 7], EVIDENCE[word >> EVIDENCE_AT & 3]
-        if purpose_of(words, word) == PROBE:
-            reason = "the breaker is half-open; only probes are allowed"
-            return self._known_refusal(word, None) or Rejected(self.path, "half_open", reason, evidence, None)
         reason = "the agent did not confirm a slot for the call in time"
         return Rejected(self.path, state, reason, evidence, None, code="unconfirmed")
 
@@ -557,7 +556,7 @@ class Service:
             local.note_agent_state(self.path, STATES[word >> STATE_AT & 7])
         share = word & SHARE
         is_in_share = share == ALL_PPM or (share > 0 and tally.draws(share))
-        if not is_in_share and (share or not self._has_ended_probe):
+        if not is_in_share and (share or not (self._has_ended_probe or self._claim_retry(tally, word))):
             tally.refused.append(None)
             raise self._refusal(tally, word)
         if word & PERMIT or is_counted or not is_in_share:
@@ -568,13 +567,23 @@ class Service:
         turn.begun.append(None)
         return turn.permit(turn.moment, monotonic_ns())
 
+    def _claim_retry(self, tally: Tally, word: int) -> bool:
+        """Returns whether this is the first call after the retry time. The agent updates the page slightly later."""
+        until: int = tally.words[tally.index + 1]
+        if until == self._claimed_until or seconds_until(tally.words, tally.index) != 0:
+            # The agent may have just cleared the time.
+            return bool(tally.words[tally.index] != word)
+        self._claimed_until = until
+        return True
+
     def _ask_in_turn(self, tally: Tally, word: int, pick: int) -> Permit:
         """Asks the agent, unless it is for a probe that another call is asking for."""
         if purpose_of(tally.words, word) != PROBE:
             return self._ask(pick)
         turn = self._probe_turn
         if not turn.acquire(blocking=False):
-            raise self.refusal_without_permit(tally.words, word)
+            tally.refused.append(None)
+            raise self._known_refusal(word, None) or self._refusal_by_state(word, None)
         try:
             return self._ask(pick)
         finally:
@@ -612,17 +621,21 @@ class Service:
         if (now := monotonic_ns()) >= self._reason_due:
             self._reason_due = now + REASON_LASTS_NS
             self._client.ask_why(self, tally, functools.partial(self._take_reason, decision))
-        if known := self._known_refusal(word, retry_after):
-            return known
-        state, evidence = STATES[decision & 7], EVIDENCE[word >> EVIDENCE_AT & 3]
+        return self._known_refusal(word, retry_after) or self._refusal_by_state(word, retry_after)
+
+    def _refusal_by_state(self, word: int, retry_after: float | None) -> Rejected:
+        state, evidence = STATES[word >> STATE_AT & 7], EVIDENCE[word >> EVIDENCE_AT & 3]
         reason = f"the breaker is {state.replace('_', '-')} (source: {WHOSE[evidence]})"
-        return Rejected(self.path, state, reason, evidence, retry_after)
+        return Rejected(self.path, state, reason, evidence, retry_after, code=CODE_BY_STATE.get(state, "breaker_open"))
 
     def _known_refusal(self, word: int, retry_after: float | None) -> Rejected | None:
         decision, told = self._reason
         if told is None or decision != word >> STATE_AT:
             return None
         path, state, code, reason, evidence, _, _, _ = told
+        if STATES[decision & 7] == "ramping" and code != "ramping":
+            # The agent has named a limit on the calls within the share, but this call is outside it.
+            return None
         return Rejected(path, STATES[state], reason, EVIDENCE[evidence], retry_after, code=code)
 
     def _take_reason(self, decision: int, rejection: Answer) -> None:

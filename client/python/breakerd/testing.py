@@ -99,7 +99,7 @@ class FakeClient(Client):
                 if breaker.is_open and covers(name, service.path):
                     called.rejections += 1
                     self._count(rejected=1)
-                    raise Rejected(name, "open", "opened by the test", "own", 30.0)
+                    raise Rejected(name, "open", "opened by the test", "own", 30.0, code="test")
         self._count(granted=1)
         return Permit(functools.partial(self._record, called), monotonic_ns(), target=service)
 

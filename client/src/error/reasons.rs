@@ -11,23 +11,22 @@ use crate::wire::{Rejection, Word};
 
 /// Reasons by stay. The cache is global because a rejection does not know its client. The stays of two agents collide
 /// with a chance of one in millions.
-static KNOWN: Mutex<VecDeque<(u64, Arc<str>)>> = Mutex::new(VecDeque::new());
+static KNOWN: Mutex<VecDeque<(u64, Arc<Rejection>)>> = Mutex::new(VecDeque::new());
 
 /// Stores the reason for a decision.
 pub(crate) fn learn(word: Word, rejection: &Rejection) {
-    let text = rejection.to_string();
     let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
     known.retain(|(stay, _)| *stay != word.stay());
     if known.len() >= KNOWN_MAX {
         known.pop_front();
     }
-    known.push_back((word.stay(), text.into()));
+    known.push_back((word.stay(), Arc::new(rejection.clone())));
 }
 
 /// Returns the reason for a decision, if it has arrived.
-pub(crate) fn of(word: Word) -> Option<Arc<str>> {
+pub(crate) fn of(word: Word) -> Option<Arc<Rejection>> {
     let known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
-    known.iter().rev().find(|(stay, _)| *stay == word.stay()).map(|(_, text)| Arc::clone(text))
+    known.iter().rev().find(|(stay, _)| *stay == word.stay()).map(|(_, rejection)| Arc::clone(rejection))
 }
 
 /// The cache's limit: more services than are ever refused at once, and a few hundred kilobytes.
@@ -36,7 +35,8 @@ const KNOWN_MAX: usize = 1_024;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::{Evidence, Reason, State};
+    use crate::error::{AskError, Rejected};
+    use crate::wire::{Decision, Evidence, Permits, Reason, Retry, State};
 
     #[test]
     fn a_reason_is_known_until_too_many_others_are() {
@@ -53,10 +53,34 @@ mod tests {
         assert_eq!(of(word(1)), None);
         learn(word(1), &why("first"));
         learn(word(1), &why("10 failures in a row"));
-        assert_eq!(of(Word(1 << 27)).as_deref(), Some("calls to payments are rejected: 10 failures in a row"));
+        assert_eq!(of(Word(1 << 27)).as_deref(), Some(&why("10 failures in a row")));
         (2..KNOWN_MAX as u64 + 1).for_each(|stay| learn(word(stay), &why("another")));
         assert!(of(word(1)).is_some());
         learn(word(KNOWN_MAX as u64 + 1), &why("one more"));
         assert_eq!(of(word(1)), None);
+
+        learn(rejecting(1, State::Open), &why("the cause"));
+        assert_eq!(Rejected::by_page(rejecting(1, State::Open), 0).code(), "failure_rate");
+    }
+
+    #[test]
+    fn a_rejection_has_a_code_without_a_reason_from_the_agent() {
+        for (state, code) in [
+            (State::Open, "breaker_open"),
+            (State::ForcedOpen, "operator"),
+            (State::HalfOpen, "not_our_probe"),
+            (State::Ramping, "ramping"),
+        ] {
+            let rejected = Rejected::by_page(rejecting(2, state), 0);
+            assert_eq!(rejected.code(), code);
+            assert_eq!(rejected.unconfirmed().code(), "unconfirmed");
+        }
+        assert_eq!(Rejected::saturated(1).code(), "max_concurrent");
+        assert_eq!(Rejected::without_agent(AskError::QueueFull).code(), "no_agent");
+    }
+
+    fn rejecting(tenant: u32, state: State) -> Word {
+        let (permits, retry, evidence) = (Permits::Needless, Retry::No, Evidence::Own);
+        Word::new(&Decision { share_ppm: 0, permits, retry, state, evidence, generation: 0, tenant })
     }
 }

@@ -35,7 +35,7 @@ use crate::local_breaker::LocalState;
 use crate::options::MeasuredBy;
 use crate::wire::{
     BatchEntry, CALL_US_MAX, CALLS_IN_FLIGHT_MAX, CallReport, FallbackUse, Located, Pick, Purpose, Request, SLOTS_MAX,
-    State, TENANT_MAX, Word,
+    State, TENANT_MAX, Word, page_nanos,
 };
 
 /// The state shared by all handles of one service.
@@ -74,6 +74,8 @@ pub(crate) struct ServiceEntry {
     located_on: AtomicU64,
     /// The running sum of shares, in parts per million.
     drawn: AtomicU64,
+    /// The last retry time on the page after which a call has asked the agent.
+    claimed_until: AtomicU64,
     stripes: Stripes,
     /// The sums already reported to the agent.
     reported: Mutex<Sums>,
@@ -139,6 +141,7 @@ impl ServiceEntry {
             asked_on: AtomicU64::new(0),
             located_on: AtomicU64::new(0),
             drawn: AtomicU64::new(0),
+            claimed_until: AtomicU64::new(0),
             stripes: Stripes::default(),
             reported: Mutex::default(),
             budget: RetryBudget::default(),
@@ -280,10 +283,19 @@ impl ServiceEntry {
 
     #[inline(always)]
     fn refuse(&self, word: Word, ticket: u64) -> PageDecision {
+        // The time is read after the decision, so it belongs to that decision or a later one.
+        let until = self.until(ticket).1;
+        if word.lets_none_go() && until != 0 && self.claim_retry(until) {
+            return PageDecision::Ask(Pick::Agent);
+        }
         let here = self.stripes.here();
         here.add(&here.stripe.rejected, 1);
-        // The time is read after the decision, so it belongs to that decision or a later one.
-        PageDecision::Refuse { word, until: self.until(ticket).1 }
+        PageDecision::Refuse { word, until }
+    }
+
+    /// Returns whether this is the first call after the retry time. The agent updates the page slightly later.
+    fn claim_retry(&self, until: u64) -> bool {
+        until <= page_nanos() && self.claimed_until.swap(until, Ordering::Relaxed) != until
     }
 
     /// Counts a call that is refused under this decision because it cannot get a permit, and returns its rejection.

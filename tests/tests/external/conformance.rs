@@ -30,6 +30,7 @@ macro_rules! suite {
                 agent_loss::outcomes_are_flushed_at_exit,
                 agent_loss::the_calls_of_a_killed_application_are_released,
                 calls::a_rejection_has_its_reason_and_when_to_retry,
+                calls::a_caller_that_waits_for_the_retry_hint_is_allowed,
                 calls::a_trip_reaches_a_client_that_reports_no_failure,
                 calls::failures_between_successes_trip_nothing,
                 calls::every_call_of_a_tight_loop_is_counted,

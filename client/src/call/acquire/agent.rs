@@ -57,7 +57,7 @@ fn without_answer<'s>(
         tally.late.one();
     }
     if let Some(word) = restriction(client, entry).filter(|_| is_delay(&why)) {
-        return Err(entry.refuse_without_permit(word));
+        return Err(entry.refuse_without_permit(word).unconfirmed());
     }
     if is_loss(&why) {
         client.alarm().ring(now, &why);

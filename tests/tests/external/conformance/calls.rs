@@ -1,6 +1,8 @@
 //! Single calls and bursts, in each state of a breaker.
 
 use std::process::Stdio;
+use std::thread;
+use std::time::Duration;
 
 use breaker_client::{CallReport, State};
 use breaker_tests::harness::{Agent, Folder, wait_for};
@@ -17,6 +19,19 @@ pub(crate) fn a_rejection_has_its_reason_and_when_to_retry(language: Language) {
     let (retry_ms, message) = rejection(&answer);
     assert!((30_000..=60_000).contains(&retry_ms), "{answer}");
     assert!(message.starts_with("calls to größe are rejected: 10 failures in a row (limit 10)"), "{answer}");
+}
+
+pub(crate) fn a_caller_that_waits_for_the_retry_hint_is_allowed(language: Language) {
+    let (_agent, mut application) = start(language, "recovery_timeout: 4s");
+    application.ask("call pay fail 10");
+    application.flush();
+    let (first_ms, _) = rejection(&application.call("pay", "ok"));
+    let left_ms = wait_for("the hint to count down", || {
+        Some(rejection(&application.call("pay", "ok")).0).filter(|left_ms| left_ms + 100 < first_ms)
+    });
+    // The application rounds the hint down.
+    thread::sleep(Duration::from_millis(left_ms + 1));
+    assert_eq!(application.call("pay", "ok"), "ok");
 }
 
 pub(crate) fn a_trip_reaches_a_client_that_reports_no_failure(language: Language) {

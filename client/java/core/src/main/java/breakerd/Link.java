@@ -151,7 +151,7 @@ final class Link implements Agent, Connection.Listener {
       return sampled;
     }
     long share = decision.terms().share();
-    if (share < Protocol.ALL_CALLS && !tally.selects(share)) {
+    if (share < Protocol.ALL_CALLS && !tally.selects(share) && !(share == 0 && decision.claimRetry())) {
       tally.countRejection();
       throw decision.reject(decision.rejection().code(), decision.rejection().reason());
     }

@@ -7,6 +7,7 @@ import java.time.Duration;
 import java.time.temporal.ChronoUnit;
 import java.util.Locale;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicLong;
 
 /** The line protocol, as agent/docs/lines.md specifies it. */
@@ -60,7 +61,13 @@ final class Protocol {
    */
   record Decision(
       Terms terms, String permits, boolean timesAll, Rejection rejection, State state, PolicyKind policyKind,
-      long received, AtomicLong successes) {
+      long received, AtomicLong successes, AtomicBoolean isRetried) {
+    /** Returns whether this is the first call after the retry time. The next decision arrives slightly later. */
+    boolean claimRetry() {
+      Duration wait = rejection.retryAfter();
+      return wait != null && System.nanoTime() - received >= wait.toNanos() && !isRetried.getAndSet(true);
+    }
+
     RejectedException reject(String code, String reason) {
       Duration wait = rejection.retryAfter();
       wait = wait == null ? null : Duration.ofNanos(Math.max(wait.toNanos() - (System.nanoTime() - received), 0));
@@ -94,7 +101,8 @@ final class Protocol {
     Decision decision() {
       PolicyKind kind = number(15) == 1 ? PolicyKind.SHADOW : number(14) == 1 ? PolicyKind.ENTRY : PolicyKind.DEFAULTS;
       return new Decision(
-          terms(), text(6), number(7) == 1, rejection(8), State.named(text(9)), kind, System.nanoTime(), new AtomicLong());
+          terms(), text(6), number(7) == 1, rejection(8), State.named(text(9)), kind, System.nanoTime(), new AtomicLong(),
+          new AtomicBoolean());
     }
 
     Limits limits() {

@@ -98,6 +98,20 @@ class LinkTest {
   }
 
   @Test
+  void firstCallAfterRetryHintAsksAgent() throws Exception {
+    Service pay = connect(Duration.ofSeconds(30));
+    pay.claim("cart");
+    pay.knownState();
+    send("heartbeat 2");
+    expect("watch pay");
+    send("decision pay t 0  0 none 0 pay open failure_rate own 1 down\nheartbeat 3");
+    expect("claim pay cart");
+    assertFalse(pay.acquireAsync().isDone());
+    Throwable next = assertThrows(ExecutionException.class, pay.acquireAsync()::get).getCause();
+    assertEquals("failure_rate", assertInstanceOf(RejectedException.class, next).code());
+  }
+
+  @Test
   void olderAgentGetsNoWatch() throws Exception {
     Service pay = connect(Duration.ofSeconds(30));
     assertEquals(State.UNKNOWN, pay.knownState());
