@@ -128,6 +128,10 @@ func classesOf(outcome Outcome, chain []error) string {
 		if name := typeName(cause); outcome.Kind != "" || !unnamed.MatchString(name) {
 			names = append(names, name)
 		}
+		// The agent tells a refused connection from a dead one in a pool by this name.
+		if isSame(cause, syscall.ECONNREFUSED) {
+			names = append(names, "ECONNREFUSED")
+		}
 		if status := statusOf(cause); status >= 500 && outcome.Result == Throttled {
 			names = append(names, OutcomeOfStatus(status, nil).Kind)
 		}

@@ -74,6 +74,7 @@ pub struct Circumstances {
     pub sustained: Duration,
     pub is_tripped: bool,
     pub is_ramping: bool,
+    pub is_held_to_quota: bool,
     /// The share of calls whose timeouts the breaker tolerates.
     pub tolerated: Rate,
     pub peers: Option<OverduePeers>,
@@ -229,8 +230,8 @@ impl Backlog {
                     None => self.answered_in_time_at = now,
                 }
                 Throttling::record(&mut self.throttling, now, calls, outcome == Outcome::Throttled);
-                if let Some(throttling) = &mut self.throttling {
-                    throttling.is_tested |= around.is_ramping;
+                if let Some(throttling) = self.throttling.as_mut().filter(|_| around.is_held_to_quota) {
+                    throttling.note_tested(now);
                 }
                 if let (Outcome::Success | Outcome::Ignored, Some(took)) = (outcome, took) {
                     self.record_latency(now, took, calls, around);
@@ -287,25 +288,31 @@ impl Backlog {
             || self.holds_since.is_some()
             || self.past_hang.is_some()
             || self.undated > 0 && !self.ages.overdue().is_empty()
-            || self.overload(now, Duration::ZERO).is_some()
+            || self.overload(now, Duration::ZERO, u32::MAX).is_some()
     }
 
-    /// Returns where a ramp starts, if a queue or a quota has lasted for `sustained`.
+    /// Returns where a ramp starts, if a queue or a quota has lasted for `sustained`. All hosts get `answer_rate` answers a second.
     #[inline]
-    pub fn overload(&self, now: MonoTime, sustained: Duration) -> Option<OverloadEntry> {
+    pub fn overload(&self, now: MonoTime, sustained: Duration, answer_rate: u32) -> Option<OverloadEntry> {
         let has_lasted = |since: MonoTime| now.since(since) >= sustained;
         if self.delay.as_ref().and_then(|delay| delay.queue_since).is_some_and(has_lasted) {
             return self.delayed(now);
         }
-        self.throttling.as_ref()?.quota_since.filter(|since| has_lasted(*since)).and_then(|_| self.throttled())
+        self.throttling
+            .as_ref()?
+            .test_due(now, answer_rate)
+            .filter(|since| has_lasted(*since))
+            .and_then(|_| self.throttled(now))
     }
 
     /// Returns where a ramp starts, if a part of the latest calls was throttled.
-    pub fn throttled(&self) -> Option<OverloadEntry> {
-        let share = self.throttling.as_ref().filter(|throttling| !throttling.is_tested)?.share?;
+    pub fn throttled(&self, now: MonoTime) -> Option<OverloadEntry> {
+        let share = self.throttling.as_ref()?.untested_share(now)?;
         let (cause, usual) =
             (Overload::Throttled { share }, self.baseline.usual().map(|usual| usual.median).unwrap_or_default());
-        Some(OverloadEntry { cause, share: share.rest(), baseline: usual, usual, timeout: None, drain: Duration::ZERO })
+        let share = share.rest().times(BELOW_QUOTA);
+        let is_wasteful = self.throttling.as_ref()?.is_wasteful(now);
+        Some(OverloadEntry { cause, share, baseline: usual, usual, timeout: None, drain: Duration::ZERO, is_wasteful })
     }
 
     /// Returns where a ramp starts, if most answers are delayed.
@@ -334,6 +341,9 @@ impl Backlog {
         (count(cohorts), cohorts.first().map(|oldest| oldest.began))
     }
 }
+
+/// A ramp starts at this part of the calls that were served, where a quota throttles hardly any.
+const BELOW_QUOTA: Rate = Rate::percent(80);
 
 /// The ages at which the release of a stream's permit arrives.
 const STREAM_RELEASE: std::ops::Range<Duration> = Duration::from_millis(900)..Duration::from_millis(1_250);

@@ -14,16 +14,19 @@
 pub mod adaptive;
 pub mod backoff;
 mod change;
+mod children;
 pub mod conditions;
 mod degraded;
 mod early_probes;
 mod in_ramp;
 mod latest_failures;
 pub mod notice;
+mod partial;
 mod read;
 mod retry_after;
 pub mod snapshot;
 pub mod state;
+mod traffic;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,13 +46,16 @@ use super::recovery::ramp::CallLimits;
 use super::time::MonoTime;
 use adaptive::FailureBaseline;
 use backoff::Backoff;
+use children::Children;
 use conditions::{Subset, SustainedTimers};
 use degraded::FailureRate;
 use early_probes::EarlyProbes;
 pub use early_probes::REFUSALS as REFUSALS_PER_PROBE;
 use latest_failures::LatestFailures;
 use notice::Notice;
+use partial::PartialFailure;
 use state::{LocalOverride, Pace, State, StateKind};
+use traffic::Traffic;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Breaker {
@@ -74,11 +80,16 @@ pub struct Breaker {
     early: EarlyProbes,
     /// The latest probes of this host since it left Closed.
     probed: ProbeHistory,
-    /// The failure rate since the last recovery, until the service is healthy.
+    traffic: Traffic,
+    children: Option<Box<Children>>,
+    partial: Option<PartialFailure>,
+    /// The failure rate since the last recovery or withheld trip, until the service is healthy.
     failure_rate: Option<Box<FailureRate>>,
     failures: LatestFailures,
-    /// Whether the other children of its parent were healthy when it was last probed.
+    /// Whether the other children of its parent were healthy when they were last compared.
     pub has_healthy_siblings: bool,
+    /// Whether a proxy chooses among those children.
+    pub is_balanced: bool,
     /// The end of the wait that the latest failed call asked for.
     retry_at: Option<MonoTime>,
     /// When it left Closed, by its own decision or the cluster's.
@@ -197,7 +208,11 @@ impl Breaker {
             probed: ProbeHistory::default(),
             failure_rate: None,
             failures: LatestFailures::default(),
+            traffic: Traffic::default(),
+            children: None,
+            partial: None,
             has_healthy_siblings: false,
+            is_balanced: false,
             retry_at: None,
             tripped_at: None,
             ramp_inputs: RampInputs::default(),
@@ -248,7 +263,7 @@ impl Breaker {
             State::Open { until } | State::ClusterOpening { open_until: Some(until) } if now >= *until => Ok(()),
             State::ClusterOpening { open_until: None } => Ok(()),
             State::HalfOpen { pace: Pace::Paused(until), .. } if now < *until => {
-                Err(Refusal { retry_after: Some(until.since(now)), ..self.refusal(now, Reason::ProbeFailed) })
+                Err(self.refusal(now, Reason::ProbeFailed))
             }
             State::HalfOpen { probes_in_flight, probes, .. } if self.free_permits(*probes_in_flight, probes) > 0 => {
                 Ok(())
@@ -293,7 +308,7 @@ impl Breaker {
             let latest = now + self.policy.half_open.max_wait;
             *deadline = Some(deadline.map_or(latest, |deadline| deadline.min(latest)));
             // The whole wait has passed without many calls, so the backoff applies again.
-            if !self.early.is_earned() {
+            if !self.early.applies() {
                 *pace = Pace::Once;
             }
         }
@@ -370,7 +385,10 @@ impl Breaker {
     fn settle_in_window(&mut self, now: MonoTime, call: Classified, rng: &mut dyn Rng) -> Settled {
         let sample = match call {
             Classified::Counts(sample) => sample,
-            Classified::Answered => return Settled::quietly(Disposition::Answered),
+            Classified::Answered => {
+                self.note_answer(now);
+                return Settled::quietly(Disposition::Answered);
+            }
             Classified::Nowhere | Classified::Vanished(_) => return Settled::quietly(Disposition::Nowhere),
         };
         let begun = || now.before(sample.duration().unwrap_or_default());
@@ -387,7 +405,7 @@ impl Breaker {
             }
         }
         self.window.record(now, sample);
-        self.note_outcome(now, sample);
+        self.note_call(now, sample);
         if sample.extends_streak() {
             if self.row(begun()) == 0 {
                 self.streak.end();
@@ -427,10 +445,13 @@ impl Breaker {
     }
 
     /// Returns a condition that holds and that degraded mode does not relax.
-    fn other_condition(&self) -> Option<Reason> {
+    fn other_condition(&mut self, now: MonoTime) -> Option<Reason> {
         let tally = self.window.rolled().with_slow(self.slow_in_flight, &self.policy);
-        let reasons = conditions::reasons(&self.policy, Subset::All, &tally, 0);
-        reasons.flatten().find(|reason| !reason.is_of_failures()).filter(|_| self.policy.conditions.sustained.is_none())
+        self.sustained.evaluate_others(now, &self.policy, &tally)
+    }
+
+    fn is_slow(&self, failure: Sample) -> bool {
+        latest_failures::is_slow(failure, self.before.misses.latency.median)
     }
 
     fn settle_probe(&mut self, now: MonoTime, call: Classified, rng: &mut dyn Rng) -> Settled {
@@ -463,8 +484,8 @@ impl Breaker {
             Verdict::Permits(_) => (false, None),
         };
         self.probed.record(!sample.is_failure());
-        self.note_outcome(now, sample);
-        let over = over || self.may_degrade() && self.probed.successes() >= self.policy.half_open.verdict.probes();
+        self.note_probe(now, sample);
+        let over = over || self.may_degrade() && self.probed.successes() >= self.successes_needed();
         let notice = match against {
             Some(reason) => self.fail_probes(now, reason, rng),
             None if over || self.has_enough_answers(now) => self.recover_after_probes(now, rng),
@@ -486,7 +507,7 @@ impl Breaker {
     }
 
     fn refusal(&self, now: MonoTime, reason: Reason) -> Refusal {
-        let retry_after = self.state.refuses_until().map(|until| until.since(now));
+        let retry_after = self.rejects_until(now).map(|until| until.since(now));
         Refusal { state: self.state.kind(), reason, retry_after }
     }
 }

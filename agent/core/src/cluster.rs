@@ -20,6 +20,7 @@ mod published_rates;
 pub mod quorum;
 mod recovery_inputs;
 mod settings;
+mod tolerance;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -134,7 +135,7 @@ impl Cluster {
         let name = service.map(|service| service.name.clone()).or_else(reported)?;
         let peers = self.peers.of(&name).into_iter().flat_map(|known| known.peer_reports());
         Some(ClusterView {
-            judgement: EligibleCallers::of(self, now, &name, services).judged(),
+            judgement: EligibleCallers::of(self, now, &name, services).shown(),
             opening: service.and_then(|service| Some(service.reported_opening()?.view(now, &service.breaker))),
             peers: peers.map(|latest| PeerReport { age: latest.made.age(now), ..latest.peer_report.clone() }).collect(),
         })

@@ -82,6 +82,8 @@ pub struct Flags {
     pub overdue: bool,
     /// The host has entered a ramp without a trip, and the overload lasts. In Closed, it sees a queue that may be its own.
     pub overloaded: bool,
+    /// The host's failures are quick, and its successes have not stopped for long.
+    pub tolerating: bool,
 }
 
 /// A host's stay in an opening.

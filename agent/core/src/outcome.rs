@@ -87,6 +87,12 @@ impl Call {
         }
     }
 
+    /// Whether it may have failed on a connection that was already open. Proxies replace dead ones by themselves.
+    pub fn may_have_lost_connection(&self) -> bool {
+        let is_direct = self.origin == Origin::Service && !self.is_balanced && !self.is_unsent;
+        is_direct && self.kind.as_ref().is_some_and(Kind::may_be_lost_connection)
+    }
+
     /// Whether a kind that a policy lists matches this failed call, by its cause or by a class of its exception.
     pub fn is_of(&self, listed: &Kind) -> bool {
         let has_class = || self.kind.as_ref().is_some_and(|kind| listed.is_class_of(kind));

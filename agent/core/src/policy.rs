@@ -29,7 +29,7 @@ pub struct Policy {
     /// Kinds that are not counted.
     pub ignore: Vec<Kind>,
     pub recovery: Recovery,
-    /// Whether calls are allowed again after a trip if only some of them fail.
+    /// Whether calls are allowed while only some of them fail.
     pub degraded_mode: bool,
     /// How long Open lasts the first time.
     pub recovery_timeout: Duration,
@@ -213,7 +213,7 @@ pub struct HalfOpen {
 /// When a breaker that opened on this host probes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recovery {
-    /// When the service has asked for or refused calls have earned a probe, or else after the wait.
+    /// When the service has asked for, early if it has much traffic, or else after the wait.
     Adaptive,
     /// Only after the wait.
     Fixed,
@@ -316,6 +316,14 @@ impl Policy {
         is_judged.then_some(*slow_call_duration).into_iter().chain(self.latency_critical.map(|limit| limit.at_most))
     }
 
+    /// Whether quick errors are tolerated without a first trip. Any thresholds but the default ones are exact.
+    pub fn tolerates_before_trip(&self) -> bool {
+        let thresholds = |of: &Conditions| (of.failure_threshold, of.error_rate);
+        self.degraded_mode
+            && self.detection.is_none()
+            && thresholds(&self.conditions) == thresholds(&Conditions::default())
+    }
+
     /// Whether a duration is above the warning or the critical latency limit.
     pub fn is_long(&self, took: Duration) -> bool {
         [self.latency_warn, self.latency_critical].into_iter().flatten().any(|limit| took > limit.at_most)
@@ -358,7 +366,7 @@ impl Default for Policy {
             recovery_timeout: RECOVERY_TIMEOUT,
             backoff: BackoffPlan { multiplier_milli: 2_000, max: RECOVERY_TIMEOUT * 4, jitter: Jitter::Equal },
             half_open: HalfOpen {
-                verdict: Verdict::Successes(3),
+                verdict: DEFAULT_VERDICT,
                 permit_lease: Duration::from_secs(30),
                 max_wait: Duration::from_secs(60),
                 after_max_wait: AfterMaxWait::Open,
@@ -393,6 +401,8 @@ impl Default for Conditions {
 
 /// The rate that judges where a policy's own is off and one is needed (the verdict of HalfOpen by permits).
 pub const DEFAULT_ERROR_RATE: Rate = Rate::percent(50);
+
+pub const DEFAULT_VERDICT: Verdict = Verdict::Successes(3);
 
 /// Largest count window: 10,000 services with windows of this size are the agent's worst case (about 1.6 GB), and a
 /// breaker that needs more outcomes than this to judge is no breaker.

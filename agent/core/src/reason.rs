@@ -26,7 +26,7 @@ pub enum Reason {
     AverageResponseTime { average: Duration, threshold: Duration },
     #[error("recovery timeout expired, probing")]
     RecoveryTimeoutOver,
-    #[error("many calls were rejected, probing early")]
+    #[error("calls are frequent, probing early")]
     ProbingEarly,
     #[error("{} succeeded", many(.probes, "probe"))]
     ProbesSucceeded { probes: u64 },
@@ -189,6 +189,18 @@ impl Reason {
                 | Self::PoolFull { .. }
                 | Self::PoolWait
                 | Self::PermitsOut
+        )
+    }
+
+    /// Whether it trips a breaker because calls have failed, and not for their latency or by a health check.
+    pub fn follows_failure(&self) -> bool {
+        !matches!(
+            self,
+            Self::Rate { of: RateOf::SlowCalls, .. }
+                | Self::AverageResponseTime { .. }
+                | Self::ChecksFail { .. }
+                | Self::ProbeLeaseOver
+                | Self::RampFailed
         )
     }
 

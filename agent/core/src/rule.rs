@@ -88,7 +88,7 @@ impl Reason {
             Self::PoolFull { held, workers } => Rule::new(
                 format!("calls to this service hold {held} of {workers} workers"),
                 format!(
-                    "three for each spare worker: {} if no other service or instance holds any",
+                    "three for each spare worker: {} if no other service or endpoint holds any",
                     u64::from(*workers).saturating_sub(1) * 3 / 4 + 1
                 ),
                 &[ADAPTIVE],

@@ -84,7 +84,8 @@ pub const BUILT_IN: &[BuiltIn] = files! {
     "recovery-patient" "recovery-hang" "override-late-joiner" "override-partition" "override-idle-host" "override-restarts"
     "key-rotation" "retry-after" "regional-outage" "global-outage" "cut-link"
     "fan-out" "nested-guards" "quiet-streams" "host-quota" "busy-hosts-fail" "hang-impatient" "cascade"
-    "climbing-errors" "lasting-overload" "usual-errors" "thin-errors" "two-speeds" "slow-leaf";
+    "climbing-errors" "lasting-overload" "usual-errors" "thin-errors" "two-speeds" "slow-leaf"
+    "tier-errors" "tier-recovery";
     "outage" "hang" "blip" "brownout" "cold" "mild-overload" "errors-35"
     "errors-60" "hang-30" "quota" "slower-after" "cache-hits" "long-calls"
     "one-host-glitch" "one-caller-blip" "lone-blip" "lone-brownout" "busy-errors-40"

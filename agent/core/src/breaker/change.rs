@@ -72,6 +72,10 @@ impl Breaker {
                 AfterMaxWait::Open if *probes_in_flight + *overdue == 0 && self.is_untried_after_override() => {
                     self.close(now, Reason::MaxWaitOver)
                 }
+                // The probe that was due is still due.
+                AfterMaxWait::Open if *probes_in_flight + *overdue == 0 && self.early.is_timed => {
+                    self.enter(now, State::Open { until: now }, Reason::MaxWaitOver)
+                }
                 AfterMaxWait::Open => {
                     let wait = self.backoff.repeat(&self.policy, rng);
                     self.enter(now, State::Open { until: now + wait }, Reason::MaxWaitOver)
@@ -112,7 +116,7 @@ impl Breaker {
     /// Enters HalfOpen from any state: because Open has expired, or else by an operator's action.
     pub fn half_open(&mut self, now: MonoTime) -> Option<Notice> {
         let due = matches!(self.state, State::Open { until } if now >= until);
-        let reason = match (due, self.early.is_earned()) {
+        let reason = match (due, self.early.applies()) {
             (true, true) => Reason::ProbingEarly,
             (true, false) => Reason::RecoveryTimeoutOver,
             (false, _) => Reason::Operator(None),
@@ -138,17 +142,18 @@ impl Breaker {
         if self.retry_at(now).is_some() {
             return self.trip(now, reason, rng);
         }
-        let State::HalfOpen { deadline, answered, probes, pace: pace @ (Pace::Early | Pace::Paused(_)), .. } =
-            &mut self.state
+        let State::HalfOpen { answered, probes, pace: pace @ (Pace::Early | Pace::Paused(_)), .. } = &mut self.state
         else {
             return self.trip(now, reason, rng);
         };
         (*answered, *probes) = (0, Tally::new(self.policy.conditions.kinds.len()));
         // Probes that were in flight together fail as one.
         if !matches!(*pace, Pace::Paused(until) if now < until) {
-            let until = now + self.backoff.repeat(&self.policy, rng);
-            (*pace, *deadline) = (Pace::Paused(until), Some(until + self.policy.half_open.max_wait));
-            self.early.failed(now, rng);
+            let wait = self.backoff.repeat(&self.policy, rng);
+            let until = self.schedule_probe(now, wait, &reason, rng);
+            if let State::HalfOpen { deadline, pace, .. } = &mut self.state {
+                (*pace, *deadline) = (Pace::Paused(until), Some(until + self.policy.half_open.max_wait));
+            }
         }
         if let Some(baseline) = &mut self.baseline {
             baseline.confirm_trip();
@@ -283,7 +288,7 @@ impl Breaker {
         (self.state, self.since, self.reason, self.cause) = (State::Closed, now, None, None);
         self.generation = self.generation.wrapping_add(1);
         (self.tripped_at, self.failure_rate, self.retry_at) = (None, None, None);
-        (self.backoff, self.early) = Default::default();
+        (self.backoff, self.early, self.partial) = Default::default();
     }
 
     /// Closes without probes, because no call has come to make them. This is no verdict on the trip, so adaptive
@@ -301,18 +306,22 @@ impl Breaker {
         }
         let asked = self.retry_at(now).map(|at| at.since(now));
         let wait = self.backoff.open(now, &self.policy, asked, rng);
+        let mut until = now + wait;
         if asked.is_some() {
-            self.early = EarlyProbes::not_before(now + wait);
+            self.early = EarlyProbes::not_before(until);
         } else if self.policy.recovery == Recovery::Adaptive {
-            self.early.failed(now, rng);
+            until = self.schedule_probe(now, wait, &reason, rng);
         }
-        self.enter(now, State::Open { until: now + wait }, reason)
+        self.enter(now, State::Open { until }, reason)
     }
 
     pub(super) fn close(&mut self, now: MonoTime, reason: Reason) -> Option<Notice> {
         self.empty();
         if let Some(baseline) = &mut self.baseline {
             baseline.learn_false_trip(now);
+        }
+        if matches!(reason, Reason::Operator(_)) {
+            (self.traffic, self.partial) = Default::default();
         }
         let notice = self.enter(now, State::Closed, reason);
         (self.tripped_at, self.early) = Default::default();
@@ -355,8 +364,8 @@ impl Breaker {
         } else if let Some(ramp) = self.ramp() {
             self.quota_share = ramp.share_after_trip();
         }
-        // A recovery begins to measure after this transition, and the measurement outlasts its ramp.
-        if reason != Reason::RampOver {
+        // A recovery begins to measure after this transition, and the measurement outlasts any ramp.
+        if !matches!(reason, Reason::RampOver | Reason::Overloaded(_) | Reason::Degraded { .. }) {
             self.failure_rate = None;
         }
         match (from, to) {

@@ -5,6 +5,8 @@
 //! the average are undefined; counts and consecutive failures are not. Consecutive failures are checked first: if
 //! several conditions hold, the fastest to detect an outage gives the reason.
 
+use std::time::Duration;
+
 use crate::calls::counts::Tally;
 use crate::policy::{DEFAULT_ERROR_RATE, Policy, Rate};
 use crate::reason::{RateOf, Reason};
@@ -103,8 +105,26 @@ impl SustainedTimers {
     #[inline]
     pub fn evaluate(&mut self, now: MonoTime, policy: &Policy, tally: &Tally, streak: u64) -> Option<Reason> {
         let Some(asked) = policy.conditions.sustained else { return first(policy, tally, streak) };
+        self.update(now, asked, reasons(policy, Subset::All, tally, streak))
+    }
+
+    /// As [`SustainedTimers::evaluate`], as if the limits on consecutive failures and on the failure rate did not hold.
+    pub fn evaluate_others(&mut self, now: MonoTime, policy: &Policy, tally: &Tally) -> Option<Reason> {
+        let others = reasons(policy, Subset::All, tally, 0).map(|reason| reason.filter(|of| !of.is_of_failures()));
+        match policy.conditions.sustained {
+            Some(asked) => self.update(now, asked, others),
+            None => others.flatten().next(),
+        }
+    }
+
+    fn update(
+        &mut self,
+        now: MonoTime,
+        asked: Duration,
+        reasons: impl Iterator<Item = Option<Reason>>,
+    ) -> Option<Reason> {
         let mut tripped = None;
-        for (index, reason) in reasons(policy, Subset::All, tally, streak).enumerate() {
+        for (index, reason) in reasons.enumerate() {
             self.since.resize(self.since.len().max(index + 1), None);
             let since = &mut self.since[index];
             *since = reason.as_ref().map(|_| since.unwrap_or(now));

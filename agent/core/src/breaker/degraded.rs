@@ -1,9 +1,8 @@
-//! Degraded mode: after a trip, calls are allowed to a service that fails a part of them.
+//! Degraded mode: calls are allowed to a service that fails a part of them, and retries are not.
 //!
-//! Refusing such a service turns some failures into all. So from a recovery on, the breaker measures the failure rate.
-//! While that is high, only a run of failures that the rate cannot explain trips it again. The rate is updated only by
-//! successes, so an outage never becomes a part of it. Failures that depend on load are left to the ramp, which keeps
-//! the share below them.
+//! The breaker measures the failure rate from a [withheld trip](super::partial) or a recovery on. Where failures are slow
+//! or successes are seconds apart, that rate also decides: only a run of failures that it cannot explain trips. It is
+//! updated only by successes, so an outage never becomes a part of it.
 //!
 //! That run is one with a chance below one in a million: 28 failures at a rate of 60 %, and 62 at 80 %. The cluster
 //! needs as many pooled calls, failing at a rate halfway from the tolerated one to 100 %, plus its usual margin.
@@ -13,20 +12,20 @@ use std::time::Duration;
 use super::Breaker;
 use super::state::StateKind;
 use crate::calls::counts::Sample;
+use crate::calls::spans::Span;
 use crate::policy::Rate;
 use crate::reason::Reason;
 use crate::time::MonoTime;
 
-/// The failure rate since a recovery.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The failure rate since a recovery or a withheld trip.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct FailureRate {
     /// Calls up to the latest success, in thousandths. Older ones fade once there are [`MEMORY`].
     calls: u64,
     failed: u64,
     /// Failures since the latest success.
     run: u64,
-    /// When the latest success was reported, if only throttled calls have followed it.
-    throttled_since: Option<MonoTime>,
+    failed_at: MonoTime,
     /// Whether the probes have already shown a partial failure.
     is_expected: bool,
     is_degraded: bool,
@@ -45,11 +44,13 @@ pub struct Tolerance {
 }
 
 impl Breaker {
-    /// Whether a partial failure may end an outage: the policy allows it, and callers have no better instance to turn to.
+    /// Whether a partial failure may be tolerated: the policy allows it, and callers have no better instance to turn to.
+    /// A healthy sibling may be another operation, so for quick errors in steady traffic, only a proxy's counts as one.
     /// Slow failures hold threads, so they need the limit on overdue calls.
     pub fn may_degrade(&self) -> bool {
-        let is_safe = self.policy.adaptive_concurrency || !self.failures.are_slow();
-        self.policy.degraded_mode && is_safe && !self.has_healthy_siblings
+        let are_slow = self.failures.are_slow();
+        let is_replaceable = self.has_healthy_siblings && (self.is_balanced || are_slow || !self.traffic.is_steady());
+        self.policy.degraded_mode && (self.policy.adaptive_concurrency || !are_slow) && !is_replaceable
     }
 
     /// Returns the relaxed thresholds, while they apply.
@@ -70,7 +71,8 @@ impl Breaker {
         if self.ramp().is_some_and(|ramp| ramp.allowed_share() < Rate::ALL) {
             return None;
         }
-        Some(Reason::Degraded { percent: (Rate::of(rate.failed, rate.calls)?.ppm() + 5_000) / 10_000 })
+        let run = rate.run * CALL;
+        Some(Reason::Degraded { percent: (Rate::of(rate.failed + run, rate.calls + run)?.ppm() + 5_000) / 10_000 })
     }
 
     /// When degraded mode ends if no call is reported.
@@ -80,46 +82,53 @@ impl Breaker {
 
     /// Starts measuring the failure rate of a recovery.
     pub(super) fn measure_failures(&mut self, now: MonoTime, are_probes_mixed: bool) {
-        let rate = FailureRate {
-            calls: 0,
-            failed: 0,
-            run: 0,
-            throttled_since: Some(now),
-            is_expected: are_probes_mixed,
-            is_degraded: false,
-            is_slow: self.failures.are_slow(),
-            latest: now,
-        };
+        let is_slow = self.failures.are_slow();
+        let rate = FailureRate { is_expected: are_probes_mixed, is_slow, latest: now, ..FailureRate::default() };
         self.failure_rate = self.may_degrade().then(|| Box::new(rate));
     }
 
-    /// Records a call or a probe in the latest failures, and in the failure rate if that is measured.
-    #[inline]
-    pub(super) fn note_outcome(&mut self, now: MonoTime, sample: Sample) {
-        if sample.is_failure() {
-            self.failures.record(sample, self.before.misses.latency.median);
-        }
-        let Some(rate) = &mut self.failure_rate else { return };
-        let is_stale = now.since(rate.latest) >= IDLE_MAX;
-        rate.record(now, sample);
-        rate.is_slow = self.failures.are_slow();
-        let is_healthy = rate.is_known() && rate.tolerance().is_none();
-        if is_stale || is_healthy && self.state.kind() == StateKind::Closed {
-            self.failure_rate = None;
+    /// Starts degraded mode, if enough of the latest calls have failed.
+    pub(super) fn degrade(&mut self, now: MonoTime) {
+        let failed = self.traffic.latest().filter(|has_failed| *has_failed).count() as u64;
+        if self.degraded_until().is_none() && BEGINS_AT.is_reached_by(failed, u16::BITS.into()) {
+            let is_expected = self.failure_rate.as_ref().is_some_and(|rate| rate.is_expected);
+            let mut rate = FailureRate { is_degraded: true, is_expected, ..FailureRate::default() };
+            self.traffic.latest().for_each(|has_failed| rate.record(now, Span { calls: 1, failed: has_failed.into() }));
+            self.failure_rate = Some(Box::new(rate));
         }
     }
 
-    /// Applies the relaxed thresholds to the reason for a trip.
+    /// Records a call in the failure rate, if that is measured.
     #[inline]
-    pub(super) fn relax(&self, now: MonoTime, reason: Option<Reason>) -> Option<Reason> {
-        let Some((rate, tolerance)) = self.measured(now).and_then(|rate| Some((rate, rate.tolerance()?))) else {
+    pub(super) fn measure(&mut self, now: MonoTime, sample: Sample) {
+        let Some(rate) = &mut self.failure_rate else { return };
+        let is_stale = now.since(rate.latest) >= IDLE_MAX;
+        rate.record(now, sample.span());
+        let was_slow = std::mem::replace(&mut rate.is_slow, self.failures.are_slow());
+        // A rate of quick errors does not explain a run of slow ones.
+        let is_stale = is_stale || rate.is_slow && !was_slow && rate.run >= RUN_MIN;
+        let is_calm = now.since(rate.failed_at) >= CALM && self.traffic.latest().next().is_none();
+        let has_ended = rate.is_degraded && !rate.is_slow && is_calm;
+        let is_healthy = rate.is_known() && !rate.is_degraded && self.state.kind() == StateKind::Closed;
+        if is_stale || has_ended || is_healthy {
+            (self.failure_rate, self.partial) = (None, None);
+        }
+    }
+
+    /// Returns the reason for a trip that remains once failures are tolerated.
+    #[inline]
+    pub(super) fn relax(&mut self, now: MonoTime, reason: Option<Reason>) -> Option<Reason> {
+        if reason.as_ref().is_some_and(|reason| reason.is_of_failures() && self.outweighs(now, reason)) {
+            self.withhold_trip(now);
+            return self.other_condition(now);
+        }
+        let Some((run, tolerance)) = self.measured(now).and_then(|rate| Some((rate.run, rate.tolerance()?))) else {
             return reason;
         };
-        let is_quota = rate.throttled_since.is_some_and(|since| now.since(since) < QUOTA_PERIOD);
-        if rate.run >= tolerance.run && !is_quota {
-            return Some(Reason::ConsecutiveFailures { failures: rate.run, threshold: tolerance.run });
+        if run >= tolerance.run && !self.tolerates_failures(now) {
+            return Some(Reason::ConsecutiveFailures { failures: run, threshold: tolerance.run });
         }
-        reason.and_then(|reason| if reason.is_of_failures() { self.other_condition() } else { Some(reason) })
+        reason.and_then(|reason| if reason.is_of_failures() { self.other_condition(now) } else { Some(reason) })
     }
 
     fn measured(&self, now: MonoTime) -> Option<&FailureRate> {
@@ -130,21 +139,19 @@ impl Breaker {
 }
 
 impl FailureRate {
-    fn record(&mut self, now: MonoTime, sample: Sample) {
+    fn record(&mut self, now: MonoTime, calls: Span) {
         self.latest = now;
-        if sample.is_failure() {
-            self.run += u64::from(sample.calls());
-            self.throttled_since = self.throttled_since.filter(|_| sample.is_throttled());
+        if calls.failed > 0 {
+            (self.run, self.failed_at) = (self.run + u64::from(calls.failed), now);
             return;
         }
-        self.throttled_since = Some(now);
         let failed = std::mem::take(&mut self.run) * CALL;
-        (self.calls, self.failed) = (self.calls + failed + u64::from(sample.calls()) * CALL, self.failed + failed);
+        (self.calls, self.failed) = (self.calls + failed + u64::from(calls.calls) * CALL, self.failed + failed);
         if self.calls > MEMORY {
             (self.calls, self.failed, self.is_expected) = (MEMORY, self.failed * MEMORY / self.calls, false);
         }
         let least = if self.is_degraded { ENDS_BELOW } else { BEGINS_AT };
-        self.is_degraded = self.is_known() && least.is_reached_by(self.failed, self.calls);
+        self.is_degraded = (self.is_degraded || self.is_known()) && least.is_reached_by(self.failed, self.calls);
     }
 
     fn is_known(&self) -> bool {
@@ -180,7 +187,7 @@ const KNOWN: u64 = 40 * CALL;
 const BEGINS_AT: Rate = Rate::percent(30);
 const ENDS_BELOW: Rate = Rate::percent(15);
 
-/// From this failure rate on, the few successes are not worth the calls.
+/// From this failure rate on, only steady successes are worth the calls.
 const USELESS: Rate = Rate::percent(90);
 const USELESS_IF_SLOW: Rate = Rate::percent(75);
 
@@ -191,8 +198,8 @@ const EXPECTED: Rate = Rate::percent(80);
 const CERTAIN: u64 = 1_000_000_000_000;
 const BY_CHANCE: u64 = CERTAIN / 1_000_000;
 
-/// A quota that is renewed every second throttles in runs that are shorter than this.
-const QUOTA_PERIOD: Duration = Duration::from_millis(1_500);
+/// Quick failures are over after sixteen successes and this time, which outlasts a quota that is renewed every second.
+const CALM: Duration = Duration::from_millis(1_500);
 
 /// The default `failure_threshold`.
 const RUN_MIN: u64 = 10;

@@ -1,41 +1,46 @@
-//! Lets refused calls earn a probe before the wait in Open is over.
+//! Decides when a service is probed before the wait in Open is over.
 //!
-//! A long wait is cheap for a service that is rarely called, and costs a busy one all its calls. So every ten refused
-//! calls earn a probe, but no sooner than a pause after the last failure. The pause doubles with each failure until the
-//! breaker closes. A failed early probe does not reopen the breaker: it stays HalfOpen, as in a cluster's opening, so that
-//! an outage is not a stream of transitions.
+//! A long wait is cheap for a service that is rarely called, and costs a busy one all its calls. So a service that had
+//! steady traffic is probed on a timer: about as often as in a cluster's opening after a quick failure, and in proportion
+//! to that traffic after a slow one. A timer gives each rejection a true retry time, and does not depend on how many calls
+//! the tiers above let through. For any service, ten rejected calls also earn a probe.
 //!
-//! If calls become few again, the whole wait of Open applies, and a failed probe reopens. The retry time of a rejection
-//! is therefore the latest one: more calls can shorten it.
+//! A failed early probe does not reopen the breaker, so that an outage is not a stream of transitions. Two kinds of quick
+//! failure do not even start a pause, here or in an opening: see [`Breaker::excuse`].
 
 use std::time::Duration;
 
 use rand_core::Rng;
 
+use super::Breaker;
 use super::backoff::with_equal_jitter;
+use super::state::{Pace, State};
+use super::traffic::SILENCE;
+use crate::calls::counts::Sample;
+use crate::outcome::Call;
+use crate::policy::{DEFAULT_VERDICT, Recovery};
+use crate::reason::Reason;
+use crate::recovery::ramp::LONG_CALL;
 use crate::time::MonoTime;
 
-/// The progress towards the next early probe.
+/// The probes since the breaker was last Closed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct EarlyProbes {
     not_before: MonoTime,
     /// Calls asked for since the last failure.
     asked: u32,
-    /// Trips and failed probes since the breaker was last Closed.
+    /// Trips and failed probes.
     failures: u32,
+    pub(super) is_timed: bool,
+    /// The excused failures on connections that may have been dead.
+    flushed: u32,
+    /// The latest successful probe, or else the first answer after refused connections.
+    answered_at: Option<MonoTime>,
+    /// Whether a failure was excused for that reason.
+    pub(super) are_mixed: bool,
 }
 
 impl EarlyProbes {
-    /// Starts the pause after a trip or a failed probe.
-    pub(super) fn failed(&mut self, now: MonoTime, rng: &mut dyn Rng) {
-        let pause = PAUSE_FIRST.saturating_mul(2_u32.saturating_pow(self.failures)).min(PAUSE_MAX);
-        *self = Self {
-            not_before: now + with_equal_jitter(pause, rng),
-            asked: 0,
-            failures: self.failures.saturating_add(1),
-        };
-    }
-
     /// Returns a state that allows no early probe before `until`.
     pub(super) fn not_before(until: MonoTime) -> Self {
         Self { not_before: until, ..Self::default() }
@@ -44,18 +49,103 @@ impl EarlyProbes {
     /// Counts calls that were asked for during the wait. Returns when a probe may start, once one is earned.
     pub(super) fn ask(&mut self, calls: u32) -> Option<MonoTime> {
         self.asked = self.asked.saturating_add(calls);
-        self.is_earned().then_some(self.not_before)
+        (self.asked > REFUSALS).then_some(self.not_before)
     }
 
-    pub(super) fn is_earned(&self) -> bool {
-        self.asked > REFUSALS
+    /// Whether the next probe is an early one.
+    pub(super) fn applies(&self) -> bool {
+        self.is_timed || self.asked > REFUSALS
     }
 }
 
-/// Refused calls that earn a probe. So a dead service gets less than a tenth of the calls, and a script that checks the
-/// refusal after a trip still sees it.
+impl Breaker {
+    /// Starts the pause after a trip or a failed probe. Returns when the next probe is due, at the latest after `wait`.
+    pub(super) fn schedule_probe(
+        &mut self,
+        now: MonoTime,
+        wait: Duration,
+        reason: &Reason,
+        rng: &mut dyn Rng,
+    ) -> MonoTime {
+        let is_timed = self.traffic.is_steady() || self.is_in_demand(now);
+        let is_quick = is_timed && reason.follows_failure() && self.failures.is_latest_quick();
+        let longest = if is_quick { QUICK_PAUSE_MAX } else { PAUSE_MAX };
+        let pause = PAUSE_FIRST.saturating_mul(2_u32.saturating_pow(self.early.failures)).min(longest);
+        let (pause, failures) = (with_equal_jitter(pause, rng), self.early.failures.saturating_add(1));
+        self.early = EarlyProbes { not_before: now + pause, asked: 0, failures, is_timed, ..self.early };
+        let least =
+            if is_quick { Some(pause) } else { self.traffic.time_of(CALLS_PER_SLOW_PROBE).filter(|_| is_timed) };
+        now + least.map_or(wait, |least| least.max(pause).min(wait))
+    }
+
+    /// Whether calls have kept coming since the trip, as when a caller starts during an outage.
+    fn is_in_demand(&self, now: MonoTime) -> bool {
+        self.early.is_timed || self.demand.lasted(now) >= DEMAND_FOR && self.demand.rate(now) >= DEMAND_MIN
+    }
+
+    /// The successes that end early probes. If calls are long, the first ends an outage of quick failures, because the
+    /// slowest of several can take many times as long.
+    pub(super) fn successes_needed(&self) -> u64 {
+        let verdict = self.policy.half_open.verdict;
+        let is_long =
+            self.early.is_timed && self.before.misses.latency.median >= LONG_CALL && !self.failures.are_slow();
+        if is_long && verdict == DEFAULT_VERDICT { 1 } else { verdict.probes() }
+    }
+
+    /// Records a probe, also one of an opening.
+    pub fn note_probe(&mut self, now: MonoTime, sample: Sample) {
+        if sample.is_failure() {
+            self.failures.record(sample, self.is_slow(sample));
+        } else {
+            (self.early.answered_at, self.traffic.succeeded_at) = (Some(now), now);
+        }
+    }
+
+    /// Returns whether a quick failure after a trip is left out, so that the next call follows at once.
+    ///
+    /// - A lost connection may have died in its pool during the outage, and only a call removes it. That is bounded,
+    ///   because a TCP proxy in front of a dead service resets every connection.
+    /// - Once a probe succeeds or connections are accepted again, the service may work in part. Paced probes would take
+    ///   long to find its successes.
+    pub fn excuse(&mut self, now: MonoTime, call: &Call, sample: Sample) -> bool {
+        let is_probe = match &self.state {
+            State::HalfOpen { pace: Pace::Early | Pace::Paused(_), .. }
+            | State::ClusterOpening { open_until: None } => true,
+            State::Ramping(ramp) if ramp.follows_trip() && self.policy.tolerates_before_trip() => false,
+            _ => return false,
+        };
+        let is_quick = sample.is_failure() && !self.is_slow(sample);
+        if !is_quick || self.policy.recovery == Recovery::Fixed || self.retry_at(now).is_some() {
+            return false;
+        }
+        let is_answer = call.cause().is_some_and(|cause| cause.is_answer() && !cause.may_be_overload());
+        if is_probe && is_answer && !sample.is_throttled() && self.traffic.is_steady() && self.failures.was_refused {
+            self.early.answered_at.get_or_insert(now);
+        }
+        let is_back = self.early.answered_at.is_some_and(|at| at >= self.since && now.since(at) < SILENCE);
+        let is_partial = is_probe && is_back && self.may_work_in_part();
+        let is_flushed =
+            call.may_have_lost_connection() && self.traffic.is_steady() && self.early.flushed < FLUSHED_MAX;
+        self.early.flushed += u32::from(is_flushed);
+        self.early.are_mixed |= is_partial;
+        is_partial || is_flushed
+    }
+}
+
+/// Rejected calls that earn a probe. A script that checks the rejection after a trip still sees it.
 pub const REFUSALS: u32 = 10;
 
-/// The first pause is that of a cluster's opening. The longest is above a cluster's, because every host probes.
+/// More than [`REFUSALS`], so that the timer adds few probes that hang. It serves callers that sleep.
+const CALLS_PER_SLOW_PROBE: u32 = 15;
+
+/// The pause doubles from that of a cluster's opening to the longest.
 const PAUSE_FIRST: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+const QUICK_PAUSE_MAX: Duration = Duration::from_millis(600);
+
+/// Rejected calls count as steady traffic after this long, from this many in 1,000 s.
+const DEMAND_FOR: Duration = Duration::from_secs(3);
+const DEMAND_MIN: u32 = 2_000;
+
+/// The lost connections that a host excuses in one outage: PostgreSQL's default limit for all clients.
+const FLUSHED_MAX: u32 = 100;

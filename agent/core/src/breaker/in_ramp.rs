@@ -11,7 +11,7 @@ use super::notice::Notice;
 use super::state::State;
 use super::{Breaker, Grant, RampInputs, Settled};
 use crate::baseline::UsualLatency;
-use crate::calls::counts::Classified;
+use crate::calls::counts::{Classified, Sample};
 use crate::policy::{RampPlan, Rate, Recovery};
 use crate::reason::Reason;
 use crate::recovery::ramp::{CallEnd, DWELL, OverloadEntry, PeerRamp, Ramp, RampStart, RampStep, with_margin};
@@ -62,6 +62,7 @@ impl Breaker {
         match ramp.look(now, peer_ramps)? {
             RampStep::To { share, why } => Some(Notice::Share { share, why }),
             RampStep::Done => self.close(now, Reason::RampOver),
+            RampStep::Needless { failing } => self.close(now, Reason::Degraded { percent: failing.ppm() / 10_000 }),
             RampStep::Failed => self.trip(now, Reason::RampFailed, rng),
         }
     }
@@ -94,7 +95,9 @@ impl Breaker {
         let ramp = Ramp::begin_overloaded(now, RampStart { usual, ..start }, entry);
         self.empty();
         let notice = self.enter(now, State::Ramping(Box::new(ramp)), Reason::Overloaded(entry.cause));
-        self.measure_failures(now, false);
+        if self.failure_rate.is_none() {
+            self.measure_failures(now, false);
+        }
         notice
     }
 
@@ -121,11 +124,13 @@ impl Breaker {
         ramp_inputs: RampInputs,
         rng: &mut dyn Rng,
     ) -> Option<Notice> {
-        let notice = match self.start(now, ramp_inputs, None, rng) {
+        let are_probes_mixed = std::mem::take(&mut self.early.are_mixed) || ramp_inputs.are_probes_mixed;
+        self.resume_traffic(now, are_probes_mixed);
+        let notice = match self.start(now, RampInputs { are_probes_mixed, ..ramp_inputs }, None, rng) {
             Some(start) => self.enter_ramp(now, start, reason),
             None => self.close(now, reason),
         };
-        self.measure_failures(now, ramp_inputs.are_probes_mixed);
+        self.measure_failures(now, are_probes_mixed);
         notice
     }
 
@@ -142,21 +147,35 @@ impl Breaker {
     }
 
     pub(super) fn settle_ramped(&mut self, now: MonoTime, number: u32, call: Classified, rng: &mut dyn Rng) -> Settled {
-        let State::Ramping(ramp) = &mut self.state else { return Settled::uncounted(call) };
         let met = match call {
             // A host fault is no evidence of the service's capacity.
             Classified::Counts(sample) if sample.is_host_fault() => CallEnd::Nothing,
+            Classified::Counts(sample) if sample.is_failure() && self.is_unrelated_to_ramp(now, sample) => {
+                CallEnd::Answer
+            }
             Classified::Counts(sample) if sample.is_throttled() => CallEnd::Throttled,
             Classified::Counts(sample) if sample.is_failure() => CallEnd::Failure,
             Classified::Counts(_) => CallEnd::Success,
             Classified::Answered => CallEnd::Answer,
             Classified::Nowhere | Classified::Vanished(_) => CallEnd::Nothing,
         };
-        if ramp.ended(now, number.into(), met) {
+        if self.ramp_mut().is_some_and(|ramp| ramp.ended(now, number.into(), met)) {
             self.settle_in_window(now, call, rng)
         } else {
             Settled::uncounted(call)
         }
+    }
+
+    /// Whether a quick error is no reason to send less. That is so if calls failed before the ramp had built up any load,
+    /// as while the service ramps up a dependency of its own, or if they did not while it reached the full traffic.
+    fn is_unrelated_to_ramp(&mut self, now: MonoTime, failure: Sample) -> bool {
+        let is_tolerated = !self.is_slow(failure) && self.tolerates_failures(now);
+        let Some(ramp) = self.ramp().filter(|ramp| ramp.follows_trip() && is_tolerated) else { return false };
+        let is_unlimited = ramp.is_unlimited();
+        if ramp.has_just_begun() && !failure.is_throttled() && !failure.is_unconnected() {
+            self.note_failure_without_load(now);
+        }
+        is_unlimited || self.fails_without_load(now)
     }
 
     /// Returns the ramp's parameters, or `None` if no ramp is needed. The default share depends on the outage's length.

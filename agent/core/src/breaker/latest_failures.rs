@@ -12,21 +12,24 @@ pub(super) struct LatestFailures {
     slow: u16,
     /// The same for each timeout whose duration is known.
     timeouts: u16,
+    /// The same for each failure that came through no child.
+    direct: u16,
+    /// Whether the latest one did not reach the service.
+    pub(super) was_refused: bool,
     /// The longest duration of a timeout since there were none among them.
     longest: Duration,
 }
 
 impl LatestFailures {
-    /// `latency` is the usual median, or zero.
-    pub(super) fn record(&mut self, sample: Sample, latency: Duration) {
-        let limit = if latency.is_zero() { SLOW_IF_UNKNOWN } else { (latency * 3).max(SLOW_MIN) };
-        let is_slow = sample.is_timeout() || sample.duration().is_some_and(|took| took > limit);
+    pub(super) fn record(&mut self, sample: Sample, is_slow: bool) {
         let timeout = sample.duration().filter(|_| sample.is_timeout());
         let longest = if self.timeouts == 0 { Duration::ZERO } else { self.longest };
         *self = Self {
             known: (self.known + 1).min(u16::BITS),
             slow: self.slow << 1 | u16::from(is_slow),
             timeouts: self.timeouts << 1 | u16::from(timeout.is_some()),
+            direct: self.direct << 1 | u16::from(sample.lineage[0] == 0),
+            was_refused: sample.is_unconnected(),
             longest: longest.max(timeout.unwrap_or_default()),
         };
     }
@@ -36,10 +39,25 @@ impl LatestFailures {
         self.known > 0 && 5 * self.slow.count_ones() >= 3 * self.known
     }
 
+    pub(super) fn is_latest_quick(self) -> bool {
+        self.known > 0 && self.slow & 1 == 0
+    }
+
+    /// Whether most were calls to the service itself.
+    pub(super) fn are_direct(self) -> bool {
+        2 * self.direct.count_ones() > self.known
+    }
+
     /// Returns the callers' timeout, if timeouts are more than outliers among the failures.
     pub(super) fn timeout(self) -> Option<Duration> {
         (self.timeouts != 0 && 5 * self.timeouts.count_ones() >= self.known).then_some(self.longest)
     }
+}
+
+/// Whether a failure kept its caller waiting. `latency` is the usual median, or zero.
+pub(super) fn is_slow(sample: Sample, latency: Duration) -> bool {
+    let limit = if latency.is_zero() { SLOW_IF_UNKNOWN } else { (latency * 3).max(SLOW_MIN) };
+    sample.is_timeout() || sample.duration().is_some_and(|took| took > limit)
 }
 
 /// A failure is slow if it takes three times the latency before the trip, and at least this long.

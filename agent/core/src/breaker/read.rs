@@ -41,6 +41,15 @@ impl Breaker {
         }
     }
 
+    /// When its state next allows a call, if that is known. The short Open of an opening can end before a `Retry-After`.
+    pub fn rejects_until(&self, now: MonoTime) -> Option<MonoTime> {
+        match self.state {
+            State::HalfOpen { pace: Pace::Paused(until), .. } => Some(until).filter(|until| *until > now),
+            State::ClusterOpening { open_until } => open_until.max(self.retry_at(now)),
+            _ => self.state.refuses_until(),
+        }
+    }
+
     /// The planned duration of its last local Open.
     pub fn last_wait(&self) -> Duration {
         self.backoff.last.unwrap_or_default()

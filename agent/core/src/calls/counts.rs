@@ -100,6 +100,9 @@ impl Sample {
         if flags & FAILED != 0 && call.origin == Origin::Host {
             flags |= HOST_FAULT;
         }
+        if flags & FAILED != 0 && call.cause().is_some_and(Cause::is_unreachable) && !call.may_have_lost_connection() {
+            flags |= UNREACHABLE;
+        }
         if call.duration.is_some_and(|took| took > policy.conditions.slow_call_duration) {
             flags |= SLOW;
         }
@@ -146,6 +149,11 @@ impl Sample {
     /// Whether it is a failure by the host's own fault, which says nothing about the service.
     pub fn is_host_fault(self) -> bool {
         self.has(HOST_FAULT)
+    }
+
+    /// Whether it is a failure that did not reach the service.
+    pub fn is_unconnected(self) -> bool {
+        self.has(UNREACHABLE | HOST_FAULT)
     }
 
     pub fn duration(self) -> Option<Duration> {
@@ -294,6 +302,7 @@ const SLOW: u8 = 4;
 const TIMED_OUT: u8 = 8;
 const HOST_FAULT: u8 = 16;
 const UNORDERED: u8 = 32;
+const UNREACHABLE: u8 = 64;
 
 /// Most calls restored into a window after a restart. They are replayed one by one, and more hardly change the rates.
 const KEPT_MAX: u64 = 1_000;

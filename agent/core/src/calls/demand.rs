@@ -25,6 +25,11 @@ impl Demand {
         *newest = newest.saturating_add(calls);
     }
 
+    /// The time since counting began, which it does anew after eight seconds without a call.
+    pub fn lasted(&self, now: MonoTime) -> Duration {
+        now.since(self.since)
+    }
+
     /// Calls wanted per 1,000 s, over the last eight seconds or since counting began.
     pub fn rate(&self, now: MonoTime) -> u32 {
         let number = now.count_of(SLICE);

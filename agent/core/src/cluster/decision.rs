@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use super::peers::{CallingPeer, Cutoff, OpeningNumbers};
 use super::quorum::{Criteria, QUORUM_MIN, Witness, judge, quorum};
-use super::{Authority, Cluster, criteria};
+use super::{Authority, Cluster, criteria, tolerance};
 use crate::breaker::notice::WayIn;
 use crate::breaker::state::StateKind;
 use crate::calls::spans::{SPANS, Span, index_of, span};
@@ -39,6 +39,9 @@ pub(super) struct EligibleCallers<'a> {
     opening: Option<&'a Opening>,
     /// Whether its own calls count.
     is_fit: bool,
+    /// Whether its policy lets failures be tolerated, and whether its own are.
+    may_tolerate: bool,
+    is_tolerating: bool,
     criteria: Criteria,
     authority: Authority,
     opening_wait: Duration,
@@ -59,6 +62,8 @@ pub enum ClusterDecision {
     Trip(Reason),
     /// Most of the others ramp, and this host has only begun to call.
     Ramp(SharedRamp),
+    /// The failures would trip a service that did not keep serving other calls.
+    Tolerate,
 }
 
 /// A ramp that most of the others are on.
@@ -102,6 +107,8 @@ impl<'a> EligibleCallers<'a> {
             own,
             opening,
             is_fit,
+            may_tolerate: policy.tolerates_before_trip(),
+            is_tolerating: breaker.is_some_and(|breaker| breaker.tolerates_failures(now)),
             criteria,
             authority,
             opening_wait,
@@ -140,7 +147,8 @@ impl<'a> EligibleCallers<'a> {
         if self.has_recovered_alone(service) {
             return None;
         }
-        self.decide_by_pooled_calls(slot).or_else(|| self.trip_on_first_failures(service))
+        let decision = self.decide_by_pooled_calls(slot).or_else(|| self.trip_on_first_failures(service))?;
+        Some(if service.breaker.works_in_part(now) { ClusterDecision::Tolerate } else { decision })
     }
 
     /// Whether the failures after a recent opening are the peers' own: this host has none, and either it has succeeded
@@ -170,6 +178,12 @@ impl<'a> EligibleCallers<'a> {
             return None;
         }
         let mut judged = self.judged();
+        if self.is_tolerated(&judged) {
+            if adopted.is_none() {
+                return Some(ClusterDecision::Tolerate);
+            }
+            judged.trips = false;
+        }
         if self.tripped_pools > 0 && !judged.trips {
             let corroborated = self.judged_by(&self.criteria.corroborated());
             if corroborated.trips && !corroborated.first_hand_good && self.are_first_failures(&corroborated) {
@@ -265,8 +279,32 @@ impl<'a> EligibleCallers<'a> {
     }
 
     /// Judges the pooled evidence of all callers.
-    pub(super) fn judged(&self) -> Judgement {
+    fn judged(&self) -> Judgement {
         self.judged_by(&self.criteria)
+    }
+
+    /// The judgement for display: it counts all failures, but does not trip on tolerated ones.
+    pub(super) fn shown(&self) -> Judgement {
+        let judged = self.judged();
+        Judgement { trips: judged.trips && !self.is_tolerated(&judged), ..judged }
+    }
+
+    /// Whether a judgement trips only by failures that their hosts tolerate.
+    fn is_tolerated(&self, judged: &Judgement) -> bool {
+        if !judged.trips || !self.may_tolerate || self.tripped_pools > 0 {
+            return false;
+        }
+        let peers = self.callers.iter().filter(|caller| judged.scope == Scope::All || self.is_near(caller));
+        let tolerates = |caller: &CallingPeer<'_>| caller.latest.is_some_and(|(of, _)| of.digest.flags.tolerating);
+        let (reported, counted): (Vec<_>, Vec<_>) = peers
+            .map(|caller| (self.witness(*caller), tolerates(caller)))
+            .chain(self.is_fit.then_some((self.own, self.is_tolerating)))
+            .map(|(witness, tolerates)| {
+                (witness, if tolerates { tolerance::without_failures(witness) } else { witness })
+            })
+            .unzip();
+        !tolerance::have_successes_stopped(&self.criteria, &reported)
+            && !judge(&self.criteria, self.own.zone, &counted).trips
     }
 
     /// Judges the calls since the first host entered this opening, over at least the judged span. That span alone

@@ -5,7 +5,8 @@ use std::time::Duration;
 use super::decision::NEWCOMER;
 use super::quorum::quorum;
 use super::{Authority, Cluster};
-use crate::backlog::{Backlog, OverduePeers};
+use crate::backlog::OverduePeers;
+use crate::calls::spans::aged_span;
 use crate::digest::FailureDigest;
 use crate::judgement::Scope;
 use crate::reason::{Overload, Reason};
@@ -58,6 +59,15 @@ impl Cluster {
         (votes.hosts, votes.are_quorum().then_some(peers))
     }
 
+    /// The successes a second of this host and of the peers that report failures, over the last four seconds.
+    pub(crate) fn answer_rate(&self, now: MonoTime, service: &Service) -> u32 {
+        let peers =
+            self.peer_digests(now, &service.name).map(|(digest, age)| aged_span(&digest.spans, FOUR_SECONDS, age));
+        let own = service.evidence.spans.counted(now)[FOUR_SECONDS];
+        let all = peers.filter(|calls| calls.failed > 0).fold(own, |all, calls| all + calls);
+        all.calls.saturating_sub(all.failed) / 4
+    }
+
     /// Whether any peer reports a queue or overdue calls.
     pub(crate) fn is_delayed_on_peers(&self, now: MonoTime, service: &Service) -> bool {
         self.peer_digests(now, &service.name).any(|(digest, _)| digest.flags.overloaded || digest.flags.overdue)
@@ -66,14 +76,15 @@ impl Cluster {
     /// Returns where to join the peers' ramp, if this host's calls are delayed too, or it has just begun to call.
     pub(crate) fn shared_overload(&self, now: MonoTime, service: &Service) -> Option<OverloadEntry> {
         let authority = self.settings.authority_over(service.breaker.policy());
-        let has_just_left = matches!(service.breaker.reason(), Some(Reason::RampOver | Reason::Operator(_)))
-            && now.since(service.breaker.since()) < REJOIN_AFTER;
+        let has_just_left =
+            matches!(service.breaker.reason(), Some(Reason::RampOver | Reason::Degraded { .. } | Reason::Operator(_)))
+                && now.since(service.breaker.since()) < REJOIN_AFTER;
         let votes = self.votes(now, service, |digest, _| digest.flags.overloaded);
         if authority == Authority::Advisory || has_just_left || votes.hosts == 0 {
             return None;
         }
         // The first host to slow down relieves the others, and would bear a shared quota alone.
-        let throttled = service.backlogs.overload(now, Backlog::throttled);
+        let throttled = service.backlogs.overload(now, |backlog| backlog.throttled(now));
         if throttled.is_some() || !votes.are_quorum() {
             return throttled;
         }
@@ -92,6 +103,7 @@ impl Cluster {
             usual: median.baseline,
             timeout: None,
             drain: Duration::ZERO,
+            is_wasteful: false,
         };
         (is_new && authority == Authority::Authoritative).then_some(entry)
     }
@@ -99,3 +111,6 @@ impl Cluster {
 
 /// Hosts leave their ramps at different times, and must not pull each other back in.
 const REJOIN_AFTER: Duration = Duration::from_secs(30);
+
+/// The index of a span.
+const FOUR_SECONDS: usize = 4;

@@ -54,6 +54,10 @@ impl Participant<'_> {
         match decision {
             ClusterDecision::Enter(entering) => self.enter(entering),
             ClusterDecision::Ramp(along) => self.ramp_along(along),
+            ClusterDecision::Tolerate => {
+                self.service.breaker.withhold_trip(self.now);
+                self.changes.push(SideEffect::Own(None));
+            }
             ClusterDecision::Trip(reason) => {
                 self.changes.push(SideEffect::Own(self.service.breaker.trip_for(self.now, reason, self.rng)));
             }

@@ -172,8 +172,8 @@ impl Failures {
         let (is_failing, is_over) = match notice {
             Notice::Exceeded(_) => (true, false),
             Notice::Changed(change) => {
-                let is_partial =
-                    change.reason == Reason::RampOver && is_recent || view.breaker.tolerance(now).is_some();
+                let is_partial = matches!(change.reason, Reason::RampOver | Reason::Degraded { .. }) && is_recent
+                    || view.breaker.tolerance(now).is_some();
                 let has_recovered = change.to == StateKind::Closed && !is_partial;
                 (change.to == StateKind::Open, has_recovered || change.to.is_overridden())
             }

@@ -131,6 +131,18 @@ impl Kind {
         matches!(self.cause.0, Meaning::Sql(..) | Meaning::Other(_)) && self.as_str() != "ignored"
     }
 
+    /// Whether an open connection may have failed. Libraries report lost and refused ones alike as `connect`, so only the
+    /// error's classes rule that out.
+    pub fn may_be_lost_connection(&self) -> bool {
+        let has_class = |name| self.classes.as_ref().is_some_and(|classes| classes.contains(&name_hash(name)));
+        match self.cause.0 {
+            Meaning::Connection => !REFUSAL_CLASSES.into_iter().any(has_class),
+            // PostgreSQL ends its sessions with these codes when it shuts down.
+            Meaning::BrokeOff(_) | Meaning::Sql([b'5', b'7'], Some([b'p', b'0', b'1' | b'2'])) => true,
+            _ => false,
+        }
+    }
+
     /// Whether it is strictly more specific than `other`.
     pub fn is_within(&self, other: &Self) -> bool {
         other.covers(self.cause) && !self.covers(other.cause)
@@ -148,6 +160,11 @@ impl Cause {
     /// Whether no connection to the service could be made.
     pub fn is_unreachable(self) -> bool {
         matches!(self.0, Meaning::Connection | Meaning::Refused)
+    }
+
+    /// Whether it is an error with which services shed load: HTTP 503, or its equivalent in gRPC or SQL.
+    pub fn may_be_overload(self) -> bool {
+        matches!(self.0, Meaning::Http(503, 503) | Meaning::Grpc(14) | Meaning::Sql([b'5', b'3'], _))
     }
 
     /// Whether it is a status, a connection error or a timeout, and not a name of the application's own.
@@ -259,6 +276,9 @@ pub const KIND_MAX: usize = 64;
 
 /// Longest class name with its package.
 const QUALIFIED_MAX: usize = 255;
+
+/// The errors of Python, Java and POSIX for a refused connection.
+const REFUSAL_CLASSES: [&str; 3] = ["ConnectionRefusedError", "ConnectException", "ECONNREFUSED"];
 
 /// The suffixes of error type names.
 const ENDINGS: [&str; 2] = ["exception", "error"];

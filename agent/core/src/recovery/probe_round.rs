@@ -93,6 +93,14 @@ impl ProbeRound {
         self.end(probe, 0);
     }
 
+    /// Passes a probe's turn to the next call, without adding room.
+    pub fn excused(&mut self, probe: u64) {
+        if self.pending.contains_key(&probe) {
+            self.end(probe, 0);
+            self.keep_turn();
+        }
+    }
+
     /// Ends the round, unless the probe is from an earlier one.
     pub fn failed(&mut self, probe: u64) {
         if self.pending.contains_key(&probe) {

@@ -34,6 +34,7 @@ mod level;
 mod outstanding;
 mod overload;
 mod own_delays;
+mod quota_test;
 mod refusals;
 mod sample;
 mod signals;
@@ -53,6 +54,7 @@ use experiment::LateCall;
 use level::Level;
 use outstanding::{Outstanding, tolerable_latency};
 use own_delays::OwnDelays;
+use quota_test::{Finding, QuotaTest};
 use refusals::Refusals;
 use sample::Sample;
 use signals::SHARE_COLD;
@@ -69,6 +71,7 @@ pub struct Ramp {
     began: MonoTime,
     /// Set if no trip came before.
     overload: Option<OverloadEntry>,
+    quota_test: Option<QuotaTest>,
     drain: Option<Drain>,
     /// The delay of calls that began earlier does not count.
     drained_at: MonoTime,
@@ -149,6 +152,7 @@ impl Ramp {
 
             is_answered: false,
             overload: None,
+            quota_test: None,
             drain: None,
             belief: Belief::default(),
             drained_at: now,
@@ -208,6 +212,7 @@ impl Ramp {
     /// Records a granted call. `number` must be unique in this ramp.
     pub fn granted(&mut self, now: MonoTime, number: u64, limits: CallLimits) {
         self.credit = self.credit.saturating_sub(Rate::ALL.ppm());
+        self.quota_test.iter_mut().for_each(QuotaTest::record_grant);
         let timeout = limits.timeout.into_iter().chain(self.assumed_timeout()).min();
         self.out.begin(now, number, self.unloaded.time(), CallLimits { timeout, ..limits });
     }
@@ -232,7 +237,7 @@ impl Ramp {
         }
         let has_failed = matches!(met, CallEnd::Failure | CallEnd::Throttled);
         if has_failed {
-            self.is_throttled = met == CallEnd::Throttled;
+            self.is_throttled = met == CallEnd::Throttled || self.began_throttled() && !is_timeout;
         }
         if met == CallEnd::Throttled {
             // The usual failures may have been throttled calls too, which depend on load.
@@ -300,6 +305,11 @@ impl Ramp {
         self.level.share()
     }
 
+    /// Whether it allows all calls, and any number in flight.
+    pub fn is_unlimited(&self) -> bool {
+        self.level == self.start.highest()
+    }
+
     /// The share without the calls that the limit has recently refused.
     pub fn allowed_share(&self) -> Rate {
         self.share().times(self.refusals.share(self.looked).rest())
@@ -330,6 +340,12 @@ impl Ramp {
             || self.is_failing && !self.own_delays.was_affected;
         let (all, peer_ramps) = if self.is_apart() { (own, &[][..]) } else { (all, peer_ramps) };
         let hosts = 1 + peer_ramps.iter().filter(|peer| peer.age < SPAN).count() as u64;
+        if let Some(test) = &mut self.quota_test {
+            match test.check(now.since(self.began), Sample::of(all, hosts))? {
+                Finding::Unrelated => return Some(RampStep::Needless { failing: test.throttled }),
+                Finding::DependsOnLoad => self.quota_test = None,
+            }
+        }
         self.belief.record_check(
             now,
             self.level,
@@ -337,8 +353,8 @@ impl Ramp {
             self.unloaded.newest.max(self.out.tolerable / 2),
         );
         let all = all.without_hits(self.hit_share());
-        let is_unlimited = self.level == self.start.highest();
-        let is_delayed = if is_unlimited { all.calls() >= ENOUGH && all.is_a_queue() } else { all.ends_a_climb() };
+        let is_delayed =
+            if self.is_unlimited() { all.calls() >= ENOUGH && all.is_a_queue() } else { all.ends_a_climb() };
         // Half of the calls may be slow outer guards, so the fastest third must be delayed too.
         let is_delayed = is_delayed && (self.out.late_returns.grace(now).is_zero() || all.delay() >= DELAY_NONE);
         if self.is_climbing && is_delayed {
@@ -360,7 +376,9 @@ impl Ramp {
         let has_stayed = now.since(self.stage.since) >= STAY_MAX;
         // Under a small quota, most stages would have no call.
         let is_idle = self.out.is_empty() && !(self.is_failing && self.may_be_quota());
-        let is_reported = all.calls() > 0 || self.is_answered || is_idle;
+        // The load of long calls builds up gradually at any share. Their limit in flight still waits for outcomes.
+        let is_gradual = self.start.usual.median >= LONG_CALL && self.is_climbing && self.start.steps.is_none();
+        let is_reported = all.calls() > 0 || self.is_answered || is_idle || is_gradual && self.share() < Rate::ALL;
         if now < self.decided + self.dwell() || !is_reported && !has_stayed {
             return None;
         }
@@ -438,6 +456,11 @@ impl Ramp {
         self.is_climbing && self.stage.number <= QUIET_STAGES
     }
 
+    /// Whether too few calls have succeeded for its load to explain a failure.
+    pub fn has_just_begun(&self) -> bool {
+        self.is_quiet() && self.unloaded.calls < FIRST_CALLS
+    }
+
     /// Returns the next level for a `delay` measured over `calls` calls.
     fn next_level(&mut self, delay: u32, calls: u32) -> Level {
         if self.start.steps.is_some() {
@@ -496,6 +519,12 @@ const LOOKS_NANOS: u64 = DWELL.as_nanos() as u64 / LOOKS as u64;
 
 /// The first stages have no queue yet, so their latency is the baseline.
 const QUIET_STAGES: u32 = 2;
+
+/// If a tier below rejects half of the calls, one of this many fails nearly always.
+const FIRST_CALLS: u32 = 8;
+
+/// Calls that usually take this long outlast the whole climb of the share.
+pub const LONG_CALL: Duration = Duration::from_secs(2);
 
 /// The largest step, as a part of the share in parts per million. Doubling overshoots a cold service by a third.
 pub const STEP_MAX: i64 = 500_000;

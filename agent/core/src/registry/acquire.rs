@@ -92,7 +92,7 @@ impl Registry {
                     // A client that picked the call has already applied the enforced share.
                     let is_unenforced = is_picked && breaker.policy().enforce < Rate::ALL;
                     if !is_unenforced && breaker.enforce() {
-                        return Err(Rejected { service: self.services.name_at(*slot).clone(), refusal });
+                        return Err(self.rejection(context.now, context.caller, path, level, refusal));
                     }
                 }
                 how[level] = Admission::WouldRefuse;
@@ -106,6 +106,15 @@ impl Registry {
             return Err(rejected);
         }
         path.saturation(&self.services).map_or(Ok(how), Err)
+    }
+
+    /// Returns a level's rejection. A permit is possible only once the waits of the levels below it are over too.
+    fn rejection(&self, now: MonoTime, caller: Caller, path: Path, level: usize, refusal: Refusal) -> Rejected {
+        let enforced = (0..level).filter(|below| path.enforced_share(&self.services, *below) == Some(Rate::ALL));
+        let waits =
+            enforced.filter_map(|below| self.admission(path.slots()[below], now, caller, true).err()?.retry_after);
+        let refusal = Refusal { retry_after: refusal.retry_after.max(waits.max()), ..refusal };
+        Rejected { service: self.services.name_at(path.slots()[level]).clone(), refusal }
     }
 
     /// Returns whether and how a call would be admitted. Changes nothing. An untracked service counts as Closed.
@@ -122,7 +131,7 @@ impl Registry {
         for (level, slot) in path.slots().iter().enumerate().rev() {
             let Err(refusal) = self.admission(*slot, now, caller, has_room) else { continue };
             if path.enforced_by(&self.services, level).is_some_and(|by| self.services.at(by).breaker.would_enforce()) {
-                return Ok(Err(Rejected { service: self.services.name_at(*slot).clone(), refusal }));
+                return Ok(Err(self.rejection(now, caller, path, level, refusal)));
             }
             how = Admission::WouldRefuse;
         }

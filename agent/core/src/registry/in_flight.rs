@@ -63,8 +63,9 @@ impl Registry {
     /// Ends the call of a permit, with its outcome if there is one.
     #[inline]
     pub(super) fn end_permitted(&mut self, now: MonoTime, permit: &Permit, call: Option<&Call>) {
-        let policy = self.services.at(permit.service).breaker.policy();
-        let ended = call.map(|call| (policy.classify(call), call.duration.unwrap_or(now.since(permit.since))));
+        let service = self.services.at(permit.service);
+        let ended =
+            call.map(|call| (service.outcome_for_backlog(now, call), call.duration.unwrap_or(now.since(permit.since))));
         self.update_backlogs(now, self.services.path(permit.service), permit.caller, |backlog, _, around| {
             if permit.is_in_flight {
                 backlog.end(permit.since, 1);
@@ -79,7 +80,7 @@ impl Registry {
     #[inline]
     pub(super) fn end_unpermitted(&mut self, context: &Context<'_>, path: Path, call: &Call, calls: u32) {
         let path = path.slots().get(1).filter(|_| call.is_balanced).map_or(path, |slot| self.services.path(*slot));
-        let (now, outcome) = (context.now, self.services.at(path.slots()[0]).breaker.policy().classify(call));
+        let (now, outcome) = (context.now, self.services.at(path.slots()[0]).outcome_for_backlog(context.now, call));
         self.update_backlogs(now, path, context.caller, |backlog, _, around| {
             if let Some(took) = call.duration {
                 backlog.date_ended(now.before(took), calls);
@@ -126,7 +127,8 @@ impl Registry {
             let service = self.services.at(*slot);
             let (reason, next) = service.backlogs.get(caller, level > 0)?.admits(now, knows_pool).err()?;
             let by = path.enforced_by(&self.services, level).filter(|_| service.may_limit())?;
-            let refusal = Refusal { state: service.state(), reason, retry_after: next.map(|at| at.since(now)) };
+            let retry_after = next.map(|at| at.since(now).min(RETRY_MAX));
+            let refusal = Refusal { state: service.state(), reason, retry_after };
             Some((Rejected { service: service.name.clone(), refusal }, by))
         })
     }
@@ -227,8 +229,8 @@ impl Registry {
         if service.state() != StateKind::Closed || !service.may_limit() {
             return;
         }
-        let sustained = service.circumstances().sustained;
-        let own = service.backlogs.overload(now, |backlog| backlog.overload(now, sustained));
+        let (sustained, answer_rate) = (service.circumstances().sustained, self.cluster.answer_rate(now, service));
+        let own = service.backlogs.overload(now, |backlog| backlog.overload(now, sustained, answer_rate));
         if own.is_some_and(|entry| self.is_own_delay(context, slot, entry.cause)) {
             return;
         }
@@ -243,6 +245,9 @@ impl Registry {
         }
     }
 }
+
+/// The longest retry time while calls are overdue. The next trial may be minutes away, but they can end at any moment.
+const RETRY_MAX: Duration = Duration::from_secs(1);
 
 /// The time from a report to its review.
 pub(super) const REVIEW_AFTER: Duration = Duration::from_millis(10);

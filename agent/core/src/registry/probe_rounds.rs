@@ -28,12 +28,15 @@ impl Registry {
         }
     }
 
-    /// Ends a call in its rounds. Returns whether its failure may be a rejection, and so must not count.
+    /// Ends a call in its rounds. Returns whether its failure is excused or may be a rejection, and so must not count.
     #[cold]
     pub(super) fn end_probe(&mut self, now: MonoTime, id: PermitId, permit: &Permit, call: &Call) -> bool {
         let (guards, probe) = (self.cluster.settings.guards, id.as_u64());
         let (took, patience) = (now.since(permit.since), self.services.at(permit.service).answer_times.patience());
         let is_excused = guards.fresh_evidence && took < patience && self.may_be_rejection(now, probe, permit, call);
+        if !is_excused && self.pass_turn(now, probe, permit, call) {
+            return true;
+        }
         for slot in self.services.path(permit.service).slots() {
             let service = self.services.at_mut(*slot);
             match if is_excused { Classified::Nowhere } else { Sample::judge(service.breaker.policy(), call) } {
@@ -48,6 +51,22 @@ impl Registry {
             }
         }
         is_excused
+    }
+
+    /// Lets the next call probe at once if a breaker of the path excuses this one's failure. Returns whether one does.
+    fn pass_turn(&mut self, now: MonoTime, probe: u64, permit: &Permit, call: &Call) -> bool {
+        let (path, policy) = (self.services.path(permit.service), self.services.at(permit.service).breaker.policy());
+        let Classified::Counts(sample) = Sample::judge(policy, call) else { return false };
+        let mut granted = path.slots().iter().zip(permit.grants).filter(|(_, grant)| *grant != Grant::Unenforced);
+        if !granted.any(|(slot, _)| self.services.at_mut(*slot).breaker.excuse(now, call, sample)) {
+            return false;
+        }
+        for slot in path.slots() {
+            let service = self.services.at_mut(*slot);
+            service.evidence.record_unjudged(now, sample, 1);
+            service.round.excused(probe);
+        }
+        true
     }
 
     /// Takes a permit that was returned unused out of its ramps.

@@ -240,12 +240,16 @@ impl Registry {
         if let (Outcome::Success | Outcome::Ignored, Some(took)) = (call.outcome, call.duration) {
             called.answer_times.note(took);
         }
+        let has_failed = matches!(call.outcome, Outcome::Failure | Outcome::Timeout | Outcome::Throttled);
+        if has_failed && call.is_balanced {
+            self.services.compare_instance(context.now, path.slots()[0]);
+        }
         for slot in path.slots() {
             let service = self.services.at_mut(*slot);
             service.answer_times.note_order(context.now, call.outcome, calls);
-            let has_failed = matches!(call.outcome, Outcome::Failure | Outcome::Timeout | Outcome::Throttled);
             if has_failed && service.state() == StateKind::Closed {
                 service.opaque.record(context.now, call);
+                service.breaker.before.misses = service.backlogs.usual_misses().unwrap_or_default();
             }
             service.breaker.note_retry_after(context.now, call, context.rng);
             if call.retry_after.is_some() && service.opening().is_some() {
@@ -313,6 +317,7 @@ impl Registry {
             let service = self.services.at_mut(slot);
             if let (Disposition::Probe(sample), Some(_)) = (fate, service.opening()) {
                 service.evidence.record_unjudged(context.now, sample, 1);
+                service.breaker.note_probe(context.now, sample);
             }
             return (fate, matches!(fate, Disposition::Probe(sample) if sample.is_failure()));
         }

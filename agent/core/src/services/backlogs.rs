@@ -8,9 +8,10 @@ use crate::backlog::{Backlog, Circumstances, OverduePeers, PoolUse};
 use crate::baseline::{Baseline, Misses, UsualLatency};
 use crate::breaker::state::StateKind;
 use crate::calls::durations::Durations;
+use crate::outcome::{Call, Cause, Outcome};
 use crate::policy::{Rate, WindowShape};
 use crate::reason::Reason;
-use crate::recovery::ramp::OverloadEntry;
+use crate::recovery::ramp::{OverloadEntry, Ramp};
 use crate::time::MonoTime;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -166,6 +167,16 @@ impl Service {
             && waited.is_some_and(|waited| self.answer_times.is_stale_timeout(now, waited))
     }
 
+    /// Classifies a call. A tolerated error that may mean an overload counts as throttled, so that less traffic is tried.
+    #[inline]
+    pub fn outcome_for_backlog(&self, now: MonoTime, call: &Call) -> Outcome {
+        let is_shed = || call.cause().is_some_and(Cause::may_be_overload) && self.breaker.works_in_part(now);
+        match self.breaker.policy().classify(call) {
+            Outcome::Failure if is_shed() => Outcome::Throttled,
+            outcome => outcome,
+        }
+    }
+
     /// Whether the policy and the overrides allow adaptive limits.
     #[inline]
     pub fn may_limit(&self) -> bool {
@@ -179,6 +190,7 @@ impl Service {
             sustained: self.breaker.policy().conditions.sustained.unwrap_or_default(),
             is_tripped: matches!(self.state(), StateKind::Open | StateKind::HalfOpen),
             is_ramping: self.state() == StateKind::Ramping,
+            is_held_to_quota: self.breaker.ramp().is_some_and(Ramp::is_throttled),
             tolerated: self.breaker.tolerated_timeouts(),
             peers: self.backlogs.peers,
         }

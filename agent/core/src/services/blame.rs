@@ -10,6 +10,7 @@ use super::SlotId;
 use super::service::Service;
 use super::{Context, Services};
 use crate::breaker::notice::Notice;
+use crate::breaker::state::StateKind;
 use crate::calls::contribution::Contribution;
 use crate::calls::spans::{SPANS, Span, Spans};
 use crate::time::MonoTime;
@@ -86,6 +87,22 @@ impl Services {
         })
     }
 
+    /// Notes whether the siblings of a proxy's failing instance are healthy. It compares only the time of the latest
+    /// failures, because in a whole window, the siblings of the first instance to fail would always seem so.
+    #[cold]
+    pub fn compare_instance(&mut self, now: MonoTime, slot: SlotId) {
+        let instance = self.at(slot);
+        let Some(parent) = instance.parent.filter(|_| instance.state() == StateKind::Closed) else { return };
+        let mut spans = instance.part_above(now).into_iter().zip(self.at(parent).evidence.spans.counted(now));
+        let are_healthy = spans.find(|(own, _)| own.failed >= COMPARED_FAILURES).is_some_and(|(own, all)| {
+            let (calls, failed) = (all.calls.saturating_sub(own.calls), all.failed.saturating_sub(own.failed));
+            calls >= COMPARED_FAILURES
+                && u64::from(failed) * u64::from(own.calls) < u64::from(own.failed) * u64::from(calls) / 4
+        });
+        let breaker = &mut self.at_mut(slot).breaker;
+        (breaker.is_balanced, breaker.has_healthy_siblings) = (true, are_healthy);
+    }
+
     fn suspect_of(&self, service: &Service) -> Option<&Service> {
         // The slot may have been reused.
         let (slot, serial) = service.suspect?;
@@ -104,6 +121,9 @@ impl Services {
         children.find(|child| is_to_blame(self.at(*child)))
     }
 }
+
+/// The failures of an instance, and the calls of its siblings, that a comparison needs.
+const COMPARED_FAILURES: u32 = 8;
 
 /// Most children scanned for a new suspect: 0.1 ms per scan, which matters when a thousand instances open at once.
 const LOOKED_AT_MAX: usize = 1_000;

@@ -95,6 +95,7 @@ impl Services {
             Level { state: leaf.state(), share: Rate::ALL, needs_permit, purpose, until: None, may_retry: true };
         let enforce_at = |depth| path.enforced_by(self, depth).map(|by| self.at(by).breaker.policy().enforce);
         let (mut enforced, mut by) = (enforce_at(0).unwrap_or_default(), &leaf.name);
+        let mut until = None;
         // Top down, so that on a tie the highest level gives the reason.
         for (depth, slot) in path.slots().iter().enumerate().rev() {
             let service = self.at(*slot);
@@ -103,6 +104,7 @@ impl Services {
             needs_permit |= level.needs_permit;
             purpose = purpose.max(level.purpose);
             share = share.times(level.share);
+            until = until.max(level.until.filter(|_| level.share == Rate::percent(0)));
             // A closed parent's limit must not hide a recovery.
             let is_recovering = matches!(level.state, StateKind::Open | StateKind::HalfOpen | StateKind::Ramping);
             let needs_more =
@@ -119,7 +121,7 @@ impl Services {
             state: least.state,
             enforced,
             by: by.clone(),
-            until: least.until,
+            until: until.max(least.until),
             serial: leaf.serial,
         })
     }

@@ -264,7 +264,7 @@ impl Service {
         let is_capped =
             self.breaker.policy().max_concurrent.is_some() || self.may_limit() && self.backlogs.is_limited_by_agent();
         let permit = permit.max(is_capped.then_some(cap));
-        let until = until.filter(|until| *until > now);
+        let until = until.filter(|until| *until > now).and(self.breaker.rejects_until(now));
         Level {
             state,
             share,

@@ -156,7 +156,9 @@ impl Users {
     fn opened(&mut self, now: MonoTime, from: StateKind, by: Caller) {
         self.has_opened = self.only.is_some() || !self.each.is_empty();
         for user in &mut self.each {
-            if from == StateKind::Closed {
+            if from == StateKind::Closed && user.breaker.works_in_part(now) {
+                user.since_opening = UserHealth::Well;
+            } else if from == StateKind::Closed {
                 user.since_opening = if user.fails(now) { UserHealth::Refused } else { UserHealth::Unknown };
             } else if user.caller == by {
                 user.since_opening = UserHealth::Refused;

@@ -1,4 +1,4 @@
-//! A partial failure trips the breaker once, and then stays partial.
+//! A partial failure stays partial.
 
 use breaker_core::breaker::state::StateKind::Closed;
 use breaker_core::outcome::Outcome::{Failure, Success};
@@ -15,7 +15,7 @@ fn failing(errors: f64) -> Behaviour {
 
 fn degraded(rate: f64, errors: f64) -> Traffic {
     let mut traffic = Traffic::new(Policy::default(), rate, 1_000);
-    assert!(traffic.run(60, failing(errors)).trips >= 1, "{errors}");
+    assert_eq!(traffic.run(60, failing(errors)).trips, 0, "{errors}");
     traffic
 }
 
@@ -53,7 +53,7 @@ fn a_service_that_dies_or_hangs_while_degraded_is_refused() {
 
 #[test]
 fn few_successes_and_slow_failures_are_no_reason_to_call() {
-    for behaviour in [failing(0.97), Behaviour { hangs: 0.8, ..HEALTHY }] {
+    for behaviour in [failing(0.999), Behaviour { hangs: 0.8, ..HEALTHY }] {
         let served = Traffic::new(Policy::default(), 40.0, 1_000).run(120, behaviour);
         assert!(served.refused > 4 * served.failed, "{served:?}");
     }

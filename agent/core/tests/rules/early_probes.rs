@@ -35,8 +35,8 @@ fn a_burst_of_refusals_does_not_skip_the_pause() {
 }
 
 #[test]
-fn a_dead_service_gets_a_probe_a_second_or_a_tenth_of_the_calls_without_transitions() {
-    for (calls, gap_ms, probes) in [(30_000, 10, 300..=600), (300, 1_000, 27..=27)] {
+fn a_dead_service_gets_under_three_probes_a_second_or_a_tenth_of_the_calls_without_transitions() {
+    for (calls, gap_ms, probes) in [(30_000, 10, 600..=900), (300, 1_000, 27..=27)] {
         let mut stand = tripped(Recovery::Adaptive);
         let sent = allowed(&mut stand, Failure, calls, gap_ms);
         assert!(probes.contains(&sent), "{sent} of {calls}");

@@ -142,7 +142,7 @@ fn each_limit_has_events_a_period_and_a_part_in_the_host_s_report() {
             "",
             fill,
             "pool_full",
-            "hold 6 of 8 workers / three for each spare worker: 6 if no other service or instance holds any / workers: 8 (BREAKERD_W",
+            "hold 6 of 8 workers / three for each spare worker: 6 if no other service or endpoint holds any / workers: 8 (BREAKERD_W",
         ),
     ] {
         let (mut stand, mut client) = with_baseline(yaml);

@@ -25,6 +25,9 @@ use crate::core::recovery::ramp::{DELAY_CLASSES, Delays};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed;
 
+/// The byte of flags is full, and released agents reject a longer digest. No judgement of 0.1.0 has this many callers.
+const TOLERATING: (u32, bool, u8) = (u16::MAX as u32, false, 0);
+
 /// A digest without its service.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct WireDigest {
@@ -37,8 +40,8 @@ pub(crate) struct WireDigest {
     /// Calls and failures of each span beyond those of the next shorter one.
     more: [(u32, u32); SPANS],
     stay: Option<WireStay>,
-    /// Unused, but part of the format: older agents send the basis of their judgement here.
-    judged: Option<(u32, bool, u8)>,
+    /// [`TOLERATING`] for that flag. Agents of 0.1.0 send the basis of their judgement here, which nothing uses.
+    extension: Option<(u32, bool, u8)>,
     demand: u32,
     ramp: Option<WireRamp>,
 }
@@ -97,7 +100,7 @@ impl WireDigest {
             flags: bits(*flags),
             more: differences(spans),
             stay: stay.as_ref().map(WireStay::of),
-            judged: None,
+            extension: flags.tolerating.then_some(TOLERATING),
             demand: *demand,
             ramp: ramp.as_deref().map(|RampStatus { share, seen: Delays { delayed, failed }, baseline }| WireRamp {
                 share_ppm: share.ppm(),
@@ -110,7 +113,7 @@ impl WireDigest {
 
     /// Validates and decodes the failure digest.
     pub(crate) fn into_digest(self, service: ServiceName) -> Result<FailureDigest, Malformed> {
-        let Self { sequence, state, age_ms, total, failed, flags, more, stay, judged: _, demand, ramp } = self;
+        let Self { sequence, state, age_ms, total, failed, flags, more, stay, extension, demand, ramp } = self;
         if failed > total {
             return Err(Malformed);
         }
@@ -121,7 +124,7 @@ impl WireDigest {
             age: Duration::from_millis(age_ms),
             total,
             failed,
-            flags: flags_of(flags),
+            flags: flags_of(flags, extension == Some(TOLERATING)),
             spans: sums(more)?,
             stay: stay.map(WireStay::into_stay),
             demand,
@@ -220,7 +223,7 @@ pub(crate) fn is_valid_name(text: &str) -> bool {
 }
 
 fn bits(flags: Flags) -> u8 {
-    let Flags { standing, outlier, isolated, advisory, wanted, waiting, overdue, overloaded } = flags;
+    let Flags { standing, outlier, isolated, advisory, wanted, waiting, overdue, overloaded, tolerating: _ } = flags;
     (0..)
         .zip([standing, outlier, isolated, advisory, wanted, waiting, overdue, overloaded])
         .map(|(bit, is_set)| u8::from(is_set) << bit)
@@ -228,7 +231,7 @@ fn bits(flags: Flags) -> u8 {
 }
 
 /// Earlier releases ignore the bits that they do not know.
-fn flags_of(bits: u8) -> Flags {
+fn flags_of(bits: u8, tolerating: bool) -> Flags {
     let is_set = |bit: u8| bits & 1 << bit != 0;
     Flags {
         standing: is_set(0),
@@ -239,6 +242,7 @@ fn flags_of(bits: u8) -> Flags {
         waiting: is_set(5),
         overdue: is_set(6),
         overloaded: is_set(7),
+        tolerating,
     }
 }
 

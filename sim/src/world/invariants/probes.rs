@@ -6,6 +6,7 @@
 //! ranks.
 //!
 //! Probes on a kept turn are outside the budget. Each probe that did not fail earns its host at most three of them.
+//! A success also lets it keep its turn for five seconds, because the service may work in part.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -60,7 +61,7 @@ impl Invariant for ProbeBudget {
                     *until = Some(at);
                 }
             }
-            ClusterNotice::ExtraProbe { .. } => return self.extra_probe(facts, *host, *path),
+            ClusterNotice::ExtraProbe { .. } => return self.extra_probe(facts, at, *host, *path),
             ClusterNotice::Probe { .. } => {
                 let isolated = facts.agents.host(*host).is_some_and(|agent| agent.isolated_since.is_some());
                 let alone = vec![Some(*host)];
@@ -75,7 +76,11 @@ impl Invariant for ProbeBudget {
 }
 
 impl ProbeBudget {
-    fn extra_probe(&mut self, facts: &Facts, host: usize, path: PathId) -> Option<String> {
+    fn extra_probe(&mut self, facts: &Facts, at: Duration, host: usize, path: PathId) -> Option<String> {
+        let mut calls = facts.roster.covers(path).iter().map(|it| facts.ledger.last(host, *it));
+        if calls.any(|last| last.unrefuted_probes > 0 && last.good.is_some_and(|good| at <= good + KEPT_TURN)) {
+            return None;
+        }
         let extra = self.extra.entry((host, path)).or_default();
         *extra += 1;
         let earned: u64 =
@@ -185,6 +190,9 @@ fn look(facts: &Facts, at: Duration, path: PathId, moved: &mut Duration) -> Opti
 }
 
 const MINUTE: Duration = Duration::from_secs(60);
+
+/// Five seconds, and one for the last probe to arrive.
+const KEPT_TURN: Duration = Duration::from_secs(6);
 
 /// Claims cross on their way, and the one that rolled lower still goes.
 const TOLERANCE: f64 = 1.25;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{CallEnd, Drain, OverloadEntry, Ramp, RampStart};
+use super::{CallEnd, Drain, OverloadEntry, QuotaTest, Ramp, RampStart};
 use crate::policy::Rate;
 use crate::reason::Overload;
 use crate::time::MonoTime;
@@ -10,7 +10,16 @@ use crate::time::MonoTime;
 impl Ramp {
     pub fn begin_overloaded(now: MonoTime, start: RampStart, entry: OverloadEntry) -> Self {
         let drain = (!entry.drain.is_zero()).then(|| Drain::new(now));
-        Self { overload: Some(entry), drain, is_climbing: false, ..Self::begin(now, start) }
+        let quota_test = if let Overload::Throttled { share } = entry.cause {
+            Some(QuotaTest::new(share, entry.is_wasteful))
+        } else {
+            None
+        };
+        Self { overload: Some(entry), quota_test, drain, is_climbing: false, ..Self::begin(now, start) }
+    }
+
+    pub fn follows_trip(&self) -> bool {
+        self.overload.is_none()
     }
 
     /// Whether it began without a trip, and still holds calls back.
@@ -20,7 +29,11 @@ impl Ramp {
 
     /// Whether the service answers excess calls by throttling them.
     pub fn is_throttled(&self) -> bool {
-        self.is_throttled || self.overload.is_some_and(|entry| matches!(entry.cause, Overload::Throttled { .. }))
+        self.is_throttled || self.began_throttled()
+    }
+
+    pub(super) fn began_throttled(&self) -> bool {
+        self.overload.is_some_and(|entry| matches!(entry.cause, Overload::Throttled { .. }))
     }
 
     /// Keeps the target latency below that at which calls are overdue, where the baseline allows it.

@@ -46,6 +46,8 @@ pub struct OverloadEntry {
     pub usual: Duration,
     /// The longest wait for the existing queue to drain; zero if there is none.
     pub drain: Duration,
+    /// Whether most calls have been throttled for long.
+    pub is_wasteful: bool,
 }
 
 impl RampStart {
@@ -125,6 +127,8 @@ pub enum RampStep {
     To { share: Rate, why: StepCause },
     /// It has been full for long enough.
     Done,
+    /// This share of the calls is throttled at any load.
+    Needless { failing: Rate },
     /// The share fell below the minimum.
     Failed,
 }

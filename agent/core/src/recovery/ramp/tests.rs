@@ -142,7 +142,7 @@ proptest! {
                 }
                 match ramp.look(at(ms), &peers) {
                     Some(RampStep::To { .. }) => since = ms,
-                    Some(RampStep::Done | RampStep::Failed) => return Ok(()),
+                    Some(RampStep::Done | RampStep::Needless { .. } | RampStep::Failed) => return Ok(()),
                     None => {}
                 }
                 let longest = STAY_MAX + DWELL;

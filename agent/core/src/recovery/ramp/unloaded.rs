@@ -25,7 +25,7 @@ pub(super) struct Unloaded {
     /// That of the latest one.
     pub(super) newest: Duration,
     /// The number of successful local calls.
-    calls: u32,
+    pub(super) calls: u32,
     /// The failure rate before the trip, and the one that sending less has not improved.
     pub(super) usually_failing: Rate,
     pub(super) failing: Rate,

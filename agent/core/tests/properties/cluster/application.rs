@@ -28,6 +28,7 @@ pub(crate) enum Backend {
     Healthy,
     /// Calls succeed after this many milliseconds.
     Slow(u64),
+    /// Refuses connections.
     Dead,
     /// Calls time out after this many milliseconds.
     Hanging(u64),
@@ -157,7 +158,7 @@ impl Backend {
         match self {
             Self::Healthy => (LATENCY_MS, Call::of(Outcome::Success)),
             Self::Slow(ms) => (ms, Call::of(Outcome::Success)),
-            Self::Dead => (STEP_MS, failure("http_503")),
+            Self::Dead => (STEP_MS, failure("connection_refused")),
             Self::Hanging(ms) => (ms, Call::of(Outcome::Timeout)),
             Self::Throttling => {
                 (STEP_MS, Call { retry_after: Some(Duration::from_secs(30)), ..Call::of(Outcome::Throttled) })

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use breaker_core::backlog::{InFlightChange, PoolUpdate, PoolUse};
-use breaker_core::outcome::{Call, Outcome};
+use breaker_core::outcome::{Call, Kind, Outcome};
 use breaker_core::policy::Policy;
 use breaker_core::registry::{Answer, Ask};
 use breaker_core::services::permits::PermitId;
@@ -254,7 +254,8 @@ impl Pools {
         self.clients[host].threads -= 1;
         self.seen.served += u32::from(outcome == Outcome::Success && took < expected + 3_000);
         self.seen.failed += u32::from(outcome != Outcome::Success);
-        let call = Call { duration: Some(Duration::from_millis(took)), ..Call::of(outcome) };
+        let kind = (outcome == Outcome::Failure).then(|| Kind::parse("connection_refused").unwrap());
+        let call = Call { kind, duration: Some(Duration::from_millis(took)), ..Call::of(outcome) };
         match permit {
             Some(permit) => _ = self.world.hosts[host].report_call(permit, &call).expect("the permit is outstanding"),
             None => self.clients[host].ended.push((call, generation)),

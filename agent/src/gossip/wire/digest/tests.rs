@@ -11,7 +11,7 @@ fn service() -> ServiceName {
 /// Any digest the core can make.
 pub(crate) fn digests() -> impl Strategy<Value = FailureDigest> {
     let kinds = [StateKind::Closed, StateKind::Open, StateKind::HalfOpen, StateKind::MetricsOnly, StateKind::Ramping];
-    let flags = any::<u8>().prop_map(flags_of);
+    let flags = any::<(u8, bool)>().prop_map(|(bits, tolerating)| flags_of(bits, tolerating));
     let spans = prop::array::uniform7((0_u32..10_000, 0_u32..10_000)).prop_map(|more| {
         let nested = more.map(|(calls, failed)| (calls, failed.min(calls)));
         sums(nested).unwrap()

@@ -1,0 +1,132 @@
+//! Quick errors do not trip a service that keeps serving other calls.
+//!
+//! Rejecting a call that would fail quickly frees no worker, and loses the calls that would succeed. So while the
+//! [successes continue](super::traffic), the default thresholds start [degraded mode](super::degraded) instead of a trip.
+//! Slow failures still trip. So does a run of refused connections, which concern every operation, unless the service has
+//! already been seen to work in part.
+
+use std::time::Duration;
+
+use super::Breaker;
+use super::state::StateKind;
+use super::traffic::{SILENCE, Severity};
+use crate::calls::counts::Sample;
+use crate::reason::Reason;
+use crate::time::MonoTime;
+
+/// A period in which failures would have tripped this breaker or the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct PartialFailure {
+    since: MonoTime,
+    latest: MonoTime,
+    /// Whether probes or the first calls of a ramp have failed too.
+    is_without_load: bool,
+}
+
+impl Breaker {
+    /// Whether this host's failures are no reason for a trip.
+    pub fn tolerates_failures(&self, now: MonoTime) -> bool {
+        self.is_served(now) && !self.traffic.fails_severely() || self.blames_children(now)
+    }
+
+    /// Whether it has also served calls since they would have caused one.
+    pub fn works_in_part(&self, now: MonoTime) -> bool {
+        self.has_outlasted_trip(now) && self.tolerates_failures(now)
+    }
+
+    /// Records that a trip was withheld, and starts degraded mode if the service's own calls fail. A parent leaves that to
+    /// its children, or one of them would forbid the retries of all.
+    pub fn withhold_trip(&mut self, now: MonoTime) {
+        if !self.is_served(now) {
+            return;
+        }
+        let partial = self.partial(now).unwrap_or(PartialFailure { since: now, latest: now, is_without_load: false });
+        self.partial = Some(PartialFailure { latest: now, ..partial });
+        if self.failures.are_direct() {
+            self.degrade(now);
+        }
+    }
+
+    /// Whether the successes outweigh this reason for a trip. The window may have many more calls than the latest ones.
+    pub(super) fn outweighs(&self, now: MonoTime, reason: &Reason) -> bool {
+        match reason {
+            Reason::ConsecutiveFailures { .. } => self.tolerates_failures(now),
+            _ => self.is_served(now) && !self.failures.are_slow() || self.blames_children(now),
+        }
+    }
+
+    /// Whether quick failures say nothing about the load that a ramp allows.
+    pub(super) fn fails_without_load(&self, now: MonoTime) -> bool {
+        self.partial(now).is_some_and(|partial| partial.is_without_load)
+    }
+
+    /// Whether failed probes may be a part of the service that is broken. After a proven quota, they are not.
+    pub(super) fn may_work_in_part(&self) -> bool {
+        self.may_degrade() && !self.failures.are_slow() && self.quota_share.is_none()
+    }
+
+    /// Continues after a trip, with what the probes have shown.
+    pub(super) fn resume_traffic(&mut self, now: MonoTime, are_probes_mixed: bool) {
+        let is_partial = are_probes_mixed && self.may_work_in_part();
+        self.traffic.resume(now, is_partial);
+        self.partial = None;
+        if is_partial {
+            self.note_failure_without_load(now);
+        }
+    }
+
+    pub(super) fn note_failure_without_load(&mut self, now: MonoTime) {
+        self.partial = Some(PartialFailure { since: self.tripped_at(), latest: now, is_without_load: true });
+    }
+
+    /// Records a call that is no probe.
+    #[inline]
+    pub(super) fn note_call(&mut self, now: MonoTime, sample: Sample) {
+        self.traffic.record_call(now, sample.duration().unwrap_or_default());
+        if sample.is_failure() {
+            let is_slow = self.is_slow(sample);
+            let is_severe = is_slow || sample.is_unconnected() && !self.has_outlasted_trip(now);
+            self.traffic.record_failure(now, if is_severe { Severity::Severe } else { Severity::Mild });
+            self.failures.record(sample, is_slow);
+        } else {
+            self.traffic.record_successes(now, sample.calls());
+        }
+        if sample.lineage[0] != 0 {
+            self.children.get_or_insert_default().record(now, sample.lineage[0], sample.is_failure());
+        }
+        self.measure(now, sample);
+    }
+
+    /// Records an ignored answer, such as a 404. Its caller was served too.
+    pub(super) fn note_answer(&mut self, now: MonoTime) {
+        self.traffic.record_call(now, Duration::ZERO);
+        self.traffic.record_successes(now, 1);
+    }
+
+    /// A threshold of the user's own trips first, even with `degraded_mode: on`.
+    fn is_served(&self, now: MonoTime) -> bool {
+        let is_allowed = self.policy.tolerates_before_trip() || self.fails_without_load(now);
+        is_allowed && self.counts_calls() && self.traffic.is_served(now) && self.may_degrade()
+    }
+
+    fn blames_children(&self, now: MonoTime) -> bool {
+        let are_confined = self.children.as_ref().is_some_and(|children| children.confine_failures(now));
+        let is_allowed = self.policy.tolerates_before_trip() && self.traffic.is_steady();
+        are_confined && is_allowed && self.counts_calls() && !self.failures.are_direct()
+    }
+
+    fn counts_calls(&self) -> bool {
+        matches!(self.state.kind(), StateKind::Closed | StateKind::Ramping | StateKind::MetricsOnly)
+    }
+
+    fn has_outlasted_trip(&self, now: MonoTime) -> bool {
+        self.partial(now).is_some_and(|partial| self.traffic.succeeded_at >= partial.since + IN_FLIGHT)
+    }
+
+    fn partial(&self, now: MonoTime) -> Option<PartialFailure> {
+        self.partial.filter(|partial| now.since(partial.latest) < SILENCE)
+    }
+}
+
+/// A success this soon after the failures began was probably in flight before them.
+const IN_FLIGHT: Duration = Duration::from_millis(100);

@@ -1,0 +1,122 @@
+//! Whether a service has steady successes, and whether they continue.
+//!
+//! A share of failures cannot tell a dead service from one with a broken route, because retries raise it at will. The
+//! time without a success can.
+
+use std::time::Duration;
+
+use crate::time::MonoTime;
+
+/// The calls since the last pause of [`PAUSE_MAX`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Traffic {
+    called_at: MonoTime,
+    pub(super) succeeded_at: MonoTime,
+    /// The first failure since the latest success.
+    failing_since: Option<MonoTime>,
+    /// A period begins with a success, and lasts until the first one after [`PERIOD`].
+    periods: u8,
+    period_began: MonoTime,
+    period_successes: u32,
+    /// The recent mean time between two successes, in microseconds.
+    interval_us: u32,
+    /// A bit for each of the last sixteen calls that was such a failure, the latest lowest.
+    mild: u16,
+    severe: u16,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Severity {
+    /// The failure cost its caller little, and may concern only a part of the service.
+    Mild,
+    Severe,
+}
+
+impl Traffic {
+    /// Records a call that is no probe, before its outcome. After a pause, earlier calls no longer count.
+    #[inline]
+    pub(super) fn record_call(&mut self, now: MonoTime, took: Duration) {
+        if now > self.called_at + PAUSE_MAX + took {
+            *self = Self::default();
+        }
+        self.called_at = now;
+    }
+
+    #[inline]
+    pub(super) fn record_successes(&mut self, now: MonoTime, calls: u32) {
+        (self.succeeded_at, self.failing_since) = (now, None);
+        self.shift(calls);
+        if self.periods == 0 || now >= self.period_began + PERIOD {
+            self.begin_period(now);
+        }
+        self.period_successes = self.period_successes.saturating_add(calls);
+    }
+
+    pub(super) fn record_failure(&mut self, now: MonoTime, severity: Severity) {
+        self.failing_since.get_or_insert(now);
+        self.shift(1);
+        *(if severity == Severity::Mild { &mut self.mild } else { &mut self.severe }) |= 1;
+    }
+
+    /// Continues after a trip, which is no pause. A service that `works_in_part` counts as steady at once.
+    pub(super) fn resume(&mut self, now: MonoTime, works_in_part: bool) {
+        let periods = if works_in_part || self.is_steady() { STEADY_PERIODS } else { 0 };
+        let Self { succeeded_at, interval_us, .. } = *self;
+        *self = Self { called_at: now, succeeded_at, period_began: now, periods, interval_us, ..Self::default() };
+    }
+
+    pub(super) fn is_steady(&self) -> bool {
+        self.periods >= STEADY_PERIODS
+    }
+
+    /// Whether the successes were steady, and have not stopped.
+    pub(super) fn is_served(&self, now: MonoTime) -> bool {
+        let silence = self.time_of(MISSED_SUCCESSES).unwrap_or_default().clamp(SILENCE, SILENCE_MAX);
+        let has_stopped = self.failing_since.is_some_and(|since| now.since(since) >= silence);
+        self.is_steady() && !has_stopped && now.since(self.called_at) <= PAUSE_MAX
+    }
+
+    /// Whether at least half of the failures among the latest calls were severe.
+    pub(super) fn fails_severely(&self) -> bool {
+        self.severe != 0 && self.severe.count_ones() >= self.mild.count_ones()
+    }
+
+    /// Returns the outcomes of the latest calls from their first failure on, in order. A failure is `true`.
+    pub(super) fn latest(&self) -> impl Iterator<Item = bool> + use<> {
+        let failed = self.mild | self.severe;
+        (0..u16::BITS - failed.leading_zeros()).rev().map(move |age| failed >> age & 1 == 1)
+    }
+
+    /// The time that this many successes usually take, if it is known.
+    pub(super) fn time_of(&self, calls: u32) -> Option<Duration> {
+        (self.interval_us > 0).then(|| Duration::from_micros(self.interval_us.into()) * calls)
+    }
+
+    #[inline]
+    fn shift(&mut self, calls: u32) {
+        [self.mild, self.severe] = [self.mild, self.severe].map(|bits| bits.unbounded_shl(calls));
+    }
+
+    #[cold]
+    fn begin_period(&mut self, now: MonoTime) {
+        if let Some(interval) = now.since(self.period_began).checked_div(self.period_successes) {
+            let latest = u32::try_from(interval.as_micros()).unwrap_or(u32::MAX).max(1);
+            self.interval_us = if self.interval_us == 0 { latest } else { self.interval_us.midpoint(latest) };
+        }
+        (self.periods, self.period_began, self.period_successes) = (self.periods.saturating_add(1), now, 0);
+    }
+}
+
+/// Successes have stopped when calls have only failed for this long. At two random successes a second, chance explains
+/// that once in three hours.
+pub(super) const SILENCE: Duration = Duration::from_secs(5);
+
+/// Rarer successes get the time that this many of them took, within a limit.
+const MISSED_SUCCESSES: u32 = 8;
+const SILENCE_MAX: Duration = Duration::from_secs(15);
+
+/// Steady successes last at least three seconds, so a test that makes its calls in a burst still sees a trip at once.
+const STEADY_PERIODS: u8 = 4;
+const PERIOD: Duration = Duration::from_secs(1);
+
+const PAUSE_MAX: Duration = Duration::from_secs(10);

@@ -1,0 +1,146 @@
+//! Quick errors do not shut a service that keeps serving other calls, and a dead or overloaded one is still protected.
+
+use breaker_core::outcome::Call;
+use breaker_core::policy::{Policy, Rate};
+
+use super::load::{Arrival, Counts, Load, failure, lasting, success};
+use crate::support::S;
+
+/// Only the first route works.
+fn broken_routes(kind: &str) -> impl Fn(Arrival) -> Call {
+    move |call| if call.route == 0 { success() } else { failure(kind) }
+}
+
+fn lost_percent(counts: Counts) -> f64 {
+    100.0 * counts.rejected as f64 / (counts.served + counts.rejected) as f64
+}
+
+#[test]
+fn two_successes_a_second_keep_their_traffic_beside_any_number_of_errors() {
+    for (kind, hosts, failing) in
+        [("http_500", 1, 150.0), ("http_500", 5, 18.0), ("connect", 3, 18.0), ("http_429", 1, 6.0)]
+    {
+        let counts = Load::steady(hosts, &[(S, 2.0), (S, failing)], 1).run(20, broken_routes(kind));
+        assert_eq!(counts[0].rejected, 0, "{kind} on {hosts} hosts");
+    }
+}
+
+#[test]
+fn retries_are_forbidden_until_the_errors_end() {
+    let mut load = Load::steady(3, &[(S, 3.0), (S, 12.0)], 1);
+    load.run(3, broken_routes("http_500"));
+    assert_eq!(load.run(10, broken_routes("http_500"))[1].retriable, 0);
+    load.run(3, |_| success());
+    let after = load.run(5, |_| success())[1];
+    assert_eq!((after.retriable, after.rejected), (after.served, 0));
+}
+
+#[test]
+fn a_host_with_successes_does_not_follow_peers_that_have_none() {
+    let mut load = Load::steady(3, &[(S, 2.0), (S, 18.0)], 1);
+    load.run(20, |call| if (call.host, call.route) == (0, 0) { success() } else { failure("http_500") });
+    assert_eq!([0, 1, 2].map(|host| load.world.hosts[host].changes().is_empty()), [true, false, false]);
+}
+
+#[test]
+fn a_route_that_a_restart_breaks_does_not_keep_the_service_shut() {
+    for hosts in [1, 3] {
+        let mut load = Load::steady(hosts, &[(S, 2.0), (S, 18.0)], 1);
+        load.run(3, |_| failure("connection_refused"));
+        load.run(6, broken_routes("http_500"));
+        assert_eq!(load.run(15, broken_routes("http_500"))[0].rejected, 0, "{hosts} hosts");
+    }
+}
+
+#[test]
+fn a_dead_service_trips_within_the_stated_time() {
+    for (kind, hosts, within_ms) in [
+        ("http_500", 1, 5_500),
+        ("http_429", 1, 5_500),
+        ("http_503", 4, 1_500),
+        ("http_503", 16, 500),
+        ("connection_refused", 1, 500),
+        ("timeout", 1, 1_000),
+    ] {
+        let counts = Load::steady(hosts, &[(S, 40.0)], 1).run(6, |_| failure(kind))[0];
+        assert!(counts.first_rejection_ms.is_some_and(|ms| ms <= within_ms), "{kind} on {hosts} hosts: {counts:?}");
+    }
+}
+
+#[test]
+fn slow_errors_and_errors_without_steady_successes_trip_at_once() {
+    for (healthy_seconds, error_ms) in [(2, 5), (10, 400)] {
+        let mut load = Load::new(1, &Policy::default(), &[(S, 40.0)], 1);
+        load.run(healthy_seconds, |_| success());
+        assert!(load.run(1, |_| lasting(error_ms, failure("http_500")))[0].rejected > 0, "errors of {error_ms} ms");
+    }
+}
+
+#[test]
+fn written_conditions_trip_although_other_calls_succeed() {
+    let changes: [fn(&mut Policy); 5] = [
+        |policy| policy.degraded_mode = false,
+        |policy| policy.conditions.failure_threshold = Some(5),
+        |policy| policy.conditions.error_rate = Some(Rate::percent(20)),
+        |policy| policy.conditions.failure_count = Some(100),
+        |policy| {
+            policy.conditions.failure_count = Some(300);
+            policy.conditions.sustained = Some(std::time::Duration::from_secs(1));
+        },
+    ];
+    for (case, change) in changes.into_iter().enumerate() {
+        let mut policy = Policy::default();
+        change(&mut policy);
+        let mut load = Load::new(1, &policy, &[(S, 5.0), (S, 45.0)], 1);
+        load.run(10, |_| success());
+        assert!(load.run(10, broken_routes("http_500"))[1].rejected > 0, "case {case}");
+    }
+}
+
+#[test]
+fn busy_failing_children_do_not_reject_their_sibling_or_forbid_its_retries() {
+    let routes = [("api/stock", 1.0), ("api/quote", 30.0), ("api/order", 30.0)];
+    for kind in ["http_500", "connection_refused", "timeout"] {
+        for (hosts, children) in [(1, 2), (1, 3), (3, 3)] {
+            let counts = Load::steady(hosts, &routes[..children], 1).run(12, broken_routes(kind));
+            assert!(counts[1].rejected > 0, "{kind}");
+            assert_eq!((counts[0].rejected, counts[0].retriable), (0, counts[0].served), "{kind}, {hosts}, {children}");
+        }
+    }
+}
+
+#[test]
+fn only_a_proxys_instance_is_shut_for_failing_more_than_its_siblings() {
+    for (is_balanced, first_failing, is_shut) in [(false, 3, false), (true, 3, true), (true, 2, false)] {
+        let mut load = Load::steady(1, &[("api/a", 5.0), ("api/b", 5.0), ("api/a", 20.0), ("api/b", 20.0)], 1);
+        let counts = load.run(10, |call| Call {
+            is_balanced,
+            ..if call.route >= first_failing { failure("http_500") } else { success() }
+        });
+        assert_eq!((counts[0].rejected, counts[1].rejected > 0), (0, is_shut), "{is_balanced}, {first_failing}");
+    }
+}
+
+#[test]
+fn errors_that_depend_on_load_are_relieved() {
+    for (kind, hosts) in [("http_429", 1), ("http_429", 3), ("http_503", 3)] {
+        let (mut tokens, mut at_ms) = (0.0, 0);
+        let counts = Load::steady(hosts, &[(S, 90.0 / hosts as f64)], 1).run(30, |call| {
+            tokens = f64::min(30.0, tokens + (call.at_ms - std::mem::replace(&mut at_ms, call.at_ms)) as f64 * 0.03);
+            if tokens < 1.0 {
+                return failure(kind);
+            }
+            tokens -= 1.0;
+            success()
+        })[0];
+        assert!(counts.served > 850 && counts.failed < counts.rejected, "{kind} on {hosts} hosts: {counts:?}");
+    }
+}
+
+#[test]
+fn the_test_for_a_quota_costs_the_working_part_under_five_points() {
+    for (kind, hosts, working) in [("http_429", 1, 20.0), ("http_429", 3, 8.0), ("http_503", 3, 20.0)] {
+        let counts = Load::steady(hosts, &[(S, working), (S, 2.0 * working)], 1).run(20, broken_routes(kind));
+        assert!(counts[1].rejected > 0 && lost_percent(counts[0]) < 5.0, "{kind} on {hosts} hosts: {counts:?}");
+    }
+}
