@@ -156,14 +156,14 @@ defaults:
     # nor reset it, but they do count as failures in error_rate.
     #   failure_threshold: 10  # default
 
-    # adaptive: ten rejected calls trigger an early probe, at most about once a
+    # adaptive: a service with much traffic is probed early, about twice a
     # second, and Retry-After sets the wait. fixed: a local trip waits for
     # recovery_timeout, and degraded_mode defaults to off. A policy that sets
     # recovery_timeout or backoff without this key is fixed.
     #   recovery_mode: adaptive  # default
 
-    # Whether calls are allowed again after a trip if only some of them fail and
-    # rejecting them does not help. It defaults to off in a policy that sets
+    # Whether calls are allowed while only some of them fail and rejecting them
+    # does not help. It defaults to off in a policy that sets
     # failure_threshold, error_rate, success_threshold, half_open.permits,
     # adaptive detection or tune.
     #   degraded_mode: on  # default

@@ -23,7 +23,7 @@ fn recipes(heading: &str, service: &str) -> Vec<String> {
 #[test]
 fn every_recipe_has_a_test() {
     let headings: Vec<&str> = PAGE.lines().filter_map(|line| line.strip_prefix("## ")).collect();
-    assert_eq!(headings, [FIVE_FAILURES, DATABASE, RATE_LIMIT, BATCH_JOB]);
+    assert_eq!(headings, [FIVE_FAILURES, DATABASE, RATE_LIMIT, MODEL_API, BATCH_JOB]);
     assert_eq!(PAGE.matches("```yaml").count(), 5);
 }
 
@@ -56,8 +56,10 @@ fn a_database_trips_on_a_failover_but_not_on_duplicate_keys() {
     let file = &recipes(DATABASE, "orders-db")[0];
     assert_eq!(Config::load(file, "breakerd.yaml").unwrap().health_checks().len(), 1);
     for hosts in [1, 3] {
-        assert!(Run::of(file, hosts, lasting(2, |_, _| answer("sql_25006"))).first_rejection() < 1_000);
-        assert_eq!(Run::of(file, hosts, lasting(2, |_, _| answer("sql_23505"))).first_rejection(), NEVER);
+        assert!(Run::of(file, hosts, lasting(6, |_, _| answer("sql_25006"))).first_rejection() < 5_500);
+        let with_reads = lasting(8, |_, calls| if calls % 10 == 0 { success() } else { answer("sql_25006") });
+        assert_eq!(Run::of(file, hosts, with_reads).first_rejection(), NEVER);
+        assert_eq!(Run::of(file, hosts, lasting(8, |_, _| answer("sql_23505"))).first_rejection(), NEVER);
     }
 }
 
@@ -72,7 +74,19 @@ fn a_rate_limited_api_is_left_alone_for_as_long_as_it_asks() {
         assert!((44_000..=52_000).contains(&pause), "{hosts} hosts wait for {pause} ms");
         let once = lasting(2, |_, calls| if calls == 0 { throttled() } else { success() });
         assert_eq!(Run::of(file, hosts, once).first_rejection(), NEVER);
-        assert!(Run::of(file, hosts, lasting(5, |_, _| failure())).longest_pause() < 2_000);
+        assert!(Run::of(file, hosts, lasting(10, |_, _| failure())).longest_pause() < 2_000);
+    }
+}
+
+#[test]
+fn a_model_that_hangs_or_is_throttled_does_not_block_another() {
+    for outcome in [Outcome::Timeout, Outcome::Throttled] {
+        let mut world = world(&Config::load("", "breakerd.yaml").unwrap(), 1);
+        let host = &mut world.hosts[0];
+        for _ in 0..100 {
+            assert!(host.wait_ms(100).calls("llm/large", outcome, 10).call("llm/small", Outcome::Success));
+        }
+        assert_ne!(host.state("llm/large"), StateKind::Closed);
     }
 }
 
@@ -104,4 +118,5 @@ fn a_batch_job_is_skipped_for_an_hour_after_three_failures() {
 const FIVE_FAILURES: &str = "Five failures, then wait ten seconds";
 const DATABASE: &str = "A database";
 const RATE_LIMIT: &str = "A rate-limited API";
+const MODEL_API: &str = "A model API";
 const BATCH_JOB: &str = "A slow batch job";

@@ -169,7 +169,7 @@ impl Breaker {
     /// Whether a quick error is no reason to send less. That is so if calls failed before the ramp had built up any load,
     /// as while the service ramps up a dependency of its own, or if they did not while it reached the full traffic.
     fn is_unrelated_to_ramp(&mut self, now: MonoTime, failure: Sample) -> bool {
-        let is_tolerated = !self.is_slow(failure) && self.tolerates_failures(now);
+        let is_tolerated = !self.is_slow(failure) && !self.failures.are_slow() && self.tolerates_failures(now);
         let Some(ramp) = self.ramp().filter(|ramp| ramp.follows_trip() && is_tolerated) else { return false };
         let is_unlimited = ramp.is_unlimited();
         if ramp.has_just_begun() && !failure.is_throttled() && !failure.is_unconnected() {

@@ -109,7 +109,7 @@ impl Cluster {
                 wanted: service.is_wanted(now),
                 waiting: service.breaker.waits_until(now).is_some(),
                 overdue,
-                tolerating: service.breaker.tolerates_failures(now),
+                tolerating: spans[SPANS - 1].failed > 0 && service.breaker.tolerates_failures(now),
                 overloaded: is_delayed || service.breaker.ramp().is_some_and(|ramp| ramp.is_overloaded()),
             },
             spans,

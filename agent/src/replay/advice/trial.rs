@@ -1,6 +1,6 @@
 //! Plays one policy against the calls of a service, averaged over several draws.
 //!
-//! Draws differ in their jitter, and in which calls become early probes. Those come at every eleventh call, so the exact
+//! Draws differ in their jitter, and in which calls become early probes. Those can come at every eleventh call, so the exact
 //! length of an outage would otherwise decide between policies. Neither matters while the service is closed. So one run
 //! plays all calls, and the other draws branch from it when it trips and rejoin it when all have closed. A long log with
 //! a few outages then takes little more than one run.

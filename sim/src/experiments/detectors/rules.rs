@@ -34,7 +34,8 @@ impl Rule {
     /// 30 s. gobreaker: more than 5 in a row. Envoy: 5 errors in a row.
     pub(super) fn all() -> [(&'static str, Self); 6] {
         let ours = |detection| {
-            let policy = Policy { detection, ..Policy::default() };
+            // This compares when failures are detected, and not whether they are then tolerated.
+            let policy = Policy { detection, degraded_mode: false, ..Policy::default() };
             Self::Ours(Box::new(Breaker::new(Arc::new(policy), MonoTime::START)))
         };
         let share = |kept, percent| Self::Share { window: VecDeque::new(), failed: 0, kept, least: 100, percent };
