@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"syscall"
 	"testing"
 
 	"example.com/breakerd"
@@ -97,6 +98,8 @@ func TestReportsCarryWhatAPolicyCanList(t *testing.T) {
 		{awsResponse{awsError("SlowDown"), 503}, "throttled|http_429|breakerd_test.awsResponse,http_503,breakerd_test.awsError"},
 		{errors.Join(errors.New("duplicated key not allowed"), &pgError{code: "23505"}), "ignored|sql_23505|errors.joinError"},
 		{statusError(404), "ignored||"},
+		{syscall.ECONNREFUSED, "failure|connect|syscall.Errno,ECONNREFUSED"},
+		{syscall.ECONNRESET, "failure|connect|syscall.Errno"},
 		{breakerd.WithOutcome(sql.ErrNoRows, breakerd.Outcome{Result: breakerd.Ignored, Kind: "no_rows"}), "ignored||"},
 	} {
 		_ = fail(context.Background(), client.Service("db"), row.err)

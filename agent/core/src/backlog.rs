@@ -311,8 +311,16 @@ impl Backlog {
         let (cause, usual) =
             (Overload::Throttled { share }, self.baseline.usual().map(|usual| usual.median).unwrap_or_default());
         let share = share.rest().times(BELOW_QUOTA);
-        let is_wasteful = self.throttling.as_ref()?.is_wasteful(now);
-        Some(OverloadEntry { cause, share, baseline: usual, usual, timeout: None, drain: Duration::ZERO, is_wasteful })
+        let throttled_for = now.since(self.throttling.as_ref()?.began);
+        Some(OverloadEntry {
+            cause,
+            share,
+            baseline: usual,
+            usual,
+            timeout: None,
+            drain: Duration::ZERO,
+            throttled_for,
+        })
     }
 
     /// Returns where a ramp starts, if most answers are delayed.

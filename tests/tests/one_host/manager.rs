@@ -65,8 +65,9 @@ fn the_http_socket_copies_the_inherited_owner_or_the_agent_warns() {
         [(0, 0o755, (0, APPS), false), (AGENT, 0o2755, (AGENT, APPS), false), (AGENT, 0o755, (AGENT, AGENT), true)]
     {
         let folder = Folder::new();
-        // Other users may have no access to cargo's directory.
-        fs::copy(&binaries().breakerd, folder.join("breakerd")).unwrap();
+        // Other users may have no access to cargo's directory. A file that this process writes could still be open in
+        // another test's child, and would then not be executable.
+        assert!(Command::new("cp").arg(&binaries().breakerd).arg(folder.path()).status().unwrap().success());
         let mut agent = activated(&folder.join("breakerd"), &folder);
         for (path, owner, mode) in [(folder.path(), user, directory_mode), (&folder.join("agent.sock"), 0, 0o660)] {
             chown(path, Some(owner), Some(APPS)).unwrap();

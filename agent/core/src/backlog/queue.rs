@@ -88,7 +88,7 @@ impl Delay {
         let (sent, served) = (self.latest.began.since(self.first.began), self.latest.ended.since(self.first.ended));
         let share = Rate::of(sent.as_millis() as u64 * 5 / 4, served.as_millis() as u64).unwrap_or(Rate::ALL);
         OverloadEntry {
-            is_wasteful: false,
+            throttled_for: Duration::ZERO,
             cause: Overload::Queue { latency, usual: usual.median },
             share: share.max(SHARE_MIN),
             baseline: self.fastest.min(overdue_after(usual) / 2),

@@ -11,7 +11,7 @@ use crate::time::MonoTime;
 /// A period with throttled calls, judged in samples of a second or more.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Throttling {
-    began: MonoTime,
+    pub(super) began: MonoTime,
     sample_began: MonoTime,
     sample: Calls,
     /// The earlier samples, each with three quarters of the weight of the next.
@@ -58,14 +58,9 @@ impl Throttling {
     /// `answer_rate` is the answered calls a second of all hosts.
     pub(super) fn test_due(&self, now: MonoTime, answer_rate: u32) -> Option<MonoTime> {
         let expected = now.since(self.partial_since).max(EXPECTED_LENGTH).as_secs().saturating_mul(answer_rate.into());
-        let is_justified = expected >= ANSWERS_PER_TEST || self.is_wasteful(now);
         let has_lasted = self.partial >= SAMPLES && now.since(self.partial_since) >= RATE_TIME;
-        (has_lasted && is_justified && now.since(self.renewed_at) < JUST_RENEWED).then_some(self.partial_since)
-    }
-
-    /// Whether most calls have been throttled for long, which justifies a longer test, however few the answers.
-    pub(super) fn is_wasteful(&self, now: MonoTime) -> bool {
-        now.since(self.began) > EXPECTED_LENGTH && WASTEFUL.is_reached_by(self.recent.throttled, self.recent.all)
+        (has_lasted && expected >= ANSWERS_PER_TEST && now.since(self.renewed_at) < JUST_RENEWED)
+            .then_some(self.partial_since)
     }
 
     /// The recent share of throttled calls, unless it is negligible or has just been tested. The wait between tests doubles.
@@ -110,8 +105,7 @@ const EXPECTED_LENGTH: Duration = Duration::from_secs(20);
 /// The rate of answers covers this time, and would include those before the throttling.
 const RATE_TIME: Duration = Duration::from_millis(4_500);
 
-const WASTEFUL: Rate = Rate::percent(75);
-
+/// The longest wait between two tests.
 const RETEST_BY: Duration = Duration::from_secs(300);
 
 const JUST_RENEWED: Duration = Duration::from_millis(50);

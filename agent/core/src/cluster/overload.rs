@@ -103,7 +103,7 @@ impl Cluster {
             usual: median.baseline,
             timeout: None,
             drain: Duration::ZERO,
-            is_wasteful: false,
+            throttled_for: Duration::ZERO,
         };
         (is_new && authority == Authority::Authoritative).then_some(entry)
     }

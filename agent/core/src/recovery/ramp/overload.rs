@@ -11,7 +11,7 @@ impl Ramp {
     pub fn begin_overloaded(now: MonoTime, start: RampStart, entry: OverloadEntry) -> Self {
         let drain = (!entry.drain.is_zero()).then(|| Drain::new(now));
         let quota_test = if let Overload::Throttled { share } = entry.cause {
-            Some(QuotaTest::new(share, entry.is_wasteful))
+            Some(QuotaTest::new(share, entry.throttled_for))
         } else {
             None
         };

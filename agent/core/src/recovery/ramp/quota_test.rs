@@ -28,8 +28,8 @@ pub(super) enum Finding {
 }
 
 impl QuotaTest {
-    pub(super) fn new(throttled: Rate, is_thorough: bool) -> Self {
-        Self { throttled, is_thorough, ..Self::default() }
+    pub(super) fn new(throttled: Rate, throttled_for: Duration) -> Self {
+        Self { throttled, is_thorough: throttled_for >= THOROUGH_AFTER, ..Self::default() }
     }
 
     pub(super) fn record_grant(&mut self) {
@@ -64,3 +64,6 @@ const CALLS_PER_FAILURE: u64 = 7;
 /// Many quotas are renewed every second.
 const RENEWAL: Duration = Duration::from_secs(1);
 const LONGEST: Duration = Duration::from_secs(20);
+
+/// After this long, a second of calls is a small part of those that were served.
+const THOROUGH_AFTER: Duration = Duration::from_secs(45);

@@ -46,8 +46,8 @@ pub struct OverloadEntry {
     pub usual: Duration,
     /// The longest wait for the existing queue to drain; zero if there is none.
     pub drain: Duration,
-    /// Whether most calls have been throttled for long.
-    pub is_wasteful: bool,
+    /// How long calls have been throttled, if that is the cause.
+    pub throttled_for: Duration,
 }
 
 impl RampStart {

@@ -222,7 +222,8 @@ fn an_overload_settles_at_capacity_without_a_trip_and_never_becomes_the_baseline
 fn a_quota_is_a_capacity_however_small() {
     for (rate, quota) in [(10.0, 5.0), (10.0, 2.0), (100.0, 5.0), (50.0, 90.0)] {
         let (mut pools, limited) = (warmed_up(3, Load { rate, ..HEALTHY }), Load { rate, quota, ..HEALTHY });
-        pools.run(limited, 30_000);
+        // The test for a quota waits for 360 successes.
+        pools.run(limited, (400_000 / quota as u64).max(30_000));
         let seen = pools.run(limited, 30_000);
         assert!(seen.failed * 2 < seen.rejected && f64::from(seen.served) > 0.7 * 30.0 * quota, "{quota}: {seen:?}");
     }

@@ -17,10 +17,14 @@ fn lost_percent(counts: Counts) -> f64 {
 
 #[test]
 fn two_successes_a_second_keep_their_traffic_beside_any_number_of_errors() {
-    for (kind, hosts, failing) in
-        [("http_500", 1, 150.0), ("http_500", 5, 18.0), ("connect", 3, 18.0), ("http_429", 1, 6.0)]
-    {
-        let counts = Load::steady(hosts, &[(S, 2.0), (S, failing)], 1).run(20, broken_routes(kind));
+    for (kind, hosts, failing) in [
+        ("http_500", 1, 150.0),
+        ("http_500", 5, 18.0),
+        ("connect", 3, 18.0),
+        ("http_429", 1, 18.0),
+        ("http_503", 2, 18.0),
+    ] {
+        let counts = Load::steady(hosts, &[(S, 2.0), (S, failing)], 1).run(40, broken_routes(kind));
         assert_eq!(counts[0].rejected, 0, "{kind} on {hosts} hosts");
     }
 }

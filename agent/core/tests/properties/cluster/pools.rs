@@ -254,7 +254,7 @@ impl Pools {
         self.clients[host].threads -= 1;
         self.seen.served += u32::from(outcome == Outcome::Success && took < expected + 3_000);
         self.seen.failed += u32::from(outcome != Outcome::Success);
-        let kind = (outcome == Outcome::Failure).then(|| Kind::parse("connection_refused").unwrap());
+        let kind = (outcome == Outcome::Failure).then(|| Kind::parse("connection_refused").expect("it is a kind"));
         let call = Call { kind, duration: Some(Duration::from_millis(took)), ..Call::of(outcome) };
         match permit {
             Some(permit) => _ = self.world.hosts[host].report_call(permit, &call).expect("the permit is outstanding"),
