@@ -30,6 +30,15 @@ impl Reason {
     /// The rule by which this reason rejects calls to `service`. `judged` is the cluster's judgement, during an opening.
     pub fn rule(&self, service: &Service, judged: Option<&Judgement>) -> Rule {
         match self {
+            Self::ConsecutiveFailures { failures, threshold }
+                if failures > threshold && service.breaker.policy().degraded_mode =>
+            {
+                Rule::new(
+                    format!("{} in a row", many(failures, "failure")),
+                    format!("{threshold}, once the failures are no longer tolerated"),
+                    &["failure_threshold", "degraded_mode"],
+                )
+            }
             Self::ConsecutiveFailures { failures, threshold } => Rule::new(
                 format!("{} in a row", many(failures, "failure")),
                 threshold.to_string(),

@@ -181,7 +181,7 @@ fn why(summary: &Summary<'_>, events: &[RecordedEvent]) -> Option<String> {
         _ if summary.open_elsewhere_ms().is_some() => None,
         _ if summary.is_limited() => reason,
         _ if service.is_degraded() => Some(format!(
-            "{recent}. Rejecting calls did not help, so the breaker is tolerating failures and stops only retries."
+            "{recent}. The breaker is tolerating failures until calls stop succeeding, and stops only retries."
         )),
         // After a restart, `since_ms` counts from the agent's start.
         (State::Closed, reason) if reason.as_ref().is_none_or(|reason| reason.code == "before_restart") => {

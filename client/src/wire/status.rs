@@ -130,7 +130,7 @@ impl ServiceStatus {
         }
     }
 
-    /// Returns whether many calls fail, but are allowed because refusing them did not help.
+    /// Returns whether many calls fail, but are allowed because others still succeed.
     #[must_use]
     pub fn is_degraded(&self) -> bool {
         self.reason.as_ref().is_some_and(|reason| reason.code == "degraded")

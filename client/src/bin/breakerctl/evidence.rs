@@ -22,8 +22,13 @@ pub(crate) fn facts(service: &Summary<'_>) -> Vec<(&'static str, String)> {
     let can_trip =
         matches!(service.status.state, State::Closed | State::Ramping) && service.open_elsewhere_ms().is_none();
     let judged = Some(&cluster.judged).filter(|judged| can_trip && (judged.trips || judged.calls > 0)).map(|judged| {
-        let side = if judged.trips { "above" } else { "below" };
-        ("cluster", format!("{side} the trip threshold: {}", judgement(judged)))
+        let is_reached = judged.failed >= judged.failed_needed && judged.failing_hosts >= judged.hosts_needed;
+        let verdict = match (judged.trips, is_reached) {
+            (true, _) => "above the trip threshold",
+            (false, true) => "no trip, because the policy tolerates these failures",
+            (false, false) => "below the trip threshold",
+        };
+        ("cluster", format!("{verdict}: {}", judgement(judged)))
     });
     opening.into_iter().chain(judged).collect()
 }
