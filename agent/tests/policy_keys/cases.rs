@@ -82,7 +82,7 @@ pub(crate) const CASES: &[Case] = &[
     },
     Case {
         setting: "failure_criteria.error_rate: 90%",
-        beside: "",
+        beside: "degraded_mode: off",
         scenario: FAILS_80_PERCENT,
         measure: Run::first_rejection,
         one_host: [5_000..=6_500, NOT_AT_ALL],
@@ -226,7 +226,7 @@ pub(crate) const CASES: &[Case] = &[
         three_hosts: [NOT_AT_ALL, 0..=2_000],
     },
     Case {
-        setting: "exceptions: [connect]",
+        setting: "exceptions: [5xx]",
         beside: "",
         scenario: DEAD,
         measure: Run::first_rejection,
@@ -234,7 +234,7 @@ pub(crate) const CASES: &[Case] = &[
         three_hosts: [POOLED_TRIP, NOT_AT_ALL],
     },
     Case {
-        setting: "ignore: [5xx]",
+        setting: "ignore: [connect]",
         beside: "",
         scenario: DEAD,
         measure: Run::first_rejection,

@@ -12,9 +12,9 @@ pub(crate) struct Scenario {
     pub(crate) is_open_in_another_pool: bool,
 }
 
-pub(crate) const DEAD: Scenario = lasting(10, |_, _| failure());
+pub(crate) const DEAD: Scenario = lasting(10, |_, _| refused());
 pub(crate) const DEAD_IN_ALL_POOLS: Scenario = Scenario { is_open_in_another_pool: true, ..DEAD };
-pub(crate) const DOWN_FOR_1S: Scenario = lasting(8, |at, _| fails_if(at < 1_000));
+pub(crate) const DOWN_FOR_1S: Scenario = lasting(8, |at, _| if at < 1_000 { refused() } else { success() });
 pub(crate) const FAILS_30_PERCENT: Scenario = lasting(10, |_, calls| fails_if(calls % 10 < 3));
 pub(crate) const FAILS_60_PERCENT: Scenario = lasting(20, |_, calls| fails_if(calls % 5 < 3));
 pub(crate) const FAILS_80_PERCENT: Scenario = lasting(10, |_, calls| fails_if(calls % 5 < 4));
@@ -25,9 +25,9 @@ pub(crate) const HANGS: Scenario = lasting(10, |_, _| taking(60_000, Outcome::Ti
 pub(crate) const RETRY_AFTER_3S: Scenario =
     lasting(10, |_, _| Call { retry_after: Some(Duration::from_secs(3)), ..failure() });
 pub(crate) const DOWN_THEN_HANGS: Scenario =
-    lasting(10, |at, _| if at < 1_000 { failure() } else { taking(60_000, Outcome::Timeout) });
+    lasting(10, |at, _| if at < 1_000 { refused() } else { taking(60_000, Outcome::Timeout) });
 pub(crate) const DOWN_THEN_CANCELLED: Scenario =
-    lasting(10, |at, _| if at < 1_000 { failure() } else { taking(10, Outcome::Cancelled) });
+    lasting(10, |at, _| if at < 1_000 { refused() } else { taking(10, Outcome::Cancelled) });
 
 pub(crate) const fn lasting(seconds: u64, response: fn(u64, usize) -> Call) -> Scenario {
     Scenario { lasts_ms: seconds * 1_000, response, is_open_in_another_pool: false }
@@ -39,6 +39,10 @@ pub(crate) fn success() -> Call {
 
 pub(crate) fn failure() -> Call {
     Call { kind: Kind::parse("http_503").ok(), ..taking(10, Outcome::Failure) }
+}
+
+fn refused() -> Call {
+    Call { kind: Kind::parse("connection_refused").ok(), ..failure() }
 }
 
 fn fails_if(fails: bool) -> Call {

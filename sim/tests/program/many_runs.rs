@@ -113,7 +113,7 @@ fn plots_are_written_and_what_cannot_be_written_is_said_with_status_1() {
     let page = printed(&format!("run lone-host --html {}", html.display()), 0);
     assert!(page.lines().all(|line| line.chars().count() <= 80), "{page}");
     let plots = fs::read_to_string(&html).unwrap();
-    assert!(plots.matches("<polygon").count() >= 3 && plots.contains(">O</text>"), "{plots}");
+    assert!(plots.matches("<polygon").count() >= 3 && plots.contains(">H</text>"), "{plots}");
     for (words, expected) in [
         ("run lone-host --html /nonexistent/page", "cannot write /nonexistent/page"),
         ("run lone-host --trace /nonexistent/trace", "cannot write /nonexistent/trace"),

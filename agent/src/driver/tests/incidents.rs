@@ -51,8 +51,13 @@ fn only_incident(stand: &Stand) -> (IncidentReport, String) {
 #[test]
 #[ignore = "needs an optimized build"]
 fn an_incident_covers_all_failures_with_or_without_a_trip() {
-    for (policy, of_seven, has_trip) in [("{}", 2, false), ("{}", 5, true), ("{}", 7, true), ("{enforce: 0%}", 5, true)]
-    {
+    for (policy, of_seven, has_trip) in [
+        ("{}", 2, false),
+        ("{}", 5, false),
+        ("{}", 7, true),
+        ("{degraded_mode: on, failure_threshold: 9}", 5, true),
+        ("{degraded_mode: on, failure_threshold: 9, enforce: 0%}", 6, true),
+    ] {
         let mut stand = Stand::with(&format!("circuit_breaker: {policy}"));
         call(&mut stand, &[S], 30, failing(0));
         let (failed, rejected) = call(&mut stand, &[S], 120, failing(of_seven));

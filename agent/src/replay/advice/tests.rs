@@ -46,10 +46,10 @@ const DOWN: (u16, u64) = (503, 20);
 
 #[test]
 #[ignore = "needs an optimized build"]
-fn the_default_stays_after_long_outages_of_any_length() {
+fn the_default_thresholds_stay_after_long_outages_of_any_length() {
     for seconds in [60, 80] {
-        let advice = advice(&trouble(30..30 + seconds, DOWN), None);
-        assert_eq!((advice.best, advice.change()), (Some("{}"), None), "{advice:?}");
+        let advice = advice(&trouble(30..30 + seconds, DOWN), Some("{degraded_mode: off}"));
+        assert_eq!((advice.best, advice.change()), (Some(YOURS), None), "{advice:?}");
         for (policy, Verdict { failed, spared, trips, .. }) in advice.verdicts {
             assert_eq!((failed + spared, trips), (seconds * 10, 1), "{policy}");
         }

@@ -143,7 +143,7 @@ fn draws_for(branched_calls: usize) -> usize {
 }
 
 /// A lost call is an error that the breaker itself causes, so it costs more than a failed one. With two, refusing pays
-/// once two thirds of the calls fail, which agrees with degraded mode.
+/// once two thirds of the calls fail.
 const LOST_WEIGHT: u64 = 2;
 
 /// The calls from one early probe to the next.
