@@ -79,9 +79,13 @@ impl Advice {
 
         let isolated = mean(evidence.likely.iter().map(ScoredCalls::isolated));
         let beats = |one: &Verdict, other: &Verdict| is_clearly_better(one, other, isolated);
+        // A sample has few draws, so its jitter alone must not rule a policy out.
         let is_never_worse = |index: &usize| {
             let mut pairs = played[*index].iter().zip(&played[present]);
-            pairs.by_ref().take(evidence.likely.len()).all(|(new, old)| new.cost < old.cost)
+            pairs
+                .by_ref()
+                .take(evidence.likely.len())
+                .all(|(new, old)| new.cost < old.cost + new.cost_error.hypot(old.cost_error))
                 && pairs.all(|(new, old)| !is_clearly_better(old, new, 0))
         };
         let mut better = (0..means.len()).filter(|index| beats(&means[*index], &means[present]));

@@ -108,7 +108,9 @@ impl Breaker {
         // A rate of quick errors does not explain a run of slow ones.
         let is_stale = is_stale || rate.is_slow && !was_slow && rate.run >= RUN_MIN;
         let is_calm = now.since(rate.failed_at) >= CALM && self.traffic.latest().next().is_none();
-        let has_ended = rate.is_degraded && !rate.is_slow && is_calm;
+        // The window still holds the failures, so only steady successes can take over from this rate.
+        let is_replaced = self.policy.tolerates_before_trip() && self.traffic.is_steady();
+        let has_ended = rate.is_degraded && !rate.is_slow && is_calm && is_replaced;
         let is_healthy = rate.is_known() && !rate.is_degraded && self.state.kind() == StateKind::Closed;
         if is_stale || has_ended || is_healthy {
             (self.failure_rate, self.partial) = (None, None);

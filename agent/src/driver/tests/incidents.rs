@@ -55,8 +55,8 @@ fn an_incident_covers_all_failures_with_or_without_a_trip() {
         ("{}", 2, false),
         ("{}", 5, false),
         ("{}", 7, true),
+        ("{enforce: 0%}", 5, false),
         ("{degraded_mode: on, failure_threshold: 9}", 5, true),
-        ("{degraded_mode: on, failure_threshold: 9, enforce: 0%}", 6, true),
     ] {
         let mut stand = Stand::with(&format!("circuit_breaker: {policy}"));
         call(&mut stand, &[S], 30, failing(0));
@@ -66,7 +66,10 @@ fn an_incident_covers_all_failures_with_or_without_a_trip() {
         let (IncidentReport { incident, cost, .. }, _) = only_incident(&stand);
         assert_eq!((cost.failed, cost.refused), (failed, rejected + rejected_later), "{policy}, {of_seven}");
         assert_eq!((incident.ago_ms, incident.noticed_ms.is_some()), (220_000, has_trip), "{policy}, {of_seven}");
-        assert!((119_000..=121_000 + 300 * rejected_later).contains(&incident.lasted_ms.unwrap()), "{incident:?}");
+        assert!(
+            (119_000..=121_000 + 300 * rejected_later).contains(&incident.lasted_ms.unwrap()),
+            "{policy}: {rejected} and {rejected_later} rejected, {incident:?}"
+        );
         assert_eq!(stand.reported().trouble, None);
     }
 }

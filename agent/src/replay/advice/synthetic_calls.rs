@@ -4,7 +4,8 @@
 //! Rejected calls have no outcome, which leaves both the failure rate and the end of an outage uncertain. So there are
 //! several samples, which differ in these and in their random failures.
 //!
-//! A policy is advised only if it is better in every likely sample, and not clearly worse in the extreme ones.
+//! A policy is advised only if it is better in every likely sample, apart from jitter, and not clearly worse in the
+//! extreme ones.
 
 use std::ops::Range;
 use std::time::Duration;
