@@ -58,12 +58,15 @@ const BAITS: [(&str, &[Bait]); 13] = [
     ("alerts", &[("outage", &[]), SWARM]),
     ("probe_budget", &[("outage", A_MINUTE_LONG), SWARM]),
     ("fresh_evidence", &[("fan-out", &[]), ("nested-guards", &[]), SWARM]),
-    ("own_probes", &[("busy-hosts-fail", &[]), SWARM]),
+    ("own_probes", &[("busy-hosts-fail", &[NO_TOLERANCE]), SWARM]),
     ("early_signal", &[("recovery-hang", RAMP_ALONE)]),
     ("outstanding", &[("recovery-hang", RAMP_ALONE)]),
 ];
 
 const SWARM: Bait = ("swarm", &[]);
+
+/// Quick errors would otherwise be tolerated before the guard matters.
+const NO_TOLERANCE: (&str, &str) = ("agent.defaults.circuit_breaker.degraded_mode", "off");
 
 /// The limit on overdue calls would stop the hang too, a little later.
 const RAMP_ALONE: &[(&str, &str)] = &[("agent.defaults.circuit_breaker.adaptive_concurrency", "off")];
@@ -75,6 +78,7 @@ const A_QUARTER_FAILS: &[(&str, &str)] = &[
     ("callers.0.rate", "4/s"),
     ("faults.0.service_errors.rate", "25%"),
     ("agent.defaults.circuit_breaker.sliding_window.size", "1ms"),
+    NO_TOLERANCE,
 ];
 
 /// Failing hosts one short of the quorum. Chance adds one, and the others are well and silent.
