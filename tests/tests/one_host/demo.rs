@@ -8,7 +8,8 @@ use breaker_tests::harness::{Ended, binaries};
 #[ignore = "needs an idle machine"]
 fn benchmark_demo_shows_that_all_hosts_limit_a_hang_and_reject_an_outage() {
     let mut demo = Command::new(&binaries().breakerd);
-    let ended = Ended::of(demo.args(["--http-listen", "127.0.0.1:0", "demo", "--for", "19s"])).well();
+    // The outage begins after 16 s, and its errors are tolerated for up to 5 s.
+    let ended = Ended::of(demo.args(["--http-listen", "127.0.0.1:0", "demo", "--for", "23s"])).well();
     assert!(ended.out.starts_with("Dashboard: http://127.0.0.1:"), "{}", ended.out);
     for host in ["host-1", "host-2", "host-3"] {
         for news in ["limits calls to catalog: ", "gets answers from catalog again", "rejects calls to payments: "] {
