@@ -339,6 +339,10 @@ impl Backlog {
         self.limit.as_ref().map(|limit| (&limit.reason, limit.since))
     }
 
+    pub fn on_time(&self) -> u64 {
+        count(self.ages.on_time()).saturating_sub(self.undated)
+    }
+
     pub fn overdue(&self) -> u64 {
         count(self.ages.overdue())
     }

@@ -5,6 +5,9 @@
 //! to that traffic after a slow one. A timer gives each rejection a true retry time, and does not depend on how many calls
 //! the tiers above let through. For any service, ten rejected calls also earn a probe.
 //!
+//! Without steady traffic, the timer starts after three seconds of rejections, or three seconds after the trip if calls
+//! ran in parallel. Those workers would otherwise all sleep for a wait that their own rejections end.
+//!
 //! A failed early probe does not reopen the breaker, so that an outage is not a stream of transitions. Two kinds of quick
 //! failure do not even start a pause, here or in an opening: see [`Breaker::excuse`].
 
@@ -32,6 +35,8 @@ pub(super) struct EarlyProbes {
     /// Trips and failed probes.
     failures: u32,
     pub(super) is_timed: bool,
+    /// When a call last failed beside others in flight.
+    parallel_at: Option<MonoTime>,
     /// The excused failures on connections that may have been dead.
     flushed: u32,
     /// The latest successful probe, or else the first answer after refused connections.
@@ -67,15 +72,25 @@ impl Breaker {
         reason: &Reason,
         rng: &mut dyn Rng,
     ) -> MonoTime {
-        let is_timed = self.traffic.is_steady() || self.is_in_demand(now);
-        let is_quick = is_timed && reason.follows_failure() && self.failures.is_latest_quick();
+        let is_busy = self.traffic.is_steady() || self.is_in_demand(now);
+        let is_quick = reason.follows_failure() && self.failures.is_latest_quick();
+        let is_parallel = is_quick && self.early.parallel_at.is_some_and(|at| now.since(at) < PARALLEL_FOR);
+        let (is_timed, is_quick) = (is_busy || is_parallel, is_busy && is_quick);
         let longest = if is_quick { QUICK_PAUSE_MAX } else { PAUSE_MAX };
         let pause = PAUSE_FIRST.saturating_mul(2_u32.saturating_pow(self.early.failures)).min(longest);
         let (pause, failures) = (with_equal_jitter(pause, rng), self.early.failures.saturating_add(1));
         self.early = EarlyProbes { not_before: now + pause, asked: 0, failures, is_timed, ..self.early };
-        let least =
-            if is_quick { Some(pause) } else { self.traffic.time_of(CALLS_PER_SLOW_PROBE).filter(|_| is_timed) };
+        let least = match (is_quick, is_busy) {
+            (true, _) => Some(pause),
+            (false, true) => self.traffic.time_of(CALLS_PER_SLOW_PROBE),
+            (false, false) => is_parallel.then_some(DEMAND_FOR + pause),
+        };
         now + least.map_or(wait, |least| least.max(pause).min(wait))
+    }
+
+    /// Records that a call has failed while others were in flight.
+    pub fn note_parallel_failure(&mut self, now: MonoTime) {
+        self.early.parallel_at = Some(now);
     }
 
     /// Whether calls have kept coming since the trip, as when a caller starts during an outage.
@@ -146,6 +161,9 @@ const QUICK_PAUSE_MAX: Duration = Duration::from_millis(600);
 /// Rejected calls count as steady traffic after this long, from this many in 1,000 s.
 const DEMAND_FOR: Duration = Duration::from_secs(3);
 const DEMAND_MIN: u32 = 2_000;
+
+/// Workers that back off may need this long for the failures of a trip.
+const PARALLEL_FOR: Duration = Duration::from_secs(15);
 
 /// The lost connections that a host excuses in one outage: PostgreSQL's default limit for all clients.
 const FLUSHED_MAX: u32 = 100;

@@ -250,6 +250,9 @@ impl Registry {
             if has_failed && service.state() == StateKind::Closed {
                 service.opaque.record(context.now, call);
                 service.breaker.before.misses = service.backlogs.usual_misses().unwrap_or_default();
+                if service.backlogs.on_time() > 1 {
+                    service.breaker.note_parallel_failure(context.now);
+                }
             }
             service.breaker.note_retry_after(context.now, call, context.rng);
             if call.retry_after.is_some() && service.opening().is_some() {

@@ -89,6 +89,11 @@ impl Backlogs {
         self.all().find_map(Backlog::describe_limit)
     }
 
+    /// The number of calls in flight that are not overdue.
+    pub fn on_time(&self) -> u64 {
+        self.all().map(Backlog::on_time).sum()
+    }
+
     /// The number of overdue direct calls.
     pub fn overdue(&self) -> u64 {
         self.direct().map(Backlog::overdue).sum()

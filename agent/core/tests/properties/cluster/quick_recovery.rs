@@ -92,3 +92,10 @@ fn the_hint_covers_a_retry_after_and_the_written_wait_of_a_child() {
     assert!(host.refused("api").retry_after < Some(Duration::from_secs(1)));
     assert!(host.refused("api/quote").retry_after >= Some(Duration::from_secs(15)));
 }
+
+#[test]
+fn workers_that_start_during_an_outage_get_a_short_hint() {
+    let mut load = Load::new(1, &Policy::default(), &[(S, 40.0)], 1);
+    let outage = load.run(2, |_| lasting(100, failure("http_503")))[0];
+    assert!(outage.rejected > 0 && outage.longest_hint <= Duration::from_millis(3_100), "{outage:?}");
+}
