@@ -17,12 +17,15 @@ interface Agent {
    */
   Grant acquire(Service service, long sampled, Grant enclosing);
 
-  /** Like {@link #acquire}, but never blocks. It may also throw a rejection at once. */
-  default CompletableFuture<Grant> acquireAsync(Service service, long sampled, Grant enclosing) {
+  /** Like {@link #acquire}, but never blocks. It may also throw a rejection at once. It stops waiting when the caller is done. */
+  default CompletableFuture<Grant> acquireAsync(Service service, long sampled, Grant enclosing, CompletableFuture<?> caller) {
     return CompletableFuture.completedFuture(acquire(service, sampled, enclosing));
   }
 
-  default void useServer(PoolSize size) {}
+  /** Notes a permit that the application may drop. */
+  default void handOut(Permit permit) {}
+
+  default void useServer(Server server) {}
 
   boolean isAvailable();
 

@@ -32,7 +32,8 @@ public class BreakerClient implements AutoCloseable {
   /**
    * Creates a client that keeps slow services from taking the application's last workers.
    *
-   * @param workers how many requests the application can serve at once, up to 1,000,000. Zero selects {@code $BREAKERD_WORKERS}
+   * @param workers the size of the smallest pool that requests share, such as ten database connections, up to 1,000,000.
+   *     Zero selects {@code $BREAKERD_WORKERS}
    */
   public static BreakerClient create(Options options, LocalBreaker localBreaker, int workers) {
     return new BreakerClient(Link.start(options, new Tallies(localBreaker, PoolSize.ofOption(workers))));
@@ -42,10 +43,11 @@ public class BreakerClient implements AutoCloseable {
    * Takes the number of workers from the running server of a Spring Boot application context, unless it is explicit. The starter
    * and the bridge call this for each client that is a bean. For Tomcat, it is the {@code maxThreads} of the first connector or
    * of its executor. For Jetty, it is the maximum of threads, less those of acceptors and selectors. A reactive application
-   * has 10,000.
+   * has 10,000. Calls count for at most the busy workers of Jetty, or of a Tomcat with one connector, so background work takes
+   * no idle one.
    */
   public void detectWorkers(Object applicationContext) {
-    agent.useServer(PoolSize.ofApplication(applicationContext));
+    agent.useServer(Server.ofApplication(applicationContext));
   }
 
   /**

@@ -86,6 +86,7 @@ final class Connection implements Runnable {
         // Even if this thread dies, no copied rejection may stay in force.
         listener.lose(problem);
       }
+      PermitWatch.sweep();
       if (outbox.ageNanos() > BACKLOG_NANOS) {
         outbox.take(Outbox.Discard.ALL);
       }

@@ -8,11 +8,14 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.Queue;
 import java.util.TreeMap;
+import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.Supplier;
 
 /** Decides calls by its copies of the agent's decisions, and asks the agent for permits. */
 final class Link implements Agent, Connection.Listener {
@@ -74,17 +77,33 @@ final class Link implements Agent, Connection.Listener {
   }
 
   @Override
-  public CompletableFuture<Grant> acquireAsync(Service service, long sampled, Grant enclosing) {
+  public CompletableFuture<Grant> acquireAsync(Service service, long sampled, Grant enclosing, CompletableFuture<?> caller) {
     Worker worker = enter(service, tallies.pool(true), enclosing);
-    CompletableFuture<Grant> granted = worker.decided == null
-        ? Futures.start(() -> decideAsync(service, admitted(worker), sampled)).toCompletableFuture()
-        : worker.decided.thenComposeAsync(done -> decideAsync(service, admitted(worker), sampled), CONTINUATIONS);
+    Supplier<CompletableFuture<Grant>> decide = () -> decideAsync(service, admitted(worker), sampled, caller);
+    CompletableFuture<Grant> granted;
+    if (worker.decided == null) {
+      granted = Futures.start(decide).toCompletableFuture();
+    } else {
+      caller.whenComplete((permit, error) -> worker.share.pool.stopWaiting(worker));
+      granted = resumeAfter(worker.decided, caller, decide);
+    }
     return granted.whenComplete((grant, error) -> assign(worker, grant));
   }
 
+  private static CompletableFuture<Grant> resumeAfter(
+      CompletableFuture<Void> wait, CompletableFuture<?> caller, Supplier<CompletableFuture<Grant>> next) {
+    return wait.thenComposeAsync(
+        done -> caller.isDone() ? CompletableFuture.failedFuture(new CancellationException()) : next.get(), CONTINUATIONS);
+  }
+
   @Override
-  public void useServer(PoolSize size) {
-    tallies.useServer(size);
+  public void handOut(Permit permit) {
+    PermitWatch.add(permit);
+  }
+
+  @Override
+  public void useServer(Server server) {
+    tallies.useServer(server);
   }
 
   private Worker enter(Service service, Pool pool, Grant enclosing) {
@@ -99,8 +118,9 @@ final class Link implements Agent, Connection.Listener {
     if (worker.phase == Worker.Phase.REJECTED) {
       reports.noteRejection(share);
       Reserve.Usage usage = share.pool.usage(share);
+      int held = Math.min(usage.total(), usage.workers());
       throw share.tally.rejectForPool(
-          "slow calls hold " + usage.total() + " of " + usage.workers() + " workers, and the rest are reserved");
+          "slow calls hold " + held + " of " + usage.workers() + " workers, and the rest are reserved");
     }
     return share;
   }
@@ -125,10 +145,22 @@ final class Link implements Agent, Connection.Listener {
     if (share == NO_PERMIT) {
       return tally.allow(decision.terms(), decision.timesAll() || use.isTight());
     }
-    return grant(use, tallies.problem == null ? askForPermit(tally, share).await() : Line.NONE);
+    return tallies.problem == null ? awaitPermit(service, use, share) : withoutAnswer(use);
   }
 
-  private CompletableFuture<Grant> decideAsync(Service service, PoolShare use, long sampled) {
+  private Grant awaitPermit(Service service, PoolShare use, long share) {
+    Line answer = askForPermit(use.tally, share).await();
+    while (answer.isPoolWait() && !service.isAsynchronous) {
+      Service.sleep(answer.poolWaitNanos());
+      if (Thread.currentThread().isInterrupted()) {
+        throw use.tally.reject("calls_overdue", "the thread was interrupted while it waited for overdue calls");
+      }
+      answer = askForPermit(use.tally, share).await();
+    }
+    return grant(use, answer);
+  }
+
+  private CompletableFuture<Grant> decideAsync(Service service, PoolShare use, long sampled, CompletableFuture<?> caller) {
     Tally tally = use.tally;
     if (!service.usesBreaker) {
       return CompletableFuture.completedFuture(tally.allowUnreported());
@@ -140,9 +172,21 @@ final class Link implements Agent, Connection.Listener {
     } else if (tallies.problem != null) {
       return CompletableFuture.completedFuture(withoutAnswer(use));
     }
-    Question question = askForPermit(tally, share);
+    return awaitPermitAsync(service, use, share, caller);
+  }
+
+  private CompletableFuture<Grant> awaitPermitAsync(Service service, PoolShare use, long share, CompletableFuture<?> caller) {
+    Question question = askForPermit(use.tally, share);
     question.startTimer();
-    return question.answer.thenApplyAsync(answer -> grant(use, answer), CONTINUATIONS);
+    return question.answer.thenComposeAsync(answer -> {
+      if (!answer.isPoolWait() || service.isAsynchronous) {
+        return CompletableFuture.completedFuture(grant(use, answer));
+      }
+      CompletableFuture<Void> pause = new CompletableFuture<>();
+      pause.completeOnTimeout(null, answer.poolWaitNanos(), TimeUnit.NANOSECONDS);
+      caller.whenComplete((permit, error) -> pause.complete(null));
+      return resumeAfter(pause, caller, () -> awaitPermitAsync(service, use, share, caller));
+    }, CONTINUATIONS);
   }
 
   /** Returns the share with which the call asks for a permit, or rejects it. */
@@ -168,6 +212,9 @@ final class Link implements Agent, Connection.Listener {
         use.tally.recordDrillDelay(1000 * answer.number(1));
         return use.tally.allowWithPermit(answer);
       case "rejected":
+        if (answer.isPoolWait()) {
+          return withoutWait(use);
+        }
         use.tally.recordDrillDelay(1000 * answer.number(1));
         throw new RejectedException(answer.rejection(2), 1000 * answer.number(1));
       case "error":
@@ -176,6 +223,14 @@ final class Link implements Agent, Connection.Listener {
       default:
         return withoutAnswer(use);
     }
+  }
+
+  private static Grant withoutWait(PoolShare use) {
+    if (use.pool.size.isKnown()) {
+      return use.tally.allowWithoutWait();
+    }
+    use.tally.countRejection();
+    throw use.tally.reject("calls_overdue", "earlier calls are overdue, and this one cannot wait for them");
   }
 
   /** Rejects a call that needs a permit while the copy of the decision is valid. */
@@ -246,7 +301,7 @@ final class Link implements Agent, Connection.Listener {
     switch (line.text(0)) {
       case "decision" -> tally.ifPresent(found -> found.follow(line.decision()));
       case "fallback" -> tally.ifPresent(found -> found.fallback.follow(line.fallback()));
-      case "limits" -> tally.ifPresent(found -> found.limits = line.limits());
+      case "limits" -> tally.ifPresent(found -> found.followLimits(line.limits(), line.learned()));
       case "forget" -> tally.ifPresent(Tally::forget);
       case "granted", "rejected", "error", "synced" -> {
         Question question = nextQuestion();
@@ -255,6 +310,7 @@ final class Link implements Agent, Connection.Listener {
         }
       }
       case "heartbeat" -> {
+        PermitWatch.sweep();
         reports.noteHeartbeat(line.number(1));
         revision = line.number(1);
         tallies.all().forEach(Tally::confirmInFlight);

@@ -10,7 +10,7 @@ import java.util.concurrent.CompletionStage;
 import java.util.concurrent.TimeUnit;
 
 /**
- * Allows one call. Report its outcome, on every path.
+ * Allows one call. Report its outcome, on every path. Otherwise it counts as cancelled once it is garbage-collected.
  *
  * <p>A permit that is acquired inside a related one borrows its grant, so that the call takes one probe or slot and
  * counts once. The borrower reports a failure at once. It hands any other outcome back, because the lender may still
@@ -50,6 +50,7 @@ public final class Permit {
   private long sampled;
 
   private Provisional provisional;
+  private PermitWatch dropWatch;
 
   /** Null until an upload has begun. */
   private UploadClock upload;
@@ -100,16 +101,18 @@ public final class Permit {
     }
   }
 
-  static CompletionStage<Permit> acquireAsync(Service service) {
+  static CompletionStage<Permit> acquireAsync(Service service, CompletableFuture<?> caller) {
     Permit permit = new Permit(service);
     if (permit.grant != null) {
       return CompletableFuture.completedFuture(permit);
     }
     Grant around = permit.enclosingCall();
-    return Futures.start(() -> service.agent.acquireAsync(permit.service, permit.sampled, around))
+    return Futures.start(() -> service.agent.acquireAsync(permit.service, permit.sampled, around, caller))
         .whenComplete((grant, error) -> {
           if (Futures.unwrap(error) instanceof RejectedException rejected) {
             permit.refuse(service, rejected);
+          } else if (error != null) {
+            permit.report(Outcome.CANCELLED);
           }
         }).thenApply(permit::adopt);
   }
@@ -213,6 +216,9 @@ public final class Permit {
         return;
       }
       hasEnded = true;
+      if (dropWatch != null) {
+        dropWatch.stop();
+      }
       held = grant;
       noteHang(outcome.result());
       if (pending != null && pending.outcome().result() == Outcome.Result.ABANDONED && outcome.equals(Outcome.CANCELLED)) {
@@ -384,10 +390,31 @@ public final class Permit {
     return !hasFailed;
   }
 
+  void watchForDrop() {
+    if (!hasEnded) {
+      synchronized (this) {
+        dropWatch = hasEnded ? null : new PermitWatch(this, grant, borrows ? outer : null);
+      }
+    }
+  }
+
+  /** Takes back the grant of a borrower that was dropped, and returns whether this permit will report it. */
+  synchronized boolean reclaim(Grant returned) {
+    if (!hasEnded) {
+      isLent = false;
+      hold(returned, returned == grant ? pending : null, 0);
+      setResting(pending != null);
+    }
+    return !hasEnded;
+  }
+
   private void hold(Grant held, Ended unreported, long share) {
     grant = held;
     pending = unreported;
     sampled = share;
+    if (dropWatch != null) {
+      dropWatch.grant = held;
+    }
   }
 
   /** Returns whether a name is the ancestor itself or one of its descendants. */

@@ -29,6 +29,9 @@ final class Pool {
   /** The calls in flight without a slot. */
   private int counted;
 
+  /** The calls in the queue, and one that is arriving. */
+  private int undecided;
+
   /** Whether it may be half full. Below that, the rule allows every call. */
   volatile boolean isBusy;
 
@@ -45,38 +48,52 @@ final class Pool {
   Worker enter(PoolShare share, Grant enclosing, boolean mayWait) {
     Worker worker = new Worker(share, enclosing != null || share.isTight() ? Slots.NONE : slots.take(share.id));
     if (worker.slot == Slots.NONE) {
-      admit(worker, enclosing, mayWait);
+      worker.mayWait = mayWait;
+      resume(admit(worker, enclosing));
     }
     return worker;
   }
 
-  private synchronized void admit(Worker worker, Grant enclosing, boolean mayWait) {
+  private synchronized List<Worker> admit(Worker worker, Grant enclosing) {
     worker.needsLock = true;
     if (enclosing != null && enclosing.worker.share.pool == this && takeOver(enclosing)) {
       worker.outer = enclosing.worker;
     }
     // This uncounts the outer call before the decision.
     move(worker, Phase.WAITING);
-    Phase next = decide(worker.share, mayWait);
-    move(worker, next);
-    if (next == Phase.WAITING) {
+    // Earlier calls go first, and this one may show them a fan-out.
+    List<Worker> decided = decideWaiting();
+    move(worker, decide(worker));
+    if (worker.phase == Phase.WAITING) {
       worker.decided = new CompletableFuture<>();
       waiting.add(worker);
     }
+    return decided;
   }
 
   void recordSent(PoolShare share) {
-    if (share.reserve.hasShortage()) {
+    if (share.reserve.hasShortage(share.endpoint)) {
       synchronized (this) {
-        share.reserve.recordSent(now());
+        share.reserve.recordSent(share.endpoint, now());
       }
     }
   }
 
-  synchronized void stopWaiting(Worker worker) {
-    if (waiting.remove(worker)) {
-      move(worker, Phase.REJECTED);
+  synchronized Reserve.Learned learned(PoolShare share) {
+    return share.reserve.learned();
+  }
+
+  void adopt(PoolShare share, Reserve.Learned learned) {
+    update(() -> share.reserve.adopt(learned));
+  }
+
+  void stopWaiting(Worker worker) {
+    synchronized (this) {
+      if (waiting.remove(worker)) {
+        move(worker, worker.share.tally.mode() == Mode.ENFORCE ? Phase.REJECTED : Phase.IN_FLIGHT);
+      }
     }
+    worker.decided.complete(null);
   }
 
   void setResting(Grant grant, boolean isResting) {
@@ -103,20 +120,32 @@ final class Pool {
     if (tookNanos == 0 || result == Result.CANCELLED) {
       return;
     }
-    Usage usage = usage(worker.share);
     Ending ending = result == Result.SUCCESS || result == Result.IGNORED ? Ending.ANSWER : Ending.ERROR;
-    if (worker.share.reserve.recordEnd(now(), usage, ending, tookNanos) && usage.total() + waiting.size() >= size.workers()) {
-      // The calls outnumber the workers, so they are a fan-out.
-      for (Worker waiter : waiting) {
-        if (waiter.share == worker.share) {
-          move(waiter, Phase.IN_FLIGHT);
-        }
-      }
-    }
+    worker.share.reserve.recordEnd(worker.share.endpoint, now(), usageByOthers(worker), ending, tookNanos);
   }
 
+  /** Counts calls, whether or not they hold a worker. */
   synchronized Usage usage(PoolShare share) {
-    return new Usage(size.workers(), counted + slots.taken(), share.counted + slots.takenBy(share.id));
+    ServiceShare service = share.service;
+    return new Usage(size.workers(), counted + slots.taken(), service.counted + slots.takenByService(service.id),
+        share.counted + slots.takenBy(share.id), undecided, service.waiting);
+  }
+
+  /**
+   * A call on another thread may be background work, or one that a request waits for. Either way, calls hold no more workers
+   * than the server has busy.
+   */
+  private Usage usageByOthers(Worker worker) {
+    Usage calls = usage(worker.share);
+    int busy = isBusy ? worker.share.tally.owner.busyWorkers(this) : -1;
+    if (busy < 0) {
+      int self = worker.phase == Phase.WAITING ? 1 : 0;
+      return new Usage(
+          size.workers(), calls.total(), calls.own(), calls.endpoint(), calls.waiting() - self, calls.ownWaiting() - self);
+    }
+    int most = Math.max(Math.min(busy, size.workers()) - 1, 0);
+    return new Usage(
+        size.workers(), Math.min(calls.total(), most), Math.min(calls.own(), most), Math.min(calls.endpoint(), most), 0, 0);
   }
 
   /** Makes a change, and decides the waiting calls in order before a new call can ask. They continue outside the lock. */
@@ -124,42 +153,68 @@ final class Pool {
     List<Worker> decided;
     synchronized (this) {
       change.run();
-      if (waiting.isEmpty()) {
-        return;
-      }
-      decided = new ArrayList<>();
-      Set<PoolShare> full = new HashSet<>();
-      for (Worker waiter : waiting) {
-        if (waiter.phase == Phase.WAITING && !full.contains(waiter.share)) {
-          move(waiter, decide(waiter.share, true));
-        }
+      decided = decideWaiting();
+    }
+    resume(decided);
+  }
+
+  private static void resume(List<Worker> decided) {
+    if (!decided.isEmpty()) {
+      decided.forEach(waiter -> waiter.decided.complete(null));
+    }
+  }
+
+  private List<Worker> decideWaiting() {
+    if (waiting.isEmpty()) {
+      return List.of();
+    }
+    List<Worker> decided = new ArrayList<>();
+    Set<PoolShare> full = new HashSet<>();
+    for (Worker waiter : waiting) {
+      if (!full.contains(waiter.share)) {
+        move(waiter, decide(waiter));
         if (waiter.phase == Phase.WAITING) {
           full.add(waiter.share);
         } else {
           decided.add(waiter);
         }
       }
-      decided.forEach(waiting::remove);
     }
-    decided.forEach(waiter -> waiter.decided.complete(null));
+    decided.forEach(waiting::remove);
+    return decided;
   }
 
-  private Phase decide(PoolShare share, boolean mayWait) {
+  private Phase decide(Worker worker) {
+    if (!isBusy) {
+      return Phase.IN_FLIGHT;
+    }
+    PoolShare share = worker.share;
+    Usage usage = usageByOthers(worker);
+    long now = now();
+    if (worker.mayWait && share.tally.owner.expectsLimits() && share.reserve.awaitsAgent(now, usage)) {
+      setTimer(share, now);
+      return Phase.WAITING;
+    }
     Mode mode = share.tally.mode();
-    Admission admission = mode == Mode.OFF || !isBusy ? Admission.ALLOW : share.reserve.admit(now(), usage(share));
+    Admission admission = mode == Mode.OFF ? Admission.ALLOW : share.reserve.admit(share.endpoint, now, usage);
     if (admission == Admission.REJECT && mode == Mode.SHADOW) {
       share.wouldReject.incrementAndGet();
     } else if (admission == Admission.REJECT) {
       return Phase.REJECTED;
-    } else if (admission == Admission.WAIT && mode == Mode.ENFORCE && mayWait) {
-      if (!share.hasTimer) {
-        share.hasTimer = true;
-        CompletableFuture.delayedExecutor(share.reserve.waitUntil() - now(), TimeUnit.NANOSECONDS, Runnable::run)
-            .execute(() -> update(() -> share.hasTimer = false));
-      }
+    } else if (admission == Admission.WAIT && mode == Mode.ENFORCE && worker.mayWait) {
+      setTimer(share, now);
       return Phase.WAITING;
     }
     return Phase.IN_FLIGHT;
+  }
+
+  private void setTimer(PoolShare share, long now) {
+    long due = share.reserve.waitUntil();
+    if (due < share.timerDue) {
+      share.timerDue = due;
+      CompletableFuture.delayedExecutor(due - now, TimeUnit.NANOSECONDS, Runnable::run)
+          .execute(() -> update(() -> share.timerDue = share.timerDue == due ? Long.MAX_VALUE : share.timerDue));
+    }
   }
 
   /** Brings a call under the lock, unless it has ended. A call that ends meanwhile either sees the flag, or is seen as used. */
@@ -183,6 +238,9 @@ final class Pool {
   private void move(Worker worker, Phase next) {
     boolean wasActive = worker.isActive();
     int held = worker.held();
+    int waiters = (next == Phase.WAITING ? 1 : 0) - (worker.phase == Phase.WAITING ? 1 : 0);
+    undecided += waiters;
+    worker.share.service.waiting += waiters;
     worker.phase = next;
     count(worker.share, worker.held() - held);
     Worker outer = worker.outer;
@@ -195,6 +253,7 @@ final class Pool {
 
   private void count(PoolShare share, int calls) {
     share.counted += calls;
+    share.service.counted += calls;
     counted += calls;
     if (isBusy != (size.workers() > 1 && counted + slots.count >= size.workers() / 2)) {
       isBusy = !isBusy;

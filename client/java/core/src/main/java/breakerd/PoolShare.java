@@ -1,21 +1,24 @@
 package breakerd;
 
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
 
-/** One service's use of one pool. */
+/** One name's use of one pool. */
 final class PoolShare {
-  private static final AtomicLong IDS = new AtomicLong();
+  private static final AtomicInteger IDS = new AtomicInteger();
 
-  final long id = IDS.incrementAndGet();
+  final long id;
+  final ServiceShare service;
   final Pool pool;
   final Tally tally;
   final AtomicLong rejected = new AtomicLong();
   final AtomicLong wouldReject = new AtomicLong();
 
   // Under the pool's lock.
-  final Reserve reserve = new Reserve();
+  final Reserve reserve;
+  final Reserve.Endpoint endpoint = new Reserve.Endpoint();
   int counted;
-  boolean hasTimer;
+  long timerDue = Long.MAX_VALUE;
 
   // Since the last periodic report.
   volatile boolean hasCalls;
@@ -24,22 +27,27 @@ final class PoolShare {
   /** Whether the agent gets periodic reports. Under the lock of {@link PoolReports}. */
   boolean isReported;
 
-  PoolShare(Pool pool, Tally tally) {
-    this.pool = pool;
+  PoolShare(ServiceShare service, Tally tally) {
+    this.service = service;
     this.tally = tally;
+    id = Slots.id(service.id, IDS.incrementAndGet());
+    pool = service.key.pool();
+    reserve = service.reserve;
   }
 
   /** Returns whether the rule needs to see and to time each call. */
   boolean isTight() {
-    return pool.isBusy || reserve.hasShortage();
+    return pool.isBusy || reserve.hasShortage(endpoint);
   }
 
   boolean isInUse() {
-    return hasCalls || rejected.get() > 0 || pool.usage(this).own() > 0;
+    return hasCalls || rejected.get() > 0 || pool.usage(this).endpoint() > 0;
   }
 
   String takeReport() {
-    return Protocol.line("pool", tally.name(), pool.size.workers(), pool.size.source(), 0, 0, pool.usage(this).own(),
-        Math.min(rejected.getAndSet(0), Integer.MAX_VALUE), Math.min(wouldReject.getAndSet(0), Integer.MAX_VALUE));
+    Reserve.Learned learned = pool.learned(this);
+    return Protocol.line("pool", tally.name(), pool.size.workers(), pool.size.source(), 0, 0, pool.usage(this).endpoint(),
+        Math.min(rejected.getAndSet(0), Integer.MAX_VALUE), Math.min(wouldReject.getAndSet(0), Integer.MAX_VALUE),
+        learned.samples(), learned.latencyMicros(), learned.shortagePpm());
   }
 }

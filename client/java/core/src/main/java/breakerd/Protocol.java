@@ -23,6 +23,8 @@ final class Protocol {
   /** An agent of an earlier revision knows neither the verb {@code claim} nor a decision's kind of policy. */
   static final long CLAIM_REVISION = 3;
 
+  private static final long POOL_WAIT_MICROS = 50_000;
+
   private Protocol() {}
 
   /** Whether a service's calls are kept from the last workers. */
@@ -107,6 +109,19 @@ final class Protocol {
 
     Limits limits() {
       return new Limits(text(2).equals("enforce") ? Mode.ENFORCE : text(2).equals("shadow") ? Mode.SHADOW : Mode.OFF, number(3));
+    }
+
+    Reserve.Learned learned() {
+      return new Reserve.Learned(number(4), number(5), number(6));
+    }
+
+    /** Returns whether the agent holds the call, which has to ask again. */
+    boolean isPoolWait() {
+      return text(0).equals("rejected") && text(4).equals("pool_wait");
+    }
+
+    long poolWaitNanos() {
+      return TimeUnit.MICROSECONDS.toNanos(text(6).isEmpty() ? POOL_WAIT_MICROS : number(6));
     }
 
     FallbackStore.Rule fallback() {

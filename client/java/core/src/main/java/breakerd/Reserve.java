@@ -16,25 +16,58 @@ final class Reserve {
   private static final int SAMPLES_MAX = 3_000;
   private static final int FIRST_SAMPLES = 20;
   private static final long LEARNING_PAUSE = 10_000_000_000L;
+  private static final long AGENT_WAIT = 250_000_000;
+  private static final long PROMPT_FOR = 60_000_000_000L;
+  private static final double MILLION = 1e6;
+  private static final long NEVER = -1;
+
+  /** A day, which keeps the sum of all samples within a long. */
+  private static final long ADOPTED_MICROS_MAX = 86_400_000_000L;
 
   private int samples;
   private long usual;
   private double usualShortage;
   private long nextSampleAt;
-  private long recent;
+  private long agentDue = NEVER;
   private boolean hasHung;
-  private long suspectUntil;
-  private boolean isExtended;
+  private boolean isFanOut;
+  private long latestPromptAt = NEVER;
+  private long earlierPromptAt = NEVER;
+  private long waitUntil;
   private volatile Shortage shortage;
 
   enum Admission { ALLOW, WAIT, REJECT }
 
   enum Ending { ANSWER, ERROR }
 
-  private record Shortage(long since, long lastSent) {}
+  /** What the agent keeps for later processes. */
+  record Learned(long samples, long latencyMicros, long shortagePpm) {}
 
-  /** The calls in flight to all services and to this one, without the call that asks or has just ended. */
-  record Usage(int workers, int total, int own) {
+  /** What one pool knows about one name. */
+  static final class Endpoint {
+    private long recent;
+    private long promptAt = NEVER;
+    private long suspectUntil;
+    private boolean isExtended;
+    private volatile Shortage shortage;
+  }
+
+  private record Shortage(long since, long lastSent) {
+    long probeDue(long patience) {
+      return lastSent + Math.max(lastSent - since, patience * 2);
+    }
+  }
+
+  /** The use of a pool, without the call that asks or has just ended. */
+  record Usage(int workers, int total, int own, int endpoint, int waiting, int ownWaiting) {
+    private Usage holding(int all, int ofService) {
+      return new Usage(workers, all, ofService, endpoint, waiting, ownWaiting);
+    }
+
+    private Usage alone() {
+      return holding(own, own);
+    }
+
     private int spare() {
       return Math.max(workers - total - 1, 0);
     }
@@ -48,20 +81,61 @@ final class Reserve {
     }
   }
 
-  Admission admit(long now, Usage counted) {
-    Usage usage = new Usage(counted.workers, counted.total, Math.max(counted.own, now < suspectUntil ? 1 : 0));
-    boolean mayFill = !hasHung && (samples == 0 || usualShortage > USUALLY);
-    if (usage.hasRoom() || mayFill || isExtended && usage.hasExtendedRoom()) {
+  static String serviceOf(String name) {
+    int end = name.indexOf('/');
+    return end < 0 ? name : name.substring(0, end);
+  }
+
+  Learned learned() {
+    return new Learned(samples, usual / 1000, Math.round(usualShortage * MILLION));
+  }
+
+  void adopt(Learned learned) {
+    if (agentDue != 0 && learned.samples > samples) {
+      samples = (int) Math.min(learned.samples, SAMPLES_MAX);
+      usual = 1000 * Math.min(learned.latencyMicros, ADOPTED_MICROS_MAX);
+      usualShortage = learned.shortagePpm / MILLION;
+    }
+    agentDue = 0;
+  }
+
+  boolean awaitsAgent(long now, Usage usage) {
+    if (samples > 0 || usage.hasRoom()) {
+      return false;
+    }
+    if (agentDue == NEVER) {
+      agentDue = now + AGENT_WAIT;
+    }
+    waitUntil = agentDue;
+    return now < waitUntil;
+  }
+
+  Admission admit(Endpoint endpoint, long now, Usage counted) {
+    isFanOut = counted.own + counted.ownWaiting >= counted.workers || isFanOut && !counted.alone().hasRoom();
+    Usage usage = counted.total + counted.waiting >= counted.workers ? counted.alone() : counted;
+    boolean isSuspect = now < endpoint.suspectUntil;
+    boolean isBusy = usage.endpoint > 0 || usage.own > 0 && isSuspect;
+    usage = usage.holding(usage.total, Math.max(usage.own, isSuspect ? 1 : 0));
+    Usage strict = isBusy && leavesOne(endpoint, now) ? usage.holding(usage.total + 1, usage.own + 1) : usage;
+    boolean mayExtend = endpoint.isExtended || !isBusy;
+    if (strict.hasRoom() || mayFill() || mayExtend && strict.hasExtendedRoom()) {
       return Admission.ALLOW;
     }
-    if (shortage == null) {
+    if (endpoint.shortage == null) {
+      endpoint.shortage = new Shortage(now, now);
+    }
+    if (shortage == null && !usage.hasRoom()) {
       shortage = new Shortage(now, now);
     }
-    if (now < waitUntil()) {
+    Shortage own = endpoint.shortage;
+    Shortage shared = usage.hasRoom() ? own : shortage;
+    long patience = patience();
+    waitUntil = Math.min(own.since, shared.since) + patience;
+    if (now < waitUntil) {
       return Admission.WAIT;
     }
-    isExtended = false;
-    if (usage.hasExtendedRoom() && now >= shortage.lastSent + Math.max(shortage.lastSent - shortage.since, patience() * 2)) {
+    endpoint.isExtended = false;
+    if (strict.hasExtendedRoom() && now >= Math.max(own.probeDue(patience), shared.probeDue(patience))) {
       return Admission.ALLOW;
     }
     nextSampleAt = now + LEARNING_PAUSE;
@@ -70,40 +144,71 @@ final class Reserve {
 
   /** Returns the latest time at which a call that has just been told to wait asks again. */
   long waitUntil() {
-    return shortage.since + patience();
+    return waitUntil;
   }
 
   /** Needs no lock. */
-  boolean hasShortage() {
-    return shortage != null;
+  boolean hasShortage(Endpoint endpoint) {
+    return shortage != null || endpoint.shortage != null;
   }
 
-  void recordSent(long now) {
+  void recordSent(Endpoint endpoint, long now) {
     if (shortage != null) {
       shortage = new Shortage(shortage.since, now);
     }
+    if (endpoint.shortage != null) {
+      endpoint.shortage = new Shortage(endpoint.shortage.since, now);
+    }
   }
 
-  /** Returns whether the service responds in time. */
-  boolean recordEnd(long now, Usage usage, Ending ending, long took) {
+  void recordEnd(Endpoint endpoint, long now, Usage usage, Ending ending, long took) {
+    isFanOut &= !usage.alone().hasRoom();
+    boolean isAnswer = ending == Ending.ANSWER;
     boolean isShort = shortage != null || !usage.hasRoom();
-    boolean isNew = samples < FIRST_SAMPLES && nextSampleAt <= now + SAMPLE_EVERY;
-    if (ending == Ending.ANSWER && isNew) {
-      learn(now, took, isShort);
+    boolean fillsPool = isShort && !isFanOut;
+    if (isAnswer && samples < FIRST_SAMPLES && nextSampleAt <= now + SAMPLE_EVERY) {
+      learn(now, took, fillsPool);
     }
-    long slow = Math.max(usual * SLOW_FACTOR, SLOW_MIN);
-    recent = (recent * 7 + Math.min(took, slow * 4)) / 8;
-    hasHung = ending == Ending.ERROR && took > slow;
-    boolean isInTime = !hasHung && recent <= slow;
-    if (ending == Ending.ANSWER && now >= nextSampleAt && (isInTime || !isShort)) {
-      learn(now, Math.min(took, slow), isShort);
+    long slow = slow();
+    endpoint.recent = (endpoint.recent * 7 + Math.min(took, slow * 4)) / 8;
+    hasHung = !isAnswer && took > slow;
+    boolean isSlow = hasHung || endpoint.recent > slow;
+    if (isAnswer && now >= nextSampleAt && !(isSlow && isShort)) {
+      learn(now, Math.min(took, slow), fillsPool);
     }
-    suspectUntil = isInTime ? 0 : now + took;
-    if (isInTime) {
+    endpoint.suspectUntil = isSlow ? now + took : 0;
+    if (!isSlow && took <= slow) {
+      endpoint.isExtended = isShort || endpoint.shortage != null;
       shortage = null;
-      isExtended = isShort;
+      endpoint.shortage = null;
+      earlierPromptAt = siblingPromptAt(endpoint);
+      latestPromptAt = now;
+      endpoint.promptAt = now;
+    } else if (isSlow && (endpoint.promptAt == latestPromptAt || endpoint.promptAt == earlierPromptAt)) {
+      latestPromptAt = siblingPromptAt(endpoint);
+      earlierPromptAt = NEVER;
     }
-    return isInTime;
+  }
+
+  private boolean mayFill() {
+    return !hasHung && (samples == 0 || usualShortage > USUALLY || isFanOut);
+  }
+
+  private long slow() {
+    return Math.max(usual * SLOW_FACTOR, SLOW_MIN);
+  }
+
+  private boolean leavesOne(Endpoint endpoint, long now) {
+    boolean isAnswering = endpoint.isExtended && isWithin(endpoint.promptAt, slow(), now);
+    return !isAnswering && isWithin(siblingPromptAt(endpoint), PROMPT_FOR, now);
+  }
+
+  private static boolean isWithin(long then, long period, long now) {
+    return then != NEVER && now < then + period;
+  }
+
+  private long siblingPromptAt(Endpoint endpoint) {
+    return latestPromptAt == endpoint.promptAt ? earlierPromptAt : latestPromptAt;
   }
 
   private long patience() {

@@ -56,7 +56,10 @@ public final class Service {
     return new Service(agent, name, isAsynchronous, usesBreaker, Objects.requireNonNull(rule));
   }
 
-  /** Returns this service for calls that start at once and hold no thread. They never wait for a worker. */
+  /**
+   * Returns this service for calls that start at once and hold no thread. They never wait for a worker. Where others wait for
+   * overdue calls, they are rejected, unless the number of workers is set.
+   */
   public Service asynchronous() {
     return new Service(agent, name, true, usesBreaker, classifier);
   }
@@ -85,7 +88,7 @@ public final class Service {
 
   /** Like {@link #call(Callable)}, but throws only the checked exceptions of the call. */
   public <T, E extends Throwable> T execute(Action<T, E> call) throws E {
-    Permit permit = acquire();
+    Permit permit = awaitPermit();
     try {
       T result = permit.run(call);
       permit.report(outcomeOf(result));
@@ -201,9 +204,15 @@ public final class Service {
 
   /**
    * Returns a permit for one call, or throws {@link RejectedException}. The permit holds its worker until it is reported. A
-   * thread that is interrupted while it waits for a worker gets the rejection, and stays interrupted.
+   * thread that is interrupted while it waits for a worker or for overdue calls gets a rejection, and stays interrupted.
    */
   public Permit acquire() {
+    Permit permit = awaitPermit();
+    agent.handOut(permit);
+    return permit;
+  }
+
+  private Permit awaitPermit() {
     try {
       Permit permit = Permit.acquire(this);
       sleep(permit.waitNanos);
@@ -216,11 +225,14 @@ public final class Service {
 
   /**
    * Like {@link #acquire}, but never blocks. The result is usually complete already. Otherwise a thread of the library
-   * completes it, so its continuations should not block. Cancelling it before that returns the permit.
+   * completes it, so its continuations should not block. Cancelling it, or a timeout, ends the wait and returns the permit.
    */
   public CompletableFuture<Permit> acquireAsync() {
     CompletableFuture<Permit> result = new CompletableFuture<>();
-    Permit.acquireAsync(this).whenComplete((permit, error) -> {
+    Permit.acquireAsync(this, result).whenComplete((permit, error) -> {
+      if (permit != null) {
+        agent.handOut(permit);
+      }
       Throwable cause = Futures.unwrap(error);
       long waitNanos = permit != null ? permit.waitNanos : cause instanceof RejectedException rejected ? rejected.waitNanos : 0;
       after(waitNanos).execute(() -> {

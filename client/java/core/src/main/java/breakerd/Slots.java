@@ -33,10 +33,23 @@ final class Slots {
     return count - takenBy(0);
   }
 
+  /** Returns the id of a name, whose upper half is that of its service. */
+  static long id(int service, int name) {
+    return (long) service << Integer.SIZE | Integer.toUnsignedLong(name);
+  }
+
   int takenBy(long id) {
+    return matching(id, 0);
+  }
+
+  int takenByService(int service) {
+    return matching(service, Integer.SIZE);
+  }
+
+  private int matching(long id, int shift) {
     int found = 0;
     for (int slot = STRIDE; slot < ids.length(); slot += STRIDE) {
-      found += ids.get(slot) == id ? 1 : 0;
+      found += ids.get(slot) >> shift == id ? 1 : 0;
     }
     return found;
   }

@@ -1,8 +1,10 @@
 package breakerd;
 
 import breakerd.Protocol.Mode;
+import java.lang.ref.WeakReference;
 import java.util.Collection;
 import java.util.Map;
+import java.util.WeakHashMap;
 import java.util.concurrent.ConcurrentHashMap;
 
 /** The services of one client, and what they share. */
@@ -23,6 +25,10 @@ final class Tallies {
 
   private final Map<String, Tally> byName = new ConcurrentHashMap<>();
   private final boolean isSizeExplicit;
+  private volatile Server server = Server.UNKNOWN;
+
+  /** An entry lasts as long as one of the service's names. */
+  private final Map<ServiceShare.Key, WeakReference<ServiceShare>> services = new WeakHashMap<>();
 
   // The pools of the calls that hold a platform thread, and of all others.
   private volatile Pool threads;
@@ -35,10 +41,33 @@ final class Tallies {
     tasks = isSizeExplicit ? threads : Pool.of(PoolSize.DEFAULT);
   }
 
-  void useServer(PoolSize size) {
-    if (!isSizeExplicit && size != PoolSize.UNKNOWN) {
-      threads = Pool.of(size);
+  void useServer(Server detected) {
+    if (!isSizeExplicit && detected.size() != PoolSize.UNKNOWN) {
+      server = detected;
+      threads = Pool.of(detected.size());
     }
+  }
+
+  /** Returns how many of a pool's workers serve a request, or a negative number if that is unknown. */
+  int busyWorkers(Pool pool) {
+    return pool == threads ? server.busy().getAsInt() : -1;
+  }
+
+  boolean expectsLimits() {
+    return problem == null && !isAgentOlder;
+  }
+
+  synchronized ServiceShare serviceShare(Pool pool, String name) {
+    ServiceShare.Key key = new ServiceShare.Key(pool, Reserve.serviceOf(name));
+    WeakReference<ServiceShare> known = services.get(key);
+    ServiceShare share = known == null ? null : known.get();
+    if (share == null) {
+      share = new ServiceShare(key);
+      // A replaced value would keep its old key, and vanish with it.
+      services.remove(key);
+      services.put(key, new WeakReference<>(share));
+    }
+    return share;
   }
 
   Pool pool(boolean isAsynchronous) {

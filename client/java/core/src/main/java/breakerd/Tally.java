@@ -23,6 +23,7 @@ final class Tally implements Grant.Ledger {
   /** How long the state of an unused, closed service stays subscribed. Addresses come and go. */
   private static final long WATCH_NANOS = 3_600_000 * MILLISECOND;
 
+  final Tallies owner;
   final FallbackStore fallback = new FallbackStore();
 
   volatile Decision decision;
@@ -49,7 +50,6 @@ final class Tally implements Grant.Ledger {
   volatile PoolShare[] shares = {};
 
   private final String name;
-  private final Tallies owner;
   private final Outbox outbox;
   private final AtomicLong allowed = new AtomicLong();
   private boolean isListed;
@@ -132,6 +132,12 @@ final class Tally implements Grant.Ledger {
     return isDecidedLocally() ? allow(admitLocally(), true) : allow(Terms.unguarded(timeoutNanos), isTimed);
   }
 
+  /** Allows a call that cannot wait for its permit, unless the last limit rejects it. */
+  synchronized Grant allowWithoutWait() {
+    checkMaxConcurrent();
+    return allow(decision == null ? Terms.unguarded(timeoutNanos) : decision.terms(), true);
+  }
+
   synchronized Grant allowUnreported() {
     checkMaxConcurrent();
     otherCalls.incrementAndGet();
@@ -170,6 +176,13 @@ final class Tally implements Grant.Ledger {
     return limits == null ? owner.defaultMode() : limits.mode();
   }
 
+  void followLimits(Limits next, Reserve.Learned learned) {
+    limits = next;
+    for (PoolShare share : shares) {
+      share.pool.adopt(share, learned);
+    }
+  }
+
   PoolShare shareOf(Pool pool) {
     PoolShare[] known = shares;
     for (PoolShare share : known) {
@@ -180,7 +193,7 @@ final class Tally implements Grant.Ledger {
     synchronized (this) {
       if (shares == known) {
         PoolShare[] extended = Arrays.copyOf(known, known.length + 1);
-        extended[known.length] = new PoolShare(pool, this);
+        extended[known.length] = new PoolShare(owner.serviceShare(pool, name), this);
         shares = extended;
       }
     }

@@ -14,6 +14,7 @@ final class Worker {
   volatile boolean needsLock;
 
   Phase phase;
+  boolean mayWait;
 
   /** Completes when the pool has decided. Null if it has done so at once. */
   CompletableFuture<Void> decided;
@@ -40,7 +41,7 @@ final class Worker {
     return phase == Phase.IN_FLIGHT && innerCalls == 0 ? 1 : 0;
   }
 
-  /** Waits for the pool's decision. An interruption rejects the call. */
+  /** Waits for the pool's decision. An interruption ends the wait. */
   void await() {
     try {
       decided.get();

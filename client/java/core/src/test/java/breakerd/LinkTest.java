@@ -18,7 +18,9 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
@@ -28,6 +30,9 @@ import org.junit.jupiter.api.io.TempDir;
 /** The test plays the agent on the caller's own thread, so a call that blocks gets no answer. */
 @Timeout(60)
 class LinkTest {
+  private static final String POOL_WAIT = "rejected  pay closed pool_wait own ";
+  private static final String AN_HOUR = "3600000000";
+
   @TempDir Path directory;
 
   private BreakerClient client;
@@ -35,11 +40,15 @@ class LinkTest {
   private BufferedReader lines;
 
   private Service connect(Duration deadline) throws IOException {
+    return connect(deadline, 0);
+  }
+
+  private Service connect(Duration deadline, int workers) throws IOException {
     Path socket = directory.resolve("a");
     try (ServerSocketChannel server = ServerSocketChannel.open(StandardProtocolFamily.UNIX)) {
       server.bind(UnixDomainSocketAddress.of(socket));
       client = BreakerClient.create(
-          new BreakerClient.Options(socket, deadline, "", ""), new LocalBreaker(2, Duration.ofNanos(1)));
+          new BreakerClient.Options(socket, deadline, "", ""), new LocalBreaker(2, Duration.ofNanos(1)), workers);
       agent = server.accept();
     }
     lines = new BufferedReader(Channels.newReader(agent, StandardCharsets.ISO_8859_1));
@@ -63,12 +72,22 @@ class LinkTest {
     agent.write(StandardCharsets.ISO_8859_1.encode(line.replace(' ', '\t') + "\n"));
   }
 
-  private void expect(String start) throws IOException {
+  private String expect(String start) throws IOException {
     String line;
     do {
       line = lines.readLine().replace('\t', ' ');
     } while (line.startsWith("used") || line.startsWith("caller"));
     assertTrue(line.startsWith(start), line);
+    return line;
+  }
+
+  private static int held(Service service) {
+    PoolShare share = service.tally.shares[0];
+    return share.pool.usage(share).own();
+  }
+
+  private static String rejectionOf(Future<?> call) {
+    return assertInstanceOf(RejectedException.class, assertThrows(ExecutionException.class, call::get).getCause()).code();
   }
 
   @AfterEach
@@ -146,7 +165,7 @@ class LinkTest {
     CompletableFuture<Permit> granted = pay.acquireAsync();
     expect("acquire pay");
     send("heartbeat 2");
-    expect("pool pay 10000 default 0 0 1 0 0");
+    expect("pool pay 10000 default 0 0 1 0 0 0 0 0");
     send("limits pay enforce 1\ngranted  p1 1000000  1");
     Permit held = granted.get();
     agent.close();
@@ -154,6 +173,92 @@ class LinkTest {
     assertEquals("max_concurrent", assertThrows(RejectedException.class, pay.withoutBreaker()::acquire).code());
     held.report(Outcome.SUCCESS);
     assertEquals(3, pay.execute(() -> 1) + pay.withoutBreaker().execute(() -> 1) + pay.execute(() -> 1));
+  }
+
+  @Test
+  void newProcessAdoptsWhatTheAgentKnows() throws Exception {
+    Service pay = connect(Duration.ofSeconds(30), 3).withoutBreaker();
+    List<Permit> permits = List.of(pay.acquire(), pay.acquire());
+    send("heartbeat 2");
+    expect("pool pay 3 option 0 0 2 0 0 0 0 0");
+    Conditions.await(client::isAgentAvailable);
+    long began = System.nanoTime();
+    pay.acquire().report(Outcome.CANCELLED);
+    assertTrue(System.nanoTime() - began >= 250_000_000);
+    send("limits pay enforce 0 50 60000000 7\nheartbeat 2\nheartbeat 2");
+    expect("pool pay 3 option 0 0 2 0 0 50 60000000 7");
+    CompletableFuture<Permit> waiting = pay.acquireAsync();
+    assertFalse(waiting.isDone());
+    send("limits pay off 0");
+    waiting.get().report(Outcome.CANCELLED);
+    permits.forEach(permit -> permit.report(Outcome.CANCELLED));
+  }
+
+  @Test
+  void heldCallKeepsItsWorkerAndAsksAgain() throws Exception {
+    Service pay = connect(Duration.ofSeconds(30), 100);
+    List<BreakerEvent> events = new CopyOnWriteArrayList<>();
+    client.listen(events::add);
+    for (boolean blocks : List.of(true, false)) {
+      final CompletableFuture<Permit> call = blocks ? CompletableFuture.supplyAsync(pay::acquire) : pay.acquireAsync();
+      expect("acquire pay 0");
+      send(POOL_WAIT);
+      expect("acquire pay 0");
+      assertEquals(1, held(pay));
+      long granted = System.nanoTime();
+      send("granted  p1 1000000  1");
+      call.get().report(Outcome.SUCCESS);
+      long micros = (System.nanoTime() - granted) / 1000;
+      assertTrue(Long.parseLong(expect("report pay p1 success").split(" ")[4]) <= micros);
+    }
+    assertEquals(List.of(), events);
+  }
+
+  @Test
+  void heldCallEndsWithItsCaller() throws Exception {
+    Service pay = connect(Duration.ofSeconds(30), 100);
+    CompletableFuture<Permit> cancelled = pay.acquireAsync();
+    FutureTask<Permit> interrupted = new FutureTask<>(pay::acquire);
+    Thread thread = Threads.daemon("caller", interrupted);
+    thread.start();
+    for (int call = 0; call < 2; call++) {
+      expect("acquire pay 0");
+      send(POOL_WAIT + AN_HOUR);
+    }
+    cancelled.cancel(false);
+    thread.interrupt();
+    assertEquals("calls_overdue", rejectionOf(interrupted));
+    Conditions.await(() -> held(pay) == 0);
+    CompletableFuture.runAsync(client::flush);
+    assertEquals("sync", lines.readLine());
+  }
+
+  @Test
+  void heldCallOutlastsTheAgent() throws Exception {
+    CompletableFuture<Permit> call = connect(Duration.ofSeconds(30)).acquireAsync();
+    expect("acquire pay 0");
+    send(POOL_WAIT);
+    agent.close();
+    assertFalse(call.get().isDecidedByAgent());
+  }
+
+  @Test
+  void callThatCannotWaitIsAllowedInKnownPool() throws Exception {
+    CompletableFuture<Permit> call = connect(Duration.ofSeconds(30), 100).asynchronous().acquireAsync();
+    expect("acquire pay 0");
+    send(POOL_WAIT + AN_HOUR);
+    call.get().report(Outcome.SUCCESS);
+    expect("succeeded pay");
+  }
+
+  @Test
+  void callThatCannotWaitIsRejectedInUnknownPool() throws Exception {
+    Service pay = connect(Duration.ofSeconds(30));
+    Future<?> call = CompletableFuture.supplyAsync(() -> pay.callAsync(() -> null).join());
+    expect("acquire pay 0");
+    send(POOL_WAIT + AN_HOUR);
+    assertEquals("calls_overdue", rejectionOf(call));
+    assertTrue(lines.readLine().startsWith("used\tpay\t0\t1\t0"));
   }
 
   @Test

@@ -9,6 +9,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import breakerd.Protocol.Limits;
 import breakerd.Protocol.Mode;
 import breakerd.Reserve.Usage;
+import java.lang.ref.WeakReference;
 import java.lang.reflect.Proxy;
 import java.net.http.HttpResponse;
 import java.nio.file.Path;
@@ -37,8 +38,7 @@ class PoolTest {
 
   /** A usual latency of a minute keeps calls waiting for the whole test. */
   private void hold(int calls, long usualSeconds) {
-    IntStream.range(0, 20).forEach(call ->
-        share.reserve.recordEnd(0, new Usage(8, 0, 0), Reserve.Ending.ANSWER, usualSeconds * 1_000_000_000));
+    pool.adopt(share, new Reserve.Learned(20, usualSeconds * 1_000_000, 0));
     Stream.generate(pay::acquire).limit(calls).forEach(held::add);
   }
 
@@ -46,7 +46,7 @@ class PoolTest {
   void noWorkerIsLeaked() {
     held.forEach(permit -> permit.report(Outcome.CANCELLED));
     client.close();
-    assertEquals(new Usage(8, 0, 0), pool.usage(share));
+    assertEquals(new Usage(8, 0, 0, 0, 0, 0), pool.usage(share));
   }
 
   @Test
@@ -59,19 +59,78 @@ class PoolTest {
     held.add(pay.acquire());
     share.tally.limits = new Limits(Mode.SHADOW, 0);
     held.add(pay.acquire());
-    assertEquals("pool pay 8 option 0 0 8 1 1\n", share.takeReport().replace('\t', ' '));
+    assertEquals("pool pay 8 option 0 0 8 1 1 20 0 0\n", share.takeReport().replace('\t', ' '));
   }
 
   @Test
-  void waitingCallsGoInOrderOrAllInFanOut() {
+  void namesShareTheirServiceAndWaitInOrder() {
+    Service instance = client.service("pay/a");
+    held.add(instance.acquire());
+    hold(5, 60);
+    CompletableFuture<Permit> first = instance.acquireAsync();
+    CompletableFuture<Permit> second = pay.acquireAsync();
+    assertEquals(new Usage(8, 6, 6, 5, 2, 2), pool.usage(share));
+    held.get(1).report(Outcome.CANCELLED);
+    held.add(first.join());
+    assertFalse(second.isDone());
+    second.cancel(false);
+    assertEquals(new Usage(8, 6, 6, 4, 0, 0), pool.usage(share));
+  }
+
+  @Test
+  void arrivalThatShowsFanOutReleasesEarlierCalls() {
     hold(6, 60);
-    List<CompletableFuture<Permit>> waiting = Stream.generate(pay::acquireAsync).limit(6).toList();
-    held.get(0).report(Outcome.CANCELLED);
-    held.add(waiting.get(0).join());
-    assertFalse(waiting.get(1).isDone());
-    held.get(5).report(Outcome.SUCCESS);
+    List<CompletableFuture<Permit>> waiting = List.of(pay.acquireAsync(), pay.acquireAsync());
+    assertEquals(2, pool.usage(share).waiting());
+    held.add(pay.acquire());
+    assertEquals(9, pool.usage(share).own());
     waiting.forEach(permit -> held.add(permit.join()));
-    assertEquals(10, pool.usage(share).own());
+  }
+
+  @Test
+  void firstAnswersAreLearnedInAnAmplePool() {
+    IntStream.range(0, 20).forEach(call -> client.service("pay/a").execute(() -> 1));
+    assertEquals(20, pool.learned(share).samples());
+  }
+
+  @Test
+  void serviceIsForgottenWithItsNames() throws InterruptedException {
+    WeakReference<ServiceShare> unused = new WeakReference<>(tallies.serviceShare(pool, "tax/a"));
+    Conditions.collectUntil(() -> unused.refersTo(null));
+    assertSame(share.service, tallies.serviceShare(pool, "pay/a"));
+  }
+
+  @Test
+  void onlyUnreachablePermitsAreCancelled() throws InterruptedException {
+    hold(1, 0);
+    pay.acquire();
+    pay.acquireAsync().join();
+    pay.execute(pay::acquire);
+    Conditions.collectUntil(() -> pool.usage(share).total() <= 1);
+    share.tally.limits = new Limits(Mode.ENFORCE, 2);
+    held.add(pay.acquire());
+    assertEquals("max_concurrent", assertThrows(RejectedException.class, pay::acquire).code());
+  }
+
+  @Test
+  void droppedInnerPermitLeavesTheWorkerToItsGuard() throws InterruptedException {
+    pay.execute(() -> {
+      pay.acquire();
+      Conditions.collectUntil(() -> {
+        Permit next = pay.acquire();
+        boolean borrows = pool.usage(share).total() == 1;
+        next.report(Outcome.CANCELLED);
+        return borrows;
+      });
+      assertEquals(1, pool.usage(share).total());
+      return null;
+    });
+  }
+
+  @Test
+  void nestedSiblingsCountOnce() {
+    assertEquals(new Usage(8, 1, 1, 0, 0, 0),
+        client.service("pay/a").execute(() -> client.service("pay/b").execute(() -> pool.usage(share))));
   }
 
   @Test
@@ -87,8 +146,8 @@ class PoolTest {
   void nestedGuardsHoldOneWorker() {
     hold(5, 60);
     client.service("checkout").execute(() -> {
-      assertEquals(new Usage(8, 6, 6), pay.execute(() -> pay.execute(() -> pool.usage(share))));
-      assertEquals(new Usage(8, 6, 5), pool.usage(share));
+      assertEquals(new Usage(8, 6, 6, 6, 0, 0), pay.execute(() -> pay.execute(() -> pool.usage(share))));
+      assertEquals(new Usage(8, 6, 5, 5, 0, 0), pool.usage(share));
       return null;
     });
   }

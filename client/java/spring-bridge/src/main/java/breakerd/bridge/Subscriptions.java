@@ -38,6 +38,10 @@ final class Subscriptions {
   }
 
   private static void abandon(Ticket ticket) {
-    ticket.report(ticket.isAnswered() ? Outcome.ABANDONED : Outcome.CANCELLED);
+    if (ticket.isAnswered()) {
+      ticket.report(Outcome.ABANDONED);
+    } else if (!ticket.answer().cancel(false)) {
+      ticket.report(Outcome.CANCELLED);
+    }
   }
 }

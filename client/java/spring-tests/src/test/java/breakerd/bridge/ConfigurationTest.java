@@ -13,10 +13,13 @@ import io.github.resilience4j.circuitbreaker.CallNotPermittedException;
 import io.github.resilience4j.circuitbreaker.CircuitBreakerRegistry;
 import io.github.resilience4j.circuitbreaker.internal.InMemoryCircuitBreakerRegistry;
 import java.io.IOException;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.beans.BeanWrapperImpl;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.test.context.FilteredClassLoader;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
@@ -62,14 +65,34 @@ class ConfigurationTest {
   @ParameterizedTest
   @ValueSource(strings = {"server.tomcat.threads.max=12", "breakerd.workers=12"})
   void workersAreReservedWhileResilience4jDecides(String size) {
+    var requestsEnd = new CompletableFuture<Void>();
     try (var shop = Shop.start(null, size, "breakerd.socket=/nonexistent/agent.sock", "breakerd.local-breaker.enabled=true")) {
       var pay = shop.getBean(CircuitBreakerRegistry.class).circuitBreaker("pay");
       IntStream.range(0, 20).forEach(call -> pay.executeRunnable(() -> {}));
+      occupyWorkers(shop, 10, requestsEnd);
       IntStream.range(0, 9).forEach(call -> pay.acquirePermission());
       assertThatThrownBy(pay::acquirePermission).isInstanceOf(CallNotPermittedException.class);
       assertThat(pay.tryAcquirePermission()).as("an asynchronous call").isEqualTo(size.startsWith("server"));
       assertThatThrownBy(shop.getBean(BreakerClient.class).service("pay")::acquire).hasMessageContaining("9 of 12 workers");
+      requestsEnd.complete(null);
     }
+  }
+
+  @Test
+  void backgroundCallsTakeNoIdleWorker() {
+    try (var shop = Shop.start(null, "server.tomcat.threads.max=13", "breakerd.socket=/nonexistent/agent.sock",
+        "breakerd.local-breaker.enabled=true")) {
+      Service pay = shop.getBean(BreakerClient.class).service("pay");
+      pay.execute(() -> 1);
+      assertThat(IntStream.range(0, 13).mapToObj(call -> pay.acquire()).toList()).hasSize(13);
+    }
+  }
+
+  /** The server's classes differ between Spring Boot 3 and 4. */
+  private static void occupyWorkers(Object shop, int workers, CompletableFuture<Void> until) {
+    Executor executor =
+        (Executor) new BeanWrapperImpl(shop).getPropertyValue("webServer.tomcat.connector.protocolHandler.executor");
+    IntStream.range(0, workers).forEach(worker -> executor.execute(until::join));
   }
 
   @Test
