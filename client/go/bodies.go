@@ -92,7 +92,7 @@ func (d *download) turn(isWaiting bool) {
 	e := d.exchange
 	e.locked(func() {
 		e.turn(isWaiting)
-		setTimer(e.timeout, isWaiting && !d.isStream, e.permit.Timeout())
+		setTimer(e.timeout, isWaiting && !d.isStream, e.permit.terms.timeout)
 	})
 }
 

@@ -45,15 +45,15 @@ func DoWithFallback[T any](
 
 // guard implements [Do], and stores the call's outcome.
 func guard[T any](ctx context.Context, service *Service, call func(context.Context) (T, error), outcome *ended) (result T, err error) {
-	var permit *Permit
+	var permit *permitState
 	plain := service.beginPlain(ctx)
 	if plain != nil {
 		ctx = plain
 	} else if permit, err = service.admit(ctx); err != nil {
 		outcome.Outcome = OutcomeOfError(err)
 		return result, err
-	} else if ctx = permit.Context(); permit.Timeout() > 0 && !endsWithin(ctx, permit.Timeout()) {
-		limited := withTimeout(ctx, permit.Timeout(), !staysOpen(reflect.TypeFor[T]()))
+	} else if ctx = permit.context(); permit.terms.timeout > 0 && !endsWithin(ctx, permit.terms.timeout) {
+		limited := withTimeout(ctx, permit.terms.timeout, !staysOpen(reflect.TypeFor[T]()))
 		defer limited.lift()
 		ctx = limited
 	}
@@ -94,7 +94,7 @@ func responseIn(result any) *http.Response {
 }
 
 // classifyCall is like classify, but also uses what has happened inside the call. The permit may be nil.
-func (s *Service) classifyCall(ctx context.Context, err error, permit *Permit) ended {
+func (s *Service) classifyCall(ctx context.Context, err error, permit *permitState) ended {
 	outcome := s.classify(ctx, err)
 	result := permit.callersResult(err)
 	if result == Cancelled || result == Abandoned && outcome.Result == Failure && !outcome.isChosen {

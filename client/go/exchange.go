@@ -13,7 +13,7 @@ import (
 // exchange follows one HTTP request and its response, and reports the call.
 type exchange struct {
 	request     *http.Request
-	permit      *Permit
+	permit      *permitState
 	cancel      context.CancelCauseFunc // Nil unless the policy has a timeout.
 	hasTimedOut atomic.Bool
 
@@ -36,15 +36,15 @@ func (e *exchange) send(ctx context.Context, base http.RoundTripper) (response *
 	e.pace = pace{isWaiting: true, since: now()}
 	ctx = e.trace(ctx)
 	// The timeout is a timer, not a deadline, because it must not end a stream or a long download.
-	if e.permit.Timeout() > 0 {
+	if e.permit.terms.timeout > 0 {
 		ctx, e.cancel = context.WithCancelCause(ctx)
-		e.timeout = time.AfterFunc(e.permit.Timeout(), func() {
+		e.timeout = time.AfterFunc(e.permit.terms.timeout, func() {
 			e.hasTimedOut.Store(ctx.Err() == nil || e.hasTimedOut.Load())
 			e.cancel(context.DeadlineExceeded)
 		})
 	}
 	if isStreamType(e.request.Header.Get("Accept")) {
-		e.permit.ExpectStream()
+		e.permit.expectStream("")
 	}
 	sent := e.request.WithContext(ctx)
 	e.watchUpload(sent)
@@ -151,11 +151,11 @@ func (e *exchange) receive(response *http.Response) {
 	}
 	switch {
 	case isStream:
-		e.permit.Established()
+		e.permit.established()
 	case isComplete || outcome.Result != Success || response.ContentLength == 0 || e.request.Method == http.MethodHead:
 		e.end(outcome)
 	default:
-		e.permit.Responded()
+		e.permit.responded()
 		// A body that is never closed must not hold its permit for good.
 		e.unwatch = context.AfterFunc(e.request.Context(), e.endIfUnread)
 		if e.permit.holdsSlot() {

@@ -24,7 +24,7 @@ type innerCalls struct {
 
 // attach follows the guards that receive the context of a call. It precedes that call.
 func (c *innerCalls) attach(ctx context.Context) {
-	if p, ok := ctx.Value(permitKey{}).(*Permit); ok {
+	if p, ok := ctx.Value(permitKey{}).(*permitState); ok {
 		c.parent, p.observer = p.observer, c
 	}
 }

@@ -1,6 +1,7 @@
 package breakerd
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -15,6 +16,8 @@ const (
 	// The deadline is measured in turns of a timer, so that a pause of this process does not count as the agent's silence.
 	silentTurns = 10
 	turnsMax    = 80 // How long a call waits behind others while the agent answers them.
+
+	poolWaitDefault = 50 * time.Millisecond
 )
 
 // link decides calls by its copies of the agent's decisions, and asks the agent for permits.
@@ -92,11 +95,10 @@ func (l *link) decide(ctx context.Context, t *tally, sampled int64, into *grant)
 		}
 		sampled = d.share
 	}
-	if ctx.Err() != nil {
-		ctx = context.WithoutCancel(ctx)
+	answer, err := l.askForPermit(ctx, t, sampled)
+	if err != nil {
+		return err
 	}
-	t.notePoolUse(0)
-	answer := l.ask(ctx, t, "acquire\t"+t.name+"\t"+strconv.FormatInt(sampled, 10)+"\n")
 	switch answer.text(0) {
 	case "granted":
 		terms := answer.terms()
@@ -112,9 +114,6 @@ func (l *link) decide(ctx context.Context, t *tally, sampled int64, into *grant)
 	case "error":
 		l.warn("breakerd does not guard this service", "service", t.name, "reason", answer.text(1))
 	default:
-		if err := ctx.Err(); err != nil {
-			return err
-		}
 		if err := l.unanswered(t); err != nil {
 			return err
 		}
@@ -129,6 +128,27 @@ func (l *link) decide(ctx context.Context, t *tally, sampled int64, into *grant)
 	l.unguarded.Add(1)
 	into.terms, into.ledger, into.began = undecided, t, t.allow(undecided.localGeneration != 0)
 	return nil
+}
+
+// askForPermit repeats its question while the agent holds the call. A call whose context has already ended asks once.
+func (l *link) askForPermit(ctx context.Context, t *tally, sampled int64) (fields, error) {
+	asking := ctx
+	if ctx.Err() != nil {
+		asking = context.WithoutCancel(ctx)
+	}
+	for {
+		t.notePoolUse(0)
+		answer := l.ask(asking, t, "acquire\t"+t.name+"\t"+strconv.FormatInt(sampled, 10)+"\n")
+		if answer == nil {
+			return nil, asking.Err()
+		}
+		if answer.text(0) != "rejected" || answer.rejection(2).Code != "pool_wait" {
+			return answer, nil
+		}
+		if sleep(ctx, cmp.Or(answer.rejection(2).RetryAfter, poolWaitDefault)); ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
+	}
 }
 
 // unanswered rejects a call that needs a permit while the copy of the decision is valid.
@@ -227,7 +247,10 @@ func (l *link) receive(line fields) {
 		}
 	case "limits":
 		if t != nil {
-			l.pool.change(func() { t.use.mode, t.use.maxConcurrent = line.text(2), line.number(3) })
+			l.pool.change(func() {
+				t.use.mode, t.use.maxConcurrent = line.text(2), line.number(3)
+				t.use.service.reserve.adopt(learned{line.number(4), line.duration(5), line.number(6)})
+			})
 		}
 	case "heartbeat":
 		l.revision.Store(line.number(1))
@@ -307,8 +330,10 @@ func (l *link) tally(name string) *tally {
 			}
 			t.decision.Store(nil)
 			delete(l.tallies, other)
+			l.pool.removeName(other)
 		}
-		l.tallies[name] = &tally{link: l, name: name, use: poolUse{pool: &l.pool}, status: status{lastUsed: now()}}
+		l.tallies[name] = &tally{link: l, name: name, status: status{lastUsed: now()}}
+		l.pool.addName(name, &l.tallies[name].use)
 		if settings := l.options.LocalBreaker; settings != nil {
 			l.tallies[name].status.circuit = newCircuit(*settings)
 		}

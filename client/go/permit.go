@@ -9,20 +9,13 @@ import (
 	"time"
 )
 
-// Permit allows one call. Report its outcome, on every path.
-//
-// A permit that is acquired with the context of a related one borrows its grant, so that the call takes one probe or
-// slot and counts once. The borrower reports a failure at once. It hands any other outcome back, because the lender
-// may still find that the call has failed.
-//
-// Use a permit for a call that does not fit into [Do], and apply [Permit.Timeout] yourself. For a stream, also use
-// [Permit.ExpectStream], [Permit.Responded] and [Permit.Established].
-type Permit struct {
+// permitState is one allowed call, of a guard or of a [Permit].
+type permitState struct {
 	parent    context.Context
 	service   *Service
-	enclosing *Permit     // The nearest permit around this one, of any service.
-	outer     *Permit     // The nearest related one.
-	observer  *innerCalls // Nil outside of [DoWithPolicy].
+	enclosing *permitState // The nearest permit around this one, of any service.
+	outer     *permitState // The nearest related one.
+	observer  *innerCalls  // Nil outside of [DoWithPolicy].
 	own       grant
 	terms     *terms
 	began     time.Duration
@@ -83,18 +76,10 @@ func (e ended) since(began time.Duration) ended {
 	return e
 }
 
-// Acquire returns a permit for one call, a [*RejectedError], or the error of a context that has ended.
-func (s *Service) Acquire(ctx context.Context) (*Permit, error) {
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	return s.acquire(ctx)
-}
-
-func (s *Service) acquire(ctx context.Context) (*Permit, error) {
+func (s *Service) acquire(ctx context.Context) (*permitState, error) {
 	s.agent.openRedirects().settleBefore(ctx, s.name)
-	p := &Permit{parent: ctx, service: s}
-	p.enclosing, _ = ctx.Value(permitKey{}).(*Permit)
+	p := &permitState{parent: ctx, service: s}
+	p.enclosing, _ = ctx.Value(permitKey{}).(*permitState)
 	if p.enclosing != nil {
 		p.observer = p.enclosing.observer
 	}
@@ -119,7 +104,7 @@ func (s *Service) acquire(ctx context.Context) (*Permit, error) {
 	p.own.worker.outer = p.outerWorker()
 	if err := s.agent.acquire(ctx, p.service, p.sampled, &p.own); err != nil {
 		p.hasInnerFailure = true
-		p.Report(Outcome{Result: Cancelled})
+		p.report(Outcome{Result: Cancelled})
 		if rejection, ok := err.(*RejectedError); ok {
 			s.agent.events().rejected(ctx, s.name, rejection)
 		}
@@ -137,9 +122,9 @@ func (s *Service) acquire(ctx context.Context) (*Permit, error) {
 }
 
 // admit is like Acquire, but also allows a call whose context has ended, so that it behaves as without the guard.
-func (s *Service) admit(ctx context.Context) (*Permit, error) {
+func (s *Service) admit(ctx context.Context) (*permitState, error) {
 	if ctx.Err() == nil {
-		return s.Acquire(ctx)
+		return s.acquire(ctx)
 	}
 	p, err := s.acquire(ctx)
 	if err != nil {
@@ -150,7 +135,7 @@ func (s *Service) admit(ctx context.Context) (*Permit, error) {
 }
 
 // borrow finds the nearest related permit, and takes what it holds unless a concurrent call has done so.
-func (p *Permit) borrow() {
+func (p *permitState) borrow() {
 	for outer := p.enclosing; outer != nil && p.outer == nil; outer = outer.enclosing {
 		isDeeper := isBelow(outer.service.name, p.service.name)
 		if outer.service.agent != p.service.agent || !isDeeper && !isBelow(p.service.name, outer.service.name) {
@@ -170,15 +155,11 @@ func (p *Permit) borrow() {
 	}
 }
 
-// Report ends the call. Only the first report counts. An unknown result is logged, and counts as [Ignored].
-func (p *Permit) Report(outcome Outcome) {
-	if !p.service.accepts(outcome) {
-		outcome = Outcome{Result: Ignored}
-	}
+func (p *permitState) report(outcome Outcome) {
 	p.end(ended{Outcome: outcome}.since(p.began))
 }
 
-func (p *Permit) end(call ended) {
+func (p *permitState) end(call ended) {
 	if p.isLate {
 		call = ended{Outcome: Outcome{Result: Cancelled}}
 	}
@@ -209,7 +190,7 @@ func (p *Permit) end(call ended) {
 }
 
 // takeBack records the end of an inner call, and returns whether this permit will report it.
-func (p *Permit) takeBack(wasLent bool, inner held, call ended, hasInnerFailure bool) bool {
+func (p *permitState) takeBack(wasLent bool, inner held, call ended, hasInnerFailure bool) bool {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 	p.hasInnerFailure = p.hasInnerFailure || hasInnerFailure || call.isFailure()
@@ -240,7 +221,7 @@ type callersErr struct {
 const callersErrsMax = 256
 
 // blameCaller tells the related guards around this one how to count such an error.
-func (p *Permit) blameCaller(err error, result Result) {
+func (p *permitState) blameCaller(err error, result Result) {
 	for outer := p.outer; outer != nil; outer = outer.outer {
 		outer.mutex.Lock()
 		outer.callersErrs = append(outer.callersErrs[max(len(outer.callersErrs)+1-callersErrsMax, 0):], callersErr{err, result})
@@ -249,7 +230,7 @@ func (p *Permit) blameCaller(err error, result Result) {
 }
 
 // callersResult is empty unless err wraps such an error. The permit may be nil.
-func (p *Permit) callersResult(err error) Result {
+func (p *permitState) callersResult(err error) Result {
 	if p == nil {
 		return ""
 	}
@@ -264,19 +245,8 @@ func (p *Permit) callersResult(err error) Result {
 	return ""
 }
 
-// Context returns the context for the call. Guards that receive it share this permit.
-func (p *Permit) Context() context.Context {
+func (p *permitState) context() context.Context {
 	return (*permitContext)(p)
-}
-
-// Timeout returns the policy's timeout for the call, or zero if it has none.
-func (p *Permit) Timeout() time.Duration {
-	return p.terms.timeout
-}
-
-// MayRetry returns false while retries could overload the service.
-func (p *Permit) MayRetry() bool {
-	return p.terms.mayRetry
 }
 
 // covers returns whether the grant allows an inner call. After an earlier inner call, only the permit of a recovering
@@ -317,7 +287,7 @@ func isBelow(name, ancestor string) bool {
 type permitKey struct{}
 
 // permitContext makes a permit its own context, which saves an allocation.
-type permitContext Permit
+type permitContext permitState
 
 func (c *permitContext) Deadline() (time.Time, bool) { return c.parent.Deadline() }
 func (c *permitContext) Done() <-chan struct{}       { return c.parent.Done() }
@@ -328,7 +298,7 @@ func (c *permitContext) AfterFunc(run func()) func() bool { return context.After
 
 func (c *permitContext) Value(key any) any {
 	if _, ok := key.(permitKey); ok {
-		return (*Permit)(c)
+		return (*permitState)(c)
 	}
 	return c.parent.Value(key)
 }

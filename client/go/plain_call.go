@@ -7,19 +7,19 @@ import (
 )
 
 // plainCall is the context of the most common call: one that the copy of the decision allows, with no guard around it.
-// Allocating a whole Permit costs more than the rest of such a call, so it gets one only when an inner guard asks.
+// Allocating a whole permitState costs more than the rest of such a call, so it gets one only when an inner guard asks.
 type plainCall struct {
 	context.Context
 	service  *Service
 	decision *decision
 	began    time.Duration
-	permit   atomic.Pointer[Permit]
+	permit   atomic.Pointer[permitState]
 }
 
 // endedPermit marks a call that has ended.
-var endedPermit = &Permit{service: &Service{}, hasEnded: true}
+var endedPermit = &permitState{service: &Service{}, hasEnded: true}
 
-// beginPlain returns nil if the call needs a Permit.
+// beginPlain returns nil if the call needs a permitState.
 func (s *Service) beginPlain(ctx context.Context) *plainCall {
 	t := s.tally.Load()
 	if t == nil {
@@ -40,7 +40,7 @@ func (c *plainCall) Value(key any) any {
 		return c.Context.Value(key)
 	}
 	if c.permit.Load() == nil {
-		p := &Permit{parent: c.Context, service: c.service, terms: &c.decision.terms, began: c.began}
+		p := &permitState{parent: c.Context, service: c.service, terms: &c.decision.terms, began: c.began}
 		p.grant = &grant{service: c.service.name, terms: p.terms, ledger: c.decision.tally, began: c.began, worker: c.worker()}
 		c.permit.CompareAndSwap(nil, p)
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"container/list"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -23,29 +22,34 @@ type pool struct {
 	total   atomic.Int64
 	_       cacheLine
 
-	mutex       sync.Mutex // Also guards each poolUse and worker. It may be taken with any other held.
-	defaultMode string     // For a service without limits from the agent.
-	queued      []*poolUse // Those with waiting calls.
-	listed      []*tally   // Those with a report in the next batch.
+	mutex         sync.Mutex // Also guards each serviceUse, poolUse and worker. It may be taken with any other held.
+	defaultMode   string     // For a service without limits from the agent.
+	hasOlderAgent bool
+	services      map[string]*serviceUse
+	queued        list.List   // Of *poolUse: those with waiting calls, in the order of their turns.
+	timer         *time.Timer // Ends the earliest wait.
+	listed        []*tally    // Those with a report in the next batch.
 }
 
 // cacheLine separates a counter that every call writes from the fields that every call reads.
 type cacheLine [64]byte
 
-// poolUse is one service's part of a pool.
+// poolUse is one name's part of a pool.
 type poolUse struct {
-	held atomic.Int64
-	_    cacheLine
-	pool *pool
-	// Whether the reserve has a shortage, for readers without the mutex.
-	isShort atomic.Bool
+	pool     *pool
+	service  *serviceUse
+	held     *counter
+	isSummed bool
+	// Whether the name has answered and has no shortage, for readers without the mutex.
+	isSteady atomic.Bool
 
-	reserve       reserve
+	endpoint      endpoint
+	hasAnswered   bool
 	undecided     int64 // The held workers whose calls wait for the breaker's decision.
 	mode          string
 	maxConcurrent int64
-	queue         list.List   // Of *waiter.
-	timer         *time.Timer // Ends their wait.
+	queue         list.List     // Of *waiter.
+	turn          *list.Element // Its place in pool.queued.
 	report        poolReport
 }
 
@@ -74,6 +78,7 @@ func (l *link) poolSize() (int64, string) {
 // setDefaultMode leaves the protection to an agent that cannot state a mode.
 func (l *link) setDefaultMode(hasOlderAgent bool) {
 	l.pool.change(func() {
+		l.pool.hasOlderAgent = hasOlderAgent
 		if l.pool.defaultMode = "off"; !hasOlderAgent && (l.pool.source == "option" || l.options.LocalBreaker != nil) {
 			l.pool.defaultMode = "enforce"
 		}
@@ -85,19 +90,41 @@ func (p *pool) change(change func()) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 	change()
-	p.queued = slices.DeleteFunc(p.queued, (*poolUse).serve)
+	if p.queued.Len() > 0 {
+		p.serve()
+	}
+}
+
+// serve decides the waiting calls. The names take turns, and the calls of each keep their order.
+func (p *pool) serve() {
+	var due admission
+	for turn := p.queued.Front(); turn != nil; {
+		u, next := turn.Value.(*poolUse), turn.Next()
+		if verdict := u.admit(1); verdict != allowCall && verdict != rejectCall {
+			due = min(cmp.Or(due, verdict), verdict)
+		} else if u.dequeue(u.queue.Front(), verdict == allowCall); u.queue.Len() > 0 {
+			p.queued.MoveToBack(turn)
+			next = cmp.Or(next, turn)
+		}
+		turn = next
+	}
+	if due != 0 && p.timer == nil {
+		p.timer = time.AfterFunc(time.Duration(due)-now(), func() { p.change(func() {}) })
+	} else {
+		setTimer(p.timer, due != 0, time.Duration(due)-now())
+	}
 }
 
 // isAmple returns whether a call needs neither the rule nor a duration, if this many others are in flight.
 func (u *poolUse) isAmple(total int64) bool {
-	return 2*(total+1) < u.pool.workers && !u.isShort.Load()
+	return 2*(total+1) < u.pool.workers && u.isSteady.Load() && !u.service.isShort.Load()
 }
 
 // takePlain takes a worker without the mutex, if the pool is ample.
 func (u *poolUse) takePlain() bool {
 	for total := u.pool.total.Load(); u.isAmple(total); total = u.pool.total.Load() {
 		if u.pool.total.CompareAndSwap(total, total+1) {
-			u.held.Add(1)
+			u.addHeld(1)
 			return true
 		}
 	}
@@ -106,25 +133,33 @@ func (u *poolUse) takePlain() bool {
 
 // releasePlain returns such a worker after a call that was not timed.
 func (u *poolUse) releasePlain() {
-	u.held.Add(-1)
+	u.addHeld(-1)
 	if u.pool.total.Add(-1); u.pool.waiting.Load() > 0 {
 		u.pool.change(func() {})
 	}
 }
 
-// usage needs the mutex, as do the methods below.
-func (u *poolUse) usage() usage {
-	return usage{u.pool.workers, u.pool.total.Load(), u.held.Load()}
+// usage leaves out this many waiting calls. It needs the mutex, as do the methods below.
+func (u *poolUse) usage(queued int64) usage {
+	p, s := u.pool, u.service
+	return usage{p.workers, p.total.Load(), s.held(), u.held.Load(), p.waiting.Load() - queued, s.waiting - queued}
 }
 
-// admit applies the rule in the service's mode.
-func (u *poolUse) admit() admission {
-	mode := cmp.Or(u.mode, u.pool.defaultMode)
-	if u.isAmple(u.pool.total.Load()) || mode != "enforce" && mode != "shadow" {
+// admit applies the rule in the name's mode. queued is 1 for a call that already waits, and otherwise 0.
+func (u *poolUse) admit(queued int64) admission {
+	if u.isAmple(u.pool.total.Load()) {
 		return allowCall
 	}
-	verdict := u.reserve.admit(now(), u.usage())
-	u.isShort.Store(u.reserve.shortage != nil)
+	r, at, others := &u.service.reserve, now(), u.usage(queued)
+	if !u.pool.hasOlderAgent && r.awaitsAgent(at, others) {
+		return admission(r.agentDue)
+	}
+	mode := cmp.Or(u.mode, u.pool.defaultMode)
+	if mode != "enforce" && mode != "shadow" {
+		return allowCall
+	}
+	verdict := r.admit(&u.endpoint, at, others)
+	u.publish()
 	if mode == "enforce" {
 		return verdict
 	}
@@ -136,41 +171,33 @@ func (u *poolUse) admit() admission {
 
 func (u *poolUse) enqueue(call *waiter) *list.Element {
 	if u.queue.Len() == 0 {
-		u.pool.queued = append(u.pool.queued, u)
+		u.turn = u.pool.queued.PushBack(u)
 	}
+	u.service.waiting++
 	u.pool.waiting.Add(1)
 	return u.queue.PushBack(call)
 }
 
-// serve decides the waiting calls in order, and returns whether none is left.
-func (u *poolUse) serve() bool {
-	for u.queue.Len() > 0 {
-		verdict := u.admit()
-		if verdict != allowCall && verdict != rejectCall {
-			if wait := time.Duration(verdict) - now(); u.timer == nil {
-				u.timer = time.AfterFunc(wait, func() { u.pool.change(func() {}) })
-			} else {
-				u.timer.Reset(wait)
-			}
-			return false
-		}
-		u.dequeue(u.queue.Front(), verdict == allowCall)
-	}
-	return true
-}
-
 func (u *poolUse) dequeue(place *list.Element, isAllowed bool) {
 	call := u.queue.Remove(place).(*waiter)
+	if u.queue.Len() == 0 {
+		u.pool.queued.Remove(u.turn)
+	}
+	u.service.waiting--
 	u.pool.waiting.Add(-1)
 	call.worker.endAdmission(isAllowed)
 	call.isAllowed <- isAllowed
 }
 
 func (u *poolUse) recordEnd(call ended) {
-	isInTime := u.reserve.recordEnd(now(), u.usage(), call.Result == Success || call.Result == Ignored, call.took)
-	u.isShort.Store(u.reserve.shortage != nil)
-	isFanOut := u.pool.total.Load()+u.pool.waiting.Load() >= u.pool.workers
-	for isInTime && isFanOut && u.queue.Len() > 0 {
-		u.dequeue(u.queue.Front(), true)
-	}
+	isAnswer := call.Result == Success || call.Result == Ignored
+	u.service.reserve.recordEnd(&u.endpoint, now(), u.usage(0), isAnswer, call.took)
+	u.hasAnswered = u.hasAnswered || isAnswer
+	u.publish()
+}
+
+// publish updates what isAmple reads.
+func (u *poolUse) publish() {
+	u.isSteady.Store(u.hasAnswered && u.endpoint.shortage == nil)
+	u.service.isShort.Store(u.service.reserve.shortage != nil)
 }

@@ -47,8 +47,10 @@ func (l *link) drainReports(batch []byte) []byte {
 	for _, t := range p.listed {
 		r := &t.use.report
 		if r.isListed = false; l.revision.Load() >= poolRevision {
-			batch = fmt.Appendf(batch, "pool\t%s\t%d\t%s\t0\t0\t%d\t%d\t%d\n", t.name, p.workers, p.source, t.use.held.Load(),
-				min(r.rejected, math.MaxUint32), min(r.wouldReject, math.MaxUint32))
+			known := t.use.service.reserve.learned()
+			batch = fmt.Appendf(batch, "pool\t%s\t%d\t%s\t0\t0\t%d\t%d\t%d\t%d\t%d\t%d\n", t.name, p.workers, p.source,
+				t.use.held.Load(), min(r.rejected, math.MaxUint32), min(r.wouldReject, math.MaxUint32),
+				known.samples, known.latency.Microseconds(), known.shortagePPM)
 			*r = poolReport{sent: now(), owed: r.owed - 1}
 		}
 	}

@@ -5,38 +5,11 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 )
-
-func TestReserveWaitsRejectsAndTriesAgain(t *testing.T) {
-	const ms = time.Millisecond
-	var r reserve
-	expect := func(at time.Duration, own int64, want admission) {
-		t.Helper()
-		if got := r.admit(at, usage{32, own, own}); got != want {
-			t.Errorf("%d with %d calls at %s, want %d", got, own, at, want)
-		}
-	}
-	expect(0, 31, allowCall)
-	r.recordEnd(0, usage{workers: 32}, true, 10*ms)
-	expect(0, 23, allowCall)
-	expect(0, 24, admission(750*ms))
-	expect(750*ms, 24, rejectCall)
-	expect(1500*ms, 24, allowCall)
-	r.recordSent(1500 * ms)
-	expect(1500*ms, 25, rejectCall)
-	r.recordEnd(1510*ms, usage{32, 24, 24}, true, 10*ms)
-	expect(2000*ms, 27, allowCall)
-	expect(2000*ms, 28, admission(2750*ms))
-
-	r = reserve{}
-	r.recordEnd(0, usage{32, 31, 31}, true, 10*ms)
-	expect(0, 31, allowCall)
-	r.recordEnd(1000*ms, usage{32, 31, 31}, false, 1000*ms)
-	expect(1000*ms, 31, admission(1750*ms))
-}
 
 // testPool has four workers, of which one service gets three.
 type testPool struct {
@@ -47,18 +20,22 @@ type testPool struct {
 func newTestPool(t *testing.T) testPool {
 	p := testPool{t, &link{pool: pool{workers: 4, source: "option"}, tallies: map[string]*tally{}}}
 	p.receive(fields{"heartbeat", "2"})
-	for _, name := range []string{"pay", "page"} {
-		p.tally(name).use.reserve = reserve{samples: samplesMax}
-		p.receive(strings.Split(strings.ReplaceAll(closedLine, "pay", name), "\t"))
+	for _, name := range []string{"pay", "pay/a", "pay/b", "page"} {
+		p.add(name)
 	}
 	return p
 }
 
-func (p testPool) call(ctx context.Context, name string) (*Permit, error) {
+func (p testPool) add(name string) {
+	p.tally(name).use.service.reserve = reserve{samples: samplesMax}
+	p.receive(strings.Split(strings.ReplaceAll(closedLine, "pay", name), "\t"))
+}
+
+func (p testPool) call(ctx context.Context, name string) (*permitState, error) {
 	return (&Service{agent: p.link, name: name}).admit(ctx)
 }
 
-func (p testPool) hold(ctx context.Context, name string, calls int) (last *Permit) {
+func (p testPool) hold(ctx context.Context, name string, calls int) (last *permitState) {
 	p.Helper()
 	for range calls {
 		var err error
@@ -70,10 +47,10 @@ func (p testPool) hold(ctx context.Context, name string, calls int) (last *Permi
 }
 
 // wait returns once another call waits.
-func (p testPool) wait(ctx context.Context) <-chan error {
+func (p testPool) wait(ctx context.Context, name string) <-chan error {
 	result, before := make(chan error, 1), p.pool.waiting.Load()
 	go func() {
-		_, err := p.call(ctx, "pay")
+		_, err := p.call(ctx, name)
 		result <- err
 	}()
 	for p.pool.waiting.Load() == before && len(result) == 0 {
@@ -103,16 +80,16 @@ func TestPoolRejectsAndReportsByMode(t *testing.T) {
 	p.hold(ctx, "pay", 3)
 	p.expectRejection("pool_full", "slow calls hold 3 of 4 workers, and the rest are reserved")
 	p.receive(fields{"heartbeat", "1"})
-	p.hold(ctx, "pay", 1)
+	p.hold(ctx, "pay", 1).report(Outcome{Result: Cancelled})
 	if batch, _ := p.nextBatch(); strings.Contains(string(batch), "pool") {
 		t.Errorf("an older agent gets %q", batch)
 	}
 	p.receive(fields{"heartbeat", "2"})
-	for _, mode := range []string{"shadow", "off"} {
-		p.receive(fields{"limits", "pay", mode, "7"})
-		p.hold(ctx, "pay", 1)
-	}
-	if batch, _ := p.nextBatch(); !strings.HasSuffix(string(batch), "pool\tpay\t4\toption\t0\t0\t6\t1\t1\n") {
+	p.receive(fields{"limits", "pay", "shadow", "7"})
+	p.hold(ctx, "pay", 1)
+	p.receive(fields{"limits", "pay", "off", "7"})
+	p.hold(ctx, "pay", 2)
+	if batch, _ := p.nextBatch(); !strings.HasSuffix(string(batch), "pool\tpay\t4\toption\t0\t0\t6\t1\t1\t3000\t0\t0\n") {
 		t.Errorf("sent %q", batch)
 	}
 	p.lose("killed")
@@ -121,22 +98,88 @@ func TestPoolRejectsAndReportsByMode(t *testing.T) {
 	p.expectUse(7, 0)
 }
 
-func TestWaitingCallsLeaveProceedInOrderAndFanOut(t *testing.T) {
+func TestWaitingCallsLeaveTakeTurnsAndFanOut(t *testing.T) {
 	p, ctx := newTestPool(t), context.Background()
-	p.tally("pay").use.reserve.usual = 10 * time.Second
-	one, other := p.hold(ctx, "pay", 1), p.hold(ctx, "pay", 2)
+	p.pool.workers, p.pool.services["pay"].reserve.usual = 16, time.Hour
+	one, other := p.hold(ctx, "pay/a", 6), p.hold(ctx, "pay/b", 6)
 	leaving, leave := context.WithCancel(ctx)
-	left, first, second, third := p.wait(leaving), p.wait(ctx), p.wait(ctx), p.wait(ctx)
-	if leave(); <-left != context.Canceled || <-p.wait(leaving) != context.Canceled {
+	left, first, third, second := p.wait(leaving, "pay/a"), p.wait(ctx, "pay/a"), p.wait(ctx, "pay/a"), p.wait(ctx, "pay/b")
+	if leave(); <-left != context.Canceled || <-p.wait(leaving, "pay/a") != context.Canceled {
 		t.Fatal("a cancelled call must return its context's error")
 	}
-	one.Report(Outcome{Result: Cancelled})
+	one.report(Outcome{Result: Cancelled})
 	err := <-first
-	p.expectUse(3, 2)
-	other.Report(Outcome{Result: Success})
-	p.expectUse(4, 0)
-	if err = errors.Join(err, <-second, <-third); err != nil {
+	other.report(Outcome{Result: Cancelled})
+	err = errors.Join(err, <-second)
+	for range 3 {
+		p.wait(ctx, "pay/b")
+	}
+	p.expectUse(12, 4)
+	p.hold(ctx, "pay/a", 1)
+	p.expectUse(17, 0)
+	if err = errors.Join(err, <-third); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestNewProcessAdoptsTheFirstLimits(t *testing.T) {
+	for line, want := range map[string]learned{
+		"limits pay/b off 0 50 2000 7": {50, 2 * time.Millisecond, 7}, "limits pay/b off 0": {}, "heartbeat 1": {99, 0, 0},
+	} {
+		p, ctx := newTestPool(t), context.Background()
+		r := &p.pool.services["pay"].reserve
+		*r, p.tally("pay").use.mode = reserve{agentDue: now() + time.Hour}, "off"
+		p.hold(ctx, "pay", 3)
+		p.wait(ctx, "pay")
+		p.expectUse(3, 1)
+		p.receive(strings.Fields(line))
+		p.expectUse(4, 0)
+		if p.receive(strings.Fields("limits pay off 0 99")); r.learned() != want {
+			t.Error(line, "gives", r.learned())
+		}
+	}
+}
+
+func TestFirstAnswerCountsInAnAmplePool(t *testing.T) {
+	p := newTestPool(t)
+	p.pool.workers = 1000
+	p.hold(context.Background(), "pay/a", timedMax+1).report(Outcome{Result: Success})
+	if !p.tally("pay/a").use.hasAnswered {
+		t.Error("the answer was not recorded")
+	}
+}
+
+func TestServiceCountsEachRequestOnce(t *testing.T) {
+	p, ctx := newTestPool(t), context.Background()
+	p.pool.workers = 1000
+	expect := func(want int64) {
+		t.Helper()
+		if p.expectUse(want, 0); p.pool.services["pay"].held() != want {
+			t.Fatal(p.pool.services["pay"].held(), "held, want", want)
+		}
+	}
+	outer := p.hold(ctx, "pay/a", 1)
+	between := p.hold(outer.context(), "page", 1)
+	inner := p.hold(between.context(), "pay/b", 1)
+	for _, each := range []*permitState{outer, between, inner} {
+		expect(1)
+		each.report(Outcome{Result: Success})
+	}
+	for i := range 2 * summedMax {
+		name := "pay/" + strconv.Itoa(i)
+		p.add(name)
+		p.hold(p.hold(ctx, name, 1).context(), "pay/a", 1).report(Outcome{Result: Success})
+	}
+	expect(2 * summedMax)
+}
+
+func TestServicesAreForgottenWithTheirNames(t *testing.T) {
+	p := newTestPool(t)
+	for i := range servicesMax + 100 {
+		p.tally(strconv.Itoa(i) + "/a")
+	}
+	if len(p.pool.services) > servicesMax {
+		t.Error(len(p.pool.services), "services")
 	}
 }
 
@@ -144,18 +187,18 @@ func TestNestedGuardsAndStreamsHoldNoFurtherWorker(t *testing.T) {
 	p := newTestPool(t)
 	page := &Service{agent: p.link, name: "page"}
 	p.tallyOf(page)
-	stream, _ := Do(context.Background(), page, func(ctx context.Context) (*Permit, error) {
+	stream, _ := Do(context.Background(), page, func(ctx context.Context) (*permitState, error) {
 		p.hold(context.Background(), "pay", 2)
-		p.hold(ctx, "pay", 1).Report(Outcome{Result: Success})
+		p.hold(ctx, "pay", 1).report(Outcome{Result: Success})
 		p.expectUse(3, 0)
-		return p.hold(p.hold(ctx, "pay", 1).Context(), "pay", 1), nil
+		return p.hold(p.hold(ctx, "pay", 1).context(), "pay", 1), nil
 	})
 	p.expectUse(3, 0)
-	stream.Responded()
+	stream.responded()
 	p.expectUse(2, 0)
 	stream.setWaiting(true)
 	p.expectUse(3, 0)
-	stream.Report(Outcome{Result: Failure})
+	stream.report(Outcome{Result: Failure})
 	p.expectUse(2, 0)
 }
 

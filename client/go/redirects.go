@@ -22,7 +22,7 @@ type redirects struct {
 
 type redirect struct {
 	response     *http.Response
-	permit       *Permit
+	permit       *permitState
 	call         ended
 	isRecovering bool
 	timer        *time.Timer
@@ -35,7 +35,7 @@ func isRedirect(response *http.Response) bool {
 
 func (r *redirects) openRedirects() *redirects { return r }
 
-func (r *redirects) hold(response *http.Response, permit *Permit, call ended) {
+func (r *redirects) hold(response *http.Response, permit *permitState, call ended) {
 	permit.setWaiting(false)
 	permit.mutex.Lock()
 	permit.provisional = nil
@@ -49,7 +49,7 @@ func (r *redirects) hold(response *http.Response, permit *Permit, call ended) {
 }
 
 // resume returns the permit of the call that has led to this response, if that was a call to the same service.
-func (r *redirects) resume(response *http.Response, service string) (permit *Permit) {
+func (r *redirects) resume(response *http.Response, service string) (permit *permitState) {
 	if response == nil {
 		return nil
 	}

@@ -2,7 +2,11 @@ package breakerd
 
 // A port of client/src/reserve.rs, which specifies the rule and explains the fields and constants.
 
-import "time"
+import (
+	"cmp"
+	"math"
+	"time"
+)
 
 const (
 	reserveShare, extendedShare = 3, 7
@@ -12,11 +16,14 @@ const (
 	sampleEvery                 = 100 * time.Millisecond
 	samplesMax, firstSamples    = 3_000, 20
 	learningPause               = 10 * time.Second
+	agentWait                   = 250 * time.Millisecond
+	promptFor                   = time.Minute
 )
 
 // usage is the use of a pool, without the call that asks or has just ended.
 type usage struct {
-	workers, total, own int64
+	workers, total, own, endpoint int64
+	waiting, ownWaiting           int64
 }
 
 func (u usage) spare() int64 {
@@ -31,42 +38,104 @@ func (u usage) hasExtendedRoom() bool {
 	return u.spare() >= 2 && u.own <= extendedShare*u.spare()
 }
 
+func (u usage) alone() usage {
+	u.total = u.own
+	return u
+}
+
 // admission is one of the two constants, or else the time until which a call waits.
 type admission time.Duration
 
 const allowCall, rejectCall admission = -1, -2
 
-// reserve is what one pool knows about one service. Its owner provides the lock and the time.
+// reserve is what one pool knows about one service. Its owner provides the lock and the time, which is never zero.
 type reserve struct {
-	samples                    int64
-	usual, recent              time.Duration
-	usualShortage              float64
-	nextSampleAt, suspectUntil time.Duration
-	hasHung, isExtended        bool
-	shortage                   *shortage
+	samples                int64
+	usual                  time.Duration
+	usualShortage          float64
+	nextSampleAt, agentDue time.Duration
+	hasAgentReplied        bool
+	hasHung, isFanOut      bool
+	promptAt               [2]time.Duration
+	shortage               *shortage
+}
+
+// endpoint is what one pool knows about one name.
+type endpoint struct {
+	recent, promptAt, suspectUntil time.Duration
+	isExtended                     bool
+	shortage                       *shortage
 }
 
 type shortage struct {
 	since, lastSent time.Duration
 }
 
-func (r *reserve) admit(now time.Duration, u usage) admission {
-	if now < r.suspectUntil {
+func (s *shortage) probeDue(patience time.Duration) time.Duration {
+	return s.lastSent + max(s.lastSent-s.since, patience*2)
+}
+
+// learned is what the agent keeps for later processes.
+type learned struct {
+	samples     int64
+	latency     time.Duration
+	shortagePPM int64
+}
+
+func (r *reserve) learned() learned {
+	return learned{r.samples, r.usual, int64(math.Round(r.usualShortage * allCalls))}
+}
+
+func (r *reserve) adopt(known learned) {
+	if !r.hasAgentReplied && known.samples > r.samples {
+		r.samples, r.usual, r.usualShortage = min(known.samples, samplesMax), known.latency, float64(known.shortagePPM)/allCalls
+	}
+	r.hasAgentReplied = true
+}
+
+// awaitsAgent returns whether a call waits for the agent's first reply, at most until agentDue.
+func (r *reserve) awaitsAgent(now time.Duration, u usage) bool {
+	if r.hasAgentReplied || r.samples > 0 || u.hasRoom() {
+		return false
+	}
+	r.agentDue = cmp.Or(r.agentDue, now+agentWait)
+	return now < r.agentDue
+}
+
+func (r *reserve) admit(e *endpoint, now time.Duration, u usage) admission {
+	r.isFanOut = u.own+u.ownWaiting >= u.workers || r.isFanOut && !u.alone().hasRoom()
+	if u.total+u.waiting >= u.workers {
+		u = u.alone()
+	}
+	isSuspect := now < e.suspectUntil
+	isBusy := u.endpoint > 0 || u.own > 0 && isSuspect
+	if isSuspect {
 		u.own = max(u.own, 1)
 	}
-	mayFill := !r.hasHung && (r.samples == 0 || r.usualShortage > usually)
-	if u.hasRoom() || mayFill || r.isExtended && u.hasExtendedRoom() {
+	strict := u
+	if isBusy && r.leavesOne(e, now) {
+		strict.total, strict.own = u.total+1, u.own+1
+	}
+	mayFill := !r.hasHung && (r.samples == 0 || r.usualShortage > usually || r.isFanOut)
+	if strict.hasRoom() || mayFill || (e.isExtended || !isBusy) && strict.hasExtendedRoom() {
 		return allowCall
 	}
-	if r.shortage == nil {
-		r.shortage = &shortage{now, now}
+	if e.shortage == nil {
+		e.shortage = &shortage{now, now}
 	}
-	patience, since, lastSent := max(r.usual*patienceFactor, patienceMin), r.shortage.since, r.shortage.lastSent
-	if now < since+patience {
-		return admission(since + patience)
+	shared := e.shortage
+	if !u.hasRoom() {
+		if r.shortage == nil {
+			r.shortage = &shortage{now, now}
+		}
+		shared = r.shortage
 	}
-	r.isExtended = false
-	if u.hasExtendedRoom() && now >= lastSent+max(lastSent-since, patience*2) {
+	patience := max(r.usual*patienceFactor, patienceMin)
+	if deadline := min(e.shortage.since, shared.since) + patience; now < deadline {
+		return admission(deadline)
+	}
+	e.isExtended = false
+	if strict.hasExtendedRoom() && now >= max(e.shortage.probeDue(patience), shared.probeDue(patience)) {
 		return allowCall
 	}
 	r.nextSampleAt = now + learningPause
@@ -74,29 +143,55 @@ func (r *reserve) admit(now time.Duration, u usage) admission {
 }
 
 // recordSent records that the breaker has allowed the call too.
-func (r *reserve) recordSent(now time.Duration) {
+func (r *reserve) recordSent(e *endpoint, now time.Duration) {
 	if r.shortage != nil {
 		r.shortage.lastSent = now
 	}
+	if e.shortage != nil {
+		e.shortage.lastSent = now
+	}
 }
 
-// recordEnd returns whether the service responds in time.
-func (r *reserve) recordEnd(now time.Duration, u usage, isAnswer bool, took time.Duration) bool {
+func (r *reserve) recordEnd(e *endpoint, now time.Duration, u usage, isAnswer bool, took time.Duration) {
+	r.isFanOut = r.isFanOut && !u.alone().hasRoom()
 	isShort := r.shortage != nil || !u.hasRoom()
+	fillsPool := isShort && !r.isFanOut
 	if isAnswer && r.samples < firstSamples && r.nextSampleAt <= now+sampleEvery {
-		r.learn(now, took, isShort)
+		r.learn(now, took, fillsPool)
 	}
-	slow := max(r.usual*slowFactor, slowMin)
-	r.recent = (r.recent*7 + min(took, slow*4)) / 8
+	slow := r.slow()
+	e.recent = (e.recent*7 + min(took, slow*4)) / 8
 	r.hasHung = !isAnswer && took > slow
-	isInTime := !r.hasHung && r.recent <= slow
-	if isAnswer && now >= r.nextSampleAt && (isInTime || !isShort) {
-		r.learn(now, min(took, slow), isShort)
+	isSlow := r.hasHung || e.recent > slow
+	if isAnswer && now >= r.nextSampleAt && (!isSlow || !isShort) {
+		r.learn(now, min(took, slow), fillsPool)
 	}
-	if r.suspectUntil = now + took; isInTime {
-		r.suspectUntil, r.shortage, r.isExtended = 0, nil, isShort
+	if e.suspectUntil = 0; isSlow {
+		e.suspectUntil = now + took
 	}
-	return isInTime
+	if !isSlow && took <= slow {
+		e.isExtended = isShort || e.shortage != nil
+		r.shortage, e.shortage = nil, nil
+		r.promptAt, e.promptAt = [2]time.Duration{now, r.siblingPromptAt(e)}, now
+	} else if isSlow && (r.promptAt[0] == e.promptAt || r.promptAt[1] == e.promptAt) {
+		r.promptAt = [2]time.Duration{r.siblingPromptAt(e), 0}
+	}
+}
+
+func (r *reserve) slow() time.Duration {
+	return max(r.usual*slowFactor, slowMin)
+}
+
+func (r *reserve) leavesOne(e *endpoint, now time.Duration) bool {
+	isAnswering, sibling := e.isExtended && now < e.promptAt+r.slow(), r.siblingPromptAt(e)
+	return !isAnswering && sibling != 0 && now < sibling+promptFor
+}
+
+func (r *reserve) siblingPromptAt(e *endpoint) time.Duration {
+	if r.promptAt[0] == e.promptAt {
+		return r.promptAt[1]
+	}
+	return r.promptAt[0]
 }
 
 func (r *reserve) learn(now, took time.Duration, isShort bool) {

@@ -17,15 +17,7 @@ type provisional struct {
 	mayBeQuiet bool // A stream whose silence is no sign of a hang.
 }
 
-// ExpectStream marks the call as a stream, which may be healthy and send nothing. If the service is recovering and has
-// not responded after a second, the permit is returned, so that another call can probe. It counts as in flight only if
-// the service's last ten streams that responded did so within five seconds.
-func (p *Permit) ExpectStream() {
-	p.ExpectStreamOf("")
-}
-
-// ExpectStreamOf is like [Permit.ExpectStream], but compares the call only with streams of the same method.
-func (p *Permit) ExpectStreamOf(method string) {
+func (p *permitState) expectStream(method string) {
 	p.mutex.Lock()
 	t := p.grant.tally()
 	p.mutex.Unlock()
@@ -33,15 +25,11 @@ func (p *Permit) ExpectStreamOf(method string) {
 	p.watch(&provisional{p.soFar(Outcome{Result: Cancelled}, 0), now(), method, mayBeQuiet})
 }
 
-// Responded records that a successful response has begun. If the service is recovering and the call is still open after
-// a second, it counts as a success. It no longer counts as in flight.
-func (p *Permit) Responded() {
+func (p *permitState) responded() {
 	p.watch(&provisional{ended: p.soFar(Outcome{Result: Success}, 0), since: now()})
 }
 
-// Established ends the call of a stream as a success. Its latency is the time until [Permit.Responded], or else until now.
-// It is never a timeout.
-func (p *Permit) Established() {
+func (p *permitState) established() {
 	call := p.soFar(Outcome{Result: Success}, 0)
 	p.mutex.Lock()
 	p.noteResponse()
@@ -58,13 +46,13 @@ func (p *Permit) Established() {
 }
 
 // noteResponse records how long an expected stream took to respond. The caller holds the mutex.
-func (p *Permit) noteResponse() {
+func (p *permitState) noteResponse() {
 	if t := p.grant.tally(); t != nil && !p.hasEnded && p.provisional != nil && p.provisional.Result == Cancelled {
 		t.streams.record(p.provisional.method, now()-p.provisional.since)
 	}
 }
 
-func (p *Permit) watch(call *provisional) {
+func (p *permitState) watch(call *provisional) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 	if p.hasEnded {
@@ -89,14 +77,14 @@ func (p *Permit) watch(call *provisional) {
 
 // holdsSlot returns whether the call has a permit of a closed breaker. That of a recovering one is left to watch, which
 // reports it even inside another guard.
-func (p *Permit) holdsSlot() bool {
+func (p *permitState) holdsSlot() bool {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 	return p.terms.isPermit && !p.grant.isRecovering()
 }
 
 // setWaiting sets whether the call waits for the service, and is therefore in flight.
-func (p *Permit) setWaiting(isWaiting bool) {
+func (p *permitState) setWaiting(isWaiting bool) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 	if !p.hasEnded {
@@ -106,7 +94,7 @@ func (p *Permit) setWaiting(isWaiting bool) {
 
 // soFar returns the call without the caller's time. It limits the latency of a success, which the agent would count as a
 // timeout beyond the policy's.
-func (p *Permit) soFar(outcome Outcome, callersTime time.Duration) ended {
+func (p *permitState) soFar(outcome Outcome, callersTime time.Duration) ended {
 	call := ended{Outcome: outcome}
 	if p.began != 0 {
 		call = call.since(p.began + callersTime)
@@ -118,7 +106,7 @@ func (p *Permit) soFar(outcome Outcome, callersTime time.Duration) ended {
 }
 
 // noteHang remembers if the provisional outcome would have hidden a hanging service. The caller holds the mutex.
-func (p *Permit) noteHang(result Result) {
+func (p *permitState) noteHang(result Result) {
 	if p.provisional == nil || p.hasEnded || result != Timeout && result != Abandoned {
 		return
 	}

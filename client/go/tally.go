@@ -24,6 +24,7 @@ type tally struct {
 	timeout  atomic.Int64 // The last known timeout, which still applies without an agent.
 	_        cacheLine
 	allowed  atomic.Int64
+	_        cacheLine
 	use      poolUse
 	// Until when silence is no sign of a healthy stream, because a caller has waited in vain for a stream or a body.
 	streamsHangUntil atomic.Int64

@@ -58,7 +58,7 @@ func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 }
 
 // admit returns the permit and the context of a request. One that follows a redirect within a service continues its call.
-func (t *Transport) admit(request *http.Request) (*Permit, context.Context, error) {
+func (t *Transport) admit(request *http.Request) (*permitState, context.Context, error) {
 	if t.Client == nil {
 		return nil, nil, WithOutcome(errors.New("breakerd: Transport.Client is nil"), Outcome{Result: Cancelled})
 	}
@@ -74,7 +74,7 @@ func (t *Transport) admit(request *http.Request) (*Permit, context.Context, erro
 	} else if err != nil {
 		return nil, nil, err
 	}
-	return permit, permit.Context(), nil
+	return permit, permit.context(), nil
 }
 
 func (t *Transport) service(request *http.Request) *Service {

@@ -9,15 +9,17 @@ import (
 
 // worker is one call's place in a pool.
 type worker struct {
-	use   *poolUse // Nil for the call of a fake.
-	outer *worker  // That of the guard around the call, for another service.
-	// The calls inside this one that wait or are in flight. They replace it in the pool's total.
-	inner                         int32
+	use     *poolUse // Nil for the call of a fake.
+	outer   *worker  // That of the guard around the call, for an unrelated name.
+	sibling *worker  // The nearest outer one of the same service.
+	// The calls inside this one that wait or are in flight. They replace it in the pool's total, and those to the same
+	// service also in that one's count.
+	inner, innerSiblings          int32
 	isHeld, isUndecided, hasEnded bool
 }
 
-// outerWorker returns the worker of the nearest running guard for another service, or nil.
-func (p *Permit) outerWorker() *worker {
+// outerWorker returns the worker of the nearest running guard for an unrelated name, or nil.
+func (p *permitState) outerWorker() *worker {
 	for outer := p.enclosing; outer != nil; outer = outer.enclosing {
 		outer.mutex.Lock()
 		g := outer.grant
@@ -37,16 +39,24 @@ func (w *worker) take(ctx context.Context, t *tally) error {
 	var place *list.Element
 	u.pool.change(func() {
 		w.use = u
-		w.outer.addInner(1)
-		if verdict := u.admit(); verdict == allowCall || verdict == rejectCall {
-			isAllowed = verdict == allowCall
-			w.endAdmission(isAllowed)
-		} else {
-			call = &waiter{w, make(chan bool, 1)}
-			place = u.enqueue(call)
+		for w.sibling = w.outer; w.sibling != nil && w.sibling.use.service != u.service; {
+			w.sibling = w.sibling.outer
 		}
+		w.replaceOuter(1)
+		// An inner call does not queue behind others, which would take the worker of its outer guard.
+		if u.service.waiting == 0 || w.outer != nil {
+			if verdict := u.admit(0); verdict == allowCall || verdict == rejectCall {
+				isAllowed = verdict == allowCall
+				w.endAdmission(isAllowed)
+				return
+			}
+		}
+		call = &waiter{w, make(chan bool, 1)}
+		place = u.enqueue(call)
 	})
-	if call != nil {
+	if call != nil && len(call.isAllowed) > 0 {
+		isAllowed = <-call.isAllowed
+	} else if call != nil {
 		select {
 		case isAllowed = <-call.isAllowed:
 		case <-ctx.Done():
@@ -114,7 +124,7 @@ func (w *worker) send() bool {
 	if w.use.isAmple(w.use.pool.total.Load() - 1) {
 		return false
 	}
-	w.use.reserve.recordSent(now())
+	w.use.service.reserve.recordSent(&w.use.endpoint, now())
 	return true
 }
 
@@ -133,12 +143,12 @@ func (w *worker) end(call ended) {
 	w.use.pool.change(func() {
 		w.hasEnded = true
 		w.setDecided()
-		w.outer.addInner(1) // The rule must not see the outer guard as another call.
+		w.replaceOuter(1) // The rule must not see the outer guard as another call.
 		w.setHeld(false)
 		if call.took != 0 && call.Result != Cancelled {
 			w.use.recordEnd(call)
 		}
-		w.outer.addInner(-1)
+		w.replaceOuter(-1)
 	})
 }
 
@@ -148,7 +158,7 @@ func (w *worker) endAdmission(isAllowed bool) {
 		w.use.undecided++
 		w.setHeld(true)
 	}
-	w.outer.addInner(-1)
+	w.replaceOuter(-1)
 }
 
 func (w *worker) setDecided() {
@@ -166,19 +176,27 @@ func (w *worker) setHeld(isHeld bool) {
 	if w.isHeld = isHeld; isHeld {
 		change = 1
 	}
-	if w.use.held.Add(change); w.inner == 0 {
+	if w.use.addHeld(change); w.inner == 0 {
 		w.use.pool.total.Add(change)
 	}
-	w.outer.addInner(int32(change))
+	if w.innerSiblings > 0 {
+		w.use.service.rest.Add(-change)
+	}
+	w.replaceOuter(int32(change))
 }
 
-// addInner adds or removes one inner call. The receiver may be nil.
-func (w *worker) addInner(change int32) {
-	if w == nil {
-		return
+// replaceOuter adds this call to the inner ones of the guards around it, or removes it.
+func (w *worker) replaceOuter(change int32) {
+	if outer := w.outer; outer != nil {
+		if outer.isHeld && min(outer.inner, outer.inner+change) == 0 {
+			w.use.pool.total.Add(int64(-change))
+		}
+		outer.inner += change
 	}
-	if w.isHeld && min(w.inner, w.inner+change) == 0 {
-		w.use.pool.total.Add(int64(-change))
+	if outer := w.sibling; outer != nil {
+		if outer.isHeld && min(outer.innerSiblings, outer.innerSiblings+change) == 0 {
+			w.use.service.rest.Add(int64(-change))
+		}
+		outer.innerSiblings += change
 	}
-	w.inner += change
 }

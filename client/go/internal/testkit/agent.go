@@ -22,6 +22,8 @@ type Policy struct {
 	Permits bool
 	// State is "half_open" for probes, "forced_open" for rejections, or empty.
 	State string
+	// Holds answers each question with "pool_wait".
+	Holds bool
 }
 
 // Report is one call, as the agent has received it.
@@ -39,6 +41,7 @@ type Agent struct {
 	service           string
 	reports           []Report
 	permits, inFlight int
+	waits             int
 }
 
 // NewAgent returns an agent that does not listen yet.
@@ -91,6 +94,13 @@ func (a *Agent) InFlight() int {
 	return a.permits + a.inFlight
 }
 
+// Waits counts the answers with "pool_wait".
+func (a *Agent) Waits() int {
+	a.mutex.Lock()
+	defer a.mutex.Unlock()
+	return a.waits
+}
+
 func (a *Agent) serve(connection net.Conn) {
 	send := func(text string) bool {
 		_, err := io.WriteString(connection, text)
@@ -115,6 +125,10 @@ func (a *Agent) answer(fields []string) string {
 	case "acquire":
 		if a.service = fields[1]; a.policy.State == "forced_open" {
 			return "rejected\t\t" + a.service + "\tforced_open\n"
+		}
+		if a.policy.Holds {
+			a.waits++
+			return "rejected\t\t" + a.service + "\tclosed\tpool_wait\n"
 		}
 		a.permits++
 		return a.decision() + "granted\t\tpermit\t" + a.terms() + "\n"
