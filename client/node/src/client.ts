@@ -21,8 +21,9 @@ export interface ClientOptions {
   /** Decides calls while no agent answers. By default, they are all allowed. */
   readonly localBreaker?: boolean | LocalBreakerOptions | undefined;
   /**
-   * How many requests the application can serve at once, up to 1,000,000. Slow calls cannot take the last ones. Each client
-   * has a pool of its own. The default is `$BREAKERD_WORKERS`, or else 10,000. An invalid option throws a `RangeError`.
+   * The size of the smallest pool that requests share, such as ten database connections, up to 1,000,000. Slow calls
+   * cannot take the last ones. Each client has a pool of its own. The default is `$BREAKERD_WORKERS`. Without a size,
+   * the pool has 10,000 workers and the agent limits hangs. An invalid option throws a `RangeError`.
    *
    * A call without room waits briefly, or until its `signal` is aborted, and may be rejected with the code `pool_full`.
    */

@@ -6,7 +6,7 @@ import type { ReadableStreamReadResult, UnderlyingSource } from "node:stream/web
 import { outcomeOfTransfer } from "./errors";
 import { Flow } from "./flow";
 import type { Limit } from "./limit";
-import { ABANDONED, CALLERS_ACT, type Outcome, SUCCESS, TIMEOUT } from "./outcome";
+import { ABANDONED, CALLERS_ACT, CANCELLED, type Outcome, SUCCESS, TIMEOUT } from "./outcome";
 import type { Permit } from "./permit";
 import { property } from "./shape";
 import { clearTimeout, setTimeout } from "./timers";
@@ -26,13 +26,19 @@ const dropped = new FinalizationRegistry<ReadableStream>((body) => {
   if (!body.locked && !Readable.isDisturbed(body as unknown as Readable)) body.cancel().catch(() => undefined);
 });
 
+/** Ends the call of a body that was dropped with its reader. A download therefore refers to its body only weakly. */
+const unreachable = new FinalizationRegistry<Download>((download) => {
+  download.discard();
+});
+
 /** Returns an equal response whose body ends the call, or undefined if it has no body that can be observed. */
 export function observeDownload(response: Response, permit: Permit, limit: Limit): Response | undefined {
   const source = property(response, "body");
   if (!(source instanceof ReadableStream) || source.locked || response.constructor.name !== "Response")
     return undefined;
   permit.responded();
-  const { body } = new Download(source as ReadableStream<Uint8Array>, permit, limit);
+  const type = isByteStream(source) ? "bytes" : undefined;
+  const body = new Download(source as ReadableStream<Uint8Array>, permit, limit).open(type);
   const { status, headers } = response;
   const copy = new (response.constructor as typeof Response)(body, { status, headers });
   dropped.register(copy, body);
@@ -62,7 +68,7 @@ function restore(copy: Response, original: Response): Response {
 }
 
 class Download {
-  readonly body: ReadableStream<Uint8Array>;
+  private body: WeakRef<ReadableStream> | undefined;
   private readonly reader: ReadableStreamDefaultReader<Uint8Array>;
   private readonly flow: Flow;
   /** The reads that the application has not taken. Only the last one can be pending. */
@@ -79,20 +85,31 @@ class Download {
     private readonly permit: Permit,
     private readonly limit: Limit,
   ) {
-    const type = isByteStream(source) ? "bytes" : undefined;
     this.reader = source.getReader();
     this.flow = new Flow(permit);
+  }
+
+  open(type: "bytes" | undefined): ReadableStream<Uint8Array> {
     const relay = { type, start: this.start.bind(this), pull: this.pull.bind(this), cancel: this.cancel.bind(this) };
-    this.body = new ReadableStream(relay as UnderlyingSource<Uint8Array>, { highWaterMark: 0 });
-    limit.stopTimer();
-    limit.interrupted = this.interrupted.bind(this);
+    const body = new ReadableStream(relay as UnderlyingSource<Uint8Array>, { highWaterMark: 0 });
+    this.body = new WeakRef(body);
+    this.limit.stopTimer();
+    this.limit.interrupted = this.interrupted.bind(this);
     this.readAhead();
+    return body;
+  }
+
+  discard(): void {
+    this.end(CANCELLED);
+    this.reader.cancel().catch(() => undefined);
   }
 
   private start(controller: Controller): void {
+    const reference = new WeakRef(controller);
+    unreachable.register(controller, this, this);
     this.reader.closed.catch((error: unknown) => {
       this.end(outcomeOfTransfer(error, "connection_closed"));
-      controller.error(error);
+      reference.deref()?.error(error);
     });
   }
 
@@ -123,7 +140,7 @@ class Download {
     if (!this.mayRead) return;
     if (this.bufferedBytes >= READ_AHEAD_BYTES) {
       this.flow.waitFor("caller");
-      if (this.body.locked) this.endIfIdle(IDLE_READER_MS);
+      if (this.body?.deref()?.locked) this.endIfIdle(IDLE_READER_MS);
       else this.end(SUCCESS);
       return;
     }
@@ -162,6 +179,7 @@ class Download {
 
   private end(outcome: Outcome): void {
     this.hasEnded = true;
+    unreachable.unregister(this);
     clearTimeout(this.idleTimer);
     this.limit.end(outcome);
   }

@@ -51,7 +51,7 @@ export function guardRoute<Request extends IncomingMessage, Response extends Ser
     const permit = service.permit();
     try {
       const acquiring = permit.acquire();
-      if (acquiring) await acquiring;
+      if (acquiring && !(await waitWhileConnected(permit, acquiring, response))) return;
     } catch (error) {
       if (!(error instanceof RejectedError)) throw error;
       announceRejection();
@@ -66,6 +66,26 @@ export function guardRoute<Request extends IncomingMessage, Response extends Ser
   return (request, response, next) => {
     guard(request, response, next).catch(next);
   };
+}
+
+/** Returns false if the client has left while its call was held. */
+async function waitWhileConnected(
+  permit: Permit,
+  acquiring: Promise<void>,
+  response: ServerResponse,
+): Promise<boolean> {
+  const leave = permit.report.bind(permit, CANCELLED);
+  if (response.destroyed) leave();
+  response.once("close", leave);
+  try {
+    await acquiring;
+    return true;
+  } catch (error) {
+    if (error instanceof RejectedError || !response.destroyed) throw error;
+    return false;
+  } finally {
+    response.off("close", leave);
+  }
 }
 
 function observe(request: IncomingMessage, response: ServerResponse, permit: Permit): void {

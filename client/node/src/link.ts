@@ -10,7 +10,7 @@ import { type LocalBreakerOptions, LocalBreakers } from "./local";
 import type { Log } from "./log";
 import { CANCELLED, isFailure } from "./outcome";
 import { type Agent, Grant } from "./permit";
-import { Pool, PoolUse } from "./pool";
+import { Pool } from "./pool";
 import {
   ALL_CALLS,
   type Fields,
@@ -41,6 +41,7 @@ const UNBROKEN_CALLS_MAX = 4096;
 const FOLLOW_MS = 3_600_000;
 /** The first revision with `pool`. */
 const POOL_REVISION = 2;
+const POOL_WAIT_MS = 50;
 
 interface Question {
   readonly tally: Tally | undefined;
@@ -119,8 +120,11 @@ export class Link implements Agent, Listener, Outbox {
   private admit(tally: Tally, sampled: number, caller: Caller): Grant | Promise<Grant> {
     const worker = new Worker(tally.use);
     const hasRoom = worker.take(caller);
-    if (typeof hasRoom === "boolean") return hasRoom ? this.grant(tally, sampled, worker) : this.rejectForPool(tally);
-    return hasRoom.then((isAllowed) => (isAllowed ? this.grant(tally, sampled, worker) : this.rejectForPool(tally)));
+    if (typeof hasRoom === "boolean")
+      return hasRoom ? this.grant(tally, sampled, worker, caller) : this.rejectForPool(tally);
+    return hasRoom.then((isAllowed) =>
+      isAllowed ? this.grant(tally, sampled, worker, caller) : this.rejectForPool(tally),
+    );
   }
 
   private rejectForPool(tally: Tally): never {
@@ -138,16 +142,16 @@ export class Link implements Agent, Listener, Outbox {
     return new RejectedError({ service: tally.name, state, code, reason, evidence: "own", retryAfterMs: undefined });
   }
 
-  private grant(tally: Tally, sampled: number, worker: Worker): Grant | Promise<Grant> {
+  private grant(tally: Tally, sampled: number, worker: Worker, caller: Caller): Grant | Promise<Grant> {
     try {
-      const granted = this.decide(tally, sampled, worker);
+      const granted = this.decide(tally, sampled, worker, caller);
       return granted instanceof Promise ? granted.catch(worker.giveBack.bind(worker)) : worker.send(granted);
     } catch (error) {
       return worker.giveBack(error);
     }
   }
 
-  private decide(tally: Tally, sampled: number, worker: Worker): Grant | Promise<Grant> {
+  private decide(tally: Tally, sampled: number, worker: Worker, caller: Caller): Grant | Promise<Grant> {
     const { decision } = tally;
     if (decision && sampled === 0) {
       sampled = decision.terms.share;
@@ -157,13 +161,15 @@ export class Link implements Agent, Listener, Outbox {
       }
       if (sampled > 0 && decision.permits === "none") return tally.allow(decision.terms, decision.timesAll);
     }
-    return this.problem ? this.withoutAnswer(tally) : this.askForPermit(tally, sampled, worker);
+    return this.problem ? this.withoutAnswer(tally) : this.askForPermit(tally, sampled, worker, caller);
   }
 
-  private async askForPermit(tally: Tally, sampled: number, worker: Worker): Promise<Grant> {
-    tally.use.noteCalls();
-    this.batch.questions += this.poolReport(tally);
-    const answer = await this.ask(`acquire\t${tally.name}\t${sampled}\n`, tally);
+  private async askForPermit(tally: Tally, sampled: number, worker: Worker, caller: Caller): Promise<Grant> {
+    let answer = await this.sendAcquire(tally, sampled);
+    while (answer[0] === "rejected" && answer[4] === "pool_wait") {
+      await pause(parseMs(answer[6]) || POOL_WAIT_MS, caller);
+      answer = await this.sendAcquire(tally, sampled);
+    }
     const [verb, detail = ""] = answer;
     if (verb === "granted" || verb === "rejected") {
       const began = performance.now();
@@ -180,6 +186,12 @@ export class Link implements Agent, Listener, Outbox {
     if (verb === "error")
       this.log.warn(() => `breakerd does not guard ${JSON.stringify(tally.name)}: ${detail}`, "service");
     return worker.send(this.withoutAnswer(tally));
+  }
+
+  private sendAcquire(tally: Tally, sampled: number): Promise<Fields> {
+    tally.use.noteCalls();
+    this.batch.questions += this.poolReport(tally);
+    return this.ask(`acquire\t${tally.name}\t${sampled}\n`, tally);
   }
 
   /** Rejects a call that needs a permit while the copy of the decision is valid. Others have only local limits. */
@@ -247,6 +259,7 @@ export class Link implements Agent, Listener, Outbox {
       this.policy(tally).update(parseRule(line));
     } else if (verb === "limits" && tally) {
       [tally.use.mode, tally.use.maxConcurrent] = [line[2], Number(line[3] ?? 0)];
+      tally.use.service.reserve.adopt([Number(line[4] ?? 0), Number(line[5] ?? 0), Number(line[6] ?? 0)]);
       this.pool.wake();
     } else if (verb === "forget" && tally) {
       tally.decision = undefined;
@@ -255,6 +268,7 @@ export class Link implements Agent, Listener, Outbox {
       this.revision = Number(line[1] ?? 0);
       if (this.revision >= 1 && this.events.hasListeners) this.resubscribe();
       this.pool.hasOlderAgent = this.revision < POOL_REVISION;
+      this.pool.wake();
       const reports = this.connection.isWritable && [...this.tallies.values()].map(this.poolReport.bind(this)).join("");
       if (reports) this.connection.write(reports);
     } else if (["granted", "rejected", "error", "synced"].includes(verb)) {
@@ -322,8 +336,12 @@ export class Link implements Agent, Listener, Outbox {
   private tally(name: string): Tally {
     let tally = this.tallies.get(name);
     if (!tally) {
-      if (this.tallies.size >= SERVICES_MAX) this.tallies.delete(this.tallies.keys().next().value ?? "");
-      this.tallies.set(name, (tally = new Tally(name, this, new History(), new PoolUse(this.pool))));
+      if (this.tallies.size >= SERVICES_MAX) {
+        const [oldest = ""] = this.tallies.keys();
+        this.tallies.delete(oldest);
+        this.pool.removeName(oldest);
+      }
+      this.tallies.set(name, (tally = new Tally(name, this, new History(), this.pool.addName(name))));
     }
     return tally;
   }
@@ -413,6 +431,14 @@ export class Link implements Agent, Listener, Outbox {
     this.connection.close();
     if (links.delete(this) && links.size === 0) process.off("exit", sendAll);
   }
+}
+
+/** Keeps the process alive, and rejects once the caller has left. */
+function pause(ms: number, caller: Caller): Promise<void> {
+  const left = new AbortController();
+  if (caller.hasEnded) left.abort();
+  else caller.onLeave = left.abort.bind(left);
+  return sleep(ms, undefined, { signal: left.signal });
 }
 
 interface Batch {

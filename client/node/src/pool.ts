@@ -5,7 +5,7 @@ import { inspect } from "node:util";
 
 import type { Log } from "./log";
 import type { Outcome } from "./outcome";
-import { type Admission, Reserve, type Usage } from "./reserve";
+import { type Admission, Endpoint, Reserve, type Usage } from "./reserve";
 import { clearTimeout, setTimeout } from "./timers";
 
 const WORKERS_DEFAULT = 10_000;
@@ -21,10 +21,13 @@ export class Pool {
   readonly workers: number;
   readonly source: "option" | "default";
   total = 0;
+  waiting = 0;
   /** An agent that cannot state a mode protects the pool by itself. */
   hasOlderAgent = false;
-  /** The services with waiting calls. */
+  /** The names with waiting calls, in the order of their turns. */
   readonly queued = new Set<PoolUse>();
+  private readonly services = new Map<string, ServiceUse>();
+  private timer: NodeJS.Timeout | undefined;
 
   constructor(
     option: number | undefined,
@@ -41,17 +44,48 @@ export class Pool {
     return !this.hasOlderAgent && (this.source === "option" || this.hasLocalBreaker) ? "enforce" : "off";
   }
 
+  addName(name: string): PoolUse {
+    const service = this.services.get(serviceOf(name)) ?? new ServiceUse();
+    if (service.names++ === 0) this.services.set(serviceOf(name), service);
+    return new PoolUse(this, service);
+  }
+
+  /** Forgets a service with its last name. */
+  removeName(name: string): void {
+    const service = this.services.get(serviceOf(name));
+    if (service && --service.names === 0) this.services.delete(serviceOf(name));
+  }
+
   /** Decides the waiting calls again. */
   wake(): void {
-    if (this.queued.size > 0) for (const use of this.queued) use.serve();
+    if (this.queued.size > 0) this.serve();
+  }
+
+  /** The names take turns, and the calls of each keep their order. */
+  private serve(): void {
+    clearTimeout(this.timer);
+    let due = Infinity;
+    for (const use of this.queued) {
+      const waitsUntil = use.serveFirst();
+      if (waitsUntil === undefined) this.queued.delete(use);
+      else due = Math.min(due, waitsUntil);
+      if (use.hasWaiters) this.queued.add(use);
+    }
+    // This timer keeps the process alive, because a call is waiting.
+    if (due < Infinity) this.timer = setTimeout(this.wake.bind(this), Math.max(Math.ceil(due - performance.now()), 1));
   }
 }
 
-/** One service's part of a pool. */
-export class PoolUse {
+/** The part of a pool that all names below one service share. */
+class ServiceUse {
   readonly reserve = new Reserve();
-  /** In the order of their arrival. */
-  readonly waiters = new Set<Waiter>();
+  names = 0;
+  held = 0;
+  waiting = 0;
+}
+
+/** One name's part of a pool. */
+export class PoolUse {
   held = 0;
   /** The held workers whose calls wait for the breaker's decision. */
   undecided = 0;
@@ -61,51 +95,89 @@ export class PoolUse {
   reportedAt = -Infinity;
   private wouldReject = 0;
   private reportsOwed = 0;
-  private timer: NodeJS.Timeout | undefined;
+  private hasAnswered = false;
+  private readonly endpoint = new Endpoint();
+  /** In the order of their arrival. */
+  private readonly waiters = new Set<Waiter>();
 
-  constructor(readonly pool: Pool) {}
+  constructor(
+    readonly pool: Pool,
+    readonly service: ServiceUse,
+  ) {}
 
   /** Whether another call needs neither the rule nor a duration. */
   get isAmple(): boolean {
-    return 2 * (this.pool.total + 1) < this.pool.workers && !this.reserve.shortage;
+    return 2 * (this.pool.total + 1) < this.pool.workers && this.hasAnswered && !this.isShort;
   }
 
-  private get usage(): Usage {
-    return { workers: this.pool.workers, total: this.pool.total, own: this.held };
+  get hasWaiters(): boolean {
+    return this.waiters.size > 0;
   }
 
-  /** Applies the rule in the service's mode. */
-  admit(): Admission {
+  private get isShort(): boolean {
+    return this.service.reserve.shortage !== undefined || this.endpoint.shortage !== undefined;
+  }
+
+  private usage(queued: 0 | 1): Usage {
+    const { pool, service } = this;
+    return {
+      workers: pool.workers,
+      total: pool.total,
+      own: service.held,
+      endpoint: this.held,
+      waiting: pool.waiting - queued,
+      ownWaiting: service.waiting - queued,
+    };
+  }
+
+  /** Applies the rule in the name's mode. `queued` is 1 for a call that already waits. */
+  admit(queued: 0 | 1): Admission {
+    if (this.isAmple) return "allow";
+    const [{ reserve }, now, usage] = [this.service, performance.now(), this.usage(queued)];
+    const agentDue = this.pool.hasOlderAgent ? undefined : reserve.awaitsAgent(now, usage);
+    if (agentDue !== undefined) return agentDue;
     const mode = this.mode ?? this.pool.defaultMode;
-    if (this.isAmple || (mode !== "enforce" && mode !== "shadow")) return "allow";
-    const admission = this.reserve.admit(performance.now(), this.usage);
+    if (mode !== "enforce" && mode !== "shadow") return "allow";
+    const admission = reserve.admit(this.endpoint, now, usage);
     if (mode === "enforce") return admission;
     if (admission === "reject") this.wouldReject++;
     return "allow";
   }
 
-  /** Decides the waiting calls in order. */
-  serve(allowsAll = false): void {
-    clearTimeout(this.timer);
-    for (const waiter of this.waiters) {
-      const admission = allowsAll ? "allow" : this.admit();
-      if (typeof admission === "number") {
-        // This timer keeps the process alive, because a call is waiting.
-        this.timer = setTimeout(this.pool.wake.bind(this.pool), Math.max(Math.ceil(admission - performance.now()), 1));
-        this.pool.queued.add(this);
-        return;
-      }
-      this.waiters.delete(waiter);
-      waiter(admission === "allow");
-    }
-    this.pool.queued.delete(this);
+  enqueue(waiter: Waiter): void {
+    this.waiters.add(waiter);
+    this.service.waiting++;
+    this.pool.waiting++;
+    this.pool.queued.add(this);
+  }
+
+  /** Returns whether the call was still waiting. */
+  dequeue(waiter: Waiter): boolean {
+    if (!this.waiters.delete(waiter)) return false;
+    this.service.waiting--;
+    this.pool.waiting--;
+    return true;
+  }
+
+  /** Decides the first waiting call, or returns until when it waits. */
+  serveFirst(): number | undefined {
+    const [waiter] = this.waiters;
+    if (!waiter) return undefined;
+    const admission = this.admit(1);
+    if (typeof admission === "number") return admission;
+    this.dequeue(waiter);
+    waiter(admission === "allow");
+    return undefined;
+  }
+
+  recordSent(): void {
+    if (this.isShort) this.service.reserve.recordSent(this.endpoint, performance.now());
   }
 
   recordEnd({ result }: Outcome, tookMs: number): void {
     const isAnswer = result === "success" || result === "ignored";
-    if (!this.reserve.recordEnd(performance.now(), this.usage, isAnswer, tookMs) || this.waiters.size === 0) return;
-    const demand = [...this.pool.queued].reduce((calls, { waiters }) => calls + waiters.size, this.pool.total);
-    if (demand >= this.pool.workers) this.serve(true);
+    this.hasAnswered ||= isAnswer;
+    this.service.reserve.recordEnd(this.endpoint, performance.now(), this.usage(0), isAnswer, tookMs);
   }
 
   /** Calls need a report, and one more after it. */
@@ -122,8 +194,13 @@ export class PoolUse {
     [this.reportedAt, this.rejected, this.wouldReject] = [now, 0, 0];
     this.reportsOwed--;
     const rejections = counts.map((count) => Math.min(count, COUNT_MAX)).join("\t");
-    return `pool\t${service}\t${this.pool.workers}\t${this.pool.source}\t0\t0\t${this.held}\t${rejections}\n`;
+    const learned = this.service.reserve.learned.join("\t");
+    return `pool\t${service}\t${this.pool.workers}\t${this.pool.source}\t0\t0\t${this.held}\t${rejections}\t${learned}\n`;
   }
+}
+
+function serviceOf(name: string): string {
+  return name.split("/", 1)[0] ?? name;
 }
 
 function statedSize(option: number | undefined, log: Log): number | undefined {

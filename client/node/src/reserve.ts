@@ -11,60 +11,132 @@ const SAMPLE_EVERY_MS = 100;
 const SAMPLES_MAX = 3000;
 const FIRST_SAMPLES = 20;
 const LEARNING_PAUSE_MS = 10_000;
+const AGENT_WAIT_MS = 250;
+const PROMPT_FOR_MS = 60_000;
+const MILLION = 1e6;
+const NEVER = -Infinity;
 
 /** The use of a pool, without the call that asks or has just ended. */
 export interface Usage {
   readonly workers: number;
   readonly total: number;
   readonly own: number;
+  readonly endpoint: number;
+  readonly waiting: number;
+  readonly ownWaiting: number;
 }
 
 /** A number is the time until which the call waits. */
 export type Admission = "allow" | "reject" | number;
 
-/** What one pool knows about one service. */
+/** What the agent keeps for later processes. */
+type Learned = readonly [samples: number, latencyMicros: number, shortagePpm: number];
+
+interface Shortage {
+  readonly since: number;
+  lastSent: number;
+}
+
+/** What one pool knows about one name. */
+export class Endpoint {
+  recent = 0;
+  promptAt = NEVER;
+  suspectUntil = 0;
+  isExtended = false;
+  shortage: Shortage | undefined;
+}
+
+/** What one pool knows about one service, with all names below it. */
 export class Reserve {
-  shortage: { readonly since: number; lastSent: number } | undefined;
+  shortage: Shortage | undefined;
   private samples = 0;
   private usual = 0;
   private usualShortage = 0;
   private nextSampleAt = 0;
-  private recent = 0;
+  private agentDue: number | undefined;
   private hasHung = false;
-  private suspectUntil = 0;
-  private isExtended = false;
+  private isFanOut = false;
+  private promptAt: readonly [number, number] = [NEVER, NEVER];
 
-  admit(now: number, usage: Usage): Admission {
-    if (now < this.suspectUntil) usage = { ...usage, own: Math.max(usage.own, 1) };
-    const mayFill = !this.hasHung && (this.samples === 0 || this.usualShortage > USUALLY);
-    if (hasRoom(usage) || mayFill || (this.isExtended && hasExtendedRoom(usage))) return "allow";
+  get learned(): Learned {
+    return [this.samples, Math.round(this.usual * 1000), Math.round(this.usualShortage * MILLION)];
+  }
+
+  adopt([samples, latencyMicros, shortagePpm]: Learned): void {
+    if (this.agentDue !== 0 && samples > this.samples) {
+      this.samples = Math.min(samples, SAMPLES_MAX);
+      this.usual = latencyMicros / 1000;
+      this.usualShortage = shortagePpm / MILLION;
+    }
+    this.agentDue = 0;
+  }
+
+  /** Returns until when a call waits for the agent's first reply. */
+  awaitsAgent(now: number, usage: Usage): number | undefined {
+    if (this.samples > 0 || hasRoom(usage)) return undefined;
+    this.agentDue ??= now + AGENT_WAIT_MS;
+    return now < this.agentDue ? this.agentDue : undefined;
+  }
+
+  admit(endpoint: Endpoint, now: number, usage: Usage): Admission {
+    this.isFanOut = usage.own + usage.ownWaiting >= usage.workers || (this.isFanOut && !hasRoom(alone(usage)));
+    if (usage.total + usage.waiting >= usage.workers) usage = alone(usage);
+    const isSuspect = now < endpoint.suspectUntil;
+    const isBusy = usage.endpoint > 0 || (usage.own > 0 && isSuspect);
+    if (isSuspect) usage = { ...usage, own: Math.max(usage.own, 1) };
+    const strict = isBusy && this.leavesOne(endpoint, now) ? withOneMore(usage) : usage;
+    const mayFill = !this.hasHung && (this.samples === 0 || this.usualShortage > USUALLY || this.isFanOut);
+    if (hasRoom(strict) || mayFill || ((endpoint.isExtended || !isBusy) && hasExtendedRoom(strict))) return "allow";
+    const own = (endpoint.shortage ??= { since: now, lastSent: now });
+    const shared = hasRoom(usage) ? own : (this.shortage ??= { since: now, lastSent: now });
     const patience = Math.max(this.usual * PATIENCE_FACTOR, PATIENCE_MIN_MS);
-    const { since, lastSent } = (this.shortage ??= { since: now, lastSent: now });
-    if (now < since + patience) return since + patience;
-    this.isExtended = false;
-    if (hasExtendedRoom(usage) && now >= lastSent + Math.max(lastSent - since, patience * 2)) return "allow";
+    const deadline = Math.min(own.since, shared.since) + patience;
+    if (now < deadline) return deadline;
+    endpoint.isExtended = false;
+    if (hasExtendedRoom(strict) && now >= Math.max(probeDue(own, patience), probeDue(shared, patience))) return "allow";
     this.nextSampleAt = now + LEARNING_PAUSE_MS;
     return "reject";
   }
 
   /** Records that the breaker has allowed the call too. */
-  recordSent(now: number): void {
+  recordSent(endpoint: Endpoint, now: number): void {
     if (this.shortage) this.shortage.lastSent = now;
+    if (endpoint.shortage) endpoint.shortage.lastSent = now;
   }
 
-  /** Returns whether the service responds in time. */
-  recordEnd(now: number, usage: Usage, isAnswer: boolean, took: number): boolean {
+  recordEnd(endpoint: Endpoint, now: number, usage: Usage, isAnswer: boolean, took: number): void {
+    this.isFanOut &&= !hasRoom(alone(usage));
     const isShort = this.shortage !== undefined || !hasRoom(usage);
+    const fillsPool = isShort && !this.isFanOut;
     const isNew = this.samples < FIRST_SAMPLES && this.nextSampleAt <= now + SAMPLE_EVERY_MS;
-    if (isAnswer && isNew) this.learn(now, took, isShort);
-    const slow = Math.max(this.usual * SLOW_FACTOR, SLOW_MIN_MS);
-    this.recent = (this.recent * 7 + Math.min(took, slow * 4)) / 8;
+    if (isAnswer && isNew) this.learn(now, took, fillsPool);
+    const { slow } = this;
+    endpoint.recent = (endpoint.recent * 7 + Math.min(took, slow * 4)) / 8;
     this.hasHung = !isAnswer && took > slow;
-    const isInTime = !this.hasHung && this.recent <= slow;
-    if (isAnswer && now >= this.nextSampleAt && (isInTime || !isShort)) this.learn(now, Math.min(took, slow), isShort);
-    this.suspectUntil = isInTime ? 0 : now + took;
-    if (isInTime) [this.shortage, this.isExtended] = [undefined, isShort];
-    return isInTime;
+    const isSlow = this.hasHung || endpoint.recent > slow;
+    if (isAnswer && now >= this.nextSampleAt && !(isSlow && isShort)) this.learn(now, Math.min(took, slow), fillsPool);
+    endpoint.suspectUntil = isSlow ? now + took : 0;
+    if (!isSlow && took <= slow) {
+      endpoint.isExtended = isShort || endpoint.shortage !== undefined;
+      this.shortage = endpoint.shortage = undefined;
+      this.promptAt = [now, this.siblingPromptAt(endpoint)];
+      endpoint.promptAt = now;
+    } else if (isSlow && this.promptAt.includes(endpoint.promptAt)) {
+      this.promptAt = [this.siblingPromptAt(endpoint), NEVER];
+    }
+  }
+
+  private get slow(): number {
+    return Math.max(this.usual * SLOW_FACTOR, SLOW_MIN_MS);
+  }
+
+  private leavesOne(endpoint: Endpoint, now: number): boolean {
+    const isAnswering = endpoint.isExtended && now < endpoint.promptAt + this.slow;
+    return !isAnswering && now < this.siblingPromptAt(endpoint) + PROMPT_FOR_MS;
+  }
+
+  private siblingPromptAt(endpoint: Endpoint): number {
+    return this.promptAt[this.promptAt[0] === endpoint.promptAt ? 1 : 0];
   }
 
   private learn(now: number, took: number, isShort: boolean): void {
@@ -85,4 +157,16 @@ function hasRoom(usage: Usage): boolean {
 
 function hasExtendedRoom(usage: Usage): boolean {
   return spare(usage) >= 2 && usage.own <= EXTENDED_SHARE * spare(usage);
+}
+
+function alone(usage: Usage): Usage {
+  return { ...usage, total: usage.own };
+}
+
+function withOneMore(usage: Usage): Usage {
+  return { ...usage, total: usage.total + 1, own: usage.own + 1 };
+}
+
+function probeDue({ since, lastSent }: Shortage, patience: number): number {
+  return lastSent + Math.max(lastSent - since, patience * 2);
 }

@@ -1,14 +1,13 @@
 // One call's place in a pool.
 
-import { performance } from "node:perf_hooks";
-
 import { CANCELLED, type Outcome } from "./outcome";
 import type { PoolUse, Waiter } from "./pool";
 
 /** What the pool needs to know about the guard of a call. */
 export interface Caller {
-  /** The worker of the nearest running guard for another service. */
+  /** The worker of the nearest running guard for an unrelated name. */
   outerWorker(): Worker | undefined;
+  readonly hasEnded: boolean;
   /** Runs if the call ends while it waits. */
   onLeave: (() => void) | undefined;
 }
@@ -17,35 +16,45 @@ export class Worker {
   isHeld = false;
   /** The calls inside this one that wait or are in flight. They replace it in the pool's total. */
   private inner = 0;
+  /** Those of them that call the same service. They also replace it in that one's count. */
+  private innerSiblings = 0;
   private outer: Worker | undefined = undefined;
+  /** The nearest outer worker of the same service. */
+  private sibling: Worker | undefined = undefined;
 
   constructor(readonly use: PoolUse) {}
 
   /** Returns whether the call gets room in the pool. The promise of a caller that has left never settles. */
   take(caller: Caller): boolean | Promise<boolean> {
     const { use } = this;
-    this.outer = caller.outerWorker();
-    this.outer?.addInner(1);
-    const admission = use.admit();
-    if (typeof admission === "string") return this.endAdmission(admission === "allow");
+    this.sibling = this.outer = caller.outerWorker();
+    while (this.sibling && this.sibling.use.service !== use.service) this.sibling = this.sibling.outer;
+    this.replaceOuter(1);
+    // An inner call does not queue behind others, which would take the worker of its outer guard.
+    const admission = use.service.waiting === 0 || this.outer ? use.admit(0) : undefined;
+    if (typeof admission === "string") {
+      this.endAdmission(admission === "allow");
+      use.pool.wake();
+      return this.isHeld;
+    }
     return new Promise((resolve) => {
       const waiter: Waiter = (isAllowed) => {
         resolve(this.endAdmission(isAllowed));
       };
       caller.onLeave = () => {
-        if (!use.waiters.delete(waiter)) return;
+        if (!use.dequeue(waiter)) return;
         this.endAdmission(false);
-        use.serve();
+        use.pool.wake();
       };
-      use.waiters.add(waiter);
-      use.serve();
+      use.enqueue(waiter);
+      use.pool.wake();
     });
   }
 
   /** Hands the worker to the grant with which the breaker has allowed the call. */
   send<Grant extends { worker: Worker | undefined }>(grant: Grant): Grant {
     this.use.undecided--;
-    if (this.use.reserve.shortage) this.use.reserve.recordSent(performance.now());
+    this.use.recordSent();
     grant.worker = this;
     return grant;
   }
@@ -66,11 +75,11 @@ export class Worker {
   /** Frees the worker for good. The pool learns from a timed call, unless it was cancelled. */
   end(outcome: Outcome, tookMs: number): void {
     // The rule must not see the outer guard as another call.
-    this.outer?.addInner(1);
+    this.replaceOuter(1);
     this.setHeld(false);
     if (tookMs && outcome.result !== "cancelled") this.use.recordEnd(outcome, tookMs);
-    this.outer?.addInner(-1);
-    this.outer = undefined;
+    this.replaceOuter(-1);
+    this.outer = this.sibling = undefined;
     this.use.pool.wake();
   }
 
@@ -80,18 +89,26 @@ export class Worker {
     this.isHeld = isHeld;
     this.use.held += change;
     if (this.inner === 0) this.use.pool.total += change;
-    this.outer?.addInner(change);
+    if (this.innerSiblings === 0) this.use.service.held += change;
+    this.replaceOuter(change);
   }
 
   private endAdmission(isAllowed: boolean): boolean {
     if (isAllowed) this.use.undecided++;
     this.setHeld(isAllowed);
-    this.outer?.addInner(-1);
+    this.replaceOuter(-1);
     return isAllowed;
   }
 
-  private addInner(change: 1 | -1): void {
-    if (this.isHeld && Math.min(this.inner, this.inner + change) === 0) this.use.pool.total -= change;
-    this.inner += change;
+  /** Adds this call to the inner ones of the guards around it, or removes it. */
+  private replaceOuter(change: 1 | -1): void {
+    const { outer, sibling, use } = this;
+    if (!outer) return;
+    if (outer.isHeld && Math.min(outer.inner, outer.inner + change) === 0) use.pool.total -= change;
+    outer.inner += change;
+    if (!sibling) return;
+    if (sibling.isHeld && Math.min(sibling.innerSiblings, sibling.innerSiblings + change) === 0)
+      use.service.held -= change;
+    sibling.innerSiblings += change;
   }
 }

@@ -182,6 +182,19 @@ test("a dropped response releases its connection", async (context) => {
   assert.equal(await agent.results(2), "success,success");
 });
 
+test("a dropped reader ends its call, unless a read is pending", async (context) => {
+  const { server, url, agent, guarded } = await start(context);
+  const leaving = new AbortController();
+  const reading = guarded(`${url}/stalled`, { signal: leaving.signal }).then((response) => response.text());
+  await until(() => server.open === 1);
+  await guarded(`${url}/stalled`).then(({ body }) => body.getReader().read());
+  await until(() => (globalThis.gc(), server.open === 1));
+  assert.equal(await agent.inFlight(), 1);
+  leaving.abort();
+  await assert.rejects(reading, { name: "AbortError" });
+  assert.match(await agent.results(2), /^cancelled,(success|abandoned)$/);
+});
+
 test("a reader that stops releases its permit, and can continue after the policy's timeout", async (context) => {
   const { url, agent, guarded } = await start(context, { permits: "required", timeoutMs: 1000 });
   const { body } = await guarded(`${url}/large`);

@@ -6,7 +6,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { Client } from "breakerd";
 
-import { Reserve } from "../dist/reserve.js";
+import { Endpoint, Reserve } from "../dist/reserve.js";
 import { noTimerIsLeft, startAgent, until } from "./support.mjs";
 
 /** Starts a client with four workers, of which `pay` gets three. `running` has the functions that end its calls. */
@@ -17,29 +17,30 @@ async function startPool(context, options) {
   return { ...agent, running, hold, pool: agent.client.agent.pool };
 }
 
+const usage = (own, endpoint = own) => ({ workers: 32, total: own, own, endpoint, waiting: 0, ownWaiting: 0 });
+
 test("the reserve makes calls wait, rejects them, and tries again", () => {
-  const usage = (own) => ({ workers: 32, total: own, own });
-  let reserve = new Reserve();
-  const admit = (now, own) => reserve.admit(now, usage(own));
+  let [reserve, endpoint] = [new Reserve(), new Endpoint()];
+  const admit = (now, own) => reserve.admit(endpoint, now, usage(own));
   assert.equal(admit(0, 31), "allow");
-  reserve.recordEnd(0, usage(0), true, 10);
+  reserve.recordEnd(endpoint, 0, usage(0), true, 10);
   assert.deepEqual([admit(0, 23), admit(0, 24), admit(750, 24), admit(1500, 24)], ["allow", 750, "reject", "allow"]);
-  reserve.recordSent(1500);
+  reserve.recordSent(endpoint, 1500);
   assert.equal(admit(1500, 25), "reject");
-  reserve.recordEnd(1510, usage(24), true, 10);
+  reserve.recordEnd(endpoint, 1510, usage(24), true, 10);
   assert.deepEqual([admit(2000, 27), admit(2000, 28)], ["allow", 2750]);
 
-  reserve = new Reserve();
-  reserve.recordEnd(0, usage(31), true, 10);
+  [reserve, endpoint] = [new Reserve(), new Endpoint()];
+  reserve.recordEnd(endpoint, 0, usage(31), true, 10);
   assert.equal(admit(0, 31), "allow");
-  reserve.recordEnd(1000, usage(31), false, 1000);
+  reserve.recordEnd(endpoint, 1000, usage(31), false, 1000);
   assert.equal(admit(1000, 31), 1750);
 });
 
 test("the pool follows the last limits, and reports its rejections", async (context) => {
   const { client, hold, running, verbs, send, kill, pool } = await startPool(context);
   const reports = [];
-  verbs.pool = (...fields) => reports.push(fields.join());
+  verbs.pool = (...fields) => reports.push(fields.slice(0, 7).join());
   for (let call = 0; call < 3; call++) hold();
   const reason = "slow calls hold 3 of 4 workers, and the rest are reserved";
   await assert.rejects(hold(), {
@@ -71,18 +72,78 @@ test("an older agent turns the rule off", async (context) => {
   assert.equal(running.length, 5);
 });
 
-test("a waiting call can leave, and an answer releases a fan-out", async (context) => {
-  const { hold, running, pool } = await startPool(context);
-  const leaving = new AbortController();
-  for (let call = 0; call < 8; call++) hold();
-  const left = hold({ signal: leaving.signal });
-  leaving.abort();
-  await assert.rejects(left, { name: "AbortError" });
-  assert.equal(running.length, 3);
-  running.pop()();
-  await nextTurn();
-  assert.deepEqual([running.length, pool.total], [7, 7]);
+test("the reserve leaves a worker to a prompt name", () => {
+  const [reserve, hanging, prompt] = [new Reserve(), new Endpoint(), new Endpoint()];
+  reserve.recordEnd(prompt, 0, usage(0), true, 10);
+  assert.deepEqual([reserve.admit(hanging, 10, usage(23)), reserve.admit(prompt, 20, usage(23, 0))], [760, "allow"]);
+  reserve.recordEnd(prompt, 30, usage(23, 0), true, 10);
+  assert.equal(reserve.admit(hanging, 760, usage(23)), "reject");
+});
+
+test("waiting calls can leave, their names take turns, and an arrival releases a fan-out", async (context) => {
+  const { client, send, pool } = await startPool(context, { workers: 16 });
+  send("limits\tpay\tenforce\t0\t3000\t60000000\t0");
+  await client.flush();
+  const started = [];
+  const call = (name) => {
+    const permit = client.service(`pay/${name}`).permit();
+    permit.acquire().then(() => started.push(name));
+    return () => permit.report({ result: "cancelled" });
+  };
+  // The prompt name `pay` keeps the twelfth worker.
+  const cancels = [..."abababababa", ..."aaab"].map(call);
+  await until(() => started.length === 11);
+  for (const index of [11, 0, 1]) cancels[index]();
+  await until(() => started.length === 13);
+  assert.deepEqual(started.slice(11), ["a", "b"]);
+  [..."abab"].forEach(call);
+  assert.deepEqual([pool.total, pool.waiting], [11, 5]);
+  call("a");
+  assert.deepEqual([pool.total, pool.waiting], [17, 0]);
   await noTimerIsLeft();
+});
+
+test("a new service waits for the agent's first limits, and reports what it has adopted", async (context) => {
+  for (const [line, learned] of [
+    ["limits new off 0 50 2000 7", "50,2000,7"],
+    ["limits new off 0", "0,0,0"],
+    ["heartbeat 1"],
+    [],
+  ]) {
+    const { client, pool, verbs } = await startPool(context);
+    for (let call = 0; call < 4; call++) client.service("new").guard(() => new Promise(() => {}));
+    assert.equal(pool.waiting, 1);
+    if (line) client.agent.receive(line.split(" "));
+    else await until(() => pool.waiting === 0);
+    assert.equal(pool.total, 4);
+    if (!learned) continue;
+    client.agent.receive("limits new off 0 99 1 1".split(" "));
+    const reports = [];
+    verbs.pool = (...fields) => reports.push(fields.join());
+    await until(() => reports.includes(`4,option,0,0,4,0,0,${learned}`));
+  }
+});
+
+test("a name's first answer counts in an ample pool", async (context) => {
+  const { client, pay, pool } = await startPool(context, { workers: 1000, isAway: true });
+  await client.flush();
+  for (let call = 0; call < 40; call++) pay.guard(() => new Promise(() => {}));
+  await pay.guard(nextTurn);
+  assert.equal(pool.services.get("pay").reserve.learned[0], 1);
+});
+
+test("nested names of a service count once", async (context) => {
+  const { client, pool } = await startPool(context);
+  const counts = () => [pool.total, pool.services.get("pay").held];
+  const nest = ([name, ...inner]) => (name ? client.service(name).guard(() => nest(inner)) : counts());
+  assert.deepEqual(await nest(["pay/a", "pay/b", "page", "pay/c"]), [1, 1]);
+  assert.deepEqual(counts(), [0, 0]);
+});
+
+test("services are forgotten with their names", async (context) => {
+  const { client, pool } = await startPool(context);
+  for (let name = 0; name < 17_000; name++) client.agent.tally(`${name}/a`);
+  assert.equal(pool.services.size, 16_384);
 });
 
 test("nested guards and quiet streams hold no further worker", async (context) => {
