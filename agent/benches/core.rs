@@ -9,6 +9,7 @@ use std::hint::black_box;
 use std::sync::Arc;
 use std::time::Duration;
 
+use breaker_agent::core::backlog::CallSource;
 use breaker_agent::core::breaker::Breaker;
 use breaker_agent::core::calls::counts::Sample;
 use breaker_agent::core::cluster::ClusterSettings;
@@ -64,7 +65,13 @@ impl Agent {
         self.now = self.now + Duration::from_micros(1);
         let mut context =
             Context { now: self.now, caller: Caller::User(0), rng: &mut self.rng, policies: &self.policy };
-        let ask = Ask { service, holder: Holder::Connection(1), timeout: None, is_picked: false, knows_pool: false };
+        let ask = Ask {
+            service,
+            holder: Holder::Connection(1),
+            timeout: None,
+            is_picked: false,
+            source: CallSource::default(),
+        };
         match self.registry.acquire(&mut context, ask) {
             Ok(Answer::Granted(granted)) => self.registry.report(&mut context, granted.permit, call).is_ok(),
             Ok(Answer::Rejected(_) | Answer::Untracked) | Err(_) => false,

@@ -401,6 +401,7 @@ impl Driver {
             Mail::Rejections { service, answer } => drop(answer.send(self.rejections_of(now, &service))),
             Mail::Config { answer } => drop(answer.send(Arc::clone(&self.engine.config))),
             Mail::Lines { connection, exchange } => self.serve_lines(now, connection, exchange),
+            Mail::Worker { connection, note } => self.workers.shared.note(connection, note),
             Mail::Pool { connection, report, answer } => drop(answer.send(self.take_pool(now, connection, report))),
             Mail::Reading => self.reload_in_progress.append(&mut self.reload_requested),
             Mail::Configure(read) => self.configure(now, read),

@@ -66,6 +66,8 @@ pub enum Mail {
     Lines { connection: ConnectionId, exchange: LineExchange },
     /// A report on a worker pool, in the binary protocol.
     Pool { connection: ConnectionId, report: workers::PoolReport, answer: oneshot::Sender<Option<workers::Limits>> },
+    /// A note on the requests of a shared pool.
+    Worker { connection: ConnectionId, note: workers::WorkerNote },
     /// A connection ended. This is its last mail. Its unfinished calls count as abandoned, unless the agent's shutdown,
     /// its stall or a reload ended it: they then continue.
     Gone { connection: ConnectionId, by_shutdown: bool },

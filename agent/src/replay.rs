@@ -23,6 +23,7 @@ use serde::Serialize;
 use serde_json::{Number, Value};
 
 use crate::config::Config;
+use crate::core::backlog::CallSource;
 use crate::core::breaker::state::{Action, LocalOverride, StateKind};
 use crate::core::cluster::ClusterSettings;
 use crate::core::name::ServiceName;
@@ -64,7 +65,7 @@ pub struct Replay<'a> {
     /// Whether the policy's `enforce` is overridden.
     enforces_all: bool,
     /// Whether the caller has reported the size of its pool.
-    knows_pool: bool,
+    source: CallSource,
     service: ServiceName,
     registry: Registry,
     rng: StdRng,
@@ -94,7 +95,7 @@ impl<'a> Replay<'a> {
         Self {
             config,
             enforces_all: false,
-            knows_pool: false,
+            source: CallSource::default(),
             service: service.clone(),
             registry: Registry::new(settings),
             rng,
@@ -244,9 +245,9 @@ impl<'a> Replay<'a> {
 
     /// Whether the call may go ahead, and its permit; at the agent's limit it may without one.
     fn ask(&mut self, holder: Holder) -> (bool, Option<PermitId>) {
-        let (service, knows_pool) = (self.service.clone(), self.knows_pool);
+        let (service, source) = (self.service.clone(), self.source);
         self.with_context(|registry, context| {
-            let ask = Ask { service: service.as_str(), holder, timeout: None, is_picked: false, knows_pool };
+            let ask = Ask { service: service.as_str(), holder, timeout: None, is_picked: false, source };
             match registry.acquire(context, ask) {
                 Ok(Answer::Granted(granted)) => (true, Some(granted.permit)),
                 Ok(Answer::Untracked) => (true, None),

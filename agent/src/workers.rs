@@ -1,15 +1,21 @@
 //! The worker pools that clients have reported. Pure.
 
+mod last_thread;
+mod memory;
+mod pool;
+mod requests;
 mod shared;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use breaker_client::wire::workers::{PoolReport, SizeSource, WORKERS_MAX};
+use breaker_client::wire::workers::{Learned, PoolKind, PoolReport, SizeSource, WORKERS_MAX};
 
-pub(crate) use self::shared::{Group, Member, SharedPools};
-use crate::core::backlog::{PoolUpdate, PoolUse};
+use self::memory::Memory;
+use self::pool::Shape;
+pub(crate) use self::shared::{Fate, Group, Member, SharedPools};
+use crate::core::backlog::{CallSource, PoolUpdate, PoolUse};
 use crate::core::time::MonoTime;
 use crate::mail::ConnectionId;
 
@@ -20,6 +26,9 @@ pub(crate) struct WorkerPools {
     by_service: BTreeMap<String, BTreeMap<(ConnectionId, SizeSource), ReportedPool>>,
     len: usize,
     sweep_at: MonoTime,
+    /// The connections whose calls can wait for overdue ones.
+    can_wait: BTreeSet<ConnectionId>,
+    memory: Memory,
     pub(crate) shared: SharedPools,
 }
 
@@ -31,7 +40,15 @@ pub(crate) struct ReportedPool {
     pub(crate) member: Option<Member>,
     /// The workers that the service held at the last rejection, until it holds fewer.
     full_at: Option<u32>,
+    is_for_tasks: bool,
     at: MonoTime,
+}
+
+impl ReportedPool {
+    /// Whether the size is only a default, or the calls have shown that they are not the workers.
+    fn is_nominal(self) -> bool {
+        self.source == SizeSource::Default || self.usage.held > self.usage.workers && !self.is_for_tasks
+    }
 }
 
 impl WorkerPools {
@@ -46,24 +63,52 @@ impl WorkerPools {
         let PoolReport { ref service, source, rejected, would_reject, .. } = *report;
         let earlier = self.by_service.get(service).and_then(|pools| pools.get(&(connection, source))).copied();
         let workers = report.workers.min(WORKERS_MAX);
+        self.can_wait.extend(report.details.map(|_| connection));
         if workers == 0 || earlier.is_none() && self.len >= REPORTS_MAX {
             return None;
         }
-        let (group, threads) = (Group { uid, number: report.group }, report.threads.max(1));
-        let member = (report.group != 0).then_some(Member { group, connection, workers, threads });
+        let member = member_of(connection, uid, report);
         let held = member.map_or(report.held, |member| self.shared.held(member.group, service));
         let still_full = earlier.and_then(|earlier| earlier.full_at).filter(|full_at| held >= (*full_at).max(1));
         let full_at = (rejected > 0 || would_reject > 0).then_some(held).or(still_full);
-        let pool = ReportedPool { usage: PoolUse { held, workers }, source, member, full_at, at: now };
+        let is_for_tasks = report.details.is_some_and(|details| details.kind == PoolKind::Tasks);
+        let pool = ReportedPool { usage: PoolUse { held, workers }, source, member, full_at, is_for_tasks, at: now };
         self.by_service.entry(service.clone()).or_default().insert((connection, source), pool);
         self.len += usize::from(earlier.is_none());
         Some(PoolUpdate {
             is_new: earlier.is_none(),
+            is_nominal: pool.is_nominal(),
             usage: pool.usage,
             is_full: full_at.is_some(),
             rejected,
             would_reject,
         })
+    }
+
+    /// Stores what a pool has learned, and returns what it may start from. `usual` stands in for earlier pools.
+    pub(crate) fn exchange_learned(
+        &mut self,
+        now: MonoTime,
+        connection: ConnectionId,
+        uid: Option<u32>,
+        report: &PoolReport,
+        usual: Learned,
+    ) -> Learned {
+        let known = self.memory.get(uid, report).unwrap_or(usual);
+        let reported = report.details.unwrap_or_default().learned.bounded();
+        let best = if reported.samples > known.samples { reported } else { known };
+        let shared = member_of(connection, uid, report).map(|of| self.shared.report(now, of, &report.service, best));
+        self.memory.store(now, uid, report, shared.unwrap_or(reported));
+        shared.unwrap_or(known)
+    }
+
+    /// Describes a connection's next call. A task queue has no callers of its own to protect by waiting.
+    pub(crate) fn source(&self, connection: ConnectionId, service: &str) -> CallSource {
+        let pool = self.get(connection, service).filter(|_| !self.shared.is_background(connection));
+        CallSource {
+            knows_pool: pool.is_some_and(|pool| !pool.is_nominal()),
+            can_wait: self.can_wait.contains(&connection) && !pool.is_some_and(|pool| pool.is_for_tasks),
+        }
     }
 
     /// Records that the agent has found a shared pool full. It stays so for as long as the service holds these workers.
@@ -73,7 +118,7 @@ impl WorkerPools {
         for pool in pools.filter(|pool| pool.member.is_some_and(|other| other.group == member.group)) {
             pool.full_at = Some(held);
         }
-        PoolUse { held, workers: member.workers }
+        PoolUse { held, workers: member.shape.workers }
     }
 
     pub(crate) fn get(&self, connection: ConnectionId, service: &str) -> Option<ReportedPool> {
@@ -94,6 +139,7 @@ impl WorkerPools {
 
     pub(crate) fn disconnect(&mut self, now: MonoTime, connection: ConnectionId) {
         self.shared.disconnect(now, connection);
+        self.can_wait.remove(&connection);
         self.by_service.retain(|_, pools| {
             self.len -= pools.extract_if(all_of(connection), |_, _| true).count();
             !pools.is_empty()
@@ -107,11 +153,18 @@ impl WorkerPools {
         }
         self.sweep_at = now + KEPT_FOR / 10;
         self.shared.sweep(now);
+        self.memory.sweep(now);
         self.by_service.retain(|_, pools| {
             self.len -= pools.extract_if(.., |_, pool| now.since(pool.at) > KEPT_FOR).count();
             !pools.is_empty()
         });
     }
+}
+
+fn member_of(connection: ConnectionId, uid: Option<u32>, report: &PoolReport) -> Option<Member> {
+    let (workers, kind) = (report.workers.min(WORKERS_MAX), report.details.unwrap_or_default().kind);
+    let (group, shape) = (Group { uid, number: report.group }, Shape { workers, threads: report.threads.max(1), kind });
+    (report.group != 0).then_some(Member { group, connection, shape })
 }
 
 fn all_of(connection: ConnectionId) -> RangeInclusive<(ConnectionId, SizeSource)> {

@@ -3,53 +3,61 @@
 //! This header is the specification for all five libraries, so change their ports together with this file. The rule is
 //! pure: times are durations since any fixed moment. The agent uses it for pools of several processes.
 //!
-//! Each call in flight counts as one worker, probes included. The *spare* workers are those that the calls to all
-//! services would leave after one more.
+//! A *service* is the first segment of a name, and includes all names below it. A request with calls in flight holds
+//! one worker, and a background thread none. Where a library cannot tell, each call holds one. The *spare* workers are
+//! those that the calls to all services would leave after one more.
 //!
 //! 1. **A service may hold three workers for each spare one.** Alone, its *share* is 2 of 3 workers, 24 of 32, or 150
 //!    of 200. Each further service gets its part of the rest. Only a service without a call in flight gets the last
-//!    worker, unless it has just been slow.
-//! 2. **Beyond that, a call waits** for another to end. If the service keeps answering in time, it gets a *larger
-//!    share*: seven workers for each spare one, while two are spare. That is 28 of 32, or 175 of 200.
-//! 3. **If it does not answer in time for 0.75 s**, or four times its usual latency if that is longer, the waiting
-//!    calls are rejected with the code `pool_full`. So are later calls without room, at once, until it does. Probes use
-//!    the larger share, at doubling intervals.
+//!    worker, unless it has just been slow. Likewise, a name leaves the last worker of the share to another that has
+//!    answered in time within a minute.
+//! 2. **Beyond that, a call waits** for another to end. A name that keeps answering in time, or has no call in flight,
+//!    may use a *larger share*: seven workers for each spare one, while two are spare. That is 28 of 32.
+//! 3. **If no answer comes in time for 0.75 s**, or four times the usual latency if that is longer, the waiting calls
+//!    are rejected with the code `pool_full`. So are later calls without room, at once, until one does. Probes use the
+//!    larger share, at doubling intervals.
 //!
-//! A service answers *in time* while the mean of its latest calls is within 100 ms, or three times its usual mean. The
-//! pool learns that mean over five minutes or more, and not while it rejects calls.
+//! An answer is *in time* if it and the mean of its name's latest calls are within 100 ms, or three times the service's
+//! usual mean. The pool learns that over five minutes or more, and not while it rejects calls. A new process starts
+//! from what the agent knows.
 //!
-//! The rule does not apply in these cases:
+//! A single worker has no reserve. A service may also fill the pool in these cases, unless its latest call failed slowly:
 //!
-//! - The pool has a single worker.
-//! - The service usually fills the pool, as in a batch job, or has not answered yet. Protection then begins when one of
-//!   its calls fails slowly, and lasts until its next answer.
-//! - More calls are waiting or in flight than there are workers, as in a fan-out. An answer in time then releases all
-//!   that wait.
+//! - It usually does so, as in a batch job, or has not answered yet.
+//! - More of its calls wait or are in flight than there are workers, as in a fan-out. If that is true only of all
+//!   services together, each gets its share as if it were alone.
+//! - The pool serves a task queue, and the service answers at any speed. Calls wait 10 s for that.
 //!
 //! `adaptive_concurrency: off` and the overrides `disable` and `metrics-only` turn the rule off. Shadow mode only
 //! counts its rejections, and any other value of `enforce` applies them all. `failure_criteria.sustained` does not
 //! delay them. A change of this mode reaches a process that makes calls in about a second.
 //!
-//! A process applies the rule by itself, so a stalled or absent agent does not lift it. It keeps each service's last
-//! mode and `max_concurrent`. A process that has never reached an agent applies the rule only with an explicit size or
-//! an in-process breaker. An agent of 0.1.1 or earlier cannot state its mode, so the libraries leave the protection to
-//! it.
+//! A process applies the rule by itself, so a stalled or absent agent does not lift it. It keeps each name's last mode
+//! and `max_concurrent`. A process that has never reached an agent applies the rule only with an explicit size or an
+//! in-process breaker. An agent of 0.1.1 or earlier cannot state its mode, so the libraries leave the protection to it.
 
 use std::time::Duration;
 
+use crate::wire::micros;
+use crate::wire::workers::Learned;
+
 /// The use of a pool, without the call that asks or has just ended.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Usage {
     pub workers: u32,
-    /// The calls in flight to all services, and to this one.
+    /// The workers that all calls hold, those to this service, and those to this name.
     pub total: u32,
     pub own: u32,
+    pub endpoint: u32,
+    /// The calls that wait for room: to all services, and to this one. They are zero where requests are counted.
+    pub waiting: u32,
+    pub own_waiting: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
     Allow,
-    /// Ask again when a call of the pool ends, and at the latest at this time.
+    /// Ask again when a call of the pool arrives or ends, and at the latest at this time.
     WaitUntil(Duration),
     Reject,
 }
@@ -63,21 +71,35 @@ pub enum Ending {
     Error,
 }
 
-/// What one pool knows about one service.
+/// What one pool knows about one service, with all names below it.
 #[derive(Clone, Debug, Default)]
 pub struct Reserve {
+    pub is_task_queue: bool,
     /// The number of answers in the two means: of the latency, and of the share that ended during a shortage.
     samples: u32,
     usual: Duration,
     usual_shortage: f64,
     next_sample_at: Duration,
-    /// The moving average of the latest durations.
-    recent: Duration,
+    /// Until when calls wait for the agent's first reply; zero once it has come.
+    agent_due: Option<Duration>,
     /// Whether the latest call was slow and got no answer.
     has_hung: bool,
-    /// Until when even the service's only call does not get the last worker.
+    is_fan_out: bool,
+    /// The `prompt_at` of the last two names that answered in time, the latest first.
+    prompt_at: [Option<Duration>; 2],
+    shortage: Option<Shortage>,
+}
+
+/// What one pool knows about one name.
+#[derive(Clone, Debug, Default)]
+pub struct Endpoint {
+    /// The moving average of the latest durations.
+    recent: Duration,
+    /// When it last answered in time.
+    prompt_at: Option<Duration>,
+    /// Until when it counts as having a call in flight, because it has been slow.
     suspect_until: Duration,
-    /// Whether the larger share applies, because the service answers in time during a shortage.
+    /// Whether the larger share applies, because it answers in time during a shortage.
     is_extended: bool,
     shortage: Option<Shortage>,
 }
@@ -86,6 +108,12 @@ pub struct Reserve {
 struct Shortage {
     since: Duration,
     last_sent: Duration,
+}
+
+/// Returns the service of a name.
+#[must_use]
+pub fn service_of(name: &str) -> &str {
+    name.split_once('/').map_or(name, |(service, _)| service)
 }
 
 impl Usage {
@@ -101,23 +129,82 @@ impl Usage {
     fn has_extended_room(self) -> bool {
         self.spare() >= 2 && self.own <= EXTENDED_SHARE * self.spare()
     }
+
+    fn alone(self) -> Self {
+        Self { total: self.own, ..self }
+    }
+
+    fn with_one_more(self) -> Self {
+        Self { total: self.total + 1, own: self.own + 1, ..self }
+    }
+}
+
+impl Learned {
+    /// Limits a client's values to those that a pool can learn.
+    #[must_use]
+    pub fn bounded(self) -> Self {
+        Self {
+            samples: self.samples.min(SAMPLES_MAX),
+            latency_us: self.latency_us.min(u32::MAX.into()),
+            shortage_ppm: self.shortage_ppm.min(MILLION as u32),
+        }
+    }
+}
+
+impl Shortage {
+    fn probe_due(self, patience: Duration) -> Duration {
+        self.last_sent + self.last_sent.saturating_sub(self.since).max(patience * 2)
+    }
 }
 
 impl Reserve {
-    /// Decides a call. While `max(own, 1) <= 3 * spare`, it allows the call and changes nothing, so a caller may skip it.
-    pub fn admit(&mut self, now: Duration, mut usage: Usage) -> Admission {
-        usage.own = usage.own.max((now < self.suspect_until).into());
-        let may_fill = !self.has_hung && (self.samples == 0 || self.usual_shortage > USUALLY);
-        if usage.has_room() || may_fill || self.is_extended && usage.has_extended_room() {
+    /// Returns what the agent keeps for later processes.
+    #[must_use]
+    pub fn learned(&self) -> Learned {
+        let shortage_ppm = (self.usual_shortage * MILLION).round() as u32;
+        Learned { samples: self.samples, latency_us: micros(self.usual), shortage_ppm }
+    }
+
+    /// Takes what the agent knows, if this is its first reply and it knows more.
+    pub fn adopt(&mut self, learned: Learned) {
+        if self.agent_due.replace(Duration::ZERO) != Some(Duration::ZERO) && learned.samples > self.samples {
+            (self.samples, self.usual) = (learned.samples.min(SAMPLES_MAX), Duration::from_micros(learned.latency_us));
+            self.usual_shortage = f64::from(learned.shortage_ppm) / MILLION;
+        }
+    }
+
+    /// Returns until when a call waits for that reply. This comes before [`Reserve::admit`], in any mode. A new process
+    /// would otherwise give all its workers to the requests that have queued up for it.
+    pub fn awaits_agent(&mut self, now: Duration, usage: Usage) -> Option<Duration> {
+        let is_needed = self.samples == 0 && !usage.has_room();
+        is_needed.then(|| *self.agent_due.get_or_insert(now + AGENT_WAIT)).filter(|due| now < *due)
+    }
+
+    /// Decides a call. A caller may skip this while the pool, with that call, is at most half full.
+    pub fn admit(&mut self, endpoint: &mut Endpoint, now: Duration, mut usage: Usage) -> Admission {
+        self.is_fan_out =
+            usage.own + usage.own_waiting >= usage.workers || self.is_fan_out && !usage.alone().has_room();
+        if usage.total + usage.waiting >= usage.workers {
+            usage = usage.alone();
+        }
+        let is_suspect = now < endpoint.suspect_until;
+        let is_busy = usage.endpoint > 0 || usage.own > 0 && is_suspect;
+        usage.own = usage.own.max(is_suspect.into());
+        let strict = if is_busy && self.leaves_one(endpoint, now) { usage.with_one_more() } else { usage };
+        let may_extend = endpoint.is_extended || !is_busy;
+        if strict.has_room() || self.may_fill(endpoint) || may_extend && strict.has_extended_room() {
             return Admission::Allow;
         }
-        let patience = (self.usual * PATIENCE_FACTOR).max(PATIENCE_MIN);
-        let Shortage { since, last_sent } = *self.shortage.get_or_insert(Shortage { since: now, last_sent: now });
-        if now < since + patience {
-            return Admission::WaitUntil(since + patience);
+        let new = Shortage { since: now, last_sent: now };
+        let own = *endpoint.shortage.get_or_insert(new);
+        let shared = if usage.has_room() { own } else { *self.shortage.get_or_insert(new) };
+        let patience = self.patience();
+        let deadline = own.since.min(shared.since) + patience;
+        if now < deadline {
+            return Admission::WaitUntil(deadline);
         }
-        self.is_extended = false;
-        if usage.has_extended_room() && now >= last_sent + last_sent.saturating_sub(since).max(patience * 2) {
+        endpoint.is_extended = false;
+        if strict.has_extended_room() && now >= own.probe_due(patience).max(shared.probe_due(patience)) {
             return Admission::Allow;
         }
         self.next_sample_at = now + LEARNING_PAUSE;
@@ -125,31 +212,67 @@ impl Reserve {
     }
 
     /// Records that the breaker has allowed the call too. It matters only during a shortage.
-    pub fn record_sent(&mut self, now: Duration) {
-        if let Some(shortage) = &mut self.shortage {
-            shortage.last_sent = now;
+    pub fn record_sent(&mut self, endpoint: &mut Endpoint, now: Duration) {
+        self.shortage.iter_mut().chain(&mut endpoint.shortage).for_each(|shortage| shortage.last_sent = now);
+    }
+
+    /// Records the end of a call.
+    pub fn record_end(&mut self, endpoint: &mut Endpoint, now: Duration, usage: Usage, ending: Ending, took: Duration) {
+        self.is_fan_out &= !usage.alone().has_room();
+        let (is_answer, is_short) = (ending == Ending::Answer, self.shortage.is_some() || !usage.has_room());
+        let fills_pool = is_short && !self.is_fan_out;
+        if is_answer && self.samples < FIRST_SAMPLES && self.next_sample_at <= now + SAMPLE_EVERY {
+            self.learn(now, took, fills_pool);
+        }
+        let slow = self.slow();
+        endpoint.recent = (endpoint.recent * 7 + took.min(slow * 4)) / 8;
+        self.has_hung = !is_answer && took > slow;
+        let is_excused = self.is_task_queue && is_answer;
+        let is_slow = !is_excused && (self.has_hung || endpoint.recent > slow);
+        if is_answer && now >= self.next_sample_at && !(is_slow && is_short) {
+            self.learn(now, took.min(slow), fills_pool);
+        }
+        endpoint.suspect_until = if is_slow { now + took } else { Duration::ZERO };
+        if is_excused || !is_slow && took <= slow {
+            endpoint.is_extended = is_short || endpoint.shortage.is_some();
+            (self.shortage, endpoint.shortage) = (None, None);
+            (self.prompt_at, endpoint.prompt_at) = ([Some(now), self.sibling_prompt_at(endpoint)], Some(now));
+        } else if is_slow && self.prompt_at.contains(&endpoint.prompt_at) {
+            self.prompt_at = [self.sibling_prompt_at(endpoint), None];
         }
     }
 
-    /// Records the end of a call. Returns whether the service responds in time.
-    pub fn record_end(&mut self, now: Duration, usage: Usage, ending: Ending, took: Duration) -> bool {
-        let is_short = self.shortage.is_some() || !usage.has_room();
-        let is_new = self.samples < FIRST_SAMPLES && self.next_sample_at <= now + SAMPLE_EVERY;
-        if ending == Ending::Answer && is_new {
-            self.learn(now, took, is_short);
-        }
-        let slow = (self.usual * SLOW_FACTOR).max(SLOW_MIN);
-        self.recent = (self.recent * 7 + took.min(slow * 4)) / 8;
-        self.has_hung = ending == Ending::Error && took > slow;
-        let is_in_time = !self.has_hung && self.recent <= slow;
-        if ending == Ending::Answer && now >= self.next_sample_at && (is_in_time || !is_short) {
-            self.learn(now, took.min(slow), is_short);
-        }
-        self.suspect_until = if is_in_time { Duration::ZERO } else { now + took };
-        if is_in_time {
-            (self.shortage, self.is_extended) = (None, is_short);
-        }
-        is_in_time
+    /// Whether the rule is lifted for a name.
+    #[must_use]
+    pub fn may_fill(&self, endpoint: &Endpoint) -> bool {
+        let has_backlog = self.is_task_queue && endpoint.is_extended;
+        !self.has_hung && (self.samples == 0 || self.usual_shortage > USUALLY || self.is_fan_out || has_backlog)
+    }
+
+    /// Whether calls to a name have just been rejected, and it has not answered in time since.
+    #[must_use]
+    pub fn is_rejecting(&self, endpoint: &Endpoint, now: Duration) -> bool {
+        endpoint.shortage.is_some() && self.next_sample_at > now + SAMPLE_EVERY
+    }
+
+    /// How long calls wait for an answer in time.
+    #[must_use]
+    pub fn patience(&self) -> Duration {
+        (self.usual * PATIENCE_FACTOR).max(if self.is_task_queue { TASK_PATIENCE } else { PATIENCE_MIN })
+    }
+
+    fn slow(&self) -> Duration {
+        (self.usual * SLOW_FACTOR).max(SLOW_MIN)
+    }
+
+    fn leaves_one(&self, endpoint: &Endpoint, now: Duration) -> bool {
+        let is_within = |then: Option<Duration>, period| then.is_some_and(|then| now < then + period);
+        let is_answering = endpoint.is_extended && is_within(endpoint.prompt_at, self.slow());
+        !is_answering && is_within(self.sibling_prompt_at(endpoint), PROMPT_FOR)
+    }
+
+    fn sibling_prompt_at(&self, endpoint: &Endpoint) -> Option<Duration> {
+        self.prompt_at[usize::from(self.prompt_at[0] == endpoint.prompt_at)]
     }
 
     fn learn(&mut self, now: Duration, took: Duration, is_short: bool) {
@@ -171,6 +294,14 @@ const USUALLY: f64 = 1.0 / 3.0;
 const PATIENCE_MIN: Duration = Duration::from_millis(750);
 const PATIENCE_FACTOR: u32 = 4;
 
+/// A rejected task is often lost, and nobody waits for the others.
+const TASK_PATIENCE: Duration = Duration::from_secs(10);
+
+/// As long as a call waits for a silent agent.
+const AGENT_WAIT: Duration = Duration::from_millis(250);
+
+const PROMPT_FOR: Duration = Duration::from_secs(60);
+
 /// A busy caller adds tens of milliseconds by itself.
 const SLOW_MIN: Duration = Duration::from_millis(100);
 const SLOW_FACTOR: u32 = 3;
@@ -178,10 +309,12 @@ const SLOW_FACTOR: u32 = 3;
 /// The means cover at least five minutes at any rate of calls.
 const SAMPLE_EVERY: Duration = Duration::from_millis(100);
 const SAMPLES_MAX: u32 = 3_000;
-const FIRST_SAMPLES: u32 = 20;
+pub const FIRST_SAMPLES: u32 = 20;
 
 /// A slowdown that causes rejections never becomes usual.
 const LEARNING_PAUSE: Duration = Duration::from_secs(10);
+
+const MILLION: f64 = 1e6;
 
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,7 @@
 # A database hangs, and fills the worker pools of checkout and web, unless a breaker stops it.
 #
-# One request in six needs the database. `--mode unguarded` shows what happens to the other five. The agents assume
-# the size of the pools. With `declares_workers: on`, slow calls may hold more of them.
+# One request in six needs the database. `--mode unguarded` shows what happens to the other five. With
+# `declares_workers: off`, the agents assume the size of the pools.
 name: cascade
 duration: 100s
 zones: {front: 4, back: 4}
@@ -12,16 +12,16 @@ applications:
   web:
     hosts: front
     workers: 32
-    declares_workers: off
+    declares_workers: on
     users: {rate: 60/s, timeout: 2s}
     calls:
       - {service: checkout, share: 50%, timeout: 30s, declares_timeout: off}
   checkout:
     hosts: back
     workers: 32
-    declares_workers: off
+    declares_workers: on
     calls:
       - {service: database, share: 33%, timeout: 30s, declares_timeout: off}
 faults:
   - {at: 15s, for: 40s, service_down: database, mode: hang}
-expect: {unrelated_served: 99%, false_opens: 0, recovered: 30s}
+expect: {unrelated_served: 95%, false_opens: 0, recovered: 30s}

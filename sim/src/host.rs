@@ -294,10 +294,13 @@ impl Host {
         let seed = self.lock().rng.random();
         let (client, link) =
             Client::unspawned(self.connector(APPLICATION_USER), &Options { seed, ..Options::default() });
-        // The applications keep their own reserves, so the client's default size only tells the agent not to assume one.
+        // The applications keep their own reserves, so the client's large size only tells the agent not to assume one.
         let declared = self.around.world.declared_pools(self.number);
-        let client =
-            if declared.is_empty() || declared.contains(&false) { client.with_unknown_workers() } else { client };
+        let client = if declared.is_empty() || declared.contains(&false) {
+            client.with_unknown_workers()
+        } else {
+            client.with_workers(u32::MAX)
+        };
         // The agent first: it must be there before it is asked.
         tokio::select! {
             biased;

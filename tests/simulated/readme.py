@@ -28,13 +28,6 @@ ROWS = {
     "an overloaded service's possible goodput": ("brownout", 10, "brownout_goodput"),
 }
 
-# The lower end of the range in the first row. With known pools, more calls get stuck below. Those of web then fill its
-# share for checkout, but not its reserve.
-KNOWN_POOLS = (
-    " --set applications.web.declares_workers=on --set applications.checkout.declares_workers=on"
-    " --set expect.unrelated_served=75%"
-)
-
 
 @dataclass(frozen=True)
 class Figure:
@@ -65,7 +58,5 @@ def figures(readme: str) -> Iterator[Figure]:
     for row, *cells in table[1:]:
         scenario, last_seed, metric = ROWS[row]
         for (column, mode), cell in zip(COLUMNS.items(), cells, strict=True):
-            numbers = cell.removesuffix(" %").split(" to ")
-            for number, options in zip(numbers, [KNOWN_POOLS, ""][-len(numbers) :], strict=True):
-                runs = seeds(scenario + mode + options, last_seed)
-                yield Figure(f"{row}, {column}", number, cell.endswith("%"), metric, runs)
+            runs = seeds(scenario + mode, last_seed)
+            yield Figure(f"{row}, {column}", cell.removesuffix(" %"), cell.endswith("%"), metric, runs)

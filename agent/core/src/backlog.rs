@@ -11,6 +11,7 @@ mod pool;
 mod queue;
 mod relapse;
 mod throttling;
+mod waiting;
 
 use std::time::Duration;
 
@@ -26,12 +27,13 @@ use ages::{Ages, count, since};
 use limit::{Limit, Pile};
 use long_calls::LongCalls;
 use pool::Pool;
-pub use pool::{PoolUpdate, PoolUse};
+pub use pool::{CallSource, PoolUpdate, PoolUse};
 use queue::Delay;
 pub use queue::RUN as QUEUE_RUN;
 use relapse::PastHang;
 pub use throttling::SHARE_MIN as THROTTLED_MIN;
 use throttling::Throttling;
+use waiting::Waiting;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Backlog {
@@ -40,6 +42,7 @@ pub struct Backlog {
     baseline: Baseline,
     long: LongCalls,
     pool: Pool,
+    waiting: Waiting,
     /// Calls that have ended according to a client's counts. They stay in `ages` until their durations follow.
     undated: u64,
     answered_at: Option<MonoTime>,
@@ -95,8 +98,7 @@ pub struct OverduePeers {
 pub struct InFlightChange {
     pub began: u32,
     pub ended: u32,
-    /// Whether the source knows the size of its pool.
-    pub knows_pool: bool,
+    pub source: CallSource,
 }
 
 impl Circumstances {
@@ -143,12 +145,19 @@ impl Backlog {
         self.activity.record(now, 1);
     }
 
+    /// Records that a call was told to wait, which is no new demand.
+    pub fn record_wait(&mut self, now: MonoTime) {
+        self.activity.record(now, 0);
+    }
+
     /// Records a client's counts.
     pub fn track(&mut self, now: MonoTime, change: InFlightChange, child: u32) {
         if change.began > 0 || change.ended > 0 {
             self.end_undated();
         }
-        self.record_source(now, change.knows_pool || change.began == 0);
+        if change.began > 0 {
+            self.record_source(now, change.source);
+        }
         self.begin(now, change.began, child);
         self.undated += u64::from(change.ended);
     }
@@ -226,7 +235,10 @@ impl Backlog {
                 (self.answered_at, self.children) = (Some(now), self.children.map(|_| [0; 3]));
                 self.answered_run += on_time;
                 match took.filter(|_| is_late) {
-                    Some(took) => self.record_late_answer(now.before(took)),
+                    Some(took) => {
+                        self.record_late_answer(now.before(took));
+                        self.explain_overdue(now, took);
+                    }
                     None => self.answered_in_time_at = now,
                 }
                 Throttling::record(&mut self.throttling, now, calls, outcome == Outcome::Throttled);

@@ -33,6 +33,7 @@ use super::digest::{Alert, FailureDigest, PeerReport};
 use super::name::{HostId, ServiceName};
 use super::outcome::{Call, Outcome};
 use super::policy::Rate;
+use super::reason::Reason;
 use super::registry::{Answer, Ask, Effects, PERMITS_MAX, Registry, Settings};
 use super::services::permits::PermitId;
 use super::services::users::Caller;
@@ -186,7 +187,9 @@ impl Drill {
         }
         let permit = match self.registry.acquire(context, ask) {
             Ok(Answer::Rejected(rejected)) => {
-                self.count_rejections(context.now, 1);
+                if rejected.refusal.reason != Reason::PoolWait {
+                    self.count_rejections(context.now, 1);
+                }
                 return Injected::Refused(rejected);
             }
             Ok(Answer::Granted(granted)) => Some(granted.permit),

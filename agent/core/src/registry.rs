@@ -19,6 +19,7 @@ mod unused;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::backlog::CallSource;
 use super::breaker::Admission;
 use super::breaker::notice::{HostNotice, Notice};
 use super::cluster::peers::Peers;
@@ -85,8 +86,7 @@ pub struct Ask<'a> {
     pub timeout: Option<Duration>,
     /// Whether the client has already selected this call by the published share.
     pub is_picked: bool,
-    /// Whether the client knows the size of its worker pool.
-    pub knows_pool: bool,
+    pub source: CallSource,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -78,7 +78,7 @@ impl Driver {
             self.record_rejections(now, asker, service, *rejected, RejectedBy::Client);
             if let Some(view) = self.engine.services().view(service) {
                 let mut change = self.in_flight.report(connection, &view.name, *granted, *in_flight);
-                change.knows_pool = self.workers.get(connection, service).is_some();
+                change.source = self.workers.source(connection, service);
                 let caller = self.uid(connection).map_or(Caller::Unnumbered, Caller::User);
                 let (registry, mut context) = self.engine.context_for(now, caller);
                 registry.track_in_flight(&mut context, service, change);

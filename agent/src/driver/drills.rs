@@ -12,6 +12,7 @@ use super::{Asker, Driver};
 use crate::config::Drills as Allowed;
 use crate::core::drill::{Drill, DrillCounts, DrillEffect, Injected, LocalHost, is_alias};
 use crate::core::name::ServiceName;
+use crate::core::reason::Reason;
 use crate::core::registry::Ask;
 use crate::core::services::Context;
 use crate::core::services::permits::{Holder, PermitId};
@@ -99,7 +100,7 @@ impl Driver {
             holder,
             timeout: timeout_us.map(Duration::from_micros),
             is_picked: false,
-            knows_pool: asker.connection.is_some_and(|connection| self.workers.get(connection, service).is_some()),
+            source: asker.connection.map(|connection| self.workers.source(connection, service)).unwrap_or_default(),
         };
         let can_wait = version.is_some_and(|version| version >= DELAYED_SINCE);
         let permit = PermitId::from_u64(id);
@@ -107,6 +108,10 @@ impl Driver {
         let (wait, answer) = match drill.meet(&mut context, ask, can_wait, permit) {
             Injected::Goes(wait) => (wait, Ok(granted)),
             Injected::Fails(wait) => (wait, Err(convert::failed(service))),
+            Injected::Refused(rejected) if rejected.refusal.reason == Reason::PoolWait => {
+                registry.withdraw(&mut context, permit);
+                return Response::Rejected(answers::rejection(now, drill.registry.services(), &rejected));
+            }
             Injected::Refused(rejected) => {
                 (Duration::ZERO, Err(convert::refused(answers::rejection(now, drill.registry.services(), &rejected))))
             }

@@ -7,7 +7,7 @@ pub(super) mod waiting;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use crate::core::backlog::InFlightChange;
+use crate::core::backlog::{CallSource, InFlightChange};
 use crate::core::name::ServiceName;
 use crate::mail::ConnectionId;
 
@@ -32,7 +32,7 @@ impl InFlight {
         let (before, after) = self.update(connection, service, calls);
         // After a reconnect, calls are in flight whose start was never reported.
         let began = granted.min(u32::MAX - before).max(after.saturating_sub(before));
-        InFlightChange { began, ended: before + began - after, knows_pool: false }
+        InFlightChange { began, ended: before + began - after, source: CallSource::default() }
     }
 
     /// Sets a connection's count for a service, unless the table is full. Returns the counts before and after.

@@ -11,7 +11,7 @@ use super::convert::answers;
 use super::rejections::RejectedBy;
 use super::{Asker, Driver};
 use crate::config::Naming;
-use crate::core::backlog::InFlightChange;
+use crate::core::backlog::{CallSource, InFlightChange};
 use crate::core::name::ServiceName;
 use crate::core::outage::Failures;
 use crate::core::outcome::Call;
@@ -146,7 +146,7 @@ impl Breakers for Driver {
             registry.track_in_flight(
                 &mut context,
                 service,
-                InFlightChange { began: after - before, ended: 0, knows_pool: false },
+                InFlightChange { began: after - before, ended: 0, source: CallSource::default() },
             );
         }
     }

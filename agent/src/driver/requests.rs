@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use breaker_client::wire::{
-    BATCH_MAX, BatchEntry, Delayed, Failure, FailureCode, Hold, Pick, REPEAT_MAX, Receipt, Request, RequestFrame,
-    Response, ResponseFrame, SUCCESSES_MAX, Verdict,
+    BATCH_MAX, BatchEntry, Failure, FailureCode, Hold, Pick, REPEAT_MAX, Receipt, Request, RequestFrame, Response,
+    ResponseFrame, SUCCESSES_MAX, Verdict,
 };
 
 use super::acknowledgements::Change;
@@ -13,11 +13,13 @@ use super::events::EventFilter;
 use super::queries::Selection;
 use super::rejections::RejectedBy;
 use super::reload::ReplyTo;
+use super::workers::fate;
 use super::{Asker, Driver, Watcher};
 use crate::core::calls::answer_times::BURST;
 use crate::core::name::levels;
 use crate::core::outage::Failures;
 use crate::core::outcome::{Call, Outcome};
+use crate::core::reason::Reason;
 use crate::core::registry::{Answer, Ask, ReportFate};
 use crate::core::services::permits::{Holder, PermitId};
 use crate::core::services::users::Caller;
@@ -118,15 +120,16 @@ impl Driver {
             Hold::Connection => Holder::Connection(asker.connection()?.0),
             Hold::Detached => Holder::User(asker.uid.ok_or_else(nobody)?),
         };
-        let pool = asker.connection.filter(|_| hold == Hold::Connection).and_then(|of| self.workers.get(of, service));
-        let member = pool.and_then(|pool| pool.member);
+        let connection = asker.connection.filter(|_| hold == Hold::Connection);
+        let member = connection.and_then(|of| self.workers.get(of, service)?.member);
         let worker = match member.map_or(Ok(false), |member| self.reserve_worker(now, asker, member, service)) {
             Ok(takes_worker) => member.filter(|_| takes_worker),
             Err(rejection) => return Ok(Response::Rejected(*rejection)),
         };
-        let (is_picked, knows_pool) = (pick == Pick::Client, pool.is_some());
+        let (is_picked, source) =
+            (pick == Pick::Client, connection.map(|of| self.workers.source(of, service)).unwrap_or_default());
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
-        let answer = registry.acquire(&mut context, Ask { service, holder, timeout, is_picked, knows_pool });
+        let answer = registry.acquire(&mut context, Ask { service, holder, timeout, is_picked, source });
         let response = match answer {
             Ok(Answer::Granted(granted)) => {
                 self.engine.counters.calls_granted.one();
@@ -137,7 +140,9 @@ impl Driver {
             }
             Ok(Answer::Rejected(rejected)) => {
                 let by = RejectedBy::Rule(&rejected.service, &rejected.refusal.reason);
-                self.record_rejections(now, asker, service, 1, by);
+                if rejected.refusal.reason != Reason::PoolWait {
+                    self.record_rejections(now, asker, service, 1, by);
+                }
                 Response::Rejected(answers::rejection(now, self.engine.services(), &rejected))
             }
             Ok(Answer::Untracked) => {
@@ -151,10 +156,8 @@ impl Driver {
         };
         // Only a permit that reaches the client takes a worker. Nobody reports one that a drill has revoked.
         let response = self.intercept(now, asker, service, response);
-        if let Response::Granted(permit) | Response::Delayed(Delayed { answer: Ok(permit), .. }) = &response
-            && let Some((member, id)) = worker.zip(permit.id)
-        {
-            self.workers.shared.begin(now, member, service, id);
+        if let Some(member) = worker {
+            self.workers.shared.settle(now, member, service, fate(&response));
         }
         Ok(response)
     }

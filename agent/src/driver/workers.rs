@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use breaker_client::reserve::Admission;
-use breaker_client::wire::Rejection;
-use breaker_client::wire::workers::{Limits, PoolReport, ReserveMode};
+use breaker_client::reserve::{Admission, FIRST_SAMPLES, service_of};
+use breaker_client::wire::workers::{Learned, Limits, PoolReport, ReserveMode};
+use breaker_client::wire::{Delayed, Rejection, Response};
 
+use super::convert::encoding::micros;
 use super::convert::{answers, drills};
 use super::rejections::RejectedBy;
 use super::{Asker, Driver};
@@ -16,7 +17,7 @@ use crate::core::reason::Reason;
 use crate::core::services::{Rejected, SlotId};
 use crate::core::time::MonoTime;
 use crate::mail::ConnectionId;
-use crate::workers::Member;
+use crate::workers::{Fate, Member};
 
 impl Driver {
     /// Returns `None` if the service cannot be tracked.
@@ -29,9 +30,18 @@ impl Driver {
         if let Some(update) = self.workers.record(now, connection, asker.uid, &report) {
             self.update_pool(now, asker, slot, update);
         }
-        let services = self.engine.services();
+        let usual = self.usual_for_new_pool(asker, &report.service).unwrap_or_default();
+        let learned = self.workers.exchange_learned(now, connection, asker.uid, &report, usual);
+        let (services, learned) = (self.engine.services(), report.details.map(|_| learned));
         let max_concurrent = services.path(slot).max_concurrent(services).unwrap_or(0).try_into().unwrap_or(u32::MAX);
-        Some(Limits { service: report.service, mode: self.reserve_mode(slot), max_concurrent })
+        Some(Limits { service: report.service, mode: self.reserve_mode(slot), max_concurrent, learned })
+    }
+
+    /// Returns the user's baseline for the whole service, or the one from before a restart of the agent.
+    fn usual_for_new_pool(&self, asker: Asker<'_>, name: &str) -> Option<Learned> {
+        let backlogs = &self.engine.services().view(service_of(name))?.backlogs;
+        let means = [false, true].map(|level| Some(backlogs.get(asker.caller(), level)?.baseline().usual()?.mean));
+        Some(Learned { samples: FIRST_SAMPLES, latency_us: micros(means[0].max(means[1])?), shortage_ppm: 0 })
     }
 
     /// Decides a call of a shared pool. Returns whether it takes a worker.
@@ -49,7 +59,7 @@ impl Driver {
             (Admission::Reject, mode @ (ReserveMode::Enforce | ReserveMode::Shadow)) => {
                 let (full, is_enforced) = (self.workers.mark_full(member, service), mode == ReserveMode::Enforce);
                 let (rejected, would_reject) = (is_enforced.into(), (!is_enforced).into());
-                let update = PoolUpdate { is_new: false, usage: full, is_full: true, rejected, would_reject };
+                let update = PoolUpdate { usage: full, is_full: true, rejected, would_reject, ..PoolUpdate::default() };
                 self.update_pool(now, asker, slot, update);
                 if !is_enforced {
                     return Ok(true);
@@ -99,6 +109,18 @@ impl Driver {
             service if service.is_shadowed() => ReserveMode::Shadow,
             _ => ReserveMode::Enforce,
         }
+    }
+}
+
+pub(super) fn fate(response: &Response) -> Fate {
+    match response {
+        Response::Granted(permit) | Response::Delayed(Delayed { answer: Ok(permit), .. }) => {
+            permit.id.map_or(Fate::Rejected, Fate::Permit)
+        }
+        Response::Rejected(rejection) if rejection.reason.code == Reason::PoolWait.code() => {
+            Fate::Wait(Duration::from_millis(rejection.retry_after_ms.unwrap_or_default()))
+        }
+        _ => Fate::Rejected,
     }
 }
 

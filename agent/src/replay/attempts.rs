@@ -29,13 +29,8 @@ impl Replay<'_> {
         }
         let answer = instance.and_then(|instance| {
             let name = format!("{}/{instance}", self.service);
-            let ask = Ask {
-                service: &name,
-                holder: Holder::User(0),
-                timeout: None,
-                is_picked: false,
-                knows_pool: self.knows_pool,
-            };
+            let ask =
+                Ask { service: &name, holder: Holder::User(0), timeout: None, is_picked: false, source: self.source };
             self.with_context(|registry, context| registry.acquire(context, ask).ok())
         });
         match answer {

@@ -43,7 +43,7 @@ impl<'a> Replay<'a> {
 
     /// Takes a library's report on its worker pool, which also shows that the caller is running.
     pub(crate) fn update_pool(&mut self, now: MonoTime, update: PoolUpdate) {
-        (self.now, self.knows_pool) = (now, true);
+        (self.now, self.source.knows_pool) = (now, true);
         let service = self.service.clone();
         self.with_context(|registry, context| {
             registry.track_in_flight(context, service.as_str(), InFlightChange::default());

@@ -7,7 +7,7 @@ use std::fmt::{Display, Write};
 use std::str::{FromStr, Split};
 use std::time::Duration;
 
-use breaker_client::wire::workers::{Limits, PoolReport};
+use breaker_client::wire::workers::{Learned, Limits, PoolDetails, PoolReport};
 use breaker_client::wire::{
     CLASSES_MAX, CallReport, FallbackRule, Origin, Outcome, Purpose, Rejection, Retry, SUCCESSES_MAX,
 };
@@ -55,6 +55,7 @@ pub fn parse(line: &str) -> Option<LineRequest> {
             held: fields.count()?,
             rejected: fields.count()?,
             would_reject: fields.count()?,
+            details: fields.learned().map(|learned| PoolDetails { learned, ..PoolDetails::default() }),
         }),
         "claim" => LineRequest::Claim { service, application: fields.text().to_owned() },
         "sync" => LineRequest::Sync,
@@ -80,6 +81,11 @@ impl<'l> Fields<'l> {
 
     fn count(&mut self) -> Option<u32> {
         Some(self.optional::<u64>().ok()?.unwrap_or(0).try_into().unwrap_or(u32::MAX).min(64 * SUCCESSES_MAX))
+    }
+
+    fn learned(&mut self) -> Option<Learned> {
+        let (samples, latency_us) = (self.text().parse().ok()?, self.text().parse().ok()?);
+        Some(Learned { samples, latency_us, shortage_ppm: self.text().parse().ok()? })
     }
 
     /// A ticket that cannot be read is from another release, and counts as none.
@@ -128,8 +134,12 @@ pub fn write(reply: &LineReply, out: &mut String) {
         LineReply::Granted { wait_us, terms } => line.verb("granted").field(wait_us).terms(terms),
         LineReply::Rejected { wait_us, rejection } => line.verb("rejected").field(wait_us).rejection(rejection),
         LineReply::Error(failure) => line.verb("error").text(&failure.text),
-        LineReply::Limits(Limits { service, mode, max_concurrent }) => {
-            line.verb("limits").field(service).field(word(mode)).field(max_concurrent)
+        LineReply::Limits(Limits { service, mode, max_concurrent, learned }) => {
+            line.verb("limits").field(service).field(word(mode)).field(max_concurrent);
+            match learned {
+                Some(of) => line.field(of.samples).field(of.latency_us).field(of.shortage_ppm),
+                None => &mut line,
+            }
         }
         LineReply::Synced => line.verb("synced"),
         LineReply::Heartbeat => line.verb("heartbeat").field(REVISION),

@@ -1,10 +1,14 @@
-//! Counts the calls of pools that span several processes, and applies the libraries' rule to them.
+//! Routes the calls of each process to the pool that it shares with others.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use breaker_client::reserve::{Admission, Ending, Reserve, Usage};
+use breaker_client::reserve::Admission;
+use breaker_client::wire::workers::{Learned, WorkerNote};
 
+use super::memory::SERVICES_MAX;
+use super::pool::{Shape, SharedPool};
+use super::requests::{HeldCall, RequestId};
 use crate::core::outcome::Outcome;
 use crate::core::time::MonoTime;
 use crate::mail::ConnectionId;
@@ -12,9 +16,8 @@ use crate::mail::ConnectionId;
 #[derive(Debug, Default)]
 pub(crate) struct SharedPools {
     pools: BTreeMap<Group, SharedPool>,
-    /// The calls that hold a worker, by their permits.
-    calls: BTreeMap<ConnectionId, BTreeMap<u64, HeldCall>>,
-    /// The number of services in all pools.
+    processes: BTreeMap<ConnectionId, Process>,
+    /// The number of names in all pools.
     len: usize,
 }
 
@@ -29,103 +32,112 @@ pub(crate) struct Group {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Member {
     pub(crate) group: Group,
-    pub(crate) connection: ConnectionId,
-    pub(crate) workers: u32,
-    pub(crate) threads: u32,
+    pub(super) connection: ConnectionId,
+    pub(super) shape: Shape,
+}
+
+/// What has become of a call that the pool allowed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Fate {
+    Permit(u64),
+    /// It asks again after this time.
+    Wait(Duration),
+    Rejected,
 }
 
 #[derive(Debug, Default)]
-struct SharedPool {
-    total: u32,
-    services: BTreeMap<String, ServiceUse>,
-}
-
-#[derive(Debug, Default)]
-struct ServiceUse {
-    held: u32,
-    reserve: Reserve,
-    last_used: MonoTime,
-}
-
-#[derive(Debug)]
-struct HeldCall {
-    member: Member,
-    service: String,
-    began: MonoTime,
+struct Process {
+    /// The request and depth of its next call. Without a note, each call is a request of its own.
+    noted: Option<(u64, u32)>,
+    sent: u64,
+    /// The counted calls, by their permits.
+    calls: BTreeMap<u64, (Member, RequestId)>,
 }
 
 impl SharedPools {
-    /// Returns `None` if the call is not counted: the workers of its process are all taken already, or the table is full.
-    pub(crate) fn admit(&mut self, now: MonoTime, member: Member, service: &str) -> Option<Admission> {
-        if self.calls.get(&member.connection).is_some_and(|calls| calls.len() >= member.threads as usize) {
-            return None;
+    /// Adds a name to a pool, unless the table is full. Returns what the pool knows of its service.
+    pub(super) fn report(&mut self, now: MonoTime, member: Member, name: &str, known: Learned) -> Learned {
+        let is_new = !self.pools.get(&member.group).is_some_and(|pool| pool.knows(name));
+        if is_new && self.len >= SERVICES_MAX {
+            return known;
         }
-        if self.len < SERVICES_MAX && self.get_mut(member.group, service).is_none() {
-            self.pools.entry(member.group).or_default().services.insert(service.to_owned(), ServiceUse::default());
-            self.len += 1;
-        }
-        let (total, of) = self.get_mut(member.group, service)?;
-        of.last_used = now;
-        Some(of.reserve.admit(clock(now), Usage { workers: member.workers, total: *total, own: of.held }))
+        self.len += usize::from(is_new);
+        self.pools.entry(member.group).or_default().report(now, member.shape.kind, name, known)
     }
 
-    pub(crate) fn begin(&mut self, now: MonoTime, member: Member, service: &str, permit: u64) {
-        let Some((total, of)) = self.get_mut(member.group, service) else { return };
-        (*total, of.held) = (*total + 1, of.held + 1);
-        of.reserve.record_sent(clock(now));
-        let call = HeldCall { member, service: service.to_owned(), began: now };
-        self.calls.entry(member.connection).or_default().insert(permit, call);
+    pub(crate) fn note(&mut self, connection: ConnectionId, note: WorkerNote) {
+        let process = self.processes.entry(connection).or_default();
+        match note {
+            WorkerNote::Calls { request, depth } => process.noted = Some((request, depth)),
+            WorkerNote::Ended { request } => {
+                for (_, (member, request)) in process.calls.extract_if(.., |_, (_, of)| of.1 == request) {
+                    self.pools.entry(member.group).and_modify(|pool| pool.requests.update(request, Vec::clear));
+                }
+            }
+        }
+    }
+
+    /// Whether the next call of a process is one that holds no worker.
+    pub(super) fn is_background(&self, connection: ConnectionId) -> bool {
+        self.next_call(connection).0.1 == 0
+    }
+
+    /// Returns `None` if the call is not counted.
+    pub(crate) fn admit(&mut self, now: MonoTime, member: Member, name: &str) -> Option<Admission> {
+        let (request, _) = self.next_call(member.connection);
+        self.pools.get_mut(&member.group).filter(|_| request.1 != 0)?.admit(now, member.shape, request, name)
+    }
+
+    pub(crate) fn settle(&mut self, now: MonoTime, member: Member, name: &str, fate: Fate) {
+        let (request, depth) = self.next_call(member.connection);
+        let Some(pool) = self.pools.get_mut(&member.group) else { return };
+        let call = |permit| HeldCall { permit, name: name.to_owned(), depth, began: now };
+        pool.end_wait(request, name);
+        match fate {
+            Fate::Permit(permit) => {
+                pool.begin(request, call(Some(permit)));
+                let process = self.processes.entry(member.connection).or_default();
+                process.calls.insert(permit, (member, request));
+                process.sent += 1;
+            }
+            Fate::Wait(pause) => pool.begin_wait(request, call(None), pause),
+            Fate::Rejected => {}
+        }
     }
 
     /// Frees the worker of a permit, even if its lease has expired.
     pub(crate) fn end(&mut self, now: MonoTime, connection: ConnectionId, permit: u64, outcome: Outcome) {
-        if let Some(call) = self.calls.get_mut(&connection).and_then(|calls| calls.remove(&permit)) {
-            self.release(now, &call, outcome);
+        if let Some((member, request)) = self.processes.get_mut(&connection).and_then(|of| of.calls.remove(&permit))
+            && let Some(pool) = self.pools.get_mut(&member.group)
+        {
+            pool.end(now, member.shape.workers, request, permit, outcome);
         }
     }
 
-    pub(super) fn held(&self, group: Group, service: &str) -> u32 {
-        self.pools.get(&group).and_then(|pool| pool.services.get(service)).map_or(0, |of| of.held)
+    pub(super) fn held(&self, group: Group, name: &str) -> u32 {
+        self.pools.get(&group).map_or(0, |pool| pool.requests.held(name))
     }
 
     /// A server kills a worker whose request takes too long.
     pub(super) fn disconnect(&mut self, now: MonoTime, connection: ConnectionId) {
-        for call in self.calls.remove(&connection).unwrap_or_default().values() {
-            self.release(now, call, Outcome::Abandoned);
+        while let Some(&permit) = self.processes.get(&connection).and_then(|of| of.calls.keys().next()) {
+            self.end(now, connection, permit, Outcome::Abandoned);
         }
+        self.processes.remove(&connection);
     }
 
     pub(super) fn sweep(&mut self, now: MonoTime) {
+        self.len = 0;
         self.pools.retain(|_, pool| {
-            self.len -=
-                pool.services.extract_if(.., |_, of| of.held == 0 && now.since(of.last_used) > KEPT_FOR).count();
-            !pool.services.is_empty()
+            let names = pool.sweep(now);
+            self.len += names;
+            names > 0
         });
     }
 
-    fn release(&mut self, now: MonoTime, call: &HeldCall, outcome: Outcome) {
-        let Some((total, of)) = self.get_mut(call.member.group, &call.service) else { return };
-        (*total, of.held) = (*total - 1, of.held - 1);
-        let ending = match outcome {
-            Outcome::Cancelled => return,
-            Outcome::Success | Outcome::Ignored => Ending::Answer,
-            Outcome::Failure | Outcome::Timeout | Outcome::Throttled | Outcome::Abandoned => Ending::Error,
-        };
-        let usage = Usage { workers: call.member.workers, total: *total, own: of.held };
-        of.reserve.record_end(clock(now), usage, ending, now.since(call.began));
-    }
-
-    fn get_mut(&mut self, group: Group, service: &str) -> Option<(&mut u32, &mut ServiceUse)> {
-        let SharedPool { total, services } = self.pools.get_mut(&group)?;
-        Some((total, services.get_mut(service)?))
+    fn next_call(&self, connection: ConnectionId) -> (RequestId, u32) {
+        let (request, depth) =
+            self.processes.get(&connection).map_or((1, 0), |of| of.noted.unwrap_or((of.sent + 1, 0)));
+        ((connection, request), depth)
     }
 }
-
-fn clock(now: MonoTime) -> Duration {
-    now.since(MonoTime::START)
-}
-
-const SERVICES_MAX: usize = 50_000;
-
-/// What a pool has learned outlasts its processes, and a quiet night.
-const KEPT_FOR: Duration = Duration::from_secs(86_400);

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
+import weakref
 from collections import OrderedDict
 from time import monotonic
 
 from .names import SERVICES_MAX
-from .pool import Account, lock
-from .reserve import Reserve
+from .pool import Account, ServiceUse, lock
 from .sizes import Size
-from .wire import ENFORCE, OFF, POOL_MARKER, POOLS_SINCE, pack
+from .wire import ENDED_NOTE, ENFORCE, OFF, POOL_DETAILS_SINCE, POOL_MARKER, POOLS_SINCE, pack
 
 
 class Accounts:
@@ -18,6 +18,7 @@ class Accounts:
     def __init__(self, workers: int | None, *, has_local_breaker: bool) -> None:
         self.workers = workers  # The explicit size.
         self.is_agent_old = False  # Whether the last agent did not know pools.
+        self.has_details = True  # Whether it counts requests, and keeps what pools have learned.
         self._is_enforced = workers is not None or has_local_breaker
         self._limits: dict[str, tuple[int, int]] = {}
         self.reset()
@@ -25,6 +26,8 @@ class Accounts:
     def reset(self) -> None:
         """Forgets the calls. A forked child keeps the limits."""
         self._by_path: OrderedDict[str, dict[int, Account]] = OrderedDict()  # Then by the source of the size.
+        self._services: weakref.WeakValueDictionary[tuple[str, int], ServiceUse] = weakref.WeakValueDictionary()
+        self._ended: set[int] = set()  # The requests whose calls have outlasted them, until the agent is told.
         self.active: dict[Account, bool] = {}  # Those that are reported, and whether each was used in this interval.
         self._urgent: set[Account] = set()
         self._due_at = 0.0
@@ -34,6 +37,7 @@ class Accounts:
         """Notes a new connection, which needs all reports."""
         self.orphan_calls()
         self.is_agent_old, self._due_at = version < POOLS_SINCE, 0.0
+        self.has_details = version >= POOL_DETAILS_SINCE
 
     def orphan_calls(self) -> None:
         """Notes that the agent does not count the calls in flight."""
@@ -49,11 +53,21 @@ class Accounts:
         """Returns a service's mode and `max_concurrent`."""
         return self._limits.get(path) or (ENFORCE if self._is_enforced and not self.is_agent_old else OFF, 0)
 
-    def set_limits(self, path: str, mode: int, max_concurrent: int) -> None:
+    def set_limits(self, path: str, mode: int, max_concurrent: int, learned: tuple[int, ...] = (0, 0, 0)) -> None:
         """Takes the agent's reply to a report."""
         with lock[0]:
             if path in self._by_path:
                 self._limits[path] = (mode, max_concurrent)
+                for account in tuple(self._by_path[path].values()):
+                    account.service.learned_by_agent = learned
+                    account.reserve.adopt(*learned)
+                    account.pool.hand_over()
+
+    def note_ended(self, request: int) -> None:
+        """Has the agent told that the calls of a request hold no worker any more."""
+        with lock[0]:
+            if self.has_details and len(self._ended) < ENDED_MAX:
+                self._ended.add(request)
 
     def account(self, path: str, size: Size) -> Account:
         """Returns a service's account in a pool. This needs `lock`."""
@@ -63,7 +77,11 @@ class Accounts:
         if account is None or account.pool.size != size:
             if account is not None:
                 self._close(account)
-            account = accounts[size.source] = Account(path, size, account.reserve if account else Reserve())
+            key = (path.partition("/")[0], size.source)
+            service = self._services.get(key)
+            if service is None or service.pool.size != size:
+                service = self._services[key] = ServiceUse(size, service.reserve if service else None)
+            account = accounts[size.source] = Account(path, service)
         if len(self._by_path) > SERVICES_MAX:
             path, accounts = self._by_path.popitem(last=False)
             self._limits.pop(path, None)
@@ -77,9 +95,7 @@ class Accounts:
 
     def note_use(self, account: Account, *, is_urgent: bool = False) -> bool:
         """Has an account reported. Returns whether that is due at once. This needs `lock`."""
-        # The agent keeps only a service's latest report, and needs that of a shared pool to count the call.
-        may_be_replaced = account.pool.size.group != 0 and len(self._by_path.get(account.path, ())) > 1
-        is_urgent |= may_be_replaced or account not in self.active
+        is_urgent |= account not in self.active
         self.active[account] = True
         if is_urgent:
             self._urgent.add(account)
@@ -88,7 +104,7 @@ class Accounts:
     def reports(self) -> list[bytes]:
         """Returns the encoded reports that are due."""
         now = monotonic()
-        if not self._urgent and now < self._due_at:
+        if not (self._urgent or self._ended) and now < self._due_at:
             return []
         with lock[0]:
             due, self._urgent = self._urgent, set()
@@ -100,7 +116,10 @@ class Accounts:
                 self.active = {
                     account: False for account, is_used in self.active.items() if is_used or account.held or account.sent
                 }
-            return [_report(account) for account in sorted(due, key=lambda account: account.pool.size.group)]
+            notes, self._ended = [ENDED_NOTE + pack("n", request) for request in self._ended if self.has_details], set()
+            # A reply does not name its pool, and each adopts only the first.
+            in_order = sorted(due, key=lambda account: -account.pool.size.source)
+            return notes + [_report(account) + _details(account) * self.has_details for account in in_order]
 
     def _close(self, account: Account) -> None:
         account.reclaim()
@@ -111,8 +130,15 @@ class Accounts:
 def _report(account: Account) -> bytes:
     counts = (account.held - len(account.idle), account.rejected, account.would_reject)
     account.rejected = account.would_reject = 0
-    return POOL_MARKER + pack("tnnnnnnn", account.path, *account.pool.size, *(min(count, COUNT_MAX) for count in counts))
+    return POOL_MARKER + pack("tnnnnnnn", account.path, *account.pool.size[:4], *(min(count, COUNT_MAX) for count in counts))
 
 
+def _details(account: Account) -> bytes:
+    """Only the agent sees all of a shared pool, so the next one gets its figures back."""
+    size = account.pool.size
+    return pack("nnnnn", 1, *(account.service.learned_by_agent if size.group else account.reserve.learned()), size.kind)
+
+
+ENDED_MAX = 10_000
 REPORT_INTERVAL = 1.0  # Seconds.
 COUNT_MAX = 2**32 - 1

@@ -5,12 +5,12 @@ from __future__ import annotations
 import functools
 import sys
 import threading
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import closing, suppress
 from time import monotonic_ns
 from typing import Protocol
 
-from . import loops, nesting, sizes
+from . import loops, nesting, origins, sizes
 from .accounts import Accounts
 from .permit import Permit
 from .pool import Account, Worker, lock
@@ -20,7 +20,7 @@ from .wire import ENFORCE, OFF
 
 
 class Undecided(Exception):
-    """The agent has not decided a call. With `retry_after`, it waits for a worker of a shared pool."""
+    """The agent has not decided a call. With `retry_after`, it waits: for a worker of a shared pool, or for overdue calls."""
 
     def __init__(self, trouble: Exception, pick: int, retry_after: float | None = None) -> None:
         self.trouble = trouble
@@ -34,6 +34,7 @@ class Owner(Protocol):
     _accounts: Accounts
 
     def _wake_reporter(self) -> None: ...
+    def _without_wait(self, path: str, *, is_allowed: bool) -> Permit: ...
     def _own_rejection(self, path: str, code: str, reason: str) -> Rejected: ...
 
 
@@ -61,10 +62,10 @@ class Admission:
         self._decide = decide
 
     def wait(self) -> Permit:
-        """Returns the permit, or raises `Rejected`. In an event loop, a call that should wait is allowed."""
+        """Returns the permit, or raises `Rejected`. It blocks no event loop but that of a single request."""
         signal = threading.Lock()
         signal.acquire()
-        with closing(self._steps(signal.release, loops.may_block)) as steps:
+        with closing(self._steps(signal.release, _may_block)) as steps:
             for seconds in steps:
                 signal.acquire(timeout=seconds)
         return self._permit
@@ -93,51 +94,72 @@ class Admission:
 
     def _steps(self, wake: Callable[[], None], may_wait: Callable[[], bool]) -> Generator[float, None, None]:
         """Gets the permit, and yields the seconds of each wait on the way. `wake` ends a wait early, at most once."""
-        account = _account(self._client, self._service)
-        worker = Worker(account)
-        is_nested = nesting.share_worker(worker)
+        worker = _new_worker(self._client, self._service)
+        account, is_nested = worker.account, nesting.share_worker(worker)
         try:
-            while until := self._take(worker, wake, may_wait):
-                yield max(until - monotonic_ns(), 0) / 1e9
-            if self._accounts.has_orphans(account):
+            is_shared, has_orphans = bool(account.pool.size.group), self._accounts.has_orphans(account)
+            is_left_to_agent = is_shared and self._accounts.has_details and not has_orphans
+            if is_left_to_agent:
+                with lock[0]:
+                    worker.take()
+            yield from self._wait_for_room(worker, wake, may_wait)
+            if has_orphans:
                 self._send_within_limit(worker)
-            # The agent has counted a nested call's worker already.
-            is_counted = bool(account.pool.size.group) and not (is_nested or self._accounts.is_agent_old)
-            decide = functools.partial(self._decide, is_counted)
-            while True:
-                try:
-                    self._permit = decide()
-                    break
-                except Undecided as undecided:
-                    if undecided.retry_after is None or not may_wait():
-                        self._permit = self._without_answer(worker, undecided.trouble)
-                        break
-                    decide = functools.partial(self._service._ask, undecided.pick)
-                    yield undecided.retry_after
+            # An agent of 0.2.0 would take a nested call for another request.
+            is_counted = is_shared and (self._accounts.has_details or not (is_nested or self._accounts.is_agent_old))
+            if undecided := (yield from self._ask(worker, is_counted, may_wait)):
+                if is_left_to_agent and undecided.retry_after is None:
+                    worker.give_back()
+                    yield from self._wait_for_room(worker, wake, may_wait)
+                self._permit = self._without_answer(worker, undecided)
         except BaseException:
             worker.end()
             raise
         worker.send()
-        account.reserve.record_sent(monotonic_ns())
+        account.reserve.record_sent(account.endpoint, monotonic_ns())
         self._permit._worker = worker
+
+    def _ask(self, worker: Worker, is_counted: bool, may_wait: Callable[[], bool]) -> Generator[float, None, Undecided | None]:
+        """Gets the permit from the page or the agent, or returns why it has none."""
+        decide = functools.partial(self._decide, is_counted)
+        while True:
+            if (origin := (worker.number, worker.depth) if is_counted else (0, 0)) != origins.asking.get():
+                origins.asking.set(origin)
+            try:
+                self._permit = decide()
+            except Undecided as undecided:
+                if undecided.retry_after is None or not may_wait():
+                    # Its traceback would keep this frame, and with it a dropped permit.
+                    return undecided.with_traceback(None)
+                decide = functools.partial(self._service._ask, undecided.pick)
+                yield undecided.retry_after
+            else:
+                return None
+
+    def _wait_for_room(self, worker: Worker, wake: Callable[[], None], may_wait: Callable[[], bool]) -> Iterator[float]:
+        while until := self._take(worker, wake, may_wait):
+            yield max(until - monotonic_ns(), 0) / 1e9
 
     def _take(self, worker: Worker, wake: Callable[[], None], may_wait: Callable[[], bool]) -> int | None:
         """Takes the worker, or returns until when to wait for it. Raises `Rejected`."""
         account, pool = worker.account, worker.account.pool
-        mode, _ = self._accounts.limits(account.path)
         with lock[0]:
             if worker.is_taken:
                 return None
-            admission = ALLOW if mode == OFF else account.admit()
+            mode, _ = self._accounts.limits(account.path)
+            until = worker.awaits_agent() if self._accounts.has_details else None
+            admission = until or (ALLOW if mode == OFF else worker.admit())
             if admission == REJECT:
                 account.rejected += mode == ENFORCE
                 account.would_reject += mode != ENFORCE
                 _report(self._client, account, is_urgent=mode == ENFORCE and account.rejected == 1)
-            if admission == ALLOW or mode != ENFORCE or not (admission == REJECT or may_wait()):
+            if admission == ALLOW or not (until or mode == ENFORCE) or not (admission == REJECT or may_wait()):
                 worker.take()
+                if pool.waiting:
+                    pool.hand_over()
                 return None
             if admission != REJECT:
-                pool.waiting[worker] = wake
+                worker.wait(wake)
                 return admission
             reason = f"slow calls hold {pool.held} of {pool.workers} workers, and the rest are reserved"
             worker.release()
@@ -159,37 +181,47 @@ class Admission:
                 path, "max_concurrent", f"{most} call{'s' * (most > 1)} in flight (max_concurrent)"
             )
 
-    def _without_answer(self, worker: Worker, trouble: Exception) -> Permit:
-        try:
+    def _without_answer(self, worker: Worker, undecided: Undecided) -> Permit:
+        if undecided.retry_after is None:
             self._send_within_limit(worker)
-            return self._service._without_answer(trouble)
-        except Rejected as rejection:
-            # An outer guard would take the agent's absence for a failure of its own service.
-            rejection.__context__ = None
-            raise
+            return self._service._without_answer(undecided.trouble)
+        return self._client._without_wait(self._service.path, is_allowed=worker.account.pool.size.source >= sizes.SERVER)
 
 
 def spare_worker(client: Owner, service: Callee) -> Worker | None:
     """Returns a worker for a call that the page allows, if the rule need not decide."""
-    account = _account(client, service)
     with lock[0]:
-        if account.pool.held >= account.pool.half or account.reserve.shortage or service.has_shared_pool:
+        worker = _new_worker(client, service)
+        account = worker.account
+        if account.pool.held >= account.pool.half or account.endpoint.shortage or service.has_shared_pool:
+            worker.release()
             return None
-        worker = Worker(account)
         worker.take(is_sent=True)
     return worker
 
 
-def _account(client: Owner, service: Callee) -> Account:
-    """Returns the account for a new worker. That replaces an idle one, so that they do not pile up."""
-    size = sizes.current(client._accounts.workers)
+def _new_worker(client: Owner, service: Callee) -> Worker:
+    """Returns a worker that does not count yet. It replaces an idle one, so that they do not pile up."""
     with lock[0]:
+        size, request = sizes.locate(client._accounts.workers)
         account = client._accounts.account(service.path, size)
         service._use(account)
         _report(client, account)
         if idle := account.pop_idle():
             idle.release()
-    return account
+        worker = Worker(account)
+        if request and account.pool.counts_requests:
+            worker.serve(request, functools.partial(_note_ended, client))
+    return worker
+
+
+def _may_block() -> bool:
+    return loops.may_block() or origins.is_in_request()
+
+
+def _note_ended(client: Owner, request: int) -> None:
+    client._accounts.note_ended(request)
+    client._wake_reporter()
 
 
 def _report(client: Owner, account: Account, *, is_urgent: bool = False) -> None:

@@ -83,13 +83,11 @@ class Client:
 
     `local_breaker` decides calls while no agent answers. It is True for the defaults, or a `LocalBreaker`.
 
-    `workers` is the number of requests that the whole application can serve at once. It defaults to `BREAKERD_WORKERS`, or
-    else to the server's number.
-    With gunicorn's sync workers, uWSGI without threads and Celery's prefork, the pool is all worker processes, and each call
-    asks the agent. Otherwise it is the threads of one process, or Celery's concurrency. With autoscaling it is the maximum.
-    It follows gunicorn's `TTIN` and `TTOU`, but not `pool_grow` in Celery's prefork. In an event loop, only `async def`
-    guards and the httpx adapter wait for a free worker, unless they are inside a guard of the same service. Other calls
-    there are allowed instead of waiting.
+    `workers` is the smallest pool that the requests of the whole application share, such as ten database connections. It
+    defaults to `BREAKERD_WORKERS`, or else to the server's processes times their threads. With several processes, each call
+    asks the agent. With autoscaling it is the maximum. It follows gunicorn's `TTIN` and `TTOU`, but not `pool_grow` in
+    Celery's prefork. In an event loop, only `async def` guards and the httpx adapter can wait, unless they are inside a guard
+    of the same service. Other calls there are allowed instead if the size is known, and otherwise rejected.
 
     Failures are reported at once, and successes by a background thread. So a process that is killed or calls `os._exit`
     loses the successes of its last few milliseconds, but no failures.
@@ -341,6 +339,25 @@ class Client:
         self._refresh_state(path, is_awaited=False)
         state, _ = self._known_state(path)
         return Rejected(path, "closed" if state == "unknown" else state, reason, "own", None, code=code)
+
+    def _without_wait(self, path: str, *, is_allowed: bool) -> Permit:
+        """Decides a call that the agent has told to wait, if it cannot."""
+        service = self.service(path)
+        if is_allowed:
+            self._count(granted=1)
+            return Permit(
+                functools.partial(self._report_later, path),
+                monotonic_ns(),
+                may_retry=False,
+                call_timeout=service.call_timeout,
+                target=service,
+            )
+        if tally := service.placed:
+            tally.refused.append(None)
+        self._count(rejected=tally is None)
+        raise Rejected(
+            path, "closed", "calls are overdue, and this one cannot wait for them", "own", None, code="calls_overdue"
+        )
 
     def _wake_reporter(self) -> None:
         if session := self._session:

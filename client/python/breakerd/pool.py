@@ -1,7 +1,8 @@
 """Counts the workers that calls hold in a pool, and passes free ones to waiting calls.
 
 A lock would double the cost of a call. So while a pool is at most half full, a success leaves its `Worker` counted, on a stack
-from which the service's next call pops it. Those idle workers are reclaimed before they could affect a decision.
+from which the service's next call pops it. Those idle workers are reclaimed before they could affect a decision. Such a
+worker has no request, so a pool that counts requests reuses none.
 """
 
 from __future__ import annotations
@@ -15,9 +16,11 @@ from contextlib import suppress
 from time import monotonic_ns
 
 from . import forks
-from .reserve import ALLOW, FIRST_SAMPLES, SAMPLE_EVERY, Reserve, Usage
+from .origins import Request, numbers
+from .reserve import ALLOW, FIRST_SAMPLES, SAMPLE_EVERY, Endpoint, Reserve, Usage
 from .results import CANCELLED, IGNORED, SUCCESS
-from .sizes import SERVER, Size
+from .servers import TASKS, UNKNOWN
+from .sizes import Size
 
 
 class Pool:
@@ -25,8 +28,9 @@ class Pool:
 
     def __init__(self, size: Size) -> None:
         self.size = size
-        # Only the agent applies the rule to a server's processes.
-        self.workers = 0 if size.group and size.source == SERVER else size.workers
+        # The agent applies the rule to a shared pool. Without one, each process protects its own threads.
+        self.workers = min(size.threads, size.workers) if size.group else size.workers
+        self.counts_requests = bool(size.group) or (size.kind != UNKNOWN and size.workers > 1)
         self.half = self.workers // 2 if self.workers > 1 else sys.maxsize
         self.held = 0
         self.waiting: dict[Worker, Callable[[], None]] = {}  # In order, each with the function that wakes its caller.
@@ -38,41 +42,47 @@ class Pool:
             while self.reusing:
                 self.reusing.pop().reclaim()
 
-    def hand_over(self, fan_out: Account | None) -> None:
-        """Admits the waiting calls that now have room, and all of `fan_out`."""
+    def hand_over(self) -> None:
+        """Admits the waiting calls that now have room."""
         without_room = set()
         for worker in tuple(self.waiting):
-            account = worker.account
-            if account is not fan_out and (account in without_room or account.admit() != ALLOW):
-                without_room.add(account)
+            alike = (worker.account, worker.request)
+            if alike in without_room or worker.awaits_agent() or worker.admit() != ALLOW:
+                without_room.add(alike)
             elif wake := self.waiting.get(worker):
                 worker.take()
                 wake()
 
 
-class Account:
-    """One client's calls to one service in one pool. Its methods need `lock`."""
+class ServiceUse:
+    """One client's calls to all names of a service in one pool."""
 
-    def __init__(self, path: str, size: Size, reserve: Reserve) -> None:
-        self.path = path
+    def __init__(self, size: Size, reserve: Reserve | None) -> None:
         self.pool = _pools.setdefault(size, Pool(size))
-        self.reserve = reserve
+        self.reserve = reserve or Reserve(is_task_queue=size.kind == TASKS)
+        self.learned_by_agent: tuple[int, ...] = (0, 0, 0)
+        self.held = self.waiting = 0
+
+
+class Account:
+    """One client's calls to one name in one pool. Its methods need `lock`."""
+
+    def __init__(self, path: str, service: ServiceUse) -> None:
+        self.path = path
+        self.service = service
+        self.pool, self.reserve = service.pool, service.reserve
+        self.endpoint = Endpoint()
         self.held = 0  # This and the next count include idle workers.
         self.sent = 0  # The calls in flight that the breaker has allowed.
         self.idle: deque[Worker] = deque()
         self.reuse_until = 0  # Until then, a success only appends its worker to `idle`.
         self.rejected = self.would_reject = 0  # Since the last report.
 
-    def usage(self) -> Usage:
-        """Returns the input of the rule."""
-        return Usage(self.pool.workers, self.pool.held, self.held)
-
-    def admit(self) -> int:
-        """Applies the rule to one more call."""
-        if self.pool.held < self.pool.half:
-            return ALLOW
-        self.pool.reclaim()
-        return self.reserve.admit(monotonic_ns(), self.usage())
+    def usage(self, request: Request | None) -> Usage:
+        """Returns the use of the pool by other requests."""
+        pool, service = self.pool, self.service
+        own = request.counts if request else ()
+        return Usage(pool.workers, pool.held - (pool in own), service.held - (service in own), self.held - (self in own))
 
     def reclaim(self) -> None:
         """Releases the idle workers, so that the next call takes the slow path."""
@@ -87,22 +97,33 @@ class Account:
         except IndexError:
             return None
 
-    def record_end(self, now: int, outcome: int, took_us: int) -> bool:
-        """Learns from a call. Returns whether the waiting calls are a fan-out that may go."""
-        pool = self.pool
+    def record_end(self, now: int, request: Request | None, outcome: int, took_us: int) -> None:
+        """Learns from a call."""
+        pool, is_answer = self.pool, outcome in (SUCCESS, IGNORED)
         self.reclaim()
-        if not self.reserve.record_end(now, self.usage(), took_us * 1000, is_answer=outcome in (SUCCESS, IGNORED)):
-            return False
-        if pool.held < pool.half and self.reserve.samples >= FIRST_SAMPLES and not pool.waiting:
+        is_in_time = self.reserve.record_end(self.endpoint, now, self.usage(request), took_us * 1000, is_answer=is_answer)
+        is_ample = pool.held < pool.half and not pool.waiting
+        if is_in_time and is_ample and self.reserve.samples >= FIRST_SAMPLES and not pool.counts_requests:
             self.reuse_until = now + SAMPLE_EVERY
             pool.reusing.add(self)
-        return pool.held + len(pool.waiting) >= pool.workers
 
 
 class Worker:
     """A call's place in a pool. It counts while the call is in flight, unless an inner call stands for it."""
 
-    __slots__ = ("_counted", "_inner_calls", "_outer", "account", "is_active", "is_sent", "is_taken")
+    __slots__ = (
+        "__weakref__",
+        "_counted",
+        "_inner_calls",
+        "_outer",
+        "account",
+        "depth",
+        "is_active",
+        "is_sent",
+        "is_taken",
+        "number",
+        "request",
+    )
 
     def __init__(self, account: Account) -> None:
         self.account = account
@@ -110,18 +131,67 @@ class Worker:
         self.is_taken = self.is_sent = False
         self._outer: Worker | None = None
         self._inner_calls = 0
+        self.request: Request | None = None
+        # What the agent counts it as: a number for its request, which is 0 in the background, and the calls around it.
+        self.number, self.depth = next(numbers), 0
         self._counted = (False, False)  # What it adds to `held` and `sent`.
+
+    def serve(self, request: Request, on_detach: Callable[[int], None]) -> None:
+        """Counts together with the other calls of a request, until that ends. This needs `lock`."""
+        reference = weakref.ref(self)  # A dropped permit must still release it.
+
+        def detach() -> None:
+            with lock[0]:
+                if worker := reference():
+                    worker.number = 0
+                    worker._recount()
+                    worker.account.pool.hand_over()
+            on_detach(request.number)
+
+        request.calls[id(self)] = detach
+        self.request, self.number = request, request.number if request.is_running else 0
+
+    def awaits_agent(self) -> int | None:
+        """Returns until when it waits for what the agent knows. This needs `lock`."""
+        account = self.account
+        is_needed = not (account.reserve.samples or account.pool.size.group)
+        return account.reserve.awaits_agent(monotonic_ns(), account.usage(self.request)) if is_needed else None
+
+    def admit(self) -> int:
+        """Applies the rule. This needs `lock`."""
+        account, pool = self.account, self.account.pool
+        if pool.held < pool.half or not self.number or (self.request and account in self.request.counts):
+            return ALLOW
+        pool.reclaim()
+        usage = account.usage(self.request)
+        if pool.size.kind == UNKNOWN:
+            own = self in pool.waiting
+            usage = usage._replace(waiting=len(pool.waiting) - own, own_waiting=account.service.waiting - own)
+        return account.reserve.admit(account.endpoint, monotonic_ns(), usage)
+
+    def wait(self, wake: Callable[[], None]) -> None:
+        """Joins the queue, or keeps its place. This needs `lock`."""
+        self.account.service.waiting += self not in self.account.pool.waiting
+        self.account.pool.waiting[self] = wake
 
     def stand_for(self, outer: Worker) -> None:
         """Counts instead of an enclosing call while this one is active. This needs `lock`."""
         self._outer = outer
+        if self.account.pool.size.group:
+            self.number, self.depth = self.number if self.request else outer.number, outer.depth + 1
         outer._lend(1)
 
     def take(self, *, is_sent: bool = False) -> None:
         """Begins to count. This needs `lock`."""
-        self.account.pool.waiting.pop(self, None)
+        self._stop_waiting()
         self.is_taken, self.is_sent = True, is_sent
         self._recount()
+
+    def give_back(self) -> None:
+        """Undoes `take`."""
+        with lock[0]:
+            self.is_taken = False
+            self._recount()
 
     def send(self) -> None:
         """Begins to count for `max_concurrent` too."""
@@ -150,21 +220,28 @@ class Worker:
             with lock[0]:
                 outer, self._outer = self._outer if self.is_active else None, None
                 self.release()
-                is_fan_out = outcome != CANCELLED and took_us is not None and account.record_end(now, outcome, took_us)
+                if outcome != CANCELLED and took_us is not None and self.number:
+                    account.record_end(now, self.request, outcome, took_us)
                 if outer is not None:
                     outer._lend(-1)
                 if account.pool.waiting:
-                    account.pool.hand_over(account if is_fan_out else None)
+                    account.pool.hand_over()
 
     def release(self) -> None:
         """Stops counting for good. This needs `lock`."""
-        self.account.pool.waiting.pop(self, None)
+        self._stop_waiting()
         self.is_taken = False
         self._set_active(False)
+        if self.request:
+            self.request.calls.pop(id(self), None)
 
     def __del__(self, is_finalizing: Callable[[], bool] = sys.is_finalizing) -> None:
         if self.is_active and not is_finalizing():
             self.end()
+
+    def _stop_waiting(self) -> None:
+        if self.account.pool.waiting.pop(self, None):
+            self.account.service.waiting -= 1
 
     def _renew(self) -> None:
         """Makes it count for itself alone, which may end the reuse."""
@@ -188,11 +265,13 @@ class Worker:
 
     def _recount(self) -> None:
         account, pool = self.account, self.account.pool
-        is_held, is_sent = self.is_active and self.is_taken and not self._inner_calls, self.is_active and self.is_sent
+        is_held = self.is_active and self.is_taken and not self._inner_calls and self.number > 0
+        is_sent = self.is_active and self.is_sent
         (was_held, was_sent), self._counted = self._counted, (is_held, is_sent)
         account.sent += is_sent - was_sent
-        account.held += is_held - was_held
-        pool.held += is_held - was_held
+        if change := is_held - was_held:
+            for counter in (pool, account.service, account):
+                counter.held += self.request.count(counter, change) if self.request else change
         if is_held and pool.held > pool.half:
             pool.reclaim()
 

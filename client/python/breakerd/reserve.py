@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import NamedTuple
 
-# Any other admission is a time: ask again when a call of the pool ends, and at the latest then.
+# Any other admission is a time: ask again when the pool changes, and at the latest then.
 ALLOW, REJECT = 0, -1
 
 
@@ -16,8 +16,11 @@ class Usage(NamedTuple):
     """The use of a pool, without the call that asks or has just ended."""
 
     workers: int
-    total: int  # The calls in flight to all services.
+    total: int  # The workers that all calls hold, those to this service, and those to this name.
     own: int
+    endpoint: int
+    waiting: int = 0  # The workers that wait for room, and those that do so for this service.
+    own_waiting: int = 0
 
     def spare(self) -> int:
         """Returns the workers that would remain after one more call."""
@@ -31,65 +34,137 @@ class Usage(NamedTuple):
         """Returns whether the larger share does."""
         return self.spare() >= 2 and self.own <= EXTENDED_SHARE * self.spare()
 
+    def alone(self) -> Usage:
+        """Leaves out the calls to other services."""
+        return self._replace(total=self.own)
+
+    def with_one_more(self) -> Usage:
+        """Adds a call to another name of the service."""
+        return self._replace(total=self.total + 1, own=self.own + 1)
+
 
 @dataclass(slots=True)
 class _Shortage:
     since: int
     last_sent: int
 
+    def probe_due(self, patience: int) -> int:
+        return self.last_sent + max(self.last_sent - self.since, patience * 2)
+
+
+@dataclass(slots=True)
+class Endpoint:
+    """What one pool knows about one name."""
+
+    recent: int = 0  # The moving average of the latest durations.
+    prompt_at: int | None = None  # When it last answered in time.
+    suspect_until: int = 0  # Until when it counts as having a call in flight, because it has been slow.
+    is_extended: bool = False  # Whether the larger share applies, because it answers in time during a shortage.
+    shortage: _Shortage | None = None
+
 
 @dataclass(slots=True)
 class Reserve:
-    """What one pool knows about one service."""
+    """What one pool knows about one service, with all names below it."""
 
+    is_task_queue: bool = False
     samples: int = 0  # The answers in the two means: of the latency, and of the share that ended during a shortage.
     usual: int = 0
     usual_shortage: float = 0.0
     next_sample_at: int = 0
-    recent: int = 0  # The moving average of the latest durations.
+    agent_due: int | None = None  # Until when calls wait for the agent's first reply; 0 once it has come.
     has_hung: bool = False  # Whether the latest call was slow and got no answer.
-    suspect_until: int = 0  # Until when even the service's only call does not get the last worker.
-    is_extended: bool = False  # Whether the larger share applies, because the service answers in time during a shortage.
+    is_fan_out: bool = False
+    prompt_at: tuple[int | None, int | None] = (None, None)  # Of the last two names that answered in time, the latest first.
     shortage: _Shortage | None = None
 
-    def admit(self, now: int, usage: Usage) -> int:
-        """Decides a call. While `max(own, 1) <= 3 * spare`, it allows the call and changes nothing."""
-        if now < self.suspect_until:
+    def learned(self) -> tuple[int, int, int]:
+        """Returns the samples, the usual latency in microseconds, and the usual shortage in parts per million."""
+        return self.samples, self.usual // 1000, round(self.usual_shortage * MILLION)
+
+    def adopt(self, samples: int, latency_us: int, shortage_ppm: int) -> None:
+        """Takes what the agent knows, if this is its first reply and it knows more."""
+        if self.agent_due != 0 and samples > self.samples:
+            self.samples, self.usual, self.usual_shortage = samples, latency_us * 1000, shortage_ppm / MILLION
+        self.agent_due = 0
+
+    def awaits_agent(self, now: int, usage: Usage) -> int | None:
+        """Returns until when a call waits for that reply. This comes before `admit`, in any mode."""
+        if self.samples or usage.has_room():
+            return None
+        if self.agent_due is None:
+            self.agent_due = now + AGENT_WAIT
+        return self.agent_due if now < self.agent_due else None
+
+    def admit(self, endpoint: Endpoint, now: int, usage: Usage) -> int:
+        """Decides a call."""
+        self.is_fan_out = usage.own + usage.own_waiting >= usage.workers or (self.is_fan_out and not usage.alone().has_room())
+        if usage.total + usage.waiting >= usage.workers:
+            usage = usage.alone()
+        is_busy = usage.endpoint > 0 or (usage.own > 0 and now < endpoint.suspect_until)
+        if now < endpoint.suspect_until:
             usage = usage._replace(own=max(usage.own, 1))
-        may_fill = not self.has_hung and (self.samples == 0 or self.usual_shortage > USUALLY)
-        if usage.has_room() or may_fill or (self.is_extended and usage.has_extended_room()):
+        strict = usage.with_one_more() if is_busy and self._leaves_one(endpoint, now) else usage
+        may_extend = endpoint.is_extended or not is_busy
+        if strict.has_room() or self._may_fill(endpoint) or (may_extend and strict.has_extended_room()):
             return ALLOW
-        patience = max(self.usual * PATIENCE_FACTOR, PATIENCE_MIN)
-        self.shortage = shortage = self.shortage or _Shortage(now, now)
-        if now < shortage.since + patience:
-            return shortage.since + patience
-        self.is_extended = False
-        if usage.has_extended_room() and now >= shortage.last_sent + max(shortage.last_sent - shortage.since, patience * 2):
+        endpoint.shortage = shared = endpoint.shortage or _Shortage(now, now)
+        if not usage.has_room():
+            self.shortage = shared = self.shortage or _Shortage(now, now)
+        patience = max(self.usual * PATIENCE_FACTOR, TASK_PATIENCE if self.is_task_queue else PATIENCE_MIN)
+        deadline = min(endpoint.shortage.since, shared.since) + patience
+        if now < deadline:
+            return deadline
+        endpoint.is_extended = False
+        if strict.has_extended_room() and now >= max(endpoint.shortage.probe_due(patience), shared.probe_due(patience)):
             return ALLOW
         self.next_sample_at = now + LEARNING_PAUSE
         return REJECT
 
-    def record_sent(self, now: int) -> None:
+    def record_sent(self, endpoint: Endpoint, now: int) -> None:
         """Records that the breaker has allowed the call too. It matters only during a shortage."""
-        if shortage := self.shortage:
-            shortage.last_sent = now
+        for shortage in (self.shortage, endpoint.shortage):
+            if shortage:
+                shortage.last_sent = now
 
-    def record_end(self, now: int, usage: Usage, took: int, *, is_answer: bool) -> bool:
-        """Records the end of a call that was not cancelled. Returns whether the service responds in time."""
+    def record_end(self, endpoint: Endpoint, now: int, usage: Usage, took: int, *, is_answer: bool) -> bool:
+        """Records the end of a call that was not cancelled. Returns whether it ended in time."""
+        self.is_fan_out = self.is_fan_out and not usage.alone().has_room()
         is_short = self.shortage is not None or not usage.has_room()
+        fills_pool = is_short and not self.is_fan_out
         is_new = self.samples < FIRST_SAMPLES and self.next_sample_at <= now + SAMPLE_EVERY
         if is_answer and is_new:
-            self._learn(now, took, is_short)
-        slow = max(self.usual * SLOW_FACTOR, SLOW_MIN)
-        self.recent = (self.recent * 7 + min(took, slow * 4)) // 8
+            self._learn(now, took, fills_pool)
+        slow = self._slow()
+        endpoint.recent = (endpoint.recent * 7 + min(took, slow * 4)) // 8
         self.has_hung = not is_answer and took > slow
-        is_in_time = not self.has_hung and self.recent <= slow
-        if is_answer and now >= self.next_sample_at and (is_in_time or not is_short):
-            self._learn(now, min(took, slow), is_short)
-        self.suspect_until = 0 if is_in_time else now + took
+        is_excused = self.is_task_queue and is_answer
+        is_slow = not is_excused and (self.has_hung or endpoint.recent > slow)
+        if is_answer and now >= self.next_sample_at and not (is_slow and is_short):
+            self._learn(now, min(took, slow), fills_pool)
+        endpoint.suspect_until = now + took if is_slow else 0
+        is_in_time = is_excused or (not is_slow and took <= slow)
         if is_in_time:
-            self.shortage, self.is_extended = None, is_short
+            endpoint.is_extended = is_short or endpoint.shortage is not None
+            self.shortage = endpoint.shortage = None
+            self.prompt_at, endpoint.prompt_at = (now, self._sibling_prompt_at(endpoint)), now
+        elif is_slow and endpoint.prompt_at in self.prompt_at:
+            self.prompt_at = (self._sibling_prompt_at(endpoint), None)
         return is_in_time
+
+    def _slow(self) -> int:
+        return max(self.usual * SLOW_FACTOR, SLOW_MIN)
+
+    def _may_fill(self, endpoint: Endpoint) -> bool:
+        has_backlog = self.is_task_queue and endpoint.is_extended
+        return not self.has_hung and (self.samples == 0 or self.usual_shortage > USUALLY or self.is_fan_out or has_backlog)
+
+    def _leaves_one(self, endpoint: Endpoint, now: int) -> bool:
+        is_answering = endpoint.is_extended and _is_within(endpoint.prompt_at, self._slow(), now)
+        return not is_answering and _is_within(self._sibling_prompt_at(endpoint), PROMPT_FOR, now)
+
+    def _sibling_prompt_at(self, endpoint: Endpoint) -> int | None:
+        return self.prompt_at[self.prompt_at[0] == endpoint.prompt_at]
 
     def _learn(self, now: int, took: int, is_short: bool) -> None:
         self.samples = min(self.samples + 1, SAMPLES_MAX)
@@ -98,10 +173,18 @@ class Reserve:
         self.next_sample_at = now + SAMPLE_EVERY
 
 
+def _is_within(then: int | None, period: int, now: int) -> bool:
+    return then is not None and now < then + period
+
+
 # The reference explains these.
 SHARE, EXTENDED_SHARE = 3, 7
 USUALLY = 1 / 3
 PATIENCE_MIN, PATIENCE_FACTOR = 750_000_000, 4
+TASK_PATIENCE = 10_000_000_000
+AGENT_WAIT = 250_000_000
+PROMPT_FOR = 60_000_000_000
 SLOW_MIN, SLOW_FACTOR = 100_000_000, 3
 SAMPLE_EVERY, SAMPLES_MAX, FIRST_SAMPLES = 100_000_000, 3_000, 20
 LEARNING_PAUSE = 10_000_000_000
+MILLION = 1_000_000

@@ -12,7 +12,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from . import forks
+from . import forks, loops, origins
+
+UNKNOWN, REQUESTS, REQUESTS_BY_PROCESS, TASKS = range(4)  # Kinds of pool, numbered as in the protocol.
 
 
 class Server(NamedTuple):
@@ -21,6 +23,7 @@ class Server(NamedTuple):
     master: int  # A process id.
     processes: int
     threads: int  # Of each process.
+    kind: int
 
 
 def current() -> Server | None:
@@ -80,6 +83,12 @@ def watch_celery() -> None:
 def _on_celery_worker(sender: Any, **_: object) -> None:
     # The pool does not exist yet.
     register(functools.partial(_celery, sender, os.getpid()))
+    # Green threads share their thread.
+    if not loops.is_green():
+        signals = importlib.import_module("celery.signals")
+        signals.task_prerun.connect(origins.begin)
+        signals.task_postrun.connect(origins.end)
+        origins.track()
 
 
 def _celery(worker: Any, master: int) -> Server | None:
@@ -87,8 +96,8 @@ def _celery(worker: Any, master: int) -> Server | None:
     if pool is None:
         return None
     if is_instance(pool, "celery.concurrency.prefork", "TaskPool"):
-        return Server(master, worker.max_concurrency or pool.limit, 1) if os.getppid() == master else None
-    return Server(master, 1, (pool.is_green and worker.max_concurrency) or pool.limit or 1)
+        return Server(master, worker.max_concurrency or pool.limit, 1, TASKS) if os.getppid() == master else None
+    return Server(master, 1, (pool.is_green and worker.max_concurrency) or pool.limit or 1, TASKS)
 
 
 def _uwsgi() -> Server | None:
@@ -97,7 +106,23 @@ def _uwsgi() -> Server | None:
     if not worker or any(loop in uwsgi.opt for loop in ("async", "asyncio", "gevent")):
         return None
     # Without a master, the first worker forks the others.
-    return Server(uwsgi.masterpid() or (os.getpid() if worker == 1 else os.getppid()), uwsgi.numproc, uwsgi.cores)
+    master = uwsgi.masterpid() or (os.getpid() if worker == 1 else os.getppid())
+    return Server(master, uwsgi.numproc, uwsgi.cores, REQUESTS if origins.is_tracked else UNKNOWN)
+
+
+def _watch_uwsgi() -> None:
+    """Tracks the requests of workers with one thread. uWSGI announces only their ends."""
+    uwsgi: Any = forks.uwsgi()
+    if getattr(uwsgi, "cores", 0) != 1:
+        return
+    earlier = getattr(uwsgi, "after_req_hook", int)
+
+    def after_request() -> None:
+        origins.end()
+        earlier()
+
+    uwsgi.after_req_hook = after_request
+    origins.track(lambda: bool(uwsgi.workers()[uwsgi.worker_id() - 1]["status"] in ("busy", b"busy")))
 
 
 _describe: Callable[[], Server | None] = _uwsgi
@@ -105,3 +130,4 @@ _limiters: weakref.WeakKeyDictionary[object, Any] = weakref.WeakKeyDictionary() 
 _thread = threading.local()
 forks.in_child(lambda: vars(_thread).update(is_forked=True))
 watch_celery()
+_watch_uwsgi()

@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from time import monotonic, monotonic_ns
 
-from . import forks
+from . import forks, origins
 from .accounts import Accounts
 from .backlog import Backlog
 from .page import (
@@ -44,6 +44,7 @@ from .service import Service
 from .wire import (
     ACQUIRE,
     BATCH_MAX,
+    CALLS_NOTE,
     CANCEL,
     CLASS_SEPARATOR,
     CLASSES_SINCE,
@@ -82,11 +83,12 @@ from .wire import (
 class _Acquire:
     """A request for a permit. Either its answer arrives or its caller gives up; `setdefault` decides atomically."""
 
-    __slots__ = ("pick", "result", "service")
+    __slots__ = ("origin", "pick", "result", "service")
 
     def __init__(self, service: Service, pick: int) -> None:
         self.service = service
         self.pick = pick
+        self.origin = origins.asking.get()
         self.result: dict[None, Answer | None] = {}
 
 
@@ -136,6 +138,7 @@ class Session:
         self._out = bytearray(hello)
         self._has_namespace = hello != HELLO
         self._heard = bytearray()
+        self._origin = (0, 0)  # That of the last call in or beside a shared pool.
         self._silent_since: float | None = None  # When a request was written that nothing has arrived after.
 
     def ask(self, service: Service, pick: int, wait: float) -> Answer:
@@ -338,6 +341,9 @@ class Session:
             service = acquire.service
             if not self._acquires.pop(acquire, False):
                 continue
+            if acquire.origin != self._origin and self._accounts.has_details:
+                self._origin = acquire.origin
+                self._send_frame(CALLS_NOTE + pack("nn", *acquire.origin))
             self._send(pack("ntNnn", ACQUIRE, service.path, None, 0, acquire.pick), functools.partial(self._answer, acquire))
             if acquire.pick == PICK_AGENT and self._has_thread and self._page is not None and service.asked_on is not self:
                 service.asked_on = self

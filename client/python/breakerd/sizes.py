@@ -10,7 +10,7 @@ import re
 from contextlib import suppress
 from typing import NamedTuple
 
-from . import forks, loops, servers
+from . import forks, loops, origins, servers
 
 ASSUMED, DEFAULT, SERVER, OPTION = range(4)  # Sources of a size, numbered as in the protocol.
 
@@ -22,6 +22,7 @@ class Size(NamedTuple):
     source: int
     group: int = 0  # The number that the processes of a shared pool have in common.
     threads: int = 0  # In a shared pool, the most workers of this process.
+    kind: int = servers.UNKNOWN
 
 
 def explicit(workers: int | None) -> int | None:
@@ -33,22 +34,31 @@ def explicit(workers: int | None) -> int | None:
     return workers
 
 
+def locate(workers: int | None) -> tuple[Size, origins.Request | None]:
+    """Returns the pool of a new call, and its request if the server tells. A background call is outside that server's pool."""
+    size = current(workers)
+    if size.kind == servers.UNKNOWN or not origins.is_tracked:
+        return size, None
+    request = origins.current()
+    return size if request else _unstated(), request
+
+
 def current(workers: int | None) -> Size:
     """Returns the pool of the running code. `workers` is the explicit size of the whole application."""
+    if server := servers.current():
+        size, source = (workers, OPTION) if workers else (min(server.processes * server.threads, WORKERS_MAX), SERVER)
+        if server.processes == 1 or size == 1:
+            return Size(size, source, kind=server.kind)
+        return Size(size, source, _group(server.master), server.threads, server.kind)
     if workers is not None:
-        server = servers.current()
-        master = _forked_from() if server is None else server.processes > 1 and server.master
-        if not master or workers == 1:
-            return Size(workers, OPTION)
-        return Size(workers, OPTION, _group(master), min(server.threads, workers) if server else workers)
-    if loops.is_running():
-        return EVENT_LOOP
-    server = servers.current()
-    if server and server.threads == 1 and server.processes > 1:
-        return Size(server.processes, SERVER, _group(server.master), 1)
-    if threads := server.threads if server else servers.anyio_threads():
-        return Size(int(min(threads, WORKERS_MAX)), SERVER)
-    return EVENT_LOOP if loops.is_green() else UNKNOWN
+        parent = workers > 1 and _forked_from()
+        return Size(workers, OPTION, _group(parent), workers) if parent else Size(workers, OPTION)
+    threads = servers.anyio_threads()
+    return Size(int(min(threads, WORKERS_MAX)), SERVER) if threads else _unstated()
+
+
+def _unstated() -> Size:
+    return EVENT_LOOP if loops.is_running() or loops.is_green() else UNKNOWN
 
 
 @functools.cache

@@ -41,13 +41,15 @@ def decode(body: bytes) -> tuple[int, Answer]:
     return question, answer
 
 
-def decode_limits(body: bytes) -> tuple[str, int, int]:
-    """Returns the service, its mode and its `max_concurrent`. Raises like `decode`."""
+def decode_limits(body: bytes) -> tuple[str, int, int, tuple[int, ...]]:
+    """Returns the service, its mode, its `max_concurrent`, and what earlier pools have learned. Raises like `decode`."""
     rest = io.BytesIO(body.removeprefix(POOL_MARKER))
     path, mode, max_concurrent = (_unpack_one(field, rest) for field in "tnn")
-    if mode not in (OFF, SHADOW, ENFORCE) or rest.read(1):
+    tag = rest.read(1)
+    learned = tuple(_unpack_one("n", rest) if tag else 0 for _ in range(3))
+    if mode not in (OFF, SHADOW, ENFORCE) or tag not in (b"", b"\1") or rest.read(1):
         raise ValueError("malformed limits")
-    return path, mode, max_concurrent
+    return path, mode, max_concurrent, learned
 
 
 def _unpack_one(kind: str, rest: io.BytesIO) -> Any:
@@ -118,11 +120,13 @@ def version_of(welcome: bytes, *, has_namespace: bool = False) -> int:
 # Version 7 added abandoned calls and `TELL_WAITING`, version 8 `TELL_FALLBACKS`, version 10 `INTRODUCE`. These are not
 # sent to older agents. Since version 13 the agent can delay a call with `DELAYED`, and since version 15 a kind may be
 # followed by class names.
-VERSION_MIN, VERSION_MAX = 6, 18
+VERSION_MIN, VERSION_MAX = 6, 19
 CLASSES_SINCE, CLASS_SEPARATOR = 15, "\x1f"
 RETRY_AFTER_SINCE, RETRY_AFTER_PREFIX = 16, "retry_after_ms="
 LATE_SINCE, LATE = 17, ("late=1",)  # Replaces the class names of a call that counts only in totals.
 POOLS_SINCE, POOL_MARKER = 18, b"\xff"  # Replaces the id in a pool's report and in the limits that answer it.
+POOL_DETAILS_SINCE = 19
+CALLS_NOTE, ENDED_NOTE = b"\xfe\0", b"\xfe\1"  # The marker and the variant of a note on a request.
 OFF, SHADOW, ENFORCE = range(3)  # Modes of a pool's reserve.
 MAGIC, HELLO_LEN = b"BRKD", 8
 HELLO = struct.pack("<4sHH", MAGIC, VERSION_MIN, VERSION_MAX)

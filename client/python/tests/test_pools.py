@@ -11,7 +11,7 @@ from unittest import mock
 import anyio
 
 import breakerd
-from breakerd import pool, reserve, sizes, wire
+from breakerd import origins, pool, reserve, servers, sizes, wire
 from breakerd.reading import Reading
 
 from .stage import DEADLINE, PATIENCE, PROGRAM, ROOT, Stage, wait_for
@@ -97,20 +97,20 @@ class Pools(Stage):
             permits[0].success()
             self.assertEqual(call.result(PATIENCE), 3)
 
-    def test_tasks_wait_until_they_are_cancelled_or_an_answer_releases_their_fan_out(self) -> None:
+    def test_tasks_wait_until_they_are_cancelled_or_outnumber_the_workers(self) -> None:
         self.start(patience=2 * PATIENCE)
 
         async def run() -> None:
-            answers = asyncio.Queue()
-            tasks = [asyncio.create_task(self.pay.call(answers.get)) for _ in range(10)]
+            tasks = [asyncio.create_task(self.pay.call(asyncio.Event().wait)) for _ in range(4)]
             await asyncio.sleep(0)
+            self.assertEqual((self.held(), len(self.pool.waiting)), (3, 1))
             tasks[-1].cancel()
             await asyncio.wait(tasks[-1:])
-            self.assertEqual((self.held(), len(self.pool.waiting)), (3, 6))
+            self.assertEqual((self.held(), len(self.pool.waiting)), (3, 0))
             self.pay.acquire().cancel()
-            answers.put_nowait(None)
-            await tasks[0]
-            self.assertEqual((self.held(), len(self.pool.waiting)), (8, 0))
+            tasks += [asyncio.create_task(self.pay.call(asyncio.Event().wait)) for _ in range(2)]
+            await asyncio.sleep(0)
+            self.assertEqual((self.held(), len(self.pool.waiting)), (5, 0))
 
         asyncio.run(run())
         self.assertEqual(self.held(), 0)
@@ -118,8 +118,8 @@ class Pools(Stage):
     def test_shadow_mode_only_counts(self) -> None:
         self.start()
         self.caller._accounts.set_limits("pay", wire.SHADOW, 0)
-        permits = [self.pay.acquire() for _ in range(5)]
-        self.assertEqual((self.held(), self.pay._account.would_reject), (len(permits), 2))
+        permits = [self.pay.acquire() for _ in range(4)]
+        self.assertEqual((self.held(), self.pay._account.would_reject), (len(permits), 1))
 
     def test_the_limits_outlast_the_agent(self) -> None:
         agent = self.agent("max_concurrent: 5, adaptive_concurrency: off")
@@ -156,6 +156,29 @@ class Pools(Stage):
             env = {**os.environ, "BREAKERD_SOCKET": str(self.agent().socket), "BREAKERD_WORKERS": workers}
             output = subprocess.check_output([sys.executable, "-c", FORKING], env=env, cwd=ROOT, text=True, timeout=PATIENCE)
             self.assertEqual(output.split(), ["allowed", "allowed", "pool_full"])
+
+    def test_a_threaded_process_protects_itself_only_without_an_agent(self) -> None:
+        agent = self.agent()
+        with mock.patch.object(sizes, "current", return_value=sizes.Size(16, sizes.SERVER, group=7, threads=4)):
+            self.start(agent.socket)
+            permits = [self.pay.acquire() for _ in range(4)]
+            agent.kill()
+            permits.pop().cancel()
+            self.assertIn("hold 3 of 4 workers", self.rejection(self.pay).reason)
+
+    def test_a_call_stays_counted_until_all_requests_that_may_have_made_it_end(self) -> None:
+        size = sizes.Size(4, sizes.SERVER, kind=servers.REQUESTS)
+        with (
+            mock.patch.object(sizes, "current", return_value=size),
+            mock.patch.object(origins, "is_tracked", True),
+            ThreadPoolExecutor(1) as first,
+            ThreadPoolExecutor(1) as second,
+        ):
+            for thread in (first, second):
+                thread.submit(origins.begin).result()
+            self.start()
+            with self.pay.acquire():
+                self.assertEqual([thread.submit(origins.end).result() or self.held() for thread in (second, first)], [1, 0])
 
     def test_the_size_depends_on_where_a_call_runs(self) -> None:
         async def run() -> list[sizes.Size]:

@@ -14,8 +14,9 @@ use crate::pool::{Size, Worker};
 use crate::wire::{DRILL, Evidence, Reason, Rejection, State};
 
 impl Client {
-    /// Sets how many requests the application can serve at once, for this client and all its clones. A slow service
-    /// then cannot take the last of these workers: its calls wait briefly, and are rejected with the code `pool_full`.
+    /// Sets the size of the smallest pool that requests share, such as ten database connections, for this client and
+    /// all its clones. A slow service then cannot take the last of these workers: its calls wait briefly, and are
+    /// rejected with the code `pool_full`. Without a size, the agent assumes one during a hang.
     ///
     /// The number is clamped to 1 to 1,000,000. The default is `BREAKERD_WORKERS` on a Unix socket, or else 10,000.
     ///

@@ -216,7 +216,8 @@ impl Session {
         }
         let (reports, is_in_use) = self.pool.ledger().take_reports(due);
         self.is_pool_in_use = is_in_use;
-        for report in reports {
+        for mut report in reports {
+            report.details.take_if(|_| self.version < workers::DETAILS_SINCE);
             workers::encode(&report, &mut self.out).expect("invariant: a valid name fits in a frame");
         }
     }

@@ -12,9 +12,9 @@ use super::reports::{Due, Reports};
 use super::size::Size;
 use crate::fast_path::entry::ServiceEntry;
 use crate::fast_path::stripes::Sums;
-use crate::reserve::{Admission, Ending, Reserve, Usage};
+use crate::reserve::{Admission, Ending, Endpoint, Reserve, Usage, service_of};
 use crate::wire::Reason;
-use crate::wire::workers::{Limits, PoolReport, ReserveMode, SINCE, SizeSource};
+use crate::wire::workers::{Limits, PoolDetails, PoolReport, ReserveMode, SINCE, SizeSource};
 
 /// Identifies a call in its pool. Later calls have higher numbers.
 pub(crate) type WorkerId = u64;
@@ -32,6 +32,9 @@ pub(crate) struct Ledger {
     is_exact: bool,
     /// The calls in flight to all services.
     total: u32,
+    waiting: u32,
+    roots: Vec<Root>,
+    root_by_name: HashMap<Box<str>, usize, RandomState>,
     shares: Vec<Share>,
     by_name: HashMap<Box<str>, usize, RandomState>,
     calls: HashMap<WorkerId, Call, FixedState>,
@@ -44,11 +47,20 @@ pub(crate) struct Ledger {
     reports: Reports,
 }
 
-/// One service's part of the pool.
+/// The part of the pool that all names of a service have together.
+#[derive(Debug, Default)]
+struct Root {
+    reserve: Reserve,
+    held: u32,
+    waiting: u32,
+}
+
+/// One name's part of the pool.
 #[derive(Debug)]
 struct Share {
     entry: Arc<ServiceEntry>,
-    reserve: Reserve,
+    root: usize,
+    endpoint: Endpoint,
     limits: Option<Limits>,
     counts: Counts,
     /// The calls in flight without a worker, when they were last counted.
@@ -112,6 +124,9 @@ impl Ledger {
             has_old_agent: false,
             is_exact: size.is_small(),
             total: 0,
+            waiting: 0,
+            roots: Vec::new(),
+            root_by_name: HashMap::default(),
             shares: Vec::new(),
             by_name: HashMap::default(),
             calls: HashMap::default(),
@@ -135,6 +150,7 @@ impl Ledger {
 
     pub(crate) fn set_limits(&mut self, limits: Limits) {
         if let Some(&service) = self.by_name.get(&*limits.service) {
+            self.rule(service).0.adopt(limits.learned.unwrap_or_default());
             self.shares[service].limits = Some(limits);
             self.settle(Instant::now());
         }
@@ -148,6 +164,10 @@ impl Ledger {
             workers: self.size.workers,
             source: self.size.source,
             held: self.shares[service].held(),
+            details: Some(PoolDetails {
+                learned: self.roots[self.shares[service].root].reserve.learned(),
+                ..PoolDetails::default()
+            }),
             ..PoolReport::default()
         });
         (reports, !self.reports.is_idle())
@@ -182,13 +202,19 @@ impl Ledger {
         if let Some(outer) = outer {
             self.update(outer, |call| call.inner_calls += 1);
         }
-        if self.admit(now, service) == Admission::Allow {
+        if self.admit(now, service, false) == Admission::Allow {
             self.update(id, |call| call.stage = Stage::Admitted);
+            if self.waiting > 0 {
+                self.decide_waiting(now);
+            }
             return Some((id, None));
         }
         let (sender, receiver) = oneshot::channel();
         self.shares[service].waiting.insert(id, sender);
+        self.roots[self.shares[service].root].waiting += 1;
+        self.waiting += 1;
         self.queued.insert(service);
+        self.decide_waiting(now);
         Some((id, Some(receiver)))
     }
 
@@ -219,7 +245,8 @@ impl Ledger {
 
     pub(super) fn record_sent(&mut self, now: Instant, id: WorkerId, stage: Stage) {
         self.update(id, |call| call.stage = stage);
-        self.shares[self.calls[&id].service].reserve.record_sent(now - self.origin);
+        let (now, (reserve, endpoint)) = (now - self.origin, self.rule(self.calls[&id].service));
+        reserve.record_sent(endpoint, now);
     }
 
     pub(super) fn set_resting(&mut self, now: Instant, id: WorkerId, is_resting: bool) {
@@ -232,7 +259,7 @@ impl Ledger {
     pub(super) fn leave(&mut self, now: Instant, id: WorkerId, end: Option<(Ending, Duration)>) {
         self.update(id, |call| call.stage = Stage::Outside);
         let Some(Call { service, outer, .. }) = self.calls.remove(&id) else { return };
-        self.shares[service].waiting.remove(&id);
+        self.dequeue(service, id);
         if let Some((ending, took)) = end {
             self.record_end(now, service, ending, took);
         }
@@ -248,9 +275,12 @@ impl Ledger {
         }
         entry.set_needs_worker(self.is_exact);
         self.by_name.insert(entry.path().into(), self.shares.len());
+        let root = *self.root_by_name.entry(service_of(entry.path()).into()).or_insert(self.roots.len());
+        self.roots.resize_with(self.root_by_name.len(), Root::default);
         self.shares.push(Share {
             entry: Arc::clone(entry),
-            reserve: Reserve::default(),
+            root,
+            endpoint: Endpoint::default(),
             limits: None,
             counts: Counts::default(),
             striped: 0,
@@ -269,7 +299,8 @@ impl Ledger {
         counts.held = counts.held + after.held - before.held;
         counts.sent = counts.sent + after.sent - before.sent;
         counts.by_page = counts.by_page + after.by_page - before.by_page;
-        self.total = self.total + after.held - before.held;
+        let service = call.service;
+        self.change_held(service, before.held, after.held);
     }
 
     /// Counts a service's calls without a worker.
@@ -277,22 +308,48 @@ impl Ledger {
         let share = &mut self.shares[service];
         let by_page = if self.size.is_small() { 0 } else { share.entry.in_flight() };
         let striped = by_page.saturating_sub(share.counts.by_page);
-        self.total = self.total + striped - std::mem::replace(&mut share.striped, striped);
+        let before = std::mem::replace(&mut share.striped, striped);
+        self.change_held(service, before, striped);
         self.striped.extend((striped > 0).then_some(service));
     }
 
-    fn usage(&self, service: usize) -> Usage {
-        Usage { workers: self.size.workers, total: self.total, own: self.shares[service].held() }
+    fn change_held(&mut self, service: usize, before: u32, after: u32) {
+        for held in [&mut self.total, &mut self.roots[self.shares[service].root].held] {
+            *held = *held + after - before;
+        }
     }
 
-    /// Applies the rule in the service's mode.
-    fn admit(&mut self, now: Instant, service: usize) -> Admission {
+    fn rule(&mut self, service: usize) -> (&mut Reserve, &mut Endpoint) {
+        let share = &mut self.shares[service];
+        (&mut self.roots[share.root].reserve, &mut share.endpoint)
+    }
+
+    fn usage(&self, service: usize, is_waiting: bool) -> Usage {
+        let (share, root) = (&self.shares[service], &self.roots[self.shares[service].root]);
+        let [waiting, own_waiting] = [self.waiting, root.waiting].map(|calls| calls - u32::from(is_waiting));
+        Usage {
+            workers: self.size.workers,
+            total: self.total,
+            own: root.held,
+            endpoint: share.held(),
+            waiting,
+            own_waiting,
+        }
+    }
+
+    /// Applies the rule in the service's mode, to a new call or one that `is_waiting`.
+    fn admit(&mut self, now: Instant, service: usize, is_waiting: bool) -> Admission {
         let is_wanted = self.size.source == SizeSource::Option || self.has_local_breaker;
         let unstated = if is_wanted && !self.has_old_agent { ReserveMode::Enforce } else { ReserveMode::Off };
-        let (usage, share) = (self.usage(service), &mut self.shares[service]);
-        match share.limits.as_ref().map_or(unstated, |limits| limits.mode) {
-            ReserveMode::Enforce => return share.reserve.admit(now - self.origin, usage),
-            ReserveMode::Shadow if share.reserve.admit(now - self.origin, usage) == Admission::Reject => {
+        let mode = self.shares[service].limits.as_ref().map_or(unstated, |limits| limits.mode);
+        let (usage, now, has_old_agent) = (self.usage(service, is_waiting), now - self.origin, self.has_old_agent);
+        let (reserve, endpoint) = self.rule(service);
+        if let Some(until) = reserve.awaits_agent(now, usage).filter(|_| !has_old_agent) {
+            return Admission::WaitUntil(until);
+        }
+        match mode {
+            ReserveMode::Enforce => return reserve.admit(endpoint, now, usage),
+            ReserveMode::Shadow if reserve.admit(endpoint, now, usage) == Admission::Reject => {
                 self.reports.record_rejection(service, |of| &mut of.would_reject);
             }
             ReserveMode::Shadow | ReserveMode::Off => {}
@@ -301,13 +358,8 @@ impl Ledger {
     }
 
     fn record_end(&mut self, now: Instant, service: usize, ending: Ending, took: Duration) {
-        let usage = self.usage(service);
-        let is_in_time = self.shares[service].reserve.record_end(now - self.origin, usage, ending, took);
-        let waiting: usize = self.queued.iter().map(|service| self.shares[*service].waiting.len()).sum();
-        let is_fan_out = usage.total as usize + waiting >= usage.workers as usize;
-        while is_in_time && is_fan_out && !self.shares[service].waiting.is_empty() {
-            self.allow_first_waiting(service);
-        }
+        let (usage, now, (reserve, endpoint)) = (self.usage(service, false), now - self.origin, self.rule(service));
+        reserve.record_end(endpoint, now, usage, ending, took);
     }
 
     /// Updates all that follows from the counts.
@@ -333,8 +385,8 @@ impl Ledger {
         let mut next: BTreeMap<_, _> =
             std::mem::take(&mut self.queued).into_iter().filter_map(|service| first(self, service)).collect();
         while let Some((id, service)) = next.pop_first() {
-            match self.admit(now, service) {
-                Admission::Allow => self.allow_first_waiting(service),
+            match self.admit(now, service, true) {
+                Admission::Allow => self.allow_waiting(service, id),
                 Admission::Reject => self.reject_waiting(service, id),
                 Admission::WaitUntil(until) => {
                     self.shares[service].wait_until = until;
@@ -346,14 +398,21 @@ impl Ledger {
         }
     }
 
-    fn allow_first_waiting(&mut self, service: usize) {
-        let Some((id, caller)) = self.shares[service].waiting.pop_first() else { return };
+    fn dequeue(&mut self, service: usize, id: WorkerId) -> Option<oneshot::Sender<Decision>> {
+        let caller = self.shares[service].waiting.remove(&id)?;
+        self.roots[self.shares[service].root].waiting -= 1;
+        self.waiting -= 1;
+        Some(caller)
+    }
+
+    fn allow_waiting(&mut self, service: usize, id: WorkerId) {
+        let Some(caller) = self.dequeue(service, id) else { return };
         self.update(id, |call| call.stage = Stage::Admitted);
         caller.send(Ok(())).ok();
     }
 
     fn reject_waiting(&mut self, service: usize, id: WorkerId) {
-        let Some(caller) = self.shares[service].waiting.remove(&id) else { return };
+        let Some(caller) = self.dequeue(service, id) else { return };
         self.reports.record_rejection(service, |of| &mut of.rejected);
         let text =
             format!("slow calls hold {} of {} workers, and the rest are reserved", self.total, self.size.workers);

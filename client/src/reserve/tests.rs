@@ -1,53 +1,66 @@
 //! The rule, with injected time.
 
 use super::Admission::{Allow, Reject, WaitUntil};
+use super::Ending::{Answer, Error};
 use super::*;
+
+/// A service and one of its names.
+#[derive(Default)]
+struct Rule(Reserve, Endpoint);
+
+impl Rule {
+    fn admit(&mut self, now: u64, usage: Usage) -> Admission {
+        self.0.admit(&mut self.1, ms(now), usage)
+    }
+
+    fn end(&mut self, now: u64, usage: Usage, ending: Ending, took: u64) {
+        self.0.record_end(&mut self.1, ms(now), usage, ending, ms(took));
+    }
+
+    fn share(&mut self, workers: u32, others: u32) -> Option<u32> {
+        (0..workers - others).find(|&own| self.admit(0, Usage { workers, total: own + others, ..alone(own) }) != Allow)
+    }
+}
 
 fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
 fn alone(own: u32) -> Usage {
-    Usage { workers: 32, total: own, own }
+    Usage { workers: 32, total: own, own, endpoint: own, ..Usage::default() }
 }
 
 /// A service that has answered with this latency, while it held `own` of 32 workers.
-fn usually(latency: u64, own: u32) -> Reserve {
-    let mut reserve = Reserve::default();
-    for _ in 0..FIRST_SAMPLES {
-        assert!(reserve.record_end(ms(0), alone(own), Ending::Answer, ms(latency)));
-    }
-    reserve
-}
-
-fn share(reserve: &mut Reserve, workers: u32, others: u32) -> Option<u32> {
-    (0..=workers).find(|&own| reserve.admit(ms(0), Usage { workers, total: own + others, own }) != Allow)
+fn usually(latency: u64, own: u32) -> Rule {
+    let mut rule = Rule::default();
+    (0..FIRST_SAMPLES).for_each(|_| rule.end(0, alone(own), Answer, latency));
+    rule
 }
 
 #[test]
 fn a_service_holds_three_workers_for_each_spare_one() {
-    let shares = [(1, 0), (3, 0), (32, 0), (200, 0), (32, 24), (32, 31)]
-        .map(|(workers, others)| share(&mut usually(10, 0), workers, others));
-    assert_eq!(shares, [None, Some(2), Some(24), Some(150), Some(6), Some(1)]);
+    let shares = [(1, 0), (3, 0), (32, 0), (200, 0), (32, 24), (32, 30), (32, 31)]
+        .map(|(workers, others)| usually(10, 0).share(workers, others));
+    assert_eq!(shares, [None, Some(2), Some(24), Some(150), Some(6), Some(1), None]);
 }
 
 #[test]
 fn calls_wait_by_the_usual_latency_and_an_answer_in_time_extends_the_share() {
     for (latency, patience) in [(10, 750), (500, 2_000)] {
-        let mut reserve = usually(latency, 0);
-        let admissions = [0, patience - 1, patience].map(|now| reserve.admit(ms(now), alone(24)));
+        let mut rule = usually(latency, 0);
+        let admissions = [0, patience - 1, patience].map(|now| rule.admit(now, alone(24)));
         assert_eq!(admissions, [WaitUntil(ms(patience)), WaitUntil(ms(patience)), Reject]);
-        assert!(reserve.record_end(ms(patience), alone(23), Ending::Answer, ms(latency)));
-        assert_eq!(share(&mut reserve, 32, 0), Some(28));
+        rule.end(patience, alone(23), Answer, latency);
+        assert_eq!(rule.share(32, 0), Some(28));
     }
 }
 
 #[test]
 fn trial_calls_go_at_doubling_intervals_within_the_larger_share() {
-    let (mut reserve, mut trials) = (usually(10, 0), Vec::new());
+    let (mut rule, mut trials) = (usually(10, 0), Vec::new());
     for now in (0..60_000).step_by(250) {
-        if reserve.admit(ms(now), alone(24 + trials.len() as u32)) == Allow {
-            reserve.record_sent(ms(now));
+        if rule.admit(now, alone(24 + trials.len() as u32)) == Allow {
+            rule.0.record_sent(&mut rule.1, ms(now));
             trials.push(now);
         }
     }
@@ -56,31 +69,79 @@ fn trial_calls_go_at_doubling_intervals_within_the_larger_share() {
 
 #[test]
 fn a_batch_or_a_new_service_fills_the_pool_unless_it_has_just_hung() {
-    for mut reserve in [usually(10, 31), Reserve::default()] {
-        assert_eq!(share(&mut reserve, 32, 0), None);
-        assert!(!reserve.record_end(ms(0), alone(31), Ending::Error, ms(1_000)));
-        assert_eq!(reserve.admit(ms(0), alone(31)), WaitUntil(ms(750)));
-        reserve.record_end(ms(0), alone(31), Ending::Answer, ms(10));
-        assert_eq!(share(&mut reserve, 32, 0), None);
+    for mut rule in [usually(10, 31), Rule::default()] {
+        assert_eq!(rule.share(32, 0), None);
+        rule.end(0, alone(31), Error, 1_000);
+        assert_eq!(rule.admit(0, alone(31)), WaitUntil(ms(750)));
+        rule.end(0, alone(31), Answer, 10);
+        assert_eq!(rule.share(32, 0), None);
     }
 }
 
 #[test]
 fn a_service_that_has_just_been_slow_does_not_get_the_last_worker() {
-    let (mut reserve, last) = (usually(10, 0), Usage { total: 31, ..alone(0) });
-    reserve.record_end(ms(0), last, Ending::Error, ms(1_000));
-    assert_eq!([0, 999, 1_000].map(|now| reserve.admit(ms(now), last)), [WaitUntil(ms(750)), Reject, Allow]);
+    let (mut rule, last) = (usually(10, 0), Usage { total: 31, ..alone(0) });
+    rule.end(0, last, Error, 1_000);
+    assert_eq!([0, 999, 1_000].map(|now| rule.admit(now, last)), [WaitUntil(ms(750)), Reject, Allow]);
 }
 
 #[test]
 fn a_slowdown_becomes_usual_only_while_the_pool_has_room() {
-    // The first slow answer is still in time, so the larger share applies.
     for (own, becomes_usual) in [(10, true), (28, false)] {
-        let (mut reserve, mut is_in_time) = (usually(10, 0), false);
+        let mut rule = usually(10, 0);
         for now in (0..600_000).step_by(100) {
-            reserve.admit(ms(now), alone(own));
-            is_in_time = reserve.record_end(ms(now), alone(own - 1), Ending::Answer, ms(1_500));
+            rule.admit(now, alone(own));
+            rule.end(now, alone(own - 1), Answer, 1_500);
         }
-        assert_eq!(is_in_time, becomes_usual);
+        assert_eq!(rule.0.slow() >= ms(1_500), becomes_usual);
+    }
+}
+
+#[test]
+fn a_hanging_name_leaves_a_worker_to_a_prompt_one_whose_answers_do_not_excuse_it() {
+    let (mut rule, mut sibling) = (usually(10, 0), Endpoint::default());
+    let hanging = Usage { workers: 4, ..alone(2) };
+    for (now, admission) in [(1, WaitUntil(ms(751))), (751, Reject)] {
+        assert_eq!(rule.0.admit(&mut sibling, ms(now), Usage { endpoint: 0, ..hanging }), Allow);
+        rule.0.record_end(&mut sibling, ms(now), hanging, Answer, ms(10));
+        assert_eq!(rule.admit(now, hanging), admission);
+    }
+    assert_eq!(rule.admit(61_000, hanging), Allow, "the sibling is no longer called");
+}
+
+#[test]
+fn all_names_of_a_slow_service_share_one_wait() {
+    let (Rule(mut reserve, _), full) = (usually(10, 0), Usage { endpoint: 0, ..alone(28) });
+    let admissions = [0, 700, 750].map(|now| reserve.admit(&mut Endpoint::default(), ms(now), full));
+    assert_eq!(admissions, [WaitUntil(ms(750)), WaitUntil(ms(750)), Reject]);
+}
+
+#[test]
+fn more_calls_than_workers_release_only_their_own_service_until_it_has_room_again() {
+    let mut rule = usually(10, 0);
+    assert_eq!(rule.admit(0, Usage { total: 80, ..alone(23) }), Allow);
+    assert_eq!(rule.admit(0, Usage { waiting: 80, own_waiting: 7, ..alone(24) }), WaitUntil(ms(750)));
+    assert_eq!(rule.admit(0, Usage { waiting: 8, own_waiting: 8, ..alone(24) }), Allow);
+    assert_eq!([30, 23, 30].map(|own| rule.admit(900, alone(own))), [Allow, Allow, Reject]);
+}
+
+#[test]
+fn a_task_queue_rejects_only_after_ten_seconds_without_an_answer() {
+    let mut rule = usually(10, 0);
+    rule.0.is_task_queue = true;
+    assert_eq!([0, 10_000].map(|now| rule.admit(now, alone(24))), [WaitUntil(ms(10_000)), Reject]);
+    rule.end(10_000, alone(23), Answer, 10_000);
+    assert_eq!(rule.admit(10_000, alone(31)), Allow);
+}
+
+#[test]
+fn a_new_pool_waits_briefly_for_the_first_reply_and_starts_from_it() {
+    for (own, share) in [(0, Some(24)), (31, None)] {
+        let mut rule = Rule::default();
+        let waits = [(0, 23), (0, 24), (250, 24)].map(|(now, own)| rule.0.awaits_agent(ms(now), alone(own)));
+        assert_eq!(waits, [None, Some(ms(250)), None]);
+        rule.0.adopt(usually(10, own).0.learned());
+        rule.0.adopt(Learned { samples: 99, ..Learned::default() });
+        assert_eq!((rule.share(32, 0), rule.0.usual), (share, ms(10)));
     }
 }

@@ -4,7 +4,7 @@
 
 use bytes::BytesMut;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use tokio_util::codec::{Decoder, Encoder};
 
 use super::{Codec, LENGTH_LEN, WireError};
@@ -25,6 +25,45 @@ pub struct PoolReport {
     /// The calls that the client has rejected for this pool since its last report, and those that shadow mode allowed.
     pub rejected: u32,
     pub would_reject: u32,
+    /// From version 19. A client that sends them asks again after a rejection with the code `pool_wait`.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "trailing")]
+    pub details: Option<PoolDetails>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PoolDetails {
+    pub learned: Learned,
+    pub kind: PoolKind,
+}
+
+/// What a pool knows of a service, with all names below it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Learned {
+    pub samples: u32,
+    /// The mean latency, and the share of the answers that came during a shortage of workers.
+    pub latency_us: u64,
+    pub shortage_ppm: u32,
+}
+
+/// What the workers of a pool do.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PoolKind {
+    #[default]
+    Unknown,
+    /// Any free worker takes the next request.
+    Requests,
+    /// Each process accepts requests even while its threads are busy.
+    RequestsByProcess,
+    Tasks,
+}
+
+/// Tells the agent which workers of a shared pool the calls hold. From version 19. It gets no reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum WorkerNote {
+    /// The following acquires are for the request with this number, inside `depth` other calls. With 0, they hold no worker.
+    Calls { request: u64, depth: u32 },
+    /// The remaining calls of this request hold no worker.
+    Ended { request: u64 },
 }
 
 /// Where the size of a pool comes from.
@@ -60,6 +99,9 @@ pub struct Limits {
     pub mode: ReserveMode,
     /// The most calls in flight while the agent does not answer, or 0 for any number.
     pub max_concurrent: u32,
+    /// What earlier processes have learned, in reply to a report with details.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "trailing")]
+    pub learned: Option<Learned>,
 }
 
 /// Whether a service's calls are kept from the last workers.
@@ -100,7 +142,19 @@ impl<F: DeserializeOwned, W: DeserializeOwned> Decoder for MixedDecoder<F, W> {
 /// Whether the buffer begins with a frame of this module.
 #[must_use]
 pub fn is_next(buffer: &[u8]) -> bool {
-    buffer.get(LENGTH_LEN) == Some(&MARKER)
+    matches!(buffer.get(LENGTH_LEN), Some(&(MARKER | NOTE_MARKER)))
+}
+
+/// Whether that frame is a [`WorkerNote`].
+#[must_use]
+pub fn is_note_next(buffer: &[u8]) -> bool {
+    buffer.get(LENGTH_LEN) == Some(&NOTE_MARKER)
+}
+
+/// Reads a last field that version 18 omits.
+#[expect(clippy::unnecessary_wraps, reason = "serde requires this signature")]
+fn trailing<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Option<T>, D::Error> {
+    Ok(Option::deserialize(deserializer).unwrap_or(None))
 }
 
 /// Takes such a frame from the buffer, if it is complete.
@@ -121,8 +175,10 @@ pub fn encode<T: Serialize>(message: &T, buffer: &mut BytesMut) -> Result<(), Wi
 
 /// The protocol version that added these frames.
 pub const SINCE: u16 = 18;
+pub const DETAILS_SINCE: u16 = 19;
 
 /// The largest size of a pool.
 pub const WORKERS_MAX: u32 = 1_000_000;
 
 const MARKER: u8 = 0xFF;
+const NOTE_MARKER: u8 = 0xFE;

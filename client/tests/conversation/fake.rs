@@ -199,7 +199,7 @@ async fn serve<S, F>(
 /// The name of a service selects its limits.
 fn limits(service: &str) -> Limits {
     let mode = if service == "shadow" { ReserveMode::Shadow } else { ReserveMode::Enforce };
-    Limits { service: service.into(), mode, max_concurrent: if service == "limited" { 2 } else { 0 } }
+    Limits { service: service.into(), mode, max_concurrent: if service == "limited" { 2 } else { 0 }, learned: None }
 }
 
 pub(crate) fn granted(id: u64) -> Response {

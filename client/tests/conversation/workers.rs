@@ -56,11 +56,9 @@ async fn a_wait_ends_with_its_caller_or_with_another_call() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_answer_in_time_releases_a_fan_out() {
-    let (client, _log) = pool(2, WELCOME, "pay").await;
-    let first = client.acquire("pay").await.unwrap();
-    let (others, ()) = tokio::join!(burst(&client, "pay", 10), async { first.success() });
-    assert_eq!(others.len(), 10);
+async fn a_fan_out_does_not_wait() {
+    let ((client, _log), began) = (pool(8, WELCOME, "pay").await, Instant::now());
+    assert_eq!((burst(&client, "pay", 50).await.len(), began.elapsed()), (50, Duration::ZERO));
 }
 
 #[tokio::test(start_paused = true)]

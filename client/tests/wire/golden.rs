@@ -6,7 +6,9 @@
 use std::collections::BTreeSet;
 use std::fmt::{Debug, Write};
 
-use breaker_client::wire::workers::{self, Limits, Mixed, MixedDecoder, PoolReport, ReserveMode, SizeSource};
+use breaker_client::wire::workers::{
+    self, Learned, Limits, Mixed, MixedDecoder, PoolDetails, PoolKind, PoolReport, ReserveMode, SizeSource,
+};
 use breaker_client::wire::{AgentCodec, ClientCodec, Greeting, RequestFrame, ResponseFrame, VersionRange};
 use bytes::BytesMut;
 use serde::Serialize;
@@ -112,11 +114,31 @@ fn the_frames_of_worker_pools_have_the_bytes_of_the_golden_file() {
         let service = "pay".into();
         checked(
             "pool",
-            PoolReport { service, workers: 300, source, group: 7, threads: 2, held: 24, rejected: 3, would_reject: 4 },
+            PoolReport {
+                service,
+                workers: 300,
+                source,
+                group: 7,
+                threads: 2,
+                held: 24,
+                rejected: 3,
+                would_reject: 4,
+                details: None,
+            },
         )
     });
     let limits = [ReserveMode::Off, ReserveMode::Shadow, ReserveMode::Enforce]
-        .map(|mode| checked("limits", Limits { service: "pay".into(), mode, max_concurrent: 20 }));
+        .map(|mode| checked("limits", Limits { service: "pay".into(), mode, max_concurrent: 20, learned: None }));
+    let learned = Learned { samples: 20, latency_us: 300, shortage_ppm: 9 };
+    let details = Some(PoolDetails { learned, kind: PoolKind::Tasks });
+    let detailed = [
+        checked("pool", PoolReport { service: "pay".into(), details, ..PoolReport::default() }),
+        checked(
+            "limits",
+            Limits { service: "pay".into(), mode: ReserveMode::Off, max_concurrent: 0, learned: Some(learned) },
+        ),
+    ];
+    assert_eq!(detailed.concat(), include_str!("../golden/worker_details.txt"));
     assert_eq!(reports.concat() + &limits.concat(), include_str!("../golden/workers.txt"));
     assert!(!bytes_of(REQUESTS).iter().chain(&bytes_of(RESPONSES)).any(|frame| workers::is_next(frame)));
 }

@@ -34,7 +34,8 @@ pub(crate) fn hellos() -> Vec<(&'static str, [u8; 8])> {
         ("client_6_to_15", VersionRange { min: 6, max: 15 }.to_hello()),
         ("client_6_to_16", VersionRange { min: 6, max: 16 }.to_hello()),
         ("client_6_to_17", VersionRange { min: 6, max: 17 }.to_hello()),
-        ("client_6_to_18", VERSIONS.to_hello()),
+        ("client_6_to_18", VersionRange { min: 6, max: 18 }.to_hello()),
+        ("client_6_to_19", VERSIONS.to_hello()),
     ]
 }
 

@@ -1,8 +1,8 @@
 //! Decides when overdue calls limit new ones, and which trial calls pass meanwhile.
 //!
 //! A *stall* is a few overdue calls with no answer since they began. A *pile* is many more overdue calls than the
-//! baseline explains, although the service answers others. Both limit only callers whose `pool` is assumed, once they hold
-//! their share of it. A *total hang* is a long stall of many calls, and limits every caller.
+//! baseline explains, although the service answers others. Both limit callers whose `pool` is assumed, once they hold
+//! their share of it. A *total hang* is a long stall of many calls, and limits every caller. Before that, see `waiting`.
 //!
 //! A trial is what the manual calls a probe during a hang. While a limit holds, calls are not retried, and each
 //! successful trial makes room for more. The same pacing applies to the probes of a tripped breaker.
@@ -15,7 +15,7 @@ use std::time::Duration;
 use rand_core::Rng;
 
 use super::ages::{Cohort, count, since};
-use super::{Backlog, Circumstances, STREAM_RELEASE};
+use super::{Backlog, CallSource, Circumstances, STREAM_RELEASE};
 use crate::policy::Rate;
 use crate::reason::Reason;
 use crate::time::MonoTime;
@@ -50,6 +50,8 @@ enum Scope {
     /// It only shows that a library rejects calls.
     Nobody,
     AssumedPools,
+    /// Also the known pools whose calls can wait.
+    WaitingPools,
     All,
 }
 
@@ -68,11 +70,17 @@ enum EarlyTrial {
 }
 
 impl Backlog {
-    /// Checks whether a call may start. A rejection has the time of the next trial, if known.
-    pub fn admits(&self, now: MonoTime, knows_pool: bool) -> Result<(), (Reason, Option<MonoTime>)> {
-        let Some(limit) = self.limit_on(if knows_pool { Scope::All } else { Scope::AssumedPools }) else {
+    /// Checks whether a call may start. A rejection has the time of the next trial or attempt, if known.
+    pub fn admits(&self, now: MonoTime, source: CallSource) -> Result<(), (Reason, Option<MonoTime>)> {
+        let CallSource { knows_pool, can_wait } = source;
+        let known = if can_wait { Scope::WaitingPools } else { Scope::All };
+        let Some(limit) = self.limit_on(if knows_pool { known } else { Scope::AssumedPools }) else {
             return Ok(());
         };
+        let can_wait = can_wait && limit.scope < Scope::All;
+        if can_wait && self.is_only_slow(now, limit.from) {
+            return Ok(());
+        }
         // The last trial may not be marked yet, if the caller has been silent since.
         let on_time = since(self.ages.on_time(), now.before(self.long.overdue_after()));
         let overdue = since(&self.ages.all()[..self.ages.all().len() - on_time.len()], limit.from);
@@ -81,8 +89,14 @@ impl Backlog {
             room += 1;
         }
         let next =
-            self.next_trial(limit, overdue, knows_pool).filter(|at| now < *at && limit.early_trial != EarlyTrial::Due);
-        if next.is_none() && count(on_time) < room { Ok(()) } else { Err((limit.reason.clone(), next)) }
+            self.next_trial(limit, overdue, source).filter(|at| now < *at && limit.early_trial != EarlyTrial::Due);
+        if next.is_none() && count(on_time) < room {
+            return Ok(());
+        }
+        match self.next_attempt(now, limit.since, limit.from, knows_pool).filter(|_| can_wait) {
+            Some(attempt) => Err((Reason::PoolWait, Some(attempt))),
+            None => Err((limit.reason.clone(), next)),
+        }
     }
 
     /// Whether the limit is the agent's own.
@@ -97,6 +111,9 @@ impl Backlog {
                 "{HANG_CALLS} calls and {:.0?} without any answer, or {STALL_MIN} calls after a trip",
                 self.hang_time()
             ),
+            Scope::WaitingPools => {
+                format!("{} calls without any answer", self.assumed_share().max(self.known_share()))
+            }
             _ => format!("{} calls that are or will be overdue, half of the assumed pool", self.assumed_share()),
         })
     }
@@ -107,18 +124,23 @@ impl Backlog {
 
     /// Each trial may hold a thread for good, so the waits grow with the age of the oldest overdue call. They grow
     /// faster for a quiet caller, which tends to have fewer threads.
-    fn next_trial(&self, limit: &Limit, overdue: &[Cohort], knows_pool: bool) -> Option<MonoTime> {
+    fn next_trial(&self, limit: &Limit, overdue: &[Cohort], source: CallSource) -> Option<MonoTime> {
         let (oldest, newest) = (overdue.first()?.began, overdue.last()?.began.max(limit.unfinished_trial));
         let (rate, age) = (self.activity.rate().max(1), newest.since(oldest));
-        // A larger pool can afford more trials.
-        if knows_pool {
-            let trials = (self.pool.workers() / WORKERS_PER_TRIAL).clamp(1, TRIALS_MAX);
-            return Some(newest + (age / trials * limit.jitter / 100).min(TRIAL_WAIT_MAX));
-        }
         let wait = age * (DOUBLING_RATE * 100 / rate).clamp(25, 100) as u32 / 100;
         // Only the first trial comes quickly, in case the calls were stuck by chance.
         let least = if age < QUICK_TRIAL_UNTIL { 0 } else { CALLS_PER_TRIAL * 1_000 / rate.max(8) };
-        Some(newest + (wait.max(Duration::from_millis(least)) * limit.jitter / 100).min(TRIAL_WAIT_MAX))
+        let assumed = wait.max(Duration::from_millis(least));
+        let in_pool = |per_trial: u32| age / (self.pool.workers() / per_trial).clamp(1, TRIALS_MAX);
+        // A larger pool can afford more trials. Before a trip, it spares the workers of its own callers.
+        let wait = match (source.knows_pool, source.can_wait) {
+            (true, false) => in_pool(WORKERS_PER_TRIAL),
+            (true, true) if self.pool.workers() >= WORKERS_PER_EARLY_TRIAL => {
+                assumed.min(in_pool(WORKERS_PER_EARLY_TRIAL))
+            }
+            _ => assumed,
+        };
+        Some(newest + (wait * limit.jitter / 100).min(TRIAL_WAIT_MAX))
     }
 
     /// Treats a response that is still open as a trial that hangs, because stalled bodies may have caused the limit. Returns
@@ -182,7 +204,10 @@ impl Backlog {
         }
         self.expire_past_hang(now);
         let (total, is_assumed) = (self.totally_hung_since(now, around), self.pool.is_assumed(now));
-        let own = self.piled_since(around).or_else(|| self.stalled_since(now, around)).filter(|_| is_assumed).or(total);
+        let stall = self.stalled_since(now, around);
+        let is_harmful = |from: &MonoTime| self.waiting.has_immediate(now) || !self.is_only_slow(now, *from);
+        let known = stall.filter(|_| self.stalls_known_pools(now));
+        let own = self.piled_since(around).or(stall).filter(|_| is_assumed).filter(is_harmful).or(known).or(total);
         let own = own.map(|from| self.start_of_hang(from));
         if let Some(limit) = self.limit.as_ref().filter(|_| own.is_none() && self.holds_since.is_some()) {
             self.remember_hang(now, limit.from);
@@ -194,7 +219,11 @@ impl Backlog {
                 self.baseline.settle(now);
                 self.long.settle();
                 let calls = count(since(self.ages.overdue(), from));
-                let scope = if total.is_some() { Scope::All } else { Scope::AssumedPools };
+                let scope = if total.is_some() {
+                    Scope::All
+                } else {
+                    known.map_or(Scope::AssumedPools, |_| Scope::WaitingPools)
+                };
                 Some(Cause { reason: Reason::CallsOverdue { calls, after: self.long.overdue_after() }, from, scope })
             }
             None => self.cause_on_peers(around).filter(|_| is_assumed).or_else(|| self.cause_in_pool(now)),
@@ -366,6 +395,7 @@ const HANG_CALLS: u64 = 24;
 
 /// The trials of a known pool while the age of a hang doubles.
 const WORKERS_PER_TRIAL: u32 = 8;
+const WORKERS_PER_EARLY_TRIAL: u32 = 100;
 const TRIALS_MAX: u32 = 10;
 
 const PILE_MIN: u64 = 5;

@@ -4,7 +4,8 @@
 //! agent assumes a size.
 //!
 //! The assumed size keeps calls through bursts, surges, heavy tails, long polls, a pause of 400 ms, or ten times the
-//! usual latency up to about 2 s. `agent/docs/breaker.md` says what a wrong assumption costs.
+//! usual latency up to about 2 s, even if they cannot [wait](super::waiting). `agent/docs/breaker.md` says what a
+//! wrong assumption costs.
 
 use std::time::Duration;
 
@@ -22,6 +23,14 @@ pub(super) struct Pool {
     full: Option<(PoolUse, MonoTime)>,
 }
 
+/// What a call's client knows of its pool, and can do.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CallSource {
+    pub knows_pool: bool,
+    /// Whether it asks again after [`Reason::PoolWait`].
+    pub can_wait: bool,
+}
+
 /// The workers that one service holds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PoolUse {
@@ -29,11 +38,13 @@ pub struct PoolUse {
     pub workers: u32,
 }
 
-/// News about a pool of a known size.
+/// News about a pool that a library counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PoolUpdate {
     /// Whether this is the first. The call that precedes it still looked like one of an unknown pool.
     pub is_new: bool,
+    /// Whether the size says nothing about the real workers, so that one is still assumed.
+    pub is_nominal: bool,
     pub usage: PoolUse,
     /// Whether the pool has no room for the service.
     pub is_full: bool,
@@ -64,7 +75,9 @@ impl Pool {
 impl Backlog {
     pub fn update_pool(&mut self, now: MonoTime, update: PoolUpdate) {
         self.activity.record(now, update.rejected);
-        self.pool.known_from = self.pool.known_from.filter(|_| !update.is_new).or(Some(now));
+        if !update.is_nominal {
+            self.pool.known_from = self.pool.known_from.filter(|_| !update.is_new).or(Some(now));
+        }
         if update.usage.workers <= self.pool.smallest.0 || self.pool.smallest.1 <= now {
             self.pool.smallest = (update.usage.workers, now + REPORT_LASTS);
         }
@@ -73,10 +86,11 @@ impl Backlog {
         }
     }
 
-    /// Records whether a call comes from a pool of a known size.
+    /// Records where a call comes from.
     #[inline]
-    pub fn record_source(&mut self, now: MonoTime, knows_pool: bool) {
-        if let Some(from) = self.pool.known_from.as_mut().filter(|_| !knows_pool) {
+    pub fn record_source(&mut self, now: MonoTime, source: CallSource) {
+        self.waiting.record_source(now + ASSUMED_FOR, source);
+        if let Some(from) = self.pool.known_from.as_mut().filter(|_| !source.knows_pool) {
             *from = now + ASSUMED_FOR;
         }
     }

@@ -2,6 +2,7 @@
 
 use super::values::{Guidance, ProxyId, ProxyKind, ProxyRefusal};
 use super::{ProxyHandler, has_overdue_limit, is_unaffected, top};
+use crate::backlog::CallSource;
 use crate::breaker::state::StateKind;
 use crate::name::{ServiceName, levels};
 use crate::policy::Rate;
@@ -46,7 +47,10 @@ impl ProxyHandler<'_> {
             || matches!(view.breaker.reason(), Some(Reason::Overloaded(_)));
         let mut share = outlook.share;
         if is_overdue && proxy.kind == ProxyKind::HaProxy {
-            let is_due = view.backlogs.get(caller, false).is_none_or(|backlog| backlog.admits(now, false).is_ok());
+            let is_due = view
+                .backlogs
+                .get(caller, false)
+                .is_none_or(|backlog| backlog.admits(now, CallSource::default()).is_ok());
             let trial = self.proxies.stalls.trial_share(now, proxy, name, is_due).unwrap_or(Rate::ALL);
             share = share.min(trial.rest().times(outlook.enforced).rest());
         }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{Answer, Ask, Granted, Registry};
+use crate::backlog::CallSource;
 use crate::breaker::state::StateKind;
 use crate::breaker::{Admission, Grant, Refusal};
 use crate::name::SEGMENTS_MAX;
@@ -34,12 +35,15 @@ impl Registry {
     fn admit(&mut self, context: &mut Context<'_>, slot: SlotId, ask: Ask<'_>, has_room: bool) -> Answer {
         let path = self.services.path(slot);
         self.register_user(context, path);
+        if let Some(wait) = self.backlog_wait(context, path, ask.source) {
+            return Answer::Rejected(wait);
+        }
         self.note_asked(context, path, ask.is_picked);
         let answer = match self.admission_along(context, path, ask, has_room) {
             Err(rejected) => {
                 self.services.at_mut(slot).totals.rejected += 1;
                 self.update_backlogs(context.now, path, context.caller, |backlog, _, _| {
-                    backlog.record_source(context.now, ask.knows_pool);
+                    backlog.record_source(context.now, ask.source);
                     backlog.record_rejection(context.now);
                 });
                 Answer::Rejected(rejected)
@@ -80,7 +84,7 @@ impl Registry {
         &mut self,
         context: &Context<'_>,
         path: Path,
-        Ask { is_picked, knows_pool, .. }: Ask<'_>,
+        Ask { is_picked, source, .. }: Ask<'_>,
         has_room: bool,
     ) -> Result<[Admission; SEGMENTS_MAX], Rejected> {
         let mut how = [Admission::Allowed; SEGMENTS_MAX];
@@ -99,7 +103,7 @@ impl Registry {
             }
         }
         // No published share stands for this limit, so `enforce` applies to picked calls too.
-        if let Some((rejected, by)) = self.backlog_rejection(context.now, path, context.caller, knows_pool)
+        if let Some((rejected, by)) = self.backlog_rejection(context.now, path, context.caller, source)
             && !how.contains(&Admission::WouldRefuse)
             && self.services.at_mut(by).breaker.enforce()
         {
@@ -135,7 +139,7 @@ impl Registry {
             }
             how = Admission::WouldRefuse;
         }
-        if let Some((rejected, by)) = self.backlog_rejection(now, path, caller, false)
+        if let Some((rejected, by)) = self.backlog_rejection(now, path, caller, CallSource::default())
             && how == Admission::Allowed
         {
             if self.services.at(by).breaker.would_enforce() {
@@ -276,9 +280,9 @@ impl Registry {
         }
         let slot = path.slots()[0];
         let refused = how.contains(&Admission::WouldRefuse)
-            || self.backlog_rejection(context.now, path, context.caller, ask.knows_pool).is_some();
+            || self.backlog_rejection(context.now, path, context.caller, ask.source).is_some();
         self.update_backlogs(context.now, path, context.caller, |backlog, child, _| {
-            backlog.record_source(context.now, ask.knows_pool);
+            backlog.record_source(context.now, ask.source);
             backlog.begin(context.now, 1, child);
         });
         let service = self.services.at_mut(slot);

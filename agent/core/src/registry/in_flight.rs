@@ -10,12 +10,12 @@
 use std::time::Duration;
 
 use super::Registry;
-use crate::backlog::{Backlog, Circumstances, InFlightChange, PoolUpdate};
+use crate::backlog::{Backlog, CallSource, Circumstances, InFlightChange, PoolUpdate};
 use crate::breaker::Refusal;
 use crate::breaker::state::StateKind;
 use crate::digest::Urgency;
 use crate::outcome::Call;
-use crate::reason::Overload;
+use crate::reason::{Overload, Reason};
 use crate::services::permits::Permit;
 use crate::services::users::Caller;
 use crate::services::{Context, Path, Rejected, SlotId};
@@ -121,16 +121,34 @@ impl Registry {
         now: MonoTime,
         path: Path,
         caller: Caller,
-        knows_pool: bool,
+        source: CallSource,
     ) -> Option<(Rejected, SlotId)> {
+        let is_tripped = |slot: &SlotId| {
+            matches!(self.services.at(*slot).state(), StateKind::Open | StateKind::HalfOpen | StateKind::ForcedOpen)
+        };
+        let source = CallSource { can_wait: source.can_wait && !path.slots().iter().any(is_tripped), ..source };
         path.slots().iter().enumerate().find_map(|(level, slot)| {
             let service = self.services.at(*slot);
-            let (reason, next) = service.backlogs.get(caller, level > 0)?.admits(now, knows_pool).err()?;
+            let (reason, next) = service.backlogs.get(caller, level > 0)?.admits(now, source).err()?;
+            if reason == Reason::PoolWait && path.enforced_share(&self.services, level)?.ppm() == 0 {
+                return None;
+            }
             let by = path.enforced_by(&self.services, level).filter(|_| service.may_limit())?;
             let retry_after = next.map(|at| at.since(now).min(RETRY_MAX));
             let refusal = Refusal { state: service.state(), reason, retry_after };
             Some((Rejected { service: service.name.clone(), refusal }, by))
         })
+    }
+
+    /// Returns the answer to a call that must wait.
+    #[inline]
+    pub(super) fn backlog_wait(&mut self, context: &Context<'_>, path: Path, source: CallSource) -> Option<Rejected> {
+        let (rejected, _) = self.backlog_rejection(context.now, path, context.caller, source)?;
+        if rejected.refusal.reason != Reason::PoolWait {
+            return None;
+        }
+        self.update_backlogs(context.now, path, context.caller, |backlog, _, _| backlog.record_wait(context.now));
+        Some(rejected)
     }
 
     pub(super) fn schedule_review(&mut self, slot: SlotId, at: MonoTime) {
@@ -184,7 +202,10 @@ impl Registry {
         if reason.is_some() != was_limited {
             self.effects.limits.push((service.name.clone(), reason));
             self.propagate(context, slot, None);
-        } else if service.backlogs.is_limited_by_agent() != was_by_agent {
+        } else if service.backlogs.is_limited_by_agent() != was_by_agent
+            || reason.is_some()
+                && service.decided.is_some_and(|level| level.may_retry != service.allows_retries(now, Caller::Nobody))
+        {
             self.propagate(context, slot, None);
         }
         if is_overdue && (self.cluster.unwell.insert(slot) || !was_overdue) {

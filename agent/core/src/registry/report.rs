@@ -157,11 +157,18 @@ impl Registry {
 
     /// Takes back the permit of a call that a drill rejects, and counts the call as rejected.
     pub fn revoke(&mut self, context: &mut Context<'_>, permit: PermitId) {
-        let Some(slot) = self.permits.peek(permit).map(|permit| permit.service) else { return };
-        if self.report(context, permit, &Call::of(Outcome::Cancelled)).is_ok() {
-            let totals = &mut self.services.at_mut(slot).totals;
-            (totals.granted, totals.rejected) = (totals.granted.saturating_sub(1), totals.rejected + 1);
+        if let Some(slot) = self.withdraw(context, permit) {
+            self.services.at_mut(slot).totals.rejected += 1;
         }
+    }
+
+    /// Takes back a permit that its caller has not got. Returns its service.
+    pub fn withdraw(&mut self, context: &mut Context<'_>, permit: PermitId) -> Option<SlotId> {
+        let slot = self.permits.peek(permit)?.service;
+        self.report(context, permit, &Call::of(Outcome::Cancelled)).ok()?;
+        let totals = &mut self.services.at_mut(slot).totals;
+        totals.granted = totals.granted.saturating_sub(1);
+        Some(slot)
     }
 
     /// Keeps a call that a drill delays out of the limits on calls in flight. Its outcome still counts.

@@ -80,6 +80,16 @@ impl Backlogs {
         self.direct().filter_map(move |backlog| backlog.assumed_pool(now))
     }
 
+    /// Whether a user's calls are limited. The page, which is for [`Caller::Nobody`], says so only if all users' are.
+    #[inline]
+    pub fn limits(&self, caller: Caller) -> bool {
+        let limits = |user| [false, true].iter().any(|level| self.get(user, *level).and_then(Backlog::limit).is_some());
+        match caller {
+            Caller::Nobody => !self.is_empty() && self.each.iter().all(|(user, _)| limits(*user)),
+            user => limits(user),
+        }
+    }
+
     pub fn is_limited_by_agent(&self) -> bool {
         self.all().any(Backlog::is_limited_by_agent)
     }

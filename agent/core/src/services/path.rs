@@ -98,7 +98,7 @@ impl Path {
         self.slots().iter().enumerate().all(|(level, slot)| {
             let service = services.at(*slot);
             service.exempts(caller)
-                || service.allows_retries(now)
+                || service.allows_retries(now, caller)
                 || self.enforced_share(services, level).unwrap_or_default() == Rate::percent(0)
         })
     }

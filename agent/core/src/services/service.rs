@@ -226,13 +226,13 @@ impl Service {
     }
 
     /// Whether it has capacity for second attempts, and they are likely to succeed.
-    pub fn allows_retries(&self, now: MonoTime) -> bool {
+    pub fn allows_retries(&self, now: MonoTime, caller: Caller) -> bool {
         let allows_all = match self.breaker.state() {
             State::Closed | State::Disabled(_) | State::MetricsOnly { .. } => true,
             State::Ramping(ramp) => ramp.allowed_share() == Rate::ALL,
             State::Open { .. } | State::HalfOpen { .. } | State::ClusterOpening { .. } | State::ForcedOpen(_) => false,
         };
-        allows_all && self.breaker.degradation(now).is_none() && self.backlog_reason().is_none()
+        allows_all && self.breaker.degradation(now).is_none() && !(self.may_limit() && self.backlogs.limits(caller))
     }
 
     /// Whether any client on this host has acquired or reported a call.
@@ -271,7 +271,7 @@ impl Service {
             needs_permit: permit.is_some(),
             purpose: permit.unwrap_or_default(),
             until,
-            may_retry: self.allows_retries(now),
+            may_retry: self.allows_retries(now, Caller::Nobody),
         }
     }
 

@@ -21,4 +21,5 @@ mod strategies;
 mod uneven_hosts;
 mod uneven_latency;
 mod unused;
+mod waiting;
 mod world;

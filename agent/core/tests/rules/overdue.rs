@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use breaker_core::backlog::{InFlightChange, PoolUpdate};
+use breaker_core::backlog::{CallSource, InFlightChange, PoolUpdate};
 use breaker_core::breaker::state::{Action, StateKind};
 use breaker_core::outcome::{Call, Outcome};
 use breaker_core::policy::{Policy, Rate, WindowShape};
@@ -78,7 +78,7 @@ fn calls_without_permits_count_until_their_source_is_gone() {
     let mut stand = warmed_up(Policy::default());
     for _ in 0..20 {
         stand.wait_ms(50).context(|registry, context| {
-            registry.track_in_flight(context, S, InFlightChange { began: 1, ended: 0, knows_pool: false });
+            registry.track_in_flight(context, S, InFlightChange { began: 1, ended: 0, source: CallSource::default() });
         });
     }
     assert!(!stand.would_allow(S));
@@ -199,7 +199,13 @@ fn a_slow_call_counts_once() {
 fn hang_in_known_pool(stand: &mut Stand, every_ms: u64) -> usize {
     let slot = stand.registry.services().find(S).expect("it was called");
     stand.context(|registry, context| registry.update_pool(context, slot, PoolUpdate::default()));
-    let ask = Ask { service: S, holder: Holder::Connection(9), timeout: None, is_picked: false, knows_pool: true };
+    let ask = Ask {
+        service: S,
+        holder: Holder::Connection(9),
+        timeout: None,
+        is_picked: false,
+        source: CallSource { knows_pool: true, can_wait: false },
+    };
     let answers =
         (0..1_000).map(|_| stand.wait_ms(every_ms).context(|registry, context| registry.acquire(context, ask)));
     answers.take_while(|answer| matches!(answer, Ok(Answer::Granted(_)))).count()

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use breaker_core::backlog::CallSource;
 use breaker_core::breaker::Refusal;
 use breaker_core::breaker::notice::{Notice, Transition};
 use breaker_core::breaker::state::{Action, LocalOverride, StateKind};
@@ -116,7 +117,7 @@ impl Stand {
 
     pub(crate) fn ask_as(&mut self, service: &str, holder: Holder, timeout: Option<Duration>) -> Answer {
         self.context(|registry, context| {
-            registry.acquire(context, Ask { service, holder, timeout, is_picked: false, knows_pool: false })
+            registry.acquire(context, Ask { service, holder, timeout, is_picked: false, source: CallSource::default() })
         })
         .expect("every name is served")
     }

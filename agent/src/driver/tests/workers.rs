@@ -1,8 +1,8 @@
 //! Reports on worker pools, and the pools that the agent counts.
 
 use breaker_client::views::IncidentSummary;
-use breaker_client::wire::workers::{PoolReport, ReserveMode, SizeSource};
-use breaker_client::wire::{Delayed, Faults};
+use breaker_client::wire::workers::{Learned, PoolDetails, PoolKind, PoolReport, ReserveMode, SizeSource, WorkerNote};
+use breaker_client::wire::{Delayed, Faults, Retry};
 
 use super::*;
 
@@ -133,4 +133,103 @@ fn an_unknown_pool_is_shown_as_assumed() {
     stand.driver.take_pool(stand.now, client.id, report(0, 0));
     decision(&mut stand, &mut client);
     assert_eq!(shown(&stand), ["payments holds 1 of 20 workers (assumed size)"]);
+}
+
+#[test]
+fn a_full_pool_forbids_only_its_own_user_s_retries() {
+    let mut stand = Stand::new();
+    let mut clients = [USER, OPERATOR].map(|uid| stand.connect(Some(uid)));
+    stand.driver.take_pool(stand.now, clients[0].id, PoolReport { held: 6, rejected: 1, ..report(8, 0) });
+    let on_page = |stand: &Stand| stand.driver.engine.services().outlook_of(stand.now, S).unwrap().may_retry;
+    assert!(!on_page(&stand));
+    let may_retry = |response| matches!(response, Response::Granted(permit) if permit.retry == Retry::Yes);
+    assert_eq!(clients.each_mut().map(|client| may_retry(stand.acquire(client, S))), [false, true]);
+    assert!(on_page(&stand));
+}
+
+const LEARNED: Learned = Learned { samples: 100, latency_us: 30_000, shortage_ppm: 7 };
+
+#[test]
+fn a_new_process_gets_what_the_same_pool_has_learned_of_the_whole_service() {
+    let mut stand = Stand::new();
+    let mut exchange = |uid, workers, service: &str, learned| {
+        let (client, details) = (stand.connect(Some(uid)), Some(PoolDetails { learned, ..PoolDetails::default() }));
+        let report = PoolReport { service: service.into(), details, ..report(workers, 0) };
+        stand.driver.take_pool(stand.now, client.id, report).unwrap().learned.unwrap()
+    };
+    exchange(USER, 8, "api/quote", LEARNED);
+    let new = Learned { samples: 2, latency_us: 4_000_000, shortage_ppm: 1_000_000 };
+    let replies =
+        [(USER, 8), (USER, 8), (USER, 9), (OPERATOR, 8)].map(|(uid, size)| exchange(uid, size, "api/order", new));
+    assert_eq!(replies, [LEARNED, LEARNED, Learned::default(), Learned::default()]);
+}
+
+/// A server whose processes announce their requests, and know the services `payments` and `db`.
+struct Server(Stand, Vec<Client>);
+
+impl Server {
+    fn start(processes: u32, threads: u32, kind: PoolKind) -> Self {
+        let (mut stand, details) = (Stand::new(), Some(PoolDetails { learned: LEARNED, kind }));
+        let clients: Vec<_> = (0..processes).map(|_| stand.connect(Some(USER))).collect();
+        for (client, service) in clients.iter().flat_map(|client| [(client, S), (client, "db")]) {
+            let report = PoolReport { service: service.into(), threads, details, ..report(processes * threads, 7) };
+            stand.driver.take_pool(stand.now, client.id, report);
+        }
+        Self(stand, clients)
+    }
+
+    fn note(&mut self, process: usize, note: WorkerNote) {
+        self.0.driver.apply(self.0.now, Mail::Worker { connection: self.1[process].id, note });
+    }
+
+    fn call(&mut self, process: usize, request: u64) -> String {
+        self.note(process, WorkerNote::Calls { request, depth: 0 });
+        decision(&mut self.0, &mut self.1[process])
+    }
+
+    fn answer(&mut self, process: usize) {
+        self.note(process, WorkerNote::Calls { request: 99, depth: 0 });
+        let permit = self.0.granted(&mut self.1[process], S);
+        self.0.pass(SECOND / 100);
+        self.0.report(&mut self.1[process], permit, CallReport::success());
+    }
+
+    fn held(&self, service: &str) -> u32 {
+        self.0.driver.workers.of(service)[0].1.usage.held
+    }
+}
+
+#[test]
+fn a_fan_out_holds_one_worker_and_a_background_call_none() {
+    let mut server = Server::start(2, 2, PoolKind::Requests);
+    assert!((0..100).all(|call| server.call(0, call % 2) == "granted"));
+    assert_eq!(server.held(S), 1);
+    server.note(0, WorkerNote::Calls { request: 1, depth: 1 });
+    server.0.granted(&mut server.1[0], "db");
+    assert_eq!([S, "db"].map(|service| server.held(service)), [0, 1], "an inner call stands for its request");
+    server.note(0, WorkerNote::Ended { request: 1 });
+    assert_eq!([S, "db"].map(|service| server.held(service)), [0, 0]);
+}
+
+#[test]
+fn a_parallel_call_to_another_service_does_not_bypass_the_reserve() {
+    let mut server = Server::start(3, 1, PoolKind::Requests);
+    assert_eq!([0, 1, 2].map(|process| server.call(process, 1)), ["granted", "granted", "pool_wait"]);
+    server.0.granted(&mut server.1[2], "db");
+    assert_eq!(server.call(2, 1), "pool_wait");
+}
+
+#[test]
+fn a_process_with_its_own_queue_keeps_a_thread_only_while_the_service_does_not_answer() {
+    for (kind, expected) in
+        [(PoolKind::RequestsByProcess, ["pool_wait", "pool_full"]), (PoolKind::Requests, ["granted"; 2])]
+    {
+        let mut server = Server::start(4, 2, kind);
+        assert_eq!([0, 1].map(|process| server.call(process, 1)), ["granted"; 2]);
+        let early = server.call(0, 2);
+        server.0.pass(3 * SECOND);
+        assert_eq!([early, server.call(0, 2)], expected);
+        server.answer(3);
+        assert_eq!(server.call(1, 2), "granted");
+    }
 }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use breaker_client::reserve::{Admission, Ending, Reserve, Usage};
+use breaker_client::reserve::{Admission, Ending, Endpoint, Reserve, Usage};
 
 use crate::core::backlog::{PoolUpdate, PoolUse};
 use crate::core::outcome::Outcome;
@@ -13,10 +13,9 @@ use crate::core::outcome::Outcome;
 pub(super) struct Pool {
     usage: Usage,
     reserve: Reserve,
+    endpoint: Endpoint,
     waiting: VecDeque<usize>,
     wait_until_ms: u64,
-    /// How many of the waiting calls go ahead regardless of the rule.
-    released: usize,
     /// The rejections since the last report, and the workers that were held at the last rejection.
     rejected: u32,
     full_at: Option<u32>,
@@ -27,11 +26,11 @@ pub(super) struct Pool {
 impl Pool {
     pub(super) fn new(workers: u32) -> Self {
         Self {
-            usage: Usage { workers, total: 0, own: 0 },
+            usage: Usage { workers, ..Usage::default() },
             reserve: Reserve::default(),
+            endpoint: Endpoint::default(),
             waiting: VecDeque::new(),
             wait_until_ms: 0,
-            released: 0,
             rejected: 0,
             full_at: None,
             reported_ms: None,
@@ -47,13 +46,11 @@ impl Pool {
     /// Returns the next waiting call that has a decision, and whether it is allowed.
     pub(super) fn decide(&mut self, now_ms: u64, may_limit: bool) -> Option<(usize, bool)> {
         let call = *self.waiting.front()?;
-        let admission = if self.released > 0 || !may_limit {
-            Admission::Allow
-        } else {
-            self.reserve.admit(Duration::from_millis(now_ms), self.usage)
-        };
+        let now = Duration::from_millis(now_ms);
+        let admission =
+            if may_limit { self.reserve.admit(&mut self.endpoint, now, self.usage) } else { Admission::Allow };
         match admission {
-            Admission::Allow => self.released = self.released.saturating_sub(1),
+            Admission::Allow => {}
             Admission::Reject => (self.rejected, self.full_at) = (self.rejected + 1, Some(self.usage.own)),
             Admission::WaitUntil(until) => {
                 self.wait_until_ms = u64::try_from(until.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
@@ -66,22 +63,23 @@ impl Pool {
 
     /// Takes a worker for a call that the breaker has allowed too.
     pub(super) fn begin(&mut self, now_ms: u64) {
-        (self.usage.total, self.usage.own) = (self.usage.total + 1, self.usage.own + 1);
-        self.reserve.record_sent(Duration::from_millis(now_ms));
+        self.set_held(self.usage.total + 1);
+        self.reserve.record_sent(&mut self.endpoint, Duration::from_millis(now_ms));
     }
 
     pub(super) fn end(&mut self, now_ms: u64, outcome: Outcome, took: Duration) {
-        (self.usage.total, self.usage.own) = (self.usage.total - 1, self.usage.own - 1);
+        self.set_held(self.usage.total - 1);
         let ending = match outcome {
             Outcome::Cancelled => return,
             Outcome::Success | Outcome::Ignored => Ending::Answer,
             Outcome::Failure | Outcome::Timeout | Outcome::Throttled | Outcome::Abandoned => Ending::Error,
         };
-        let is_in_time = self.reserve.record_end(Duration::from_millis(now_ms), self.usage, ending, took);
-        let is_fan_out = self.usage.total as usize + self.waiting.len() >= self.usage.workers as usize;
-        if is_in_time && is_fan_out {
-            self.released = self.waiting.len();
-        }
+        self.reserve.record_end(&mut self.endpoint, Duration::from_millis(now_ms), self.usage, ending, took);
+    }
+
+    /// Each logged call is taken for a request, so none shows a fan-out.
+    fn set_held(&mut self, held: u32) {
+        self.usage = Usage { total: held, own: held, endpoint: held, ..self.usage };
     }
 
     /// Returns the report to the agent, if one is due.
@@ -96,7 +94,7 @@ impl Pool {
             usage: PoolUse { held, workers },
             is_full: self.full_at.is_some(),
             rejected: std::mem::take(&mut self.rejected),
-            would_reject: 0,
+            ..PoolUpdate::default()
         })
     }
 

@@ -134,6 +134,16 @@ impl<S: Stream> Conversation<S> {
     /// Sends the next batch to the driver, once the previous one is answered.
     async fn ask(&mut self) -> ControlFlow<()> {
         while self.in_flight == 0 && self.intake != Intake::AwaitingRoom {
+            if workers::is_note_next(&self.incoming) {
+                match workers::decode(&mut self.incoming) {
+                    Ok(Some(note)) => {
+                        drop(self.links.mailbox.send(Mail::Worker { connection: self.connection, note }).await)
+                    }
+                    Ok(None) => break,
+                    Err(_) => self.end_malformed(),
+                }
+                continue;
+            }
             if workers::is_next(&self.incoming) {
                 match workers::decode(&mut self.incoming) {
                     Ok(Some(report)) => self.report_pool(report).await?,

@@ -15,7 +15,7 @@ use crate::error::{AskError, Rejected};
 use crate::fast_path::entry::ServiceEntry;
 use crate::options::AcquireOptions;
 use crate::pool::Worker;
-use crate::wire::{Delayed, FailureCode, Hold, Pick, Purpose, Request, Response, Word, micros};
+use crate::wire::{Delayed, FailureCode, Hold, Pick, Purpose, Reason, Request, Response, Word, micros};
 
 pub(super) async fn ask<'s>(
     client: &'s Client,
@@ -109,7 +109,7 @@ async fn exchange_until_free<'s>(
     let began = Instant::now();
     let mut pause = PAUSE_MIN;
     loop {
-        let answer = exchange(client, entry, options, pick).await;
+        let answer = exchange_until_decided(client, entry, options, pick).await;
         let left = options.wait.saturating_sub(began.elapsed());
         let left = deadline::remaining().map_or(left, |remaining| left.min(remaining));
         match &answer {
@@ -120,6 +120,26 @@ async fn exchange_until_free<'s>(
         }
         sleep(pause.mul_f64(0.5 + 0.5 * f64::from(client.random()) / f64::from(u32::MAX)).min(left)).await;
         pause = (pause * 2).min(PAUSE_MAX);
+    }
+}
+
+/// Asks again while the agent cannot tell a pause from a hang, within the task's deadline.
+async fn exchange_until_decided<'s>(
+    client: &'s Client,
+    entry: &'s Arc<ServiceEntry>,
+    options: AcquireOptions,
+    pick: Pick,
+) -> Result<AcquireResult<'s>, AskError> {
+    loop {
+        let pause = match exchange(client, entry, options, pick).await? {
+            Err(rejected) if rejected.code() == "pool_wait" => rejected.retry_after().unwrap_or(PAUSE_MAX),
+            answer => return Ok(answer),
+        };
+        if deadline::remaining().is_some_and(|remaining| remaining <= pause) {
+            let text = "calls are overdue, and the deadline leaves no time to wait for them".to_owned();
+            return Ok(Err(client.reject_for_limit(entry, Reason { code: "calls_overdue".to_owned(), text })));
+        }
+        sleep(pause).await;
     }
 }
 

@@ -93,7 +93,7 @@ impl Batches {
         let tally = services.entry(service.to_owned()).or_default();
         self.changed.notify_one();
         if !std::mem::replace(&mut tally.is_watched, true) {
-            tally.lines.push(format!("watch\t{service}\n"));
+            tally.lines.push(format!("pool\t{service}\t0\tassumed\t0\t0\t0\t0\t0\t{LEARNED}\nwatch\t{service}\n"));
         }
         let terms = tally.terms.clone()?;
         (tally.allowed, tally.in_flight) = (tally.allowed + 1, tally.in_flight + 1);
@@ -173,6 +173,9 @@ impl BatchedCall<'_> {
         if result.is_error() { &batches.failed } else { &batches.changed }.notify_one();
     }
 }
+
+/// These fields tell the agent that calls can wait.
+const LEARNED: &str = "0\t0\t0";
 
 const HELLO: &[u8; 8] = b"BRKD\x02\x80\x02\x80";
 

@@ -82,7 +82,56 @@ pub(crate) fn slowness_rejects_nothing_while_the_pool_has_room(language: Languag
     assert_eq!(application.ask("burst pay 18"), "18");
     let began = agent.status().agent.up_ms;
     wait_for("the calls to be overdue", || (agent.status().agent.up_ms > began + 1_500).then_some(()));
+    assert_eq!(application.call("pay", "ok"), "ok");
+    application.flush();
     assert_eq!(application.ask("burst pay 5"), "5");
+}
+
+pub(crate) fn all_names_share_the_workers_of_their_service(language: Language) {
+    let (_agent, mut application) = start(language, &policy(""), "8", &["pay/refund", "pay/charge"]);
+    assert_eq!(application.ask("burst pay/refund 8"), "5");
+    assert_eq!(application.ask("call pay/charge ok 3"), "ok");
+    assert_eq!(["charge", "new"].map(|name| application.ask(&format!("burst pay/{name} 1"))), ["1", "0"]);
+}
+
+pub(crate) fn more_calls_than_workers_are_a_fan_out(language: Language) {
+    let (_agent, mut application) = start(language, &policy(""), "8", &["pay", "stock"]);
+    assert_eq!(["pay 20", "stock 4"].map(|calls| application.ask(&format!("burst {calls}"))), ["20", "4"]);
+    application.ask("release");
+    application.ask("call pay ok 30");
+    assert_hang_stops_at_the_share(&mut application);
+}
+
+pub(crate) fn a_new_process_starts_from_what_the_agent_knows(language: Language) {
+    let (agent, _earlier) = start(language, &policy(""), "8", &["pay"]);
+    let mut application = Application::with_workers(language, &agent.socket(), "8");
+    application.call("stock", "ok");
+    application.flush();
+    assert_hang_stops_at_the_share(&mut application);
+}
+
+pub(crate) fn without_a_size_calls_wait_through_a_pause_and_are_rejected_in_a_hang(language: Language) {
+    let (agent, mut first) = start(language, &policy(""), "", &[]);
+    let mut second = Application::with_workers(language, &agent.socket(), "");
+    for (service, is_pause) in [("paused", true), ("hanging", false)] {
+        for application in [&mut first, &mut second] {
+            application.ask(&format!("call {service} ok 15"));
+            application.flush();
+        }
+        assert_eq!(first.ask(&format!("burst {service} 18")), "18");
+        wait_for("the limit", || first.status(&agent, service).reason);
+        second.flush();
+        let allowed = std::thread::scope(|scope| {
+            let burst = scope.spawn(|| second.ask(&format!("burst {service} 10")));
+            wait_for("a probe", || (first.status(&agent, service).in_flight > 18).then_some(()));
+            if is_pause {
+                first.ask("release");
+            }
+            burst.join().unwrap().parse::<u64>().unwrap()
+        });
+        assert!(if is_pause { allowed == 10 } else { allowed <= 4 }, "{service}: {allowed}");
+        assert_eq!(second.status(&agent, service).rejected, 10 - allowed);
+    }
 }
 
 pub(crate) fn a_batch_that_usually_fills_the_pool_loses_nothing(language: Language) {

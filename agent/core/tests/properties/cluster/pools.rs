@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
-use breaker_core::backlog::{InFlightChange, PoolUpdate, PoolUse};
+use breaker_core::backlog::{CallSource, InFlightChange, PoolUpdate, PoolUse};
 use breaker_core::outcome::{Call, Kind, Outcome};
 use breaker_core::policy::Policy;
 use breaker_core::registry::{Answer, Ask};
@@ -23,6 +23,7 @@ pub(crate) struct Load {
     pub(crate) threads: usize,
     /// Whether the hosts report that size. The libraries' own reserve is not modelled.
     pub(crate) knows_pool: bool,
+    pub(crate) can_wait: bool,
     pub(crate) timeout: u64,
     /// The median and the sigma of a log-normal latency.
     pub(crate) latency: f64,
@@ -50,6 +51,7 @@ pub(crate) const HEALTHY: Load = Load {
     rate: 50.0,
     threads: 200,
     knows_pool: false,
+    can_wait: false,
     timeout: 30_000,
     latency: 20.0,
     sigma: 0.4,
@@ -113,6 +115,7 @@ struct Pending {
 enum Event {
     End(u64, Outcome),
     WorkerFree,
+    AskAgain(usize),
 }
 
 impl Pools {
@@ -164,19 +167,30 @@ impl Pools {
 
     fn request(&mut self, host: usize, load: Load) {
         self.seen.wanted += 1;
-        if self.clients[host].threads >= load.threads {
-            return;
+        if self.clients[host].threads < load.threads {
+            self.attempt(host, load);
         }
+    }
+
+    /// A call that waits is not counted as a thread, because it can give that back.
+    fn attempt(&mut self, host: usize, load: Load) {
         self.world.hosts[host].advance();
         let outlook = self.world.hosts[host].registry.services().outlook_of(self.world.now, S);
         let permit = if outlook.is_some_and(|of| !of.needs_permit && of.share.ppm() > 0) {
             self.clients[host].began += 1;
             None
-        } else if let Answer::Granted(granted) = self.acquire(host, load) {
-            Some(granted.permit)
         } else {
-            self.seen.rejected += 1;
-            return;
+            match self.acquire(host, load) {
+                Answer::Granted(granted) => Some(granted.permit),
+                Answer::Rejected(wait) if wait.refusal.reason.code() == "pool_wait" => {
+                    let pause = wait.refusal.retry_after.expect("a wait has an end");
+                    return self.after(pause.as_millis() as u64, Event::AskAgain(host));
+                }
+                _ => {
+                    self.seen.rejected += 1;
+                    return;
+                }
+            }
         };
         self.clients[host].threads += 1;
         self.seen.threads = self.seen.threads.max(self.clients[host].threads);
@@ -189,7 +203,13 @@ impl Pools {
     }
 
     fn acquire(&mut self, host: usize, load: Load) -> Answer {
-        let ask = Ask { service: S, holder: CLIENT, timeout: None, is_picked: false, knows_pool: load.knows_pool };
+        let ask = Ask {
+            service: S,
+            holder: CLIENT,
+            timeout: None,
+            is_picked: false,
+            source: CallSource { knows_pool: load.knows_pool, can_wait: load.can_wait },
+        };
         self.world.hosts[host].context(|registry, context| registry.acquire(context, ask)).expect("the name is valid")
     }
 
@@ -237,6 +257,7 @@ impl Pools {
                 match event {
                     Event::End(id, outcome) => self.end(id, outcome),
                     Event::WorkerFree => self.busy -= 1,
+                    Event::AskAgain(host) => self.attempt(host, load),
                 }
             }
         }
@@ -267,7 +288,7 @@ impl Pools {
         let change = InFlightChange {
             began: std::mem::take(&mut self.clients[host].began),
             ended: ended.len() as u32,
-            knows_pool: load.knows_pool,
+            source: CallSource { knows_pool: load.knows_pool, can_wait: load.can_wait },
         };
         if (change.began, change.ended) == (0, 0) {
             return;

@@ -1,0 +1,101 @@
+//! Lets calls wait, unsent, until it is known whether overdue ones hang or are only late.
+//!
+//! A sent call keeps its worker until its timeout, and a waiting one can give it back. So where a [limit](super::limit)
+//! would reject a call, a client that can wait is told to. A late answer then releases all calls for as long as it took.
+//! Otherwise they are rejected once several calls are *stuck*: later than a pause or a slowdown of 2.5 s explains.
+//!
+//! A pool of a known size waits only in a stall, and not below a sixteenth of its workers. That keeps a total hang
+//! from taking the service's whole share, and with it the workers of this application's own callers. Any late answer
+//! releases its calls. Unless the pool is full, they wait for the time of a total hang.
+
+use std::time::Duration;
+
+use super::ages::{count, since};
+use super::limit::STALL_MIN;
+use super::{Backlog, CallSource};
+use crate::time::MonoTime;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Waiting {
+    /// Until when late answers explain overdue calls: any, and those that were not stuck.
+    explained_until: MonoTime,
+    harmless_until: MonoTime,
+    /// Until when there are callers with an assumed pool that cannot wait, and with a known one that can.
+    has_immediate_until: MonoTime,
+    has_known_until: MonoTime,
+}
+
+impl Waiting {
+    #[inline]
+    pub(super) fn record_source(&mut self, until: MonoTime, source: CallSource) {
+        match source {
+            CallSource { knows_pool: false, can_wait: false } => self.has_immediate_until = until,
+            CallSource { knows_pool: true, can_wait: true } => self.has_known_until = until,
+            _ => {}
+        }
+    }
+
+    pub(super) fn has_immediate(&self, now: MonoTime) -> bool {
+        now < self.has_immediate_until
+    }
+}
+
+impl Backlog {
+    /// Records a late answer. One without other overdue calls is only the usual tail.
+    pub(super) fn explain_overdue(&mut self, now: MonoTime, took: Duration) {
+        if self.pile.is_some() || self.limit.is_some() {
+            self.waiting.explained_until = self.waiting.explained_until.max(now + took);
+            if took <= self.stuck_after() {
+                self.waiting.harmless_until = self.waiting.harmless_until.max(now + took);
+            }
+        }
+    }
+
+    /// Whether the calls that are overdue since `from` are only a harmless slowdown.
+    pub(super) fn is_only_slow(&self, now: MonoTime, from: MonoTime) -> bool {
+        now < self.waiting.harmless_until && self.older_than(now, from, self.stuck_after()) < self.assumed_share() / 2
+    }
+
+    /// Whether a stall would concern pools of a known size.
+    pub(super) fn stalls_known_pools(&self, now: MonoTime) -> bool {
+        let is_large = count(self.ages.all()) >= self.known_share();
+        is_large && (self.waiting.explained_until..self.waiting.has_known_until).contains(&now)
+    }
+
+    pub(super) fn known_share(&self) -> u64 {
+        (self.pool.workers() / 16).into()
+    }
+
+    /// Returns when a call asks again, unless the wait under a limit that began at `began` is over.
+    pub(super) fn next_attempt(
+        &self,
+        now: MonoTime,
+        began: MonoTime,
+        from: MonoTime,
+        knows_pool: bool,
+    ) -> Option<MonoTime> {
+        let has_room = knows_pool && self.pool.full_until().is_none_or(|until| until < began);
+        let longest = if has_room { self.hang_time() } else { self.stuck_after() };
+        let began = began.max(self.holds_since.unwrap_or_default());
+        let began = began.max(Some(self.waiting.harmless_until).filter(|until| *until <= now).unwrap_or_default());
+        let pause = (PAUSE_PER_CALL * self.activity.rate().min(u16::MAX.into()) as u32).clamp(PAUSE_MIN, PAUSE_MAX);
+        (now < began + longest && self.older_than(now, from, longest) < STALL_MIN).then(|| now + pause)
+    }
+
+    fn stuck_after(&self) -> Duration {
+        HARMLESS + self.baseline.usual().map_or(Duration::ZERO, |usual| usual.p90)
+    }
+
+    fn older_than(&self, now: MonoTime, from: MonoTime, age: Duration) -> u64 {
+        let overdue = since(self.ages.overdue(), from);
+        count(&overdue[..overdue.partition_point(|cohort| now.since(cohort.began) >= age)])
+    }
+}
+
+/// A delay of 2.5 s, and the time for its answers to be reported.
+const HARMLESS: Duration = Duration::from_millis(2_750);
+
+/// The pause between attempts grows with the calls a second, which keeps all attempts near 5,000 a second.
+const PAUSE_PER_CALL: Duration = Duration::from_micros(400);
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
