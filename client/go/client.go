@@ -40,6 +40,7 @@ type Options struct {
 // Client is a connection to the host's agent. Share one between all goroutines, and close it before the program exits.
 type Client struct {
 	agent agent
+	wait  time.Duration
 }
 
 // Counters are the totals of what went wrong between a client and its agent.
@@ -52,9 +53,9 @@ type Counters struct {
 
 // agent is the source of decisions: a [link] to the real agent, or a [Fake].
 type agent interface {
-	// acquire fills in a grant, or returns a *RejectedError. sampled is the share that has already selected the call.
-	// A call whose context has already ended is decided too, unless it would have to wait for a worker.
-	acquire(ctx context.Context, service *Service, sampled int64, into *grant) error
+	// acquire fills in the permit's own grant, or returns a *RejectedError.
+	// A call whose context has already ended is decided too, unless it would have to wait.
+	acquire(p *permitState, wait time.Duration) error
 	state(ctx context.Context, service *Service) State
 	events() *listeners
 	openRedirects() *redirects
@@ -84,7 +85,7 @@ func New(options Options) *Client {
 // Service returns the service with this name, such as "payments" or "payments/10.0.0.5:8080". Calls to a service with
 // an invalid name are allowed, and the client logs the reason.
 func (c *Client) Service(name string) *Service {
-	return &Service{agent: c.agent, name: wireName(name)}
+	return &Service{agent: c.agent, name: wireName(name), wait: c.wait}
 }
 
 // ServiceNamedBy is for adapters that take a name from the application's callback. If name panics, it logs that and uses
@@ -121,6 +122,7 @@ func (c *Client) Counters() Counters {
 type Service struct {
 	agent agent
 	name  string
+	wait  time.Duration
 	tally atomic.Pointer[tally] // Saves the lookup by name while it has a decision.
 }
 

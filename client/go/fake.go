@@ -97,7 +97,8 @@ func (a *fakeAgent) with(service string, use func(*fakeBreaker)) {
 	use(a.breakers[service])
 }
 
-func (a *fakeAgent) acquire(_ context.Context, service *Service, _ int64, into *grant) (err error) {
+func (a *fakeAgent) acquire(p *permitState, _ time.Duration) (err error) {
+	service, into := p.service, &p.own
 	if err := checkName(service.name); err != nil {
 		return WithOutcome(err, Outcome{Result: Cancelled}) // No fallback may hide it.
 	}

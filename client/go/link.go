@@ -64,12 +64,15 @@ func newLink(options Options) *link {
 	return l
 }
 
-func (l *link) acquire(ctx context.Context, service *Service, sampled int64, into *grant) error {
-	t := l.tallyOf(service)
+func (l *link) acquire(p *permitState, wait time.Duration) error {
+	ctx, t, into := p.parent, l.tallyOf(p.service), &p.own
+	if wait > 0 {
+		return t.acquireWithin(p, wait)
+	}
 	if err := into.worker.take(ctx, t); err != nil {
 		return err
 	}
-	if err := l.decide(ctx, t, sampled, into); err != nil {
+	if err := l.decide(ctx, t, p.sampled, into); err != nil {
 		into.worker.end(ended{})
 		return err
 	}
@@ -101,19 +104,33 @@ func (l *link) decide(ctx context.Context, t *tally, sampled int64, into *grant)
 	}
 	switch answer.text(0) {
 	case "granted":
-		terms := answer.terms()
-		terms.isPermit = true
-		t.timeout.Store(int64(terms.timeout))
-		into.terms, into.ledger, into.began = &terms, t, now()
+		t.acceptPermit(answer, into)
 		t.waitForDrill(ctx, answer.duration(1))
 		return nil
 	case "rejected":
 		t.waitForDrill(ctx, answer.duration(1))
 		rejection := answer.rejection(2)
 		return &rejection
-	case "error":
+	}
+	err = l.decideLocally(t, answer, into)
+	if rejection, ok := err.(*RejectedError); ok && rejection.Code == "unconfirmed" {
+		t.update(func() { t.rejected++ })
+	}
+	return err
+}
+
+func (t *tally) acceptPermit(answer fields, into *grant) {
+	terms := answer.terms()
+	terms.isPermit = true
+	t.timeout.Store(int64(terms.timeout))
+	into.terms, into.ledger, into.began = &terms, t, now()
+}
+
+// decideLocally decides a call that the agent has neither granted nor rejected. Its error is a *RejectedError.
+func (l *link) decideLocally(t *tally, answer fields, into *grant) error {
+	if answer.text(0) == "error" {
 		l.warn("breakerd does not guard this service", "service", t.name, "reason", answer.text(1))
-	default:
+	} else {
 		if err := l.unanswered(t); err != nil {
 			return err
 		}
@@ -154,7 +171,6 @@ func (l *link) askForPermit(ctx context.Context, t *tally, sampled int64) (field
 // unanswered rejects a call that needs a permit while the copy of the decision is valid.
 func (l *link) unanswered(t *tally) error {
 	if d := t.decision.Load(); d != nil && (d.permits == "required" || d.share == 0) {
-		t.update(func() { t.rejected++ })
 		rejection := d.reject()
 		rejection.Code, rejection.Reason = "unconfirmed", "the agent did not grant a permit in time"
 		return rejection
@@ -274,6 +290,7 @@ func (l *link) receive(line fields) {
 	for _, t := range toConfirm {
 		t.confirmInFlight()
 		t.updateReport(func(*poolReport) {})
+		t.eachQueue((*waitQueue).listIfDue)
 	}
 	if q != nil && !q.isClosed.Swap(true) {
 		q.answer <- line
@@ -294,6 +311,7 @@ func (l *link) lose(problem string) {
 	for _, t := range l.tallies {
 		t.follow(nil)
 		t.updateReport(func(r *poolReport) { r.sent = 0 })
+		t.eachQueue(func(q *waitQueue) { q.report.sent = 0 })
 	}
 	for _, q := range l.questions {
 		q.giveUp()
@@ -370,7 +388,7 @@ func (l *link) nextBatch() (batch []byte, outcomes int64) {
 		batch, calls = t.drain(batch)
 		outcomes += calls
 	}
-	return append(l.drainReports(batch), questions...), outcomes
+	return append(l.drainWaitReports(l.drainReports(batch)), questions...), outcomes
 }
 
 func (l *link) events() *listeners {

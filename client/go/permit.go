@@ -27,6 +27,7 @@ type permitState struct {
 	provisional                       *provisional
 	callersErrs                       []callersErr // The latest errors that an inner guard has found to be the caller's own.
 	isLent, hasInnerFailure, hasEnded bool
+	innerWaiters                      int32 // The related calls inside this one that wait for a permit.
 }
 
 // held is what a permit lends.
@@ -44,6 +45,8 @@ type grant struct {
 	began   time.Duration // Zero if the call is not timed.
 	state   atomic.Int32
 	worker  worker
+	// The caller's deadline if a wait has used part of its time, and otherwise zero.
+	shortDeadline time.Duration
 }
 
 // The states of a grant.
@@ -102,7 +105,7 @@ func (s *Service) acquire(ctx context.Context) (*permitState, error) {
 		p.grant, p.pending = nil, nil
 	}
 	p.own.worker.outer = p.outerWorker()
-	if err := s.agent.acquire(ctx, p.service, p.sampled, &p.own); err != nil {
+	if err := s.agent.acquire(p, s.wait); err != nil {
 		p.hasInnerFailure = true
 		p.report(Outcome{Result: Cancelled})
 		if rejection, ok := err.(*RejectedError); ok {
@@ -144,6 +147,7 @@ func (p *permitState) borrow() {
 		outer.mutex.Lock()
 		if !outer.hasEnded {
 			p.outer, p.borrows = outer, !outer.isLent
+			p.own.shortDeadline = outer.own.shortDeadline
 		}
 		if p.borrows {
 			p.held, outer.isLent = outer.held, true
@@ -208,6 +212,7 @@ func (p *permitState) takeBack(wasLent bool, inner held, call ended, hasInnerFai
 		p.held = held{grant: inner.grant, sampled: inner.sampled}
 	}
 	p.grant.setResting(p.pending != nil)
+	p.yieldToWaiters()
 	return true
 }
 
@@ -273,6 +278,8 @@ func (g *grant) settle(call *ended) {
 	case before == grantUsed:
 	case call == nil:
 		g.worker.end(g.ledger.report(g.terms, ended{Outcome: Outcome{Result: Cancelled}}))
+	case call.Result == Timeout && g.shortDeadline != 0 && now() >= g.shortDeadline:
+		g.worker.end(g.ledger.report(g.terms, ended{Outcome: Outcome{Result: Abandoned}, took: call.took}))
 	default:
 		g.worker.end(g.ledger.report(g.terms, *call))
 	}

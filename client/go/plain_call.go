@@ -22,7 +22,7 @@ var endedPermit = &permitState{service: &Service{}, hasEnded: true}
 // beginPlain returns nil if the call needs a permitState.
 func (s *Service) beginPlain(ctx context.Context) *plainCall {
 	t := s.tally.Load()
-	if t == nil {
+	if t == nil || s.wait > 0 {
 		return nil
 	}
 	d := t.decision.Load()

@@ -15,20 +15,23 @@ const workersDefault, workersMax = 10_000, 1_000_000
 
 // pool counts a client's calls in flight, and queues those that the [reserve] makes wait.
 type pool struct {
-	workers int64
-	source  string
-	waiting atomic.Int64
-	_       cacheLine
-	total   atomic.Int64
-	_       cacheLine
+	workers       int64
+	source        string
+	waiting       atomic.Int64
+	permitWaiters atomic.Int64 // The calls in all wait queues.
+	_             cacheLine
+	total         atomic.Int64
+	_             cacheLine
 
-	mutex         sync.Mutex // Also guards each serviceUse, poolUse and worker. It may be taken with any other held.
+	mutex         sync.Mutex // Also guards each serviceUse, poolUse, waitQueue and worker. It may be taken with any other held.
 	defaultMode   string     // For a service without limits from the agent.
 	hasOlderAgent bool
 	services      map[string]*serviceUse
 	queued        list.List   // Of *poolUse: those with waiting calls, in the order of their turns.
 	timer         *time.Timer // Ends the earliest wait.
 	listed        []*tally    // Those with a report in the next batch.
+	listedQueues  []*waitQueue
+	hasWarned     atomic.Bool // Of waiting calls that hold most workers.
 }
 
 // cacheLine separates a counter that every call writes from the fields that every call reads.
@@ -43,14 +46,15 @@ type poolUse struct {
 	// Whether the name has answered and has no shortage, for readers without the mutex.
 	isSteady atomic.Bool
 
-	endpoint      endpoint
-	hasAnswered   bool
-	undecided     int64 // The held workers whose calls wait for the breaker's decision.
-	mode          string
-	maxConcurrent int64
-	queue         list.List     // Of *waiter.
-	turn          *list.Element // Its place in pool.queued.
-	report        poolReport
+	endpoint         endpoint
+	hasAnswered      bool
+	undecided        int64 // The held workers whose calls wait for the breaker's decision.
+	mode             string
+	maxConcurrent    int64
+	queue            list.List     // Of *waiter.
+	turn             *list.Element // Its place in pool.queued.
+	report           poolReport
+	shortWaits, jobs *waitQueue // Nil before their first call.
 }
 
 type waiter struct {
@@ -117,7 +121,7 @@ func (p *pool) serve() {
 
 // isAmple returns whether a call needs neither the rule nor a duration, if this many others are in flight.
 func (u *poolUse) isAmple(total int64) bool {
-	return 2*(total+1) < u.pool.workers && u.isSteady.Load() && !u.service.isShort.Load()
+	return 2*(total+u.pool.permitWaiters.Load()+1) < u.pool.workers && u.isSteady.Load() && !u.service.isShort.Load()
 }
 
 // takePlain takes a worker without the mutex, if the pool is ample.
@@ -145,12 +149,31 @@ func (u *poolUse) usage(queued int64) usage {
 	return usage{p.workers, p.total.Load(), s.held(), u.held.Load(), p.waiting.Load() - queued, s.waiting - queued}
 }
 
-// admit applies the rule in the name's mode. queued is 1 for a call that already waits, and otherwise 0.
+// admit decides a call without a wait. queued is 1 if the reserve already holds it, and otherwise 0.
 func (u *poolUse) admit(queued int64) admission {
 	if u.isAmple(u.pool.total.Load()) {
 		return allowCall
 	}
-	r, at, others := &u.service.reserve, now(), u.usage(queued)
+	others := u.usage(queued)
+	others.total += u.pool.permitWaiters.Load()
+	return u.applyRule(others, false)
+}
+
+// admitAttempt decides a call with a wait. queued is 1 if it is in its queue. The other waiters do not count as calls in
+// flight, because they would block each other.
+func (u *poolUse) admitAttempt(queued int64) bool {
+	if u.isAmple(u.pool.total.Load()) {
+		return true
+	}
+	others := u.usage(0)
+	others.waiting += u.pool.permitWaiters.Load() - queued
+	others.ownWaiting += u.service.permitWaiters - queued
+	return u.applyRule(others, queued > 0) == allowCall
+}
+
+// applyRule follows the name's mode.
+func (u *poolUse) applyRule(others usage, isRepeated bool) admission {
+	r, at := &u.service.reserve, now()
 	if !u.pool.hasOlderAgent && r.awaitsAgent(at, others) {
 		return admission(r.agentDue)
 	}
@@ -163,7 +186,7 @@ func (u *poolUse) admit(queued int64) admission {
 	if mode == "enforce" {
 		return verdict
 	}
-	if verdict == rejectCall {
+	if verdict == rejectCall && !isRepeated {
 		u.report.wouldReject++
 	}
 	return allowCall

@@ -15,10 +15,11 @@ type serviceUse struct {
 	// Whether the reserve has a shortage, for readers without the mutex.
 	isShort atomic.Bool
 
-	summed  []*counter
-	names   int
-	waiting int64
-	reserve reserve
+	summed        []*counter
+	names         int
+	waiting       int64
+	permitWaiters int64
+	reserve       reserve
 }
 
 type counter struct {

@@ -217,3 +217,24 @@ func TestPoolSize(t *testing.T) {
 		}
 	}
 }
+
+func TestWaitCoversTheReserve(t *testing.T) {
+	p, ctx := newTestPool(t), context.Background()
+	var log bytes.Buffer
+	p.logger = slog.New(slog.NewTextHandler(&log, nil))
+	last, pay := p.hold(ctx, "pay", 3), &Service{agent: p.link, name: "pay"}
+	_, err := pay.WithWait(20 * time.Millisecond).admit(ctx)
+	if rejected, ok := err.(*RejectedError); !ok || rejected.Code != "pool_full" || p.tally("pay").use.report.rejected != 1 {
+		t.Fatal(err)
+	}
+	p.pool.permitWaiters.Add(waitersMax)
+	if _, err := pay.WithWait(time.Hour).admit(ctx); !isRejection(err) {
+		t.Fatal(err)
+	}
+	p.pool.permitWaiters.Add(-waitersMax)
+	time.AfterFunc(20*time.Millisecond, func() { last.report(Outcome{Result: Cancelled}) })
+	if _, err := pay.WithWait(time.Minute).admit(ctx); err != nil || strings.Count(log.String(), "hold 4 of 4 workers") != 1 {
+		t.Fatal(err, log.String())
+	}
+	p.expectUse(3, 0)
+}

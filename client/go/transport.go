@@ -27,7 +27,7 @@ import (
 // A timeout during the name lookup is a failure of this host. Under [Do] alone and in gRPC, it is the service's
 // timeout.
 type Transport struct {
-	// Client decides the calls. It is required.
+	// Client decides the calls. It is required. To let requests wait, pass the result of [Client.WithWait].
 	Client *Client
 	// Base sends the requests. The default is [http.DefaultTransport].
 	Base http.RoundTripper

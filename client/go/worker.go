@@ -38,10 +38,7 @@ func (w *worker) take(ctx context.Context, t *tally) error {
 	var call *waiter
 	var place *list.Element
 	u.pool.change(func() {
-		w.use = u
-		for w.sibling = w.outer; w.sibling != nil && w.sibling.use.service != u.service; {
-			w.sibling = w.sibling.outer
-		}
+		w.attach(u)
 		w.replaceOuter(1)
 		// An inner call does not queue behind others, which would take the worker of its outer guard.
 		if u.service.waiting == 0 || w.outer != nil {
@@ -73,7 +70,12 @@ func (w *worker) take(ctx context.Context, t *tally) error {
 		return nil
 	}
 	t.notePoolUse(1)
-	reason := fmt.Sprintf("slow calls hold %d of %d workers, and the rest are reserved", u.pool.total.Load(), u.pool.workers)
+	return t.poolRejection()
+}
+
+func (t *tally) poolRejection() *RejectedError {
+	p := t.use.pool
+	reason := fmt.Sprintf("slow calls hold %d of %d workers, and the rest are reserved", p.total.Load(), p.workers)
 	if now() < time.Duration(t.drilledUntil.Load()) {
 		return t.localRejection("drill", "drill in progress: "+reason)
 	}
@@ -108,7 +110,7 @@ func (w *worker) checkLimit(t *tally) error {
 	}
 }
 
-func (t *tally) localRejection(code, reason string) error {
+func (t *tally) localRejection(code, reason string) *RejectedError {
 	state := t.state()
 	if state == StateUnknown {
 		state = StateClosed
@@ -152,7 +154,14 @@ func (w *worker) end(call ended) {
 	})
 }
 
-// endAdmission needs the pool's mutex, as do the methods below.
+// attach needs the pool's mutex, as do the methods below.
+func (w *worker) attach(u *poolUse) {
+	w.use = u
+	for w.sibling = w.outer; w.sibling != nil && w.sibling.use.service != u.service; {
+		w.sibling = w.sibling.outer
+	}
+}
+
 func (w *worker) endAdmission(isAllowed bool) {
 	if w.isUndecided = isAllowed; isAllowed {
 		w.use.undecided++

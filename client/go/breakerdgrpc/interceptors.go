@@ -18,7 +18,7 @@ import (
 // A stream's latency is the time to its headers. A cancelled upload, and a message that is invalid or too large, do not
 // count against the service.
 type Interceptors struct {
-	// Client decides the calls. It is required.
+	// Client decides the calls. It is required. To let calls wait, pass the result of [breakerd.Client.WithWait].
 	Client *breakerd.Client
 	// Name returns the service of a method such as "/shop.Payments/Charge". The default is "shop.Payments".
 	Name func(connection *grpc.ClientConn, method string) string

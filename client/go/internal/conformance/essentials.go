@@ -68,10 +68,20 @@ func (a *application) record(ctx context.Context, event breakerd.Event) {
 	if event.Rejection != nil {
 		entry = event.Service + ":rejected"
 	}
-	a.events.mutex.Lock()
-	a.events.entries = append(a.events.entries, entry)
-	a.events.mutex.Unlock()
+	a.events.add(entry)
 	panic(a.service(event.Service).State(ctx))
+}
+
+func (l *eventLog) add(entry string) {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	l.entries = append(l.entries, entry)
+}
+
+func (l *eventLog) peek() string {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	return cmp.Or(strings.Join(l.entries, " "), "-")
 }
 
 func (l *eventLog) take() string {

@@ -25,10 +25,11 @@ type application struct {
 	services sync.Map
 	events   eventLog
 	unlisten func()
+	queued   *eventLog
 }
 
 func main() {
-	a := &application{client: breakerd.New(options()), fake: breakerd.NewFake(), released: make(chan struct{})}
+	a := &application{client: breakerd.New(options()), fake: breakerd.NewFake(), released: make(chan struct{}), queued: &eventLog{}}
 	defer a.client.Close()
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		fmt.Println(a.run(strings.Split(lines.Text(), " ")))
@@ -45,6 +46,11 @@ func (a *application) run(words []string) (answer any) {
 		}
 	case "burst":
 		answer = a.burst(words[1], number)
+	case "queue":
+		calls, _ := strconv.Atoi(words[2])
+		a.queue(a.service(words[1]).WithWait(time.Duration(number)*time.Millisecond), calls)
+	case "queued":
+		answer = a.queued.peek()
 	case "release":
 		close(a.released)
 		a.held.Wait()
@@ -152,6 +158,21 @@ func (a *application) burst(name string, calls int) (started int) {
 		started += <-decisions
 	}
 	return started
+}
+
+func (a *application) queue(service *breakerd.Service, calls int) {
+	results := &eventLog{}
+	a.queued = results
+	for number := range calls {
+		go func() {
+			record := func(context.Context) (any, error) { results.add(strconv.Itoa(number)); return nil, nil }
+			var rejected *breakerd.RejectedError
+			if _, err := breakerd.Do(context.Background(), service, record); errors.As(err, &rejected) {
+				results.add(rejected.Code)
+			}
+		}()
+		time.Sleep(20 * time.Millisecond)
+	}
 }
 
 func describe(result string, err error) string {

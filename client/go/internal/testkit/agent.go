@@ -24,6 +24,10 @@ type Policy struct {
 	State string
 	// Holds answers each question with "pool_wait".
 	Holds bool
+	// Slots limits the unreported permits, unless it is zero.
+	Slots int
+	// Revision is that of the protocol. It is fixed when the client connects.
+	Revision int
 }
 
 // Report is one call, as the agent has received it.
@@ -42,6 +46,8 @@ type Agent struct {
 	reports           []Report
 	permits, inFlight int
 	waits             int
+	lines             [][]string
+	connection        net.Conn
 }
 
 // NewAgent returns an agent that does not listen yet.
@@ -58,6 +64,7 @@ func (a *Agent) Start(t *testing.T) {
 	t.Cleanup(func() { _ = listener.Close() })
 	go func() {
 		if connection, err := listener.Accept(); err == nil {
+			_ = listener.Close()
 			a.serve(connection)
 			_ = connection.Close()
 		}
@@ -101,15 +108,41 @@ func (a *Agent) Waits() int {
 	return a.waits
 }
 
+// Numbers returns one field of all lines with this verb so far.
+func (a *Agent) Numbers(verb string, field int) (numbers []int) {
+	a.mutex.Lock()
+	defer a.mutex.Unlock()
+	for _, line := range a.lines {
+		if line[0] == verb && field < len(line) {
+			numbers = append(numbers, Must(strconv.Atoi(line[field])))
+		}
+	}
+	return numbers
+}
+
+// Stop disconnects the client.
+func (a *Agent) Stop() {
+	a.mutex.Lock()
+	defer a.mutex.Unlock()
+	_ = a.connection.Close()
+}
+
 func (a *Agent) serve(connection net.Conn) {
+	a.mutex.Lock()
+	a.connection = connection
+	heartbeat := "heartbeat\n"
+	if a.policy.Revision > 0 {
+		heartbeat = fmt.Sprintf("heartbeat\t%d\n", a.policy.Revision)
+	}
+	a.mutex.Unlock()
 	send := func(text string) bool {
 		_, err := io.WriteString(connection, text)
 		return err == nil
 	}
 	_, _ = io.CopyN(io.Discard, connection, 8)
-	send("BRKD\x02\x80\x00\x00")
+	send("BRKD\x02\x80\x00\x00" + heartbeat)
 	go func() {
-		for send("heartbeat\n") {
+		for send(heartbeat) {
 			time.Sleep(10 * time.Millisecond)
 		}
 	}()
@@ -121,6 +154,7 @@ func (a *Agent) serve(connection net.Conn) {
 func (a *Agent) answer(fields []string) string {
 	a.mutex.Lock()
 	defer a.mutex.Unlock()
+	a.lines = append(a.lines, fields)
 	switch fields[0] {
 	case "acquire":
 		if a.service = fields[1]; a.policy.State == "forced_open" {
@@ -129,6 +163,9 @@ func (a *Agent) answer(fields []string) string {
 		if a.policy.Holds {
 			a.waits++
 			return "rejected\t\t" + a.service + "\tclosed\tpool_wait\n"
+		}
+		if a.policy.Slots > 0 && a.permits >= a.policy.Slots {
+			return "rejected\t\t" + a.service + "\tclosed\tmax_concurrent\town\t60000000\n"
 		}
 		a.permits++
 		return a.decision() + "granted\t\tpermit\t" + a.terms() + "\n"

@@ -1,0 +1,127 @@
+package breakerd
+
+import (
+	"container/list"
+	"context"
+	"time"
+)
+
+const waitMax = 365 * 24 * time.Hour
+
+// WithWait returns a client whose services and adapters have this wait, as with [Service.WithWait]. It shares the
+// connection and all state with c, so closing either closes both.
+func (c *Client) WithWait(wait time.Duration) *Client {
+	return &Client{agent: c.agent, wait: min(max(wait, 0), waitMax)}
+}
+
+// WithWait returns a handle whose calls wait this long for a permit before they are rejected, whatever the cause. It
+// shares all state with s. A wait of zero or less turns waiting off, and the maximum is a year. A [Fake] never waits.
+//
+// Calls wait in the order of their arrival. Jobs, whose wait exceeds 3 s, have a separate queue. A waiting call counts
+// as one of [Options.Workers], and at most 100,000 calls of a client wait. The latency and the policy's timeout start
+// after the wait. If the agent is lost or the client is closed, the waiting calls are released gradually.
+//
+// If its context ends first, a call returns the context's error and is not counted. A waiting call is not sent once its
+// deadline is too near for an answer. If it is sent and then misses that deadline, it counts as [Abandoned].
+//
+// An inner guard that shares the outer permit does not wait. Before any other waits, its related outer guards give up
+// their permits.
+func (s *Service) WithWait(wait time.Duration) *Service {
+	return &Service{agent: s.agent, name: s.name, wait: min(max(wait, 0), waitMax)}
+}
+
+func isJob(wait time.Duration) bool {
+	return wait > 3*time.Second
+}
+
+// waitingCall is a call with a wait, until it has its permit.
+type waitingCall struct {
+	permit        *permitState
+	queue         *waitQueue
+	wait, arrived time.Duration
+	place         *list.Element // Nil until it joins the queue.
+	isFirst       chan struct{}
+	isUnguarded   bool
+	drillDelay    time.Duration
+}
+
+func (t *tally) acquireWithin(p *permitState, wait time.Duration) (err error) {
+	queue, isEmpty := t.arrive(wait)
+	c := waitingCall{permit: p, queue: queue, wait: wait, arrived: now()}
+	var refused *refusal
+	if isEmpty {
+		refused, err = c.attempt()
+	}
+	if !isEmpty || refused != nil {
+		err = c.await(refused)
+	}
+	t.waitForDrill(p.parent, c.drillDelay)
+	return err
+}
+
+// await returns nil once the call is allowed. refused is nil if the call has made no attempt.
+func (c *waitingCall) await(refused *refusal) error {
+	ctx, expiry := c.permit.parent, c.arrived+c.wait
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	leaveAt := expiry
+	if deadline, hasDeadline := ctx.Deadline(); hasDeadline {
+		end := now() + min(max(time.Until(deadline), 0), 2*waitMax)
+		c.permit.own.shortDeadline = end
+		leaveAt = min(expiry, end-min(c.queue.slow(), (end-c.arrived)/2))
+	}
+	c.permit.addWaiterToOuter(1)
+	defer c.permit.addWaiterToOuter(-1)
+	if !c.queue.join(c, refused) {
+		return c.queue.reject()
+	}
+	c.queue.tally.link.warnOfWaiters()
+	isAllowed := c.poll(leaveAt)
+	if c.queue.leave(c, isAllowed); isAllowed {
+		return nil
+	}
+	if sleep(ctx, expiry-now()); ctx.Err() != nil {
+		return ctx.Err()
+	} else if endsWithin(ctx, 0) {
+		return context.DeadlineExceeded
+	}
+	return c.queue.reject()
+}
+
+// poll repeats the attempt once the call is the first of its queue, and returns whether it was allowed in time.
+func (c *waitingCall) poll(until time.Duration) bool {
+	ctx, timer := c.permit.parent, time.NewTimer(until-now())
+	select {
+	case <-c.isFirst:
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	timer.Stop()
+	for {
+		if sleep(ctx, min(c.queue.nextAttempt(), until)-now()); ctx.Err() != nil || now() >= until {
+			return false
+		}
+		refused, err := c.attempt()
+		if refused == nil {
+			return err == nil
+		}
+		c.queue.postpone(refused)
+	}
+}
+
+func (p *permitState) addWaiterToOuter(change int32) {
+	for outer := p.outer; outer != nil; outer = outer.outer {
+		outer.mutex.Lock()
+		outer.innerWaiters += change
+		outer.yieldToWaiters()
+		outer.mutex.Unlock()
+	}
+}
+
+// yieldToWaiters gives up a probe or a slot that an inner call may be waiting for. The caller holds the mutex.
+func (p *permitState) yieldToWaiters() {
+	if p.innerWaiters > 0 && !p.isLent && !p.hasEnded {
+		p.grant.settle(p.pending)
+	}
+}

@@ -1,0 +1,94 @@
+package breakerd
+
+import "time"
+
+// refusal is the result of an attempt that was not allowed. It is counted only when a call ends with it.
+type refusal struct {
+	rejection *RejectedError
+	at        time.Duration
+	countedIn rejectionCount
+}
+
+// rejectionCount is the line that tells the agent of a rejection.
+type rejectionCount int
+
+const (
+	inNoLine rejectionCount = iota
+	inUsedLine
+	inPoolLine
+	inWaitingLine
+)
+
+// attempt fills in the call's grant, or returns a refusal or the context's error.
+func (c *waitingCall) attempt() (*refusal, error) {
+	t, into := c.queue.tally, &c.permit.own
+	if !c.takeWorker() {
+		return &refusal{t.poolRejection(), now(), inPoolLine}, nil
+	}
+	refused, err := c.decide()
+	if refused != nil || err != nil {
+		into.worker.end(ended{})
+	} else if (into.worker.send() || c.place != nil) && into.began == 0 {
+		into.began = now()
+	}
+	return refused, err
+}
+
+func (c *waitingCall) takeWorker() (hasRoom bool) {
+	u, w, queued := &c.queue.tally.use, &c.permit.own.worker, int64(0)
+	if c.place != nil {
+		queued = 1
+	}
+	u.pool.change(func() {
+		w.attach(u)
+		w.replaceOuter(1)
+		w.hasEnded, hasRoom = false, u.admitAttempt(queued)
+		w.endAdmission(hasRoom)
+	})
+	return hasRoom
+}
+
+func (c *waitingCall) decide() (*refusal, error) {
+	ctx, t, into := c.permit.parent, c.queue.tally, &c.permit.own
+	if d := t.decision.Load(); d != nil && d.share == allCalls && d.permits == "none" {
+		into.terms, into.ledger, into.began = &d.terms, t, t.allow(d.timesAll)
+		return nil, nil
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	t.notePoolUse(0)
+	answer := t.link.ask(ctx, t, "acquire\t"+t.name+"\t0\t"+wireWait(c.wait)+"\n")
+	switch {
+	case answer.text(0) == "granted":
+		t.acceptPermit(answer, into)
+		c.drillDelay = answer.duration(1)
+		return nil, nil
+	case ctx.Err() != nil:
+		return nil, ctx.Err()
+	case answer.text(0) == "rejected":
+		return t.link.refusalIn(answer), nil
+	}
+	rejection, isRefused := t.link.decideLocally(t, answer, into).(*RejectedError)
+	switch {
+	case !isRefused:
+		c.isUnguarded = true
+		return nil, nil
+	case rejection.Code == "unconfirmed":
+		return &refusal{rejection, now(), inUsedLine}, nil
+	default:
+		return &refusal{rejection, now(), inNoLine}, nil
+	}
+}
+
+func (l *link) refusalIn(answer fields) *refusal {
+	switch rejection := answer.rejection(2); {
+	case rejection.Code == "pool_wait":
+		rejection.Code = "pool_full"
+		return &refusal{&rejection, now(), inPoolLine}
+	case l.revision.Load() < waitRevision: // Such an agent has counted the attempt.
+		return &refusal{&rejection, now(), inNoLine}
+	default:
+		return &refusal{&rejection, now(), inWaitingLine}
+	}
+}
