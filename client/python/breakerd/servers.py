@@ -64,6 +64,9 @@ def _find_limiter(loop: Any) -> None:
 
     def supply() -> None:
         with suppress(Exception):
+            # sniffio recognizes asyncio only in a task. This callback has a context of its own.
+            if loops.asyncio_loop() is loop and (sniffio := sys.modules.get("sniffio")):
+                sniffio.current_async_library_cvar.set("asyncio")
             _limiters[loop] = sys.modules["anyio.to_thread"].current_default_thread_limiter()
 
     variables = getattr(sys.modules.get("anyio.lowlevel"), "_run_vars", {}).get(loop, {})
