@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import functools
-import sys
-import threading
 from collections.abc import Callable, Generator, Iterator
-from contextlib import closing, suppress
+from contextlib import closing
 from time import monotonic_ns
 from typing import Protocol
 
 from . import loops, nesting, origins, sizes
 from .accounts import Accounts
+from .alarms import AsyncioAlarm, ThreadAlarm
 from .permit import Permit
 from .pool import Account, Worker, lock
 from .rejected import Rejected
@@ -35,7 +34,7 @@ class Owner(Protocol):
 
     def _wake_reporter(self) -> None: ...
     def _without_wait(self, path: str, *, is_allowed: bool) -> Permit: ...
-    def _own_rejection(self, path: str, code: str, reason: str) -> Rejected: ...
+    def _own_rejection(self, path: str, code: str, reason: str, *, is_counted: bool) -> Rejected: ...
 
 
 class Callee(Protocol):
@@ -47,13 +46,14 @@ class Callee(Protocol):
 
     def _use(self, account: Account) -> None: ...
     def _ask(self, pick: int) -> Permit: ...
-    def _without_answer(self, trouble: Exception) -> Permit: ...
+    def _without_answer(self, trouble: Exception, *, counts_rejection: bool) -> Permit: ...
 
 
 class Admission:
     """One call on its way to a permit. `decide` asks the breaker, and is told whether the agent must count the call."""
 
     _permit: Permit
+    _counts_rejection = True
 
     def __init__(self, client: Owner, service: Callee, decide: Callable[[bool], Permit]) -> None:
         self._client = client
@@ -63,38 +63,25 @@ class Admission:
 
     def wait(self) -> Permit:
         """Returns the permit, or raises `Rejected`. It blocks no event loop but that of a single request."""
-        signal = threading.Lock()
-        signal.acquire()
-        with closing(self._steps(signal.release, _may_block)) as steps:
+        alarm = ThreadAlarm()
+        with closing(self._steps(alarm.ring, _may_block)) as steps:
             for seconds in steps:
-                signal.acquire(timeout=seconds)
+                alarm.sleep(seconds)
         return self._permit
 
     async def wait_async(self) -> Permit:
         """Like `wait`, for a task."""
-        loop = loops.asyncio_loop()
-        if loop is None:
+        if loops.asyncio_loop() is None:
             return self.wait()
-        signal = sys.modules["asyncio"].Event()
-
-        def wake() -> None:
-            # The loop may have been closed.
-            with suppress(RuntimeError):
-                loop.call_soon_threadsafe(signal.set)
-
-        with closing(self._steps(wake, lambda: True)) as steps:
+        alarm = AsyncioAlarm()
+        with closing(self._steps(alarm.ring, lambda: True)) as steps:
             for seconds in steps:
-                timer = loop.call_later(seconds, signal.set)
-                try:
-                    await signal.wait()
-                finally:
-                    timer.cancel()
-                signal.clear()
+                await alarm.sleep(seconds)
         return self._permit
 
     def _steps(self, wake: Callable[[], None], may_wait: Callable[[], bool]) -> Generator[float, None, None]:
         """Gets the permit, and yields the seconds of each wait on the way. `wake` ends a wait early, at most once."""
-        worker = _new_worker(self._client, self._service)
+        worker = new_worker(self._client, self._service)
         account, is_nested = worker.account, nesting.share_worker(worker)
         try:
             is_shared, has_orphans = bool(account.pool.size.group), self._accounts.has_orphans(account)
@@ -121,7 +108,7 @@ class Admission:
 
     def _ask(self, worker: Worker, is_counted: bool, may_wait: Callable[[], bool]) -> Generator[float, None, Undecided | None]:
         """Gets the permit from the page or the agent, or returns why it has none."""
-        decide = functools.partial(self._decide, is_counted)
+        decide = functools.partial(self._ask_breaker, is_counted)
         while True:
             if (origin := (worker.number, worker.depth) if is_counted else (0, 0)) != origins.asking.get():
                 origins.asking.set(origin)
@@ -135,6 +122,9 @@ class Admission:
                 yield undecided.retry_after
             else:
                 return None
+
+    def _ask_breaker(self, is_counted: bool) -> Permit:
+        return self._decide(is_counted)
 
     def _wait_for_room(self, worker: Worker, wake: Callable[[], None], may_wait: Callable[[], bool]) -> Iterator[float]:
         while until := self._take(worker, wake, may_wait):
@@ -152,7 +142,7 @@ class Admission:
             if admission == REJECT:
                 account.rejected += mode == ENFORCE
                 account.would_reject += mode != ENFORCE
-                _report(self._client, account, is_urgent=mode == ENFORCE and account.rejected == 1)
+                report_use(self._client, account, is_urgent=mode == ENFORCE and account.rejected == 1)
             if admission == ALLOW or not (until or mode == ENFORCE) or not (admission == REJECT or may_wait()):
                 worker.take()
                 if pool.waiting:
@@ -161,13 +151,20 @@ class Admission:
             if admission != REJECT:
                 worker.wait(wake)
                 return admission
-            reason = f"slow calls hold {pool.held} of {pool.workers} workers, and the rest are reserved"
+            held = pool.held + pool.queued
             worker.release()
+        raise self._pool_full(held, pool.workers)
+
+    def _pool_full(self, held: int, workers: int) -> Rejected:
+        reason = f"slow calls hold {held} of {workers} workers, and the rest are reserved"
         if monotonic_ns() < self._service.drilled_until:
-            rejected = self._client._own_rejection(account.path, "drill", f"drill in progress: {reason}")
+            rejected = self._rejection("drill", f"drill in progress: {reason}")
             rejected.is_drill = True
-            raise rejected
-        raise self._client._own_rejection(account.path, "pool_full", reason)
+            return rejected
+        return self._rejection("pool_full", reason)
+
+    def _rejection(self, code: str, reason: str) -> Rejected:
+        return self._client._own_rejection(self._service.path, code, reason, is_counted=self._counts_rejection)
 
     def _send_within_limit(self, worker: Worker) -> None:
         """Applies the last `max_concurrent`, where the agent cannot. Raises `Rejected`."""
@@ -177,21 +174,19 @@ class Admission:
             if not most or self._accounts.in_flight(path) < most:
                 worker.send()
         if not worker.is_sent:
-            raise self._client._own_rejection(
-                path, "max_concurrent", f"{most} call{'s' * (most > 1)} in flight (max_concurrent)"
-            )
+            raise self._rejection("max_concurrent", f"{most} call{'s' * (most > 1)} in flight (max_concurrent)")
 
     def _without_answer(self, worker: Worker, undecided: Undecided) -> Permit:
         if undecided.retry_after is None:
             self._send_within_limit(worker)
-            return self._service._without_answer(undecided.trouble)
+            return self._service._without_answer(undecided.trouble, counts_rejection=self._counts_rejection)
         return self._client._without_wait(self._service.path, is_allowed=worker.account.pool.size.source >= sizes.SERVER)
 
 
 def spare_worker(client: Owner, service: Callee) -> Worker | None:
     """Returns a worker for a call that the page allows, if the rule need not decide."""
     with lock[0]:
-        worker = _new_worker(client, service)
+        worker = new_worker(client, service)
         account = worker.account
         if account.pool.held >= account.pool.half or account.endpoint.shortage or service.has_shared_pool:
             worker.release()
@@ -200,13 +195,13 @@ def spare_worker(client: Owner, service: Callee) -> Worker | None:
     return worker
 
 
-def _new_worker(client: Owner, service: Callee) -> Worker:
+def new_worker(client: Owner, service: Callee) -> Worker:
     """Returns a worker that does not count yet. It replaces an idle one, so that they do not pile up."""
     with lock[0]:
         size, request = sizes.locate(client._accounts.workers)
         account = client._accounts.account(service.path, size)
         service._use(account)
-        _report(client, account)
+        report_use(client, account)
         if idle := account.pop_idle():
             idle.release()
         worker = Worker(account)
@@ -224,6 +219,7 @@ def _note_ended(client: Owner, request: int) -> None:
     client._wake_reporter()
 
 
-def _report(client: Owner, account: Account, *, is_urgent: bool = False) -> None:
+def report_use(client: Owner, account: Account, *, is_urgent: bool = False) -> None:
+    """Has an account reported."""
     if client._accounts.note_use(account, is_urgent=is_urgent):
         client._wake_reporter()

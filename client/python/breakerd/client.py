@@ -22,6 +22,7 @@ from typing import TypeVar
 from . import forks, loops, mistakes, servers, sizes
 from .accounts import Accounts
 from .admission import Undecided
+from .attempt import Attempt
 from .backlog import Backlog
 from .events import Events, Listener
 from .fallback import Rule
@@ -29,12 +30,14 @@ from .local import LocalBreaker, LocalBreakers
 from .names import SERVICES_MAX, is_well_formed
 from .page import SHARE, TRACKING, Slot, Tally, purpose_of
 from .permit import Call, Permit
+from .queues import Queues
 from .rejected import EVIDENCE, STATES, Rejected
 from .results import SUCCESS
 from .retries import Budgets
 from .service import Service
 from .session import DEADLINE_MAX, GRACE, PATIENCE, TROUBLE, Session
 from .states import States
+from .waiting import WaitingService, checked_wait
 from .wire import (
     BUSY,
     DELAYED,
@@ -89,6 +92,17 @@ class Client:
     Celery's prefork. In an event loop, only `async def` guards and the httpx adapter can wait, unless they are inside a guard
     of the same service. Other calls there are allowed instead if the size is known, and otherwise rejected.
 
+    `wait` is how many seconds a call may wait for its permit, whatever would reject it. It may be `math.inf`. Calls go in
+    order of arrival, and get the usual rejection or fallback when the time is up, or if 100,000 are waiting. A call's latency
+    and the policy's time-out start after the wait. A cancellation, an interrupt or Celery's soft time limit ends the wait,
+    and nothing is reported. `close` does not end it.
+
+    Threads, monkey-patched greenlets, and the tasks of asyncio and Trio can wait. A task needs a guard of an `async def`,
+    `acquire_async` or the async httpx adapter: a synchronous call in an event loop does not wait, and that is logged once.
+    An async generator waits, or is rejected, when it is first read; with `policy_fallback` it is a synchronous call.
+    Before an inner guard waits, the guards of that service around it give up their permits. The policy's time-out of an
+    async guard keeps running while a guard inside it waits.
+
     Failures are reported at once, and successes by a background thread. So a process that is killed or calls `os._exit`
     loses the successes of its last few milliseconds, but no failures.
 
@@ -108,11 +122,13 @@ class Client:
         namespace: str | None = None,
         local_breaker: LocalBreaker | bool = False,
         workers: int | None = None,
+        wait: float | None = None,
     ) -> None:
         if not 0 < deadline <= DEADLINE_MAX:
             raise ValueError(f"the deadline must be above 0 and at most {DEADLINE_MAX} seconds, not {deadline}")
         if not isinstance(local_breaker, LocalBreaker | bool):
             raise TypeError(f"local_breaker must be a bool or a LocalBreaker, not {local_breaker!r}")
+        self._default_wait = 0 if wait is None else checked_wait(wait)
         self._local_settings = LocalBreaker() if local_breaker is True else local_breaker or None
         self._accounts = Accounts(sizes.explicit(workers), has_local_breaker=bool(local_breaker))
         servers.watch_celery()
@@ -126,6 +142,8 @@ class Client:
             mistakes.warn("name of this service", self._service_name, "its calls are reported without it")
             self._service_name = None
         self._services: weakref.WeakValueDictionary[str, Service] = weakref.WeakValueDictionary()
+        self._handles: weakref.WeakValueDictionary[tuple[str, float], Service] = weakref.WeakValueDictionary()
+        self._warnings: dict[str, object] = {}
         self._hanging_streams: dict[str, int] = {}
         self._prompt_streams: dict[tuple[str, object], int] = {}
         self._rules: dict[str, Rule] = {}
@@ -146,6 +164,7 @@ class Client:
             self._namespace,
             self._local_settings,
             self._accounts.workers,
+            self._default_wait,
         )
 
     def _begin(self) -> None:
@@ -164,19 +183,26 @@ class Client:
         self._states: States | None = None
         self._local = LocalBreakers(self._local_settings) if self._local_settings else None
         self._budgets = Budgets()
+        self._queues = Queues()
         self._accounts.reset()
         self._events.reset()
         for rule in self._rules.values():
             rule.cache.forked()
 
-    def service(self, path: str) -> Service:
-        """Returns the service with this name, such as `payments` or `payments/10.0.0.5:8080`."""
+    def service(self, path: str, *, wait: float | None = None) -> Service:
+        """Returns the service with this name, such as `payments` or `payments/10.0.0.5:8080`.
+
+        `wait` replaces the client's for the calls of this handle, and 0 turns it off. All handles of a name share their state.
+        """
         service = self._services.get(path)
         if service is None:
             forks.check()
             with self._counting:
                 service = self._services.setdefault(path, Service(self, path))
-        return service
+        wait = self._default_wait if wait is None else checked_wait(wait)
+        if not wait:
+            return service
+        return self._handles.get((path, wait)) or self._handles.setdefault((path, wait), WaitingService(self, service, wait))
 
     @property
     def counters(self) -> Counters:
@@ -228,8 +254,15 @@ class Client:
 
     def ask(self, service: Service, pick: int) -> Permit:
         """Asks the agent for a permit. Raises `Rejected` or `Undecided`."""
+        return self._ask(service, pick, None)
+
+    def _ask(self, service: Service, pick: int, attempt: Attempt | None) -> Permit:
+        def request(session: Session) -> Answer:
+            patience = self._wait(service, session, is_attempt=attempt is not None)
+            return session.ask(service, pick, patience, attempt.wait_us if attempt else 0)
+
         try:
-            session, (kind, *fields) = self._converse(lambda session: session.ask(service, pick, self._wait(service, session)))
+            session, (kind, *fields) = self._converse(request)
             if kind == FAILED and fields[0] == BUSY:
                 raise TimeoutError(fields[1])
             began = monotonic_ns()
@@ -237,7 +270,10 @@ class Client:
                 wait_us, (kind, *fields) = fields
                 service.drilled_until = began + wait_us * 1000 + DRILLED_CALL_NS
                 try:
-                    began -= 0 if _has_waited(wait_us / 1e6) else wait_us * 1000
+                    if attempt:
+                        attempt.delay = wait_us / 1e6
+                    elif not _has_waited(wait_us / 1e6):
+                        began -= wait_us * 1000
                 except BaseException:
                     session.give_back((kind, *fields))
                     raise
@@ -252,9 +288,14 @@ class Client:
         self._unguarded_in_a_row = 0
         _warned.discard(self._places[0][0])
         if kind == REJECTED and code == "pool_wait":
-            raise Undecided(TimeoutError(reason), pick, rejected.retry_after or PAUSE_MIN)
+            if not attempt:
+                raise Undecided(TimeoutError(reason), pick, rejected.retry_after or PAUSE_MIN)
+            rejected.code = "pool_full"
         if kind == REJECTED:
-            self._count(rejected=1)
+            if not attempt:
+                self._count(rejected=1)
+            elif session.knows_waits:
+                attempt.refuser = "agent"
             if self._local and not rejected.is_drill:
                 self._local.note_agent_state(service.path, rejected.state)
             raise rejected
@@ -332,9 +373,9 @@ class Client:
             if self._local and (is_awaited or is_frozen or not isinstance(trouble, TimeoutError)):
                 self._local.is_deciding = True
 
-    def _own_rejection(self, path: str, code: str, reason: str) -> Rejected:
-        """Counts and builds a rejection by a limit of this process."""
-        self._count(rejected=1)
+    def _own_rejection(self, path: str, code: str, reason: str, *, is_counted: bool) -> Rejected:
+        """Builds a rejection by a limit of this process."""
+        self._count(rejected=is_counted)
         # This also reconnects, so that a new agent can lift the limit.
         self._refresh_state(path, is_awaited=False)
         state, _ = self._known_state(path)
@@ -342,7 +383,7 @@ class Client:
 
     def _without_wait(self, path: str, *, is_allowed: bool) -> Permit:
         """Decides a call that the agent has told to wait, if it cannot."""
-        service = self.service(path)
+        service = Client.service(self, path, wait=0)
         if is_allowed:
             self._count(granted=1)
             return Permit(
@@ -362,6 +403,10 @@ class Client:
     def _wake_reporter(self) -> None:
         if session := self._session:
             session.wake()
+
+    def _warn_once(self, message: str, *args: object) -> None:
+        if self._warnings.setdefault(message, claim := object()) is claim:
+            _log.warning(message, *args)
 
     def _is_used(self, path: str) -> bool:
         return path in self._services
@@ -393,7 +438,7 @@ class Client:
         """Returns for how long the agent may be silent. `is_awaited` says that the answer decides something now."""
         return self._deadline + (GRACE if is_awaited and (session.has_served or not self._is_silent) else 0)
 
-    def _wait(self, service: Service, session: Session) -> float:
+    def _wait(self, service: Service, session: Session, *, is_attempt: bool) -> float:
         """Returns for how long the agent may be silent. A call that it cannot refuse waits only for the deadline."""
         slot = self._slots.get(service.path)
         word = slot and slot.live_word()
@@ -401,27 +446,31 @@ class Client:
             # The page cannot decide without a slot, so the wait lasts until the agent counts as lost.
             return self._deadline + PATIENCE
         is_only_tracked = slot and word and purpose_of(slot.words, word) == TRACKING and word & SHARE
-        return self._patience(session, service.has_shared_pool or not is_only_tracked)
+        return self._patience(session, is_attempt or service.has_shared_pool or not is_only_tracked)
 
-    def _without_answer(self, service: Service, trouble: Exception) -> Permit:
+    def _without_answer(self, service: Service, trouble: Exception, *, counts_rejection: bool) -> Permit:
         """Refuses the call if the agent is only slow and its page allows none without a permit. Otherwise it goes ahead."""
         slot = self._slots.get(service.path) if isinstance(trouble, TimeoutError) else None
         word = slot and slot.live_word()
         if slot and word and (purpose_of(slot.words, word) not in (None, TRACKING) or not word & SHARE):
-            self._count(late=1, rejected=service.placed is None)
+            if counts_rejection:
+                if tally := service.placed:
+                    tally.refused.append(None)
+                self._count(late=1, rejected=tally is None)
             raise service.unconfirmed_rejection(word)
         if self._local and isinstance(trouble, OSError) and not word:
-            return self._decide_locally(self._local, service, trouble)
+            return self._decide_locally(self._local, service, trouble, counts_rejection=counts_rejection)
         self._go_unguarded(service, trouble)
         # An agent that rejects the request would reject the report too.
         tell = functools.partial(self._report_later, service.path) if isinstance(trouble, OSError) else None
         return Permit(tell, monotonic_ns(), call_timeout=service.call_timeout, target=service, guarded=False)
 
-    def _decide_locally(self, local: LocalBreakers, service: Service, trouble: Exception) -> Permit:
+    def _decide_locally(self, local: LocalBreakers, service: Service, trouble: Exception, *, counts_rejection: bool) -> Permit:
         try:
             record, is_probe = local.admit(service.path)
         except Rejected:
-            self._count(rejected=1, late=isinstance(trouble, TimeoutError))
+            if counts_rejection:
+                self._count(rejected=1, late=isinstance(trouble, TimeoutError))
             raise
         self._go_unguarded(service, trouble)
 
@@ -469,7 +518,15 @@ class Client:
             hello = hello_in(self._namespace)
             line, on_answer = _connect(self._places), self._local.discard if self._local else lambda: None
             self._session = Session(
-                line, self._count, self._service_name, self._backlog, self._slots, hello, on_answer, self._accounts
+                line,
+                self._count,
+                self._service_name,
+                self._backlog,
+                self._slots,
+                hello,
+                on_answer,
+                self._accounts,
+                self._queues,
             )
             self._states = States(self._session)
             _speak_at_the_end_of_jobs()
@@ -515,8 +572,11 @@ def _unpickled(
     namespace: str | None = None,
     local_breaker: LocalBreaker | None = None,
     workers: int | None = None,
+    wait: float | None = None,
 ) -> Client:
-    return Client(path, deadline, service_name, namespace=namespace, local_breaker=local_breaker or False, workers=workers)
+    return Client(
+        path, deadline, service_name, namespace=namespace, local_breaker=local_breaker or False, workers=workers, wait=wait
+    )
 
 
 def _report(session: Session, service: Service, permit: int, call: Call) -> None:

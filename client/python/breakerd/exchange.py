@@ -127,9 +127,11 @@ class Gate:
         self._host_of = host_of
         self._rejected = rejected
 
-    def acquire(self, client: Client, key: Callable[[Any], str], request: Any, redirect: Redirect | None) -> Permit:
+    def acquire(
+        self, client: Client, key: Callable[[Any], str], request: Any, redirect: Redirect | None, wait: float | None
+    ) -> Permit:
         """Returns the permit for a request, which may follow a redirect, or raises the adapter's `Rejected`."""
-        service = _service(client, request, key, self._host_of)
+        service = _service(client, request, key, self._host_of, wait)
         try:
             return _inherited(redirect, service) or (service.acquire_for_guard() if service else Permit())
         except Rejected as rejected:
@@ -137,9 +139,11 @@ class Gate:
         # Outside the handler, so that the context is the caller's own.
         raise self._rejection(args, fields, request)
 
-    async def acquire_async(self, client: Client, key: Callable[[Any], str], request: Any, redirect: Redirect | None) -> Permit:
+    async def acquire_async(
+        self, client: Client, key: Callable[[Any], str], request: Any, redirect: Redirect | None, wait: float | None
+    ) -> Permit:
         """Like `acquire`, for a task."""
-        service = _service(client, request, key, self._host_of)
+        service = _service(client, request, key, self._host_of, wait)
         try:
             return _inherited(redirect, service) or (await service.acquire_for_async_guard() if service else Permit())
         except Rejected as rejected:
@@ -157,9 +161,13 @@ def _inherited(redirect: Redirect | None, service: Service | None) -> Permit | N
     return None if redirect is None else redirect.hand_over(None if service is None else service.path)
 
 
-def _service(client: Client, request: Any, key: Callable[[Any], str], host_of: Callable[[Any], str]) -> Service | None:
+def _service(
+    client: Client, request: Any, key: Callable[[Any], str], host_of: Callable[[Any], str], wait: float | None
+) -> Service | None:
+    # An application's subclass may override `service` without the option.
+    named = client.service if wait is None else functools.partial(client.service, wait=wait)
     try:
-        return client.service(key(request))
+        return named(key(request))
     except Exception as error:
         if client._raises_mistakes and (key is not host_of or host_of(request)):
             raise
@@ -167,4 +175,4 @@ def _service(client: Client, request: Any, key: Callable[[Any], str], host_of: C
         if not is_well_formed(host := host_of(request)):
             client._count(unguarded=1)
             return None
-        return client.service(host)
+        return named(host)

@@ -18,10 +18,15 @@ def asyncio_loop() -> AbstractEventLoop | None:
 
 def is_running() -> bool:
     """Returns whether asyncio or Trio runs in this thread."""
+    return is_trio() or asyncio_loop() is not None
+
+
+def is_trio() -> bool:
+    """Returns whether the caller is a task of Trio."""
     if current_task := getattr(sys.modules.get("trio.lowlevel"), "current_task", None):
         with suppress(RuntimeError):
             return bool(current_task())
-    return asyncio_loop() is not None
+    return False
 
 
 def is_green() -> bool:

@@ -8,6 +8,8 @@ a failure. Only one inner guard borrows at a time: concurrent ones are separate 
 from __future__ import annotations
 
 import functools
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from time import monotonic_ns
 from typing import Protocol, cast
 
@@ -16,7 +18,7 @@ from .holding import holder_of
 from .outcomes import FAILURES
 from .permit import NO_PERMIT, UNUSED, Call, Permit, Scope, covers, enclosing, held, is_related, set_enclosing
 from .pool import Worker, lock
-from .results import ABANDONED, CANCELLED
+from .results import ABANDONED, CANCELLED, TIMEOUT
 
 
 class Nestable(Protocol):
@@ -30,11 +32,38 @@ class Nestable(Protocol):
     def _take_over(self, parent: Nestable) -> Permit: ...
 
 
-def acquire(service: Nestable, is_guard: bool) -> Permit:
+# Gets the permit of a call with a wait that cannot borrow one. Its refusal is not final.
+Obtain = Callable[[Nestable], Permit]
+
+
+def acquire(service: Nestable, is_guard: bool, obtain: Obtain | None = None) -> Permit:
     """Returns a permit for a call that other guards may enclose. Without `is_guard`, it is for the application."""
     outer = _related(enclosing(), service.path)
     holder = holder_of(service.path) if outer is None else None
-    return _acquire_inside(outer, service, None) if holder is None else _acquire_beside(holder, service, is_guard)
+    return (
+        _acquire_inside(outer, service, None, obtain) if holder is None else _acquire_beside(holder, service, is_guard, obtain)
+    )
+
+
+@contextmanager
+def without_permits(path: str, is_guard: bool) -> Iterator[None]:
+    """Has the related guards around a waiting call give up their permits. The wait is not their latency."""
+    guards: list[tuple[Permit, SharedPermit]] = []
+    guard = _related(enclosing(), path) or (holder_of(path) if is_guard else None)
+    since, is_allowed = monotonic_ns(), False
+    try:
+        while guard is not None and len(guards) < DEPTH_MAX and (shared := _share(guard)):
+            guards.append((guard, shared))
+            shared.begin_wait()
+            guard = _related(shared._outer, shared._service.path) or _related(shared._outer, path)
+        yield
+        is_allowed = True
+    finally:
+        now = monotonic_ns()
+        for guard, shared in guards:
+            shared.end_wait(is_allowed=is_allowed)
+            if guard._began is not None:
+                guard._began = min(guard._began + now - since, now)
 
 
 def may_borrow(path: str) -> bool:
@@ -61,7 +90,7 @@ def share_worker(worker: Worker) -> bool:
     return False
 
 
-def _acquire_beside(holder: Permit, service: Nestable, is_guard: bool) -> Permit:
+def _acquire_beside(holder: Permit, service: Nestable, is_guard: bool, obtain: Obtain | None) -> Permit:
     """Returns a permit in a context that holds a related one.
 
     A guard shares that permit, unless it is a slot of `max_concurrent`. A second `acquire` may be a call of its own, so it
@@ -69,21 +98,23 @@ def _acquire_beside(holder: Permit, service: Nestable, is_guard: bool) -> Permit
     """
     outer, scope = holder._service(), holder._scope
     if outer is None or scope is None:
-        return service._acquire_alone()
+        return _acquire_inside(None, service, None, obtain)
     if is_guard and not (holder._is_tracked and holder.may_retry):
         outer.note_inner_guard()
-        return _acquire_inside(holder, service, None)
-    permit = service._acquire_alone()
+        return _acquire_inside(holder, service, None, obtain)
+    permit = _acquire_inside(None, service, None, obtain)
     permit._scope = Scope(is_guard)
     permit._scope.holder = scope if covers(outer.path, service.path) else None
     return permit
 
 
-def _acquire_inside(outer: Permit | None, service: Nestable, parent: Nestable | None) -> Permit:
+def _acquire_inside(outer: Permit | None, service: Nestable, parent: Nestable | None, obtain: Obtain | None) -> Permit:
     """`parent` is the service of a guard that has returned its permit for this call to take over."""
     shared = None if outer is None else _share(outer)
     if shared is not None:
-        return shared.lend(service)
+        return shared.lend(service, obtain)
+    if obtain is not None:
+        return obtain(service)
     return service._acquire_alone() if parent is None else service._take_over(parent)
 
 
@@ -103,7 +134,10 @@ def _share(permit: Permit) -> SharedPermit | None:
     with lock[0]:
         scope = permit._scope = permit._scope or Scope(is_guard=True)
         if scope.shared is None and permit._moment:
-            scope.shared = SharedPermit(permit._detach(), scope.outer)
+            grant = permit._detach()
+            if permit._follows_wait():
+                grant._note_wait()
+            scope.shared = SharedPermit(grant, scope.outer)
         return cast("SharedPermit | None", scope.shared)
 
 
@@ -115,12 +149,14 @@ class SharedPermit:
         self._outer = outer
         self._permit: Permit | None = permit  # None once it is used up or returned.
         self._pending: Call | None = None  # The outcome of the last inner guard, not yet reported.
+        self._has_inner_wait = False
         self._is_lent = False
         self._is_handing_over = False  # Whether an agent's permit was returned unused, and none has replaced it yet.
         self._has_inner_failure = False  # Whether an inner guard failed or was refused.
         self._has_ended = False
+        self._waiters = 0  # The inner guards that wait for a permit.
 
-    def lend(self, inner: Nestable) -> Permit:
+    def lend(self, inner: Nestable, obtain: Obtain | None) -> Permit:
         """Returns a permit for an inner guard, or raises `Rejected`."""
         # An outcome counts for a service and its parents, so the deeper one takes it.
         target = inner if len(inner.path) > len(self._service.path) else self._service
@@ -135,11 +171,11 @@ class SharedPermit:
                 self._permit = self._pending = None
                 self._is_handing_over |= pending is None and permit is not None and permit._is_tracked
         if is_separate:
-            own = self._acquire(inner, None)
+            own = self._acquire(inner, None, obtain)
             return own._on_same_terms(functools.partial(self._end_separate, own), monotonic_ns())
         try:
             _settle(permit, pending)
-            self._permit = permit = self._acquire(target, self._service if self._is_handing_over else None)
+            self._permit = permit = self._acquire(target, self._service if self._is_handing_over else None, obtain)
         except BaseException:
             self._take_back(UNUSED)
             raise
@@ -151,7 +187,9 @@ class SharedPermit:
         with lock[0]:
             self._has_ended = True
             outcome: Call | None = call
-            if call[0] not in FAILURES or self._has_inner_failure:
+            # The outer guard's time limit ran while an inner one waited.
+            is_cut_short = call[0] == TIMEOUT and self._has_inner_wait and self._pending and self._pending[0] == ABANDONED
+            if call[0] not in FAILURES or self._has_inner_failure or is_cut_short:
                 # An inner guard that outlives the outer one, as with a streamed response, reports when it ends.
                 if self._is_lent:
                     return
@@ -161,6 +199,22 @@ class SharedPermit:
                 outcome = self._pending or (None if self._has_inner_failure else call)
             permit, self._permit, self._pending = self._permit, None, None
         _settle(permit, outcome)
+
+    def begin_wait(self) -> None:
+        """Gives up the permit, at once or when its borrower ends, because an inner guard might wait for it."""
+        with lock[0]:
+            self._waiters += 1
+            self._has_inner_wait, self._is_handing_over = True, False
+            if self._is_lent:
+                return
+            permit, pending, self._permit, self._pending = self._permit, self._pending, None, None
+        _settle(permit, pending)
+
+    def end_wait(self, *, is_allowed: bool) -> None:
+        """Notes that an inner guard no longer waits."""
+        with lock[0]:
+            self._waiters -= 1
+            self._has_inner_failure |= not is_allowed
 
     def release(self, call: Call) -> None:
         """Reports a probe while the outer guard stays open. An inner guard knows better how its call goes."""
@@ -176,11 +230,11 @@ class SharedPermit:
             if self._permit is not None and not self._is_lent:
                 self._permit._set_resting(is_resting or self._pending is not None)
 
-    def _acquire(self, service: Nestable, parent: Nestable | None) -> Permit:
+    def _acquire(self, service: Nestable, parent: Nestable | None, obtain: Obtain | None) -> Permit:
         try:
-            return _acquire_inside(_related(self._outer, self._service.path), service, parent)
+            return _acquire_inside(_related(self._outer, self._service.path), service, parent, obtain)
         except BaseException:
-            self._has_inner_failure = True
+            self._has_inner_failure |= obtain is None
             raise
 
     def _take_back(self, call: Call) -> None:
@@ -189,7 +243,7 @@ class SharedPermit:
             self._has_inner_failure |= call[0] in FAILURES
             if call[0] != CANCELLED:
                 self._pending = call
-            if call[0] not in FAILURES and not self._has_ended:
+            if call[0] not in FAILURES and not self._has_ended and not self._waiters:
                 self.set_resting(False)
                 return
             permit, pending, self._permit, self._pending = self._permit, self._pending, None, None

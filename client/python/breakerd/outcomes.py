@@ -241,6 +241,14 @@ def is_interruption(error: BaseException) -> bool:
     return not isinstance(error, Exception) or is_of_type(error, "concurrent.CancelledError")
 
 
+def is_callers_deadline(error: BaseException, took_us: int) -> bool:
+    """Whether a time limit that began before the call has ended it: a task's, or a timer of gevent or eventlet."""
+    if any(is_of_type(cause, "billiard.SoftTimeLimitExceeded") for cause in wrapped(error)):
+        return True
+    seconds = attribute(error, "seconds") if is_interruption(error) else None
+    return isinstance(seconds, int | float) and seconds * 1e6 > took_us + TIMER_SLACK_US
+
+
 def _is_network_error(error: BaseException) -> bool:
     return isinstance(error, (ConnectionError, socket.gaierror)) or _is_errno(error, UNREACHED) or "network" in codes_of(error)
 
@@ -320,6 +328,7 @@ def _is_errno(error: BaseException, numbers: tuple[int, ...]) -> bool:
     return bool(found) and all(int(number) in numbers for number in found)
 
 
+TIMER_SLACK_US = 2_000  # A timer may fire this early.
 GOOD: Outcome = (SUCCESS, None, SERVICE)
 NOT_MADE: Outcome = (CANCELLED, None, SERVICE)
 TIMED_OUT: Outcome = (TIMEOUT, None, SERVICE)

@@ -15,7 +15,7 @@ from . import forks, mistakes
 from .causes import attribute, leaves, rejection_in
 from .classifier import Classifier
 from .marks import Mark, mark_of, set_mark
-from .outcomes import FAILURES, GOOD, NOT_MADE, classes_of, is_interruption, of_answer, of_error, of_status
+from .outcomes import FAILURES, GOOD, NOT_MADE, classes_of, is_callers_deadline, is_interruption, of_answer, of_error, of_status
 from .pool import Worker
 from .results import ABANDONED, CANCELLED, FAILURE, HOST, IGNORED, SERVICE, SUCCESS, THROTTLED, TIMEOUT, Outcome
 from .retry_after import wait_in_error, wait_in_headers, wait_of
@@ -57,6 +57,7 @@ class Permit:
         "_call_timeout",
         "_classifier",
         "_guarded",
+        "_has_waited",
         "_is_excused",
         "_is_tracked",
         "_lender",
@@ -175,6 +176,15 @@ class Permit:
     def _service(self) -> Target | None:
         return self._target
 
+    def _note_wait(self) -> None:
+        """Notes that the call has waited for this permit."""
+        self._has_waited = True
+        if self._lender is not None:
+            self._lender._note_wait()
+
+    def _follows_wait(self) -> bool:
+        return hasattr(self, "_has_waited") or (self._lender is not None and self._lender._follows_wait())
+
     def _returned(self, answer: object, took_us: int | None = None) -> None:
         """Ends the call with its answer, which may be an HTTP response."""
         self._end_if_classified(answer, took_us)
@@ -270,6 +280,8 @@ class Permit:
             decided = self._classify(error, outcome)
         if decided is not None:
             outcome, is_callers = decided, decided[0] not in FAILURES
+        if outcome[0] in FAILURES and self._follows_wait() and is_callers_deadline(error, self._took_us() or 0):
+            outcome = (ABANDONED, None, SERVICE)
         if service is not None and self._began is not None:
             for path, began, thread, was_callers, _ in filter(None, map(mark_of, leaves(error))):
                 if began <= self._began or not covers(service.path, path):

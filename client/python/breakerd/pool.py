@@ -31,8 +31,9 @@ class Pool:
         # The agent applies the rule to a shared pool. Without one, each process protects its own threads.
         self.workers = min(size.threads, size.workers) if size.group else size.workers
         self.counts_requests = bool(size.group) or (size.kind != UNKNOWN and size.workers > 1)
-        self.half = self.workers // 2 if self.workers > 1 else sys.maxsize
+        self.half = self.workers // 2 if self.workers > 1 else sys.maxsize  # Less `queued`.
         self.held = 0
+        self.queued = 0  # The workers whose calls wait for a permit.
         self.waiting: dict[Worker, Callable[[], None]] = {}  # In order, each with the function that wakes its caller.
         self.reusing: weakref.WeakSet[Account] = weakref.WeakSet()
 
@@ -61,7 +62,7 @@ class ServiceUse:
         self.pool = _pools.setdefault(size, Pool(size))
         self.reserve = reserve or Reserve(is_task_queue=size.kind == TASKS)
         self.learned_by_agent: tuple[int, ...] = (0, 0, 0)
-        self.held = self.waiting = 0
+        self.held = self.waiting = self.queued = 0
 
 
 class Account:
@@ -115,6 +116,7 @@ class Worker:
         "__weakref__",
         "_counted",
         "_inner_calls",
+        "_is_queued",
         "_outer",
         "account",
         "depth",
@@ -128,7 +130,7 @@ class Worker:
     def __init__(self, account: Account) -> None:
         self.account = account
         self.is_active = True  # False while the call rests, and after its end.
-        self.is_taken = self.is_sent = False
+        self.is_taken = self.is_sent = self._is_queued = False
         self._outer: Worker | None = None
         self._inner_calls = 0
         self.request: Request | None = None
@@ -157,22 +159,38 @@ class Worker:
         is_needed = not (account.reserve.samples or account.pool.size.group)
         return account.reserve.awaits_agent(monotonic_ns(), account.usage(self.request)) if is_needed else None
 
-    def admit(self) -> int:
-        """Applies the rule. This needs `lock`."""
+    def admit(self, *, is_attempt: bool = False, is_queued: bool = False) -> int:
+        """Applies the rule. Queued calls do not count against an attempt, or they could deadlock. This needs `lock`."""
         account, pool = self.account, self.account.pool
         if pool.held < pool.half or not self.number or (self.request and account in self.request.counts):
             return ALLOW
         pool.reclaim()
         usage = account.usage(self.request)
+        if not is_attempt:
+            is_own_queued = self.request is not None and (pool, QUEUED) in self.request.counts
+            usage = usage._replace(total=usage.total + pool.queued - is_own_queued)
         if pool.size.kind == UNKNOWN:
-            own = self in pool.waiting
-            usage = usage._replace(waiting=len(pool.waiting) - own, own_waiting=account.service.waiting - own)
+            own = is_queued or self in pool.waiting
+            usage = usage._replace(
+                waiting=len(pool.waiting) + pool.queued * is_attempt - own,
+                own_waiting=account.service.waiting + account.service.queued * is_attempt - own,
+            )
         return account.reserve.admit(account.endpoint, monotonic_ns(), usage)
 
     def wait(self, wake: Callable[[], None]) -> None:
         """Joins the queue, or keeps its place. This needs `lock`."""
         self.account.service.waiting += self not in self.account.pool.waiting
         self.account.pool.waiting[self] = wake
+
+    def set_queued(self, is_queued: bool) -> None:
+        """Sets whether it stands for a call that waits for its permit. This needs `lock`."""
+        pool = self.account.pool
+        change, self._is_queued = is_queued - self._is_queued, is_queued
+        workers = self.request.count((pool, QUEUED), change) if self.request else change
+        self.account.service.queued += change
+        pool.queued += workers
+        pool.half -= workers
+        pool.reclaim()
 
     def stand_for(self, outer: Worker) -> None:
         """Counts instead of an enclosing call while this one is active. This needs `lock`."""
@@ -231,6 +249,8 @@ class Worker:
         """Stops counting for good. This needs `lock`."""
         self._stop_waiting()
         self.is_taken = False
+        if self._is_queued:
+            self.set_queued(False)
         self._set_active(False)
         if self.request:
             self.request.calls.pop(id(self), None)
@@ -284,6 +304,7 @@ def _reset_in_child() -> None:
     _pools.clear()
 
 
+QUEUED = "queued"  # With a pool, the key under which a request counts its queued calls.
 # Reentrant, because a dropped permit's finalizer can run while it is held. For the same reason shared permits use it too:
 # two locks could be taken in either order.
 lock = [threading.RLock()]

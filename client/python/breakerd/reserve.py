@@ -135,7 +135,7 @@ class Reserve:
         is_new = self.samples < FIRST_SAMPLES and self.next_sample_at <= now + SAMPLE_EVERY
         if is_answer and is_new:
             self._learn(now, took, fills_pool)
-        slow = self._slow()
+        slow = self.slow()
         endpoint.recent = (endpoint.recent * 7 + min(took, slow * 4)) // 8
         self.has_hung = not is_answer and took > slow
         is_excused = self.is_task_queue and is_answer
@@ -152,7 +152,8 @@ class Reserve:
             self.prompt_at = (self._sibling_prompt_at(endpoint), None)
         return is_in_time
 
-    def _slow(self) -> int:
+    def slow(self) -> int:
+        """Returns the duration beyond which a call is slow."""
         return max(self.usual * SLOW_FACTOR, SLOW_MIN)
 
     def _may_fill(self, endpoint: Endpoint) -> bool:
@@ -160,7 +161,7 @@ class Reserve:
         return not self.has_hung and (self.samples == 0 or self.usual_shortage > USUALLY or self.is_fan_out or has_backlog)
 
     def _leaves_one(self, endpoint: Endpoint, now: int) -> bool:
-        is_answering = endpoint.is_extended and _is_within(endpoint.prompt_at, self._slow(), now)
+        is_answering = endpoint.is_extended and _is_within(endpoint.prompt_at, self.slow(), now)
         return not is_answering and _is_within(self._sibling_prompt_at(endpoint), PROMPT_FOR, now)
 
     def _sibling_prompt_at(self, endpoint: Endpoint) -> int | None:

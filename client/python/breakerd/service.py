@@ -8,6 +8,7 @@ import math
 import threading
 from collections import deque
 from collections.abc import Callable, Coroutine
+from contextlib import AbstractAsyncContextManager
 from time import monotonic_ns
 from types import FunctionType
 from typing import Any, ParamSpec, Protocol, TypeVar, overload
@@ -63,7 +64,7 @@ class AgentClient(Owner, RuleSource, Source, Protocol):
     def ask(self, service: Service, pick: int) -> Permit: ...
     def resume(self, service: Service) -> Tally | None: ...
     def ask_why(self, service: Service, tally: Tally, take: Callable[[Answer], None]) -> None: ...
-    def _without_answer(self, service: Service, trouble: Exception) -> Permit: ...
+    def _without_answer(self, service: Service, trouble: Exception, *, counts_rejection: bool) -> Permit: ...
     def _earn_retry(self, path: str) -> None: ...
     def _spend_retry(self, path: str) -> bool: ...
 
@@ -175,6 +176,10 @@ class Service:
         permit._began = monotonic_ns()
         turn.begun.append(None)
         return permit
+
+    def acquire_async(self) -> AbstractAsyncContextManager[Permit, None]:
+        """Like `acquire`, for an `async with` block. It can wait without blocking the event loop."""
+        return _AsyncBlock(self)
 
     def acquire_for_guard(self) -> Permit:
         """Like `acquire`, for an adapter that makes the call itself. It shares a permit that the caller holds."""
@@ -307,16 +312,21 @@ class Service:
         values, pass it here too.
 
         tenacity needs no `stop`. The caller gets the last response or exception unchanged.
+
+        If this handle's `wait` exceeds 3 seconds, retries need no budget and continue during an outage, because each one
+        waits for its permit. An adapter's `wait` alone does not have that effect.
         """
         earn = functools.partial(self._client._earn_retry, self.path)
-        spend = functools.partial(self._client._spend_retry, self.path)
-        return Retries(earn, spend, attempts, backoff, max_wait, deadline, classify)
+        return Retries(earn, self._spend_retry, attempts, backoff, max_wait, deadline, classify)
 
     def state(self) -> str:
         """Returns one of `STATES` without making a call, or `unknown` if neither an agent nor a local breaker decides."""
         self._client._refresh_state(self.path, is_awaited=True)
         self._client._events.follow(self.path)
         return self._client._known_state(self.path)[0]
+
+    def _spend_retry(self) -> bool:
+        return self._client._spend_retry(self.path)
 
     def _with_fallbacks(
         self,
@@ -473,9 +483,6 @@ class Service:
 
     def unconfirmed_rejection(self, word: int) -> Rejected:
         """Builds the exception for a call whose request for a permit was not answered in time."""
-        tally = self.placed
-        if tally is not None:
-            tally.refused.append(None)
         state, evidence = STATES[word >> STATE_AT & 7], EVIDENCE[word >> EVIDENCE_AT & 3]
         reason = "the agent did not confirm a slot for the call in time"
         return Rejected(self.path, state, reason, evidence, None, code="unconfirmed")
@@ -542,19 +549,21 @@ class Service:
         """Gets a worker and a permit."""
         return self._acquire_nested_at_once() or Admission(self._client, self, self._decide).wait()
 
-    def _decide(self, is_counted: bool) -> Permit:
-        """Gets a permit from the page or the agent."""
+    def _decide(self, is_counted: bool, attempt: Callable[[], Permit] | None = None) -> Permit:
+        """Gets a permit from the page or the agent. `attempt` decides instead, unless the page allows all calls."""
         tally = self.placed or self._client.resume(self)
         if tally is None:
-            return self._ask(PICK_AGENT)
+            return attempt() if attempt else self._ask(PICK_AGENT)
         word: int = tally.words[tally.index]
         if word >> TENANT_AT != tally.tenant:
             # The slot no longer belongs to this service.
             tally.leave()
-            return self._ask(PICK_AGENT)
+            return attempt() if attempt else self._ask(PICK_AGENT)
         if local := self._client._local:
             local.note_agent_state(self.path, STATES[word >> STATE_AT & 7])
         share = word & SHARE
+        if attempt and (share != ALL_PPM or word & PERMIT or is_counted):
+            return attempt()
         is_in_share = share == ALL_PPM or (share > 0 and tally.draws(share))
         if not is_in_share and (share or not (self._has_ended_probe or self._claim_retry(tally, word))):
             tally.refused.append(None)
@@ -593,8 +602,8 @@ class Service:
         self._has_ended_probe = False
         return self._client.ask(self, pick)
 
-    def _without_answer(self, trouble: Exception) -> Permit:
-        return self._client._without_answer(self, trouble)
+    def _without_answer(self, trouble: Exception, *, counts_rejection: bool) -> Permit:
+        return self._client._without_answer(self, trouble, counts_rejection=counts_rejection)
 
     def _take_over(self, parent: nesting.Nestable) -> Permit:
         """Asks for a call that its parent's share has already admitted. The agent samples it only for a smaller share."""
@@ -641,6 +650,18 @@ class Service:
     def _take_reason(self, decision: int, rejection: Answer) -> None:
         if self._reason[0] == decision:
             self._reason = (decision, rejection)
+
+
+class _AsyncBlock:
+    def __init__(self, service: Service) -> None:
+        self._service = service
+
+    async def __aenter__(self) -> Permit:
+        self._permit = await self._service.acquire_for_async_guard()
+        return self._permit.__enter__()
+
+    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        self._permit.__exit__(kind, error, trace)
 
 
 def _disguised(function: Function, call: Function, call_async: Function) -> Any:

@@ -39,10 +39,12 @@ from .page import (
     taken,
 )
 from .permit import UNUSED, Call
+from .queues import Queues
 from .results import ABANDONED, CANCELLED, TIMEOUT
 from .service import Service
 from .wire import (
     ACQUIRE,
+    ATTEMPT,
     BATCH_MAX,
     CALLS_NOTE,
     CANCEL,
@@ -72,6 +74,7 @@ from .wire import (
     TELL_WAITING,
     UNDER_WAY_MAX,
     VERDICT,
+    WAITS_SINCE,
     Answer,
     decode,
     decode_limits,
@@ -83,9 +86,10 @@ from .wire import (
 class _Acquire:
     """A request for a permit. Either its answer arrives or its caller gives up; `setdefault` decides atomically."""
 
-    __slots__ = ("origin", "pick", "result", "service")
+    __slots__ = ("origin", "pick", "result", "service", "wait_us")
 
-    def __init__(self, service: Service, pick: int) -> None:
+    def __init__(self, service: Service, pick: int, wait_us: int) -> None:
+        self.wait_us = wait_us
         self.service = service
         self.pick = pick
         self.origin = origins.asking.get()
@@ -105,7 +109,9 @@ class Session:
         hello: bytes = HELLO,
         on_answer: Callable[[], None] = lambda: None,
         accounts: Accounts | None = None,
+        queues: Queues | None = None,
     ) -> None:
+        self._queues = queues or Queues()
         self._accounts = accounts or Accounts(None, has_local_breaker=False)
         self._on_answer = on_answer
         self.is_over = False
@@ -141,9 +147,14 @@ class Session:
         self._origin = (0, 0)  # That of the last call in or beside a shared pool.
         self._silent_since: float | None = None  # When a request was written that nothing has arrived after.
 
-    def ask(self, service: Service, pick: int, wait: float) -> Answer:
-        """Requests a permit. Raises `TimeoutError` once the agent has been silent for `wait` seconds."""
-        acquire = _Acquire(service, pick)
+    @property
+    def knows_waits(self) -> bool:
+        """Whether the agent understands attempts, and reports on waiting calls."""
+        return self._version >= WAITS_SINCE
+
+    def ask(self, service: Service, pick: int, wait: float, wait_us: int = 0) -> Answer:
+        """Requests a permit, with `wait_us` as an attempt. Raises `TimeoutError` after a silence of `wait` seconds."""
+        acquire = _Acquire(service, pick, wait_us)
         self._acquires[acquire] = True
         try:
             self._converse(wait, lambda: bool(acquire.result), self._send_acquires)
@@ -256,6 +267,9 @@ class Session:
         with suppress(*TROUBLE), self._speaking(wait):
             self._adopt_resumed()
             self._tell_pools()
+            if self._tell_queues(is_urgent=True):
+                # They get no reply, so that to an empty report confirms them.
+                self._send(pack("nn", TELL_USED, 0), lambda _: None)
             self._tell_news(tuple(self._tallies))
             while self._backlog and not self._version and monotonic() < until:
                 self._hear(until - monotonic())
@@ -337,6 +351,7 @@ class Session:
         acquires = list(self._acquires)
         # The agent must know the pool of each of these calls.
         self._tell_pools()
+        self._tell_queues()
         for acquire in acquires:
             service = acquire.service
             if not self._acquires.pop(acquire, False):
@@ -344,7 +359,9 @@ class Session:
             if acquire.origin != self._origin and self._accounts.has_details:
                 self._origin = acquire.origin
                 self._send_frame(CALLS_NOTE + pack("nn", *acquire.origin))
-            self._send(pack("ntNnn", ACQUIRE, service.path, None, 0, acquire.pick), functools.partial(self._answer, acquire))
+            prefix = ATTEMPT + pack("n", acquire.wait_us) if acquire.wait_us and self.knows_waits else b""
+            request = pack("ntNnn", ACQUIRE, service.path, None, 0, acquire.pick)
+            self._send(request, functools.partial(self._answer, acquire), prefix)
             if acquire.pick == PICK_AGENT and self._has_thread and self._page is not None and service.asked_on is not self:
                 service.asked_on = self
                 self._locate(service)
@@ -363,12 +380,12 @@ class Session:
             del self._resumed[0]
             self._locate(service)
 
-    def _send(self, request: bytes, then: Callable[[Answer], None]) -> int:
+    def _send(self, request: bytes, then: Callable[[Answer], None], prefix: bytes = b"") -> int:
         """Queues a request and returns its id."""
         question = self._next_id
         self._next_id = (question + 1) % 2**32
         self._owed[question] = then
-        self._send_frame(pack("n", question) + request)
+        self._send_frame(prefix + pack("n", question) + request)
         return question
 
     def _send_frame(self, body: bytes) -> None:
@@ -419,6 +436,7 @@ class Session:
             self._heard.clear()
             self.count(connections=1)
             self._accounts.connected(self._version)
+            self._queues.connected()
             if self._service_name and self._version > 9:
                 self._send(pack("nt", INTRODUCE, self._service_name), lambda _: None)
             self._start_thread()
@@ -495,6 +513,7 @@ class Session:
                 if self._silent_since is None:
                     self._send_backlog()
                 has_news = self._tell_pools() | self._tell_news(tuple(self._tallies))
+                self._tell_queues()
                 with suppress(TimeoutError):
                     self._hear(0)
                     self._send_backlog()
@@ -506,7 +525,8 @@ class Session:
                     and not any(self._under_way.values())
                     and not any(tally.is_polled() for tally in self._all_tallies())
                 ):
-                    pause = TELLING_MAX if self._version >= POOLS_SINCE and self._accounts.active else None
+                    has_pools = self._version >= POOLS_SINCE and self._accounts.active
+                    pause = TELLING_MAX if has_pools or self._queues.active else None
         with self._lock:
             for then in self._owed.values():
                 then((FAILED, None, "the connection was closed"))
@@ -518,6 +538,15 @@ class Session:
     def _tell_pools(self) -> bool:
         """Queues the reports on worker pools that are due. Returns whether there were any."""
         reports = self._accounts.reports() if self._version >= POOLS_SINCE else []
+        for report in reports:
+            self._send_frame(report)
+        return bool(reports)
+
+    def _tell_queues(self, *, is_urgent: bool = False) -> bool:
+        """Like `_tell_pools`, for waiting calls. For an older agent, the reports are discarded."""
+        reports = self._queues.reports(is_urgent=is_urgent) if self._version else []
+        if not self.knows_waits:
+            return False
         for report in reports:
             self._send_frame(report)
         return bool(reports)

@@ -18,6 +18,7 @@ from .permit import Call, Permit, covers
 from .rejected import Rejected
 from .results import CANCELLED, FAILURE, RESULTS, SUCCESS, TIMEOUT
 from .service import Service
+from .waiting import checked_wait
 
 
 class Outcome(NamedTuple):
@@ -39,13 +40,13 @@ class _Breaker:
 class FakeClient(Client):
     """A client without an agent. Its breakers are all closed at first, and every change applies to the very next call.
 
-    Each method raises `ValueError` for a name that the agent would reject.
+    Each method raises `ValueError` for a name that the agent would reject. It accepts `wait`, but no call waits.
     """
 
     _raises_mistakes = True
 
-    def __init__(self) -> None:
-        super().__init__()
+    def __init__(self, *, wait: float | None = None) -> None:
+        super().__init__(wait=wait)
         self._accounts = Accounts(None, has_local_breaker=False)
         self._events.is_polled = False
         self._breakers: defaultdict[str, _Breaker] = defaultdict(_Breaker)
@@ -55,9 +56,11 @@ class FakeClient(Client):
     def __reduce__(self) -> tuple[object, ...]:
         return FakeClient, ()
 
-    def service(self, path: str) -> Service:
+    def service(self, path: str, *, wait: float | None = None) -> Service:
         """Returns the service with this name."""
-        return super().service(checked(path))
+        if wait is not None:
+            checked_wait(wait)
+        return super().service(checked(path), wait=0)
 
     def open_breaker(self, service: str) -> None:
         """Rejects all calls to a service and its endpoints, with a `retry_after` of 30 seconds."""

@@ -126,6 +126,7 @@ RETRY_AFTER_SINCE, RETRY_AFTER_PREFIX = 16, "retry_after_ms="
 LATE_SINCE, LATE = 17, ("late=1",)  # Replaces the class names of a call that counts only in totals.
 POOLS_SINCE, POOL_MARKER = 18, b"\xff"  # Replaces the id in a pool's report and in the limits that answer it.
 POOL_DETAILS_SINCE = 19
+WAITS_SINCE, ATTEMPT, QUEUE_REPORT = 19, b"\xfd\0", b"\xfd\1"  # The marker and the variant of a message on waiting calls.
 CALLS_NOTE, ENDED_NOTE = b"\xfe\0", b"\xfe\1"  # The marker and the variant of a note on a request.
 OFF, SHADOW, ENFORCE = range(3)  # Modes of a pool's reserve.
 MAGIC, HELLO_LEN = b"BRKD", 8

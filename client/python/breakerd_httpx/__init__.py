@@ -10,6 +10,8 @@ Each request is a call to the service named by `key`, by default its host. The c
 within the service. A rejection is both a `breakerd.Rejected` and the client's `ConnectError`. The shorter of the request's
 timeouts and the policy's applies until the response begins.
 
+`wait` replaces the client's: the seconds for which a request may wait for its permit. Its timeouts start after that.
+
 Host names are in lower case, without the scheme's default port. If `key` raises or returns an invalid name, the request
 counts for its host, and that is logged once a minute. A redirect to another service, or one that is not followed, is a
 success. Set `verify` and `http2` on the inner transport: `BreakerTransport(client, httpx.HTTPTransport(http2=True))`.
@@ -21,6 +23,7 @@ A download that is closed, dropped or cancelled while data arrives is a success.
 
 from __future__ import annotations
 
+import copy
 import importlib
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import suppress
@@ -31,6 +34,7 @@ from breakerd.exchange import Exchange, Gate, Source
 from breakerd.hosts import host_name
 from breakerd.reading import Reading
 from breakerd.redirects import Redirect, leading_to
+from breakerd.waiting import checked_wait
 
 __all__ = ["AsyncBreakerTransport", "BreakerTransport", "RejectedConnectError", "guard", "host_of"]
 
@@ -63,7 +67,7 @@ _gate = Gate(host_of, RejectedConnectError)
 _BYTE_STREAMS = _classes("ByteStream")
 
 
-def guard(http: Http, client: breakerd.Client, key: Callable[[Any], str] = host_of) -> Http:
+def guard(http: Http, client: breakerd.Client, key: Callable[[Any], str] = host_of, *, wait: float | None = None) -> Http:
     """Guards all future requests of `http`, and returns it."""
     is_sync, owner = isinstance(http, _classes("Client")), cast("Any", http)
     if not is_sync and not isinstance(http, _classes("AsyncClient")):
@@ -72,7 +76,11 @@ def guard(http: Http, client: breakerd.Client, key: Callable[[Any], str] = host_
 
     def wrap(transport: Any) -> Any:
         is_guarded = isinstance(transport, guarded) and (transport._client, transport._key) == (client, key)
-        return transport if is_guarded else guarded(client, transport, key)
+        if is_guarded and wait is not None:
+            # Other clients may share it.
+            transport = copy.copy(transport)
+            transport._wait = checked_wait(wait)
+        return transport if is_guarded else guarded(client, transport, key, wait=wait)
 
     # httpx has no public access to the transports it builds from its arguments and the environment.
     owner._transport = wrap(owner._transport)
@@ -85,9 +93,12 @@ class _Transport:
 
     _default_client: str
 
-    def __init__(self, client: breakerd.Client, transport: Any = None, key: Callable[[Any], str] = host_of) -> None:
+    def __init__(
+        self, client: breakerd.Client, transport: Any = None, key: Callable[[Any], str] = host_of, *, wait: float | None = None
+    ) -> None:
         self._client = client
         self._key = key
+        self._wait = None if wait is None else checked_wait(wait)
         self._transport = transport
         libraries = _libraries if transport is None else ()
         self._defaults = {library.Request: getattr(library, self._default_client)() for library in libraries}
@@ -110,7 +121,7 @@ class BreakerTransport(_Transport, *_classes("BaseTransport")):  # type: ignore[
 
     def handle_request(self, request: Any) -> Any:
         """Sends the request, if it is allowed."""
-        permit = _gate.acquire(self._client, self._key, request, leading_to(_chain(request)))
+        permit = _gate.acquire(self._client, self._key, request, leading_to(_chain(request)), self._wait)
         with _Exchange(permit, request) as exchange:
             response = self._chosen(request).handle_request(request)
         return exchange.follow(response, _Body)
@@ -137,7 +148,7 @@ class AsyncBreakerTransport(_Transport, *_classes("AsyncBaseTransport")):  # typ
 
     async def handle_async_request(self, request: Any) -> Any:
         """Sends the request, if it is allowed."""
-        permit = await _gate.acquire_async(self._client, self._key, request, leading_to(_chain(request)))
+        permit = await _gate.acquire_async(self._client, self._key, request, leading_to(_chain(request)), self._wait)
         with _Exchange(permit, request) as exchange:
             response = await self._chosen(request).handle_async_request(request)
         return exchange.follow(response, _AsyncBody)

@@ -9,6 +9,8 @@ the redirects that are followed within the service. A rejection is both a `break
 `requests.ConnectionError`. Proxies, `verify` and certificates come from the session. The shorter of the request's timeout
 and the policy's applies until the call returns.
 
+`wait` replaces the client's: the seconds for which a request may wait for its permit. Its timeouts start after that.
+
 Host names are in lower case, without the scheme's default port. If `key` raises or returns an invalid name, the request
 counts for its host, and that is logged once a minute. A redirect to another service, or one that is not followed, is a
 success. `max_retries` does not repeat a rejection. To tell a rejection from a connection error, catch `Rejected` first.
@@ -38,6 +40,7 @@ from breakerd.exchange import Exchange, Gate
 from breakerd.hosts import host_name
 from breakerd.reading import Reading
 from breakerd.redirects import Redirect, leading_to
+from breakerd.waiting import checked_wait
 
 __all__ = ["BreakerAdapter", "RejectedConnectionError", "host_of"]
 
@@ -58,18 +61,27 @@ _gate = Gate(host_of, RejectedConnectionError)
 class BreakerAdapter(HTTPAdapter):
     """An adapter that acquires a permit for each request. Other options are passed to `HTTPAdapter`."""
 
-    __attrs__ = [*HTTPAdapter.__attrs__, "_client", "_key"]  # noqa: RUF012 - the attributes that are pickled
+    __attrs__ = [*HTTPAdapter.__attrs__, "_client", "_key", "_wait"]  # noqa: RUF012 - the attributes that are pickled
+    _wait: float | None = None  # An older pickle has none.
 
-    def __init__(self, client: breakerd.Client, key: Callable[[PreparedRequest], str] = host_of, **options: Any) -> None:
+    def __init__(
+        self,
+        client: breakerd.Client,
+        key: Callable[[PreparedRequest], str] = host_of,
+        *,
+        wait: float | None = None,
+        **options: Any,
+    ) -> None:
         super().__init__(**options)
         self._client = client
         self._key = key
+        self._wait = None if wait is None else checked_wait(wait)
 
     def send(self, request: PreparedRequest, stream: bool = False, timeout: Any = None, *rest: Any, **options: Any) -> Response:
         """Sends the request, if it is allowed."""
         # The requests of a chain of redirects share their hooks.
         redirect = leading_to(request.hooks)
-        exchange, body = Exchange(_gate.acquire(self._client, self._key, request, redirect), request), request.body
+        exchange, body = Exchange(_gate.acquire(self._client, self._key, request, redirect, self._wait), request), request.body
         try:
             request.body = _watched(body, exchange)
             response = super().send(request, stream, _limited(timeout, exchange), *rest, **options)

@@ -68,6 +68,7 @@ class Application:
         self.released = threading.Event()
         self.held = []
         self.streams = []
+        self.results = []
 
     def call(self, names, action, times):
         # An application keeps its services.
@@ -95,6 +96,23 @@ class Application:
         while self.held:
             self.held.pop().join()
         self.released.clear()
+
+    def queue(self, name, calls, wait_ms):
+        service = self.client.service(name, wait=int(wait_ms) / 1000)
+        results = self.results = []
+
+        def run(number):
+            try:
+                service.call(results.append, str(number))
+            except breakerd.Rejected as rejected:
+                results.append(rejected.code)
+
+        for number in range(int(calls)):
+            threading.Thread(target=run, args=[number], daemon=True).start()
+            time.sleep(0.02)
+
+    def queued(self):
+        return " ".join(self.results) or "-"
 
     def get(self, url):
         session = requests.Session()
