@@ -22,6 +22,11 @@ interface Agent {
     return CompletableFuture.completedFuture(acquire(service, sampled, enclosing));
   }
 
+  /** Completes the result of a call that may wait, now or later. It never blocks, and may throw a rejection at once. */
+  default void admit(Waiter waiter) {
+    waiter.result.complete(acquire(waiter.service, 0, waiter.enclosing));
+  }
+
   /** Notes a permit that the application may drop. */
   default void handOut(Permit permit) {}
 

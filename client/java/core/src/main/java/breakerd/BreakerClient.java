@@ -10,8 +10,15 @@ import java.util.function.Consumer;
 public class BreakerClient implements AutoCloseable {
   final Agent agent;
 
+  private final long maxWaitNanos;
+
   BreakerClient(Agent agent) {
+    this(agent, 0);
+  }
+
+  private BreakerClient(Agent agent, long maxWaitNanos) {
     this.agent = agent;
+    this.maxWaitNanos = maxWaitNanos;
   }
 
   /** Creates a client with the default options. It connects in the background. */
@@ -40,6 +47,14 @@ public class BreakerClient implements AutoCloseable {
   }
 
   /**
+   * Returns a client whose services have this {@linkplain Service#withWait wait}. It shares the connection and all state with
+   * this one, so closing either closes both.
+   */
+  public BreakerClient withWait(Duration wait) {
+    return new BreakerClient(agent, Waiter.nanosOf(wait));
+  }
+
+  /**
    * Takes the number of workers from the running server of a Spring Boot application context, unless it is explicit. The starter
    * and the bridge call this for each client that is a bean. For Tomcat, it is the {@code maxThreads} of the first connector or
    * of its executor. For Jetty, it is the maximum of threads, less those of acceptors and selectors. A reactive application
@@ -55,7 +70,7 @@ public class BreakerClient implements AutoCloseable {
    * with an invalid name are allowed, and the client logs the reason.
    */
   public Service service(String name) {
-    return new Service(agent, Protocol.text(name, 256));
+    return new Service(agent, Protocol.text(name, 256), maxWaitNanos);
   }
 
   /** Waits until the agent has counted all outcomes, so that they decide the next call. False without an agent. */
@@ -87,7 +102,7 @@ public class BreakerClient implements AutoCloseable {
     return agent.counters();
   }
 
-  /** Sends the remaining outcomes and disconnects. A program that simply exits does not need this. */
+  /** Rejects waiting calls, sends the remaining outcomes and disconnects. A program that simply exits does not need this. */
   @Override
   public void close() {
     agent.close();

@@ -26,6 +26,13 @@ public final class FakeBreakerClient extends BreakerClient {
     return super.service(ServiceNames.require(name));
   }
 
+  /** Checks the wait and returns this fake, whose calls never wait. */
+  @Override
+  public FakeBreakerClient withWait(Duration wait) {
+    Waiter.nanosOf(wait);
+    return this;
+  }
+
   /** Rejects all calls to a service and its endpoints, with a {@code retryAfter} of 30 seconds. */
   public void openBreaker(String service) {
     fake.breaker(service).isOpen = true;

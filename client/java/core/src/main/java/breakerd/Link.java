@@ -1,5 +1,8 @@
 package breakerd;
 
+import breakerd.Attempt.Allowed;
+import breakerd.Attempt.Refused;
+import breakerd.Attempt.Source;
 import breakerd.Protocol.Decision;
 import breakerd.Protocol.Line;
 import java.lang.System.Logger.Level;
@@ -26,12 +29,14 @@ final class Link implements Agent, Connection.Listener {
   private static final long NO_PERMIT = -1;
 
   /** Runs the continuations of asynchronous callers, which must not stall the connection. */
-  private static final Executor CONTINUATIONS = Threads.pool("breakerd-permits",
-      Math.max(Runtime.getRuntime().availableProcessors(), 4), QUESTIONS_MAX, new ThreadPoolExecutor.CallerRunsPolicy());
+  static final Executor CONTINUATIONS = Threads.pool("breakerd-permits",
+      Math.max(Runtime.getRuntime().availableProcessors(), 4), QUESTIONS_MAX + WaitQueues.CALLS_MAX,
+      new ThreadPoolExecutor.CallerRunsPolicy());
 
   private final Tallies tallies;
   private final Outbox outbox;
   private final PoolReports reports;
+  private final WaitQueues queues;
   private final Connection connection;
   private final Thread atExit = new Thread(null, this::flush, "breakerd-flush", 0, false);
   private final long deadlineNanos;
@@ -49,6 +54,7 @@ final class Link implements Agent, Connection.Listener {
   private Link(BreakerClient.Options options, Tallies tallies) {
     this.tallies = tallies;
     reports = new PoolReports(tallies);
+    queues = new WaitQueues(tallies, reports, this::attempt);
     outbox = tallies.outbox;
     connection = new Connection(options, outbox, this);
     deadlineNanos = options.deadline().toNanos();
@@ -97,6 +103,55 @@ final class Link implements Agent, Connection.Listener {
   }
 
   @Override
+  public void admit(Waiter waiter) {
+    queues.admit(waiter);
+  }
+
+  private CompletableFuture<Attempt> attempt(Waiter waiter) {
+    PoolShare use = queues.shareOf(waiter);
+    reports.noteCall(use);
+    Worker worker = use.pool.enter(use, waiter.enclosing, true, waiter);
+    return decideAttempt(waiter, worker)
+        .whenComplete((attempt, error) -> assign(worker, attempt instanceof Allowed allowed ? allowed.grant() : null));
+  }
+
+  private CompletableFuture<Attempt> decideAttempt(Waiter waiter, Worker worker) {
+    PoolShare use = worker.share;
+    Decision decision = use.tally.decision;
+    if (worker.phase == Worker.Phase.REJECTED) {
+      return CompletableFuture.completedFuture(new Refused(rejectForPool(use), Source.RESERVE));
+    } else if (!waiter.service.usesBreaker) {
+      return CompletableFuture.completedFuture(attemptOf(waiter, use, Line.NONE));
+    } else if (decision != null && decision.terms().share() >= Protocol.ALL_CALLS && decision.permits().equals("none")) {
+      Grant grant = use.tally.allow(decision.terms(), decision.timesAll() || use.isTight());
+      return CompletableFuture.completedFuture(new Allowed(grant, false));
+    }
+    Question question = ask(use.tally, Protocol.line("acquire", use.tally.name(), 0, waiter.waitMicros()));
+    if (question.answer.getNow(null) == Line.NONE) {
+      return question.answer.thenApply(answer -> attemptOf(waiter, use, answer));
+    }
+    question.startTimer();
+    return question.answer.thenApplyAsync(answer -> attemptOf(waiter, use, answer), WaitQueues.SCHEDULER);
+  }
+
+  private Attempt attemptOf(Waiter waiter, PoolShare use, Line answer) {
+    if (answer.isPoolWait()) {
+      return new Refused(use.tally.rejectForPool("slow calls hold too many workers, and the rest are reserved"), Source.RESERVE);
+    }
+    try {
+      Grant grant = waiter.service.usesBreaker ? grant(use, answer, true) : use.tally.allowUnreported(true);
+      return new Allowed(grant, waiter.service.usesBreaker && !grant.terms.isPermit());
+    } catch (RejectedException rejected) {
+      if (!answer.text(0).equals("rejected")) {
+        return new Refused(rejected, rejected.code().equals("local_breaker") ? Source.LOCAL_BREAKER : Source.CLIENT);
+      }
+      long known = revision;
+      waiter.isCounted = known >= 0 && known < Protocol.WAIT_REVISION;
+      return new Refused(rejected, waiter.isCounted ? Source.OLDER_AGENT : Source.AGENT);
+    }
+  }
+
+  @Override
   public void handOut(Permit permit) {
     PermitWatch.add(permit);
   }
@@ -109,7 +164,7 @@ final class Link implements Agent, Connection.Listener {
   private Worker enter(Service service, Pool pool, Grant enclosing) {
     PoolShare share = tallies.of(service).shareOf(pool);
     reports.noteCall(share);
-    return pool.enter(share, enclosing, !service.isAsynchronous);
+    return pool.enter(share, enclosing, !service.isAsynchronous, null);
   }
 
   /** Throws if the pool has rejected the call. */
@@ -117,12 +172,15 @@ final class Link implements Agent, Connection.Listener {
     PoolShare share = worker.share;
     if (worker.phase == Worker.Phase.REJECTED) {
       reports.noteRejection(share);
-      Reserve.Usage usage = share.pool.usage(share);
-      int held = Math.min(usage.total(), usage.workers());
-      throw share.tally.rejectForPool(
-          "slow calls hold " + held + " of " + usage.workers() + " workers, and the rest are reserved");
+      throw rejectForPool(share);
     }
     return share;
+  }
+
+  private static RejectedException rejectForPool(PoolShare share) {
+    int workers = share.pool.size.workers();
+    int held = Math.min(share.pool.heldWithQueued(), workers);
+    return share.tally.rejectForPool("slow calls hold " + held + " of " + workers + " workers, and the rest are reserved");
   }
 
   /** Gives the worker to the call, or returns it to the pool if there is no grant. */
@@ -138,14 +196,14 @@ final class Link implements Agent, Connection.Listener {
   private Grant decide(Service service, PoolShare use, long sampled) {
     Tally tally = use.tally;
     if (!service.usesBreaker) {
-      return tally.allowUnreported();
+      return tally.allowUnreported(false);
     }
     Decision decision = tally.decision;
     long share = select(tally, decision, sampled);
     if (share == NO_PERMIT) {
       return tally.allow(decision.terms(), decision.timesAll() || use.isTight());
     }
-    return tallies.problem == null ? awaitPermit(service, use, share) : withoutAnswer(use);
+    return tallies.problem == null ? awaitPermit(service, use, share) : withoutAnswer(use, false);
   }
 
   private Grant awaitPermit(Service service, PoolShare use, long share) {
@@ -157,20 +215,20 @@ final class Link implements Agent, Connection.Listener {
       }
       answer = askForPermit(use.tally, share).await();
     }
-    return grant(use, answer);
+    return grant(use, answer, false);
   }
 
   private CompletableFuture<Grant> decideAsync(Service service, PoolShare use, long sampled, CompletableFuture<?> caller) {
     Tally tally = use.tally;
     if (!service.usesBreaker) {
-      return CompletableFuture.completedFuture(tally.allowUnreported());
+      return CompletableFuture.completedFuture(tally.allowUnreported(false));
     }
     Decision decision = tally.decision;
     long share = select(tally, decision, sampled);
     if (share == NO_PERMIT) {
       return CompletableFuture.completedFuture(tally.allow(decision.terms(), decision.timesAll() || use.isTight()));
     } else if (tallies.problem != null) {
-      return CompletableFuture.completedFuture(withoutAnswer(use));
+      return CompletableFuture.completedFuture(withoutAnswer(use, false));
     }
     return awaitPermitAsync(service, use, share, caller);
   }
@@ -180,7 +238,7 @@ final class Link implements Agent, Connection.Listener {
     question.startTimer();
     return question.answer.thenComposeAsync(answer -> {
       if (!answer.isPoolWait() || service.isAsynchronous) {
-        return CompletableFuture.completedFuture(grant(use, answer));
+        return CompletableFuture.completedFuture(grant(use, answer, false));
       }
       CompletableFuture<Void> pause = new CompletableFuture<>();
       pause.completeOnTimeout(null, answer.poolWaitNanos(), TimeUnit.NANOSECONDS);
@@ -206,7 +264,7 @@ final class Link implements Agent, Connection.Listener {
     return ask(tally, Protocol.line("acquire", tally.name(), sampled));
   }
 
-  private Grant grant(PoolShare use, Line answer) {
+  private Grant grant(PoolShare use, Line answer, boolean isAttempt) {
     switch (answer.text(0)) {
       case "granted":
         use.tally.recordDrillDelay(1000 * answer.number(1));
@@ -219,9 +277,9 @@ final class Link implements Agent, Connection.Listener {
         throw new RejectedException(answer.rejection(2), 1000 * answer.number(1));
       case "error":
         refusal.log("breakerd does not guard \"" + use.tally.name() + "\": " + answer.text(1));
-        return withoutAnswer(use);
+        return withoutAnswer(use, isAttempt);
       default:
-        return withoutAnswer(use);
+        return withoutAnswer(use, isAttempt);
     }
   }
 
@@ -234,11 +292,13 @@ final class Link implements Agent, Connection.Listener {
   }
 
   /** Rejects a call that needs a permit while the copy of the decision is valid. */
-  private Grant withoutAnswer(PoolShare use) {
+  private Grant withoutAnswer(PoolShare use, boolean isAttempt) {
     Tally tally = use.tally;
     Decision decision = tally.decision;
     if (decision != null && (decision.permits().equals("required") || decision.terms().share() == 0)) {
-      tally.countRejection();
+      if (!isAttempt) {
+        tally.countRejection();
+      }
       throw decision.reject("unconfirmed", "the agent did not grant a permit in time");
     }
     String why = tallies.problem;
@@ -246,7 +306,7 @@ final class Link implements Agent, Connection.Listener {
       String effect = tallies.localBreaker == null ? "calls are allowed unguarded" : "local breakers decide";
       LOG.log(Level.WARNING, "the breakerd agent is unavailable, so " + effect + ": " + why);
     }
-    Grant grant = tally.allowUndecided(use.isTight());
+    Grant grant = tally.allowUndecided(use.isTight(), isAttempt);
     unguarded.incrementAndGet();
     return grant;
   }
@@ -312,6 +372,7 @@ final class Link implements Agent, Connection.Listener {
       case "heartbeat" -> {
         PermitWatch.sweep();
         reports.noteHeartbeat(line.number(1));
+        queues.noteHeartbeat(line.number(1));
         revision = line.number(1);
         tallies.all().forEach(Tally::confirmInFlight);
         tallies.all().forEach(this::watch);
@@ -333,6 +394,7 @@ final class Link implements Agent, Connection.Listener {
     tallies.problem = why;
     revision = -1;
     reports.noteDisconnect();
+    queues.noteDisconnect();
     tallies.all().forEach(Tally::forget);
     tallies.all().forEach(Tally::announce);
     tallies.all().forEach(tally -> tally.isClaimSent = false);
@@ -396,11 +458,13 @@ final class Link implements Agent, Connection.Listener {
 
   @Override
   public boolean flush() {
+    queues.flush();
     return ask(null, "sync\n").await() != Line.NONE;
   }
 
   @Override
   public void close() {
+    queues.close();
     flush();
     tallies.listeners.clear();
     connection.close();

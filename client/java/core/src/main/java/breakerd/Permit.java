@@ -2,12 +2,14 @@ package breakerd;
 
 import breakerd.Grant.Ended;
 import breakerd.Protocol.Terms;
+import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
  * Allows one call. Report its outcome, on every path. Otherwise it counts as cancelled once it is garbage-collected.
@@ -21,6 +23,7 @@ public final class Permit {
   private static final long STREAM_WAIT_NANOS = TimeUnit.SECONDS.toNanos(1);
 
   private static final Warning NO_RESULT = new Warning();
+  private static final AtomicBoolean HAS_WARNED_OF_LOOP = new AtomicBoolean();
 
   /** How long a drill delays the call. */
   long waitNanos;
@@ -42,6 +45,10 @@ public final class Permit {
   private boolean hasEnded;
   private boolean hasStalled;
   private boolean mayBeQuiet;
+  private boolean hasWaited;
+
+  /** Whether an inner call has waited for a permit. This one then keeps no grant between inner calls. */
+  private boolean yields;
 
   // What a permit lends: its grant, the unreported outcome of the last inner call, and the share that selected a call
   // whose grant was returned unused.
@@ -93,8 +100,10 @@ public final class Permit {
   static Permit acquire(Service service) {
     Permit permit = new Permit(service);
     try {
-      return permit.grant != null ? permit
-          : permit.adopt(service.agent.acquire(permit.service, permit.sampled, permit.enclosingCall()));
+      return permit.grant != null ? permit : permit.adopt(permit.awaitGrant());
+    } catch (Waiter.Interrupted interrupted) {
+      permit.report(Outcome.CANCELLED);
+      throw interrupted;
     } catch (RejectedException rejected) {
       permit.refuse(service, rejected);
       throw rejected;
@@ -106,8 +115,7 @@ public final class Permit {
     if (permit.grant != null) {
       return CompletableFuture.completedFuture(permit);
     }
-    Grant around = permit.enclosingCall();
-    return Futures.start(() -> service.agent.acquireAsync(permit.service, permit.sampled, around, caller))
+    return Futures.start(() -> permit.requestGrant(caller))
         .whenComplete((grant, error) -> {
           if (Futures.unwrap(error) instanceof RejectedException rejected) {
             permit.refuse(service, rejected);
@@ -115,6 +123,56 @@ public final class Permit {
             permit.report(Outcome.CANCELLED);
           }
         }).thenApply(permit::adopt);
+  }
+
+  private Grant awaitGrant() {
+    if (service.maxWaitNanos > 0 && !EventLoops.isCurrentThread()) {
+      Waiter waiter = new Waiter(service, this, enclosingCall(), true);
+      service.agent.admit(waiter);
+      return waiter.await();
+    } else if (service.maxWaitNanos > 0 && !HAS_WARNED_OF_LOOP.getAndSet(true)) {
+      System.getLogger("breakerd").log(Level.WARNING, "breakerd ignores `wait` for blocking calls on an event loop, such as this"
+          + " one to \"" + service.name + "\"; use callAsync or acquireAsync");
+    }
+    return service.agent.acquire(service, sampled, enclosingCall());
+  }
+
+  private CompletableFuture<Grant> requestGrant(CompletableFuture<?> caller) {
+    if (service.maxWaitNanos == 0) {
+      return service.agent.acquireAsync(service, sampled, enclosingCall(), caller);
+    }
+    Waiter waiter = new Waiter(service, this, enclosingCall(), false);
+    service.agent.admit(waiter);
+    if (!waiter.result.isDone()) {
+      caller.whenComplete((value, error) -> waiter.result.cancel(false));
+    }
+    return waiter.result;
+  }
+
+  /** Makes the related outer guards give up their grants, which may be the probe or the slot that this call waits for. */
+  void prepareToWait() {
+    hasWaited = true;
+    Permit inner = this;
+    for (Permit other = outer; other != null; inner = other, other = other.outer) {
+      if (!inner.borrows) {
+        synchronized (other) {
+          other.yields = true;
+          other.yieldGrant();
+        }
+      }
+    }
+  }
+
+  private void yieldGrant() {
+    if (yields && !isLent && !hasEnded && grant != null) {
+      grant.settle(Objects.requireNonNullElse(pending, Ended.UNUSED));
+    }
+  }
+
+  /** Ends a call whose caller has completed its future. A deadline that ran during the wait is not the service's timeout. */
+  void reportGivenUp(Throwable error) {
+    Outcome outcome = error == null ? Outcome.ABANDONED : Outcome.ofException(Futures.unwrap(error));
+    report(hasWaited && outcome.result() == Outcome.Result.TIMEOUT ? Outcome.ABANDONED : outcome);
   }
 
   /** Returns false if the call is unguarded, or if the local breaker has allowed it. */
@@ -387,6 +445,7 @@ public final class Permit {
       hold(returned, null, inner.sampled);
     }
     setResting(pending != null);
+    yieldGrant();
     return !hasFailed;
   }
 
@@ -404,6 +463,7 @@ public final class Permit {
       isLent = false;
       hold(returned, returned == grant ? pending : null, 0);
       setResting(pending != null);
+      yieldGrant();
     }
     return !hasEnded;
   }

@@ -32,6 +32,9 @@ final class Pool {
   /** The calls in the queue, and one that is arriving. */
   private int undecided;
 
+  /** The calls in a {@link WaitQueue}. */
+  private int queued;
+
   /** Whether it may be half full. Below that, the rule allows every call. */
   volatile boolean isBusy;
 
@@ -44,21 +47,41 @@ final class Pool {
     return ALL.computeIfAbsent(size, Pool::new);
   }
 
-  /** Returns a call that is in flight, waiting or rejected. {@code enclosing} is null without a guard around it. */
-  Worker enter(PoolShare share, Grant enclosing, boolean mayWait) {
+  /**
+   * Returns a call that is in flight, waiting or rejected. {@code enclosing} is null without a guard around it. The attempt of a
+   * {@code waiter} is rejected where another call would wait.
+   */
+  Worker enter(PoolShare share, Grant enclosing, boolean mayWait, Waiter waiter) {
     Worker worker = new Worker(share, enclosing != null || share.isTight() ? Slots.NONE : slots.take(share.id));
     if (worker.slot == Slots.NONE) {
       worker.mayWait = mayWait;
+      worker.waiter = waiter;
       resume(admit(worker, enclosing));
     }
     return worker;
   }
 
-  private synchronized List<Worker> admit(Worker worker, Grant enclosing) {
+  /** Counts a call that waits for its permit, until it leaves. */
+  synchronized Worker enqueue(PoolShare share, Grant enclosing) {
+    Worker worker = new Worker(share, Slots.NONE);
+    nest(worker, enclosing);
+    move(worker, Phase.QUEUED);
+    return worker;
+  }
+
+  synchronized int heldWithQueued() {
+    return counted + slots.taken() + queued;
+  }
+
+  private void nest(Worker worker, Grant enclosing) {
     worker.needsLock = true;
     if (enclosing != null && enclosing.worker.share.pool == this && takeOver(enclosing)) {
       worker.outer = enclosing.worker;
     }
+  }
+
+  private synchronized List<Worker> admit(Worker worker, Grant enclosing) {
+    nest(worker, enclosing);
     // This uncounts the outer call before the decision.
     move(worker, Phase.WAITING);
     // Earlier calls go first, and this one may show them a fan-out.
@@ -136,7 +159,7 @@ final class Pool {
    * than the server has busy.
    */
   private Usage usageByOthers(Worker worker) {
-    Usage calls = usage(worker.share);
+    Usage calls = worker.phase == Phase.WAITING ? usageWithQueued(worker) : usage(worker.share);
     int busy = isBusy ? worker.share.tally.owner.busyWorkers(this) : -1;
     if (busy < 0) {
       int self = worker.phase == Phase.WAITING ? 1 : 0;
@@ -146,6 +169,18 @@ final class Pool {
     int most = Math.max(Math.min(busy, size.workers()) - 1, 0);
     return new Usage(
         size.workers(), Math.min(calls.total(), most), Math.min(calls.own(), most), Math.min(calls.endpoint(), most), 0, 0);
+  }
+
+  /** Queued calls hold workers, but not against each other, because none of them could then leave. */
+  private Usage usageWithQueued(Worker worker) {
+    Usage calls = usage(worker.share);
+    if (worker.waiter == null) {
+      return new Usage(
+          size.workers(), calls.total() + queued, calls.own(), calls.endpoint(), calls.waiting(), calls.ownWaiting());
+    }
+    int self = worker.waiter.worker != null && worker.waiter.worker.phase == Phase.QUEUED ? 1 : 0;
+    return new Usage(size.workers(), calls.total(), calls.own(), calls.endpoint(), calls.waiting() + queued - self,
+        calls.ownWaiting() + worker.share.service.queued - self);
   }
 
   /** Makes a change, and decides the waiting calls in order before a new call can ask. They continue outside the lock. */
@@ -192,8 +227,7 @@ final class Pool {
     Usage usage = usageByOthers(worker);
     long now = now();
     if (worker.mayWait && share.tally.owner.expectsLimits() && share.reserve.awaitsAgent(now, usage)) {
-      setTimer(share, now);
-      return Phase.WAITING;
+      return defer(worker, now);
     }
     Mode mode = share.tally.mode();
     Admission admission = mode == Mode.OFF ? Admission.ALLOW : share.reserve.admit(share.endpoint, now, usage);
@@ -202,10 +236,17 @@ final class Pool {
     } else if (admission == Admission.REJECT) {
       return Phase.REJECTED;
     } else if (admission == Admission.WAIT && mode == Mode.ENFORCE && worker.mayWait) {
-      setTimer(share, now);
-      return Phase.WAITING;
+      return defer(worker, now);
     }
     return Phase.IN_FLIGHT;
+  }
+
+  private Phase defer(Worker worker, long now) {
+    if (worker.waiter != null) {
+      return Phase.REJECTED;
+    }
+    setTimer(worker.share, now);
+    return Phase.WAITING;
   }
 
   private void setTimer(PoolShare share, long now) {
@@ -241,6 +282,9 @@ final class Pool {
     int waiters = (next == Phase.WAITING ? 1 : 0) - (worker.phase == Phase.WAITING ? 1 : 0);
     undecided += waiters;
     worker.share.service.waiting += waiters;
+    int joined = (next == Phase.QUEUED ? 1 : 0) - (worker.phase == Phase.QUEUED ? 1 : 0);
+    queued += joined;
+    worker.share.service.queued += joined;
     worker.phase = next;
     count(worker.share, worker.held() - held);
     Worker outer = worker.outer;
@@ -255,7 +299,7 @@ final class Pool {
     share.counted += calls;
     share.service.counted += calls;
     counted += calls;
-    if (isBusy != (size.workers() > 1 && counted + slots.count >= size.workers() / 2)) {
+    if (isBusy != (size.workers() > 1 && counted + queued + slots.count >= size.workers() / 2)) {
       isBusy = !isBusy;
     }
   }

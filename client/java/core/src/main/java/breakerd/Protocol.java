@@ -23,6 +23,9 @@ final class Protocol {
   /** An agent of an earlier revision knows neither the verb {@code claim} nor a decision's kind of policy. */
   static final long CLAIM_REVISION = 3;
 
+  /** An agent of an earlier revision does not know the verb {@code waiting}, and counts each refused attempt. */
+  static final long WAIT_REVISION = 4;
+
   private static final long POOL_WAIT_MICROS = 50_000;
 
   private Protocol() {}

@@ -19,6 +19,13 @@ public final class RejectedException extends RuntimeException {
     this.waitNanos = waitNanos;
   }
 
+  /** Returns a copy for a caller that gets it this much later. */
+  RejectedException after(long nanos) {
+    Duration wait = retryAfter().map(hint -> hint.minusNanos(nanos)).map(left -> left.isNegative() ? Duration.ZERO : left)
+        .orElse(null);
+    return new RejectedException(new Protocol.Rejection(service(), state(), code(), evidence(), wait, reason()), 0);
+  }
+
   /** Returns the rejection if an adapter has reported it as a {@link ConnectException}, and otherwise the argument. */
   public static Throwable unwrap(Throwable error) {
     return Classifier.causes(error).filter(ConnectException.class::isInstance).map(Throwable::getCause)

@@ -6,6 +6,9 @@ import java.util.concurrent.ThreadLocalRandom;
 /**
  * The predicates and the wait function for a retry library. Put the retry around the guard, and use {@link #waitBefore}
  * with the predicates, because it applies {@code Retry-After}.
+ *
+ * <p>If the service's {@linkplain Service#withWait wait} exceeds three seconds, neither the breaker's state nor the budget ends
+ * the retries, because the agent paces each attempt.
  */
 public final class Retries {
   private final Service service;
@@ -28,7 +31,7 @@ public final class Retries {
     }
     Outcome outcome = Outcome.ofException(error);
     boolean isDropped = outcome.result() == Outcome.Result.ABANDONED && Classifier.isDropped(error);
-    return isDropped ? service.agent.spendRetry(service) : spendOn(outcome);
+    return isDropped ? spend() : spendOn(outcome);
   }
 
   /** Like {@link #allows}, for a result that may be an HTTP response. */
@@ -45,7 +48,11 @@ public final class Retries {
     return Duration.ofMillis(Math.max(jittered, outcome.retryAfter().plusNanos(999_999).toMillis()));
   }
 
+  private boolean spend() {
+    return service.isJob() || service.agent.spendRetry(service);
+  }
+
   private boolean spendOn(Outcome outcome) {
-    return outcome.isFailure() && outcome.retryAfter().compareTo(longestWait) <= 0 && service.agent.spendRetry(service);
+    return outcome.isFailure() && outcome.retryAfter().compareTo(longestWait) <= 0 && spend();
   }
 }

@@ -22,11 +22,15 @@ import java.util.function.Supplier;
  */
 public final class Service {
   private static final Warning UNCLASSIFIED = new Warning();
+  private static final long JOB_WAIT_NANOS = TimeUnit.SECONDS.toNanos(3);
 
   final Agent agent;
   final String name;
   final boolean isAsynchronous;
   final boolean usesBreaker;
+
+  /** How long a call may wait for its permit. */
+  final long maxWaitNanos;
 
   /** Null without {@link #classify}. */
   private final OutcomeClassifier classifier;
@@ -34,16 +38,18 @@ public final class Service {
   /** Saves the lookup by name while it has a decision. */
   volatile Tally tally;
 
-  Service(Agent agent, String name) {
-    this(agent, name, false, true, null);
+  Service(Agent agent, String name, long maxWaitNanos) {
+    this(agent, name, false, true, null, maxWaitNanos);
   }
 
-  private Service(Agent agent, String name, boolean isAsynchronous, boolean usesBreaker, OutcomeClassifier classifier) {
+  private Service(
+      Agent agent, String name, boolean isAsynchronous, boolean usesBreaker, OutcomeClassifier classifier, long maxWaitNanos) {
     this.agent = agent;
     this.name = name;
     this.isAsynchronous = isAsynchronous;
     this.usesBreaker = usesBreaker;
     this.classifier = classifier;
+    this.maxWaitNanos = maxWaitNanos;
   }
 
   /**
@@ -53,7 +59,7 @@ public final class Service {
    * or the HTTP interceptor has counted.
    */
   public Service classify(OutcomeClassifier rule) {
-    return new Service(agent, name, isAsynchronous, usesBreaker, Objects.requireNonNull(rule));
+    return new Service(agent, name, isAsynchronous, usesBreaker, Objects.requireNonNull(rule), maxWaitNanos);
   }
 
   /**
@@ -61,7 +67,7 @@ public final class Service {
    * overdue calls, they are rejected, unless the number of workers is set.
    */
   public Service asynchronous() {
-    return new Service(agent, name, true, usesBreaker, classifier);
+    return new Service(agent, name, true, usesBreaker, classifier, maxWaitNanos);
   }
 
   /**
@@ -69,21 +75,55 @@ public final class Service {
    * {@code max_concurrent} can reject them, and the agent does not get their outcomes.
    */
   public Service withoutBreaker() {
-    return new Service(agent, name, isAsynchronous, false, classifier);
+    return new Service(agent, name, isAsynchronous, false, classifier, maxWaitNanos);
+  }
+
+  /**
+   * Returns this service for calls that wait up to this long for a permit, whatever would reject them. It overrides the client's
+   * wait. Zero or null turns waiting off, and more than a year counts as a year.
+   *
+   * <p>Calls leave in order of arrival. Jobs, whose wait exceeds three seconds, have their own queue. A call gets the usual
+   * rejection or fallback when its time is up, when the client is closed, or if the client has 100,000 waiting calls. Its latency
+   * and the policy's timeout start after the wait.
+   *
+   * <p>A blocking call holds its thread, so it does not wait on an {@linkplain EventLoops event loop}. If the thread is
+   * interrupted, {@code call} throws {@link InterruptedException}. The other methods throw {@code CancellationException}, and the
+   * thread stays interrupted. Nothing is reported, and no fallback runs.
+   *
+   * <p>{@code callAsync} and {@code acquireAsync} do not block, and completing their result ends the wait. Unless the client can
+   * allow it at once, the call starts on a thread of the library, which it must not block. It keeps its enclosing guards and
+   * context class loader. For other thread-local values, wrap the supplier or use {@link #callAsyncOnThisThread}.
+   *
+   * @throws IllegalArgumentException if the wait is negative
+   */
+  public Service withWait(Duration wait) {
+    return new Service(agent, name, isAsynchronous, usesBreaker, classifier, Waiter.nanosOf(wait));
+  }
+
+  boolean isJob() {
+    return maxWaitNanos > JOB_WAIT_NANOS;
   }
 
   Service renamed(String other) {
-    return name.equals(other) ? this : new Service(agent, other, isAsynchronous, usesBreaker, classifier);
+    return name.equals(other) ? this : new Service(agent, other, isAsynchronous, usesBreaker, classifier, maxWaitNanos);
   }
 
   /** Makes a call and reports its outcome, or throws {@link RejectedException}. */
   public <T> T call(Callable<T> call) throws Exception {
-    return execute(call::call);
+    try {
+      return execute(call::call);
+    } catch (Waiter.Interrupted interrupted) {
+      throw interrupted.checked();
+    }
   }
 
   /** Like {@link #call(Callable)}, with a fallback. */
   public <T> T call(Callable<T> call, Function<Throwable, ? extends T> fallback) throws Exception {
-    return execute(call::call, fallback);
+    try {
+      return execute(call::call, fallback);
+    } catch (Waiter.Interrupted interrupted) {
+      throw interrupted.checked();
+    }
   }
 
   /** Like {@link #call(Callable)}, but throws only the checked exceptions of the call. */
@@ -124,8 +164,20 @@ public final class Service {
    * Starts a call on this thread, and reports its outcome when it completes. The result fails with {@link
    * RejectedException}, or at the policy's timeout. Cancelling or completing it does the same to the call's future.
    * It never waits for a worker. {@code orTimeout} counts as a timeout; apply it inside the guard if a fallback should answer.
+   * With a {@linkplain #withWait wait}, the call may start later, on another thread.
    */
   public <T> CompletableFuture<T> callAsync(Supplier<? extends CompletionStage<T>> call) {
+    return maxWaitNanos == 0 ? callAsyncOnThisThread(call) : startAfterWait(call);
+  }
+
+  /** Like {@link #callAsync(Supplier)}, with a fallback. */
+  public <T> CompletableFuture<T> callAsync(
+      Supplier<? extends CompletionStage<T>> call, Function<Throwable, ? extends CompletionStage<T>> fallback) {
+    return recoverAsync(callAsync(call), error -> fallback.apply(RejectedException.unwrap(error)));
+  }
+
+  /** Like {@link #callAsync(Supplier)}, but blocks for any {@linkplain #withWait wait}, so the call starts on this thread. */
+  public <T> CompletableFuture<T> callAsyncOnThisThread(Supplier<? extends CompletionStage<T>> call) {
     Permit permit;
     try {
       permit = Permit.acquire(asynchronous());
@@ -134,6 +186,31 @@ public final class Service {
       after(rejected.waitNanos).execute(() -> result.completeExceptionally(rejected));
       return result;
     }
+    return start(permit, call);
+  }
+
+  private <T> CompletableFuture<T> startAfterWait(Supplier<? extends CompletionStage<T>> call) {
+    CompletableFuture<T> result = new CompletableFuture<>();
+    CompletableFuture<Permit> granted = Permit.acquireAsync(this, result).toCompletableFuture();
+    if (granted.isDone() && !granted.isCompletedExceptionally()) {
+      return start(granted.join(), call);
+    }
+    ClassLoader loader = Thread.currentThread().getContextClassLoader();
+    granted.whenComplete((permit, refusal) -> Threads.withClassLoader(loader, () -> {
+      if (permit == null) {
+        result.completeExceptionally(Futures.unwrap(refusal));
+      } else if (result.isDone()) {
+        permit.report(Outcome.CANCELLED);
+      } else {
+        CompletableFuture<T> started = start(permit, call);
+        started.whenComplete((value, error) -> Futures.complete(result, value, error));
+        result.whenComplete((value, error) -> Futures.passBack(started, value, error));
+      }
+    }));
+    return result;
+  }
+
+  private <T> CompletableFuture<T> start(Permit permit, Supplier<? extends CompletionStage<T>> call) {
     CompletableFuture<Void> timer = new CompletableFuture<>();
     permit.timeout().ifPresent(timeout -> timer.orTimeout(timeout.toNanos(), TimeUnit.NANOSECONDS));
     CompletionStage<T> started = Futures.start(() -> permit.run(call::get));
@@ -164,17 +241,11 @@ public final class Service {
     result.whenComplete((value, error) -> {
       timer.complete(null);
       if (!hasEnded.getAndSet(true)) {
-        permit.report(error == null ? Outcome.ABANDONED : Outcome.ofException(Futures.unwrap(error)));
+        permit.reportGivenUp(error);
         Futures.passBack(started, value, error);
       }
     });
     return result;
-  }
-
-  /** Like {@link #callAsync(Supplier)}, with a fallback. */
-  public <T> CompletableFuture<T> callAsync(
-      Supplier<? extends CompletionStage<T>> call, Function<Throwable, ? extends CompletionStage<T>> fallback) {
-    return recoverAsync(callAsync(call), error -> fallback.apply(RejectedException.unwrap(error)));
   }
 
   /** Like {@link #recover}, for a result that completes later. */
@@ -205,6 +276,7 @@ public final class Service {
   /**
    * Returns a permit for one call, or throws {@link RejectedException}. The permit holds its worker until it is reported. A
    * thread that is interrupted while it waits for a worker or for overdue calls gets a rejection, and stays interrupted.
+   * A {@linkplain #withWait wait} has its own rules.
    */
   public Permit acquire() {
     Permit permit = awaitPermit();

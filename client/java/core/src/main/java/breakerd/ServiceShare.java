@@ -11,6 +11,7 @@ final class ServiceShare {
   final Reserve reserve = new Reserve();
   int counted;
   int waiting;
+  int queued;
 
   record Key(Pool pool, String service) {}
 

@@ -127,28 +127,30 @@ final class Tally implements Grant.Ledger {
   }
 
   /** Allows a call that the agent has not decided, unless its last limit or the local breaker rejects it. */
-  synchronized Grant allowUndecided(boolean isTimed) {
-    checkMaxConcurrent();
+  synchronized Grant allowUndecided(boolean isTimed, boolean isAttempt) {
+    checkMaxConcurrent(isAttempt);
     return isDecidedLocally() ? allow(admitLocally(), true) : allow(Terms.unguarded(timeoutNanos), isTimed);
   }
 
   /** Allows a call that cannot wait for its permit, unless the last limit rejects it. */
   synchronized Grant allowWithoutWait() {
-    checkMaxConcurrent();
+    checkMaxConcurrent(false);
     return allow(decision == null ? Terms.unguarded(timeoutNanos) : decision.terms(), true);
   }
 
-  synchronized Grant allowUnreported() {
-    checkMaxConcurrent();
+  synchronized Grant allowUnreported(boolean isAttempt) {
+    checkMaxConcurrent(isAttempt);
     otherCalls.incrementAndGet();
     return UnreportedCall.grant(this, otherCalls::decrementAndGet);
   }
 
-  private void checkMaxConcurrent() {
+  private void checkMaxConcurrent(boolean isAttempt) {
     collectSuccesses();
     long most = limits == null ? 0 : limits.maxConcurrent();
     if (most > 0 && inFlight + allowed.get() + otherCalls.get() >= most) {
-      countRejection();
+      if (!isAttempt) {
+        countRejection();
+      }
       throw reject("max_concurrent", most + (most == 1 ? " call" : " calls") + " in flight (max_concurrent)");
     }
   }

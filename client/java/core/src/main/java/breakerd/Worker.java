@@ -16,6 +16,9 @@ final class Worker {
   Phase phase;
   boolean mayWait;
 
+  /** The call that makes this attempt, or null for a call without a wait. */
+  Waiter waiter;
+
   /** Completes when the pool has decided. Null if it has done so at once. */
   CompletableFuture<Void> decided;
 
@@ -24,8 +27,8 @@ final class Worker {
 
   int innerCalls;
 
-  /** A call is idle before it asks, and while it is open without waiting for its service. */
-  enum Phase { IDLE, WAITING, IN_FLIGHT, REJECTED, ENDED }
+  /** A call is idle before it asks, and while it is open without waiting for its service. It is queued in a {@link WaitQueue}. */
+  enum Phase { IDLE, WAITING, QUEUED, IN_FLIGHT, REJECTED, ENDED }
 
   Worker(PoolShare share, int slot) {
     this.share = share;
@@ -34,7 +37,7 @@ final class Worker {
   }
 
   boolean isActive() {
-    return phase == Phase.WAITING || phase == Phase.IN_FLIGHT;
+    return phase == Phase.WAITING || phase == Phase.QUEUED || phase == Phase.IN_FLIGHT;
   }
 
   int held() {

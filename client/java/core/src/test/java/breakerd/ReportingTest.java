@@ -26,7 +26,7 @@ class ReportingTest {
   private final Tallies tallies = new Tallies(null, PoolSize.UNKNOWN);
   private final Outbox outbox = tallies.outbox;
   private final Tally tally = tallies.named("pay");
-  private final Service pay = new Service(granting(), "pay");
+  private final Service pay = new Service(granting(), "pay", 0);
   private Terms terms = Terms.unguarded(0);
 
   /** Returns a fake agent whose grants come from the real tally. */

@@ -29,7 +29,8 @@ public class BreakerAutoConfiguration {
         socket.isEmpty() ? null : Path.of(socket),
         properties.bind("breakerd.deadline", Duration.class).orElse(null),
         properties.bind("breakerd.service-name", String.class).orElse(null),
-        properties.bind("breakerd.namespace", String.class).orElse(null)), localBreaker(properties), workers(properties));
+        properties.bind("breakerd.namespace", String.class).orElse(null)), localBreaker(properties), workers(properties))
+        .withWait(properties.bind("breakerd.wait", Duration.class).orElse(null));
   }
 
   /** The server runs once its context is refreshed. A child context, such as Actuator's, may have another server. */

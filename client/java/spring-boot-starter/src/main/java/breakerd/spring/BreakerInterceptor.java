@@ -6,11 +6,14 @@ import breakerd.Outcome;
 import breakerd.Permit;
 import breakerd.RejectedException;
 import java.io.IOException;
+import java.io.InterruptedIOException;
 import java.lang.System.Logger.Level;
 import java.net.ConnectException;
 import java.net.URI;
+import java.time.Duration;
 import java.util.Locale;
 import java.util.Objects;
+import java.util.concurrent.CancellationException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicLong;
@@ -84,6 +87,15 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
   }
 
   /**
+   * Returns an interceptor whose requests have this {@linkplain breakerd.Service#withWait wait} instead of the client's. The HTTP
+   * client's timeouts start after it, and a load balancer tries no other instance meanwhile. An interruption ends it with an
+   * {@link InterruptedIOException}.
+   */
+  public BreakerInterceptor withWait(Duration wait) {
+    return new BreakerInterceptor(client.withWait(wait), name, wrapsRejections);
+  }
+
+  /**
    * Returns a factory whose requests are guarded, after all interceptors and load balancing. It keeps uploads streamed,
    * whereas Spring holds the whole body of a request in memory once a client has any interceptor. A slow or failed source
    * of a streamed upload does not count against the service. A load balancer that retries takes a rejected request to the next
@@ -116,9 +128,11 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
     return exchange(request, acquire(request), response -> false, () -> execution.execute(request, body));
   }
 
-  Permit acquire(HttpRequest request) throws ConnectException {
+  Permit acquire(HttpRequest request) throws IOException {
     try {
       return client.service(serviceName(request)).acquire();
+    } catch (CancellationException interrupted) {
+      throw (IOException) new InterruptedIOException(interrupted.getMessage()).initCause(interrupted);
     } catch (RejectedException rejected) {
       if (wrapsRejections) {
         throw (ConnectException) new ConnectException(rejected.getMessage()).initCause(rejected);

@@ -15,6 +15,9 @@ import java.lang.annotation.Target;
  * <p>A missing fallback stops the application at startup. So does a private, static or final method, and one that returns a
  * {@code Mono}, a {@code Flux} or a plain {@code Future}. A lazy bean is checked when it is created.
  *
+ * <p>With {@code breakerd.wait}, a call waits on its own thread even if the method returns a future, because transactions,
+ * security and other advice depend on that thread. On an event loop, it does not wait.
+ *
  * <p>Among other advice, the guard and its fallback run:
  *
  * <ul>

@@ -38,7 +38,7 @@ final class GuardedAdvice {
     private Object callAsync(MethodInvocation invocation) throws Throwable {
       AtomicReference<Throwable> thrown = new AtomicReference<>();
       AtomicBoolean isNull = new AtomicBoolean();
-      CompletableFuture<Object> result = service.callAsync(() -> {
+      CompletableFuture<Object> result = service.callAsyncOnThisThread(() -> {
         try {
           Object started = invocation.proceed();
           isNull.set(started == null);

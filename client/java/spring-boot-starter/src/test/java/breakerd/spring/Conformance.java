@@ -32,6 +32,7 @@ public final class Conformance {
   private BreakerClient.Registration listener;
   private CompletableFuture<Object> released = new CompletableFuture<>();
   private Shapes shapes;
+  private BlockingQueue<String> queued = new LinkedBlockingQueue<>();
 
   private Conformance() {}
 
@@ -53,6 +54,8 @@ public final class Conformance {
         }
       }
       case "burst" -> answer = burst(words[1], Integer.parseInt(words[2]));
+      case "queue" -> queue(words[1], Integer.parseInt(words[2]), Duration.ofMillis(Long.parseLong(words[3])));
+      case "queued" -> answer = queued.isEmpty() ? "-" : String.join(" ", queued);
       case "release" -> {
         released.complete("ok");
         for (Thread thread : held) {
@@ -144,6 +147,19 @@ public final class Conformance {
 
   private static String word(Enum<?> value) {
     return value.name().toLowerCase(Locale.ROOT);
+  }
+
+  private void queue(String name, int calls, Duration wait) throws InterruptedException {
+    BlockingQueue<String> results = new LinkedBlockingQueue<>();
+    queued = results;
+    // The order of arrival must not depend on the time to connect.
+    client.flush();
+    for (int made = 0; made < calls; made++) {
+      String number = String.valueOf(made);
+      client.service(name).withWait(wait).callAsync(() -> CompletableFuture.completedFuture(results.add(number)))
+          .exceptionally(error -> results.add(((RejectedException) error).code()));
+      Thread.sleep(20);
+    }
   }
 
   private int burst(String name, int calls) throws InterruptedException {

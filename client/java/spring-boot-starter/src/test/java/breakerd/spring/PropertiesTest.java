@@ -9,7 +9,9 @@ import breakerd.RejectedException;
 import breakerd.Service;
 import java.io.EOFException;
 import java.io.IOException;
+import java.io.InterruptedIOException;
 import java.net.StandardProtocolFamily;
+import java.net.URI;
 import java.net.UnixDomainSocketAddress;
 import java.nio.channels.Channels;
 import java.nio.channels.ServerSocketChannel;
@@ -25,6 +27,9 @@ import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.autoconfigure.context.ConfigurationPropertiesAutoConfiguration;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.cloud.client.loadbalancer.LoadBalancerClientsProperties;
+import org.springframework.http.HttpMethod;
+import org.springframework.http.HttpRequest;
+import org.springframework.http.client.JdkClientHttpRequestFactory;
 
 @Timeout(60)
 class PropertiesTest {
@@ -56,6 +61,21 @@ class PropertiesTest {
           assertThat(properties.getRetry().getRetryableExceptions()).contains(IOException.class, RejectedException.class);
           assertThat(properties.getClients().get("pay").getRetry().getRetryableExceptions())
               .contains(EOFException.class, RejectedException.class).doesNotContain(IOException.class);
+        });
+  }
+
+  @Test
+  void interceptorWaitsByThePropertyUnlessItHasItsOwnWait() {
+    String prefix = "breakerd.local-breaker.";
+    runner.withPropertyValues("breakerd.wait=1h", prefix + "enabled=true", prefix + "failures=1", prefix + "wait=1h")
+        .run(context -> {
+          BreakerInterceptor breaker = context.getBean(BreakerInterceptor.class);
+          HttpRequest unsent = new JdkClientHttpRequestFactory().createRequest(URI.create("http://pay.invalid"), HttpMethod.GET);
+          breaker.acquire(unsent).report(Outcome.TIMEOUT);
+          assertThatThrownBy(() -> breaker.withWait(Duration.ZERO).acquire(unsent)).isInstanceOf(RejectedException.class);
+          Thread.currentThread().interrupt();
+          assertThatThrownBy(() -> breaker.acquire(unsent)).isInstanceOf(InterruptedIOException.class);
+          assertThat(Thread.interrupted()).isTrue();
         });
   }
 

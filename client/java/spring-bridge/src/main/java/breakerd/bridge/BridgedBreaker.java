@@ -1,5 +1,6 @@
 package breakerd.bridge;
 
+import breakerd.EventLoops;
 import breakerd.Outcome;
 import breakerd.Permit;
 import breakerd.Service;

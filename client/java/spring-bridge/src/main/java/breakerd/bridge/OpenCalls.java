@@ -1,5 +1,6 @@
 package breakerd.bridge;
 
+import breakerd.EventLoops;
 import breakerd.Outcome;
 import java.util.NavigableMap;
 import java.util.Optional;

@@ -3,6 +3,7 @@ package breakerd.bridge;
 import breakerd.BreakerClient;
 import breakerd.Service;
 import java.nio.charset.StandardCharsets;
+import java.time.Duration;
 import java.util.Map;
 import java.util.Optional;
 import java.util.regex.Pattern;
@@ -37,7 +38,8 @@ final class Services {
     Optional<String> mapped = patterns.entrySet().stream()
         .filter(entry -> PatternMatchUtils.simpleMatch(entry.getValue(), breaker))
         .map(Map.Entry::getKey).findFirst();
-    Service service = client.service(valid(mapped.orElse(breaker)));
+    // resilience4j's callers expect a decision at once.
+    Service service = client.service(valid(mapped.orElse(breaker))).withWait(Duration.ZERO);
     if (mapped.isEmpty()) {
       service.claim(application);
     }

@@ -1,6 +1,7 @@
 package breakerd.bridge;
 
 import breakerd.Action;
+import breakerd.EventLoops;
 import breakerd.Outcome;
 import breakerd.Permit;
 import breakerd.RejectedException;

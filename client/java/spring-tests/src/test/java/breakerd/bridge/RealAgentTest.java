@@ -62,8 +62,10 @@ class RealAgentTest {
     shop = Shop.start(null, "breakerd.socket=" + agent.socket, "breakerd.deadline=5s",
         "spring.application.name=shop", "breakerd.namespace=${spring.application.name}",
         "resilience4j.circuitbreaker.configs.fragile.sliding-window-size=2",
+        // The bridge must ignore it.
+        "breakerd.wait=1h",
         "spring.main.web-application-type=none");
-    client = shop.getBean(BreakerClient.class);
+    client = shop.getBean(BreakerClient.class).withWait(Duration.ZERO);
     // A contended lock, as in resilience4j's window, parks a thread without waiting for anything slow.
     BlockHound.install(builder -> builder.allowBlockingCallsInside("java.util.concurrent.locks.ReentrantLock", "lock")
         .blockingMethodCallback(method -> {

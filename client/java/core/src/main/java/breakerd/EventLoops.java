@@ -1,10 +1,10 @@
-package breakerd.bridge;
+package breakerd;
 
 import java.util.Arrays;
 import java.util.List;
 
 /** Recognizes threads that must not wait, without depending on their libraries. */
-final class EventLoops {
+public final class EventLoops {
   /** The ends of type names, because libraries are often relocated. */
   private static final List<String> TYPES = List.of(
       "reactor.core.scheduler.NonBlocking", ".FastThreadLocalThread", ".schedulers.NonBlockingThread",
@@ -20,7 +20,8 @@ final class EventLoops {
 
   private EventLoops() {}
 
-  static boolean isCurrentThread() {
+  /** Returns whether this thread belongs to Reactor, Netty, RxJava, XNIO or Kotlin's coroutines. */
+  public static boolean isCurrentThread() {
     return IS_LOOP.get(Thread.currentThread().getClass());
   }
 }

@@ -1,0 +1,100 @@
+package breakerd;
+
+import java.lang.System.Logger.Level;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ScheduledExecutorService;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Function;
+
+/** The waiting calls of one client, as agent/docs/lines.md specifies them. */
+final class WaitQueues {
+  static final int CALLS_MAX = 100_000;
+
+  /** Runs timers and attempts, and takes the agent's answers in order. */
+  static final ScheduledExecutorService SCHEDULER = Threads.scheduler("breakerd-waits");
+
+  final Tallies tallies;
+  final PoolReports poolReports;
+  final Semaphore places = new Semaphore(CALLS_MAX);
+  volatile boolean isClosed;
+
+  private final Function<Waiter, CompletableFuture<Attempt>> attempts;
+  private final Map<Key, WaitQueue> queues = new ConcurrentHashMap<>();
+  private final AtomicBoolean hasWarned = new AtomicBoolean();
+
+  /** Whether the connected agent knows the verb {@code waiting}. */
+  private boolean takesReports;
+
+  record Key(String service, boolean isJob) {}
+
+  WaitQueues(Tallies tallies, PoolReports poolReports, Function<Waiter, CompletableFuture<Attempt>> attempts) {
+    this.tallies = tallies;
+    this.poolReports = poolReports;
+    this.attempts = attempts;
+  }
+
+  void admit(Waiter waiter) {
+    waiter.pool = tallies.pool(waiter.service.isAsynchronous || !waiter.isBlocking);
+    Key key = new Key(waiter.service.name, waiter.service.isJob());
+    WaitQueue queue;
+    do {
+      queue = queues.computeIfAbsent(key, absent -> new WaitQueue(key, this));
+    } while (!queue.register(waiter));
+    queue.admit(waiter);
+  }
+
+  CompletableFuture<Attempt> attempt(Waiter waiter) {
+    return Futures.start(() -> attempts.apply(waiter)).toCompletableFuture();
+  }
+
+  PoolShare shareOf(Waiter waiter) {
+    return tallies.of(waiter.service).shareOf(waiter.pool);
+  }
+
+  void remove(Key key) {
+    queues.remove(key);
+  }
+
+  void warnIfCrowded(Pool pool) {
+    int workers = pool.size.workers();
+    int held = pool.size.isKnown() && !hasWarned.get() ? Math.min(pool.heldWithQueued(), workers) : 0;
+    if (4 * held > 3 * workers && !hasWarned.getAndSet(true)) {
+      System.getLogger("breakerd").log(Level.WARNING, "calls that wait for breakerd or are in flight hold " + held + " of "
+          + workers + " workers; if this process serves requests, shorten `wait`");
+    }
+  }
+
+  void noteHeartbeat(long revision) {
+    synchronized (this) {
+      if (takesReports || revision < Protocol.WAIT_REVISION) {
+        return;
+      }
+      takesReports = true;
+    }
+    queues.values().forEach(WaitQueue::report);
+  }
+
+  synchronized void noteDisconnect() {
+    takesReports = false;
+  }
+
+  /** Returns false if no agent takes the report. */
+  synchronized boolean send(String report) {
+    if (takesReports) {
+      tallies.outbox.ask(report);
+    }
+    return takesReports;
+  }
+
+  void flush() {
+    queues.values().forEach(WaitQueue::reportChanges);
+  }
+
+  void close() {
+    isClosed = true;
+    queues.values().forEach(WaitQueue::rejectAll);
+  }
+}

@@ -1,0 +1,70 @@
+package breakerd;
+
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.net.StandardProtocolFamily;
+import java.net.UnixDomainSocketAddress;
+import java.nio.channels.Channels;
+import java.nio.channels.ServerSocketChannel;
+import java.nio.channels.SocketChannel;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Path;
+import java.util.List;
+import java.util.Queue;
+import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.Semaphore;
+
+/** Serves one connection, and grants as many calls at once as it has slots. Its lines have spaces for tabs. */
+final class ScriptedAgent {
+  final Semaphore slots = new Semaphore(0);
+  volatile String refusal = "rejected  pay open failure_rate own 30000000 down";
+
+  private final Queue<String> received = new ConcurrentLinkedQueue<>();
+  private volatile SocketChannel channel;
+
+  ScriptedAgent(Path socket, int revision) throws IOException {
+    ServerSocketChannel server = ServerSocketChannel.open(StandardProtocolFamily.UNIX).bind(UnixDomainSocketAddress.of(socket));
+    Threads.daemon("agent", new FutureTask<Void>(() -> {
+      try (server) {
+        channel = server.accept();
+      }
+      send("BRKD\2\200\0\0heartbeat " + revision);
+      Threads.daemon("answers", new FutureTask<>(this::answer)).start();
+      while (true) {
+        Thread.sleep(500);
+        send("heartbeat " + revision);
+      }
+    })).start();
+  }
+
+  private Void answer() throws IOException {
+    BufferedReader lines = new BufferedReader(Channels.newReader(channel, StandardCharsets.ISO_8859_1));
+    for (String line = lines.readLine(); line != null; line = lines.readLine()) {
+      received.add(line.replace('\t', ' '));
+      switch (line.split("\t")[0]) {
+        case "acquire" -> send(slots.tryAcquire() ? "granted  p1 1000000  0" : refusal);
+        case "report" -> slots.release();
+        case "sync" -> send("synced");
+        default -> {}
+      }
+    }
+    return null;
+  }
+
+  void send(String line) throws IOException {
+    channel.write(StandardCharsets.ISO_8859_1.encode(line.replace(' ', '\t') + "\n"));
+  }
+
+  List<String> fields(String verb, int index) {
+    return received.stream().filter(line -> line.startsWith(verb)).map(line -> line.split(" ")[index]).toList();
+  }
+
+  long sum(String verb, int index) {
+    return fields(verb, index).stream().mapToLong(Long::parseLong).sum();
+  }
+
+  void stop() throws IOException {
+    channel.close();
+  }
+}
