@@ -5,8 +5,9 @@ import { Log, type Logger } from "./log";
 import type { Agent } from "./permit";
 import { wireText } from "./protocol";
 import { Service } from "./service";
+import { checkedWait, type WaitOptions } from "./wait-option";
 
-export interface ClientOptions {
+export interface ClientOptions extends WaitOptions {
   /** The path of the agent's socket. The default is `$BREAKERD_SOCKET`, or else the standard locations. */
   readonly socket?: string | undefined;
   /** How long the agent may be silent while a call waits for its answer. The default is 250. */
@@ -42,15 +43,16 @@ export interface Counters {
 
 /**
  * A connection to the host's agent. Create one for the process. It needs no running agent. It never blocks the event
- * loop or keeps the process alive, and sends its last outcomes at exit.
+ * loop or keeps an idle process alive, and sends its last outcomes at exit.
  */
 export class Client {
   /** @internal */
   readonly agent: Agent;
+  private readonly waitMs: number;
 
   constructor(options?: ClientOptions);
   /** @internal */
-  constructor(options: undefined, agent: Agent);
+  constructor(options: WaitOptions | undefined, agent: Agent);
   constructor(
     {
       socket,
@@ -59,6 +61,7 @@ export class Client {
       namespace,
       localBreaker = false,
       workers,
+      waitMs,
       logger = console,
     }: ClientOptions = {},
     agent?: Agent,
@@ -66,6 +69,7 @@ export class Client {
     if (!(deadlineMs > 0 && deadlineMs <= 3_600_000)) {
       throw new RangeError(`deadlineMs must be above 0 and at most 3600000, not ${deadlineMs}`);
     }
+    this.waitMs = checkedWait(waitMs) ?? 0;
     const { BREAKERD_SOCKET, BREAKERD_NAMESPACE = "", OTEL_SERVICE_NAME = "" } = process.env;
     const caller = { serviceName: serviceName ?? OTEL_SERVICE_NAME, namespace: namespace ?? BREAKERD_NAMESPACE };
     const local = localBreaker === true ? {} : localBreaker || undefined;
@@ -74,10 +78,10 @@ export class Client {
 
   /**
    * Returns the service with this name, such as `payments` or `payments/10.0.0.5:8080`. Calls to a service with an
-   * invalid name are allowed, and the client logs the reason.
+   * invalid name are allowed, and the client logs the reason. Services of one name share all state, whatever their waits.
    */
-  service(name: string): Service {
-    return new Service(this.agent, wireText(name));
+  service(name: string, options?: WaitOptions): Service {
+    return new Service(this.agent, wireText(name), checkedWait(options?.waitMs) ?? this.waitMs);
   }
 
   /**

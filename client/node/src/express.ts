@@ -20,12 +20,13 @@ import { RejectedError } from "./rejected";
 import { RouteRejections } from "./route-rejections";
 import type { Service } from "./service";
 import { hasMethod, isObject } from "./shape";
+import { checkedWait, type WaitOptions } from "./wait-option";
 
 type Next = (error?: unknown) => void;
 
 const BROKEN_OFF: Outcome = { result: "failure", kind: "connection_closed" };
 
-export interface RouteOptions<Request, Response> {
+export interface RouteOptions<Request, Response> extends WaitOptions {
   /** Answers a rejected request. The default sends a 503 with `Retry-After`. */
   readonly fallback?: (request: Request, response: Response, rejection: RejectedError, next: Next) => unknown;
 }
@@ -44,11 +45,12 @@ export interface RouteOptions<Request, Response> {
  */
 export function guardRoute<Request extends IncomingMessage, Response extends ServerResponse>(
   service: Service,
-  { fallback }: RouteOptions<Request, Response> = {},
+  { fallback, waitMs }: RouteOptions<Request, Response> = {},
 ): (request: Request, response: Response, next: Next) => void {
   if (!hasMethod(service, "permit")) throw new TypeError("guardRoute needs a service, such as client.service(name)");
+  const ownWaitMs = checkedWait(waitMs);
   const guard = async (request: Request, response: Response, next: Next): Promise<void> => {
-    const permit = service.permit();
+    const permit = service.permit(ownWaitMs);
     try {
       const acquiring = permit.acquire();
       if (acquiring && !(await waitWhileConnected(permit, acquiring, response))) return;

@@ -10,13 +10,15 @@ import { acceptsStream, CALLERS_ACT, header, isStream, outcomeOfStatus, SUCCESS 
 import { announceRejection, type Permit } from "./permit";
 import { RejectedError } from "./rejected";
 import { acceptOf, type Input, requestIn, snapshot, urlOf, withOptions } from "./request";
+import { rememberJob } from "./retries";
 import { hasMethod, property, text } from "./shape";
 import { Upload } from "./upload";
+import { checkedWait, isJob, type WaitOptions } from "./wait-option";
 
 /** The causes with which fetch fails because of its arguments. */
 const MISTAKEN_CODES = /^UND_ERR_(INVALID_ARG|NOT_SUPPORTED|REQ_CONTENT_LENGTH_MISMATCH)$/;
 
-export interface FetchOptions {
+export interface FetchOptions extends WaitOptions {
   /**
    * Sends the requests. With `{ fetch }`, you can install the result globally, also inside a wrapper. In a test, pass
    * your mock, or `(...args) => fetch(...args)` to follow every replacement of the global function. Do not install that
@@ -64,6 +66,7 @@ export interface FetchOptions {
 export function guardFetch(client: Client, options: FetchOptions = {}): typeof fetch {
   if (!hasMethod(client, "service")) throw new TypeError("guardFetch needs a Client as its first argument");
   if (typeof (options.fetch ?? fetch) !== "function") throw new TypeError("the option `fetch` must be a function");
+  const waitMs = checkedWait(options.waitMs);
   const nameOf = (url: URL): string => {
     const host = url.host || "localhost";
     const isName = (value: unknown): value is string => typeof value === "string";
@@ -76,9 +79,9 @@ export function guardFetch(client: Client, options: FetchOptions = {}): typeof f
     const caller = signal instanceof AbortSignal ? signal : undefined;
     caller?.throwIfAborted();
     const name = nameOf(url);
-    const permit = client.service(name).permit();
+    const permit = client.service(name).permit(waitMs);
     try {
-      const acquiring = permit.acquire();
+      const acquiring = permit.acquire(caller);
       if (acquiring) {
         // If the arguments cannot be read, nothing awaits the permit.
         acquiring.catch(() => undefined);
@@ -94,7 +97,9 @@ export function guardFetch(client: Client, options: FetchOptions = {}): typeof f
     // A signal of another implementation cannot be combined with the policy's.
     if (signal && !caller) permit.timeoutMs = 0;
     const hops = new Hops(permit, url, (target) => nameOf(target) === name);
-    return exchange(send, input, init, permit, new Limit(permit, caller), hops);
+    const response = exchange(send, input, init, permit, new Limit(permit, caller), hops);
+    if (isJob(permit.waitMs)) response.then(rememberJob, rememberJob);
+    return response;
   };
   const send = options.fetch ?? globalFetchFor(guarded, client.agent.log);
   return guarded;

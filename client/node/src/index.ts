@@ -13,3 +13,4 @@ export { RejectedError, type Rejection } from "./rejected";
 export type { RetryOptions } from "./retries";
 export { type Call, type GuardOptions, Service } from "./service";
 export { FakeClient } from "./testing";
+export type { WaitOptions } from "./wait-option";

@@ -57,7 +57,7 @@ export class Limit {
     private readonly permit: Permit,
     readonly caller: AbortSignal | undefined,
   ) {
-    this.signal = caller && !permit.timeoutMs ? caller : this.own.signal;
+    this.signal = permit.signal = caller && !permit.timeoutMs ? caller : this.own.signal;
     if (caller && permit.timeoutMs) {
       allowListeners(caller);
       follow(caller, this.own);

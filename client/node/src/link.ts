@@ -9,11 +9,12 @@ import { History } from "./history";
 import { type LocalBreakerOptions, LocalBreakers } from "./local";
 import type { Log } from "./log";
 import { CANCELLED, isFailure } from "./outcome";
-import { type Agent, Grant } from "./permit";
+import type { Agent, Grant } from "./permit";
 import { Pool } from "./pool";
 import {
   ALL_CALLS,
   type Fields,
+  micros,
   parseDecision,
   parseMs,
   parseRejection,
@@ -26,6 +27,8 @@ import {
 import { RejectedError } from "./rejected";
 import { type Outbox, type Report, Tally } from "./tally";
 import { clearInterval, clearTimeout, nextTurn, setImmediate, setInterval, setTimeout, sleep } from "./timers";
+import { acquireWithin } from "./wait";
+import type { Decider } from "./wait-attempt";
 import { type Caller, Worker } from "./worker";
 
 const LINES_MAX = 16_384;
@@ -41,6 +44,8 @@ const UNBROKEN_CALLS_MAX = 4096;
 const FOLLOW_MS = 3_600_000;
 /** The first revision with `pool`. */
 const POOL_REVISION = 2;
+/** The first revision with `waiting`. */
+const WAIT_REVISION = 4;
 const POOL_WAIT_MS = 50;
 
 interface Question {
@@ -49,7 +54,7 @@ interface Question {
   resolve: ((answer: Fields) => void) | undefined;
 }
 
-export class Link implements Agent, Listener, Outbox {
+export class Link implements Agent, Decider, Listener, Outbox {
   readonly counters = { unguarded: 0, outcomesLost: 0 };
   readonly events: Events;
   private readonly pool: Pool;
@@ -90,11 +95,8 @@ export class Link implements Agent, Listener, Outbox {
   }
 
   acquire(service: string, sampled: number, caller: Caller): Grant | Promise<Grant> {
-    // A loop of calls that end without I/O would otherwise never let the agent's decisions in.
-    if (++this.unbrokenCalls > UNBROKEN_CALLS_MAX) {
-      this.turn ??= this.takeTurn();
-      return this.turn.then(() => this.admit(this.tally(service), sampled, caller));
-    }
+    const turn = this.dueTurn();
+    if (turn) return turn.then(() => this.admit(this.tally(service), sampled, caller));
     return this.admit(this.tally(service), sampled, caller);
   }
 
@@ -108,6 +110,15 @@ export class Link implements Agent, Listener, Outbox {
     return grant;
   }
 
+  get knowsWaits(): boolean {
+    return this.revision >= WAIT_REVISION;
+  }
+
+  /** A loop of calls that end without I/O would otherwise never let the agent's decisions in. */
+  dueTurn(): Promise<void> | undefined {
+    return ++this.unbrokenCalls > UNBROKEN_CALLS_MAX ? (this.turn ??= this.takeTurn()) : undefined;
+  }
+
   private async takeTurn(): Promise<void> {
     this.send();
     // Sockets are polled between two immediates.
@@ -118,6 +129,7 @@ export class Link implements Agent, Listener, Outbox {
 
   /** Applies the pool's rule, and then the breaker's decision. */
   private admit(tally: Tally, sampled: number, caller: Caller): Grant | Promise<Grant> {
+    if (caller.waitMs > 0) return acquireWithin(this, tally, caller);
     const worker = new Worker(tally.use);
     const hasRoom = worker.take(caller);
     if (typeof hasRoom === "boolean")
@@ -130,9 +142,13 @@ export class Link implements Agent, Listener, Outbox {
   private rejectForPool(tally: Tally): never {
     tally.use.rejected++;
     tally.changing();
+    throw this.poolRejection(tally);
+  }
+
+  poolRejection(tally: Tally): RejectedError {
     const { total, workers } = this.pool;
     const reason = `slow calls hold ${total} of ${workers} workers, and the rest are reserved`;
-    throw performance.now() < tally.drilledUntil
+    return performance.now() < tally.drilledUntil
       ? this.localRejection(tally, "drill", `drill in progress: ${reason}`)
       : this.localRejection(tally, "pool_full", reason);
   }
@@ -173,32 +189,35 @@ export class Link implements Agent, Listener, Outbox {
     const [verb, detail = ""] = answer;
     if (verb === "granted" || verb === "rejected") {
       const began = performance.now();
-      if (parseMs(detail) > 0) {
-        // The call itself follows the delay.
-        tally.drilledUntil = began + parseMs(detail) + 1000;
-        await sleep(parseMs(detail));
-      }
+      if (parseMs(detail) > 0) await tally.waitForDrill(parseMs(detail));
       if (verb === "rejected") throw new RejectedError(parseRejection(answer.slice(2)));
-      const terms = parseTerms(answer);
-      tally.mayRetry = terms.mayRetry;
-      return worker.send(new Grant(tally, terms, began));
+      return worker.send(tally.permit(parseTerms(answer), began));
     }
-    if (verb === "error")
-      this.log.warn(() => `breakerd does not guard ${JSON.stringify(tally.name)}: ${detail}`, "service");
-    return worker.send(this.withoutAnswer(tally));
+    return worker.send(this.withoutAnswer(tally, answer));
   }
 
-  private sendAcquire(tally: Tally, sampled: number): Promise<Fields> {
+  sendAcquire(tally: Tally, sampled: number, waitMs = 0): Promise<Fields> {
     tally.use.noteCalls();
-    this.batch.questions += this.poolReport(tally);
-    return this.ask(`acquire\t${tally.name}\t${sampled}\n`, tally);
+    this.batch.questions += this.dueReports(tally);
+    const wait = waitMs > 0 ? `\t${micros(waitMs)}` : "";
+    return this.ask(`acquire\t${tally.name}\t${sampled}${wait}\n`, tally);
+  }
+
+  private withoutAnswer(tally: Tally, answer: Fields = []): Grant {
+    try {
+      return this.decideLocally(tally, answer);
+    } catch (error) {
+      if (error instanceof RejectedError && error.code === "unconfirmed") tally.changing().rejected++;
+      throw error;
+    }
   }
 
   /** Rejects a call that needs a permit while the copy of the decision is valid. Others have only local limits. */
-  private withoutAnswer(tally: Tally): Grant {
+  decideLocally(tally: Tally, [verb, detail = ""]: Fields): Grant {
+    if (verb === "error")
+      this.log.warn(() => `breakerd does not guard ${JSON.stringify(tally.name)}: ${detail}`, "service");
     const { decision } = tally;
     if (decision && (decision.permits === "required" || decision.terms.share === 0)) {
-      tally.changing().rejected++;
       throw new RejectedError({
         ...decision.rejection(),
         code: "unconfirmed",
@@ -269,7 +288,7 @@ export class Link implements Agent, Listener, Outbox {
       if (this.revision >= 1 && this.events.hasListeners) this.resubscribe();
       this.pool.hasOlderAgent = this.revision < POOL_REVISION;
       this.pool.wake();
-      const reports = this.connection.isWritable && [...this.tallies.values()].map(this.poolReport.bind(this)).join("");
+      const reports = this.connection.isWritable && [...this.tallies.values()].map(this.dueReports.bind(this)).join("");
       if (reports) this.connection.write(reports);
     } else if (["granted", "rejected", "error", "synced"].includes(verb)) {
       const question = this.questions[this.answered++];
@@ -285,8 +304,9 @@ export class Link implements Agent, Listener, Outbox {
     this.hasWarned = false;
   }
 
-  private poolReport({ name, use }: Tally): string {
-    return this.revision >= POOL_REVISION ? use.takeReport(name) : "";
+  private dueReports({ name, use, shortWaits, jobs }: Tally): string {
+    const pool = this.revision >= POOL_REVISION ? use.takeReport(name) : "";
+    return this.knowsWaits ? pool + (shortWaits?.takeReport() ?? "") + (jobs?.takeReport() ?? "") : pool;
   }
 
   /** Renews the subscriptions that have ended with an idle minute or a connection. */
@@ -325,7 +345,7 @@ export class Link implements Agent, Listener, Outbox {
         this.events.observe(tally.name, this.local.state(tally));
       tally.decision = undefined;
       tally.lastState = "unknown";
-      tally.use.reportedAt = -Infinity;
+      for (const each of [tally.use, tally.shortWaits, tally.jobs]) if (each) each.reportedAt = -Infinity;
     }
     if (performance.now() - this.batch.began > BACKLOG_MS) {
       for (const { calls } of this.takeBatch().reports) this.counters.outcomesLost += calls;
@@ -394,7 +414,7 @@ export class Link implements Agent, Listener, Outbox {
   }
 
   private takeBatch(): Batch & { counts: string } {
-    const counts = this.batch.tallies.map((tally) => tally.drain() + this.poolReport(tally)).join("");
+    const counts = this.batch.tallies.map((tally) => tally.drain() + this.dueReports(tally)).join("");
     const { batch } = this;
     this.batch = emptyBatch();
     return { ...batch, counts };

@@ -8,14 +8,13 @@ import { Grant, type Ledger } from "./permit";
 import { SERVICES_MAX, unguardedTerms } from "./protocol";
 import { RejectedError } from "./rejected";
 import type { Tally } from "./tally";
-import { clearTimeout, setTimeout } from "./timers";
+import { clearTimeout, setTimeout, TIMER_MAX_MS } from "./timers";
 
 // An abandoned call is a timeout after twice the latest latency, within these bounds.
 const HANG_MIN_MS = 90;
 const HANG_MAX_MS = 1000;
 /** The widest fan-out that recovers. */
 const PROBES_MAX = 1024;
-const TIMER_MAX_MS = 2 ** 31 - 1;
 
 export interface LocalBreakerOptions {
   /** The failures or timeouts in a row that open it. The default is 5. */

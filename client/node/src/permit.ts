@@ -60,6 +60,8 @@ const HANG_MEMORY_MS = 25_000;
 export class Grant {
   isUsed = false;
   worker: Worker | undefined = undefined;
+  /** The caller's signals, if a wait has used part of their time. */
+  waitedSignals: readonly AbortSignal[] | undefined = undefined;
   private isResting = false;
 
   constructor(
@@ -97,6 +99,7 @@ export class Grant {
   /** Reports a call that is in flight. */
   report(outcome: Outcome, tookMs: number): void {
     this.isUsed = true;
+    if (this.waitedSignals?.some(({ aborted }) => aborted) && outcome.result === "timeout") outcome = ABANDONED;
     const counted = this.ledger.report(this.terms, outcome, tookMs);
     this.worker?.end(counted, tookMs);
   }
@@ -182,6 +185,11 @@ export class Permit implements Caller {
   onRejection: (() => void) | undefined;
   onLeave: (() => void) | undefined;
   innerCalls: InnerCalls | undefined;
+  /** Ends the call. Once that runs, it includes the policy's timeout. */
+  signal: AbortSignal | undefined;
+  private waitedSignals: Grant["waitedSignals"];
+  /** The related calls inside this one that wait for a permit. */
+  private innerWaiters = 0;
   /** The nearest related permit. */
   private outer: Permit | undefined;
   private began = 0;
@@ -205,11 +213,12 @@ export class Permit implements Caller {
     private readonly agent: Agent,
     private service: string,
     private enclosing: Permit | null | undefined,
+    readonly waitMs = 0,
   ) {}
 
   /** Creates a permit inside the guards that enclose the running code. */
-  static here(agent: Agent, service: string): Permit {
-    return new Permit(agent, service, enclosingPermit());
+  static here(agent: Agent, service: string, waitMs: number): Permit {
+    return new Permit(agent, service, enclosingPermit(), waitMs);
   }
 
   /** Creates the permit of an outermost call that has already begun. */
@@ -220,7 +229,8 @@ export class Permit implements Caller {
   }
 
   /** Gets the right to make the call, or throws a `RejectedError`. Returns a promise only if it has to wait. */
-  acquire(): Promise<void> | undefined {
+  acquire(signal?: AbortSignal): Promise<void> | undefined {
+    this.signal = signal;
     const called = this.service;
     this.borrow();
     const { grant, pending } = this;
@@ -255,6 +265,24 @@ export class Permit implements Caller {
       return grant.worker;
     }
     return undefined;
+  }
+
+  beginWait(): () => void {
+    const outers: Permit[] = [];
+    for (let outer = this.outer; outer; outer = outer.outer) outers.push(outer);
+    this.waitedSignals = [this, ...outers].flatMap(({ signal }) => signal ?? []);
+    for (const outer of outers) {
+      outer.innerWaiters++;
+      outer.yieldToWaiters();
+    }
+    return () => {
+      for (const outer of outers) outer.innerWaiters--;
+    };
+  }
+
+  /** Gives up a probe or a slot that an inner call may be waiting for. */
+  private yieldToWaiters(): void {
+    if (this.innerWaiters > 0 && !this.isLent && !this.hasEnded) this.grant?.settle(this.pending);
   }
 
   /** Runs the call. Guards inside it share this permit. */
@@ -351,7 +379,7 @@ export class Permit implements Caller {
       else call = this.pending ?? (this.hasInnerFailure ? { outcome: CANCELLED, tookMs: 0 } : call);
     }
     // Otherwise each call that schedules the next one would keep all earlier ones in memory.
-    this.enclosing = this.outer = this.onRejection = this.onLeave = undefined;
+    this.enclosing = this.outer = this.onRejection = this.onLeave = this.signal = undefined;
     this.hasEnded = true;
     if (!outer?.takeBack(this, grant, call)) grant?.settle(call);
   }
@@ -382,6 +410,7 @@ export class Permit implements Caller {
       const isDeeper = isBelow(outer.service, this.service);
       if (outer.hasEnded || outer.agent !== this.agent || !(isDeeper || isBelow(this.service, outer.service))) continue;
       this.outer = outer;
+      this.waitedSignals = outer.waitedSignals;
       if (outer.isLent) return;
       this.borrows = outer.isLent = true;
       this.hold(outer.grant, outer.pending, outer.sampled);
@@ -400,6 +429,7 @@ export class Permit implements Caller {
     else if (call.outcome.result !== "cancelled") this.hold(grant, call, 0);
     else if (grant !== this.grant) this.hold(grant, undefined, inner.sampled);
     this.updateResting();
+    this.yieldToWaiters();
     return !hasFailed;
   }
 
@@ -410,6 +440,7 @@ export class Permit implements Caller {
   }
 
   private accept(grant: Grant): void {
+    grant.waitedSignals = this.waitedSignals;
     // The caller has left while the agent was asked.
     if (this.hasEnded) grant.settle(undefined);
     else if (this.borrows) this.outer?.hold(grant, undefined, 0);

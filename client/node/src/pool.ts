@@ -11,8 +11,8 @@ import { clearTimeout, setTimeout } from "./timers";
 const WORKERS_DEFAULT = 10_000;
 const WORKERS_MAX = 1_000_000;
 /** Every second heartbeat. */
-const REPORT_MS = 900;
-const COUNT_MAX = 2 ** 32 - 1;
+export const REPORT_MS = 900;
+export const COUNT_MAX = 2 ** 32 - 1;
 
 /** Receives the decision on a waiting call. */
 export type Waiter = (isAllowed: boolean) => void;
@@ -22,6 +22,8 @@ export class Pool {
   readonly source: "option" | "default";
   total = 0;
   waiting = 0;
+  /** The calls in all wait queues. */
+  permitWaiters = 0;
   /** An agent that cannot state a mode protects the pool by itself. */
   hasOlderAgent = false;
   /** The names with waiting calls, in the order of their turns. */
@@ -32,7 +34,7 @@ export class Pool {
   constructor(
     option: number | undefined,
     private readonly hasLocalBreaker: boolean,
-    log: Log,
+    private readonly log: Log,
   ) {
     const stated = statedSize(option, log);
     this.workers = stated ?? WORKERS_DEFAULT;
@@ -54,6 +56,17 @@ export class Pool {
   removeName(name: string): void {
     const service = this.services.get(serviceOf(name));
     if (service && --service.names === 0) this.services.delete(serviceOf(name));
+  }
+
+  warnOfWaiters(): void {
+    const held = Math.min(this.total + this.permitWaiters, this.workers);
+    if (this.source !== "option" || 4 * held <= 3 * this.workers) return;
+    const advice = "if this process serves requests, shorten `waitMs`";
+    this.log.warn(
+      () => `breakerd: waiting calls hold ${held} of ${this.workers} workers; ${advice}`,
+      "waitMs",
+      Infinity,
+    );
   }
 
   /** Decides the waiting calls again. */
@@ -82,6 +95,7 @@ class ServiceUse {
   names = 0;
   held = 0;
   waiting = 0;
+  permitWaiters = 0;
 }
 
 /** One name's part of a pool. */
@@ -107,7 +121,7 @@ export class PoolUse {
 
   /** Whether another call needs neither the rule nor a duration. */
   get isAmple(): boolean {
-    return 2 * (this.pool.total + 1) < this.pool.workers && this.hasAnswered && !this.isShort;
+    return 2 * (this.pool.total + this.pool.permitWaiters + 1) < this.pool.workers && this.hasAnswered && !this.isShort;
   }
 
   get hasWaiters(): boolean {
@@ -130,17 +144,37 @@ export class PoolUse {
     };
   }
 
-  /** Applies the rule in the name's mode. `queued` is 1 for a call that already waits. */
+  /** Decides a call without a wait. `queued` is 1 if the reserve already holds it. */
   admit(queued: 0 | 1): Admission {
     if (this.isAmple) return "allow";
-    const [{ reserve }, now, usage] = [this.service, performance.now(), this.usage(queued)];
+    return this.applyRule({ ...this.usage(queued), total: this.pool.total + this.pool.permitWaiters }, false);
+  }
+
+  /** Decides a call with a wait. The other waiters do not count as calls in flight, or they would block each other. */
+  admitAttempt(queued: 0 | 1): boolean {
+    if (this.isAmple) return true;
+    const usage = this.usage(queued);
+    const waiting = usage.waiting + this.pool.permitWaiters;
+    const ownWaiting = usage.ownWaiting + this.service.permitWaiters;
+    return this.applyRule({ ...usage, waiting, ownWaiting }, queued > 0) === "allow";
+  }
+
+  addPermitWaiters(change: 1 | -1): void {
+    this.service.permitWaiters += change;
+    this.pool.permitWaiters += change;
+    this.pool.wake();
+  }
+
+  /** Follows the name's mode. */
+  private applyRule(usage: Usage, isRepeated: boolean): Admission {
+    const [{ reserve }, now] = [this.service, performance.now()];
     const agentDue = this.pool.hasOlderAgent ? undefined : reserve.awaitsAgent(now, usage);
     if (agentDue !== undefined) return agentDue;
     const mode = this.mode ?? this.pool.defaultMode;
     if (mode !== "enforce" && mode !== "shadow") return "allow";
     const admission = reserve.admit(this.endpoint, now, usage);
     if (mode === "enforce") return admission;
-    if (admission === "reject") this.wouldReject++;
+    if (admission === "reject" && !isRepeated) this.wouldReject++;
     return "allow";
   }
 

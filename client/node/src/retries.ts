@@ -4,10 +4,7 @@ import { outcomeOfError } from "./errors";
 import { isUnserved, type Outcome } from "./outcome";
 import type { Agent } from "./permit";
 import { isObject, property } from "./shape";
-import { sleep } from "./timers";
-
-/** A longer timer would fire at once. */
-const TIMER_MAX_MS = 2 ** 31 - 2;
+import { sleep, TIMER_MAX_MS } from "./timers";
 
 export interface RetryOptions {
   /** A longer `Retry-After` ends the retries. The default is 10000. */
@@ -25,9 +22,23 @@ export function rememberOutcome(error: unknown, outcome: Outcome): void {
   if (isObject(error)) outcomes.set(error, outcome);
 }
 
+const resultsOfJobs = new WeakSet<object>();
+
+/** Remembers that a response or an error is that of a job, because the predicate's service may have no wait. */
+export function rememberJob(result: unknown): void {
+  if (isObject(result)) resultsOfJobs.add(result);
+}
+
+function isOfJob(error: unknown): boolean {
+  return [error, property(error, "response"), property(error, "cause")].some(
+    (each) => isObject(each) && resultsOfJobs.has(each),
+  );
+}
+
 export function retryPredicate(
   agent: Agent,
   service: string,
+  isJob: boolean,
   { maxWaitMs = 10_000, deadline = Infinity, signal }: RetryOptions,
 ): (attempt: unknown) => Promise<boolean> {
   return async (attempt) => {
@@ -36,7 +47,7 @@ export function retryPredicate(
     const outcome = (isObject(error) ? outcomes.get(error) : undefined) ?? outcomeOfError(error);
     const waitMs = Math.ceil(outcome.retryAfterMs ?? 0);
     const isInTime = waitMs <= Math.min(maxWaitMs, deadline - Date.now(), TIMER_MAX_MS) && !signal?.aborted;
-    if (!isUnserved(outcome) || !isInTime || !agent.takeRetry(service)) return false;
+    if (!isUnserved(outcome) || !isInTime || !(isJob || isOfJob(error) || agent.takeRetry(service))) return false;
     // A timer can fire a millisecond early.
     return waitMs <= 0 || sleep(waitMs + 1, true, { signal }).catch(() => false);
   };

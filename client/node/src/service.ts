@@ -24,6 +24,7 @@ import {
 import { type Agent, announceRejection, Permit, PlainCall } from "./permit";
 import { rememberOutcome, type RetryOptions, retryPredicate } from "./retries";
 import { property } from "./shape";
+import { isJob } from "./wait-option";
 
 /** What a guarded function receives. */
 export interface Call {
@@ -61,6 +62,7 @@ export class Service {
   constructor(
     private readonly agent: Agent,
     readonly name: string,
+    private readonly waitMs: number,
   ) {}
 
   /**
@@ -79,7 +81,7 @@ export class Service {
    */
   guard<T, F = never>(call: (call: Call) => T | PromiseLike<T>, options?: GuardOptions<F>): Promise<T | F> {
     // This is no async function, which would cost each call a second promise.
-    const plain = options?.signal ? undefined : PlainCall.begin(this.agent, this.name);
+    const plain = options?.signal || this.waitMs > 0 ? undefined : PlainCall.begin(this.agent, this.name);
     if (!plain) return this.guardWithPermit(call, options);
     const fail = (error: unknown): Promise<F> => this.fail(plain.end().permit(), error, options ?? {});
     try {
@@ -103,7 +105,7 @@ export class Service {
     const fail = (error: unknown): Promise<F> => this.fail(permit, error, options ?? {});
     try {
       signal?.throwIfAborted();
-      const acquiring = permit.acquire();
+      const acquiring = permit.acquire(signal);
       const isPlain = !acquiring && !signal && !permit.timeoutMs;
       const result = isPlain
         ? permit.run(call, new RunningCall(permit.mayRetry))
@@ -167,9 +169,11 @@ export class Service {
    * Returns p-retry's `shouldRetry` for calls to this service. It allows the retry of a failure while the breaker and the
    * budget do, and first waits for any `Retry-After`. p-retry then adds its backoff. To retry a failed `fetch`
    * response, throw an error that has it as its `response`.
+   *
+   * If the service or the guarded `fetch` has a `waitMs` above 3000, neither the breaker nor the budget limits retries.
    */
   shouldRetry(options: RetryOptions = {}): (attempt: unknown) => Promise<boolean> {
-    return retryPredicate(this.agent, this.name, options);
+    return retryPredicate(this.agent, this.name, isJob(this.waitMs), options);
   }
 
   /** Reads the state of the breaker without making a call. */
@@ -220,8 +224,8 @@ export class Service {
   }
 
   /** @internal */
-  permit(): Permit {
-    return Permit.here(this.agent, this.name);
+  permit(waitMs = this.waitMs): Permit {
+    return Permit.here(this.agent, this.name, waitMs);
   }
 
   /** @internal */

@@ -9,6 +9,8 @@ import { CANCELLED, isFailure, type Outcome, SUCCESS } from "./outcome";
 import { Grant, type Ledger } from "./permit";
 import type { PoolUse } from "./pool";
 import { ALL_CALLS, type Decision, micros, reportLine, type Terms } from "./protocol";
+import { sleep } from "./timers";
+import type { WaitQueue } from "./wait-queue";
 
 /** Calls of a batch that are timed, and durations in one line. */
 const TIMED_MAX = 32;
@@ -56,6 +58,8 @@ export class Tally implements Ledger {
   /** Until when calls that a drill has delayed may hold workers. */
   drilledUntil = 0;
   policy: PolicyFallback | undefined;
+  shortWaits: WaitQueue | undefined;
+  jobs: WaitQueue | undefined;
   usedAt = performance.now();
   private counts = new Counts();
   private inFlight = 0;
@@ -92,6 +96,18 @@ export class Tally implements Ledger {
     this.hasEndedPermit = false;
     this.credit = (this.credit % ALL_CALLS) + share;
     return this.credit >= ALL_CALLS || mustAsk;
+  }
+
+  /** Accepts the agent's permit. */
+  permit(terms: Terms, began: number): Grant {
+    this.mayRetry = terms.mayRetry;
+    return new Grant(this, terms, began);
+  }
+
+  /** Injects a drill's delay. The call itself follows it. */
+  waitForDrill(delayMs: number): Promise<void> {
+    this.drilledUntil = performance.now() + delayMs + 1000;
+    return sleep(delayMs);
   }
 
   /** Returns the counts of the next batch. */

@@ -13,22 +13,23 @@ import { type Agent, Grant, isBelow, type Ledger } from "./permit";
 import { type Terms, unguardedTerms } from "./protocol";
 import { RejectedError } from "./rejected";
 import type { Service } from "./service";
+import type { WaitOptions } from "./wait-option";
 
 /** A client without an agent, whose breakers the test controls. Every change applies to the very next call. */
 export class FakeClient extends Client {
   private readonly fake: FakeAgent;
 
-  /** Creates a fake whose breakers are all closed. */
-  constructor() {
+  /** Creates a fake whose breakers are all closed. Its calls never wait. */
+  constructor(options?: WaitOptions) {
     const fake = new FakeAgent();
-    super(undefined, fake);
+    super(options, fake);
     this.fake = fake;
   }
 
   /** Throws a `RangeError` for a name that the agent rejects, as all methods of the fake do. */
-  override service(name: string): Service {
+  override service(name: string, options?: WaitOptions): Service {
     checkName(name);
-    return super.service(name);
+    return super.service(name, options);
   }
 
   /** Rejects all calls to a service and its endpoints, with a `retryAfterMs` of 30 seconds. */

@@ -5,3 +5,6 @@ import promises from "node:timers/promises";
 
 export const { clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } = timers;
 export const { setImmediate: nextTurn, setTimeout: sleep } = promises;
+
+/** A longer timer would fire at once. */
+export const TIMER_MAX_MS = 2 ** 31 - 2;

@@ -3,10 +3,13 @@
 import { CANCELLED, type Outcome } from "./outcome";
 import type { PoolUse, Waiter } from "./pool";
 
-/** What the pool needs to know about the guard of a call. */
+/** What the pool and the wait queues need to know about the guard of a call. */
 export interface Caller {
   /** The worker of the nearest running guard for an unrelated name. */
   outerWorker(): Worker | undefined;
+  readonly waitMs: number;
+  /** Precedes a wait for a permit, and returns the function that follows it. */
+  beginWait(): () => void;
   readonly hasEnded: boolean;
   /** Runs if the call ends while it waits. */
   onLeave: (() => void) | undefined;
@@ -27,9 +30,7 @@ export class Worker {
   /** Returns whether the call gets room in the pool. The promise of a caller that has left never settles. */
   take(caller: Caller): boolean | Promise<boolean> {
     const { use } = this;
-    this.sibling = this.outer = caller.outerWorker();
-    while (this.sibling && this.sibling.use.service !== use.service) this.sibling = this.sibling.outer;
-    this.replaceOuter(1);
+    this.beginAdmission(caller);
     // An inner call does not queue behind others, which would take the worker of its outer guard.
     const admission = use.service.waiting === 0 || this.outer ? use.admit(0) : undefined;
     if (typeof admission === "string") {
@@ -51,6 +52,24 @@ export class Worker {
     });
   }
 
+  /** Returns whether a call with a wait gets room at once. `queued` is 1 if it is in its queue. */
+  tryTake(caller: Caller, queued: 0 | 1): boolean {
+    this.beginAdmission(caller);
+    this.endAdmission(this.use.admitAttempt(queued));
+    this.use.pool.wake();
+    return this.isHeld;
+  }
+
+  /** Counts a call that waits for its permit, until the returned function runs. */
+  countAsWaiter(caller: Caller): () => void {
+    this.beginAdmission(caller);
+    this.use.addPermitWaiters(1);
+    return () => {
+      this.endAdmission(false);
+      this.use.addPermitWaiters(-1);
+    };
+  }
+
   /** Hands the worker to the grant with which the breaker has allowed the call. */
   send<Grant extends { worker: Worker | undefined }>(grant: Grant): Grant {
     this.use.undecided--;
@@ -61,9 +80,13 @@ export class Worker {
 
   /** Frees the worker of a call that the breaker has rejected, and passes the error on. */
   giveBack(error: unknown): never {
+    this.cancel();
+    throw error;
+  }
+
+  cancel(): void {
     this.use.undecided--;
     this.end(CANCELLED, 0);
-    throw error;
   }
 
   /** Frees the worker while its call is open without waiting for the service. */
@@ -91,6 +114,12 @@ export class Worker {
     if (this.inner === 0) this.use.pool.total += change;
     if (this.innerSiblings === 0) this.use.service.held += change;
     this.replaceOuter(change);
+  }
+
+  private beginAdmission(caller: Caller): void {
+    this.sibling = this.outer = caller.outerWorker();
+    while (this.sibling && this.sibling.use.service !== this.use.service) this.sibling = this.sibling.outer;
+    this.replaceOuter(1);
   }
 
   private endAdmission(isAllowed: boolean): boolean {

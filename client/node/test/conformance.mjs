@@ -12,6 +12,7 @@ let client = new Client({ localBreaker: waitMs > 0 && { waitMs } });
 let unlisten;
 const events = [];
 let held = [];
+let queued = [];
 const releases = [];
 const streams = [];
 
@@ -86,6 +87,15 @@ const commands = {
       });
     return (await Promise.all(Array.from({ length: Number(calls) }, start))).filter(Boolean).length;
   },
+  async queue(name, calls, ms) {
+    const [service, results] = [client.service(name, { waitMs: Number(ms) }), []];
+    queued = results;
+    for (let number = 0; number < calls; number++) {
+      service.guard(() => results.push(number)).catch(({ code }) => results.push(code));
+      await sleep(20);
+    }
+  },
+  queued: () => queued.join(" ") || "-",
   async release() {
     for (const release of releases.splice(0)) release();
     await Promise.all(held);

@@ -45,7 +45,7 @@ export const MODES = { "by a decision": {}, "by a permit with a timeout": { perm
 /** Starts an agent that allows all calls to `pay`, and a client that has its decision. */
 export async function startAgent(
   context,
-  { permits = "none", timeoutMs = 0, mayRetry = 1, isAway = false, localBreaker, workers, revision } = {},
+  { permits = "none", timeoutMs = 0, mayRetry = 1, isAway = false, localBreaker, workers, revision, waitMs } = {},
 ) {
   const folder = mkdtempSync(`${tmpdir()}/breakerd-`);
   const terms = `1000000\t${timeoutMs * 1000}\t${mayRetry}`;
@@ -85,6 +85,7 @@ export async function startAgent(
     deadlineMs: 20_000,
     localBreaker,
     workers,
+    waitMs,
     logger: { warn: (text) => warnings.push(text) },
   });
   context.after(async () => {

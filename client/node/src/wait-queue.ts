@@ -1,0 +1,118 @@
+// One name's waiting calls, by the rules in agent/docs/lines.md.
+
+import { performance } from "node:perf_hooks";
+
+import { COUNT_MAX, REPORT_MS } from "./pool";
+import { micros } from "./protocol";
+import { RejectedError } from "./rejected";
+import type { Tally } from "./tally";
+import { clearTimeout, setTimeout, TIMER_MAX_MS } from "./timers";
+import type { Allowed, Refusal } from "./wait-attempt";
+
+const PAUSE_MIN_MS = 1;
+const PAUSE_MAX_MS = 100;
+
+/** A call's place in a circular list. */
+export class Place {
+  previous: Place = this;
+  next: Place = this;
+  wake: (() => void) | undefined;
+
+  /** Keeps the process alive, and may end early. */
+  sleep(ms: number): Promise<void> {
+    return new Promise((resolve) => {
+      const timer = setTimeout(resolve, Math.min(Math.ceil(ms), TIMER_MAX_MS));
+      this.wake = () => {
+        clearTimeout(timer);
+        resolve();
+      };
+    });
+  }
+}
+
+export class WaitQueue {
+  /** Undefined while the queue is empty. */
+  latest: Refusal | undefined;
+  reportedAt = -Infinity;
+  private readonly ends = new Place();
+  private calls = 0;
+  /** When it ceased to be empty, or a call of it was allowed. */
+  private progressedAt = 0;
+  private due = 0;
+  /** The calls in a row that have left it unguarded. */
+  private unguarded = 0;
+  private firstUnguardedAt = 0;
+  private waitMs = 0;
+  private hasArrivals = false;
+  private reportedCalls = 0;
+  private rejected = 0;
+
+  constructor(readonly tally: Tally) {}
+
+  arrive(waitMs: number): void {
+    this.waitMs = waitMs;
+    this.hasArrivals = true;
+  }
+
+  join(refusal: Refusal): Place {
+    const [place, now] = [new Place(), performance.now()];
+    if (this.calls++ === 0) [this.progressedAt, this.due, this.unguarded] = [now, now + PAUSE_MIN_MS, 0];
+    [place.previous, place.next] = [this.ends.previous, this.ends];
+    place.previous.next = place.next.previous = place;
+    this.latest = refusal;
+    this.tally.changing();
+    return place;
+  }
+
+  leave({ previous, next }: Place): void {
+    [previous.next, next.previous] = [next, previous];
+    if (previous === this.ends) next.wake?.();
+    if (--this.calls === 0) this.latest = undefined;
+    this.tally.changing();
+  }
+
+  nextAttempt(place: Place): number {
+    return place === this.ends.next ? this.due : Infinity;
+  }
+
+  /** Schedules the attempt after a refused one. */
+  postpone(refusal: Refusal): void {
+    const {
+      at,
+      rejection: { code, retryAfterMs = 0 },
+    } = refusal;
+    if (code !== "max_concurrent" && code !== "pool_full") this.unguarded = 0;
+    const pauseMs = Math.min((at - this.progressedAt) / 4, PAUSE_MAX_MS) * (1 - Math.random() / 4);
+    this.due = at + Math.max(Math.min(pauseMs, retryAfterMs || Infinity), PAUSE_MIN_MS);
+    this.latest = refusal;
+  }
+
+  /** Schedules the attempt after an allowed one. */
+  advance({ isUnguarded }: Allowed): void {
+    this.progressedAt = performance.now();
+    this.unguarded = isUnguarded ? this.unguarded + 1 : 0;
+    if (this.unguarded === 1) this.firstUnguardedAt = this.progressedAt;
+    if (isUnguarded) this.due = this.firstUnguardedAt + 500 * Math.log1p(this.unguarded / 10);
+  }
+
+  /** Counts a call that ends with a refusal, and returns its error. */
+  reject({ rejection, at, countedIn }: Refusal): RejectedError {
+    const counters = { used: this.tally.changing(), pool: this.tally.use };
+    if (countedIn === "waiting") this.rejected++;
+    else if (countedIn) counters[countedIn].rejected++;
+    const hintMs = rejection.retryAfterMs;
+    return new RejectedError({
+      ...rejection,
+      retryAfterMs: hintMs && Math.max(Math.ceil(at + hintMs - performance.now()), 0),
+    });
+  }
+
+  /** Returns the `waiting` line if it is due, and otherwise an empty text. */
+  takeReport(): string {
+    const [{ calls, rejected }, now] = [this, performance.now()];
+    const isRepeated = (this.hasArrivals || calls > 0) && now - this.reportedAt >= REPORT_MS;
+    if (!isRepeated && rejected === 0 && calls === this.reportedCalls) return "";
+    [this.reportedAt, this.reportedCalls, this.rejected, this.hasArrivals] = [now, calls, 0, false];
+    return `waiting\t${this.tally.name}\t${micros(this.waitMs)}\t${calls}\t${Math.min(rejected, COUNT_MAX)}\n`;
+  }
+}
