@@ -39,6 +39,7 @@ mod requests;
 mod restart;
 mod subscriptions;
 mod views;
+mod waiting;
 mod warnings;
 mod workers;
 
@@ -53,6 +54,7 @@ use tokio::sync::{Notify, mpsc, watch};
 
 use crate::clock::Clock;
 use crate::config::Config;
+use crate::core::calls::wait::WaitClass;
 use crate::core::cluster::overrides::{OverrideRegister, Replicator};
 use crate::core::drill::{Drill, Drills, WeeklySchedule};
 use crate::core::guards::Guards;
@@ -203,13 +205,15 @@ pub struct Driver {
 }
 
 /// The sender of a request.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Asker<'a> {
     /// `None` for a one-off request without a connection.
     connection: Option<ConnectionId>,
     uid: Option<u32>,
     /// The calling service, if a one-off request names it. A connection names it once, with `Introduce`.
     service: Option<&'a str>,
+    /// How long the call of this request can wait for its permit.
+    class: WaitClass,
 }
 
 struct Connection {
@@ -363,13 +367,13 @@ impl Driver {
             }
             Mail::Asked { connection, frames } => {
                 self.engine.counters.requests.add(frames.len() as u64);
-                let asker = Asker { connection: Some(connection), uid: self.uid(connection), service: None };
+                let asker = self.asker(connection);
                 let answers: Vec<_> = frames.into_iter().filter_map(|frame| self.answer(now, asker, frame)).collect();
                 self.send(connection, answers);
             }
             Mail::Question { uid, service, request, answer } => {
                 self.engine.counters.requests.one();
-                let asker = Asker { connection: None, uid, service: service.as_ref().map(ServiceName::top) };
+                let asker = Asker { uid, service: service.as_ref().map(ServiceName::top), ..Asker::default() };
                 match request {
                     Request::Reload => self.reload(asker, ReplyTo::Question(answer)),
                     request @ (Request::Operate { .. } | Request::Order { .. } | Request::ChangeKeys { .. }) => {
@@ -401,13 +405,14 @@ impl Driver {
             Mail::Rejections { service, answer } => drop(answer.send(self.rejections_of(now, &service))),
             Mail::Config { answer } => drop(answer.send(Arc::clone(&self.engine.config))),
             Mail::Lines { connection, exchange } => self.serve_lines(now, connection, exchange),
+            Mail::Waiting { connection, message } => self.serve_waiting(now, connection, message),
             Mail::Worker { connection, note } => self.workers.shared.note(connection, note),
             Mail::Pool { connection, report, answer } => drop(answer.send(self.take_pool(now, connection, report))),
             Mail::Reading => self.reload_in_progress.append(&mut self.reload_requested),
             Mail::Configure(read) => self.configure(now, read),
             Mail::Tune { service, policy } => self.tune(now, service, policy),
             Mail::Gone { connection, by_shutdown } => {
-                let asker = Asker { connection: Some(connection), uid: self.uid(connection), service: None };
+                let asker = self.asker(connection);
                 self.subscriptions.disconnect(connection);
                 self.claims.disconnect(connection);
                 self.workers.disconnect(now, connection);
@@ -491,6 +496,10 @@ impl Driver {
         }
         self.summarize_if_due(now);
         self.acknowledge(now);
+    }
+
+    fn asker(&self, connection: ConnectionId) -> Asker<'static> {
+        Asker { connection: Some(connection), uid: self.uid(connection), ..Asker::default() }
     }
 
     fn uid(&self, connection: ConnectionId) -> Option<u32> {

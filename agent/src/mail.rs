@@ -15,7 +15,7 @@ use std::sync::Arc;
 use breaker_client::commands::Override;
 use breaker_client::views::{LatencyBaseline, Rejections, WorkerUse};
 use breaker_client::wire::{
-    Failure, GossipHealth, ProxyKind, ProxyState, Request, RequestFrame, Response, ResponseFrame, workers,
+    Failure, GossipHealth, ProxyKind, ProxyState, Request, RequestFrame, Response, ResponseFrame, waiting, workers,
 };
 use tokio::sync::{mpsc, oneshot};
 
@@ -66,6 +66,8 @@ pub enum Mail {
     Lines { connection: ConnectionId, exchange: LineExchange },
     /// A report on a worker pool, in the binary protocol.
     Pool { connection: ConnectionId, report: workers::PoolReport, answer: oneshot::Sender<Option<workers::Limits>> },
+    /// An attempt or a report of calls that can wait, in the binary protocol.
+    Waiting { connection: ConnectionId, message: waiting::WaitMessage },
     /// A note on the requests of a shared pool.
     Worker { connection: ConnectionId, note: workers::WorkerNote },
     /// A connection ended. This is its last mail. Its unfinished calls count as abandoned, unless the agent's shutdown,

@@ -3,6 +3,7 @@
 mod last_thread;
 mod memory;
 mod pool;
+mod queues;
 mod requests;
 mod shared;
 
@@ -14,6 +15,8 @@ use breaker_client::wire::workers::{Learned, PoolKind, PoolReport, SizeSource, W
 
 use self::memory::Memory;
 use self::pool::Shape;
+pub(crate) use self::queues::RefusedBy;
+use self::queues::WaitQueues;
 pub(crate) use self::shared::{Fate, Group, Member, SharedPools};
 use crate::core::backlog::{CallSource, PoolUpdate, PoolUse};
 use crate::core::time::MonoTime;
@@ -30,6 +33,7 @@ pub(crate) struct WorkerPools {
     can_wait: BTreeSet<ConnectionId>,
     memory: Memory,
     pub(crate) shared: SharedPools,
+    pub(crate) queues: WaitQueues,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -40,7 +44,7 @@ pub(crate) struct ReportedPool {
     pub(crate) member: Option<Member>,
     /// The workers that the service held at the last rejection, until it holds fewer.
     full_at: Option<u32>,
-    is_for_tasks: bool,
+    pub(crate) is_for_tasks: bool,
     at: MonoTime,
 }
 
@@ -108,7 +112,12 @@ impl WorkerPools {
         CallSource {
             knows_pool: pool.is_some_and(|pool| !pool.is_nominal()),
             can_wait: self.can_wait.contains(&connection) && !pool.is_some_and(|pool| pool.is_for_tasks),
+            ..CallSource::default()
         }
+    }
+
+    pub(crate) fn usage(&self, member: Member, service: &str) -> PoolUse {
+        PoolUse { held: self.shared.held(member.group, service), workers: member.shape.workers }
     }
 
     /// Records that the agent has found a shared pool full. It stays so for as long as the service holds these workers.
@@ -139,6 +148,7 @@ impl WorkerPools {
 
     pub(crate) fn disconnect(&mut self, now: MonoTime, connection: ConnectionId) {
         self.shared.disconnect(now, connection);
+        self.queues.disconnect(connection);
         self.can_wait.remove(&connection);
         self.by_service.retain(|_, pools| {
             self.len -= pools.extract_if(all_of(connection), |_, _| true).count();
@@ -148,6 +158,7 @@ impl WorkerPools {
 
     /// Forgets the services that are no longer called.
     pub(crate) fn sweep(&mut self, now: MonoTime) {
+        self.queues.sweep(now);
         if now < self.sweep_at {
             return;
         }

@@ -103,7 +103,9 @@ func (r *reserve) awaitsAgent(now time.Duration, u usage) bool {
 }
 
 func (r *reserve) admit(e *endpoint, now time.Duration, u usage) admission {
-	r.isFanOut = u.own+u.ownWaiting >= u.workers || r.isFanOut && !u.alone().hasRoom()
+	patience := max(r.usual*patienceFactor, patienceMin)
+	isOverdue := r.shortage != nil && now >= r.shortage.since+patience
+	r.isFanOut = !isOverdue && u.own+u.ownWaiting >= u.workers || r.isFanOut && !u.alone().hasRoom()
 	if u.total+u.waiting >= u.workers {
 		u = u.alone()
 	}
@@ -130,7 +132,6 @@ func (r *reserve) admit(e *endpoint, now time.Duration, u usage) admission {
 		}
 		shared = r.shortage
 	}
-	patience := max(r.usual*patienceFactor, patienceMin)
 	if deadline := min(e.shortage.since, shared.since) + patience; now < deadline {
 		return admission(deadline)
 	}

@@ -135,6 +135,12 @@ impl Client {
         Self { client: self.client.with_workers(workers), ..self }
     }
 
+    /// Sets how long a call may wait for its permit. See [`crate::Client::with_wait`].
+    #[must_use]
+    pub fn with_wait(self, wait: Duration) -> Self {
+        Self { client: self.client.with_wait(wait), ..self }
+    }
+
     /// See [`crate::Client::set_listener`].
     ///
     /// # Errors
@@ -262,6 +268,12 @@ impl Service {
             thread::sleep(pause);
             retries += 1;
         }
+    }
+
+    /// Sets how long a call may wait for its permit. See [`crate::Client::with_wait`].
+    #[must_use]
+    pub fn with_wait(self, wait: Duration) -> Self {
+        Self { service: self.service.with_wait(wait), ..self }
     }
 
     /// See [`crate::Service::state`].

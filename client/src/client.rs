@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout};
 use crate::agent_loss::{LossAlarm, OnAgentLoss};
 use crate::connection::backlog::Backlog;
 use crate::connection::queue::{
-    self, AgentReply, ConnectionNumber, PendingReply, Priority, QueueSender, QueuedRequest, ReplyTo,
+    self, AgentReply, ConnectionNumber, PendingReply, Priority, QueueSender, QueuedRequest, ReplyTo, WaitNote,
 };
 use crate::connection::socket_path::Environment;
 use crate::connection::task::ConnectionTask;
@@ -28,21 +28,22 @@ use crate::connection::transport::{Connector, Stream};
 use crate::counters::{Counters, LiveCounters};
 use crate::deadline;
 use crate::error::AskError;
-use crate::fast_path::entry::ServiceEntry;
+use crate::fast_path::entry::{PageDecision, ServiceEntry};
 use crate::fast_path::liveness::Liveness;
 use crate::fast_path::owner::WeakClient;
 use crate::fast_path::page::MappedPage;
 use crate::fast_path::table::ServiceTable;
 use crate::listener::ListenerSlot;
 use crate::local_breaker::LocalBreaker;
-use crate::options::{DEADLINE_MAX, Options};
+use crate::options::{DEADLINE_MAX, MeasuredBy, Options};
 use crate::pool::Pool;
-use crate::wire::{BatchEntry, CallReport, Outcome, Request, Response};
+use crate::wire::{BatchEntry, CallReport, Hold, Outcome, Pick, Request, Response, micros};
 
 /// A handle to the agent of this host. Clones share one connection.
 #[derive(Clone, Debug)]
 pub struct Client {
     shared: Arc<ClientInner>,
+    wait_us: u64,
 }
 
 #[derive(Debug)]
@@ -119,7 +120,7 @@ impl Client {
             listener: ListenerSlot::default(),
             random: (options.seed, AtomicU64::new(0)),
         };
-        (Self { shared: Arc::new(shared) }, link.run())
+        (Self { shared: Arc::new(shared), wait_us: 0 }, link.run())
     }
 
     /// Turns on a breaker in the process, for this client and all its clones. It decides the calls that would be
@@ -130,6 +131,17 @@ impl Client {
         self.alarm().mention_local_breaker();
         self.pool().ledger().has_local_breaker = true;
         self
+    }
+
+    /// Sets how long a call may wait for its permit before it is rejected, for any cause. The default is zero. It applies
+    /// to this handle, and to the clones, services and adapters that are then made from it.
+    ///
+    /// Calls wait in the order of their arrival. A wait of over 3 s marks a job: its calls go last while capacity is short,
+    /// and its retries need no budget. Dropping the future ends the wait, and so does the task's deadline, early enough for
+    /// the call to complete. Beyond 100,000 waiting calls, further ones are rejected at once.
+    #[must_use]
+    pub fn with_wait(self, wait: Duration) -> Self {
+        Self { wait_us: micros(wait.min(WAIT_MAX)), ..self }
     }
 
     /// Reports a call made without asking. It never waits; what cannot be sent is dropped and counted.
@@ -177,7 +189,7 @@ impl Client {
     }
 
     pub(crate) fn of(owner: &WeakClient) -> Option<Self> {
-        owner.get().map(|shared| Self { shared })
+        owner.get().map(|shared| Self { shared, wait_us: 0 })
     }
 
     pub(crate) fn downgrade(&self) -> WeakClient {
@@ -200,6 +212,16 @@ impl Client {
 
     fn new_entry(&self, path: &str) -> ServiceEntry {
         ServiceEntry::new(path, self.liveness().page().clone(), self.downgrade())
+    }
+
+    pub(crate) fn wait(&self) -> Duration {
+        Duration::from_micros(self.wait_us)
+    }
+
+    /// A call that can wait must not pass those in its queue.
+    #[inline(always)]
+    pub(crate) fn decide_at_once(&self, entry: &ServiceEntry, measured_by: MeasuredBy) -> PageDecision {
+        if self.wait_us == 0 { entry.decide_at_once(measured_by) } else { PageDecision::Ask(Pick::Agent) }
     }
 
     pub(crate) fn on_agent_loss(&self) -> OnAgentLoss {
@@ -302,7 +324,9 @@ impl Client {
 
     fn request(&self, request: Request, bound: Option<ConnectionNumber>, priority: Priority) -> PendingReply {
         let (caller, receiver) = oneshot::channel();
-        self.enqueue(QueuedRequest { request, bound, reply: ReplyTo::Caller(caller) }, priority);
+        let is_attempt = self.wait_us > 0 && matches!(request, Request::Acquire { hold: Hold::Connection, .. });
+        let wait = is_attempt.then_some(WaitNote::Attempt { wait_us: self.wait_us });
+        self.enqueue(QueuedRequest { request, bound, reply: ReplyTo::Caller(caller), wait }, priority);
         PendingReply { receiver, queue: self.shared.queue.clone() }
     }
 
@@ -313,7 +337,10 @@ impl Client {
     /// Requests a service's slot on the page.
     pub(crate) fn locate(&self, entry: &Arc<ServiceEntry>, bound: Option<ConnectionNumber>) {
         let request = Request::Locate { service: entry.path().to_owned() };
-        self.enqueue(QueuedRequest { request, bound, reply: ReplyTo::Locating(Arc::clone(entry)) }, Priority::Reserved);
+        self.enqueue(
+            QueuedRequest { request, bound, reply: ReplyTo::Locating(Arc::clone(entry)), wait: None },
+            Priority::Reserved,
+        );
     }
 
     /// Keeps an outcome until the agent next answers.
@@ -358,7 +385,12 @@ impl ServiceEntry {
         if !client.shared.queue.has_room(Priority::Normal) {
             return client.report_later(self.path(), call);
         }
-        let queued = QueuedRequest { request: self.report(call), bound: None, reply: ReplyTo::Gathered { calls: 1 } };
+        let queued = QueuedRequest {
+            request: self.report(call),
+            bound: None,
+            reply: ReplyTo::Gathered { calls: 1 },
+            wait: None,
+        };
         client.enqueue(queued, Priority::Normal);
     }
 }
@@ -374,3 +406,6 @@ const SILENT_TURNS: u32 = 10;
 
 /// The most turns that a request waits behind others: 2 s.
 const TURNS_MAX: u32 = 80;
+
+/// A longer wait could overflow the clock.
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(365 * 86_400);

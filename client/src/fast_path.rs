@@ -19,3 +19,4 @@ pub(crate) mod streams;
 pub(crate) mod stripes;
 pub(crate) mod table;
 pub(crate) mod ticks;
+pub(crate) mod wait_queue;

@@ -45,6 +45,7 @@ pub struct AcquireOptions {
     /// How long to wait for the agent, instead of [`Options::deadline`]. This wait is never extended.
     pub deadline: Option<Duration>,
     /// How long to wait for another call to end when the host is at `max_concurrent`; zero by default.
+    /// [`crate::Client::with_wait`] covers every cause of rejection. With both, the longer wait does.
     pub wait: Duration,
     /// Which side measures the latency, if the policy judges it.
     pub measured_by: MeasuredBy,

@@ -24,7 +24,7 @@
 //! A single worker has no reserve. A service may also fill the pool in these cases, unless its latest call failed slowly:
 //!
 //! - It usually does so, as in a batch job, or has not answered yet.
-//! - More of its calls wait or are in flight than there are workers, as in a fan-out. If that is true only of all
+//! - Before that wait ends, it has more calls than there are workers, as in a fan-out. If that is true only of all
 //!   services together, each gets its share as if it were alone.
 //! - The pool serves a task queue, and the service answers at any speed. Calls wait 10 s for that.
 //!
@@ -182,8 +182,9 @@ impl Reserve {
 
     /// Decides a call. A caller may skip this while the pool, with that call, is at most half full.
     pub fn admit(&mut self, endpoint: &mut Endpoint, now: Duration, mut usage: Usage) -> Admission {
-        self.is_fan_out =
-            usage.own + usage.own_waiting >= usage.workers || self.is_fan_out && !usage.alone().has_room();
+        let is_overdue = self.shortage.is_some_and(|shortage| now >= shortage.since + self.patience());
+        self.is_fan_out = !is_overdue && usage.own + usage.own_waiting >= usage.workers
+            || self.is_fan_out && !usage.alone().has_room();
         if usage.total + usage.waiting >= usage.workers {
             usage = usage.alone();
         }
@@ -261,7 +262,7 @@ impl Reserve {
         (self.usual * PATIENCE_FACTOR).max(if self.is_task_queue { TASK_PATIENCE } else { PATIENCE_MIN })
     }
 
-    fn slow(&self) -> Duration {
+    pub(crate) fn slow(&self) -> Duration {
         (self.usual * SLOW_FACTOR).max(SLOW_MIN)
     }
 

@@ -27,6 +27,8 @@ mod message;
 mod page;
 mod status;
 #[doc(hidden)]
+pub mod waiting;
+#[doc(hidden)]
 pub mod workers;
 
 pub use baseline::*;

@@ -129,6 +129,11 @@ impl Backlog {
         &self.baseline
     }
 
+    /// See [`Baseline::forget_queue`].
+    pub fn forget_queue(&mut self, now: MonoTime, timeout: Duration) {
+        self.baseline.forget_queue(now, timeout);
+    }
+
     /// Records calls that begin. `child` is the serial number of the child that they go through, if any.
     #[inline]
     pub fn begin(&mut self, now: MonoTime, calls: u32, child: u32) {

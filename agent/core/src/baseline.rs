@@ -22,6 +22,8 @@ pub struct Baseline {
     misses: Option<Misses>,
     faded_at: MonoTime,
     first_call: MonoTime,
+    /// When an answer was last learned without a comparison.
+    unchecked_at: Option<MonoTime>,
     is_restored: bool,
     /// Whether the initial measurement is over. Until then, the sample has all answers, and each is learned at once.
     is_settled: bool,
@@ -141,6 +143,23 @@ impl Baseline {
         }
     }
 
+    /// Forgets the slow answers, if the initial measurement has run into a queue that then outgrew this `timeout`. A job
+    /// that overloads its service from the start would otherwise make that queue the norm.
+    pub fn forget_queue(&mut self, now: MonoTime, timeout: Duration) {
+        let is_recent = self.unchecked_at.is_some_and(|at| now.since(at) < timeout * 2);
+        let mut prompt = Durations::default();
+        self.learned
+            .buckets()
+            .filter(|(took, _)| *took <= timeout / 4)
+            .for_each(|(took, calls)| prompt.note(took, calls));
+        let reaches_timeout = self.usual.is_some_and(|usual| usual.p90 > timeout / 2);
+        if is_recent && reaches_timeout && prompt.total() * 10 >= self.learned.total() {
+            self.learned = prompt;
+            self.summarize();
+            self.settle(now);
+        }
+    }
+
     pub fn record_failures(&mut self, calls: u32) {
         self.sample.failures += u64::from(calls);
     }
@@ -165,6 +184,7 @@ impl Baseline {
 
     #[cold]
     fn learn_at_once(&mut self, now: MonoTime, took: Duration, calls: u32, is_early: bool) {
+        self.unchecked_at = Some(now);
         self.learned.note(took, calls.saturating_mul(1 + u32::from(is_early)));
         if !self.is_settled {
             self.sample.answers.note(took, calls);

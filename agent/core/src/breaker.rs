@@ -133,8 +133,10 @@ pub enum Grant {
 pub struct BeforeTrip {
     /// Zero if unknown.
     pub misses: Misses,
-    /// Calls per 1,000 s.
+    /// Calls per 1,000 s: all, the successes, and all in the last second.
     pub rate: u32,
+    pub success_rate: u32,
+    pub latest_rate: u32,
     /// The failure rate of the last second, if it had many calls and stayed below the threshold. At such a rate a run of
     /// failures can trip by chance.
     pub failing: Rate,
@@ -271,7 +273,10 @@ impl Breaker {
             State::HalfOpen { probes_in_flight, .. } => {
                 Err(self.refusal(now, Reason::ProbesOut { out: *probes_in_flight }))
             }
-            State::Ramping(ramp) => ramp.admits(self.wanted(now)).map_err(|reason| self.refusal(now, reason)),
+            State::Ramping(ramp) => {
+                let verdict = ramp.verdict_at(now).unwrap_or_else(|| ramp.admits(self.wanted(now)));
+                verdict.map_err(|reason| self.refusal(now, reason))
+            }
             State::Open { .. } | State::ClusterOpening { .. } | State::ForcedOpen(_) => {
                 Err(self.refusal(now, self.reason.clone().unwrap_or(Reason::Operator(None))))
             }

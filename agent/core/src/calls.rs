@@ -8,6 +8,8 @@ pub mod counts;
 pub mod demand;
 pub mod durations;
 pub mod spans;
+pub mod token_bucket;
 pub mod totals;
 pub mod trailing;
+pub mod wait;
 pub mod window;

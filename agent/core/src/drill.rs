@@ -187,7 +187,7 @@ impl Drill {
         }
         let permit = match self.registry.acquire(context, ask) {
             Ok(Answer::Rejected(rejected)) => {
-                if rejected.refusal.reason != Reason::PoolWait {
+                if rejected.refusal.reason != Reason::PoolWait && !ask.source.wait.is_attempt() {
                     self.count_rejections(context.now, 1);
                 }
                 return Injected::Refused(rejected);

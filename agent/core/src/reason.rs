@@ -53,6 +53,8 @@ pub enum Reason {
     PoolFull { held: u32, workers: u32 },
     #[error("the call has to wait for a worker")]
     PoolWait,
+    #[error("calls that can wait are paced, and it is another call's turn")]
+    WaitingTurn,
     #[error("{0}")]
     Overloaded(Overload),
     #[error("a probe's outcome was not reported before its lease expired")]
@@ -157,6 +159,7 @@ impl Reason {
             Self::CallsOverdue { .. } | Self::OverdueOnPeers { .. } => "calls_overdue",
             Self::PoolFull { .. } => "pool_full",
             Self::PoolWait => "pool_wait",
+            Self::WaitingTurn => "waiting_turn",
             Self::Overloaded(_) => "overloaded",
             Self::ProbeLeaseOver => "probe_lease_over",
             Self::MaxWaitOver => "max_wait_over",
@@ -188,8 +191,14 @@ impl Reason {
                 | Self::OverdueOnPeers { .. }
                 | Self::PoolFull { .. }
                 | Self::PoolWait
+                | Self::WaitingTurn
                 | Self::PermitsOut
         )
+    }
+
+    /// Whether calls compete for a limited number of permits.
+    pub fn is_shortage(&self) -> bool {
+        matches!(self, Self::Ramping { .. } | Self::RampBusy { .. } | Self::Saturated { .. } | Self::WaitingTurn)
     }
 
     /// Whether it trips a breaker because calls have failed, and not for their latency or by a health check.

@@ -15,6 +15,7 @@ mod in_flight;
 mod probe_rounds;
 mod report;
 mod unused;
+mod waiting;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -123,6 +123,7 @@ impl Reason {
                 "the ramp cannot reduce the traffic further".to_owned(),
                 &["ramp"],
             ),
+            Self::WaitingTurn => Rule::of_keys(&[ADAPTIVE, "max_concurrent"]),
             Self::PermitsOut => Rule::new(format!("{PERMITS_MAX} permits"), PERMITS_MAX.to_string(), &[]),
             _ => Rule::default(),
         }

@@ -9,6 +9,7 @@ mod backlogs;
 mod blame;
 mod disuse;
 pub mod index;
+mod job_pace;
 pub mod opening;
 mod outlook;
 pub mod own_probes;
@@ -20,6 +21,7 @@ mod service;
 mod slot;
 mod snapshot;
 pub mod users;
+mod waiters;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -83,7 +83,7 @@ impl Driver {
         change: Change,
         answer: oneshot::Sender<Response>,
     ) {
-        let asker = Asker { connection: None, uid, service: None };
+        let asker = Asker { uid, ..Asker::default() };
         if let Some((reply_to, response)) = self.command(now, asker, change, ReplyTo::Question(answer)) {
             self.reply(reply_to, response);
         }

@@ -74,7 +74,7 @@ impl Driver {
                 let used = registry.used(&mut context, service, *granted, *rejected);
                 used.map_err(answers::failed)?;
             }
-            let asker = Asker { connection: Some(connection), uid: self.uid(connection), service: None };
+            let asker = self.asker(connection);
             self.record_rejections(now, asker, service, *rejected, RejectedBy::Client);
             if let Some(view) = self.engine.services().view(service) {
                 let mut change = self.in_flight.report(connection, &view.name, *granted, *in_flight);

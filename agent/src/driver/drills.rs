@@ -7,7 +7,6 @@ use breaker_client::wire::{Delayed, DrillReport, FRAME_MAX, Failure, FailureCode
 use super::convert::encoding::{PAGE_RESERVE, micros, millis, page};
 use super::convert::{answers, drills as convert};
 use super::engine::Engine;
-use super::rejections::RejectedBy;
 use super::{Asker, Driver};
 use crate::config::Drills as Allowed;
 use crate::core::drill::{Drill, DrillCounts, DrillEffect, Injected, LocalHost, is_alias};
@@ -19,6 +18,7 @@ use crate::core::services::permits::{Holder, PermitId};
 use crate::core::services::users::Caller;
 use crate::core::time::MonoTime;
 use crate::mail::{GossipNews, RaisedAlert};
+use crate::workers::RefusedBy;
 
 impl Driver {
     pub(super) fn start_drill(
@@ -87,6 +87,7 @@ impl Driver {
     pub(super) fn intercept(&mut self, now: MonoTime, asker: Asker<'_>, service: &str, response: Response) -> Response {
         let Response::Granted(granted @ Permit { id: Some(id), timeout_us, .. }) = response else { return response };
         let version = self.version(asker);
+        let source = self.drills.current().map(|_| self.call_source(now, asker, service)).unwrap_or_default();
         let Some(drill) = self.drills.current_mut().filter(|drill| drill.asks(service)) else {
             return Response::Granted(granted);
         };
@@ -95,13 +96,7 @@ impl Driver {
             None => Holder::User(asker.uid.unwrap_or_default()),
         };
         // A client that picks its own calls has used the real share, not the drill's.
-        let ask = Ask {
-            service,
-            holder,
-            timeout: timeout_us.map(Duration::from_micros),
-            is_picked: false,
-            source: asker.connection.map(|connection| self.workers.source(connection, service)).unwrap_or_default(),
-        };
+        let ask = Ask { service, holder, timeout: timeout_us.map(Duration::from_micros), is_picked: false, source };
         let can_wait = version.is_some_and(|version| version >= DELAYED_SINCE);
         let permit = PermitId::from_u64(id);
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
@@ -117,8 +112,12 @@ impl Driver {
             }
         };
         if answer.is_err() {
-            registry.revoke(&mut context, permit);
-            self.record_rejections(now, asker, service, 1, RejectedBy::Drill);
+            if source.wait.is_attempt() {
+                registry.withdraw(&mut context, permit);
+            } else {
+                registry.revoke(&mut context, permit);
+            }
+            self.record_refusal(now, asker, service, RefusedBy::Drill);
         } else if !wait.is_zero() {
             registry.exclude_from_limits(now, permit);
         }

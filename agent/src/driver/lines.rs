@@ -38,7 +38,7 @@ impl Driver {
     /// Decisions come before answers, so that a client has the effect of its requests when it gets their answers.
     pub(super) fn serve_lines(&mut self, now: MonoTime, connection: ConnectionId, exchange: LineExchange) {
         let LineExchange { requests, is_heartbeat_due, changed, replies: reply_to } = exchange;
-        let asker = Asker { connection: Some(connection), uid: self.uid(connection), service: None };
+        let asker = self.asker(connection);
         let turn = Turn { now, connection, asker, issuer: u64::from(self.tenant(0)) << 40 ^ connection.0 };
         self.subscriptions.connect(connection, changed);
         self.engine.counters.requests.add(requests.len() as u64);
@@ -71,7 +71,7 @@ impl Driver {
     /// The service whose subscription a request begins or renews.
     fn subscribes_to<'r>(&self, turn: Turn, request: &'r LineRequest) -> Option<&'r str> {
         match request {
-            LineRequest::Watch { service } | LineRequest::Acquire { service, sampled_ppm: 0 } => Some(service),
+            LineRequest::Watch { service } | LineRequest::Acquire { service, sampled_ppm: 0, .. } => Some(service),
             LineRequest::Acquire { service, .. } if self.subscriptions.get(turn.connection, service).is_none() => {
                 Some(service)
             }
@@ -85,9 +85,14 @@ impl Driver {
         }
         match request {
             LineRequest::Watch { .. } => {}
-            LineRequest::Acquire { service, sampled_ppm } => {
-                return Some(self.acquire_line(turn, service, sampled_ppm));
+            LineRequest::Acquire { service, sampled_ppm, wait_us } => {
+                return Some(self.acquire_line(
+                    Turn { asker: turn.asker.waiting(wait_us), ..turn },
+                    service,
+                    sampled_ppm,
+                ));
             }
+            LineRequest::Waiting(report) => self.take_queue(turn.now, turn.connection, &report),
             LineRequest::Pool(report) => {
                 return self.take_pool(turn.now, turn.connection, report).map(LineReply::Limits);
             }

@@ -160,7 +160,7 @@ impl Breakers for Driver {
         let (registry, mut context) = self.engine.context_for(now, proxy.caller());
         let is_admitted = registry.used(&mut context, service, 0, refused).is_ok();
         if is_admitted {
-            let asker = Asker { connection: None, uid: None, service: None };
+            let asker = Asker { uid: None, ..Asker::default() };
             self.record_rejections(now, asker, service, refused, RejectedBy::Client);
         }
         is_admitted
@@ -180,7 +180,7 @@ impl Breakers for Driver {
 }
 
 fn as_user(proxy: ProxyId) -> Asker<'static> {
-    Asker { connection: None, uid: proxy.uid, service: None }
+    Asker { uid: proxy.uid, ..Asker::default() }
 }
 
 fn resolved<T>(naming: &Naming, services: BTreeMap<ServiceName, T>) -> BTreeMap<ServiceName, T> {

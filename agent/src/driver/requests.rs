@@ -11,7 +11,6 @@ use super::acknowledgements::Change;
 use super::convert::answers;
 use super::events::EventFilter;
 use super::queries::Selection;
-use super::rejections::RejectedBy;
 use super::reload::ReplyTo;
 use super::workers::fate;
 use super::{Asker, Driver, Watcher};
@@ -25,6 +24,7 @@ use crate::core::services::permits::{Holder, PermitId};
 use crate::core::services::users::Caller;
 use crate::core::time::MonoTime;
 use crate::mail::{ConnectionId, HistoryKind, ReportedCalls};
+use crate::workers::RefusedBy;
 
 /// How reported calls were admitted.
 #[derive(Clone, Copy)]
@@ -127,7 +127,7 @@ impl Driver {
             Err(rejection) => return Ok(Response::Rejected(*rejection)),
         };
         let (is_picked, source) =
-            (pick == Pick::Client, connection.map(|of| self.workers.source(of, service)).unwrap_or_default());
+            (pick == Pick::Client, connection.map(|_| self.call_source(now, asker, service)).unwrap_or_default());
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
         let answer = registry.acquire(&mut context, Ask { service, holder, timeout, is_picked, source });
         let response = match answer {
@@ -139,11 +139,16 @@ impl Driver {
                 ))
             }
             Ok(Answer::Rejected(rejected)) => {
-                let by = RejectedBy::Rule(&rejected.service, &rejected.refusal.reason);
+                let rejection = answers::rejection(now, self.engine.services(), &rejected);
                 if rejected.refusal.reason != Reason::PoolWait {
-                    self.record_rejections(now, asker, service, 1, by);
+                    self.record_refusal(
+                        now,
+                        asker,
+                        service,
+                        RefusedBy::Rule(rejected.service, rejected.refusal.reason),
+                    );
                 }
-                Response::Rejected(answers::rejection(now, self.engine.services(), &rejected))
+                Response::Rejected(rejection)
             }
             Ok(Answer::Untracked) => {
                 self.engine.counters.calls_granted.one();
@@ -156,6 +161,9 @@ impl Driver {
         };
         // Only a permit that reaches the client takes a worker. Nobody reports one that a drill has revoked.
         let response = self.intercept(now, asker, service, response);
+        if let Some(queue) = asker.queue().filter(|_| !matches!(response, Response::Rejected(_))) {
+            self.workers.queues.granted(service, queue);
+        }
         if let Some(member) = worker {
             self.workers.shared.settle(now, member, service, fate(&response));
         }

@@ -17,12 +17,12 @@ use crate::core::reason::Reason;
 use crate::core::services::{Rejected, SlotId};
 use crate::core::time::MonoTime;
 use crate::mail::ConnectionId;
-use crate::workers::{Fate, Member};
+use crate::workers::{Fate, Member, RefusedBy};
 
 impl Driver {
     /// Returns `None` if the service cannot be tracked.
     pub(super) fn take_pool(&mut self, now: MonoTime, connection: ConnectionId, report: PoolReport) -> Option<Limits> {
-        let asker = Asker { connection: Some(connection), uid: self.uid(connection), service: None };
+        let asker = self.asker(connection);
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
         let slot = registry.resolve(&mut context, &report.service).ok()??;
         // Any report shows that the caller is running.
@@ -53,8 +53,15 @@ impl Driver {
         service: &str,
     ) -> Result<bool, Box<Rejection>> {
         let Some(slot) = self.engine.services().find(service) else { return Ok(false) };
-        let Some(admission) = self.workers.shared.admit(now, member, service) else { return Ok(false) };
+        let queued = if asker.queue().is_some() { 0 } else { self.workers.queues.held(member.group) };
+        let Some(admission) = self.workers.shared.admit(now, member, service, queued) else { return Ok(false) };
         let (reason, retry_after) = match (admission, self.reserve_mode(slot)) {
+            (Admission::WaitUntil(_) | Admission::Reject, ReserveMode::Enforce) if asker.queue().is_some() => {
+                let (usage, name) = (self.workers.usage(member, service), self.engine.services().name_at(slot).clone());
+                let reason = Reason::PoolFull { held: usage.held, workers: usage.workers };
+                self.record_refusal(now, asker, service, RefusedBy::Rule(name, reason.clone()));
+                (reason, None)
+            }
             (Admission::WaitUntil(_), ReserveMode::Enforce) => (Reason::PoolWait, Some(ASK_AGAIN_AFTER)),
             (Admission::Reject, mode @ (ReserveMode::Enforce | ReserveMode::Shadow)) => {
                 let (full, is_enforced) = (self.workers.mark_full(member, service), mode == ReserveMode::Enforce);

@@ -28,6 +28,8 @@ pub struct Measures {
     /// The reason code of a limit without a trip.
     pub limit: Option<&'static str>,
     pub overdue: u64,
+    /// The calls that wait for a permit.
+    pub waiting: u64,
     /// The pool of which it holds the largest share.
     pub workers: Option<WorkerUse>,
     /// Whether it is Open or HalfOpen, but has no calls, no proxy that asks and no failing health check.

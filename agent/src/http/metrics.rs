@@ -228,6 +228,8 @@ impl Scrape {
     fn encode_limits(&self, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let help = "Calls in flight for longer than the service's baseline latency explains.";
         self.encode_gauges(to, "calls_overdue", help, |service| Some(service.overdue as f64))?;
+        let help = "Calls that are waiting for a permit.";
+        self.encode_gauges(to, "calls_waiting", help, |service| Some(service.waiting as f64))?;
         let help = "Workers that the service holds in the pool of which it has the largest share.";
         self.encode_gauges(to, "workers_held", help, |service| Some(service.workers.as_ref()?.held.into()))?;
         let help = "The size of the pool of which the service has the largest share, by the source of that size.";

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use breaker_client::wire::waiting::WaitReport;
 use breaker_client::wire::workers::{Limits, PoolReport};
 use breaker_client::wire::{Failure, FallbackRule, Purpose, Rejection, Retry};
 use tokio::sync::{Notify, oneshot};
@@ -27,7 +28,9 @@ pub enum LineRequest {
     Acquire {
         service: String,
         sampled_ppm: u32,
+        wait_us: u64,
     },
+    Waiting(WaitReport),
     /// Subscribes without a call.
     Watch {
         service: String,

@@ -7,6 +7,7 @@ use std::fmt::{Display, Write};
 use std::str::{FromStr, Split};
 use std::time::Duration;
 
+use breaker_client::wire::waiting::WaitReport;
 use breaker_client::wire::workers::{Learned, Limits, PoolDetails, PoolReport};
 use breaker_client::wire::{
     CLASSES_MAX, CallReport, FallbackRule, Origin, Outcome, Purpose, Rejection, Retry, SUCCESSES_MAX,
@@ -23,7 +24,13 @@ pub fn parse(line: &str) -> Option<LineRequest> {
     let (verb, service) = (fields.text(), fields.text().to_owned());
     Some(match verb {
         "caller" => LineRequest::Caller { name: service },
-        "acquire" => LineRequest::Acquire { service, sampled_ppm: fields.count()? },
+        "acquire" => LineRequest::Acquire { service, sampled_ppm: fields.count()?, wait_us: fields.wait() },
+        "waiting" => LineRequest::Waiting(WaitReport {
+            service,
+            wait_us: fields.wait(),
+            calls: fields.count()?,
+            rejected: fields.count()?,
+        }),
         "watch" => LineRequest::Watch { service },
         "report" => fields.report(service)?,
         "succeeded" => {
@@ -81,6 +88,11 @@ impl<'l> Fields<'l> {
 
     fn count(&mut self) -> Option<u32> {
         Some(self.optional::<u64>().ok()?.unwrap_or(0).try_into().unwrap_or(u32::MAX).min(64 * SUCCESSES_MAX))
+    }
+
+    /// Revision 3 allows any text in this field.
+    fn wait(&mut self) -> u64 {
+        self.text().parse().unwrap_or(0)
     }
 
     fn learned(&mut self) -> Option<Learned> {
@@ -214,7 +226,7 @@ fn word(variant: impl Serialize) -> String {
 }
 
 /// Tells clients which verbs they may send.
-const REVISION: u32 = 3;
+const REVISION: u32 = 4;
 
 /// The most durations of one run of successes.
 const DURATIONS_MAX: usize = 32;
@@ -292,7 +304,7 @@ mod tests {
         }
 
         #[test]
-        fn no_line_panics(line in "(acquire|watch|report|succeeded|used|pool|claim)(\t(failure|server|[0-9]{0,22}|.{0,9})){0,10}") {
+        fn no_line_panics(line in "(acquire|watch|report|succeeded|used|pool|claim|waiting)(\t(failure|server|[0-9]{0,22}|.{0,9})){0,10}") {
             parse(&line);
         }
     }

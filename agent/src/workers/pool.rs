@@ -52,7 +52,14 @@ impl SharedPool {
     }
 
     /// Returns `None` if the call is not counted, because its process or request has too many.
-    pub(super) fn admit(&mut self, now: MonoTime, shape: Shape, request: RequestId, name: &str) -> Option<Admission> {
+    pub(super) fn admit(
+        &mut self,
+        now: MonoTime,
+        shape: Shape,
+        request: RequestId,
+        name: &str,
+        queued: u32,
+    ) -> Option<Admission> {
         self.expire_waits(now);
         let in_process = self.requests.of_process(request.0).filter(|other| *other != request).count() as u32;
         if in_process >= shape.threads || self.requests.of(request).len() >= CALLS_MAX {
@@ -64,6 +71,7 @@ impl SharedPool {
         let (key, service) = ((request, name.to_owned()), service_of(name));
         self.without_room.remove(&key);
         let mut usage = self.requests.usage(shape.workers, request, name);
+        usage.total += queued.min(shape.workers.saturating_sub(usage.total + 1));
         for (_, name) in self.without_room.keys() {
             usage.waiting += 1;
             usage.own_waiting += u32::from(service_of(name) == service);

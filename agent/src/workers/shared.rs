@@ -82,10 +82,10 @@ impl SharedPools {
         self.next_call(connection).0.1 == 0
     }
 
-    /// Returns `None` if the call is not counted.
-    pub(crate) fn admit(&mut self, now: MonoTime, member: Member, name: &str) -> Option<Admission> {
+    /// Returns `None` if the call is not counted. Calls that wait for a permit hold `queued` more workers.
+    pub(crate) fn admit(&mut self, now: MonoTime, member: Member, name: &str, queued: u32) -> Option<Admission> {
         let (request, _) = self.next_call(member.connection);
-        self.pools.get_mut(&member.group).filter(|_| request.1 != 0)?.admit(now, member.shape, request, name)
+        self.pools.get_mut(&member.group).filter(|_| request.1 != 0)?.admit(now, member.shape, request, name, queued)
     }
 
     pub(crate) fn settle(&mut self, now: MonoTime, member: Member, name: &str, fate: Fate) {

@@ -79,7 +79,10 @@ export class Reserve {
   }
 
   admit(endpoint: Endpoint, now: number, usage: Usage): Admission {
-    this.isFanOut = usage.own + usage.ownWaiting >= usage.workers || (this.isFanOut && !hasRoom(alone(usage)));
+    const patience = Math.max(this.usual * PATIENCE_FACTOR, PATIENCE_MIN_MS);
+    const isOverdue = now >= (this.shortage?.since ?? Infinity) + patience;
+    const isWide = usage.own + usage.ownWaiting >= usage.workers;
+    this.isFanOut = (isWide && !isOverdue) || (this.isFanOut && !hasRoom(alone(usage)));
     if (usage.total + usage.waiting >= usage.workers) usage = alone(usage);
     const isSuspect = now < endpoint.suspectUntil;
     const isBusy = usage.endpoint > 0 || (usage.own > 0 && isSuspect);
@@ -89,7 +92,6 @@ export class Reserve {
     if (hasRoom(strict) || mayFill || ((endpoint.isExtended || !isBusy) && hasExtendedRoom(strict))) return "allow";
     const own = (endpoint.shortage ??= { since: now, lastSent: now });
     const shared = hasRoom(usage) ? own : (this.shortage ??= { since: now, lastSent: now });
-    const patience = Math.max(this.usual * PATIENCE_FACTOR, PATIENCE_MIN_MS);
     const deadline = Math.min(own.since, shared.since) + patience;
     if (now < deadline) return deadline;
     endpoint.isExtended = false;

@@ -98,7 +98,10 @@ class Reserve:
 
     def admit(self, endpoint: Endpoint, now: int, usage: Usage) -> int:
         """Decides a call."""
-        self.is_fan_out = usage.own + usage.own_waiting >= usage.workers or (self.is_fan_out and not usage.alone().has_room())
+        patience = max(self.usual * PATIENCE_FACTOR, TASK_PATIENCE if self.is_task_queue else PATIENCE_MIN)
+        is_overdue = self.shortage is not None and now >= self.shortage.since + patience
+        is_wide = usage.own + usage.own_waiting >= usage.workers
+        self.is_fan_out = (is_wide and not is_overdue) or (self.is_fan_out and not usage.alone().has_room())
         if usage.total + usage.waiting >= usage.workers:
             usage = usage.alone()
         is_busy = usage.endpoint > 0 or (usage.own > 0 and now < endpoint.suspect_until)
@@ -111,7 +114,6 @@ class Reserve:
         endpoint.shortage = shared = endpoint.shortage or _Shortage(now, now)
         if not usage.has_room():
             self.shortage = shared = self.shortage or _Shortage(now, now)
-        patience = max(self.usual * PATIENCE_FACTOR, TASK_PATIENCE if self.is_task_queue else PATIENCE_MIN)
         deadline = min(endpoint.shortage.since, shared.since) + patience
         if now < deadline:
             return deadline

@@ -220,6 +220,12 @@ impl<B, A, E> BreakerLayer<Request<B>, Response<A>, E, WholeAnswer> {
 }
 
 impl<R, T, E, O> BreakerLayer<R, T, E, O> {
+    /// Sets how long a call may wait for its permit. See [`crate::Client::with_wait`].
+    #[must_use]
+    pub fn with_wait(self, wait: std::time::Duration) -> Self {
+        Self { client: self.client.with_wait(wait), ..self }
+    }
+
     /// Decides a call before the inner service is ready, so that a rejection does not wait behind calls that hang.
     ///
     /// The guarded service is then always ready, and passes on no backpressure. An allowed call waits for a clone of the

@@ -53,6 +53,12 @@ impl BreakerMiddleware {
         Self::new(client, |request| Cow::Borrowed(host_of(request.url().authority())))
     }
 
+    /// Sets how long a call may wait for its permit. See [`crate::Client::with_wait`].
+    #[must_use]
+    pub fn with_wait(self, wait: Duration) -> Self {
+        Self { client: self.client.with_wait(wait), ..self }
+    }
+
     /// Creates a middleware with a custom key, such as a route.
     pub fn new(client: Client, key: impl for<'r> Fn(&'r Request) -> Cow<'r, str> + Send + Sync + 'static) -> Self {
         Self { client, key: Arc::new(key) }

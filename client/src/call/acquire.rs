@@ -4,6 +4,7 @@
 //! stores in the caller's code. The agent's answer is boxed so that the page's answer can stay in registers.
 
 mod agent;
+mod waiting;
 
 use std::future::Future;
 use std::pin::Pin;
@@ -97,7 +98,7 @@ impl<'s> Acquire<'s> {
         if let Some(permit) = self.of_holder() {
             return Ok(Ok(permit));
         }
-        match self.entry.decide_at_once(self.options.measured_by) {
+        match self.client.decide_at_once(self.entry, self.options.measured_by) {
             PageDecision::Go(pass) => Ok(Ok(Permit::passed(self.entry, pass))),
             PageDecision::Refuse { word, until } => Ok(Err(Rejected::by_page(word, until))),
             PageDecision::Ask(pick) => Err(self.decided(pick)),
@@ -151,7 +152,7 @@ impl<'s> Future for Acquire<'s> {
         if let Some(permit) = self.of_holder() {
             return Poll::Ready(Ok(permit));
         }
-        match self.entry.decide_at_once(self.options.measured_by) {
+        match self.client.decide_at_once(self.entry, self.options.measured_by) {
             PageDecision::Go(pass) => Poll::Ready(Ok(Permit::passed(self.entry, pass))),
             PageDecision::Refuse { word, until } => {
                 Poll::Ready(Err(self.client.reject_by_page(self.entry, word, until)))
@@ -168,6 +169,9 @@ async fn ask<'s>(
     options: AcquireOptions,
     pick: Option<Pick>,
 ) -> AcquireResult<'s> {
+    if !client.wait().is_zero() {
+        return Box::pin(waiting::ask(client, entry, options)).await;
+    }
     // The page has not been read for a call that needs a worker.
     let pick = pick.filter(|pick| *pick == Pick::Client || !entry.needs_worker());
     let worker = client.take_worker(entry).await?;
@@ -223,7 +227,7 @@ fn ask_inside<'s>(
 ) -> AgentExchange<'s> {
     Box::pin(async move {
         let Some(outer) = outer else {
-            let permit = match parent {
+            let permit = match parent.filter(|_| client.wait().is_zero()) {
                 Some(parent) => {
                     let worker = client.take_worker(&entry).await?;
                     let pick = pick_after(&parent, &entry);
@@ -236,7 +240,11 @@ fn ask_inside<'s>(
         // An outcome counts for a service and its parents, so the deeper one takes it.
         let is_outer_deeper = outer.entry.path().len() >= entry.path().len();
         let own = (client, entry);
-        let target = if is_outer_deeper { (outer.client.clone(), Arc::clone(&outer.entry)) } else { own.clone() };
+        let target = if is_outer_deeper {
+            (outer.client.clone().with_wait(own.0.wait()), Arc::clone(&outer.entry))
+        } else {
+            own.clone()
+        };
         match outer.lend(&target.1) {
             Step::Borrowed(permit) => Ok(permit),
             Step::Acquire { loan, is_handover } => {

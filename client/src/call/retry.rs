@@ -15,6 +15,7 @@ use super::service::Service;
 use crate::deadline;
 use crate::error::CallError;
 use crate::wire::CallReport;
+use crate::wire::waiting::is_job;
 
 /// How often a call is tried, and how long it waits in between.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,13 +75,15 @@ impl Service {
         retries: u32,
         last: &Attempt<T, E>,
     ) -> Option<Duration> {
-        if !last.has_failed() || !last.may_retry || retries + 1 >= policy.most {
+        // The agent paces every attempt of a job.
+        let is_paced = is_job(self.client().wait()) && !matches!(last.result, Err(CallError::Rejected(_)));
+        if !last.has_failed() || !(last.may_retry || is_paced) || retries + 1 >= policy.most {
             return None;
         }
         let asked = Some(last.retry_after().unwrap_or_default()).filter(|asked| *asked <= policy.pause_max)?;
         let pause = asked.saturating_add(policy.wait(retries, self.client().random())).min(policy.pause_max);
         let is_in_time = deadline::remaining().is_none_or(|time| time > pause);
-        (is_in_time && self.entry().budget().spend()).then_some(pause)
+        (is_in_time && (is_paced || self.entry().budget().spend())).then_some(pause)
     }
 }
 

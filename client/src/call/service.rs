@@ -43,6 +43,12 @@ impl Service {
         Self { client, entry }
     }
 
+    /// Sets how long this handle's calls may wait for their permit. See [`Client::with_wait`].
+    #[must_use]
+    pub fn with_wait(self, wait: Duration) -> Self {
+        Self { client: self.client.with_wait(wait), ..self }
+    }
+
     /// Returns the service's path.
     #[must_use]
     pub fn path(&self) -> &str {
@@ -239,7 +245,7 @@ impl Client {
         {
             return Ok(Ok(permit.into_held()));
         }
-        let pick = match entry.map(|entry| (entry, entry.decide_at_once(MeasuredBy::Library))) {
+        let pick = match entry.map(|entry| (entry, self.decide_at_once(entry, MeasuredBy::Library))) {
             Some((entry, PageDecision::Go(pass))) => {
                 return Ok(Ok(HeldPermit::Passed(PageCall::new(Arc::clone(entry), pass))));
             }

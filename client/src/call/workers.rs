@@ -47,6 +47,16 @@ impl Client {
         })
     }
 
+    /// Takes a worker without waiting for it. A refusal is not counted.
+    pub(crate) fn try_take_worker(
+        &self,
+        entry: &Arc<ServiceEntry>,
+        is_queued: bool,
+    ) -> Result<Option<Worker>, Rejected> {
+        Worker::try_take(self.pool(), entry, nesting::enclosing_worker(entry), is_queued)
+            .map_err(|reason| self.reject_for_limit(entry, attributed(entry, reason)))
+    }
+
     /// Builds the rejection for a limit that this process enforces.
     pub(crate) fn reject_for_limit(&self, entry: &ServiceEntry, reason: Reason) -> Rejected {
         Rejected::with_reason(Rejection {

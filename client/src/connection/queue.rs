@@ -11,6 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::counters::LiveCounters;
 use crate::error::AskError;
 use crate::fast_path::entry::ServiceEntry;
+use crate::wire::waiting::WaitReport;
 use crate::wire::{Delayed, Permit, Pick, Request, Response, Word};
 
 /// The callers' end of the queue.
@@ -107,6 +108,14 @@ pub(crate) struct QueuedRequest {
     /// The only connection it may use. On another, a permit id is unknown or names a different call.
     pub(crate) bound: Option<ConnectionNumber>,
     pub(crate) reply: ReplyTo,
+    pub(crate) wait: Option<WaitNote>,
+}
+
+/// What a request tells the agent of calls that can wait. An older agent gets only the request.
+#[derive(Debug)]
+pub(crate) enum WaitNote {
+    Attempt { wait_us: u64 },
+    Report(Box<WaitReport>),
 }
 
 /// The recipient of a response.
@@ -143,7 +152,7 @@ pub(crate) struct PendingReply {
 impl QueuedRequest {
     /// Creates a request whose response is not awaited.
     pub(crate) fn one_way(request: Request, bound: Option<ConnectionNumber>, calls: u64) -> Self {
-        Self { request, bound, reply: ReplyTo::Nobody { calls } }
+        Self { request, bound, reply: ReplyTo::Nobody { calls }, wait: None }
     }
 
     /// Returns an empty batch, which the agent answers after all earlier reports.

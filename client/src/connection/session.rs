@@ -25,13 +25,14 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::codec::{Encoder, FramedRead};
 
 use super::backlog::Backlog;
-use super::queue::{AgentReply, ConnectionNumber, QueueReceiver, QueuedRequest, ReplyTo};
+use super::queue::{AgentReply, ConnectionNumber, QueueReceiver, QueuedRequest, ReplyTo, WaitNote};
 use super::transport::AgentStream;
 use crate::counters::LiveCounters;
 use crate::error::{AskError, reasons};
 use crate::fast_path::liveness::Liveness;
 use crate::fast_path::report_batcher::ReportBatcher;
 use crate::pool::{Due, Pool, REPORT_INTERVAL};
+use crate::wire::waiting::{self, WaitMessage};
 use crate::wire::workers::{self, Limits, Mixed, MixedDecoder};
 use crate::wire::{
     BatchEntry, ClientCodec, FRAME_MAX, Request, RequestFrame, Response, ResponseFrame, Verdict, WireError,
@@ -206,6 +207,7 @@ impl Session {
                 request: Request::Query { service },
                 bound: None,
                 reply: ReplyTo::ReasonCache(word),
+                wait: None,
             });
         }
     }
@@ -232,7 +234,7 @@ impl Session {
                 Request::ReportBatch { entries } => entries.iter().map(|entry| u64::from(entry.repeat)).sum(),
                 _ => 0,
             };
-            self.send(QueuedRequest { request, bound: None, reply: ReplyTo::Gathered { calls } });
+            self.send(QueuedRequest { request, bound: None, reply: ReplyTo::Gathered { calls }, wait: None });
         }
     }
 
@@ -298,9 +300,16 @@ impl Session {
             return queued.reply.fail(AskError::too_old(self.version), &self.tally);
         };
         let frame = RequestFrame { id: self.next_id, request };
-        let encoded = ClientCodec::default().encode(&frame, &mut self.out);
+        let encoded = match queued.wait.filter(|_| self.version >= waiting::SINCE) {
+            None => ClientCodec::default().encode(&frame, &mut self.out),
+            Some(WaitNote::Attempt { wait_us }) => {
+                waiting::encode(&WaitMessage::Attempt { wait_us, frame }, &mut self.out)
+            }
+            Some(WaitNote::Report(report)) => waiting::encode(&WaitMessage::Report(*report), &mut self.out)
+                .and_then(|()| ClientCodec::default().encode(&frame, &mut self.out)),
+        };
         match encoded {
-            Ok(()) => self.expect(frame.id, queued.reply),
+            Ok(()) => self.expect(self.next_id, queued.reply),
             Err(error) => {
                 if let ReplyTo::Gathered { .. } = queued.reply {
                     self.gather.answered();

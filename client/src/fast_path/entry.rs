@@ -12,7 +12,7 @@
 //! the sum past a whole number.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -28,11 +28,13 @@ use super::samples::Samples;
 use super::streams::StreamHistory;
 use super::stripes::{Stripes, Sums};
 use super::ticks;
+use super::wait_queue::WaitQueue;
 use crate::agent_loss::LastRejection;
 use crate::error::Rejected;
 use crate::listener::SeenState;
 use crate::local_breaker::LocalState;
 use crate::options::MeasuredBy;
+use crate::wire::waiting::is_job;
 use crate::wire::{
     BatchEntry, CALL_US_MAX, CALLS_IN_FLIGHT_MAX, CallReport, FallbackUse, Located, Pick, Purpose, Request, SLOTS_MAX,
     State, TENANT_MAX, Word, page_nanos,
@@ -88,6 +90,8 @@ pub(crate) struct ServiceEntry {
     seen: Mutex<SeenState>,
     /// The attempts of each kind of fallback that the agent has yet to receive.
     fallbacks: Mutex<Vec<FallbackUse>>,
+    /// The calls that wait briefly, and those of jobs.
+    wait_queues: OnceLock<Box<[WaitQueue; 2]>>,
     path: Box<str>,
     lineage: Lineage,
     /// Whether the entry is in the service table. If not, every call asks the agent.
@@ -151,6 +155,7 @@ impl ServiceEntry {
             local: Mutex::default(),
             seen: Mutex::default(),
             fallbacks: Mutex::default(),
+            wait_queues: OnceLock::new(),
             path: path.into(),
             lineage: Lineage::of(path),
             is_known: true,
@@ -192,6 +197,10 @@ impl ServiceEntry {
         self.fallbacks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(crate) fn wait_queue(&self, wait: Duration) -> &WaitQueue {
+        &self.wait_queues.get_or_init(Box::default)[usize::from(is_job(wait))]
+    }
+
     pub(crate) fn owner(&self) -> &WeakClient {
         &self.owner
     }
@@ -229,6 +238,11 @@ impl ServiceEntry {
         } else {
             self.weigh(word, ticket, measured_by)
         }
+    }
+
+    /// Allows and counts a call if the page allows all without a permit.
+    pub(crate) fn pass_if_unrestricted(&self, measured_by: MeasuredBy) -> Option<Pass> {
+        self.word().filter(|word| word.lets_all_go()).map(|word| self.go(word, measured_by))
     }
 
     /// Decides when only a share of the calls is admitted, or the agent must issue the permit.

@@ -1,5 +1,7 @@
 //! Counts the calls of a pool, and applies the rule of [`crate::reserve`] to them.
 
+mod queued;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +35,9 @@ pub(crate) struct Ledger {
     /// The calls in flight to all services.
     total: u32,
     waiting: u32,
+    /// The calls that wait for a permit, and whether they have ever taken the reserve.
+    queued_calls: u32,
+    has_warned: bool,
     roots: Vec<Root>,
     root_by_name: HashMap<Box<str>, usize, RandomState>,
     shares: Vec<Share>,
@@ -53,6 +58,7 @@ struct Root {
     reserve: Reserve,
     held: u32,
     waiting: u32,
+    queued_calls: u32,
 }
 
 /// One name's part of the pool.
@@ -125,6 +131,8 @@ impl Ledger {
             is_exact: size.is_small(),
             total: 0,
             waiting: 0,
+            queued_calls: 0,
+            has_warned: false,
             roots: Vec::new(),
             root_by_name: HashMap::default(),
             shares: Vec::new(),
@@ -193,16 +201,8 @@ impl Ledger {
         entry: &Arc<ServiceEntry>,
         outer: Option<WorkerId>,
     ) -> Option<(WorkerId, Option<oneshot::Receiver<Decision>>)> {
-        let service = self.by_name.get(entry.path()).copied().or_else(|| self.add_service(entry))?;
-        let id = self.next_id;
-        self.next_id += 1;
-        self.reports.record_call(service);
-        self.calls.insert(id, Call { service, stage: Stage::Outside, is_resting: false, outer, inner_calls: 0 });
-        self.settle(now);
-        if let Some(outer) = outer {
-            self.update(outer, |call| call.inner_calls += 1);
-        }
-        if self.admit(now, service, false) == Admission::Allow {
+        let (id, service) = self.add_call(now, entry, outer)?;
+        if self.admit(now, service, self.usage_beside_queued(service, false)) == Admission::Allow {
             self.update(id, |call| call.stage = Stage::Admitted);
             if self.waiting > 0 {
                 self.decide_waiting(now);
@@ -267,6 +267,24 @@ impl Ledger {
             self.update(outer, |call| call.inner_calls -= 1);
         }
         self.settle(now);
+    }
+
+    fn add_call(
+        &mut self,
+        now: Instant,
+        entry: &Arc<ServiceEntry>,
+        outer: Option<WorkerId>,
+    ) -> Option<(WorkerId, usize)> {
+        let service = self.by_name.get(entry.path()).copied().or_else(|| self.add_service(entry))?;
+        let id = self.next_id;
+        self.next_id += 1;
+        self.reports.record_call(service);
+        self.calls.insert(id, Call { service, stage: Stage::Outside, is_resting: false, outer, inner_calls: 0 });
+        self.settle(now);
+        if let Some(outer) = outer {
+            self.update(outer, |call| call.inner_calls += 1);
+        }
+        Some((id, service))
     }
 
     fn add_service(&mut self, entry: &Arc<ServiceEntry>) -> Option<usize> {
@@ -337,12 +355,12 @@ impl Ledger {
         }
     }
 
-    /// Applies the rule in the service's mode, to a new call or one that `is_waiting`.
-    fn admit(&mut self, now: Instant, service: usize, is_waiting: bool) -> Admission {
+    /// Applies the rule in the service's mode.
+    fn admit(&mut self, now: Instant, service: usize, usage: Usage) -> Admission {
         let is_wanted = self.size.source == SizeSource::Option || self.has_local_breaker;
         let unstated = if is_wanted && !self.has_old_agent { ReserveMode::Enforce } else { ReserveMode::Off };
         let mode = self.shares[service].limits.as_ref().map_or(unstated, |limits| limits.mode);
-        let (usage, now, has_old_agent) = (self.usage(service, is_waiting), now - self.origin, self.has_old_agent);
+        let (now, has_old_agent) = (now - self.origin, self.has_old_agent);
         let (reserve, endpoint) = self.rule(service);
         if let Some(until) = reserve.awaits_agent(now, usage).filter(|_| !has_old_agent) {
             return Admission::WaitUntil(until);
@@ -385,7 +403,7 @@ impl Ledger {
         let mut next: BTreeMap<_, _> =
             std::mem::take(&mut self.queued).into_iter().filter_map(|service| first(self, service)).collect();
         while let Some((id, service)) = next.pop_first() {
-            match self.admit(now, service, true) {
+            match self.admit(now, service, self.usage_beside_queued(service, true)) {
                 Admission::Allow => self.allow_waiting(service, id),
                 Admission::Reject => self.reject_waiting(service, id),
                 Admission::WaitUntil(until) => {
@@ -414,9 +432,13 @@ impl Ledger {
     fn reject_waiting(&mut self, service: usize, id: WorkerId) {
         let Some(caller) = self.dequeue(service, id) else { return };
         self.reports.record_rejection(service, |of| &mut of.rejected);
+        caller.send(Err(self.full_reason())).ok();
+    }
+
+    fn full_reason(&self) -> Reason {
         let text =
             format!("slow calls hold {} of {} workers, and the rest are reserved", self.total, self.size.workers);
-        caller.send(Err(Reason { code: "pool_full".to_owned(), text })).ok();
+        Reason { code: "pool_full".to_owned(), text }
     }
 }
 

@@ -33,7 +33,7 @@ impl Worker {
     ) -> Result<Option<Self>, Reason> {
         let now = Instant::now();
         let Some((id, pending)) = pool.ledger().enter(now, entry, outer) else { return Ok(None) };
-        let worker = Self { pool: Arc::clone(pool), id, since: None, earlier: Duration::ZERO, ending: None };
+        let worker = Self::new(pool, id);
         let Some(mut pending) = pending else { return Ok(Some(worker)) };
         let deadline = deadline::limit(None).map(|limit| now + limit);
         let decision = loop {
@@ -43,6 +43,21 @@ impl Worker {
             }
         };
         decision.expect("invariant: a call leaves the queue with a decision").map(|()| Some(worker))
+    }
+
+    /// Like [`Self::take`], for a call that does its own waiting.
+    pub(crate) fn try_take(
+        pool: &Arc<Pool>,
+        entry: &Arc<ServiceEntry>,
+        outer: Option<WorkerId>,
+        is_queued: bool,
+    ) -> Result<Option<Self>, Reason> {
+        let id = pool.ledger().try_enter(Instant::now(), entry, outer, is_queued)?;
+        Ok(id.map(|id| Self::new(pool, id)))
+    }
+
+    fn new(pool: &Arc<Pool>, id: WorkerId) -> Self {
+        Self { pool: Arc::clone(pool), id, since: None, earlier: Duration::ZERO, ending: None }
     }
 
     pub(crate) fn id(&self) -> WorkerId {

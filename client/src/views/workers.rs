@@ -22,6 +22,9 @@ pub struct WorkerUse {
     pub pools: u32,
     /// The most calls in flight in one of them.
     pub held: u32,
+    /// The calls that wait for a permit, in all of them.
+    #[serde(default)]
+    pub waiting: u32,
 }
 
 impl WorkerUse {
@@ -34,7 +37,7 @@ impl WorkerUse {
 
 impl fmt::Display for WorkerUse {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { service, caller, workers, source, pools, held } = self;
+        let Self { service, caller, workers, source, pools, held, waiting } = self;
         let caller = caller.as_ref().map(|caller| format!(" of {caller}")).unwrap_or_default();
         let source = match source {
             SizeSource::Assumed => "assumed size",
@@ -43,6 +46,11 @@ impl fmt::Display for WorkerUse {
             SizeSource::Option => "configured size",
         };
         let others = if *pools > 1 { format!("; the fullest of {pools} pools") } else { String::new() };
-        write!(to, "{service} holds {held} of {workers} workers{caller} ({source}{others})")
+        write!(to, "{service} holds {held} of {workers} workers{caller} ({source}{others})")?;
+        match waiting {
+            0 => Ok(()),
+            1 => write!(to, ", and 1 more call is waiting for a permit"),
+            _ => write!(to, ", and {waiting} more calls are waiting for a permit"),
+        }
     }
 }

@@ -142,3 +142,23 @@ fn the_frames_of_worker_pools_have_the_bytes_of_the_golden_file() {
     assert_eq!(reports.concat() + &limits.concat(), include_str!("../golden/workers.txt"));
     assert!(!bytes_of(REQUESTS).iter().chain(&bytes_of(RESPONSES)).any(|frame| workers::is_next(frame)));
 }
+
+#[test]
+fn frames_of_waiting_calls_keep_their_bytes() {
+    use breaker_client::wire::waiting::{self, WaitMessage, WaitReport};
+    use breaker_client::wire::{Hold, Pick, Request, workers};
+
+    let request =
+        Request::Acquire { service: "pay".into(), timeout_us: None, hold: Hold::Connection, pick: Pick::Agent };
+    let messages = [
+        WaitMessage::Attempt { wait_us: 300, frame: RequestFrame { id: 7, request } },
+        WaitMessage::Report(WaitReport { service: "pay".into(), wait_us: 300, calls: 5, rejected: 2 }),
+    ];
+    for (message, golden) in messages.into_iter().zip(bytes_of(include_str!("../golden/waiting.txt"))) {
+        let mut bytes = bytes::BytesMut::new();
+        waiting::encode(&message, &mut bytes).unwrap();
+        assert_eq!(bytes[..], golden[..]);
+        assert!(waiting::is_next(&bytes) && !workers::is_next(&bytes));
+        assert_eq!(workers::decode(&mut bytes).unwrap(), Some(message));
+    }
+}

@@ -14,6 +14,10 @@ pub struct Pattern {
     /// The share of requests whose calls are streams that receive no message.
     pub quiet_streams: f64,
     pub impatient: Option<Impatience>,
+    /// How long each call may wait for the agent's permit.
+    pub wait: Duration,
+    /// Set if the requests are the items of a job: so many workers on each host take the next when they are free.
+    pub workers: Option<usize>,
 }
 
 /// Callers that cancel before their timeout.
@@ -46,6 +50,14 @@ impl Pattern {
 
 impl Default for Pattern {
     fn default() -> Self {
-        Self { fan_out: 1, cancels_siblings: false, nested: None, quiet_streams: 0.0, impatient: None }
+        Self {
+            fan_out: 1,
+            cancels_siblings: false,
+            nested: None,
+            quiet_streams: 0.0,
+            impatient: None,
+            wait: Duration::ZERO,
+            workers: None,
+        }
     }
 }

@@ -3,7 +3,7 @@
 //! A busy and a quiet application call `leaf` through up to three more tiers, and `other` directly. Pools and timeouts
 //! suit the latencies, so the system is healthy until `leaf` has its fault. A third of the calls on that path have
 //! retries. In a quarter of the systems, a request calls `leaf` four times at once. Half of its outages end in a cold
-//! restart.
+//! restart. In a quarter of the systems, the workers of a job call `leaf` too, and half of those can wait.
 //!
 //! **Invariant:** no value here depends on a constant of the agent.
 
@@ -17,7 +17,7 @@ use crate::outcome::twin::recovery_time;
 
 /// What `list` says of it.
 pub const ABOUT: &str =
-    "The seed draws tiers, pools, timeouts, retries, fan-outs and a fault. An unguarded twin is the reference.";
+    "The seed draws tiers, pools, timeouts, retries, fan-outs, jobs and a fault, beside an unguarded twin.";
 
 /// The scenario of a draw.
 pub fn text(draw: Draw) -> String {
@@ -51,6 +51,7 @@ pub fn text(draw: Draw) -> String {
         let (workers, call) = (leaf.pool(rng, rate / hosts as f64), leaf.call(rng, &name(tier + 1)));
         lines.push(format!("  {}: {{workers: {workers}, calls: [{call}]}}", name(tier)));
     }
+    lines.extend(one_of(rng, [true, false, false, false]).then(|| leaf.job(rng, busy / 5.0)));
     lines.push(format!("faults:\n  - {{at: {at:.0}s, for: {lasts}s, {fault}}}\n"));
     lines.join("\n")
 }
@@ -110,6 +111,15 @@ impl Leaf {
         // A fan-out waits for its slowest call.
         let busy = self.mean() * f64::from(self.fan_out).powf(self.spread * 0.7) + self.queueing();
         workers_needed(rate, busy).ceil().max(one_of(rng, [4.0, 16.0, 32.0, 200.0, 10_000.0]))
+    }
+
+    fn job(&self, rng: &mut StdRng, rate: f64) -> String {
+        let (workers, timeout) = (2.0 * workers_needed(rate, self.mean() + self.queueing()), 10.0 + self.slowest());
+        format!(
+            "callers:\n  - {{service: leaf, hosts: h0, rate: {rate}/s, workers: {workers:.0}, timeout: {timeout:.0}s, \
+             declares_timeout: off, retries: 2, backoff: 1s..4s{}}}",
+            one_of(rng, ["", ", wait: 120s"]),
+        )
     }
 
     /// Draws a call whose timeout suffices. The longest outlasts the run, and stands for none.

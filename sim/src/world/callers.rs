@@ -24,10 +24,11 @@ use std::time::Duration;
 use breaker_agent::datagram::Datagrams;
 use breaker_client::Client;
 use futures_util::StreamExt;
+use futures_util::future::OptionFuture;
 use futures_util::stream::FuturesUnordered;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use tokio::sync::{SetOnce, oneshot};
+use tokio::sync::{Semaphore, SetOnce, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::fabric::Ended;
@@ -74,7 +75,8 @@ pub(super) struct CallsInFlight {
 /// What handles the requests of a stream.
 #[derive(Clone, Copy)]
 enum Target<'a> {
-    Callers(PathId, &'a Callers),
+    /// With their free workers, if they are a job.
+    Callers(PathId, &'a Callers, Option<&'a Semaphore>),
     Pool(&'a WorkerPool<'a>),
 }
 
@@ -135,7 +137,8 @@ impl Applications {
     /// Runs them for as long as the host lives.
     pub(super) async fn run(self, seed: u64) -> Ended {
         let (lines, pools) = (self.world.lines(self.host), self.pools()?);
-        let mut streams = self.streams(&lines, &pools, &mut StdRng::seed_from_u64(seed));
+        let workers: Vec<_> = lines.iter().map(|(_, callers)| callers.pattern.workers.map(Semaphore::new)).collect();
+        let mut streams = self.streams(&lines, &workers, &pools, &mut StdRng::seed_from_u64(seed));
         let (mut calls, mut jobs) = (FuturesUnordered::new(), FuturesUnordered::new());
         let mut buffer = [0; ANSWER_BYTES + 1];
         loop {
@@ -157,8 +160,8 @@ impl Applications {
                     for (target, arrivals) in &mut streams {
                         let seeds = arrivals.due(Instant::now()).into_iter();
                         match *target {
-                            Target::Callers(service, callers) => {
-                                calls.extend(seeds.map(|seed| self.outside_request(service, callers, seed)));
+                            Target::Callers(service, callers, workers) => {
+                                calls.extend(seeds.map(|seed| self.outside_request(service, callers, workers, seed)));
                             }
                             Target::Pool(pool) => jobs.extend(seeds.map(|seed| self.serve(pool, Job::User { seed }))),
                         }
@@ -171,12 +174,14 @@ impl Applications {
     fn streams<'a>(
         &self,
         lines: &'a [(PathId, Callers)],
+        workers: &'a [Option<Semaphore>],
         pools: &'a [WorkerPool<'a>],
         rng: &mut StdRng,
     ) -> Vec<(Target<'a>, Arrivals)> {
-        let lines = lines.iter().filter(|(_, callers)| callers.rate > 0.0 && !callers.uses_workers);
-        let lines =
-            lines.map(|(service, callers)| (Target::Callers(*service, callers), &callers.service, callers.rate));
+        let lines = lines.iter().zip(workers).filter(|((_, callers), _)| callers.rate > 0.0 && !callers.uses_workers);
+        let lines = lines.map(|((service, callers), workers)| {
+            (Target::Callers(*service, callers, workers.as_ref()), &callers.service, callers.rate)
+        });
         let users = pools
             .iter()
             .filter_map(|pool| Some((Target::Pool(pool), &pool.application.name, pool.application.users?.rate)));
@@ -187,8 +192,15 @@ impl Applications {
         lines.chain(users).map(stream).collect()
     }
 
-    async fn outside_request(&self, service: PathId, callers: &Callers, seed: u64) -> io::Result<()> {
+    async fn outside_request(
+        &self,
+        service: PathId,
+        callers: &Callers,
+        workers: Option<&Semaphore>,
+        seed: u64,
+    ) -> io::Result<()> {
         let open = self.world.caller_request(self.host, service, callers);
+        let _worker = OptionFuture::from(workers.map(Semaphore::acquire)).await;
         let result = self.request(callers, None, Route::of(seed), seed).await?;
         open.end(matches!(result, CallResult::Well | CallResult::Quiet { is_accepted: true }));
         Ok(())

@@ -17,6 +17,7 @@ mod nesting;
 mod recovery;
 mod retries;
 mod service;
+mod waiting;
 mod workers;
 
 macro_rules! suite {
@@ -67,6 +68,13 @@ macro_rules! suite {
                 recovery::only_healthy_services_recover_on_three_agents,
                 retries::retries_obey_the_outcome_the_wait_and_the_budget,
                 retries::neither_a_probe_nor_a_rejection_is_retried,
+                waiting::waiting_calls_are_shown_and_released_in_order,
+                waiting::a_wait_that_runs_out_counts_as_one_rejection,
+                waiting::waiting_calls_supply_the_probes,
+                waiting::calls_wait_for_a_worker_and_for_a_slot,
+                waiting::a_job_leaves_the_last_slot_to_another_process,
+                waiting::waiting_calls_leave_gradually_without_an_agent,
+                waiting::an_older_release_of_the_agent_lets_calls_wait,
                 workers::hanging_services_leave_a_worker_for_others,
                 workers::a_pool_that_a_drill_has_filled_rejects_in_its_name,
                 workers::every_ending_of_a_call_frees_its_worker,

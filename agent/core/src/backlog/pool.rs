@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use super::Backlog;
 use super::ages::count;
+use crate::calls::wait::Wait;
 use crate::reason::Reason;
 use crate::time::MonoTime;
 
@@ -29,6 +30,7 @@ pub struct CallSource {
     pub knows_pool: bool,
     /// Whether it asks again after [`Reason::PoolWait`].
     pub can_wait: bool,
+    pub wait: Wait,
 }
 
 /// The workers that one service holds.

@@ -29,8 +29,8 @@ impl Waiting {
     #[inline]
     pub(super) fn record_source(&mut self, until: MonoTime, source: CallSource) {
         match source {
-            CallSource { knows_pool: false, can_wait: false } => self.has_immediate_until = until,
-            CallSource { knows_pool: true, can_wait: true } => self.has_known_until = until,
+            CallSource { knows_pool: false, can_wait: false, .. } => self.has_immediate_until = until,
+            CallSource { knows_pool: true, can_wait: true, .. } => self.has_known_until = until,
             _ => {}
         }
     }

@@ -14,22 +14,29 @@ use crate::baseline::UsualLatency;
 use crate::calls::counts::{Classified, Sample};
 use crate::policy::{RampPlan, Rate, Recovery};
 use crate::reason::Reason;
-use crate::recovery::ramp::{CallEnd, DWELL, OverloadEntry, PeerRamp, Ramp, RampStart, RampStep, with_margin};
+use crate::recovery::ramp::{
+    CallEnd, DWELL, OverloadEntry, PeerRamp, Priority, Ramp, RampStart, RampStep, with_margin,
+};
 use crate::time::MonoTime;
 
 impl Breaker {
     /// Counts an acquire while calls may be refused. `is_picked` means the client has already applied the share.
-    pub fn asked(&mut self, now: MonoTime, is_picked: bool) {
+    pub fn asked(&mut self, now: MonoTime, is_picked: bool, priority: Option<Priority>) {
         self.demand.asked(now, 1);
         let wanted = self.wanted(now);
         if let State::Ramping(ramp) = &mut self.state {
-            ramp.asked(now, is_picked, wanted);
+            ramp.asked(now, is_picked, wanted, priority);
         }
     }
 
     /// The local demand in calls per 1,000 s. A short outage is not enough to measure it.
     pub fn wanted(&self, now: MonoTime) -> u32 {
         self.demand.rate(now).max(self.before.rate)
+    }
+
+    /// The callers' timeout, as far as the latest failures show it.
+    pub fn observed_timeout(&self) -> Option<Duration> {
+        self.failures.timeout()
     }
 
     pub fn ramp(&self) -> Option<&Ramp> {
@@ -83,14 +90,27 @@ impl Breaker {
     }
 
     /// Starts an adaptive ramp from Closed. The policy's `ramp` applies only to recoveries.
+    ///
+    /// If each call asks for a permit and several are in flight, their limit is enough, and the ramp needs no share.
     pub fn ramp_for_overload(
         &mut self,
         now: MonoTime,
         entry: OverloadEntry,
+        has_permits: bool,
         ramp_inputs: RampInputs,
         rng: &mut dyn Rng,
     ) -> Option<Notice> {
         let start = self.start_at(entry.share, ramp_inputs.demand + u64::from(self.before.rate), ramp_inputs, rng);
+        let completed = self.before.latest_rate;
+        let start = match entry.share_of_completed() {
+            Some(_) if has_permits && entry.has_parallel_calls(completed) => {
+                RampStart { share: Rate::ALL, ..start }.with_reference(completed, self.wanted(now))
+            }
+            share => {
+                let demand = u64::from(completed) * 1_000_000 / u64::from(share.unwrap_or(Rate::ALL).ppm().max(1));
+                start.with_reference(demand.try_into().unwrap_or(u32::MAX).max(self.before.rate), self.wanted(now))
+            }
+        };
         let usual = UsualLatency { p35: entry.baseline, ..start.usual };
         let ramp = Ramp::begin_overloaded(now, RampStart { usual, ..start }, entry);
         self.empty();
@@ -211,7 +231,15 @@ impl Breaker {
         if share == Rate::ALL && !needs_limit {
             return None;
         }
-        Some(RampStart { steps, ..self.start_at(share, demand, ramp_inputs, rng) })
+        // After timeouts, slow probes may have waited behind the abandoned calls.
+        let is_queued = self.failures.are_slow() && !median.is_zero() && ramp_inputs.baseline > median * 3;
+        let baseline = if is_queued { median } else { ramp_inputs.baseline };
+        let start = RampStart { steps, ..self.start_at(share, demand, RampInputs { baseline, ..ramp_inputs }, rng) };
+        Some(if start.steps.is_some() {
+            start
+        } else {
+            start.with_reference(self.before.success_rate, self.wanted(now))
+        })
     }
 
     fn start_at(&self, share: Rate, demand: u64, ramp_inputs: RampInputs, rng: &mut dyn Rng) -> RampStart {
@@ -222,6 +250,7 @@ impl Breaker {
         RampStart {
             share,
             steps: None,
+            reference: None,
             baseline,
             usual: self.before.misses.latency,
             hits: self.before.misses.hits,

@@ -91,6 +91,16 @@ impl OwnSpans {
         coarse(u32::try_from(mean.max(lately)).unwrap_or(u32::MAX))
     }
 
+    /// The highest rate of successes among the three longest spans, per 1,000 s.
+    pub fn success_rate(&self, now: MonoTime) -> u32 {
+        let (rolled, lasted) = (self.rolled(tick_of(now)), self.calling_for(now).max(PACE_MIN));
+        let rate = |index| {
+            let Span { calls, failed } = rolled.trailing(index);
+            u64::from(calls.saturating_sub(failed)) * 1_000_000 / millis(span(index).min(lasted))
+        };
+        (SPANS - 3..SPANS).map(rate).fold(0, u64::max).try_into().unwrap_or(u32::MAX)
+    }
+
     /// Returns an upper bound on the age of the oldest recorded call, capped at the longest span.
     pub fn calling_for(&self, now: MonoTime) -> Duration {
         let rolled = self.rolled(tick_of(now));

@@ -9,7 +9,7 @@
 //!
 //! The ramp controls a *level*, which sets both the share and a limit on calls in flight. The limit clocks itself: a
 //! call starts when another ends, so an overloaded service gets what it can serve and the queue cannot grow. The share
-//! does that job for proxies, and for hosts with less than one call in flight.
+//! does that job for proxies, and for hosts with less than one call in flight. See `admission`.
 //!
 //! The time at one level is a *stage*, and lasts at least one dwell. The level first *climbs* by half in each stage. The
 //! first delay undoes a little more than the last stage. From then on, each stage steers towards a target delay, which
@@ -25,6 +25,7 @@
 //! loses half of its capacity, and hold in the simulator with whole agents. The exact values are not critical.
 //! `breaker-sim compare rivals` and the scenarios `recovery-*` exercise them.
 
+mod admission;
 mod belief;
 mod delays;
 mod drain;
@@ -45,8 +46,8 @@ use std::time::Duration;
 use crate::baseline::{Misses, UsualLatency};
 use crate::calls::trailing::Trailing;
 use crate::policy::Rate;
-use crate::reason::Reason;
 use crate::time::MonoTime;
+use admission::Admissions;
 use belief::Belief;
 use delays::{BUCKET, BUCKETS, DELAY_NONE, DELAY_TARGET};
 use drain::Drain;
@@ -60,6 +61,7 @@ use sample::Sample;
 use signals::SHARE_COLD;
 use unloaded::Unloaded;
 
+pub use admission::{BURST_MAX, Priority};
 pub use delays::{DELAY_CLASSES, Delays, SPAN};
 pub use outstanding::CallLimits;
 pub use signals::{CallEnd, OverloadEntry, PeerRamp, RampStart, RampStep, StepCause};
@@ -92,8 +94,7 @@ pub struct Ramp {
     /// When the level was last decided on.
     decided: MonoTime,
     looked: MonoTime,
-    /// Credit towards the next call, in millionths of a call.
-    credit: u32,
+    admissions: Admissions,
     /// The local demand at the latest acquire.
     demand: u32,
     out: Outstanding,
@@ -139,7 +140,7 @@ impl Ramp {
             decided: now,
             // Hosts start their ramps together, so their checks are staggered.
             looked: MonoTime::from_nanos(now.as_nanos().saturating_sub(u64::from(start.credit) % LOOKS_NANOS)),
-            credit: start.credit % Rate::ALL.ppm(),
+            admissions: Admissions::new(start.credit),
             out: Outstanding::new(start.usual.p90),
             refusals: Refusals::default(),
             limited_at: None,
@@ -161,57 +162,14 @@ impl Ramp {
         }
     }
 
-    /// Adds the share to the credit for one acquire. A call that the client has already picked earns full credit.
-    pub fn asked(&mut self, now: MonoTime, is_picked: bool, demand: u32) {
-        let part = if is_picked { Rate::ALL } else { self.share() };
-        self.credit = self.credit.min(Rate::ALL.ppm()) + part.ppm();
-        let is_refused = matches!(self.admits(demand), Err(Reason::RampBusy { .. }));
-        self.refusals.record(now, part, is_refused);
-        (self.limited_at, self.demand) = (self.limited_at.max(is_refused.then_some(now)), demand);
-    }
-
     /// Whether calls may have been rejected since `then`.
     pub fn has_limited_since(&self, then: MonoTime) -> bool {
         self.share() < Rate::ALL || self.limited_at >= Some(then)
     }
 
-    /// Checks whether a call is admitted, given the local `demand` in calls per 1,000 s. Changes nothing.
-    pub fn admits(&self, demand: u32) -> Result<(), Reason> {
-        let (share, in_flight) = (self.share(), self.out.counted());
-        if share < Rate::ALL && self.credit < Rate::ALL.ppm() {
-            return Err(Reason::Ramping { share });
-        }
-        if self.limit(demand).is_some_and(|most| in_flight >= most) {
-            return Err(Reason::RampBusy { in_flight });
-        }
-        Ok(())
-    }
-
-    /// Returns the limit on calls in flight, if there is one. By Little's law, it is the number in flight if the
-    /// level's part of the cache misses took half the target latency. So it binds before the share does.
-    /// The time is at least twice the unloaded latency. With fixed steps it is the tolerable latency.
-    ///
-    /// For example, probes of 20 ms and a timeout of 500 ms give unloaded, target and tolerable latencies of 26, 87
-    /// and 200 ms. A climbing host with 200 calls a second at a level of 50 % then allows 0.5 x 200 x 0.052 + 2 calls,
-    /// or about seven.
-    fn limit(&self, demand: u32) -> Option<u64> {
-        let (baseline, tolerable) = (self.unloaded.time(), self.out.tolerable);
-        let target = baseline + tolerable.saturating_sub(baseline) * DELAY_TARGET / delays::TOLERABLE;
-        let time = if self.start.steps.is_some() { tolerable } else { (target / 2).max(baseline * 2) };
-        let time = self.drain.and(self.overload).map_or(time, |entry| entry.usual);
-        let misses = u64::from(demand) * u64::from(self.hit_share().rest().ppm()) / 1_000_000;
-        let calls = u128::from(misses) * u128::from(self.level.ppm()) * time.as_micros() / 1_000 / 1_000_000;
-        // Hosts round differently, so that their limits do not all step at the same level.
-        let rounding = u128::from(self.start.credit % Rate::ALL.ppm());
-        let most = u64::try_from((calls + rounding) / 1_000_000).unwrap_or(u64::MAX);
-        // While it climbs, a second call must not be refused just because it overlaps the first.
-        let spare = if self.is_climbing { 2 } else { 1 };
-        (self.start.guards.outstanding && self.level < self.start.highest()).then_some(most.saturating_add(spare))
-    }
-
     /// Records a granted call. `number` must be unique in this ramp.
     pub fn granted(&mut self, now: MonoTime, number: u64, limits: CallLimits) {
-        self.credit = self.credit.saturating_sub(Rate::ALL.ppm());
+        self.charge_grant(now);
         self.quota_test.iter_mut().for_each(QuotaTest::record_grant);
         let timeout = limits.timeout.into_iter().chain(self.assumed_timeout()).min();
         self.out.begin(now, number, self.unloaded.time(), CallLimits { timeout, ..limits });
@@ -249,6 +207,7 @@ impl Ramp {
         if met == CallEnd::Success && !is_hit {
             self.unloaded.took(took, self.is_quiet());
         }
+        self.admissions.completed += u32::from(matches!(met, CallEnd::Success | CallEnd::Answer));
         let newest = self.recent.at(now.count_of(BUCKET));
         // A cancelled or ignored call counts only if it was already too late.
         if met == CallEnd::Success || has_failed || delay >= delays::TOLERABLE {
@@ -310,11 +269,6 @@ impl Ramp {
         self.level == self.start.highest()
     }
 
-    /// The share without the calls that the limit has recently refused.
-    pub fn allowed_share(&self) -> Rate {
-        self.share().times(self.refusals.share(self.looked).rest())
-    }
-
     /// When the next decision is due; at nearly full share, when the ramp ends.
     pub fn next_step(&self) -> MonoTime {
         let full_since = self.full_since.filter(|_| self.refusals.share(self.looked) == Rate::default());
@@ -365,7 +319,7 @@ impl Ramp {
             }
         }
         let is_full = self.full_since.is_some_and(|since| now.since(since) >= FULL_FOR);
-        if is_full && self.refusals.share(now) == Rate::default() {
+        if is_full && self.refusals.share(now) == Rate::default() && !self.delays_waiters() {
             return Some(RampStep::Done);
         }
         self.decide(now, own, all, peer_ramps)
@@ -409,6 +363,7 @@ impl Ramp {
         let is_untested = self.start.steps.is_none() && !self.own_delays.was_affected && self.out.is_empty();
         self.own_delays.was_held_back |= is_untested && level < self.level.min(Level::of(SHARE_COLD));
         let level = if is_untested { level.max(self.level.min(Level::of(SHARE_COLD))) } else { level };
+        let level = self.follow_completed(now, level);
         (self.decided, self.is_answered) = (now, false);
         let is_held = fails && self.may_be_quota() || self.belief.has_prompt_calls();
         if self.start.steps.is_none() && !is_held && level < self.level.min(Level::of(SHARE_LEAST)) {
@@ -422,9 +377,11 @@ impl Ramp {
         if level == self.level { None } else { self.go_to(now, level, why) }
     }
 
-    /// Takes the host's first answers as the usual latency, if it had none before the outage.
+    /// Takes the host's first answers as the usual latency, if it had none before the outage. After a delay they may
+    /// have queued, so it takes them only if it could not rise otherwise.
     pub fn adopt_baseline(&mut self, misses: Misses) {
-        if self.start.usual.p90.is_zero() && self.overload.is_none() {
+        let is_trusted = self.is_quiet() || self.unloaded.is_far_below(misses.latency);
+        if self.start.usual.p90.is_zero() && self.overload.is_none() && is_trusted {
             self.start.hits = misses.hits;
             self.accept_latency(misses.latency);
         }

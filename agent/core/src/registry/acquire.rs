@@ -10,7 +10,7 @@ use crate::name::SEGMENTS_MAX;
 use crate::outcome::{Call, Outcome};
 use crate::policy::{PolicyResolver, Rate, Recovery};
 use crate::reason::Reason;
-use crate::recovery::ramp::CallLimits;
+use crate::recovery::ramp::{CallLimits, Ramp};
 use crate::services::SlotId;
 use crate::services::permits::Permit;
 use crate::services::users::Caller;
@@ -38,8 +38,21 @@ impl Registry {
         if let Some(wait) = self.backlog_wait(context, path, ask.source) {
             return Answer::Rejected(wait);
         }
-        self.note_asked(context, path, ask.is_picked);
+        let wait = ask.source.wait;
+        if wait.is_attempt() {
+            self.record_waiting(context, slot, wait.class, 0);
+        }
+        self.review_pace(context, slot, None);
+        self.note_asked(context, path, ask);
         let answer = match self.admission_along(context, path, ask, has_room) {
+            Err(rejected) if wait.is_attempt() => {
+                self.record_refused_attempt(context, path, wait, &rejected);
+                self.update_backlogs(context.now, path, context.caller, |backlog, _, _| {
+                    backlog.record_source(context.now, ask.source);
+                    backlog.record_wait(context.now);
+                });
+                Answer::Rejected(rejected)
+            }
             Err(rejected) => {
                 self.services.at_mut(slot).totals.rejected += 1;
                 self.update_backlogs(context.now, path, context.caller, |backlog, _, _| {
@@ -57,14 +70,19 @@ impl Registry {
     }
 
     /// Records demand on every level of the path.
-    fn note_asked(&mut self, context: &mut Context<'_>, path: Path, is_picked: bool) {
+    fn note_asked(&mut self, context: &mut Context<'_>, path: Path, ask: Ask<'_>) {
         for (level, slot) in path.slots().iter().enumerate() {
             let service = self.services.at_mut(*slot);
             service.last_asked = Some(context.now);
+            let waiters = service.waiters.as_mut();
+            let priority =
+                waiters.and_then(|waiters| waiters.asked(context.now, ask.source.wait, service.in_flight_total));
             if service.state() != StateKind::Closed {
-                // In shadow mode a client picks every call, so the ramp must apply its share itself.
-                let is_picked = is_picked && path.enforced_share(&self.services, level) != Some(Rate::percent(0));
-                self.services.at_mut(*slot).breaker.asked(context.now, is_picked);
+                // A client picks every call in shadow mode, and so does a library in a fully enforced adaptive ramp.
+                let is_adaptive = ask.holder.is_connected() && service.breaker.ramp().is_some_and(Ramp::is_adaptive);
+                let enforced = path.enforced_share(&self.services, level);
+                let picks_all = enforced == Some(Rate::percent(0)) || is_adaptive && enforced == Some(Rate::ALL);
+                self.services.at_mut(*slot).breaker.asked(context.now, ask.is_picked && !picks_all, priority);
                 self.earn_probe(context, *slot, 1);
                 self.take_part(context, *slot, |part| part.asked());
             }
@@ -109,7 +127,8 @@ impl Registry {
         {
             return Err(rejected);
         }
-        path.saturation(&self.services).map_or(Ok(how), Err)
+        let rejected = path.saturation(&self.services).or_else(|| self.turn_rejection(context.now, path, source.wait));
+        rejected.map_or(Ok(how), Err)
     }
 
     /// Returns a level's rejection. A permit is possible only once the waits of the levels below it are over too.
@@ -295,7 +314,7 @@ impl Registry {
             && service.breaker.policy().recovery == Recovery::Adaptive;
         let backlog = service.backlogs.get(context.caller, false).filter(|_| frees_slot);
         let until = context.now + backlog.map_or(lease, |backlog| backlog.hang_time().min(lease));
-        path.call_began(&mut self.services);
+        path.call_began(&mut self.services, context.now, ask.source.wait);
         let permit = self.permits.issue(Permit {
             holder: ask.holder,
             caller: context.caller,
@@ -306,6 +325,7 @@ impl Registry {
             is_probe,
             is_unenforced: refused,
             is_in_flight: true,
+            class: ask.source.wait.class,
         });
         if is_probe {
             self.begin_probe(context.now, permit, path, &grants);

@@ -15,6 +15,7 @@ use crate::breaker::Refusal;
 use crate::breaker::state::StateKind;
 use crate::digest::Urgency;
 use crate::outcome::Call;
+use crate::policy::Rate;
 use crate::reason::{Overload, Reason};
 use crate::services::permits::Permit;
 use crate::services::users::Caller;
@@ -259,7 +260,9 @@ impl Registry {
         let Some(entry) = own.or_else(|| self.cluster.shared_overload(now, service)) else { return };
         service.remember_calls(now);
         let ramp_inputs = self.cluster.ramp_inputs(now, service, None);
-        let notice = service.breaker.ramp_for_overload(now, entry, ramp_inputs, context.rng);
+        let has_permits = service.is_located || service.in_flight > 0;
+        let has_permits = has_permits && [Rate::percent(0), Rate::ALL].contains(&service.breaker.policy().enforce);
+        let notice = service.breaker.ramp_for_overload(now, entry, has_permits, ramp_inputs, context.rng);
         self.own_change(context, slot, notice);
         if own.is_some() {
             self.alert(context, slot, Urgency::Failing);

@@ -182,7 +182,7 @@ impl Registry {
     #[inline]
     fn release_in_flight(&mut self, permit: &Permit) {
         if permit.is_in_flight {
-            self.services.path(permit.service).call_ended(&mut self.services);
+            self.services.path(permit.service).call_ended(&mut self.services, permit.class);
         }
     }
 
@@ -247,6 +247,7 @@ impl Registry {
         if let (Outcome::Success | Outcome::Ignored, Some(took)) = (call.outcome, call.duration) {
             called.answer_times.note(took);
         }
+        self.review_pace(context, path.slots()[0], Some((call, calls)));
         let has_failed = matches!(call.outcome, Outcome::Failure | Outcome::Timeout | Outcome::Throttled);
         if has_failed && call.is_balanced {
             self.services.compare_instance(context.now, path.slots()[0]);

@@ -10,6 +10,7 @@ use crate::breaker::Refusal;
 use crate::breaker::state::StateKind;
 use crate::calls::counts::{Lineage, Sample};
 use crate::calls::spans::Span;
+use crate::calls::wait::{Wait, WaitClass};
 use crate::name::SEGMENTS_MAX;
 use crate::outcome::{Call, Outcome};
 use crate::policy::{Rate, SEGMENTS_BELOW_MAX};
@@ -202,15 +203,25 @@ impl Path {
     }
 
     /// Counts an issued permit on every level.
-    pub fn call_began(self, services: &mut Services) {
-        services.at_mut(self.slots()[0]).in_flight += 1;
-        self.slots().iter().for_each(|slot| services.at_mut(*slot).in_flight_total += 1);
+    pub fn call_began(self, services: &mut Services, now: MonoTime, wait: Wait) {
+        let called = services.at_mut(self.slots()[0]);
+        called.in_flight += 1;
+        called.waiters.iter_mut().for_each(|waiters| waiters.pace.granted(now, wait.class == WaitClass::Job));
+        for slot in self.slots() {
+            let service = services.at_mut(*slot);
+            service.in_flight_total += 1;
+            service.waiters.iter_mut().for_each(|waiters| waiters.granted(now, wait));
+        }
     }
 
     /// Releases that count.
-    pub fn call_ended(self, services: &mut Services) {
+    pub fn call_ended(self, services: &mut Services, class: WaitClass) {
         services.at_mut(self.slots()[0]).in_flight -= 1;
-        self.slots().iter().for_each(|slot| services.at_mut(*slot).in_flight_total -= 1);
+        for slot in self.slots() {
+            let service = services.at_mut(*slot);
+            service.in_flight_total -= 1;
+            service.waiters.iter_mut().for_each(|waiters| waiters.ended(class));
+        }
     }
 
     /// Adds an outcome to the host's own report, and to what each child has put into it.

@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 use super::SlotId;
 use super::users::Caller;
 use crate::breaker::Grant;
+use crate::calls::wait::WaitClass;
 use crate::name::SEGMENTS_MAX;
 use crate::time::MonoTime;
 
@@ -49,6 +50,7 @@ pub struct Permit {
     pub is_unenforced: bool,
     /// Whether its call counts as in flight. One that a drill delays does not.
     pub is_in_flight: bool,
+    pub class: WaitClass,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

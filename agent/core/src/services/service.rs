@@ -11,6 +11,7 @@ use super::backlogs::Backlogs;
 use super::opening::Opening;
 use super::own_report::OwnEvidence;
 use super::users::{Caller, Users};
+use super::waiters::Waiters;
 use crate::breaker::notice::{Notice, Transition};
 use crate::breaker::state::{State, StateKind};
 use crate::breaker::{BeforeTrip, Breaker, Disposition};
@@ -27,6 +28,7 @@ use crate::outcome::{Call, Outcome, Sequence};
 use crate::policy::{DEFAULT_ERROR_RATE, Rate, ResolvedPolicy};
 use crate::recovery::opaque_failures::OpaqueFailures;
 use crate::recovery::probe_round::ProbeRound;
+use crate::recovery::ramp::Ramp;
 use crate::time::MonoTime;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,6 +48,8 @@ pub struct Service {
     pub users: Users,
     pub answer_times: AnswerTimes,
     pub backlogs: Backlogs,
+    /// Set once a call to it or a descendant could wait for its permit.
+    pub waiters: Option<Box<Waiters>>,
     /// Empty unless it is half-open.
     pub round: ProbeRound,
     pub opaque: OpaqueFailures,
@@ -144,6 +148,7 @@ impl Service {
             users: Users::default(),
             answer_times: AnswerTimes::default(),
             backlogs: Backlogs::default(),
+            waiters: None,
             round: ProbeRound::default(),
             opaque: OpaqueFailures::default(),
             latency: Latency::default(),
@@ -220,6 +225,11 @@ impl Service {
         self.breaker.policy().enforce == Rate::percent(0)
     }
 
+    /// Whether the calls of its jobs are delayed, beyond what its state requires.
+    pub fn paces_jobs(&self) -> bool {
+        self.waiters.as_ref().is_some_and(|waiters| waiters.pace.is_active()) && self.may_limit() && !self.is_shadowed()
+    }
+
     /// The timeout that clients apply to its calls.
     pub fn call_timeout(&self) -> Option<Duration> {
         self.breaker.policy().timeout.filter(|_| !self.is_shadowed())
@@ -247,6 +257,7 @@ impl Service {
         let (share, permit) = match state {
             // Only the agent knows which users are exempt.
             _ if self.goes_on_for_some() => (Rate::ALL, Some(PermitPurpose::Limit)),
+            StateKind::Closed if self.paces_jobs() => (Rate::ALL, Some(PermitPurpose::Tracking)),
             StateKind::Closed | StateKind::Disabled | StateKind::MetricsOnly => (Rate::ALL, None),
             StateKind::Open if until.is_none_or(|until| until <= now) => (Rate::ALL, Some(PermitPurpose::Probe)),
             StateKind::Open | StateKind::ForcedOpen => (Rate::percent(0), None),
@@ -283,6 +294,10 @@ impl Service {
             None if level.purpose == PermitPurpose::Probe && self.round.must_all_ask() => {
                 Level { purpose: PermitPurpose::Limit, ..level }
             }
+            // Only the agent can keep a request's calls together, and order the processes.
+            None if enforce == Rate::ALL && self.breaker.ramp().is_some_and(Ramp::is_adaptive) => {
+                Level { share: Rate::ALL, ..level }
+            }
             None => level,
         }
     }
@@ -301,12 +316,17 @@ impl Service {
 
     /// Saves what a ramp needs to know of the calls before a trip, because the outage may outlast their statistics.
     pub fn remember_calls(&mut self, now: MonoTime) {
+        if let Some(timeout) = self.breaker.observed_timeout() {
+            self.backlogs.all_mut().for_each(|backlog| backlog.forget_queue(now, timeout));
+        }
         let spans = self.evidence.spans.counted(now);
         let second = spans[usize::from(index_of(Duration::from_millis(1_024)))];
         let failing = Rate::of(second.failed.into(), second.calls.into());
         self.breaker.before = BeforeTrip {
             misses: self.backlogs.usual_misses().unwrap_or_default(),
             rate: self.evidence.spans.rate(now),
+            success_rate: self.evidence.spans.success_rate(now),
+            latest_rate: second.calls.saturating_mul(1_000),
             failing: failing
                 .filter(|rate| second.calls >= MANY_CALLS && *rate < DEFAULT_ERROR_RATE)
                 .unwrap_or_default(),

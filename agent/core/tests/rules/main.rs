@@ -11,6 +11,7 @@ mod degraded;
 mod early_probes;
 mod half_open;
 mod inconclusive_probes;
+mod jobs;
 mod operators;
 mod overdue;
 mod overload;

@@ -204,7 +204,7 @@ fn hang_in_known_pool(stand: &mut Stand, every_ms: u64) -> usize {
         holder: Holder::Connection(9),
         timeout: None,
         is_picked: false,
-        source: CallSource { knows_pool: true, can_wait: false },
+        source: CallSource { knows_pool: true, ..CallSource::default() },
     };
     let answers =
         (0..1_000).map(|_| stand.wait_ms(every_ms).context(|registry, context| registry.acquire(context, ask)));

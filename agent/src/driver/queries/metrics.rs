@@ -52,6 +52,7 @@ impl Queries<'_> {
             is_degraded: view.breaker.degradation(now).is_some(),
             limit: answers::limit(view).map(|reason| reason.code()),
             overdue: view.backlogs.overdue(),
+            waiting: self.waiting_for(view),
             workers: self.workers_of(now, view).into_iter().max_by_key(|pool| (pool.held_percent(), pool.source)),
             is_unused: view.is_unused(now),
             is_retired: self.ledger.is_retired(view),

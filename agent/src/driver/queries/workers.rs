@@ -12,7 +12,8 @@ use crate::core::services::Service;
 use crate::core::time::MonoTime;
 
 impl Queries<'_> {
-    /// The pools of a service and its instances, or else those in which any service has a call. The fullest come first.
+    /// The pools of a service and its instances, or else those in which any service has a call. Those with
+    /// waiting calls come first, and then the fullest.
     pub(crate) fn workers(&self, now: MonoTime, service: Option<&str>) -> Vec<WorkerUse> {
         let services = self.engine.services();
         let views: Vec<&Service> = match service.map(|service| services.find(service)) {
@@ -21,35 +22,40 @@ impl Queries<'_> {
             }
             Some(None) => Vec::new(),
             None => {
-                services.views_after(None).filter(|view| view.in_flight + self.in_flight.of(&view.name) > 0).collect()
+                let calls = |view: &Service| view.in_flight + self.in_flight.of(&view.name) + self.waiting_for(view);
+                services.views_after(None).filter(|view| calls(view) > 0).collect()
             }
         };
         let mut all: Vec<_> = views.into_iter().flat_map(|view| self.workers_of(now, view)).collect();
-        all.sort_by_key(|of| Reverse(of.held_percent()));
+        all.sort_by_key(|of| Reverse((of.waiting, of.held_percent())));
         all.truncate(LISTED);
         all
     }
 
+    pub(super) fn waiting_for(&self, view: &Service) -> u64 {
+        self.workers.queues.of(view.name.as_str()).map(|(_, calls)| u64::from(calls)).sum()
+    }
+
     pub(super) fn workers_of(&self, now: MonoTime, view: &Service) -> Vec<WorkerUse> {
-        let known = self.workers.of(view.name.as_str()).into_iter().map(|(connection, pool)| {
-            (self.clients.get(&connection).and_then(|of| of.service.as_deref()), pool.source, pool.usage)
-        });
+        let (name, caller) = (view.name.as_str(), |connection| self.clients.get(&connection)?.service.as_deref());
+        let known = self.workers.of(name).into_iter().map(|(of, pool)| (caller(of), pool.source, pool.usage));
         let assumed = view.backlogs.assumed_pools(now).map(|usage| (None, SizeSource::Assumed, usage));
-        let mut alike: BTreeMap<_, (u32, u32)> = BTreeMap::new();
+        let mut alike = BTreeMap::new();
         for (caller, source, PoolUse { held, workers }) in known.chain(assumed) {
-            let (pools, most) = alike.entry((caller.map(str::to_owned), source, workers)).or_default();
-            (*pools, *most) = (*pools + 1, held.max(*most));
+            let entry = alike.entry((caller, source, workers)).or_insert_with(|| {
+                let (service, caller) = (name.to_owned(), caller.map(str::to_owned));
+                WorkerUse { service, caller, workers, source, pools: 0, held, waiting: 0 }
+            });
+            (entry.pools, entry.held) = (entry.pools + 1, entry.held.max(held));
         }
-        let service = || view.name.to_string();
-        let describe = |((caller, source, workers), (pools, held))| WorkerUse {
-            service: service(),
-            caller,
-            workers,
-            source,
-            pools,
-            held,
-        };
-        alike.into_iter().map(describe).collect()
+        for (connection, calls) in self.workers.queues.of(name) {
+            let own = self.workers.get(connection, name).map(|of| (caller(connection), of.source, of.usage.workers));
+            // An assumed pool comes first.
+            if let Some(key) = own.filter(|own| alike.contains_key(own)).or(alike.keys().next().copied()) {
+                alike.entry(key).and_modify(|entry| entry.waiting = entry.waiting.saturating_add(calls));
+            }
+        }
+        alike.into_values().collect()
     }
 }
 

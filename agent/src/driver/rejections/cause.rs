@@ -76,9 +76,8 @@ impl<'a> Cause<'a> {
         !matches!(self.kind, CauseKind::State(_))
     }
 
-    /// A ramp at its full share rejects only what exceeds its limit on calls in flight.
     pub(super) fn rejects_next_calls(&self) -> bool {
-        !self.is_guess() && self.by.breaker.ramp().is_none_or(|ramp| ramp.share() < Rate::ALL)
+        !self.is_guess() && self.by.breaker.ramp().is_none_or(|ramp| ramp.allowed_share() < Rate::ALL)
     }
 
     pub(super) fn is_guess(&self) -> bool {

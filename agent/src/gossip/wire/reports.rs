@@ -73,6 +73,8 @@ struct TaggedWorkers {
     pools: u32,
     #[prost(uint32, tag = "6")]
     held: u32,
+    #[prost(uint32, tag = "7")]
+    waiting: u32,
 }
 
 #[derive(Message)]
@@ -114,8 +116,16 @@ pub(crate) fn to_tagged(message: ReportMessage) -> Vec<u8> {
             let detail = page.detail.unwrap_or_default();
             tagged.rejections = detail.rejections.into_iter().map(WirePeriod::of).collect();
             tagged.caller_calls = detail.caller_calls.into_iter().collect();
-            for WorkerUse { service, caller, workers, source, pools, held } in detail.workers {
-                tagged.workers.push(TaggedWorkers { service, caller, workers, source: source as u32, pools, held });
+            for WorkerUse { service, caller, workers, source, pools, held, waiting } in detail.workers {
+                tagged.workers.push(TaggedWorkers {
+                    service,
+                    caller,
+                    workers,
+                    source: source as u32,
+                    pools,
+                    held,
+                    waiting,
+                });
             }
             let history = page.history.unwrap_or_default();
             for (index, NotedIncident { note, .. }) in (0..).zip(&history.incidents) {
@@ -155,9 +165,9 @@ pub(crate) fn from_tagged(bytes: &[u8]) -> Option<ReportMessage> {
             if let Some(detail) = &mut page.detail {
                 detail.rejections = tagged.rejections.into_iter().map(WirePeriod::into_period).collect();
                 detail.caller_calls = tagged.caller_calls.into_iter().collect();
-                for TaggedWorkers { service, caller, workers, source, pools, held } in tagged.workers {
+                for TaggedWorkers { service, caller, workers, source, pools, held, waiting } in tagged.workers {
                     let source = SizeSource::ALL.get(source as usize).copied().unwrap_or_default();
-                    detail.workers.push(WorkerUse { service, caller, workers, source, pools, held });
+                    detail.workers.push(WorkerUse { service, caller, workers, source, pools, held, waiting });
                 }
             }
             if let Some(history) = &mut page.history {
@@ -237,6 +247,7 @@ mod tests {
                 source: SizeSource::Server,
                 pools: 2,
                 held: 6,
+                waiting: 3,
             }],
             ..ServiceDetail::default()
         });

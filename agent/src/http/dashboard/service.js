@@ -86,10 +86,21 @@ function facts({ summary, totals, trip_reason, hosts: lanes }) {
     progress !== null && ["Now", progress],
     affected > 0 ? ["Affected", `${affected} of ${plural(hosts, "host")}`, names] : ["Called by", plural(hosts, "host")],
     ["Last 5 minutes", calls, wouldReject],
+    waitingCalls(lanes),
     fullestPool(lanes),
     service.includes("/") && ["Part of", serviceLink(service.slice(0, service.lastIndexOf("/")))],
   ];
   return known.filter((fact) => fact !== false);
+}
+
+/**
+ * @param {Lane[]} lanes
+ * @returns {[string, ...Child[]] | false}
+ */
+function waitingCalls(lanes) {
+  const nodes = lanes.filter(({ workers = [] }) => workers.some(({ waiting }) => waiting)).map(({ node }) => node);
+  const calls = lanes.flatMap(({ workers = [] }) => workers).reduce((sum, { waiting = 0 }) => sum + waiting, 0);
+  return calls > 0 && ["Waiting for a permit", plural(calls, "call"), element("small", someOf(nodes.slice(0, 3), nodes.length))];
 }
 
 /**

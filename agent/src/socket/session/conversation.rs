@@ -16,6 +16,7 @@ use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::time::Duration;
 
+use breaker_client::wire::waiting::{self, WaitMessage};
 use breaker_client::wire::workers::{self, Limits, PoolReport};
 use breaker_client::wire::{
     AgentCodec, Failure, FailureCode, Greeting, HELLO_LEN, Request, RequestFrame, Response, ResponseFrame, WireError,
@@ -71,6 +72,12 @@ enum IdleLimit {
     Limited,
     /// Forever, because it watches events.
     Endless,
+}
+
+/// A frame that begins with a marker instead of an id.
+enum Marked {
+    Pool(PoolReport),
+    Mail(Box<Mail>),
 }
 
 /// Why a session woke up.
@@ -134,19 +141,10 @@ impl<S: Stream> Conversation<S> {
     /// Sends the next batch to the driver, once the previous one is answered.
     async fn ask(&mut self) -> ControlFlow<()> {
         while self.in_flight == 0 && self.intake != Intake::AwaitingRoom {
-            if workers::is_note_next(&self.incoming) {
-                match workers::decode(&mut self.incoming) {
-                    Ok(Some(note)) => {
-                        drop(self.links.mailbox.send(Mail::Worker { connection: self.connection, note }).await)
-                    }
-                    Ok(None) => break,
-                    Err(_) => self.end_malformed(),
-                }
-                continue;
-            }
-            if workers::is_next(&self.incoming) {
-                match workers::decode(&mut self.incoming) {
-                    Ok(Some(report)) => self.report_pool(report).await?,
+            if has_marker(&self.incoming) {
+                match self.next_marked() {
+                    Ok(Some(Marked::Pool(report))) => self.report_pool(report).await?,
+                    Ok(Some(Marked::Mail(mail))) => drop(self.links.mailbox.send(*mail).await),
                     Ok(None) => break,
                     Err(_) => self.end_malformed(),
                 }
@@ -165,6 +163,29 @@ impl<S: Stream> Conversation<S> {
             }
         }
         ControlFlow::Continue(())
+    }
+
+    fn next_marked(&mut self) -> Result<Option<Marked>, WireError> {
+        let connection = self.connection;
+        let mail = if workers::is_note_next(&self.incoming) {
+            workers::decode(&mut self.incoming)?.map(|note| Mail::Worker { connection, note })
+        } else if waiting::is_next(&self.incoming) {
+            workers::decode(&mut self.incoming)?.map(|message| self.waiting_mail(message))
+        } else {
+            return Ok(workers::decode(&mut self.incoming)?.map(Marked::Pool));
+        };
+        Ok(mail.map(Box::new).map(Marked::Mail))
+    }
+
+    fn waiting_mail(&mut self, mut message: WaitMessage) -> Mail {
+        match &mut message {
+            WaitMessage::Attempt { frame, .. } => {
+                names::resolve_request(&self.naming, &mut frame.request);
+                (self.in_flight, self.last_frame) = (1, Instant::now());
+            }
+            WaitMessage::Report(report) => self.naming.resolve(&mut report.service),
+        }
+        Mail::Waiting { connection: self.connection, message }
     }
 
     async fn report_pool(&mut self, mut report: PoolReport) -> ControlFlow<()> {
@@ -190,7 +211,7 @@ impl<S: Stream> Conversation<S> {
     /// Decodes complete requests from the read buffer, up to one batch.
     fn next_batch(&mut self) -> Vec<RequestFrame> {
         let mut frames = Vec::new();
-        while frames.len() < IN_FLIGHT_MAX && !workers::is_next(&self.incoming) {
+        while frames.len() < IN_FLIGHT_MAX && !has_marker(&self.incoming) {
             match AgentCodec::default().decode(&mut self.incoming) {
                 Ok(Some(mut frame)) => {
                     names::resolve_request(&self.naming, &mut frame.request);
@@ -328,6 +349,10 @@ impl<S: Stream> Conversation<S> {
         self.alarm.as_mut().reset(until);
         ControlFlow::Continue(())
     }
+}
+
+fn has_marker(incoming: &[u8]) -> bool {
+    workers::is_next(incoming) || waiting::is_next(incoming)
 }
 
 /// Whether a request has a large answer or takes much work. Such a request ends its batch.

@@ -56,6 +56,7 @@ pub(super) fn resolve_line(naming: &Naming, request: &mut LineRequest) {
         | LineRequest::Succeeded { service, .. }
         | LineRequest::Used { service, .. } => naming.resolve(service),
         LineRequest::Pool(report) => naming.resolve(&mut report.service),
+        LineRequest::Waiting(report) => naming.resolve(&mut report.service),
         LineRequest::Sync => {}
     }
 }

@@ -66,6 +66,12 @@ impl<B, C, A, E> ClientLayer<B, C, A, E> {
         Self { breaker: BreakerLayer::http(client, key), body }
     }
 
+    /// Sets how long a call may wait for its permit. See [`crate::Client::with_wait`].
+    #[must_use]
+    pub fn with_wait(self, wait: std::time::Duration) -> Self {
+        Self { breaker: self.breaker.with_wait(wait), ..self }
+    }
+
     /// See [`BreakerLayer::reject_before_ready`].
     #[must_use]
     pub fn reject_before_ready(self) -> RejectBeforeReady<Self> {

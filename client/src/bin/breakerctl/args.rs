@@ -238,6 +238,9 @@ pub(crate) enum Ended {
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Run {
     pub(crate) service: String,
+    /// How long to wait for a permit before the call is rejected
+    #[arg(long, value_name = "DURATION", value_parser = breaker_client::duration::parse)]
+    pub(crate) wait: Option<Duration>,
     /// A shell command to run instead if the call is rejected
     #[arg(long, value_name = "CMD")]
     pub(crate) fallback: Option<OsString>,

@@ -20,7 +20,7 @@ use breaker_client::{AskError, Client, Permit, Rejected, Standing};
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::process::Command;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::args::{Cli, Run};
 use super::exit::{CliError, Exit};
@@ -38,8 +38,8 @@ struct CommandResult {
 }
 
 pub(crate) async fn run(cli: &Cli, run: &Run, output: &Output) -> Result<Exit, CliError> {
-    let client = verbs::client(cli);
-    match client.acquire(&run.service).await {
+    let client = verbs::client(cli).with_wait(run.wait.unwrap_or_default());
+    match acquire(&client, run, output).await {
         Err(rejected) => Ok(refused(&client, run, &rejected, output).await),
         Ok(permit) => match permit.standing() {
             // An invalid name would never be guarded, so report the mistake instead of failing open.
@@ -49,6 +49,23 @@ pub(crate) async fn run(cli: &Cli, run: &Run, output: &Output) -> Result<Exit, C
             _ => Ok(guarded(cli, &client, run, permit, output).await),
         },
     }
+}
+
+async fn acquire<'c>(client: &'c Client, run: &Run, output: &Output) -> Result<Permit<'c>, Rejected> {
+    let mut acquiring = std::pin::pin!(client.acquire(&run.service));
+    let Some(wait) = run.wait else { return acquiring.await };
+    let answer = match timeout(SILENT_WAIT, &mut acquiring).await {
+        Ok(answer) => answer,
+        Err(_) => {
+            output.note(&format!("waiting up to {} for a permit", humantime::format_duration(wait)));
+            acquiring.await
+        }
+    };
+    if answer.is_err() {
+        // A lost report only leaves the rejection uncounted.
+        let _ = client.flush().await;
+    }
+    answer
 }
 
 async fn refused(client: &Client, run: &Run, rejected: &Rejected, output: &Output) -> Exit {
@@ -199,6 +216,9 @@ impl CommandResult {
         call.took(took)
     }
 }
+
+/// A longer wait for a permit is announced.
+const SILENT_WAIT: Duration = Duration::from_millis(1_500);
 
 #[cfg(test)]
 mod tests {

@@ -31,7 +31,7 @@ pub(crate) fn render(seen: &StatusView, peers: WithPeers, screen: Screen) -> Str
     if retired > 0 && peers == WithPeers::No {
         text.push_str(&screen.sentence(&format!("Not listed: {}.", plural(retired as u64, "retired endpoint"))));
     }
-    let busy = seen.status.workers.iter().filter(|pool| pool.held_percent() >= 50);
+    let busy = seen.status.workers.iter().filter(|pool| pool.held_percent() >= 50 || pool.waiting > 0);
     text.extend(busy.map(|pool| screen.sentence(&pool.to_string())));
     text.extend(seen.unseen().iter().map(|sentence| screen.inked(sentence, Ink::Warning)));
     for service in listed.iter().filter(|service| peers == WithPeers::Yes && !service.peers.is_empty()) {

@@ -13,6 +13,7 @@ use crate::client::Client;
 use crate::deadline;
 use crate::error::{AskError, Rejected};
 use crate::fast_path::entry::ServiceEntry;
+use crate::fast_path::wait_queue::{Refusal, RefusedBy};
 use crate::options::AcquireOptions;
 use crate::pool::Worker;
 use crate::wire::{Delayed, FailureCode, Hold, Pick, Purpose, Reason, Request, Response, Word, micros};
@@ -24,10 +25,46 @@ pub(super) async fn ask<'s>(
     pick: Pick,
     worker: Option<&Worker>,
 ) -> AcquireResult<'s> {
-    let tally = client.tally();
-    match exchange_until_free(client, entry, options, pick, worker).await {
+    let answer = exchange_until_free(client, entry, options, pick, worker).await;
+    if let Some(word) = unconfirmed(client, entry, &answer) {
+        return Err(entry.refuse_without_permit(word).unconfirmed());
+    }
+    conclude(client, entry, answer, worker).inspect_err(|_| client.tally().rejected.one())
+}
+
+/// Asks once for a call that can wait. A refusal is not counted.
+pub(super) async fn attempt<'s>(
+    client: &'s Client,
+    entry: &'s Arc<ServiceEntry>,
+    options: AcquireOptions,
+    worker: Option<&Worker>,
+) -> Result<Permit<'s>, Refusal> {
+    let answer = exchange(client, entry, options, Pick::Agent).await;
+    let by = if answer.is_ok() { RefusedBy::Agent } else { RefusedBy::Client };
+    if let Some(word) = unconfirmed(client, entry, &answer) {
+        return Err(Refusal { rejected: Rejected::by_page(word, 0).unconfirmed(), by });
+    }
+    conclude(client, entry, answer, worker).map_err(|rejected| Refusal { rejected, by })
+}
+
+/// Counts a late answer. Returns the page's decision if the agent is only slow, and the call needs its permit.
+fn unconfirmed(client: &Client, entry: &ServiceEntry, answer: &Result<AcquireResult<'_>, AskError>) -> Option<Word> {
+    let why = answer.as_ref().err()?;
+    if let AskError::Late(_) = why {
+        client.tally().late.one();
+    }
+    restriction(client, entry).filter(|_| is_delay(why))
+}
+
+fn conclude<'s>(
+    client: &'s Client,
+    entry: &'s Arc<ServiceEntry>,
+    answer: Result<AcquireResult<'s>, AskError>,
+    worker: Option<&Worker>,
+) -> AcquireResult<'s> {
+    match answer {
         Ok(Ok(permit)) => {
-            tally.granted.one();
+            client.tally().granted.one();
             entry.last_rejection().granted();
             if permit.may_retry() && *permit.standing() == Standing::Allowed {
                 client.observe_unrestricted(entry);
@@ -36,7 +73,6 @@ pub(super) async fn ask<'s>(
             Ok(permit)
         }
         Ok(Err(rejected)) => {
-            tally.rejected.one();
             entry.last_rejection().refused(Instant::now(), rejected.clone());
             Err(rejected)
         }
@@ -44,42 +80,27 @@ pub(super) async fn ask<'s>(
     }
 }
 
-/// Decides a call that the agent did not answer: by the page if the agent is only slow, or else by the agent-loss policy,
-/// the last `max_concurrent` and the local breaker.
+/// Decides a call that the agent did not answer: by the agent-loss policy, the last `max_concurrent` and the local breaker.
 fn without_answer<'s>(
     client: &'s Client,
     entry: &'s Arc<ServiceEntry>,
     why: AskError,
     worker: Option<&Worker>,
 ) -> AcquireResult<'s> {
-    let (tally, now) = (client.tally(), Instant::now());
-    if let AskError::Late(_) = why {
-        tally.late.one();
-    }
-    if let Some(word) = restriction(client, entry).filter(|_| is_delay(&why)) {
-        return Err(entry.refuse_without_permit(word).unconfirmed());
-    }
+    let now = Instant::now();
     if is_loss(&why) {
         client.alarm().ring(now, &why);
     }
-    let decision = match client.on_agent_loss().refuses(now, &why, entry.last_rejection()) {
+    let local = match client.on_agent_loss().refuses(now, &why, entry.last_rejection()) {
         Some(rejected) => Err(rejected),
         None if is_loss(&why) => match worker.map_or(Ok(()), Worker::claim_slot) {
             Ok(()) => client.acquire_locally(entry),
             Err(reason) => Err(client.reject_for_limit(entry, reason)),
         },
         None => Ok(None),
-    };
-    match decision {
-        Err(rejected) => {
-            tally.rejected.one();
-            Err(rejected)
-        }
-        Ok(local) => {
-            tally.unguarded.one();
-            Ok(Permit::unguarded(client, entry, why, local))
-        }
-    }
+    }?;
+    client.tally().unguarded.one();
+    Ok(Permit::unguarded(client, entry, why, local))
 }
 
 /// Returns the decision of a live agent, if it allows no call without a permit.
@@ -158,7 +179,9 @@ async fn exchange<'s>(
     entry.asking();
     let is_only_tracked = entry.purpose().is_some_and(|(_, purpose)| purpose == Purpose::Tracking);
     let answer = match options.deadline {
-        None if !is_only_tracked => client.exchange_patiently(entry, request).await?,
+        deadline if deadline.is_none() && !is_only_tracked || !client.wait().is_zero() => {
+            client.exchange_patiently(entry, request).await?
+        }
         deadline => client.exchange(request, None, deadline.unwrap_or(client.deadline())).await?,
     };
     if pick == Pick::Agent && !entry.has_slot() && entry.wants_slot(answer.connection.0) {

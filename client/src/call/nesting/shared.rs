@@ -131,6 +131,17 @@ impl SharedPermit {
         }
     }
 
+    /// Ends the sharing, because an inner call waits, perhaps for this very permit. A borrower reports when it ends.
+    pub(crate) fn give_up(&self) {
+        let mut sharing = self.sharing();
+        sharing.has_ended = true;
+        let (permit, pending) =
+            if sharing.is_lent { (None, None) } else { (sharing.permit.take(), sharing.pending.take()) };
+        drop(sharing);
+        settle(permit, pending);
+        self.outer.iter().for_each(|outer| outer.give_up());
+    }
+
     fn loan(self: &Arc<Self>, role: Role) -> Loan {
         Loan { shared: Arc::clone(self), role }
     }

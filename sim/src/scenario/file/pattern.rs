@@ -9,7 +9,7 @@ use breaker_agent::config::yaml::section::{Found, Section};
 use super::scalar::{count, duration, duration_of, required, share, switch, word};
 use crate::plan::pattern::{Impatience, Pattern};
 
-pub(super) const KEYS: [&str; 5] = ["fan_out", "cancel_siblings", "nested", "quiet_streams", "impatient"];
+pub(super) const KEYS: [&str; 6] = ["fan_out", "cancel_siblings", "nested", "quiet_streams", "impatient", "wait"];
 
 /// `timeout` is the caller's, or `None` if that is invalid.
 pub(super) fn read(section: &Section<'_>, timeout: Option<Duration>, findings: &mut Findings) -> Option<Pattern> {
@@ -19,12 +19,15 @@ pub(super) fn read(section: &Section<'_>, timeout: Option<Duration>, findings: &
     let quiet_streams = section.found("quiet_streams").map_or(Some(0.0), |found| share(&found, findings));
     let impatient =
         section.found("impatient").map_or(Some(None), |found| impatience(&found, timeout, findings).map(Some));
+    let wait = section.found("wait").map_or(Some(Duration::ZERO), |found| duration(&found, findings));
     Some(Pattern {
         fan_out: u32::try_from(fan_out?).ok()?,
         cancels_siblings: cancels?,
         nested: nested?,
         quiet_streams: quiet_streams?,
         impatient: impatient?,
+        wait: wait?,
+        workers: None,
     })
 }
 

@@ -6,6 +6,7 @@ use breaker_agent::config::yaml::tree::quoted;
 
 use super::hosts::{Endpoints, items};
 use super::scalar::{plain_duration, text, unknown, word};
+use crate::plan::pattern::Pattern;
 use crate::plan::routing::{Backoff, Routing};
 use crate::plan::{Callers, Scenario};
 
@@ -71,6 +72,7 @@ pub(super) fn balanced(
         Callers {
             service: instance.clone(),
             rate: call.rate / instances.len() as f64,
+            pattern: Pattern { workers: call.pattern.workers.map(|all| all.div_ceil(instances.len())), ..call.pattern },
             routing: Routing { other_instances, ..call.routing.clone() },
             ..call.clone()
         }

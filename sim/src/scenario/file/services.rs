@@ -225,14 +225,16 @@ pub(super) fn callers(found: &Found<'_>, places: &Endpoints, findings: &mut Find
 }
 
 fn callers_of(found: &Found<'_>, places: &Endpoints, findings: &mut Findings) -> Option<Vec<Callers>> {
-    let keys = ["service", "rate", "timeout", "declares_timeout", "retries", "hosts", "blocking"];
+    let keys = ["service", "rate", "timeout", "declares_timeout", "retries", "hosts", "blocking", "workers"];
     let section = found.section(&[&keys[..], &routing::KEYS, &pattern::KEYS].concat(), findings);
     let service = required(found, &section, "service", findings);
     let rate_found = required(found, &section, "rate", findings);
     let call = call(&section, places, findings);
     let hosts = section.found("hosts").map_or(Some(Vec::new()), |found| places.set_of_hosts(&found, findings));
     let services = written_services(&service?, places, findings);
-    let line = Callers { rate: rate(&rate_found?, findings)?, hosts: hosts?, ..call? };
+    let workers = section.found("workers").map_or(Some(None), |found| count(&found, findings, &WORKERS).map(Some));
+    let mut line = Callers { rate: rate(&rate_found?, findings)?, hosts: hosts?, ..call? };
+    line.pattern.workers = workers?;
     let balanced = |service: &String| routing::balanced(found, &line, service, places, findings);
     Some(services?.iter().map(balanced).collect::<Option<Vec<_>>>()?.concat())
 }

@@ -42,7 +42,8 @@ impl Applications {
         rng: &mut StdRng,
     ) -> Option<Pass<'_>> {
         let (Request { callers, wait, .. }, service) = (request, &to.service);
-        if let Some(call) = self.batches.as_ref().and_then(|batches| batches.allow(to.name)) {
+        let batches = self.batches.as_ref().filter(|_| callers.pattern.wait.is_zero());
+        if let Some(call) = batches.and_then(|batches| batches.allow(to.name)) {
             return Some(Pass::Batched(call));
         }
         if let Some(client) = &self.client {
@@ -51,7 +52,8 @@ impl Applications {
             let timeout =
                 (callers.declares_timeout && is_shortest && *wait != Wait::QuietStream).then_some(callers.timeout);
             let options = AcquireOptions { timeout, ..AcquireOptions::default() };
-            let acquired = client.acquire_with(to.name, options).await;
+            let client = client.clone().with_wait(callers.pattern.wait);
+            let acquired = client.acquire_with(to.name, options).await.map(Permit::into_owned);
             if let Some(rejection) = acquired.as_ref().err().and_then(Rejected::rejection)
                 && rejection.reason.code == "calls_overdue"
             {

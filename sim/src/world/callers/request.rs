@@ -10,6 +10,7 @@ use std::io;
 use std::time::Duration;
 
 use breaker_client::Permit;
+use breaker_client::wire::waiting::is_job;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use rand::rngs::StdRng;
@@ -161,7 +162,8 @@ impl Applications {
             self.world.refused(&asked);
             return Ok(None);
         };
-        let (may_retry, own_timeout) = (pass.may_retry(), request.callers.timeout);
+        let (may_retry, own_timeout) =
+            (pass.may_retry() || is_job(request.callers.pattern.wait), request.callers.timeout);
         let policy_timeout = self.world.policy_timeout(to.service).filter(|timeout| *timeout < own_timeout);
         let limit = policy_timeout.and(pass.permit().and_then(Permit::call_timeout)).unwrap_or(own_timeout);
         let (mut attempt, began) = (self.world.grant(&asked, pass.permit().map(Permit::standing)), Instant::now());

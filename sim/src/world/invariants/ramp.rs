@@ -1,6 +1,7 @@
 //! S5, S7 and L4 on the ramp: only the share is admitted, shares rise step by step, and every stage ends.
 //!
-//! The share of a ramp is known from its first change on.
+//! The share of a ramp is known from its first change on. A fan-out may borrow from later ones. Beside calls that
+//! wait, a ramp limits the rate instead.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use std::time::Duration;
 use breaker_agent::core::breaker::notice::Notice;
 use breaker_agent::core::breaker::state::StateKind;
 use breaker_agent::core::policy::Rate;
-use breaker_agent::core::recovery::ramp::{DWELL, STAY_MAX, STEP_MAX};
+use breaker_agent::core::recovery::ramp::{BURST_MAX, DWELL, STAY_MAX, STEP_MAX};
 
 use crate::world::HostChange;
 use crate::world::facts::{Facts, WorldEvent};
@@ -60,7 +61,9 @@ impl Invariant for WithinShare {
             WorldEvent::Notice { host, path, notice: Notice::Changed(_), .. } => {
                 self.0.remove(&(*host, *path));
             }
-            WorldEvent::Notice { host, path, notice: Notice::Share { share, .. }, .. } => {
+            WorldEvent::Notice { host, path, notice: Notice::Share { share, .. }, .. }
+                if facts.roster.lines_to(*host, *path).all(|line| line.pattern.wait.is_zero()) =>
+            {
                 let asks = asks(*host, *path);
                 let account = self.0.entry((*host, *path)).or_insert(ShareAccount { asks, left: 2 * CALL, share: 0 });
                 account.settle(asks);
@@ -72,7 +75,9 @@ impl Invariant for WithinShare {
                 account.left -= CALL;
                 let share = Rate::from_ppm(u32::try_from(account.share).unwrap_or(0)).unwrap_or_default();
                 let label = breaker_label(facts, *host, *path);
-                return (account.left < -CALL).then(|| format!("{label} allows more than its share of {share}"));
+                let burst = facts.roster.lines_to(*host, *path).map(|line| line.pattern.permits()).fold(1, u32::max);
+                return (account.left < -CALL * i64::from(burst.min(BURST_MAX)))
+                    .then(|| format!("{label} allows more than its share of {share}"));
             }
             WorldEvent::HostChange { host, lives: HostChange::Started } => self.0.retain(|(of, _), _| of != host),
             _ => {}

@@ -5,6 +5,8 @@
 //! | `call NAMES ACTION TIMES` | guards nested in the order of the comma-separated names; each wraps the error of the next | that of the last call: `ok`, `failed`, or `rejected RETRY_MS MESSAGE` |
 //! | `burst NAME CALLS` | starts concurrent calls, which stay in flight | how many were allowed |
 //! | `release` | lets them succeed | `ok` |
+//! | `queue NAME CALLS MILLISECONDS` | starts numbered calls with that `wait`, 20 ms apart | `ok` |
+//! | `queued` | reads their results so far, in order | the numbers of allowed calls and the codes of rejections, or `-` |
 //! | `get URL` | sends a request through the HTTP adapter, and reads the body unless the path is `/stream` | the status, or as for `call` |
 //! | `fan-out URL OUTER` | sends five requests at once, whose first error cancels the others; inside a guard of the host if `OUTER` is `guarded` | as for `get` |
 //! | `detached URL` | inside a guard of the host, sends a request without that guard's context | as for `get` |

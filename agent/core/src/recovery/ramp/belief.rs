@@ -77,7 +77,7 @@ impl Ramp {
         if !self.may_be_quota() && self.share() <= self.start.lightest() {
             result.failing = Some(recent.failure_rate());
         }
-        let times_out = self.belief.recent.has_only_timeouts() && self.allowed_share() <= self.start.lightest();
+        let times_out = self.belief.recent.has_only_timeouts() && self.load() <= self.start.lightest();
         result.delay = result.delay.or(times_out.then_some(LateCall::Timeout)).or_else(|| self.accepted_by(peers));
         self.unloaded.failing = result.failing.unwrap_or(self.unloaded.failing);
         self.is_failing = fails && result.failing.is_none();
@@ -135,7 +135,7 @@ impl Ramp {
     }
 
     fn run_scheduled_experiment(&mut self, now: MonoTime, began: MonoTime) -> Option<Unimproved> {
-        let share = self.allowed_share();
+        let share = self.load();
         // With one call in flight and a harmless rate, there is nothing left to cut.
         let is_minimal = share <= self.start.harmless && self.limit(self.demand) == Some(1);
         let is_moot = self.is_apart() || now.since(began) >= PERIOD_MAX;
@@ -158,7 +158,7 @@ impl Ramp {
         if std::mem::replace(&mut self.belief.period, period) >= period || self.is_interrupted() {
             return;
         }
-        let is_held = self.start.steps.is_none() && self.allowed_share() < Rate::ALL && self.level < Level::UNLIMITED;
+        let is_held = self.start.steps.is_none() && self.holds_back() && self.level < Level::UNLIMITED;
         let belief = &mut self.belief;
         // With a shorter delay, the level rises by itself.
         if is_held && belief.recent.pooled.mean_delay() >= DELAY_TARGET.into() && belief.recent.typical().is_some() {

@@ -24,6 +24,10 @@ impl Level {
         Rate::from_ppm(self.0).unwrap_or(Rate::ALL)
     }
 
+    pub(super) fn of_rate(self, rate: u32) -> u32 {
+        (u64::from(rate) * u64::from(self.0) / 1_000_000).try_into().unwrap_or(u32::MAX)
+    }
+
     pub(super) fn halved(self) -> Self {
         Self(self.0 / 2)
     }

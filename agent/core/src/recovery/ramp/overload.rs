@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use super::{CallEnd, Drain, OverloadEntry, QuotaTest, Ramp, RampStart};
-use crate::policy::Rate;
 use crate::reason::Overload;
 use crate::time::MonoTime;
 
@@ -24,7 +23,7 @@ impl Ramp {
 
     /// Whether it began without a trip, and still holds calls back.
     pub fn is_overloaded(&self) -> bool {
-        self.overload.is_some() && (self.drain.is_some() || self.allowed_share() < Rate::ALL)
+        self.overload.is_some() && (self.drain.is_some() || self.holds_back())
     }
 
     /// Whether the service answers excess calls by throttling them.

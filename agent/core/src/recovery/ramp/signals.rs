@@ -14,6 +14,8 @@ pub struct RampStart {
     pub share: Rate,
     /// Fixed shares to step through: up while calls are not delayed, down while they are. `None` for an adaptive ramp.
     pub steps: Option<Arc<[Rate]>>,
+    /// The most demand that counts, in calls per 1,000 s. `None` if the share must be exact.
+    pub reference: Option<u32>,
     /// The latency without load, estimated from the fastest successful probe.
     pub baseline: Duration,
     /// The service's baseline without its cache hits; zero if unknown.
@@ -50,7 +52,28 @@ pub struct OverloadEntry {
     pub throttled_for: Duration,
 }
 
+impl OverloadEntry {
+    /// The share of the demand that the service completes, if the rest queues.
+    pub fn share_of_completed(&self) -> Option<Rate> {
+        (!self.drain.is_zero()).then_some(self.share)
+    }
+
+    /// Whether the ramp would allow at least two calls in flight at this rate, in calls per 1,000 s.
+    pub fn has_parallel_calls(&self, rate: u32) -> bool {
+        u128::from(rate) * self.baseline.as_millis() >= 1_000_000
+    }
+}
+
 impl RampStart {
+    /// Limits the local `demand` that counts to a little more than the `completed` calls. Both are per 1,000 s.
+    #[must_use]
+    pub fn with_reference(self, completed: u32, demand: u32) -> Self {
+        let reference = completed.saturating_add(completed / 4).max(REFERENCE_MIN);
+        let counted = Rate::of(reference.into(), demand.into()).unwrap_or(Rate::ALL);
+        let harmless = Rate::of(self.harmless.ppm().into(), counted.ppm().into()).unwrap_or(Rate::ALL);
+        Self { reference: Some(reference), harmless, ..self }
+    }
+
     /// Returns the first share after an outage of length `away`, for a total `demand` in calls per 1,000 s. It is 100 %
     /// if that demand is harmless: a service that is called a few times a second needs no ramp.
     pub fn first_share(away: Duration, demand: u64, steps: Option<&[Rate]>) -> Rate {
@@ -167,3 +190,6 @@ const SHARE_LIGHT: Rate = Rate::percent(25);
 
 /// Calls per 1,000 s that are safe for a service that has just answered probes at a higher rate.
 const HARMLESS: u64 = 5_000;
+
+/// The reference of a host that has completed few calls or none.
+const REFERENCE_MIN: u32 = 10_000;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::*;
 use crate::baseline::Hits;
 use crate::guards::Guards;
+use crate::reason::Reason;
 
 mod callers;
 
@@ -27,6 +28,7 @@ fn start(share: Rate) -> RampStart {
         is_shared: false,
         share,
         steps: None,
+        reference: None,
         baseline: Duration::from_millis(20),
         usual: UsualLatency::default(),
         hits: Hits::default(),
@@ -92,7 +94,7 @@ proptest! {
         for step in steps {
             match step {
                 Step::Ask => {
-                    ramp.asked(at(0), false, 100_000);
+                    ramp.asked(at(0), false, 100_000, None);
                     owed += u64::from(ramp.share().ppm());
                     if ramp.admits(1_000).is_ok() {
                         number += 1;
@@ -235,7 +237,7 @@ fn a_service_that_took_as_long_before_the_trouble_is_not_held_back() {
         );
         let mut moves = Vec::new();
         for ms in 0..20_000 {
-            ramp.asked(at(0), false, 100_000);
+            ramp.asked(at(0), false, 100_000, None);
             if ms % 10 == 0 && ramp.admits(100_000).is_ok() {
                 ramp.granted(at(ms), ms, LIMITS);
             }
@@ -398,7 +400,7 @@ fn as_many_calls_are_under_way_as_the_share_keeps_busy_and_two() {
     let mut ramp = ramp(50);
     let mut granted = 0;
     for _ in 0..100 {
-        ramp.asked(at(0), false, 100_000);
+        ramp.asked(at(0), false, 100_000, None);
         if ramp.admits(100_000).is_ok() {
             granted += 1;
             ramp.granted(at(0), granted, LIMITS);
@@ -407,7 +409,7 @@ fn as_many_calls_are_under_way_as_the_share_keeps_busy_and_two() {
     assert_eq!(granted, 4, "half of 100 a second for half the target of 83 ms, and two");
     assert_eq!(ramp.admits(100_000), Err(Reason::RampBusy { in_flight: 4 }));
     assert!(ramp.ended(at(10), 1, CallEnd::Nothing));
-    ramp.asked(at(0), false, 100_000);
+    ramp.asked(at(0), false, 100_000, None);
     assert_eq!(ramp.admits(100_000), Ok(()));
 }
 

@@ -78,6 +78,11 @@ impl Unloaded {
         }
     }
 
+    /// Whether such calls would exceed the target delay at any timeout.
+    pub(super) fn is_far_below(self, usual: UsualLatency) -> bool {
+        typical(usual) > self.time() * 4
+    }
+
     /// Raises the estimate to that of these calls, for good.
     pub(super) fn raise_to(&mut self, usual: UsualLatency) {
         (self.time, self.least) = (self.time.max(typical(usual)), self.least.max(typical(usual)));

@@ -51,6 +51,7 @@ fn permit(holder: Holder, until: MonoTime, is_probe: bool) -> Permit {
         is_probe,
         is_unenforced: false,
         is_in_flight: true,
+        class: WaitClass::Immediate,
     }
 }
 

@@ -208,7 +208,7 @@ impl Pools {
             holder: CLIENT,
             timeout: None,
             is_picked: false,
-            source: CallSource { knows_pool: load.knows_pool, can_wait: load.can_wait },
+            source: CallSource { knows_pool: load.knows_pool, can_wait: load.can_wait, ..CallSource::default() },
         };
         self.world.hosts[host].context(|registry, context| registry.acquire(context, ask)).expect("the name is valid")
     }
@@ -288,7 +288,7 @@ impl Pools {
         let change = InFlightChange {
             began: std::mem::take(&mut self.clients[host].began),
             ended: ended.len() as u32,
-            source: CallSource { knows_pool: load.knows_pool, can_wait: load.can_wait },
+            source: CallSource { knows_pool: load.knows_pool, can_wait: load.can_wait, ..CallSource::default() },
         };
         if (change.began, change.ended) == (0, 0) {
             return;

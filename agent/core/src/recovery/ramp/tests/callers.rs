@@ -15,7 +15,7 @@ fn call(
     for ms in (0..seconds * 1_000).step_by(10) {
         out.retain(|(number, ends)| *ends > ms || !ramp.ended(at(ms), *number, CallEnd::Success));
         if ms % 100 == 0 {
-            ramp.asked(at(0), false, 100_000);
+            ramp.asked(at(0), false, 100_000, None);
             if ramp.admits(10_000).is_ok() {
                 ramp.granted(at(ms), ms, limits);
                 out.push((ms, ms + took(ms)));
@@ -101,7 +101,7 @@ fn who_waits_for_little_does_not_hold_up_those_who_wait_for_more() {
     let mut ramp = ramp(50);
     (1..=2).for_each(|number| ramp.granted(at(0), number, patient_for(5_000)));
     ramp.granted(at(0), 10, patient_for(50));
-    ramp.asked(at(0), true, 100_000);
+    ramp.asked(at(0), true, 100_000, None);
     assert_eq!(ramp.admits(100_000), Ok(()), "half of 100 a second for 41 ms, and two");
 }
 

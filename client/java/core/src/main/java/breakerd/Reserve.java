@@ -111,7 +111,9 @@ final class Reserve {
   }
 
   Admission admit(Endpoint endpoint, long now, Usage counted) {
-    isFanOut = counted.own + counted.ownWaiting >= counted.workers || isFanOut && !counted.alone().hasRoom();
+    boolean isOverdue = shortage != null && now >= shortage.since + patience();
+    boolean isWide = counted.own + counted.ownWaiting >= counted.workers;
+    isFanOut = isWide && !isOverdue || isFanOut && !counted.alone().hasRoom();
     Usage usage = counted.total + counted.waiting >= counted.workers ? counted.alone() : counted;
     boolean isSuspect = now < endpoint.suspectUntil;
     boolean isBusy = usage.endpoint > 0 || usage.own > 0 && isSuspect;

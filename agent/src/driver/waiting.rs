@@ -1,0 +1,83 @@
+//! Serves the calls that can wait for their permit. They count as rejected only once their clients say so.
+
+use std::time::Duration;
+
+use breaker_client::wire::waiting::{WAITING_MAX, WaitMessage, WaitReport, is_job};
+
+use super::rejections::RejectedBy;
+use super::{Asker, Driver};
+use crate::core::backlog::CallSource;
+use crate::core::calls::wait::WaitClass;
+use crate::core::time::MonoTime;
+use crate::mail::ConnectionId;
+use crate::workers::RefusedBy;
+
+impl Driver {
+    pub(super) fn serve_waiting(&mut self, now: MonoTime, connection: ConnectionId, message: WaitMessage) {
+        match message {
+            WaitMessage::Attempt { wait_us, frame } => {
+                self.engine.counters.requests.one();
+                let answer = self.answer(now, self.asker(connection).waiting(wait_us), frame);
+                self.send(connection, answer.into_iter().collect());
+            }
+            WaitMessage::Report(report) => self.take_queue(now, connection, &report),
+        }
+    }
+
+    pub(super) fn take_queue(&mut self, now: MonoTime, connection: ConnectionId, report: &WaitReport) {
+        let (asker, service) = (self.asker(connection).waiting(report.wait_us), report.service.as_str());
+        let (registry, mut context) = self.engine.context_for(now, asker.caller());
+        let Ok(Some(slot)) = registry.resolve(&mut context, service) else { return };
+        registry.record_waiting(&mut context, slot, asker.class, report.rejected);
+        let (pool, calls) = (self.workers.get(connection, service), report.calls.min(WAITING_MAX));
+        let member = pool.and_then(|pool| pool.member);
+        let refused_by = self.workers.queues.report(now, service, (connection, asker.class), calls, member);
+        let by = refused_by.as_ref().map_or(RejectedBy::Client, rejected_by);
+        self.record_rejections(now, asker, service, report.rejected, by);
+        if let Some(member) = member.filter(|_| pool.is_some_and(|pool| !pool.is_for_tasks)) {
+            let usage = self.workers.usage(member, service);
+            if self.workers.queues.have_taken_reserve(member, usage.held) {
+                let text = "waiting calls hold the reserved workers of a pool; if it serves requests, shorten `wait`";
+                tracing::warn!(service, workers = usage.workers, "{text}");
+            }
+        }
+    }
+
+    /// Describes the call for which a connection asks.
+    pub(super) fn call_source(&self, now: MonoTime, asker: Asker<'_>, service: &str) -> CallSource {
+        let Some(connection) = asker.connection else { return CallSource::default() };
+        let wait = self.workers.queues.wait(now, service, (connection, asker.class));
+        CallSource { wait, ..self.workers.source(connection, service) }
+    }
+
+    /// Records a refused acquire: as a rejection, unless the call waits.
+    pub(super) fn record_refusal(&mut self, now: MonoTime, asker: Asker<'_>, service: &str, by: RefusedBy) {
+        match asker.queue() {
+            Some(queue) => self.workers.queues.refused(now, service, queue, by),
+            None => self.record_rejections(now, asker, service, 1, rejected_by(&by)),
+        }
+    }
+}
+
+impl Asker<'_> {
+    pub(super) fn waiting(self, wait_us: u64) -> Self {
+        let class = match wait_us {
+            0 => WaitClass::Immediate,
+            _ if is_job(Duration::from_micros(wait_us)) => WaitClass::Job,
+            _ => WaitClass::Brief,
+        };
+        Self { class, ..self }
+    }
+
+    /// The queue in which its call waits after a refusal.
+    pub(super) fn queue(self) -> Option<(ConnectionId, WaitClass)> {
+        Some((self.connection?, self.class)).filter(|_| self.class != WaitClass::Immediate)
+    }
+}
+
+fn rejected_by(by: &RefusedBy) -> RejectedBy<'_> {
+    match by {
+        RefusedBy::Rule(service, reason) => RejectedBy::Rule(service, reason),
+        RefusedBy::Drill => RejectedBy::Drill,
+    }
+}

@@ -1,0 +1,134 @@
+//! Acquires the permit of a call that can wait for it.
+
+use std::sync::Arc;
+
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use super::{AcquireResult, agent};
+use crate::call::nesting;
+use crate::call::permit::Permit;
+use crate::client::{Client, WAIT_MAX};
+use crate::connection::queue::{Priority, QueuedRequest, WaitNote};
+use crate::deadline;
+use crate::error::Rejected;
+use crate::fast_path::entry::ServiceEntry;
+use crate::fast_path::wait_queue::{Refusal, RefusedBy, WaitQueue};
+use crate::options::AcquireOptions;
+use crate::wire::micros;
+use crate::wire::waiting::WaitReport;
+
+struct Waiter<'s> {
+    client: &'s Client,
+    entry: &'s Arc<ServiceEntry>,
+    queue: &'s WaitQueue,
+    options: AcquireOptions,
+    is_queued: bool,
+}
+
+pub(super) async fn ask<'s>(
+    client: &'s Client,
+    entry: &'s Arc<ServiceEntry>,
+    options: AcquireOptions,
+) -> AcquireResult<'s> {
+    let (began, queue) = (Instant::now(), entry.wait_queue(client.wait()));
+    let mut waiter = Waiter { client, entry, queue, options, is_queued: false };
+    let is_first = queue.state().calls == 0;
+    if is_first && let Some(permit) = waiter.attempt().await {
+        return Ok(permit);
+    }
+    if waiter.join()
+        && let Some(permit) = waiter.wait_until(waiter.deadline(began)).await
+    {
+        return Ok(permit);
+    }
+    Err(waiter.reject())
+}
+
+impl<'s> Waiter<'s> {
+    /// Returns whether the call waits. A test double's rejection is final.
+    fn join(&mut self) -> bool {
+        let is_test = self.queue.state().latest_refusal(Instant::now()).rejected.code() == "test";
+        self.is_queued = !is_test && self.client.pool().ledger().add_queued(self.entry);
+        self.queue.state().calls += u32::from(self.is_queued);
+        if self.is_queued && nesting::is_inside() {
+            nesting::enclosing(self.client, self.entry.path()).inspect(|outer| outer.give_up());
+        }
+        self.is_queued
+    }
+
+    /// The task's deadline must leave time for the call, or a long queue would send only calls that time out.
+    fn deadline(&self, began: Instant) -> Instant {
+        let (until, needed) = (
+            began + self.client.wait().max(self.options.wait.min(WAIT_MAX)),
+            self.client.pool().ledger().slow(self.entry),
+        );
+        deadline::limit(None).map_or(until, |left| until.min(Instant::now() + (left - needed.min(left / 2))))
+    }
+
+    async fn wait_until(&self, until: Instant) -> Option<Permit<'s>> {
+        let _turn = timeout_at(until, self.queue.turn.lock()).await.ok()?;
+        loop {
+            self.report();
+            let next = self.queue.state().next_attempt.filter(|next| *next > Instant::now());
+            if let Some(next) = next {
+                sleep_until(next.min(until)).await;
+            }
+            if Instant::now() >= until {
+                return None;
+            }
+            if let Some(permit) = self.attempt().await {
+                self.queue.state().record_release(Instant::now(), permit.is_unguarded());
+                return Some(permit);
+            }
+        }
+    }
+
+    async fn attempt(&self) -> Option<Permit<'s>> {
+        let record = |refusal| self.queue.state().record_refusal(Instant::now(), refusal, self.client.random());
+        self.decide().await.map_err(record).ok()
+    }
+
+    async fn decide(&self) -> Result<Permit<'s>, Refusal> {
+        let Self { client, entry, options, is_queued, .. } = *self;
+        let worker = client
+            .try_take_worker(entry, is_queued)
+            .map_err(|rejected| Refusal { rejected, by: RefusedBy::Reserve })?;
+        let permit = match entry.pass_if_unrestricted(options.measured_by) {
+            Some(pass) => Permit::passed(entry, pass),
+            None => Box::pin(agent::attempt(client, entry, options, worker.as_ref())).await?,
+        };
+        Ok(permit.holding(worker))
+    }
+
+    fn reject(&self) -> Rejected {
+        let Refusal { rejected, by } = self.queue.state().latest_refusal(Instant::now());
+        self.client.tally().rejected.one();
+        match by {
+            RefusedBy::Agent => self.queue.state().rejected += 1,
+            RefusedBy::Reserve => self.client.pool().ledger().count_rejection(self.entry),
+            RefusedBy::Client => {}
+        }
+        rejected
+    }
+
+    fn report(&self) {
+        let mut state = self.queue.state();
+        let Some((calls, rejected)) = state.take_report(Instant::now()) else { return };
+        let (service, wait_us) = (self.entry.path().to_owned(), micros(self.client.wait()));
+        let wait = Some(WaitNote::Report(Box::new(WaitReport { service, wait_us, calls, rejected })));
+        self.client.enqueue(
+            QueuedRequest { wait, ..QueuedRequest::one_way(QueuedRequest::flushing(), None, 0) },
+            Priority::Reserved,
+        );
+    }
+}
+
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        if self.is_queued {
+            self.queue.state().calls -= 1;
+            self.client.pool().ledger().remove_queued(self.entry);
+        }
+        self.report();
+    }
+}

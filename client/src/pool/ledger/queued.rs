@@ -1,0 +1,84 @@
+//! Counts the calls that wait for a permit. They hold workers, but must not keep each other from getting one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{Ledger, Root, Stage, WorkerId};
+use crate::fast_path::entry::ServiceEntry;
+use crate::reserve::{Admission, Usage};
+use crate::wire::Reason;
+use crate::wire::waiting::WAITING_MAX;
+use crate::wire::workers::SizeSource;
+
+impl Ledger {
+    /// Adds a call if there is room now. Returns `None` if the pool does not track the service.
+    pub(in crate::pool) fn try_enter(
+        &mut self,
+        now: Instant,
+        entry: &Arc<ServiceEntry>,
+        outer: Option<WorkerId>,
+        is_queued: bool,
+    ) -> Result<Option<WorkerId>, Reason> {
+        let Some((id, service)) = self.add_call(now, entry, outer) else { return Ok(None) };
+        let mut usage = self.usage(service, false);
+        usage.waiting += self.queued_calls - u32::from(is_queued);
+        usage.own_waiting += self.roots[self.shares[service].root].queued_calls - u32::from(is_queued);
+        if self.admit(now, service, usage) != Admission::Allow {
+            self.leave(now, id, None);
+            return Err(self.full_reason());
+        }
+        self.update(id, |call| call.stage = Stage::Admitted);
+        Ok(Some(id))
+    }
+
+    /// Returns whether another call may wait.
+    pub(crate) fn add_queued(&mut self, entry: &ServiceEntry) -> bool {
+        if self.queued_calls >= WAITING_MAX {
+            return false;
+        }
+        self.queued_calls += 1;
+        if let Some(root) = self.root_of(entry) {
+            root.queued_calls += 1;
+        }
+        let (workers, is_stated) = (self.size.workers, self.size.source == SizeSource::Option);
+        if is_stated
+            && self.total + self.queued_calls > workers * 3 / 4
+            && !std::mem::replace(&mut self.has_warned, true)
+        {
+            tracing::warn!(
+                workers,
+                "waiting calls hold reserved workers; if this process serves requests, shorten `wait`"
+            );
+        }
+        true
+    }
+
+    pub(crate) fn remove_queued(&mut self, entry: &ServiceEntry) {
+        self.queued_calls -= 1;
+        if let Some(root) = self.root_of(entry) {
+            root.queued_calls -= 1;
+        }
+    }
+
+    /// Counts a call whose wait has ended without a worker.
+    pub(crate) fn count_rejection(&mut self, entry: &ServiceEntry) {
+        if let Some(&service) = self.by_name.get(entry.path()) {
+            self.reports.record_rejection(service, |of| &mut of.rejected);
+        }
+    }
+
+    /// The time within which the service usually answers.
+    pub(crate) fn slow(&mut self, entry: &ServiceEntry) -> Duration {
+        self.root_of(entry).map_or(Duration::ZERO, |root| root.reserve.slow())
+    }
+
+    pub(super) fn usage_beside_queued(&self, service: usize, is_waiting: bool) -> Usage {
+        Usage { total: self.total + self.queued_calls, ..self.usage(service, is_waiting) }
+    }
+
+    fn root_of(&mut self, entry: &ServiceEntry) -> Option<&mut Root> {
+        self.by_name.get(entry.path()).map(|service| &mut self.roots[self.shares[*service].root])
+    }
+}

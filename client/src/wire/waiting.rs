@@ -1,0 +1,57 @@
+//! The frames for calls that can wait for their permit. Since version 19 of the protocol.
+
+use std::time::Duration;
+
+use bytes::BytesMut;
+use serde::{Deserialize, Serialize};
+use tokio_util::codec::Encoder;
+
+use super::{Codec, LENGTH_LEN, RequestFrame, WireError};
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum WaitMessage {
+    /// An `Acquire` of a call with this wait. It is answered as usual, but a refusal does not count as a rejection.
+    Attempt { wait_us: u64, frame: RequestFrame },
+    /// It gets no reply.
+    Report(WaitReport),
+}
+
+/// One queue of a client.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WaitReport {
+    pub service: String,
+    /// The wait of any of its calls.
+    pub wait_us: u64,
+    pub calls: u32,
+    /// The calls since the last report whose wait has ended with the agent's refusal.
+    pub rejected: u32,
+}
+
+/// Whether a call with this wait belongs to a job, and not to a request that waits through a pause.
+#[must_use]
+pub fn is_job(wait: Duration) -> bool {
+    wait > Duration::from_secs(3)
+}
+
+/// Whether the buffer begins with such a frame. [`super::workers::decode`] reads it.
+#[must_use]
+pub fn is_next(buffer: &[u8]) -> bool {
+    buffer.get(LENGTH_LEN) == Some(&MARKER)
+}
+
+/// Appends such a frame.
+///
+/// # Errors
+/// If it is too large.
+pub fn encode(message: &WaitMessage, buffer: &mut BytesMut) -> Result<(), WireError> {
+    Codec::<(), (u8, &WaitMessage)>::default().encode(&(MARKER, message), buffer)
+}
+
+/// The protocol version that added these frames.
+pub const SINCE: u16 = 19;
+
+/// The most waiting calls of one client.
+pub const WAITING_MAX: u32 = 100_000;
+
+/// No request's id begins with this byte.
+const MARKER: u8 = 0xFD;

@@ -1,0 +1,117 @@
+//! The option `wait`.
+
+use std::time::{Duration, Instant};
+
+use breaker_tests::harness::{Agent, member, policy, wait_for};
+use rustix::process::Signal;
+
+use super::application::{Application, Language, start};
+use crate::upgrade::released;
+
+fn results(application: &mut Application, calls: usize) -> String {
+    let is_complete = |results: &String| results != "-" && results.split(' ').count() == calls;
+    wait_for("the calls to be decided", || Some(application.ask("queued")).filter(is_complete))
+}
+
+fn assert_all_allowed(application: &mut Application, calls: usize) {
+    let results = results(application, calls);
+    assert!(results.split(' ').all(|result| result.parse::<usize>().is_ok()), "{results}");
+}
+
+fn until_waiting(agent: &Agent, calls: u32) {
+    let text = format!("and {calls} more calls are waiting for a permit");
+    let status = || agent.ctl(&["status"]).well().out.split_whitespace().collect::<Vec<_>>().join(" ");
+    wait_for(&text, || status().contains(&text).then_some(()));
+}
+
+fn forced_open(language: Language, agent: Agent) -> (Agent, Application) {
+    agent.ctl(&["force-open", "pay"]).well();
+    let mut application = Application::connected(language, &agent);
+    application.until_state("pay", "forced_open");
+    (agent, application)
+}
+
+pub(crate) fn waiting_calls_are_shown_and_released_in_order(language: Language) {
+    let (agent, mut application) = forced_open(language, Agent::alone(&policy("max_concurrent: 1")));
+    // A program's first calls may start in any order.
+    application.ask("queue stock 3 60000");
+    assert_all_allowed(&mut application, 3);
+    application.ask("queue pay 4 60000");
+    until_waiting(&agent, 4);
+    assert_eq!(application.ask("queued"), "-");
+    assert_eq!(application.call("stock", "ok"), "ok");
+    agent.ctl(&["force-close", "pay"]).well();
+    assert_eq!(results(&mut application, 4), "0 1 2 3");
+    let status = application.status(&agent, "pay");
+    assert_eq!((status.granted, status.rejected), (4, 0));
+}
+
+pub(crate) fn a_wait_that_runs_out_counts_as_one_rejection(language: Language) {
+    let (agent, mut application) = forced_open(language, Agent::alone(&policy("")));
+    let began = Instant::now();
+    application.ask("queue pay 3 1000");
+    assert_eq!(results(&mut application, 3), "operator operator operator");
+    assert!(began.elapsed() >= Duration::from_secs(1));
+    assert_eq!(application.status(&agent, "pay").rejected, 3);
+}
+
+pub(crate) fn waiting_calls_supply_the_probes(language: Language) {
+    let (agent, mut application) = start(language, "");
+    application.flush();
+    application.ask("call pay fail 10");
+    application.until_state("pay", "open");
+    application.ask("queue pay 12 60000");
+    assert_all_allowed(&mut application, 12);
+    assert_eq!(application.status(&agent, "pay").rejected, 0);
+}
+
+pub(crate) fn calls_wait_for_a_worker_and_for_a_slot(language: Language) {
+    let agent = Agent::alone("services: {limited: {circuit_breaker: {max_concurrent: 2}}}");
+    let mut application = Application::with_workers(language, &agent.socket(), "8");
+    for (service, room) in [("pay", "6"), ("limited", "2")] {
+        application.ask(&format!("call {service} ok 30"));
+        application.flush();
+        assert_eq!(application.ask(&format!("burst {service} {room}")), room);
+        application.ask(&format!("queue {service} 2 60000"));
+        until_waiting(&agent, 2);
+        assert_eq!(application.ask("queued"), "-");
+        application.ask("release");
+        assert_all_allowed(&mut application, 2);
+        assert_eq!(application.status(&agent, service).rejected, 0);
+    }
+    assert_eq!(application.log().matches("waiting calls hold").count(), 1, "{}", application.log());
+}
+
+pub(crate) fn a_job_leaves_the_last_slot_to_another_process(language: Language) {
+    let (agent, mut job) = start(language, "max_concurrent: 1");
+    let mut web = Application::connected(language, &agent);
+    job.flush();
+    job.ask("queue pay 1 60000");
+    assert_all_allowed(&mut job, 1);
+    wait_for("the slot", || (web.call("pay", "ok") == "ok").then_some(()));
+    web.flush();
+    job.ask("queue pay 1 500");
+    assert_eq!(results(&mut job, 1), "waiting_turn");
+    job.ask("queue pay 1 60000");
+    assert_all_allowed(&mut job, 1);
+}
+
+pub(crate) fn waiting_calls_leave_gradually_without_an_agent(language: Language) {
+    let (agent, mut application) = forced_open(language, Agent::alone(&policy("")));
+    application.ask("queue pay 30 60000");
+    until_waiting(&agent, 30);
+    let began = Instant::now();
+    agent.signal(Signal::KILL);
+    assert_all_allowed(&mut application, 30);
+    assert!(began.elapsed() >= Duration::from_millis(650), "{:?}", began.elapsed());
+}
+
+pub(crate) fn an_older_release_of_the_agent_lets_calls_wait(language: Language) {
+    let (agent, mut application) =
+        forced_open(language, member("old", None, &[], "").run_by(&released("0ac7a7f3")).start());
+    application.ask("queue pay 4 60000");
+    wait_for("repeated attempts", || (agent.service("pay").rejected > 8).then_some(()));
+    assert_eq!(application.ask("queued"), "-");
+    agent.ctl(&["force-close", "pay"]).well();
+    assert_all_allowed(&mut application, 4);
+}
