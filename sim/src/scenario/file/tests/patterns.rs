@@ -17,6 +17,8 @@ fn a_pattern_is_read_up_to_its_limits_and_counts_in_the_demand() {
     let keys = "fan_out: 100, cancel_siblings: on, nested: 1s, quiet_streams: 25%, impatient: {after: 499ms}";
     let scenario = good(&calling(keys));
     let expected = Pattern {
+        wait: Duration::ZERO,
+        workers: None,
         fan_out: 100,
         cancels_siblings: true,
         nested: Some(Duration::from_secs(1)),
