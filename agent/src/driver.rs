@@ -16,6 +16,7 @@ mod claims;
 mod cluster;
 pub mod convert;
 mod decisions;
+mod disconnect;
 mod drills;
 mod effects;
 mod engine;
@@ -60,7 +61,6 @@ use crate::core::drill::{Drill, Drills, WeeklySchedule};
 use crate::core::guards::Guards;
 use crate::core::name::{HostId, ServiceName};
 use crate::core::outage::{Failures, Ledger, Symptoms};
-use crate::core::outcome::Outcome;
 use crate::core::proxy::Proxies;
 use crate::core::registry::{PERMITS_MAX, Registry, Settings};
 use crate::core::services::{OpenEnds, SERVICES_MAX};
@@ -214,6 +214,8 @@ struct Asker<'a> {
     service: Option<&'a str>,
     /// How long the call of this request can wait for its permit.
     class: WaitClass,
+    /// Whether its application has lifted the trips for this call.
+    is_lifted: bool,
 }
 
 struct Connection {
@@ -224,6 +226,8 @@ struct Connection {
     service: Option<Box<str>>,
     /// Whether the client decides calls by the page, or by its copy of the decisions.
     reads_page: bool,
+    /// When it last reported a success.
+    succeeded_at: Option<MonoTime>,
     /// `None` once an answer was lost. The rest stays until the session ends, so that its calls still have a user.
     outbox: Option<mpsc::Sender<Vec<ResponseFrame>>>,
     /// Set while the client watches events: the id of its request, and how many events it has missed.
@@ -362,7 +366,15 @@ impl Driver {
                 let outbox = Some(outbox);
                 self.connections.insert(
                     connection,
-                    Connection { uid, version, service: None, reads_page: false, outbox, watch: None },
+                    Connection {
+                        uid,
+                        version,
+                        service: None,
+                        reads_page: false,
+                        succeeded_at: None,
+                        outbox,
+                        watch: None,
+                    },
                 );
             }
             Mail::Asked { connection, frames } => {
@@ -411,28 +423,7 @@ impl Driver {
             Mail::Reading => self.reload_in_progress.append(&mut self.reload_requested),
             Mail::Configure(read) => self.configure(now, read),
             Mail::Tune { service, policy } => self.tune(now, service, policy),
-            Mail::Gone { connection, by_shutdown } => {
-                let asker = self.asker(connection);
-                self.subscriptions.disconnect(connection);
-                self.claims.disconnect(connection);
-                self.workers.disconnect(now, connection);
-                let (registry, mut context) = self.engine.context_for(now, asker.caller());
-                for (service, calls) in self.in_flight.end(connection) {
-                    registry.drop_in_flight(&mut context, service.as_str(), calls);
-                }
-                if let Some(gone) = self.connections.get_mut(&connection) {
-                    gone.watch = None;
-                }
-                // Libraries leave an agent that has stalled, while their calls continue.
-                if by_shutdown || now < self.stalled_until {
-                    self.waiting.forget(connection);
-                    self.end_permitted(now, connection, asker, Outcome::Cancelled);
-                } else {
-                    self.abandon_waiting(now, connection, asker);
-                    self.end_permitted(now, connection, asker, Outcome::Abandoned);
-                }
-                self.connections.remove(&connection);
-            }
+            Mail::Gone { connection, by_shutdown } => self.disconnect(now, connection, by_shutdown),
             Mail::Measure { after, answer } => drop(answer.send(self.queries().measures(now, after.as_ref()))),
             Mail::Save { part, answer } => drop(answer.send(self.saved(now, &part))),
             Mail::Saved { revision, result } => self.finish_save(now, revision, result),

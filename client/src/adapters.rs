@@ -12,6 +12,8 @@ pub mod layer;
 #[cfg(feature = "reqwest")]
 pub mod middleware;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
+mod open_stream;
+#[cfg(any(feature = "reqwest", feature = "tower"))]
 mod upload;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 mod watch;

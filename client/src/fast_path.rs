@@ -2,6 +2,7 @@
 
 pub(crate) mod budget;
 pub(crate) mod entry;
+mod failure_run;
 pub(crate) mod frame_split;
 pub(crate) mod hedging;
 pub(crate) mod interleave;
@@ -16,6 +17,8 @@ pub(crate) mod report_batcher;
 pub(crate) mod samples;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 pub(crate) mod streams;
+#[cfg(any(feature = "reqwest", feature = "tower"))]
+pub(crate) mod strikes;
 pub(crate) mod stripes;
 pub(crate) mod table;
 pub(crate) mod ticks;

@@ -348,6 +348,16 @@ impl Policy {
             Some(_) | None => call.outcome,
         }
     }
+
+    /// Like [`Self::classify`], for totals and incidents. A refused write is a failure there, but it trips nothing,
+    /// because reads still work.
+    #[inline]
+    pub fn classify_for_views(&self, call: &Call) -> Outcome {
+        let is_refused_write = call.outcome == Outcome::Ignored
+            && call.kind.as_ref().is_some_and(Kind::is_read_only)
+            && !self.ignore.iter().any(|kind| call.is_of(kind));
+        if is_refused_write { Outcome::Failure } else { self.classify(call) }
+    }
 }
 
 impl Default for Policy {

@@ -55,6 +55,8 @@ pub enum Reason {
     PoolWait,
     #[error("calls that can wait are paced, and it is another call's turn")]
     WaitingTurn,
+    #[error("an application's own breaker, such as resilience4j's, rejects that application's calls")]
+    ApplicationBreaker,
     #[error("{0}")]
     Overloaded(Overload),
     #[error("a probe's outcome was not reported before its lease expired")]
@@ -160,6 +162,7 @@ impl Reason {
             Self::PoolFull { .. } => "pool_full",
             Self::PoolWait => "pool_wait",
             Self::WaitingTurn => "waiting_turn",
+            Self::ApplicationBreaker => "application_breaker",
             Self::Overloaded(_) => "overloaded",
             Self::ProbeLeaseOver => "probe_lease_over",
             Self::MaxWaitOver => "max_wait_over",
@@ -192,6 +195,7 @@ impl Reason {
                 | Self::PoolFull { .. }
                 | Self::PoolWait
                 | Self::WaitingTurn
+                | Self::ApplicationBreaker
                 | Self::PermitsOut
         )
     }

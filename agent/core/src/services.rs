@@ -7,6 +7,7 @@
 
 mod backlogs;
 mod blame;
+mod caller_events;
 mod disuse;
 pub mod index;
 mod job_pace;

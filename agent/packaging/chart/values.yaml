@@ -23,6 +23,8 @@ config:
 # It runs before the release's other objects exist, so disable it if it needs a pull secret or an account among them.
 configCheck:
   enabled: true
+  # The check fails after this time, as when its image cannot be pulled.
+  deadlineSeconds: 240
 
 # A Secret with the entry `keyring`, from `breakerd keygen`. By default a hook generates one, once.
 # Set it if you render the chart without a cluster, as `helm template` and Argo CD do: each run would make a new key.

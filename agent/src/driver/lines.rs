@@ -12,6 +12,7 @@ use breaker_client::wire::{
 
 use super::convert::{answers, encoding};
 use super::decisions::purpose;
+use super::rejections::RejectedBy;
 use super::subscriptions::Subscription;
 use super::{Asker, Driver};
 use crate::config::{Config, Fallback};
@@ -85,12 +86,12 @@ impl Driver {
         }
         match request {
             LineRequest::Watch { .. } => {}
-            LineRequest::Acquire { service, sampled_ppm, wait_us } => {
-                return Some(self.acquire_line(
-                    Turn { asker: turn.asker.waiting(wait_us), ..turn },
-                    service,
-                    sampled_ppm,
-                ));
+            LineRequest::Acquire { service, sampled_ppm, wait_us, is_lifted } => {
+                let asker = Asker { is_lifted, ..turn.asker.waiting(wait_us) };
+                return Some(self.acquire_line(Turn { asker, ..turn }, service, sampled_ppm));
+            }
+            LineRequest::OwnBreaker { service, is_rejecting, rejected } => {
+                self.own_breaker_line(turn, &service, is_rejecting, rejected);
             }
             LineRequest::Waiting(report) => self.take_queue(turn.now, turn.connection, &report),
             LineRequest::Pool(report) => {
@@ -169,6 +170,15 @@ impl Driver {
         if counts.uses_policy || counts.fallbacks > 0 {
             self.used_fallbacks(service, counts);
         }
+    }
+
+    fn own_breaker_line(&mut self, turn: Turn, service: &str, is_rejecting: bool, rejected: u32) {
+        let (registry, mut context) = self.engine.context_for(turn.now, turn.asker.caller());
+        let Ok(Some(slot)) = registry.resolve(&mut context, service) else { return };
+        registry.record_application_breaker(turn.now, slot, is_rejecting, rejected);
+        let name = self.engine.services().name_at(slot).clone();
+        let by = RejectedBy::Rule(&name, &crate::core::reason::Reason::ApplicationBreaker);
+        self.record_rejections(turn.now, turn.asker, service, rejected, by);
     }
 
     fn used_fallbacks(&mut self, service: &str, counts: UsedCounts) {
@@ -300,7 +310,7 @@ impl Driver {
 }
 
 fn role(config: &Config, service: &ServiceName) -> AgentRole {
-    AgentRole { has_entry: config.has_entry(service), is_shadow: config.policy_of(service).enforce == Rate::percent(0) }
+    AgentRole { has_entry: config.has_entry(service), enforced_ppm: config.policy_of(service).enforce.ppm() }
 }
 
 /// The most calls that one late duration stands for. While a policy has a timeout, clients time every call.

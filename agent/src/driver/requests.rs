@@ -186,7 +186,13 @@ impl Driver {
     }
 
     /// Consumes a permit and records its call's outcome. Fails if the permit is not outstanding.
-    fn end_call(&mut self, now: MonoTime, asker: Asker<'_>, permit: PermitId, call: &Call) -> Result<Receipt, Failure> {
+    pub(super) fn end_call(
+        &mut self,
+        now: MonoTime,
+        asker: Asker<'_>,
+        permit: PermitId,
+        call: &Call,
+    ) -> Result<Receipt, Failure> {
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
         let service = registry.service_of(permit).ok_or_else(unknown_permit)?.clone();
         let held = registry.permits().peek(permit).ok_or_else(unknown_permit)?;
@@ -197,19 +203,6 @@ impl Driver {
         let admitted =
             Admitted::Permitted { permit, granted_at: held.since, elapsed, is_unenforced: held.is_unenforced };
         self.record_outcome(now, asker, service.as_str(), call, 1, admitted)
-    }
-
-    /// Ends the calls for which a closed connection held permits.
-    pub(super) fn end_permitted(
-        &mut self,
-        now: MonoTime,
-        connection: ConnectionId,
-        asker: Asker<'_>,
-        outcome: Outcome,
-    ) {
-        while let Some(permit) = self.engine.registry.permits().any_of(Holder::Connection(connection.0)) {
-            self.end_call(now, asker, permit, &Call::of(outcome)).ok();
-        }
     }
 
     fn report_batch(&mut self, now: MonoTime, asker: Asker<'_>, entries: &[BatchEntry]) -> Result<Response, Failure> {
@@ -303,6 +296,11 @@ impl Driver {
     ) -> Result<Receipt, Failure> {
         let elapsed = if let Admitted::Permitted { elapsed, .. } = admitted { elapsed } else { Duration::ZERO };
         let call = self.engine.services().interpret(now, service, reported, elapsed);
+        if call.outcome == Outcome::Success
+            && let Some(connection) = asker.connection.and_then(|id| self.connections.get_mut(&id))
+        {
+            connection.succeeded_at = Some(now);
+        }
         // The registry tells an abandoned call from a cancelled one, so it gets the outcome as it was reported.
         let abandoned =
             (reported.outcome == Outcome::Abandoned).then(|| Call { duration: call.duration, ..reported.clone() });

@@ -6,6 +6,7 @@
 mod advice;
 mod baseline;
 mod batches;
+mod caller_events;
 mod calls;
 mod chains;
 mod checks;

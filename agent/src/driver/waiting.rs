@@ -47,7 +47,7 @@ impl Driver {
     pub(super) fn call_source(&self, now: MonoTime, asker: Asker<'_>, service: &str) -> CallSource {
         let Some(connection) = asker.connection else { return CallSource::default() };
         let wait = self.workers.queues.wait(now, service, (connection, asker.class));
-        CallSource { wait, ..self.workers.source(connection, service) }
+        CallSource { wait, is_lifted: asker.is_lifted, ..self.workers.source(connection, service) }
     }
 
     /// Records a refused acquire: as a rejection, unless the call waits.

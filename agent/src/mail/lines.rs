@@ -29,6 +29,7 @@ pub enum LineRequest {
         service: String,
         sampled_ppm: u32,
         wait_us: u64,
+        is_lifted: bool,
     },
     Waiting(WaitReport),
     /// Subscribes without a call.
@@ -56,6 +57,12 @@ pub enum LineRequest {
     Claim {
         service: String,
         application: String,
+    },
+    /// The state of that breaker, and its rejections since the last report.
+    OwnBreaker {
+        service: String,
+        is_rejecting: bool,
+        rejected: u32,
     },
     Sync,
 }
@@ -111,7 +118,7 @@ pub enum LineReply {
 pub struct AgentRole {
     /// Whether the configuration has an entry for the service.
     pub has_entry: bool,
-    pub is_shadow: bool,
+    pub enforced_ppm: u32,
 }
 
 /// How a call is made and reported.

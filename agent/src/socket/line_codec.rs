@@ -24,7 +24,12 @@ pub fn parse(line: &str) -> Option<LineRequest> {
     let (verb, service) = (fields.text(), fields.text().to_owned());
     Some(match verb {
         "caller" => LineRequest::Caller { name: service },
-        "acquire" => LineRequest::Acquire { service, sampled_ppm: fields.count()?, wait_us: fields.wait() },
+        "acquire" => LineRequest::Acquire {
+            service,
+            sampled_ppm: fields.count()?,
+            wait_us: fields.wait(),
+            is_lifted: fields.text() == "1",
+        },
         "waiting" => LineRequest::Waiting(WaitReport {
             service,
             wait_us: fields.wait(),
@@ -65,6 +70,7 @@ pub fn parse(line: &str) -> Option<LineRequest> {
             details: fields.learned().map(|learned| PoolDetails { learned, ..PoolDetails::default() }),
         }),
         "claim" => LineRequest::Claim { service, application: fields.text().to_owned() },
+        "own" => LineRequest::OwnBreaker { service, is_rejecting: fields.text() == "1", rejected: fields.count()? },
         "sync" => LineRequest::Sync,
         _ => return None,
     })
@@ -139,7 +145,8 @@ pub fn write(reply: &LineReply, out: &mut String) {
                 .field(u8::from(*times_all))
                 .rejection(rejection)
                 .field(u8::from(role.has_entry))
-                .field(u8::from(role.is_shadow))
+                .field(u8::from(role.enforced_ppm == 0))
+                .field(role.enforced_ppm)
         }
         LineReply::Fallback { service, rule } => line.verb("fallback").field(service).fallback(rule),
         LineReply::Forget { service } => line.verb("forget").field(service),
@@ -285,12 +292,12 @@ mod tests {
             judged: None,
         });
         let terms = Terms { ticket: Some(TICKET), share_ppm: 0, timeout_us: None, retry: Retry::No };
-        let role = crate::mail::AgentRole { has_entry: true, is_shadow: false };
+        let role = crate::mail::AgentRole { has_entry: true, enforced_ppm: 5 };
         let decision =
             LineReply::Decision { service: "pay/a".into(), terms, permit: None, times_all: true, rejection, role };
         assert_eq!(
             written(&decision),
-            "decision\tpay/a\tdab.11\t0\t\t0\tnone\t1\tpay\tforced_open\toperator\toperator\t7000\twrong prices synced\t1\t0\n"
+            "decision\tpay/a\tdab.11\t0\t\t0\tnone\t1\tpay\tforced_open\toperator\toperator\t7000\twrong prices synced\t1\t0\t5\n"
         );
     }
 
@@ -304,7 +311,7 @@ mod tests {
         }
 
         #[test]
-        fn no_line_panics(line in "(acquire|watch|report|succeeded|used|pool|claim|waiting)(\t(failure|server|[0-9]{0,22}|.{0,9})){0,10}") {
+        fn no_line_panics(line in "(acquire|watch|report|succeeded|used|pool|claim|own|waiting)(\t(failure|server|[0-9]{0,22}|.{0,9})){0,10}") {
             parse(&line);
         }
     }

@@ -17,6 +17,7 @@ use breaker_client::wire::{Recovery, State};
 
 use super::reports::{ServiceOnHost, sum};
 use super::traffic::{self, RECENT};
+use crate::core::outcome::Kind;
 use crate::history::host_report::{Condition, ServiceReport, Trouble, is_significant};
 use crate::history::incidents::Origin;
 
@@ -101,7 +102,9 @@ fn of_failing(on_hosts: &[ServiceOnHost<'_>], failing: &[Affected<'_>]) -> Verdi
     let recent = |host: &ServiceOnHost<'_>| traffic::attempted(traffic::counts(&[*host], &RECENT));
     let blocked = sum(suffering().filter(|host| host.is_open()).map(|host| recent(&host.on_host)));
     let is_recovering = is_recovering && blocked <= sum(on_hosts.iter().map(recent)) / 2;
-    let fails_untripped = serving == 0 && (is_hanging || is_significant((calls, failed)) && failed >= calls);
+    let fails_untripped = serving == 0
+        && (is_hanging
+            || is_significant((calls, failed)) && failed >= calls && !failing.iter().all(Affected::is_read_only));
     if fails_untripped || failing.iter().filter(|of| of.is_open()).filter(counts).count() > serving {
         Verdict::Down
     } else if is_recovering {
@@ -109,6 +112,10 @@ fn of_failing(on_hosts: &[ServiceOnHost<'_>], failing: &[Affected<'_>]) -> Verdi
     } else {
         Verdict::Degraded
     }
+}
+
+pub(super) fn is_read_only(kind: &str) -> bool {
+    Kind::parse(kind).is_ok_and(|kind| kind.is_read_only())
 }
 
 /// Whether calls from this host currently succeed.
@@ -152,6 +159,10 @@ impl Affected<'_> {
 
     pub(super) fn is_overloaded(&self) -> bool {
         self.trouble.limit().is_some_and(Origin::is_overload) && !self.is_ramping()
+    }
+
+    fn is_read_only(&self) -> bool {
+        self.trouble.failures.first().is_some_and(|(kind, _)| is_read_only(kind))
     }
 
     pub(super) fn is_idle(&self) -> bool {

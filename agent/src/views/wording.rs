@@ -9,7 +9,7 @@ use breaker_client::wire::{Operator, Recovery, State};
 use super::reports::{ServiceOnHost, sum};
 use super::traffic::{self, RECENT, attempted};
 use super::trend::{self, Trend};
-use super::verdict::{Affected, Judgement};
+use super::verdict::{Affected, Judgement, is_read_only};
 use crate::core::outage::Symptom;
 use crate::history::host_report::{Condition, Trouble};
 use crate::history::incidents::Origin;
@@ -83,6 +83,8 @@ fn kind(name: &str) -> String {
         "throttled" => "throttled calls".to_owned(),
         "connect" => CONNECTION_ERRORS.to_owned(),
         "http_5xx" => "HTTP 5xx".to_owned(),
+        "stream_broken" => "broken streams".to_owned(),
+        other if is_read_only(other) => format!("read-only: {other}"),
         other => breaker_client::summary::kind(other),
     }
 }

@@ -7,7 +7,7 @@
 //!
 //! A stream may never end, so it is a success once it is established: an upgrade or an event stream with its headers,
 //! and a gRPC call that is still open a second after its first message. During recovery, so is any body that is
-//! still open a second after its headers (see `watch`).
+//! still open a second after its headers (see `watch`). `open_stream` has the exception for streams that keep breaking.
 
 use std::hash::BuildHasher;
 use std::pin::Pin;
@@ -23,9 +23,11 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::classify::{grpc_answer, grpc_status, is_grpc};
+use super::open_stream::OpenStream;
 use super::watch::{Watch, note_hang, watch};
 use crate::call::permit::HeldPermit;
 use crate::fast_path::streams::StreamKey;
+use crate::fast_path::strikes::StreamEnd;
 use crate::wire::{CallReport, Outcome, micros};
 
 pin_project! {
@@ -36,6 +38,7 @@ pin_project! {
         body: B,
         // `None` if the call ended with the headers.
         call: Option<StreamingCall>,
+        stream: Option<Box<OpenStream>>,
     }
 }
 
@@ -80,11 +83,15 @@ pub(crate) fn guard<B>(answer: Response<B>, report: CallReport, held: HeldPermit
     let content = if is_grpc(headers) { BodyKind::Grpc } else { BodyKind::Plain };
     let is_empty = matches!(answer.status(), StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
         || headers.get(CONTENT_LENGTH).is_some_and(|length| length == "0");
+    let mut stream = None;
     let call = if is_over || is_empty && content == BodyKind::Plain {
         held.report(report);
         None
-    } else if answer.status() == StatusCode::SWITCHING_PROTOCOLS || is_stream_type(headers.get(CONTENT_TYPE)) {
+    } else if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
         held.established(report);
+        None
+    } else if is_stream_type(headers.get(CONTENT_TYPE)) {
+        stream = Some(OpenStream::begin(held, report));
         None
     } else {
         let headers_us = held.so_far(Outcome::Success).duration_us;
@@ -103,7 +110,7 @@ pub(crate) fn guard<B>(answer: Response<B>, report: CallReport, held: HeldPermit
             _watch: timer,
         })
     };
-    answer.map(|body| GuardedBody { body, call })
+    answer.map(|body| GuardedBody { body, call, stream })
 }
 
 #[cfg(feature = "tower")]
@@ -125,14 +132,14 @@ impl<B> std::ops::Deref for GuardedBody<B> {
 /// The default body belongs to no call.
 impl<B: Default> Default for GuardedBody<B> {
     fn default() -> Self {
-        Self { body: B::default(), call: None }
+        Self { body: B::default(), call: None, stream: None }
     }
 }
 
 /// Clones the body only; the original still reports the call.
 impl<B: Clone> Clone for GuardedBody<B> {
     fn clone(&self) -> Self {
-        Self { body: self.body.clone(), call: None }
+        Self { body: self.body.clone(), call: None, stream: None }
     }
 }
 
@@ -145,6 +152,19 @@ impl<B: Body> GuardedBody<B> {
     ) -> Poll<NextFrame<B>> {
         let mut this = self.project();
         let frame = this.body.as_mut().poll_frame(context);
+        if let Poll::Ready(frame) = &frame
+            && let Some(mut stream) = this.stream.take()
+        {
+            match frame {
+                Some(Ok(_)) => {
+                    stream.received();
+                    *this.stream = Some(stream);
+                }
+                Some(Err(error)) if is_timeout(error) => stream.ended(StreamEnd::Closed),
+                Some(Err(_)) => stream.ended(StreamEnd::BrokeEarly),
+                None => stream.ended(StreamEnd::Healthy),
+            }
+        }
         let Some(call) = this.call.as_mut() else { return frame };
         let report = match &frame {
             Poll::Pending => {

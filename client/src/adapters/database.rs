@@ -52,6 +52,12 @@ impl CallReport {
         of_code(format!("redis_{}", prefix.unwrap_or("err").to_ascii_lowercase()))
     }
 
+    /// Classifies an error code of MongoDB, of a command or of a write.
+    #[must_use]
+    pub fn of_mongodb(code: i32) -> Self {
+        of_code(format!("mongo_{code}"))
+    }
+
     /// Classifies an error of an AWS service. A throttling code counts as a 429, and any other as its HTTP status.
     #[must_use]
     pub fn of_aws(code: &str, status: u16) -> Self {
@@ -59,14 +65,14 @@ impl CallReport {
     }
 }
 
-fn of_code(code: String) -> CallReport {
+pub(super) fn of_code(code: String) -> CallReport {
     by_rule(&code, &code).unwrap_or_else(|| ignored(code))
 }
 
 /// Applies the rule that lists `key`, which is the error's code or its class.
 fn by_rule(key: &str, code: &str) -> Option<CallReport> {
     let &(outcome, kind, _) = RULES.iter().find(|(_, _, codes)| codes.contains(&key))?;
-    let has_kind = matches!(outcome, Outcome::Failure | Outcome::Throttled | Outcome::Ignored);
+    let has_kind = !kind.is_empty() || matches!(outcome, Outcome::Failure | Outcome::Throttled | Outcome::Ignored);
     let kind = has_kind.then(|| if kind.is_empty() { code } else { kind }.to_owned());
     Some(CallReport { kind, ..CallReport::of(outcome) })
 }
@@ -81,3 +87,15 @@ pub(super) const NO_ROWS: [&str; 2] = ["query returned an unexpected number of r
 /// Their messages for a value that does not fit its parameter or column.
 pub(super) const WRONG_TYPE: [&str; 3] =
     ["error serializing parameter", "error deserializing column", "error occurred while decoding column"];
+
+/// The messages of sqlx, deadpool, bb8 and r2d2 for an exhausted pool.
+pub(super) const POOL_TIMEOUT: [&str; 4] = [
+    "pool timed out while waiting for an open connection",
+    "Timeout occurred while waiting for a slot",
+    "Timed out in bb8",
+    "timed out waiting for connection",
+];
+
+/// The messages of the AWS SDK for missing credentials.
+pub(super) const NO_CREDENTIALS: [&str; 2] =
+    ["the credential provider was not enabled", "no providers in chain provided credentials"];

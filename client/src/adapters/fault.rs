@@ -9,7 +9,7 @@ use std::io;
 
 use rustix::io::Errno;
 
-use super::database::{NO_ROWS, WRONG_TYPE, ignored};
+use super::database::{NO_CREDENTIALS, NO_ROWS, POOL_TIMEOUT, WRONG_TYPE, ignored, of_code};
 use crate::error::as_error::AsError;
 use crate::error::{CallTimedOut, Rejected};
 use crate::wire::{CallReport, Outcome};
@@ -61,6 +61,10 @@ impl CallReport {
             ignored("no_rows".to_owned())
         } else if has_cause(error, &|cause| begins_with(cause, &WRONG_TYPE)) {
             ignored("misuse".to_owned())
+        } else if has_cause(error, &|cause| begins_with(cause, &NO_CREDENTIALS)) {
+            of_code("no_credentials".to_owned())
+        } else if has_cause(error, &|cause| begins_with(cause, &POOL_TIMEOUT)) {
+            of_code("pool_timeout".to_owned())
         } else if let Some(status) = causes(error).find_map(carried_status) {
             Self::of_status(status)
         } else if is_own_fault(error) {
@@ -199,15 +203,9 @@ const OWN_FAULTS: [Errno; 7] = [
     Errno::NOBUFS,
 ];
 
-/// The timeout messages of tokio, tower, tonic, hyper, reqwest and sqlx, whose error types are not available here.
-const LATE: [&str; 6] = [
-    "deadline has elapsed",
-    "request timed out",
-    "Timeout expired",
-    "operation timed out",
-    "keep-alive timed out",
-    "pool timed out while waiting for an open connection",
-];
+/// The timeout messages of tokio, tower, tonic, hyper and reqwest, whose error types are not available here.
+const LATE: [&str; 5] =
+    ["deadline has elapsed", "request timed out", "Timeout expired", "operation timed out", "keep-alive timed out"];
 
 /// The messages of hyper and h2 for a request body that fails or is shorter than declared.
 const UPLOAD_FAILED: [&str; 3] =
@@ -298,6 +296,12 @@ mod tests {
             assert_eq!((report.outcome, report.is_unserved()), (expected, true));
         }
         assert!(!CallReport::of(Outcome::Abandoned).is_unserved());
+    }
+
+    #[test]
+    fn a_pool_timeout_has_its_own_kind_and_gets_the_fallback() {
+        let report = CallReport::of_error(&Wrapped("lookup", Some("Timed out in bb8".into())), "connect");
+        assert_eq!((report.kind.as_deref(), report.is_unserved()), (Some("pool_timeout"), true));
     }
 
     #[test]

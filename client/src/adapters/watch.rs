@@ -44,6 +44,16 @@ pub(crate) fn watch(held: HeldPermit, so_far: Outcome) -> (HeldPermit, Option<Wa
     if !held.is_recovering() {
         return (held, None);
     }
+    report_after(held, so_far, STREAM_WAIT, |entry| !entry.streams_hang())
+}
+
+/// Reports the outcome so far after `wait`, unless the call has ended or `confirm` returns `false`.
+pub(super) fn report_after(
+    held: HeldPermit,
+    so_far: Outcome,
+    wait: Duration,
+    confirm: impl FnOnce(&ServiceEntry) -> bool + Send + 'static,
+) -> (HeldPermit, Option<Watch>) {
     let (Some(client), Ok(runtime)) = (held.entry().client(), Handle::try_current()) else { return (held, None) };
     let (entry, call, watched) = (Arc::clone(held.entry()), held.so_far(so_far), WatchedPermit::default());
     let permit = held.into_permit(&client).wrapped(&client, |permit| {
@@ -51,8 +61,8 @@ pub(crate) fn watch(held: HeldPermit, so_far: Outcome) -> (HeldPermit, Option<Wa
         Box::new(watched.clone())
     });
     let timer = runtime.spawn(async move {
-        sleep(STREAM_WAIT).await;
-        if !entry.streams_hang() {
+        sleep(wait).await;
+        if confirm(&entry) {
             Box::new(watched).release(call);
         }
     });

@@ -10,6 +10,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use super::holder;
 use super::nesting::{self, SharedPermit, Step};
@@ -19,7 +20,7 @@ use crate::error::{AskError, Rejected};
 use crate::fast_path::entry::{PageDecision, ServiceEntry};
 use crate::options::AcquireOptions;
 use crate::pool::Worker;
-use crate::wire::{Pick, Purpose};
+use crate::wire::{Pick, Purpose, Retry, State, Word};
 
 /// Waits for a permit. It asks when it is first polled.
 ///
@@ -174,6 +175,7 @@ async fn ask<'s>(
     }
     // The page has not been read for a call that needs a worker.
     let pick = pick.filter(|pick| *pick == Pick::Client || !entry.needs_worker());
+    let pick = pick.or_else(|| entry.must_ask().then_some(Pick::Agent));
     let worker = client.take_worker(entry).await?;
     Ok(ask_breaker(client, entry, options, pick, worker.as_ref()).await?.holding(worker))
 }
@@ -214,7 +216,7 @@ pub(crate) fn inside<'s>(
     entry: &Arc<ServiceEntry>,
     options: AcquireOptions,
 ) -> AgentExchange<'s> {
-    ask_inside(Some(outer), (client.clone(), Arc::clone(entry)), options, None)
+    ask_inside(Some(outer), (client.clone(), Arc::clone(entry)), options, None, false)
 }
 
 /// Acquires a permit inside related guards, of which `outer` is the nearest. `parent` is the service of a guard that
@@ -224,10 +226,12 @@ fn ask_inside<'s>(
     (client, entry): (Client, Arc<ServiceEntry>),
     options: AcquireOptions,
     parent: Option<Arc<ServiceEntry>>,
+    is_honoured: bool,
 ) -> AgentExchange<'s> {
     Box::pin(async move {
         let Some(outer) = outer else {
             let permit = match parent.filter(|_| client.wait().is_zero()) {
+                _ if is_honoured => return honour(client, &entry, options).await,
                 Some(parent) => {
                     let worker = client.take_worker(&entry).await?;
                     let pick = pick_after(&parent, &entry);
@@ -247,13 +251,28 @@ fn ask_inside<'s>(
         };
         match outer.lend(&target.1) {
             Step::Borrowed(permit) => Ok(permit),
-            Step::Acquire { loan, is_handover } => {
+            Step::Acquire { loan, is_handover, honours } => {
                 let parent = is_handover.then(|| Arc::clone(&outer.entry));
                 let service = if loan.is_borrower() { target } else { own };
-                Ok(loan.complete(ask_inside(outer.outer.clone(), service, options, parent).await?.into_owned()))
+                let permit = ask_inside(outer.outer.clone(), service, options, parent, is_honoured || honours).await?;
+                Ok(loan.complete(permit.into_owned()))
             }
         }
     })
+}
+
+/// Allows a further call inside a guard of the same service, unless an operator forbids it.
+async fn honour(client: Client, entry: &Arc<ServiceEntry>, options: AcquireOptions) -> AcquireResult<'static> {
+    let client = client.with_wait(Duration::ZERO);
+    let restriction = entry.word().filter(|word| !word.lets_all_go()).and_then(Word::decision);
+    // The agent would count its rejection.
+    if restriction.is_none_or(|decision| decision.retry == Retry::Yes) {
+        match ask(&client, entry, AcquireOptions { wait: Duration::ZERO, ..options }, None).await {
+            Err(rejected) if rejected.state() != State::ForcedOpen => {}
+            answer => return answer.map(Permit::into_owned),
+        }
+    }
+    Ok(Permit::honoured(&client, entry))
 }
 
 /// Returns which side samples a call that its parent's share has already admitted. The agent does only if the instance

@@ -213,8 +213,17 @@ impl<'s> Permit<'s> {
     /// Returns a permit for a guard, if the current task holds one that covers its call.
     #[cold]
     pub(crate) fn of_holder(client: &Client, entry: &Arc<ServiceEntry>) -> Option<Self> {
+        Some(Self::without_grant(client, entry, Recipient::Holder { _borrow: holder::borrow(entry)? }))
+    }
+
+    /// Returns a permit for a call that only its outer guard allows.
+    pub(crate) fn honoured(client: &Client, entry: &Arc<ServiceEntry>) -> Self {
+        Self::without_grant(client, entry, Recipient::Backlog(None))
+    }
+
+    fn without_grant(client: &Client, entry: &Arc<ServiceEntry>, recipient: Recipient) -> Self {
         let asked = AgentGrant {
-            recipient: Recipient::Holder { _borrow: holder::borrow(entry)? },
+            recipient,
             standing: Standing::Allowed,
             call_timeout: entry.timeout(),
             lease: None,
@@ -225,7 +234,7 @@ impl<'s> Permit<'s> {
             registration: None,
             delegated_worker: None,
         };
-        Some(Self::boxed(client, entry, GrantSource::Asked(asked)))
+        Self::boxed(client, entry, GrantSource::Asked(asked))
     }
 
     /// Lets guards in the current task run on this permit, if it is for a recovering service.

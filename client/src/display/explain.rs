@@ -88,6 +88,9 @@ fn calls(summary: &Summary<'_>) -> String {
         (State::Closed, _) if summary.drill.is_some() => {
             format!("Calls to {name} are allowed, except those that a drill rejects.")
         }
+        _ if summary.reason_code() == Some("application_breaker") => {
+            format!("An application's own breaker rejects its calls to {name}. Other processes are not affected.")
+        }
         _ if summary.is_shadow() => format!("Calls to {name} are allowed."),
         _ if summary.reason_code() == Some("pool_full") => {
             format!("Calls to {name} are limited to its share of the caller's workers.")
@@ -183,6 +186,9 @@ fn why(summary: &Summary<'_>, events: &[RecordedEvent]) -> Option<String> {
         _ if service.is_degraded() => Some(format!(
             "{recent}. The breaker is tolerating failures until calls stop succeeding, and stops only retries."
         )),
+        _ if summary.reason_code() == Some("application_breaker") => {
+            Some(format!("{recent}. The agent's breaker is closed."))
+        }
         // After a restart, `since_ms` counts from the agent's start.
         (State::Closed, reason) if reason.as_ref().is_none_or(|reason| reason.code == "before_restart") => {
             Some(format!("{recent}. The breaker is closed."))

@@ -11,13 +11,14 @@
 //! A share of the calls is admitted exactly: each call adds the share to a sum, and a call is admitted when it carries
 //! the sum past a whole number.
 
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::budget::RetryBudget;
+use super::failure_run::FailureRun;
 use super::hedging::HedgeDetector;
 use super::lineage::Lineage;
 use super::owner::WeakClient;
@@ -48,8 +49,9 @@ pub(crate) struct ServiceEntry {
     ticket: AtomicU64,
     /// The last ticket that the agent issued.
     last_ticket: AtomicU64,
-    /// Whether a call must take a worker before the page decides. The first one does, which adds the service to the pool.
-    needs_worker: AtomicBool,
+    /// Why the page cannot decide a call at once: [`NEEDS_WORKER`] and [`MUST_ASK`]. One load reads both.
+    detours: AtomicU8,
+    failure_run: FailureRun,
     /// Whether the background task reads the counts.
     is_watched: AtomicBool,
     /// Whether a call is asking for a probe.
@@ -130,7 +132,8 @@ impl ServiceEntry {
             page,
             ticket: AtomicU64::new(NO_TICKET),
             last_ticket: AtomicU64::new(NO_TICKET),
-            needs_worker: AtomicBool::new(true),
+            detours: AtomicU8::new(NEEDS_WORKER),
+            failure_run: FailureRun::default(),
             is_watched: AtomicBool::new(false),
             is_asking_for_probe: AtomicBool::new(false),
             drilled_until: Mutex::default(),
@@ -211,17 +214,43 @@ impl ServiceEntry {
 
     #[inline(always)]
     pub(crate) fn needs_worker(&self) -> bool {
-        self.needs_worker.load(Ordering::Relaxed)
+        self.detours.load(Ordering::Relaxed) & NEEDS_WORKER != 0
     }
 
     pub(crate) fn set_needs_worker(&self, needs_worker: bool) {
-        self.needs_worker.store(needs_worker, Ordering::Relaxed);
+        if needs_worker {
+            self.detours.fetch_or(NEEDS_WORKER, Ordering::Relaxed);
+        } else {
+            self.detours.fetch_and(!NEEDS_WORKER, Ordering::Relaxed);
+        }
     }
 
-    /// Like [`Self::decide`], but defers a call that needs a worker.
+    /// Records a failure of a page-admitted call, after its report was queued.
+    pub(crate) fn failed(&self) {
+        let Sums { untimed, fast, slow, .. } = self.sums();
+        if self.failure_run.record(untimed + fast + slow) {
+            self.detours.fetch_or(MUST_ASK, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns whether the page may not show a trip yet.
+    #[cold]
+    pub(crate) fn must_ask(&self) -> bool {
+        self.detours.load(Ordering::Relaxed) & MUST_ASK != 0 && self.word().is_some_and(Word::lets_all_go)
+    }
+
+    pub(crate) fn is_forced_open(&self) -> bool {
+        self.is_open() && self.last_word().and_then(Word::decision).is_some_and(|of| of.state == State::ForcedOpen)
+    }
+
+    /// Like [`Self::decide`], but defers a call that needs a worker or follows a run of failures.
     #[inline(always)]
     pub(crate) fn decide_at_once(&self, measured_by: MeasuredBy) -> PageDecision {
-        if self.needs_worker() { PageDecision::Ask(Pick::Agent) } else { self.decide(measured_by) }
+        if self.detours.load(Ordering::Relaxed) != 0 && (self.needs_worker() || self.must_ask()) {
+            PageDecision::Ask(Pick::Agent)
+        } else {
+            self.decide(measured_by)
+        }
     }
 
     /// Decides on a call and counts it, unless the agent has to be asked.
@@ -242,7 +271,7 @@ impl ServiceEntry {
 
     /// Allows and counts a call if the page allows all without a permit.
     pub(crate) fn pass_if_unrestricted(&self, measured_by: MeasuredBy) -> Option<Pass> {
-        self.word().filter(|word| word.lets_all_go()).map(|word| self.go(word, measured_by))
+        self.word().filter(|word| word.lets_all_go() && !self.must_ask()).map(|word| self.go(word, measured_by))
     }
 
     /// Decides when only a share of the calls is admitted, or the agent must issue the permit.
@@ -360,6 +389,7 @@ impl ServiceEntry {
 
     /// Records that the agent is being asked. Its answer reflects all earlier reports.
     pub(crate) fn asking(&self) {
+        self.detours.fetch_and(!MUST_ASK, Ordering::Relaxed);
         self.has_ended_probe.store(false, Ordering::Relaxed);
     }
 
@@ -637,6 +667,12 @@ fn slot(ticket: u64) -> usize {
 fn tenant(ticket: u64) -> u32 {
     (ticket >> TENANT_AT) as u32
 }
+
+/// A call must take a worker first. The first one does, which adds the service to the pool.
+const NEEDS_WORKER: u8 = 1;
+
+/// A run of failures has been reported since the agent was last asked.
+const MUST_ASK: u8 = 2;
 
 const TENANT_AT: u32 = 40;
 

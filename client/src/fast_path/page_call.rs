@@ -79,8 +79,12 @@ impl Pass {
         if call.outcome == Outcome::Failure {
             entry.set_streams_hang(false);
         }
+        let has_failed = matches!(call.outcome, Outcome::Failure | Outcome::Timeout);
         if let Some(call) = self.reportable(entry, call) {
             entry.enqueue(call);
+        }
+        if has_failed {
+            entry.failed();
         }
     }
 

@@ -4,12 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use super::strikes::Strikes;
+
 /// Identifies streams that behave alike: the hash of a gRPC method, or 0 for all HTTP streams.
 pub(crate) type StreamKey = u64;
 
-/// Counts the latest prompt responses in a row.
 #[derive(Debug, Default)]
-pub(crate) struct StreamHistory(Mutex<BTreeMap<StreamKey, u8>>);
+pub(crate) struct StreamHistory {
+    /// Counts the latest prompt responses in a row.
+    runs: Mutex<BTreeMap<StreamKey, u8>>,
+    strikes: Mutex<Strikes>,
+}
 
 impl StreamHistory {
     /// Returns whether the latest such streams have all responded promptly, so that the next one should too.
@@ -28,8 +33,12 @@ impl StreamHistory {
         }
     }
 
+    pub(crate) fn strikes(&self) -> MutexGuard<'_, Strikes> {
+        self.strikes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn runs(&self) -> MutexGuard<'_, BTreeMap<StreamKey, u8>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.runs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

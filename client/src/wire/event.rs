@@ -31,8 +31,8 @@ pub enum Event {
         retry_after_ms: Option<u64>,
     },
     /// A limit was exceeded without a change of state. With the code `pool_full`, `calls_overdue`, `max_concurrent`,
-    /// `permits_out`, `unconfirmed` or `drill`, calls are rejected until an event with the code `limit_over`. With any
-    /// other code, a metrics-only breaker met a condition that would have tripped it.
+    /// `permits_out`, `unconfirmed`, `waiting_turn`, `application_breaker` or `drill`, calls are rejected until an event
+    /// with the code `limit_over`. With any other code, a metrics-only breaker met a condition that would have tripped it.
     Exceeded {
         /// The name of the service.
         service: String,
@@ -98,8 +98,17 @@ pub enum Event {
 /// The code of the event that ends a limit's rejections.
 pub const LIMIT_OVER: &str = "limit_over";
 
-const LIMIT_CODES: [&str; 7] =
-    ["pool_full", "calls_overdue", "max_concurrent", "permits_out", "unconfirmed", DRILL, LIMIT_OVER];
+const LIMIT_CODES: [&str; 9] = [
+    "pool_full",
+    "calls_overdue",
+    "max_concurrent",
+    "permits_out",
+    "unconfirmed",
+    "waiting_turn",
+    "application_breaker",
+    DRILL,
+    LIMIT_OVER,
+];
 
 impl Event {
     /// The service that it concerns.

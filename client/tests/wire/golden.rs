@@ -155,7 +155,7 @@ fn frames_of_waiting_calls_keep_their_bytes() {
         WaitMessage::Report(WaitReport { service: "pay".into(), wait_us: 300, calls: 5, rejected: 2 }),
     ];
     for (message, golden) in messages.into_iter().zip(bytes_of(include_str!("../golden/waiting.txt"))) {
-        let mut bytes = bytes::BytesMut::new();
+        let mut bytes = BytesMut::new();
         waiting::encode(&message, &mut bytes).unwrap();
         assert_eq!(bytes[..], golden[..]);
         assert!(waiting::is_next(&bytes) && !workers::is_next(&bytes));

@@ -68,8 +68,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
                     queue(client.service(name).with_wait(Duration::from_millis(ms.parse()?)), calls.parse()?).await;
             }
             ["queued"] => {
-                answer = Some(queued.borrow().join(" ")).filter(|all| !all.is_empty()).unwrap_or("-".to_owned())
+                answer = Some(queued.borrow().join(" ")).filter(|all| !all.is_empty()).unwrap_or("-".to_owned());
             }
+            ["transaction", name, failures] => answer = transaction(&client, name, failures.parse()?).await,
+            ["drain", name, url] => answer = drain(&client, name.to_owned(), url).await.to_owned(),
             ["release"] => {
                 release.send_replace(());
                 std::mem::take(&mut held).join_all().await;
@@ -146,6 +148,28 @@ async fn queue(service: Service, calls: u32) -> watch::Sender<Vec<String>> {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     results
+}
+
+async fn transaction(client: &Client, name: &str, failures: u32) -> String {
+    let work = async {
+        for _ in 0..failures {
+            guard(client.service(name), act("fail")).await.ok();
+        }
+        client.flush().await.ok();
+        Ok(match client.service(name).call(act("ok"), classify).await {
+            Err(CallError::Rejected(rejected)) => rejected.code().into_owned(),
+            _ => "ok".to_owned(),
+        })
+    };
+    guard(client.service(name), work).await.unwrap_or_else(|error| describe(&error))
+}
+
+async fn drain(client: &Client, name: String, url: &str) -> &'static str {
+    let breaker = BreakerMiddleware::new(client.clone(), move |_| name.clone().into());
+    match ClientBuilder::new(reqwest::Client::new()).with(breaker).build().get(url).send().await {
+        Ok(response) => response.bytes().await.map_or("broken", |_| "ok"),
+        Err(_) => "rejected",
+    }
 }
 
 async fn act(action: &str) -> Result<(), Wrapped> {

@@ -102,6 +102,7 @@ pub(crate) fn a_misspelt_policy_fails_the_release(cluster: &ControlPlane, kubele
     let failed = kubelet.helm(&["upgrade", &chart(), "--reset-then-reuse-values", "--set", MISSPELT]);
     assert!(failed.code != 0 && failed.err.contains("circuit_breaker.failure_treshold"), "{failed:?}");
     assert_eq!(config(), before);
+    assert_eq!(cluster.get("shop", "job/breakerd-check")["spec"]["activeDeadlineSeconds"], 240);
 }
 
 pub(crate) fn a_rollback_restores_no_key(cluster: &ControlPlane, kubelet: &mut Kubelet<'_>) {

@@ -86,6 +86,9 @@ fn a_database_error_counts_by_its_code() {
     for case in cases("mysql") {
         assert_all(&case, &[CallReport::of_mysql(number(&case["number"]))]);
     }
+    for case in cases("mongodb") {
+        assert_all(&case, &[CallReport::of_mongodb(number(&case["code"]).into())]);
+    }
     for case in cases("sqlite") {
         assert_all(&case, &[CallReport::of_sqlite(number(&case["code"]).into())]);
     }

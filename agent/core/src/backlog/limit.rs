@@ -72,7 +72,7 @@ enum EarlyTrial {
 impl Backlog {
     /// Checks whether a call may start. A rejection has the time of the next trial or attempt, if known.
     pub fn admits(&self, now: MonoTime, source: CallSource) -> Result<(), (Reason, Option<MonoTime>)> {
-        let CallSource { knows_pool, can_wait, wait } = source;
+        let CallSource { knows_pool, can_wait, wait, .. } = source;
         let known = if can_wait { Scope::WaitingPools } else { Scope::All };
         let Some(limit) = self.limit_on(if knows_pool { known } else { Scope::AssumedPools }) else {
             return Ok(());

@@ -31,6 +31,8 @@ pub struct CallSource {
     /// Whether it asks again after [`Reason::PoolWait`].
     pub can_wait: bool,
     pub wait: Wait,
+    /// Whether its application has closed its own breaker, so that trips do not apply to it.
+    pub is_lifted: bool,
 }
 
 /// The workers that one service holds.

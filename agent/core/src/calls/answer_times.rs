@@ -52,10 +52,13 @@ impl AnswerTimes {
 
     /// Whether an abandoned call belongs to a burst, as when clients close their long polls: the service answered
     /// later calls while it waited, and several others have already counted as timeouts since the latest answer.
-    /// The rule applies only with `degraded_mode`.
     #[cold]
     pub fn is_burst(&self, now: MonoTime, waited: Duration) -> bool {
         self.timeouts >= BURST && self.succeeded > now.before(waited) + self.patience()
+    }
+
+    pub fn has_succeeded_within(&self, now: MonoTime, period: Duration) -> bool {
+        self.succeeded > now.before(period)
     }
 
     /// Whether a timeout is stale: the call waited for seconds, and the service has just answered another.

@@ -145,7 +145,7 @@ impl Failures {
         calls: u32,
         are_stragglers: bool,
     ) {
-        let outcome = view.breaker.policy().classify(call);
+        let outcome = view.breaker.policy().classify_for_views(call);
         let Some(kind) = kind_of(call).filter(|_| call.outcome != Outcome::Ignored || outcome != Outcome::Ignored)
         else {
             return;

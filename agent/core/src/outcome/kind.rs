@@ -143,6 +143,16 @@ impl Kind {
         }
     }
 
+    /// Whether a database has refused a write, as after a failover.
+    pub fn is_read_only(&self) -> bool {
+        READ_ONLY.contains(&self.as_str())
+    }
+
+    /// Whether the caller got no connection from its own pool.
+    pub fn is_pool_timeout(&self) -> bool {
+        self.as_str() == "pool_timeout"
+    }
+
     /// Whether it is strictly more specific than `other`.
     pub fn is_within(&self, other: &Self) -> bool {
         other.covers(self.cause) && !self.covers(other.cause)
@@ -279,6 +289,9 @@ const QUALIFIED_MAX: usize = 255;
 
 /// The errors of Python, Java and POSIX for a refused connection.
 const REFUSAL_CLASSES: [&str; 3] = ["ConnectionRefusedError", "ConnectException", "ECONNREFUSED"];
+
+const READ_ONLY: [&str; 7] =
+    ["sql_25006", "mysql_1290", "mysql_1792", "mysql_1836", "mysql_1874", "redis_readonly", "mongo_10107"];
 
 /// The suffixes of error type names.
 const ENDINGS: [&str; 2] = ["exception", "error"];

@@ -109,7 +109,8 @@ impl Registry {
         for (level, slot) in path.slots().iter().enumerate().rev() {
             if let Err(refusal) = self.admission(*slot, context.now, context.caller, has_room) {
                 self.services.at_mut(*slot).round.note_limited();
-                if let Some(by) = path.enforced_by(&self.services, level) {
+                let is_lifted = source.is_lifted && refusal.state != StateKind::ForcedOpen;
+                if let Some(by) = path.enforced_by(&self.services, level).filter(|_| !is_lifted) {
                     let breaker = &mut self.services.at_mut(by).breaker;
                     // A client that picked the call has already applied the enforced share.
                     let is_unenforced = is_picked && breaker.policy().enforce < Rate::ALL;
@@ -122,7 +123,7 @@ impl Registry {
         }
         // No published share stands for this limit, so `enforce` applies to picked calls too.
         if let Some((rejected, by)) = self.backlog_rejection(context.now, path, context.caller, source)
-            && !how.contains(&Admission::WouldRefuse)
+            && (source.is_lifted || !how.contains(&Admission::WouldRefuse))
             && self.services.at_mut(by).breaker.enforce()
         {
             return Err(rejected);
@@ -214,6 +215,14 @@ impl Registry {
         Ok(())
     }
 
+    /// Records the state and the rejections of an application's own breaker. They decide nothing here.
+    pub fn record_application_breaker(&mut self, now: MonoTime, slot: SlotId, is_rejecting: bool, rejected: u32) {
+        let service = self.services.at_mut(slot);
+        service.application_rejects_until = if is_rejecting { now + APPLICATION_STATE_LASTS } else { now };
+        service.totals.rejected += u64::from(rejected);
+        self.services.touch(slot);
+    }
+
     /// Counts calls that a proxy has forwarded without a permit as allowed, for the instance and for its service.
     pub fn count_forwarded(&mut self, name: &str, call: &Call, calls: u32) {
         let Some(slot) = self.services.find(name).filter(|_| call.outcome != Outcome::Cancelled) else { return };
@@ -298,7 +307,7 @@ impl Registry {
             path.compare_with_siblings(&mut self.services, context.now);
         }
         let slot = path.slots()[0];
-        let refused = how.contains(&Admission::WouldRefuse)
+        let refused = how.contains(&Admission::WouldRefuse) && !ask.source.is_lifted
             || self.backlog_rejection(context.now, path, context.caller, ask.source).is_some();
         self.update_backlogs(context.now, path, context.caller, |backlog, child, _| {
             backlog.record_source(context.now, ask.source);
@@ -348,3 +357,6 @@ const WANTED_MAX: u32 = 10_000;
 
 /// Permit cells swept per acquire. With two, the sweep completes before the table can double.
 const HAND_STEPS: usize = 2;
+
+/// An application repeats the state of its breaker every second.
+const APPLICATION_STATE_LASTS: Duration = Duration::from_secs(3);

@@ -165,10 +165,12 @@ impl Path {
             && levels().any(|level| level.answer_times.abandonments.show_hang(now, waited));
         let is_in_silence = called.answer_times.exceeds_usual(waited)
             && levels().any(|level| level.answer_times.silence.shows_hang(now.before(waited)));
-        if called.breaker.policy().degraded_mode && levels().any(|level| level.answer_times.is_burst(now, waited)) {
+        if levels().any(|level| level.answer_times.is_burst(now, waited)) {
             Outcome::Cancelled
         } else if is_in_run || is_in_silence || self.is_hung_probe(services, now, waited) {
             Outcome::Timeout
+        } else if called.is_usual_wait(now, waited) {
+            Outcome::Cancelled
         } else if levels().all(|level| level.state() == StateKind::Closed) {
             called.answer_times.given_up_alone_after(waited)
         } else {

@@ -26,6 +26,7 @@ use crate::latency::Latency;
 use crate::name::ServiceName;
 use crate::outcome::{Call, Outcome, Sequence};
 use crate::policy::{DEFAULT_ERROR_RATE, Rate, ResolvedPolicy};
+use crate::reason::Reason;
 use crate::recovery::opaque_failures::OpaqueFailures;
 use crate::recovery::probe_round::ProbeRound;
 use crate::recovery::ramp::Ramp;
@@ -82,6 +83,8 @@ pub struct Service {
     pub probe_wait: Option<ProbeWait>,
     /// Its currently scheduled deadline.
     pub armed: Option<MonoTime>,
+    /// Until when an application's own breaker is known to reject its calls.
+    pub application_rejects_until: MonoTime,
     pub totals: Totals,
     pub evidence: Box<OwnEvidence>,
 }
@@ -166,6 +169,7 @@ impl Service {
             is_located: false,
             probe_wait: None,
             armed: None,
+            application_rejects_until: MonoTime::START,
             totals: Totals::default(),
             evidence: Box::default(),
         }
@@ -218,6 +222,12 @@ impl Service {
     /// Whether an operator lets all of its calls through.
     pub fn never_refuses(&self) -> bool {
         matches!(self.state(), StateKind::Disabled | StateKind::MetricsOnly)
+    }
+
+    /// Set while an application's own breaker rejects calls that this one would allow.
+    pub fn application_reason(&self, now: MonoTime) -> Option<Reason> {
+        (now < self.application_rejects_until && self.state() == StateKind::Closed)
+            .then_some(Reason::ApplicationBreaker)
     }
 
     /// Whether its policy is shadow mode, which changes no call.
@@ -404,6 +414,9 @@ impl Service {
             Outcome::Success if self.is_too_long(now, call.duration) => {
                 Cow::Owned(Call { outcome: Outcome::Timeout, ..call.clone() })
             }
+            Outcome::Timeout if self.is_excused_pool_timeout(now, call) => {
+                Cow::Owned(Call { outcome: Outcome::Cancelled, ..call.clone() })
+            }
             Outcome::Timeout if self.is_stale_timeout(now, call.duration) => {
                 Cow::Owned(Call { sequence: Sequence::Unknown, ..call.clone() })
             }
@@ -414,7 +427,7 @@ impl Service {
     /// Adds completed calls to the totals and the latency statistics.
     #[inline]
     pub fn note_end(&mut self, now: MonoTime, call: &Call, calls: u32) {
-        let outcome = self.breaker.policy().classify(call);
+        let outcome = self.breaker.policy().classify_for_views(call);
         self.totals.ended.count(outcome, calls);
         match (outcome, call.duration) {
             (Outcome::Cancelled | Outcome::Abandoned, _) => return,

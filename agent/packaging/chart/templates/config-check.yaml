@@ -6,6 +6,25 @@ may create those later.
 {{- $name := printf "%s-check" (include "breakerd.name" . | trunc 57) }}
 {{- $account := include "breakerd.serviceAccount" . }}
 {{- $platform := pick (.Values.daemonset.nodeSelector | default dict) "kubernetes.io/os" "kubernetes.io/arch" }}
+{{- $tolerations := .Values.tolerations | default list }}
+{{- $affinity := pick (.Values.affinity | default dict) "nodeAffinity" | deepCopy }}
+{{- if eq .Values.mode "daemonset" }}
+  {{- $tolerations = concat (.Values.daemonset.tolerations | default list) $tolerations }}
+  {{- /* These also admit a node that is down, so prefer the nodes whose agent is ready. */}}
+  {{- $selector := include "breakerd.selector" . | fromYaml }}
+  {{- $preferred := dig "nodeAffinity" "preferredDuringSchedulingIgnoredDuringExecution" list $affinity }}
+  {{- range $pod := (lookup "v1" "Pod" .Release.Namespace "").items }}
+    {{- $podLabels := $pod.metadata.labels | default dict }}
+    {{- $isAgent := and $pod.spec.nodeName (deepEqual (merge (dict) $selector $podLabels) $podLabels) }}
+    {{- range dig "status" "conditions" list $pod }}
+      {{- if and $isAgent (eq .type "Ready") (eq .status "True") (lt (len $preferred) 100) }}
+        {{- $node := dict "key" "metadata.name" "operator" "In" "values" (list $pod.spec.nodeName) }}
+        {{- $preferred = append $preferred (dict "weight" 100 "preference" (dict "matchFields" (list $node))) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+  {{- $affinity = merge (dict "nodeAffinity" (dict "preferredDuringSchedulingIgnoredDuringExecution" $preferred)) $affinity }}
+{{- end }}
 {{- /* A service mesh's proxy would keep the Job from ending. */}}
 {{- $labels := merge (dict "sidecar.istio.io/inject" "false") (include "breakerd.podLabels" . | fromYaml) }}
 {{- $annotations := merge (dict "linkerd.io/inject" "disabled") (.Values.podAnnotations | default dict) }}
@@ -34,6 +53,7 @@ metadata:
     helm.sh/hook-output-log-policy: hook-failed
 spec:
   backoffLimit: 0
+  activeDeadlineSeconds: {{ (.Values.configCheck).deadlineSeconds | default 240 | int }}
   ttlSecondsAfterFinished: 3600
   template:
     metadata:
@@ -49,9 +69,8 @@ spec:
       enableServiceLinks: false
       imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
       nodeSelector: {{ merge $platform (.Values.nodeSelector | default dict) | toJson }}
-      affinity: {{ pick (.Values.affinity | default dict) "nodeAffinity" | toJson }}
-      {{- /* With the DaemonSet's tolerations, it could be sent to a node that is down. */}}
-      tolerations: {{ .Values.tolerations | default list | toJson }}
+      affinity: {{ toJson $affinity }}
+      tolerations: {{ toJson $tolerations }}
       securityContext: {{ .Values.podSecurityContext | default dict | toJson }}
       containers:
         - name: check

@@ -123,16 +123,22 @@ pub fn service(now: MonoTime, view: &Service) -> ServiceStatus {
         state: state(view.state()),
         since_ms: millis(now.since(view.breaker.since())),
         retry_after_ms: breaker.state().refuses_until().max(asked).map(|until| millis_up(until.since(now))),
-        reason: limit(view).or_else(|| breaker.degradation(now)).as_ref().or(breaker.reason()).map(|why| {
-            let mut reason = reason(why);
-            if asked.is_some() {
-                reason.text = format!("{}; {}", reason.text, Reason::RetryAfter);
-            }
-            if view.goes_on_for_some() {
-                reason.text.push_str("; calls are still allowed for users whose calls succeed");
-            }
-            reason
-        }),
+        reason: view
+            .application_reason(now)
+            .or_else(|| limit(view))
+            .or_else(|| breaker.degradation(now))
+            .as_ref()
+            .or(breaker.reason())
+            .map(|why| {
+                let mut reason = reason(why);
+                if asked.is_some() {
+                    reason.text = format!("{}; {}", reason.text, Reason::RetryAfter);
+                }
+                if view.goes_on_for_some() {
+                    reason.text.push_str("; calls are still allowed for users whose calls succeed");
+                }
+                reason
+            }),
         operator: breaker.state().local_override().map(|local_override| operator(now, local_override)),
         recovery: recovery(now, view),
         window: window(now, breaker),

@@ -4,11 +4,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use breaker_client::wire::{BATCH_MAX, CALLS_IN_FLIGHT_MAX, Failure, FailureCode, REPEAT_MAX, Response, Waiting};
+use breaker_client::wire::{BATCH_MAX, CALLS_IN_FLIGHT_MAX, Failure, FailureCode, Response, Waiting};
 
 use crate::core::backlog::InFlightChange;
 use crate::core::name::ServiceName;
-use crate::core::outcome::{Call, Outcome};
 use crate::core::time::{Moment, MonoTime};
 use crate::driver::convert::answers;
 use crate::driver::{Asker, Driver};
@@ -22,9 +21,9 @@ pub(crate) struct WaitingCalls {
 
 /// A number of calls that all began at or before `at`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct WaitingSince {
-    calls: u32,
-    at: Moment,
+pub(crate) struct WaitingSince {
+    pub(crate) calls: u32,
+    pub(crate) at: Moment,
 }
 
 impl Driver {
@@ -41,18 +40,6 @@ impl Driver {
             registry.track_in_flight(&mut context, &waiting.service, InFlightChange::default());
         }
         Ok(response)
-    }
-
-    /// Reports a closed connection's waiting calls as abandoned, up to the limit of one batch.
-    pub(in crate::driver) fn abandon_waiting(&mut self, now: MonoTime, connection: ConnectionId, asker: Asker<'_>) {
-        let mut left = REPEAT_MAX;
-        for (service, WaitingSince { calls, at }) in self.waiting.end(connection) {
-            let calls = calls.min(left);
-            left -= calls;
-            let call = Call { duration: Some(at.age(now)), ..Call::of(Outcome::Abandoned) };
-            // The service may no longer be admitted.
-            self.report_unasked(now, asker, service.as_str(), &call, calls).ok();
-        }
     }
 }
 
@@ -79,15 +66,10 @@ impl WaitingCalls {
         self.reported.len() >= ENTRIES_MAX
     }
 
-    fn end(&mut self, connection: ConnectionId) -> Vec<(ServiceName, WaitingSince)> {
+    pub(crate) fn end(&mut self, connection: ConnectionId) -> Vec<(ServiceName, WaitingSince)> {
         let theirs: Vec<(ConnectionId, ServiceName)> =
             self.reported.keys().filter(|(whose, _)| *whose == connection).cloned().collect();
         theirs.into_iter().filter_map(|key| self.reported.remove(&key).map(|since| (key.1, since))).collect()
-    }
-
-    /// Drops the calls of a closed connection, without an outcome.
-    pub(in crate::driver) fn forget(&mut self, connection: ConnectionId) {
-        self.end(connection);
     }
 
     /// Records a client's report of its unfinished calls.

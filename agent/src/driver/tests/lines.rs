@@ -46,7 +46,7 @@ fn an_idle_service_is_forgotten_unless_calls_are_in_flight() {
     stand.pass(59 * SECOND);
     assert_eq!(stand.verbs(&client, &[], true), ["heartbeat"]);
     stand.pass(SECOND);
-    assert_eq!(stand.lines(&client, &[], true), [["forget", "idle"], ["heartbeat", "3"]]);
+    assert_eq!(stand.lines(&client, &[], true), [["forget", "idle"], ["heartbeat", "4"]]);
 }
 
 #[test]
@@ -184,4 +184,29 @@ fn two_applications_with_one_breaker_name_raise_a_notice_unless_it_is_shared() {
     stand.driver.apply(stand.now, Mail::Gone { connection: tax.id, by_shutdown: false });
     stand.pass(2 * SECOND);
     assert!(stand.notices().is_empty());
+}
+
+#[test]
+fn an_applications_own_breaker_is_shown_and_rejects_no_other_call() {
+    let mut stand = Stand::new();
+    let (application, mut other) = (stand.connect(Some(USER)), stand.connect(Some(USER)));
+    stand.lines(&application, &["own payments 1 70"], false);
+    stand.granted(&mut other, S);
+    let status = stand.service(&mut other, S);
+    assert_eq!((status.state, status.rejected), (State::Closed, 70));
+    assert_eq!(status.reason.unwrap().code, "application_breaker");
+    stand.pass(3 * SECOND);
+    assert_eq!(stand.service(&mut other, S).reason, None);
+}
+
+#[test]
+fn a_lifted_call_passes_a_trip_but_no_limit_or_override() {
+    let mut stand = Stand::with("circuit_breaker: {max_concurrent: 1}");
+    let mut client = stand.connect(Some(OPERATOR));
+    stand.trip(&mut client, S);
+    stand.ask(&mut client, operate("search", WireAction::ForceOpen));
+    let lines = ["acquire payments 0", "acquire payments 0 0 1", "acquire payments 0 0 1", "acquire search 0 0 1"];
+    let answers = lines.map(|line| stand.verbs(&client, &[line], false).pop().unwrap());
+    assert_eq!(answers, ["rejected", "granted", "rejected", "rejected"]);
+    assert_eq!(stand.service(&mut client, S).would_refuse, 0);
 }

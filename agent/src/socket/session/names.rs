@@ -52,6 +52,7 @@ pub(super) fn resolve_line(naming: &Naming, request: &mut LineRequest) {
         | LineRequest::Acquire { service, .. }
         | LineRequest::Watch { service }
         | LineRequest::Claim { service, .. }
+        | LineRequest::OwnBreaker { service, .. }
         | LineRequest::Report { service, .. }
         | LineRequest::Succeeded { service, .. }
         | LineRequest::Used { service, .. } => naming.resolve(service),

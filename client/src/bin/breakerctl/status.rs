@@ -154,6 +154,7 @@ pub(crate) fn why(seen: &StatusView, service: &ServiceStatus) -> String {
     let reason = match (&service.operator, summary.reason_code()) {
         (Some(operator), _) => operator.reason.clone(),
         (None, Some("operator")) => Some("closed by an operator".to_owned()),
+        (None, Some("application_breaker")) => Some("an application's own breaker rejects calls".to_owned()),
         // The verdict and the progress say these already.
         (None, Some("recovery_timeout_over" | "probing_early" | "probe_failed")) => None,
         (None, Some("ramp_over")) if summary.progress().is_some() => None,

@@ -9,8 +9,10 @@
 //! - A borrowed permit does not allow a call to a service that has since been forced open.
 //! - If the inner name is deeper, the outer permit is returned and a new one is requested. The call counts once, for
 //!   the deeper name.
-//! - Further inner calls count and are checked separately. During recovery they reuse the outer permit, so that the
-//!   outer call is not rejected halfway.
+//! - Further inner calls count separately, except that they reuse the outer permit during recovery.
+//! - The outer permit is *honoured* for those of the same name or a parent: they are not rejected, so that a transaction
+//!   can roll back. That ends once ten in a row have failed while the service was restricted, because the outer guard
+//!   may enclose a long loop.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -41,6 +43,8 @@ struct Sharing {
     is_handing_over: bool,
     /// Whether an inner guard failed or was refused, which explains a failure of the outer guard.
     has_inner_failure: bool,
+    /// The consecutive inner calls that failed while the service was restricted.
+    restricted_failures: u8,
     has_ended: bool,
 }
 
@@ -54,6 +58,8 @@ pub(crate) enum Step {
         loan: Loan,
         /// Whether the outer guard's admission carries over.
         is_handover: bool,
+        /// Whether the call must go ahead even without one.
+        honours: bool,
     },
 }
 
@@ -94,15 +100,19 @@ impl SharedPermit {
     /// Begins an inner guard's call to `target`, the deeper of the two guards' services.
     pub(crate) fn lend(self: &Arc<Self>, target: &Arc<ServiceEntry>) -> Step {
         let mut sharing = self.sharing();
+        let honours = target.path() == self.entry.path()
+            && !target.is_forced_open()
+            && sharing.restricted_failures < HONOURED_FAILURES_MAX;
         // The page of a lost agent is out of date.
-        let is_open = target.is_open()
+        let is_open = !honours
+            && target.is_open()
             && (self.client.liveness().is_live() || !sharing.permit.as_ref().is_some_and(Permit::is_unguarded));
         if sharing.is_lent || sharing.has_ended || is_open {
             // The local breaker cannot recognize its own rejection in the error of a fan-out, so all its calls share the probe.
             if let Some(probe) = sharing.permit.as_ref().filter(|permit| permit.is_local_probe() && !is_open) {
                 return Step::Borrowed(probe.delegated(&self.client, Box::new(self.loan(Role::Separate(None)))));
             }
-            return Step::Acquire { loan: self.loan(Role::Separate(None)), is_handover: false };
+            return Step::Acquire { loan: self.loan(Role::Separate(None)), is_handover: false, honours: false };
         }
         sharing.is_lent = true;
         let loan = self.loan(Role::Borrower);
@@ -115,7 +125,7 @@ impl SharedPermit {
         let is_handover = sharing.is_handing_over;
         drop(sharing);
         settle(permit, pending);
-        Step::Acquire { loan, is_handover }
+        Step::Acquire { loan, is_handover, honours }
     }
 
     /// Joins an inner guard that already has a permit from the page.
@@ -151,6 +161,11 @@ impl SharedPermit {
         let mut sharing = self.sharing();
         sharing.is_lent = false;
         let is_final = is_failure(&call) || sharing.has_ended;
+        if call.outcome == Outcome::Success {
+            sharing.restricted_failures = 0;
+        } else if is_failure(&call) && sharing.permit.as_ref().is_some_and(|permit| !permit.may_retry()) {
+            sharing.restricted_failures = sharing.restricted_failures.saturating_add(1);
+        }
         if call.outcome != Outcome::Cancelled {
             sharing.pending = Some(call);
         }
@@ -300,3 +315,5 @@ fn settle(permit: Option<Permit<'_>>, call: Option<CallReport>) {
         permit.deliver(call.unwrap_or(CallReport::of(Outcome::Cancelled)));
     }
 }
+
+const HONOURED_FAILURES_MAX: u8 = 10;

@@ -7,6 +7,8 @@
 //! | `release` | lets them succeed | `ok` |
 //! | `queue NAME CALLS MILLISECONDS` | starts numbered calls with that `wait`, 20 ms apart | `ok` |
 //! | `queued` | reads their results so far, in order | the numbers of allowed calls and the codes of rejections, or `-` |
+//! | `transaction NAME FAILURES` | inside one guard, makes that many failing calls, and then a good one | `ok`, or the code of its rejection |
+//! | `drain NAME URL` | reads a response to its end through the HTTP adapter | `ok`, `broken` or `rejected` |
 //! | `get URL` | sends a request through the HTTP adapter, and reads the body unless the path is `/stream` | the status, or as for `call` |
 //! | `fan-out URL OUTER` | sends five requests at once, whose first error cancels the others; inside a guard of the host if `OUTER` is `guarded` | as for `get` |
 //! | `detached URL` | inside a guard of the host, sends a request without that guard's context | as for `get` |

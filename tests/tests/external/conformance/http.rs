@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 
 use breaker_client::State;
-use breaker_tests::harness::{Agent, free_address};
+use breaker_tests::harness::{Agent, free_address, wait_for};
 use breaker_tests::tidy::root;
 use serde_json::Value;
 
@@ -12,7 +12,7 @@ use super::application::{Language, rejection, start};
 
 const NO_TRIPS: &str = "failure_threshold: off, failure_criteria: {error_rate: off}";
 
-/// Starts a server whose paths are statuses, `truncated` and `stream`. Returns its port.
+/// Starts a server whose paths are statuses, `truncated`, `stream`, `cut` and `whole`. Returns its port.
 fn serve() -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -26,10 +26,18 @@ fn serve() -> u16 {
             let (status, rest) = match path {
                 "truncated" => ("200", "Content-Length: 10\r\n\r\nhalf"),
                 "stream" => ("200", "Content-Type: Text/Event-Stream; charset=utf-8\r\n\r\ndata: 1\n\n"),
+                "cut" => ("200", "Content-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n1\r\n\n\r\n"),
+                "whole" => {
+                    ("200", "Content-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n1\r\n\n\r\n0\r\n\r\n")
+                }
                 "204" | "304" => (path, "\r\n"),
                 _ => (path, "Retry-After: 7\r\nContent-Length: 2\r\n\r\nok"),
             };
             write!(stream, "HTTP/1.1 {status} Status\r\nConnection: close\r\n{rest}").ok();
+            if path == "cut" {
+                // A client that sees the break together with the headers fails the request itself.
+                std::thread::sleep(std::time::Duration::from_millis(200));
+            }
             streams.extend((path == "stream").then_some(stream));
         }
     });
@@ -99,4 +107,19 @@ pub(crate) fn retry_after_sets_the_time_of_the_probe(language: Language) {
     application.flush();
     let (retry_ms, _) = rejection(&application.ask(&command));
     assert!((1_000..15_000).contains(&retry_ms), "{retry_ms}");
+}
+
+pub(crate) fn only_streams_that_keep_breaking_early_trip(language: Language) {
+    let (agent, mut application) = start(language, "failure_threshold: 2, recovery_timeout: 1s, ramp: off");
+    let drain = format!("drain model http://127.0.0.1:{}", serve());
+    for (path, answer) in [("whole", "ok"), ("cut", "broken"), ("cut", "broken")].repeat(2) {
+        assert_eq!(application.ask(&format!("{drain}/{path}")), answer);
+    }
+    assert_eq!(application.counted(&agent, "model"), (6, 0));
+    wait_for("a trip", || (application.ask(&format!("{drain}/cut")) == "rejected").then_some(()));
+    assert_has_kind(&agent, "model", "stream_broken");
+    wait_for("the recovery", || {
+        application.ask(&format!("{drain}/whole"));
+        (agent.service("model").state == State::Closed).then_some(())
+    });
 }

@@ -52,3 +52,11 @@ pub(crate) fn wrapped_errors_keep_their_meaning(language: Language) {
     rejection(&application.ask("call shop,pay ok 20"));
     assert_eq!(application.counted(&agent, "shop"), (0, 0));
 }
+
+pub(crate) fn a_trip_does_not_interrupt_a_transaction_but_ends_a_failing_loop(language: Language) {
+    let (agent, mut application) = start(language, "failure_threshold: 3, recovery_timeout: 1m");
+    assert_eq!(application.ask("transaction orders 5"), "ok");
+    assert_eq!(application.status(&agent, "orders").state, State::Open);
+    rejection(&application.call("orders", "ok"));
+    assert_ne!(application.ask("transaction batch 50"), "ok");
+}

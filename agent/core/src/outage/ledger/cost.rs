@@ -36,7 +36,10 @@ impl Ledger {
     pub fn record_failed(&mut self, now: MonoTime, view: &Service, call: &Call, began: MonoTime, calls: u32) -> bool {
         self.resume(now, view);
         let Some(account) = self.accounts.get_mut(&view.name) else { return false };
-        if !matches!(view.breaker.policy().classify(call), Outcome::Failure | Outcome::Timeout | Outcome::Throttled) {
+        if !matches!(
+            view.breaker.policy().classify_for_views(call),
+            Outcome::Failure | Outcome::Timeout | Outcome::Throttled
+        ) {
             return false;
         }
         let incident = account.incidents.covering(now, now.since(began).min(STRAGGLER_MAX));
@@ -80,7 +83,7 @@ impl Ledger {
         calls: u32,
     ) {
         let Some(view) = services.view(service) else { return };
-        let is_failure = match view.breaker.policy().classify(call) {
+        let is_failure = match view.breaker.policy().classify_for_views(call) {
             Outcome::Cancelled | Outcome::Abandoned => return,
             Outcome::Success | Outcome::Ignored => false,
             Outcome::Failure | Outcome::Timeout | Outcome::Throttled => true,

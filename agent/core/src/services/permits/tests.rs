@@ -6,6 +6,7 @@ use proptest::prelude::*;
 
 use super::{Holder, Permit, PermitId, Permits};
 use crate::breaker::Grant;
+use crate::calls::wait::WaitClass;
 use crate::name::SEGMENTS_MAX;
 use crate::services::SlotId;
 use crate::time::MonoTime;

@@ -129,7 +129,7 @@ impl Host {
 
     /// Returns whether the call is sent.
     fn call(&mut self, now: u64, wait: Wait, queue: Option<usize>) -> bool {
-        let source = CallSource { knows_pool: false, can_wait: true, wait };
+        let source = CallSource { can_wait: true, wait, ..CallSource::default() };
         let ask = Ask { service: S, holder: CLIENT, timeout: None, is_picked: false, source };
         let Ok(Answer::Granted(granted)) = self.stand.context(|registry, context| registry.acquire(context, ask))
         else {

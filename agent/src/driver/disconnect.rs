@@ -1,0 +1,52 @@
+//! Ends the calls of a closed connection. A killed process cannot report them, so they count as abandoned, unless it
+//! has left for reasons that say nothing about the service.
+
+use breaker_client::wire::REPEAT_MAX;
+
+use super::Driver;
+use crate::core::name::ServiceName;
+use crate::core::outcome::{Call, Outcome};
+use crate::core::services::Services;
+use crate::core::services::permits::Holder;
+use crate::core::time::MonoTime;
+use crate::mail::ConnectionId;
+
+impl Driver {
+    pub(super) fn disconnect(&mut self, now: MonoTime, connection: ConnectionId, by_shutdown: bool) {
+        let asker = self.asker(connection);
+        self.subscriptions.disconnect(connection);
+        self.claims.disconnect(connection);
+        self.workers.disconnect(now, connection);
+        let (registry, mut context) = self.engine.context_for(now, asker.caller());
+        for (service, calls) in self.in_flight.end(connection) {
+            registry.drop_in_flight(&mut context, service.as_str(), calls);
+        }
+        let succeeded_at = self.connections.get_mut(&connection).and_then(|gone| {
+            gone.watch = None;
+            gone.succeeded_at
+        });
+        // Libraries leave an agent that has stalled, while their calls continue.
+        let is_by_agent = by_shutdown || now < self.stalled_until;
+        let is_excused = |services: &Services, service: &ServiceName| {
+            is_by_agent || services.view(service.as_str()).is_some_and(|view| view.excuses_exit(now, succeeded_at))
+        };
+        let mut left = REPEAT_MAX;
+        for (service, waiting) in self.waiting.end(connection) {
+            if !is_excused(self.engine.services(), &service) {
+                let calls = waiting.calls.min(left);
+                left -= calls;
+                let call = Call { duration: Some(waiting.at.age(now)), ..Call::of(Outcome::Abandoned) };
+                // The service may no longer be admitted.
+                self.report_unasked(now, asker, service.as_str(), &call, calls).ok();
+            }
+        }
+        while let Some(permit) = self.engine.registry.permits().any_of(Holder::Connection(connection.0)) {
+            let outcome = match self.engine.registry.service_of(permit) {
+                Some(service) if is_excused(self.engine.services(), service) => Outcome::Cancelled,
+                _ => Outcome::Abandoned,
+            };
+            self.end_call(now, asker, permit, &Call::of(outcome)).ok();
+        }
+        self.connections.remove(&connection);
+    }
+}

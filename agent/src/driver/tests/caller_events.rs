@@ -1,0 +1,81 @@
+//! Outcomes whose meaning depends on the service's other calls.
+
+use breaker_client::wire::Outcome;
+
+use super::*;
+use crate::history::host_report::Condition;
+
+const STRICT: &str = "circuit_breaker: {failure_threshold: 2, recovery_timeout: 10s}";
+
+fn report(stand: &mut Stand, client: &mut Client, call: CallReport, calls: u32) {
+    stand.ask(client, Request::ReportBatch { entries: vec![entry(S, call, calls)] });
+}
+
+fn succeed(stand: &mut Stand, client: &mut Client, seconds: u32) {
+    for _ in 0..seconds * 20 {
+        stand.pass(SECOND / 20);
+        report(stand, client, CallReport::success().took(SECOND / 30), 1);
+    }
+}
+
+fn of_kind(outcome: Outcome, kind: &str) -> CallReport {
+    CallReport { kind: Some(kind.to_owned()), ..CallReport::of(outcome) }
+}
+
+#[test]
+fn the_calls_of_a_stopped_process_count_only_if_it_was_stuck() {
+    for (is_stuck, state) in [(false, State::Closed), (true, State::Open)] {
+        let mut stand = Stand::with(STRICT);
+        let (mut stopped, mut other) = (stand.connect(None), stand.connect(None));
+        succeed(&mut stand, &mut stopped, 5);
+        stand.send(&mut stopped, vec![acquire(S, WireHold::Connection); 3]);
+        succeed(&mut stand, if is_stuck { &mut other } else { &mut stopped }, 5);
+        stand.disconnect(&stopped);
+        assert_eq!(stand.service(&mut other, S).state, state);
+    }
+}
+
+#[test]
+fn usual_long_calls_are_excused_after_a_drain() {
+    let mut stand = Stand::with(STRICT);
+    let (mut stopped, mut other) = (stand.connect(None), stand.connect(None));
+    for _ in 0..60 {
+        report(&mut stand, &mut stopped, CallReport::success().took(SECOND * 15), 1);
+        succeed(&mut stand, &mut stopped, 1);
+    }
+    stand.send(&mut stopped, vec![acquire(S, WireHold::Connection); 8]);
+    succeed(&mut stand, &mut stopped, 1);
+    stand.pass(SECOND * 5);
+    stand.disconnect(&stopped);
+    assert_eq!(stand.service(&mut other, S).window.failed, 0);
+}
+
+#[test]
+fn a_pool_timeout_is_excused_only_while_the_service_answers() {
+    let mut stand = Stand::with(STRICT);
+    let mut client = stand.connect(None);
+    succeed(&mut stand, &mut client, 5);
+    for (silence, state) in [(1, State::Closed), (5, State::Open)] {
+        stand.pass(SECOND * silence);
+        report(&mut stand, &mut client, of_kind(Outcome::Timeout, "pool_timeout").took(SECOND * 2), 20);
+        assert_eq!(stand.service(&mut client, S).state, state);
+    }
+}
+
+#[test]
+fn refused_writes_are_shown_and_trip_only_if_the_policy_lists_them() {
+    for (policy, expected) in [
+        ("failure_threshold: 2", Some(Condition::Failing)),
+        ("failure_threshold: 2, exceptions: [sql_25006]", Some(Condition::Open)),
+        ("ignore: [sql_25006]", None),
+    ] {
+        let mut stand = Stand::with(&format!("circuit_breaker: {{{policy}}}"));
+        let mut client = stand.connect(None);
+        succeed(&mut stand, &mut client, 10);
+        for _ in 0..5 {
+            report(&mut stand, &mut client, of_kind(Outcome::Ignored, "sql_25006"), 20);
+            succeed(&mut stand, &mut client, 1);
+        }
+        assert_eq!(stand.reported().trouble.map(|trouble| trouble.condition), expected, "{policy}");
+    }
+}
