@@ -1,4 +1,4 @@
-"""One attempt of a call with a wait. It never waits for a worker, and its refusal is not counted."""
+"""One attempt of a call with a wait or an outer permit. It never waits for a worker, and its refusal is not counted."""
 
 from __future__ import annotations
 
@@ -20,7 +20,6 @@ class WaitingClient(AgentClient, Protocol):
     _queues: Queues
 
     def _ask(self, service: Service, pick: int, attempt: Attempt | None) -> Permit: ...
-    def _count(self, **calls: int) -> None: ...
     def _warn_once(self, message: str, *args: object) -> None: ...
 
 

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from time import monotonic
 
 from .permit import Call
-from .results import ABANDONED, CANCELLED, IGNORED, SUCCESS
+from .results import ABANDONED, CANCELLED, IGNORED, POOL_TIMEOUT, SUCCESS
 
 
 class Backlog:
@@ -34,8 +34,9 @@ class Backlog:
         outcome, took_us, kind, origin, classes = call
         if outcome in (IGNORED, CANCELLED):
             return
-        # Only an abandoned call is judged by its duration. Rounding it lets more of them merge.
-        call = (outcome, round(took_us, -4) if took_us and outcome == ABANDONED else None, kind, origin, classes)
+        # Only these are judged by their duration. Rounding it lets more of them merge.
+        is_timed = outcome == ABANDONED or kind == POOL_TIMEOUT
+        call = (outcome, round(took_us, -4) if took_us and is_timed else None, kind, origin, classes)
         with self._lock:
             now = self._expire()
             if not self._periods or now - self._periods[-1][0] >= PERIOD:

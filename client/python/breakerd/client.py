@@ -19,7 +19,7 @@ from dataclasses import dataclass, replace
 from time import monotonic, monotonic_ns
 from typing import TypeVar
 
-from . import forks, loops, mistakes, servers, sizes
+from . import forks, honouring, loops, mistakes, servers, sizes
 from .accounts import Accounts
 from .admission import Undecided
 from .attempt import Attempt
@@ -37,6 +37,7 @@ from .retries import Budgets
 from .service import Service
 from .session import DEADLINE_MAX, GRACE, PATIENCE, TROUBLE, Session
 from .states import States
+from .strikes import Strikes
 from .waiting import WaitingService, checked_wait
 from .wire import (
     BUSY,
@@ -100,8 +101,8 @@ class Client:
     Threads, monkey-patched greenlets, and the tasks of asyncio and Trio can wait. A task needs a guard of an `async def`,
     `acquire_async` or the async httpx adapter: a synchronous call in an event loop does not wait, and that is logged once.
     An async generator waits, or is rejected, when it is first read; with `policy_fallback` it is a synchronous call.
-    Before an inner guard waits, the guards of that service around it give up their permits. The policy's time-out of an
-    async guard keeps running while a guard inside it waits.
+    An inner guard that honours the outer permit does not wait. Before any other does, the guards of that service around it
+    give up their permits. The policy's time-out of an async guard keeps running while a guard inside it waits.
 
     Failures are reported at once, and successes by a background thread. So a process that is killed or calls `os._exit`
     loses the successes of its last few milliseconds, but no failures.
@@ -183,6 +184,7 @@ class Client:
         self._states: States | None = None
         self._local = LocalBreakers(self._local_settings) if self._local_settings else None
         self._budgets = Budgets()
+        self._strikes = Strikes()
         self._queues = Queues()
         self._accounts.reset()
         self._events.reset()
@@ -258,7 +260,7 @@ class Client:
 
     def _ask(self, service: Service, pick: int, attempt: Attempt | None) -> Permit:
         def request(session: Session) -> Answer:
-            patience = self._wait(service, session, is_attempt=attempt is not None)
+            patience = self._wait(service, session, is_attempt=bool(attempt and attempt.wait_us))
             return session.ask(service, pick, patience, attempt.wait_us if attempt else 0)
 
         try:
@@ -270,7 +272,7 @@ class Client:
                 wait_us, (kind, *fields) = fields
                 service.drilled_until = began + wait_us * 1000 + DRILLED_CALL_NS
                 try:
-                    if attempt:
+                    if attempt and attempt.wait_us:
                         attempt.delay = wait_us / 1e6
                     elif not _has_waited(wait_us / 1e6):
                         began -= wait_us * 1000
@@ -491,6 +493,16 @@ class Client:
             is_tracked=is_probe,
             is_recovering=is_probe,
         )
+
+    def _honour(self, service: Service) -> Permit:
+        return honouring.honour(self, service)
+
+    def _report_without_permit(self, path: str, call: Call) -> None:
+        session = self._session
+        if session is not None and session.has_served and not session.is_over:
+            session.report_without_permit(path, call)
+        else:
+            self._report_later(path, call)
 
     def _report_later(self, path: str, call: Call) -> None:
         was_empty, session = not self._backlog, self._session

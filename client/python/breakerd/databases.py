@@ -1,4 +1,4 @@
-"""Derives a code of the error table from the errors of SQL drivers, ORMs and Redis clients, without importing any of them.
+"""Derives a code of the error table from the errors of SQL drivers, ORMs, redis-py and PyMongo, without importing them.
 
 The most specific evidence decides: the server's code, a type, a class of the DB-API (PEP 249), and last the message,
 because drivers have no code for a lost connection.
@@ -13,6 +13,8 @@ from collections.abc import Collection
 from . import guesses
 from .causes import attribute, text_of
 from .codes import RULE_BY_CODE, codes_of, is_of_type, type_names
+from .mongodb import mongo_code
+from .results import POOL_TIMEOUT
 
 
 def code_of(error: BaseException) -> str | None:
@@ -25,6 +27,11 @@ def code_of(error: BaseException) -> str | None:
     typed = next((code for code in codes_of(error) if code in RULE_BY_CODE or code.startswith("redis_")), None)
     if "redis" in packages:
         return _of_redis(error, typed, message)
+    if "pymongo" in packages:
+        return mongo_code(error) or typed
+    # psycopg2 and MySQL Connector have one type for all errors of a pool.
+    if "PoolError" in names and message.endswith("pool exhausted"):
+        return POOL_TIMEOUT
     is_db_api = bool(names & {"DatabaseError", "InterfaceError"} or ("Error" in names and names & STATEMENT_ERRORS))
     if code := _mysql_code(error, packages, is_db_api) or _sql_code(error, is_db_api, message):
         return code
@@ -43,9 +50,9 @@ def _mysql_code(error: BaseException, packages: Collection[str], is_db_api: bool
         number = error.args[0]
     if not isinstance(number, int):
         return None
-    # The numbers from 2000 to 2999 are the client's, and higher ranges belong to proxies and other databases.
+    # The numbers from 2000 to 2999 are the client's, those from 9000 are ProxySQL's, and the rest belong to other databases.
     code = f"mysql_{number}"
-    return code if code in RULE_BY_CODE or 1000 <= number < 2000 or 3000 <= number < 7000 else None
+    return code if code in RULE_BY_CODE or 1000 <= number < 2000 or 3000 <= number < 7000 or 9000 <= number < 10_000 else None
 
 
 def _sql_code(error: BaseException, is_db_api: bool, message: str) -> str | None:
@@ -84,7 +91,9 @@ def _of_redis(error: BaseException, typed: str | None, message: str) -> str:
     cause = message if typed == "conflict" else ""
     if "max number of clients" in reply or "ConnectionError" in cause:
         return "connect"
-    if message == "No connection available." or "TimeoutError" in cause:
+    if message in ("No connection available.", "Too many connections"):
+        return POOL_TIMEOUT
+    if "TimeoutError" in cause:
         return "timeout"
     # redis-py replaces some prefixes with classes, and drops `ERR`.
     if typed is None and is_of_type(error, "redis.ResponseError"):

@@ -10,13 +10,14 @@ from typing import Any, TypeVar
 from . import mistakes
 from .client import Client
 from .names import is_well_formed
-from .outcomes import NOT_MADE, is_interruption, is_stream_type
+from .outcomes import NOT_MADE, is_interruption, is_stream, is_stream_type
 from .permit import Permit
 from .proxy import Proxy, proxy_class
 from .reading import Flow, Reading
 from .redirects import Redirect, is_redirect
 from .rejected import Rejected
 from .service import Service
+from .stream_body import StreamBody
 from .streams import KnownStream
 
 T = TypeVar("T")
@@ -26,6 +27,10 @@ class Exchange:
     """An allowed request. The errors and the time of an upload's source are the caller's."""
 
     def __init__(self, permit: Permit, request: Any) -> None:
+        self.begin(permit, request)
+
+    def begin(self, permit: Permit, request: Any) -> None:
+        """Starts an attempt to send the request."""
         self.permit = permit
         self._stream = KnownStream(self.permit) if is_stream_type(request.headers.get("accept")) else None
         self._upload = Flow()
@@ -81,6 +86,8 @@ class Exchange:
         """Continues the call with its response."""
         if self._stream is not None and status < 300:
             self._stream.respond()
+        if 200 <= status < 300 and is_stream(status, headers) and (service := self.permit._service()):
+            return StreamBody(self.permit, service)
         return (Redirect if is_redirect(status, headers) else Reading).of_status(self.permit, status, headers)
 
     def _enter_source(self) -> None:

@@ -13,7 +13,7 @@ from time import monotonic
 from .names import SERVICES_MAX
 from .permit import Call
 from .rejected import Rejected
-from .results import ABANDONED, CANCELLED, IGNORED, SUCCESS, THROTTLED
+from .results import ABANDONED, CANCELLED, IGNORED, POOL_TIMEOUT, SUCCESS, THROTTLED
 
 
 @dataclass(frozen=True)
@@ -85,7 +85,7 @@ class LocalBreakers:
         with self._lock:
             for breaker, generation in admitting:
                 if breaker.generation == generation:
-                    breaker.record(monotonic(), call[0], call[1] or 0)
+                    breaker.record(monotonic(), call[0], call[1] or 0, call[2])
 
 
 class _Breaker:
@@ -120,7 +120,9 @@ class _Breaker:
         self.until = now + self._settings.wait
         return True
 
-    def record(self, now: float, outcome: int, took_us: int) -> None:
+    def record(self, now: float, outcome: int, took_us: int, kind: str | None = None) -> None:
+        if kind == POOL_TIMEOUT and self._answered_at > now - took_us / 1e6:
+            outcome = CANCELLED
         if outcome in (SUCCESS, IGNORED):
             self._failures, self._answered_at = 0, now
             self._hang_us = min(max(2 * took_us, HANG_MIN_US), HANG_MAX_US)

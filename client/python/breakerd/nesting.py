@@ -3,6 +3,9 @@
 An inner guard borrows the permit, so it needs no second probe, share or slot. Its failure is reported at once, and the
 outer guard then reports nothing. Any other outcome waits for the outer guard, which may still find that the response was
 a failure. Only one inner guard borrows at a time: concurrent ones are separate calls.
+
+Once the permit is used up, an inner guard needs a new one. If that is refused, it honours the outer permit and runs anyway,
+so that a trip cannot reject the rollback of a transaction.
 """
 
 from __future__ import annotations
@@ -28,11 +31,13 @@ class Nestable(Protocol):
 
     def _word(self) -> int | None: ...
     def _is_open(self) -> bool: ...
+    def _is_forced_open(self) -> bool: ...
+    def _honour(self, obtain: Obtain | None) -> Permit: ...
     def _acquire_alone(self) -> Permit: ...
     def _take_over(self, parent: Nestable) -> Permit: ...
 
 
-# Gets the permit of a call with a wait that cannot borrow one. Its refusal is not final.
+# Gets the permit of a call that cannot borrow one, and has a wait or honours an outer permit.
 Obtain = Callable[[Nestable], Permit]
 
 
@@ -71,16 +76,20 @@ def may_borrow(path: str) -> bool:
     return enclosing()._moment is not None and bool(_related(enclosing(), path) or holder_of(path))
 
 
+def follows_honoured_call(path: str) -> bool:
+    """Returns whether the last inner guard ran only for the sake of the guard around the running code."""
+    outer = _related(enclosing(), path) or holder_of(path)
+    shared = outer and outer._scope and outer._scope.shared
+    return isinstance(shared, SharedPermit) and shared.was_honoured
+
+
 def share_worker(worker: Worker) -> bool:
     """Lets a call stand for the nearest enclosing one in flight, whose worker it runs on. Returns whether there is one."""
     guard: Permit | None = enclosing()
     for _ in range(DEPTH_MAX):
         if guard is None:
             break
-        permit = guard
-        while permit._lender is not None:
-            permit = permit._lender
-        if (outer := permit._worker) and outer.is_active and outer.account.pool is worker.account.pool:
+        if (outer := guard._original()._worker) and outer.is_active and outer.account.pool is worker.account.pool:
             with lock[0]:
                 # With a scope, the guard does not end on the fast path, which would reuse its worker.
                 guard._scope = guard._scope or Scope(is_guard=True)
@@ -155,13 +164,18 @@ class SharedPermit:
         self._has_inner_failure = False  # Whether an inner guard failed or was refused.
         self._has_ended = False
         self._waiters = 0  # The inner guards that wait for a permit.
+        self._separate_calls = 0  # The inner guards in flight with permits of their own.
+        self._honoured_failures = 0  # In a row.
+        self.was_honoured = False  # Whether the last inner guard would have been rejected on its own.
 
     def lend(self, inner: Nestable, obtain: Obtain | None) -> Permit:
         """Returns a permit for an inner guard, or raises `Rejected`."""
         # An outcome counts for a service and its parents, so the deeper one takes it.
         target = inner if len(inner.path) > len(self._service.path) else self._service
         with lock[0]:
-            is_separate = self._is_lent or self._has_ended or target._is_open()
+            is_entitled = self._entitles(target)
+            is_separate = self._is_lent or self._has_ended or (not is_entitled and target._is_open())
+            self.was_honoured = False
             permit, pending = self._permit, self._pending
             if not is_separate:
                 self._is_lent = True
@@ -172,10 +186,13 @@ class SharedPermit:
                 self._is_handing_over |= pending is None and permit is not None and permit._is_tracked
         if is_separate:
             own = self._acquire(inner, None, obtain)
+            with lock[0]:
+                self._separate_calls += 1
             return own._on_same_terms(functools.partial(self._end_separate, own), monotonic_ns())
         try:
             _settle(permit, pending)
-            self._permit = permit = self._acquire(target, self._service if self._is_handing_over else None, obtain)
+            parent = self._service if self._is_handing_over else None
+            self._permit = permit = self._acquire(target, parent, obtain, is_entitled)
         except BaseException:
             self._take_back(UNUSED)
             raise
@@ -230,9 +247,24 @@ class SharedPermit:
             if self._permit is not None and not self._is_lent:
                 self._permit._set_resting(is_resting or self._pending is not None)
 
-    def _acquire(self, service: Nestable, parent: Nestable | None, obtain: Obtain | None) -> Permit:
+    def _entitles(self, target: Nestable) -> bool:
+        """Returns whether the next borrower must be allowed."""
+        is_alone = not (self._separate_calls or self._waiters)
+        is_spent = self._honoured_failures >= HONOURED_FAILURES_MAX
+        return target is self._service and is_alone and not is_spent and not target._is_forced_open()
+
+    def _note_outcome(self, outcome: int) -> None:
+        """An abandoned call counts as failed, or a loop with its own time limit would never stop calling a hung service."""
+        self.was_honoured = self._permit is not None and hasattr(self._permit._original(), "_is_honoured")
+        if outcome in (*FAILURES, ABANDONED):
+            self._honoured_failures += self.was_honoured
+        elif self._honoured_failures < HONOURED_FAILURES_MAX:
+            self._honoured_failures = 0
+
+    def _acquire(self, service: Nestable, parent: Nestable | None, obtain: Obtain | None, is_entitled: bool = False) -> Permit:
+        outer = _related(self._outer, self._service.path)
         try:
-            return _acquire_inside(_related(self._outer, self._service.path), service, parent, obtain)
+            return _acquire_inside(outer, service, parent, (lambda target: target._honour(obtain)) if is_entitled else obtain)
         except BaseException:
             self._has_inner_failure |= obtain is None
             raise
@@ -243,6 +275,7 @@ class SharedPermit:
             self._has_inner_failure |= call[0] in FAILURES
             if call[0] != CANCELLED:
                 self._pending = call
+                self._note_outcome(call[0])
             if call[0] not in FAILURES and not self._has_ended and not self._waiters:
                 self.set_resting(False)
                 return
@@ -250,8 +283,9 @@ class SharedPermit:
         _settle(permit, pending)
 
     def _end_separate(self, permit: Permit, call: Call) -> None:
-        if call[0] in FAILURES:
-            self._has_inner_failure = True
+        with lock[0]:
+            self._separate_calls -= 1
+            self._has_inner_failure |= call[0] in FAILURES
         _settle(permit, call)
 
 
@@ -283,4 +317,5 @@ def _reset_in_child() -> None:
 
 forks.in_child(_reset_in_child)
 
+HONOURED_FAILURES_MAX = 10  # They spend the outer permit, so that a long loop is still protected.
 DEPTH_MAX = 100  # Enclosing guards that are searched.

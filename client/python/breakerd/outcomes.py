@@ -18,7 +18,7 @@ from .databases import MALFORMED, code_of
 from .marks import mark_of
 from .rejected import Rejected
 from .responses import is_response
-from .results import ABANDONED, CANCELLED, FAILURE, HOST, IGNORED, SERVICE, SUCCESS, THROTTLED, TIMEOUT, Outcome
+from .results import ABANDONED, CANCELLED, FAILURE, HOST, IGNORED, POOL_TIMEOUT, SERVICE, SUCCESS, THROTTLED, TIMEOUT, Outcome
 from .wire import CLASSES_BYTES_MAX, CLASSES_MAX
 
 
@@ -40,6 +40,13 @@ def of_error(error: BaseException, depth: int = 0) -> Outcome:
             return ABANDONED, None, SERVICE
         if "invalid_request" in codes_of(cause) and not has_network_error:
             return NOT_MADE
+        if "no_credentials" in codes_of(cause):
+            # Its cause is the search for credentials, which has not reached the service.
+            return *of_code("no_credentials"), SERVICE
+        if outcome == POOL_TIMED_OUT and _is_timeout(cause):
+            continue
+        if outcome == POOL_TIMED_OUT and _is_network_error(cause):
+            outcome = _of_code(error, cause, "connect")
         has_network_error |= _is_network_error(cause)
         if (group := members(cause)) and depth < GROUPS_MAX:
             outcomes = [of_error(member, depth + 1) for member in group]
@@ -80,7 +87,7 @@ def is_unserved(error: BaseException) -> bool:
 
 def _of_code(error: BaseException, cause: BaseException, code: str) -> Outcome:
     result, kind = (IGNORED, "sql_08p01") if code == MALFORMED else of_code(code) if code else (FAILURE, kind_of(error))
-    if result not in (FAILURE, IGNORED):
+    if result not in (FAILURE, IGNORED, THROTTLED) and kind != POOL_TIMEOUT:
         return result, None, SERVICE
     is_own = result == FAILURE and (_is_own_fault(error) or _names_own_fault(text_of(cause).partition("\n")[0]))
     return result, kind, HOST if is_own else SERVICE
@@ -241,6 +248,12 @@ def is_interruption(error: BaseException) -> bool:
     return not isinstance(error, Exception) or is_of_type(error, "concurrent.CancelledError")
 
 
+def is_lost_connection(error: BaseException) -> bool:
+    """Whether the connection has failed, as opposed to a timeout, a cancellation or an error in decoding."""
+    is_of_connection = any(_is_network_error(cause) or isinstance(cause, OSError) for cause in wrapped(error))
+    return is_of_connection and of_error(error)[0] == FAILURE
+
+
 def is_callers_deadline(error: BaseException, took_us: int) -> bool:
     """Whether a time limit that began before the call has ended it: a task's, or a timer of gevent or eventlet."""
     if any(is_of_type(cause, "billiard.SoftTimeLimitExceeded") for cause in wrapped(error)):
@@ -332,6 +345,7 @@ TIMER_SLACK_US = 2_000  # A timer may fire this early.
 GOOD: Outcome = (SUCCESS, None, SERVICE)
 NOT_MADE: Outcome = (CANCELLED, None, SERVICE)
 TIMED_OUT: Outcome = (TIMEOUT, None, SERVICE)
+POOL_TIMED_OUT: Outcome = (TIMEOUT, POOL_TIMEOUT, SERVICE)
 FAILURES = (FAILURE, TIMEOUT, THROTTLED)
 SEVERITY = (*FAILURES, ABANDONED, IGNORED, SUCCESS, CANCELLED)  # The first of these decides for a group.
 STREAM_TYPES = ("text/event-stream", "application/x-ndjson", "multipart/x-mixed-replace")

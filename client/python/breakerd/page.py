@@ -35,6 +35,8 @@ class Connection(Protocol):
     is_over: bool
     count: Callable[..., None]
 
+    @property
+    def awaits_answers(self) -> bool: ...
     def ask_why(self, path: str, wait: float, take: Callable[[Answer], None]) -> None: ...
     def tell_at_once(self, *paths: str) -> None: ...
     def wake(self) -> None: ...
@@ -44,6 +46,7 @@ class TallyOwner(Target, Protocol):
     """The part of `Service` that its `Tally` needs."""
 
     def forget(self, tally: Tally) -> None: ...
+    def leave_fast_path(self) -> None: ...
 
 
 class Slot(NamedTuple):
@@ -259,6 +262,7 @@ class Tally:
         self._turns: list[Turn] = []
         self._called_at = monotonic()
         self._polled_until = 0.0
+        self._failures = 0  # Reported in a row.
         self._drawn = 0
         self._drawing = threading.Lock()
 
@@ -267,6 +271,13 @@ class Tally:
         with self._drawing:
             self._drawn = self._drawn % ALL_PPM + share_ppm
             return self._drawn >= ALL_PPM
+
+    def claim_check(self) -> bool:
+        """Returns whether this call must ask the agent, because the page may lag behind a run of failures."""
+        if self._failures < UNCONFIRMED_MAX:
+            return False
+        self._failures = 0
+        return self.session.awaits_answers
 
     def turn(self, word: int) -> Turn:
         """Returns the turn for this decision, creating it if needed."""
@@ -313,6 +324,7 @@ class Tally:
             turn.pass_time()
             if (self.has_left or decided != turn.word) and not turn.is_used():
                 self._turns.remove(turn)
+        self._count_failures(ended)
         rejected = len(taken(self.refused))
         if granted or rejected:
             self._called_at = now
@@ -337,6 +349,17 @@ class Tally:
         """Returns how many calls have waited since before `moment`, and the latest time one of them can have begun."""
         past = [each for turn in tuple(self._turns) for each in turn.past if each.until < moment]
         return calls_of(past), max((each.until for each in past), default=0)
+
+    def _count_failures(self, ended: list[Call | int]) -> None:
+        failures = 0
+        for call in reversed(ended):
+            if isinstance(call, int) or call[0] == SUCCESS:
+                self._failures = 0
+                break
+            failures += call[0] in (FAILURE, TIMEOUT)
+        self._failures += failures
+        if self._failures >= UNCONFIRMED_MAX:
+            self.service.leave_fast_path()
 
     def _alike(self, ended: list[Call | int]) -> Iterator[tuple[Call, int]]:
         """Yields each run of equal outcomes with its length, and each run of successes as a sample of its latencies.
@@ -448,6 +471,7 @@ _kept = [Moment()]
 KEPT = _references([*_kept])
 
 MOMENT = 250_000_000  # Nanoseconds. A quarter of the time after which a waiting call is reported.
+UNCONFIRMED_MAX = 10  # Failures in a row, after which a call asks the agent.
 OVERDUE_MIN_US = 500_000  # The agent takes no shorter call for overdue.
 CLOCKS_APART = 2_000_000_000  # Nanoseconds.
 # Latencies reported for a run of successes. Each costs microseconds, so there are many only if the policy judges them.

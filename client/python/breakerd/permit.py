@@ -19,6 +19,7 @@ from .outcomes import FAILURES, GOOD, NOT_MADE, classes_of, is_callers_deadline,
 from .pool import Worker
 from .results import ABANDONED, CANCELLED, FAILURE, HOST, IGNORED, SERVICE, SUCCESS, THROTTLED, TIMEOUT, Outcome
 from .retry_after import wait_in_error, wait_in_headers, wait_of
+from .strikes import Strikes
 from .timer import STREAM_WAIT, timer
 from .wire import CALL_US_MAX, KIND_MAX
 
@@ -36,7 +37,10 @@ class Target(Protocol):
 
     @property
     def prompt_streams(self) -> dict[tuple[str, object], int]: ...
+    @property
+    def strikes(self) -> Strikes: ...
     def note_inner_guard(self) -> None: ...
+    def report_without_permit(self, call: Call) -> None: ...
 
 
 class Permit:
@@ -59,6 +63,7 @@ class Permit:
         "_guarded",
         "_has_waited",
         "_is_excused",
+        "_is_honoured",
         "_is_tracked",
         "_lender",
         "_may_retry",
@@ -73,6 +78,7 @@ class Permit:
         "_worker",
     )
     _classifier: Classifier  # Set only for a guard with `classify`.
+    _is_honoured: bool  # Set only if the call is allowed for the sake of an outer guard.
     _unless_success: Callable[[int, str | None], None]  # Set only inside a call with a fallback.
 
     def __init__(
@@ -185,6 +191,10 @@ class Permit:
     def _follows_wait(self) -> bool:
         return hasattr(self, "_has_waited") or (self._lender is not None and self._lender._follows_wait())
 
+    def _original(self) -> Permit:
+        """Returns the permit that this one is borrowed from, through all outer guards, or else itself."""
+        return self if self._lender is None else self._lender._original()
+
     def _returned(self, answer: object, took_us: int | None = None) -> None:
         """Ends the call with its answer, which may be an HTTP response."""
         self._end_if_classified(answer, took_us)
@@ -228,6 +238,17 @@ class Permit:
         """Ends the call of a stream. A probe does not wait for an enclosing guard, which may run as long as the stream."""
         self._release(GOOD, took_us)
         self._end(*GOOD, took_us)
+
+    def _defer(self, took_us: int | None) -> None:
+        """Frees the worker and the slot of a stream that is reported later. A recovering service's permit is kept."""
+        self._unwatch()
+        original, service = self._original(), self._service()
+        worker, original._worker = original._worker, None
+        if worker is not None:
+            worker.end(SUCCESS, took_us)
+        if service is not None and original._is_tracked and original._probe is None:
+            original._deliver(UNUSED)
+            original._tell, original._is_tracked = Word(service.report_without_permit), False
 
     def _release(self, outcome: Outcome, took_us: int | None) -> None:
         """Reports a probe or a call in a ramp now, so that the end of the call no longer counts."""

@@ -99,7 +99,11 @@ class Reading(Flow):
     def __del__(self) -> None:
         # An answer that arrived counts even if it was not read to the end.
         if self._took_us is not None:
-            self.end()
+            self.close()
+
+    def close(self) -> None:
+        """The reader stops, perhaps before the end of the answer."""
+        self.end()
 
     def end(self) -> None:
         """Ends the call when the answer is fully read or the reader stops."""

@@ -5,3 +5,4 @@ Outcome = tuple[int, str | None, int]  # How the call went, the kind of failure,
 SUCCESS, FAILURE, TIMEOUT, THROTTLED, IGNORED, CANCELLED, ABANDONED = range(7)
 RESULTS = ("success", "failure", "timeout", "throttled", "ignored", "cancelled", "abandoned")
 SERVICE, HOST = range(2)
+POOL_TIMEOUT = "pool_timeout"  # The kind of a timeout in the caller's own connection pool.

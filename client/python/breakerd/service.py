@@ -8,13 +8,13 @@ import math
 import threading
 from collections import deque
 from collections.abc import Callable, Coroutine
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, suppress
 from time import monotonic_ns
 from types import FunctionType
 from typing import Any, ParamSpec, Protocol, TypeVar, overload
 
 from . import forks, holding, inner, nesting
-from .admission import Admission, Owner, spare_worker
+from .admission import Admission, Owner, Undecided, spare_worker
 from .answers import awaited, followed
 from .classifier import Classifier, Classify
 from .events import Events, Source
@@ -38,13 +38,14 @@ from .page import (
     purpose_of,
     seconds_until,
 )
-from .permit import Permit, enclosing, set_enclosing
+from .permit import Call, Permit, enclosing, set_enclosing
 from .pool import Account, Worker
 from .proxy import GeneratorFunction
 from .rejected import CODE_BY_STATE, EVIDENCE, STATES, WHOSE, Rejected
 from .results import SUCCESS
 from .retries import Retries
 from .scopes import CacheScope
+from .strikes import Strikes
 from .wire import PICK_AGENT, PICK_CLIENT, Answer
 
 P = ParamSpec("P")
@@ -60,11 +61,15 @@ class AgentClient(Owner, RuleSource, Source, Protocol):
     _local: LocalBreakers | None
     _hanging_streams: dict[str, int]
     _prompt_streams: dict[tuple[str, object], int]
+    _strikes: Strikes
 
     def ask(self, service: Service, pick: int) -> Permit: ...
     def resume(self, service: Service) -> Tally | None: ...
     def ask_why(self, service: Service, tally: Tally, take: Callable[[Answer], None]) -> None: ...
     def _without_answer(self, service: Service, trouble: Exception, *, counts_rejection: bool) -> Permit: ...
+    def _honour(self, service: Service) -> Permit: ...
+    def _report_without_permit(self, path: str, call: Call) -> None: ...
+    def _count(self, **calls: int) -> None: ...
     def _earn_retry(self, path: str) -> None: ...
     def _spend_retry(self, path: str) -> bool: ...
 
@@ -95,9 +100,12 @@ class Service:
     call `raise_for_status()` or use an adapter. The redirects and aborts of Werkzeug, Starlette and aiohttp count by their
     status. Django's `Http404`, `PermissionDenied` and `BadRequest` are ignored.
 
-    The errors of psycopg 2 and 3, asyncpg, pg8000, PyMySQL, MySQL Connector, `sqlite3` and redis-py are recognized, also
-    inside those of SQLAlchemy, Django and peewee. Other DB-API drivers are classified by their standard classes.
+    The errors of psycopg 2 and 3, asyncpg, pg8000, PyMySQL, MySQL Connector, `sqlite3`, PyMongo and redis-py are recognized,
+    also inside those of SQLAlchemy, Django and peewee. Other DB-API drivers are classified by their standard classes.
     A query on a closed database connection is a failure, because drivers report it like a lost connection.
+
+    An inner guard of the same service or a parent honours the outer permit: it does not wait, and only an operator can reject
+    it. That does not hold beside another inner guard, or after ten calls in a row that it has let through were not served.
 
     Nested guards find each other through `contextvars`, which reach tasks and `asyncio.to_thread`, but not a thread pool
     or a new greenlet. There, a failure still counts once and is logged, but a success counts twice and the call takes two
@@ -150,6 +158,11 @@ class Service:
     def prompt_streams(self) -> dict[tuple[str, object], int]:
         """By service and gRPC method, how many known streams in a row have responded promptly."""
         return self._client._prompt_streams
+
+    @property
+    def strikes(self) -> Strikes:
+        """The client's record of broken streams."""
+        return self._client._strikes
 
     def acquire(self) -> Permit:
         """Returns a permit for one call, or raises `Rejected`. If the agent does not answer, the call is allowed.
@@ -317,13 +330,16 @@ class Service:
         waits for its permit. An adapter's `wait` alone does not have that effect.
         """
         earn = functools.partial(self._client._earn_retry, self.path)
-        return Retries(earn, self._spend_retry, attempts, backoff, max_wait, deadline, classify)
+        return Retries(earn, self._allow_retry, attempts, backoff, max_wait, deadline, classify)
 
     def state(self) -> str:
         """Returns one of `STATES` without making a call, or `unknown` if neither an agent nor a local breaker decides."""
         self._client._refresh_state(self.path, is_awaited=True)
         self._client._events.follow(self.path)
         return self._client._known_state(self.path)[0]
+
+    def _allow_retry(self) -> bool:
+        return not nesting.follows_honoured_call(self.path) and self._spend_retry()
 
     def _spend_retry(self) -> bool:
         return self._client._spend_retry(self.path)
@@ -364,6 +380,14 @@ class Service:
         """Goes back to asking the agent, unless a newer tally has replaced this one."""
         if self.placed is tally:
             self.placed, self._turn, self.asked_on = None, NO_TURN, None
+
+    def leave_fast_path(self) -> None:
+        """Has the next call decided anew."""
+        self._turn = NO_TURN
+
+    def report_without_permit(self, call: Call) -> None:
+        """Reports a call for which the agent holds no permit."""
+        self._client._report_without_permit(self.path, call)
 
     def note_inner_guard(self) -> None:
         """Notes that a guard has run inside a permit that is held without `with`."""
@@ -570,6 +594,10 @@ class Service:
             raise self._refusal(tally, word)
         if word & PERMIT or is_counted or not is_in_share:
             return self._ask_in_turn(tally, word, PICK_CLIENT if is_in_share else PICK_AGENT)
+        if share == ALL_PPM and tally.claim_check():
+            # Without an answer, the page decides.
+            with suppress(Undecided):
+                return attempt() if attempt else self._ask(PICK_AGENT)
         turn = tally.turn(word)
         if share == ALL_PPM and not self._has_inner_guards:
             self._turn = turn
@@ -611,6 +639,16 @@ class Service:
         pick = PICK_CLIENT if ours and theirs and ours & SHARE >= theirs & SHARE else PICK_AGENT
         return Admission(self._client, self, lambda _: self._ask(pick)).wait()
 
+    def _honour(self, obtain: nesting.Obtain | None) -> Permit:
+        """Gets the permit of an inner guard. If an operator rejects a call with a wait, `obtain` decides."""
+        try:
+            return self._client._honour(self)
+        except Rejected:
+            if obtain is None:
+                self._client._count(rejected=1)
+                raise
+        return obtain(self)
+
     def _word(self) -> int | None:
         """Returns the page's decision, if the service has a slot. Calls that share a permit leave it idle."""
         tally = self.placed or self._client.resume(self)
@@ -620,6 +658,10 @@ class Service:
         """Returns whether the page refuses all calls for a reason other than the probe budget."""
         word = self._word()
         return word is not None and not word & SHARE and STATES[word >> STATE_AT & 7] in ("open", "forced_open")
+
+    def _is_forced_open(self) -> bool:
+        word = self._word()
+        return word is not None and STATES[word >> STATE_AT & 7] == "forced_open"
 
     def _refusal(self, tally: Tally, word: int) -> Rejected:
         """Builds the exception from the agent's full reason if available, otherwise from the bits on the page."""

@@ -135,6 +135,7 @@ class Session:
         self._under_way: dict[str, int] = {}
         self._waiting: dict[str, int] = {}
         self._reports: list[tuple[int, Call]] = []
+        self._reports_by_path: list[tuple[str, Call]] = []
         self._fallbacks: list[tuple[str, int, bool]] = []
         # `SimpleQueue.put` is the only reentrant way to wake a thread, which finalizers need.
         self._wake: queue.SimpleQueue[None] = queue.SimpleQueue()
@@ -151,6 +152,11 @@ class Session:
     def knows_waits(self) -> bool:
         """Whether the agent understands attempts, and reports on waiting calls."""
         return self._version >= WAITS_SINCE
+
+    @property
+    def awaits_answers(self) -> bool:
+        """Whether the agent has yet to confirm a report, or to answer another request."""
+        return bool(self._owed)
 
     def ask(self, service: Service, pick: int, wait: float, wait_us: int = 0) -> Answer:
         """Requests a permit, with `wait_us` as an attempt. Raises `TimeoutError` after a silence of `wait` seconds."""
@@ -234,6 +240,12 @@ class Session:
             self._reports.append((permit, call))
             # A finalizer may cancel a permit while this thread holds the lock, so cancelling must not wait for it.
             self.wake() if call[0] == CANCELLED and self._has_thread else self.tell_at_once()
+
+    def report_without_permit(self, path: str, call: Call) -> None:
+        """Reports the outcome of a call that neither the page nor the agent keeps track of."""
+        if self._tells(call):
+            self._reports_by_path.append((path, call))
+            self.tell_at_once()
 
     def fell_back(self, path: str, kind: int, answered: bool) -> None:
         """Queues a report of a fallback, or drops it if the queue is full."""
@@ -530,7 +542,8 @@ class Session:
         with self._lock:
             for then in self._owed.values():
                 then((FAILED, None, "the connection was closed"))
-        self.count(reports_lost=len(self._reports) + sum(tally.lost() for tally in self._all_tallies()))
+        unsent = len(self._reports) + len(self._reports_by_path)
+        self.count(reports_lost=unsent + sum(tally.lost() for tally in self._all_tallies()))
 
     def _all_tallies(self) -> list[Tally]:
         return [tally for tallies in tuple(self._tallies.values()) for tally in tallies]
@@ -555,7 +568,7 @@ class Session:
         """Queues reports of the page's decisions and of outcomes. Returns whether there were any."""
         used: list[tuple[bytes, int]] = []
         waiting: list[tuple[bytes, int]] = []
-        entries: list[tuple[bytes, int]] = []
+        entries = [self._entry(path, call, 1) for path, call in taken(self._reports_by_path)]
         now, long_ago = monotonic(), monotonic_ns() - WAITING_MIN
         for path in paths:
             tallies = self._tallies[path]

@@ -13,6 +13,7 @@ from typing import NamedTuple
 from .accounts import Accounts
 from .client import Client
 from .fallback import Rule
+from .honouring import honoured_permit
 from .names import checked
 from .permit import Call, Permit, covers
 from .rejected import Rejected
@@ -63,7 +64,7 @@ class FakeClient(Client):
         return super().service(checked(path), wait=0)
 
     def open_breaker(self, service: str) -> None:
-        """Rejects all calls to a service and its endpoints, with a `retry_after` of 30 seconds."""
+        """Rejects the calls to a service and its endpoints as a trip does, with a `retry_after` of 30 seconds."""
         self._breakers[checked(service)].is_open = True
         self._events.compare()
 
@@ -105,6 +106,13 @@ class FakeClient(Client):
                     raise Rejected(name, "open", "opened by the test", "own", 30.0, code="test")
         self._count(granted=1)
         return Permit(functools.partial(self._record, called), monotonic_ns(), target=service)
+
+    def _honour(self, service: Service) -> Permit:
+        is_open = self._known_state(service.path)[0] == "open"
+        return honoured_permit(self, service) if is_open else service._acquire_alone()
+
+    def _report_without_permit(self, path: str, call: Call) -> None:
+        self._record(self._breakers[path], call)
 
     def _rule(self, path: str, **_: bool) -> Rule:
         return self._rules.setdefault(path, Rule())

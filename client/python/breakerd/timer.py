@@ -1,4 +1,4 @@
-"""Runs functions a second later. They share one thread, which exists only while some are waiting."""
+"""Runs functions after a delay. Those of a timer share one thread, which exists only while some are waiting."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ STREAM_WAIT = 1.0  # Seconds for which an open stream or a returned object may h
 class Timer:
     """A queue of functions. All have the same delay, so they are due in order."""
 
-    def __init__(self) -> None:
+    def __init__(self, delay: float = STREAM_WAIT) -> None:
+        self._delay = delay
         self.reset()
 
     def reset(self) -> None:
@@ -25,9 +26,9 @@ class Timer:
         self._running = threading.Lock()
 
     def schedule(self, function: Callable[[], None]) -> None:
-        """Runs the function after `STREAM_WAIT`."""
+        """Runs the function after the delay."""
         forks.check()
-        self._waiting.append((monotonic() + STREAM_WAIT, function))
+        self._waiting.append((monotonic() + self._delay, function))
         self._start()
 
     def _start(self) -> None:

@@ -218,7 +218,7 @@ class _Body(*_classes("SyncByteStream")):  # type: ignore[misc]
 
     def close(self) -> None:
         """Ends the call. Closing early is not a failure."""
-        self._reading.end()
+        self._reading.close()
         self._stream.close()
 
 
@@ -237,7 +237,7 @@ class _AsyncBody(*_classes("AsyncByteStream")):  # type: ignore[misc]
 
     async def aclose(self) -> None:
         """Ends the call. Closing early is not a failure."""
-        self._reading.end()
+        self._reading.close()
         await self._stream.aclose()
 
 

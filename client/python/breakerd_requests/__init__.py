@@ -4,16 +4,18 @@
     for scheme in ("http://", "https://"):
         session.mount(scheme, BreakerAdapter(breakerd.Client()))
 
-Each request is a call to the service named by `key`, by default its host. The call includes the adapter's own retries, and
-the redirects that are followed within the service. A rejection is both a `breakerd.Rejected` and a
-`requests.ConnectionError`. Proxies, `verify` and certificates come from the session. The shorter of the request's timeout
-and the policy's applies until the call returns.
+Each request is a call to the service named by `key`, by default its host. The call includes the redirects that are followed
+within the service. A rejection is both a `breakerd.Rejected` and a `requests.ConnectionError`. Proxies, `verify` and
+certificates come from the session. The shorter of the request's timeout and the policy's applies until the call returns.
+
+With `max_retries`, each attempt is a call with its own `wait`, and backoff is not latency. The `Retry` sees a rejected
+attempt as a failure to connect. If that was the last attempt, the caller gets the rejection.
 
 `wait` replaces the client's: the seconds for which a request may wait for its permit. Its timeouts start after that.
 
 Host names are in lower case, without the scheme's default port. If `key` raises or returns an invalid name, the request
 counts for its host, and that is logged once a minute. A redirect to another service, or one that is not followed, is a
-success. `max_retries` does not repeat a rejection. To tell a rejection from a connection error, catch `Rejected` first.
+success. To tell a rejection from a connection error, catch `Rejected` first.
 
 A call ends when its response has been read or reading fails, even with `stream=True`. 5xx is a failure, 429 is
 throttled, and other 4xx are ignored.
@@ -33,7 +35,7 @@ from urllib.parse import urlsplit
 import requests
 from requests import PreparedRequest, Response
 from requests.adapters import HTTPAdapter
-from urllib3 import HTTPResponse, Timeout
+from urllib3 import HTTPResponse, Retry, Timeout
 
 import breakerd
 from breakerd.exchange import Exchange, Gate
@@ -41,6 +43,8 @@ from breakerd.hosts import host_name
 from breakerd.reading import Reading
 from breakerd.redirects import Redirect, leading_to
 from breakerd.waiting import checked_wait
+
+from .attempts import Attempts, MaxRetries, own_retries
 
 __all__ = ["BreakerAdapter", "RejectedConnectionError", "host_of"]
 
@@ -63,6 +67,7 @@ class BreakerAdapter(HTTPAdapter):
 
     __attrs__ = [*HTTPAdapter.__attrs__, "_client", "_key", "_wait"]  # noqa: RUF012 - the attributes that are pickled
     _wait: float | None = None  # An older pickle has none.
+    max_retries: Any = MaxRetries()
 
     def __init__(
         self,
@@ -81,10 +86,14 @@ class BreakerAdapter(HTTPAdapter):
         """Sends the request, if it is allowed."""
         # The requests of a chain of redirects share their hooks.
         redirect = leading_to(request.hooks)
-        exchange, body = Exchange(_gate.acquire(self._client, self._key, request, redirect, self._wait), request), request.body
+        acquire = functools.partial(_gate.acquire, self._client, self._key, request, redirect, self._wait)
+        retry, body = Retry.from_int(own_retries(self), redirect=False), request.body
+        attempts = None if retry.total == 0 else Attempts(retry, request, acquire)
+        exchange = attempts.exchange if attempts else Exchange(acquire(), request)
         try:
             request.body = _watched(body, exchange)
-            response = super().send(request, stream, _limited(timeout, exchange), *rest, **options)
+            send = functools.partial(super().send, request, stream, _limited(timeout, exchange), *rest, **options)
+            response = attempts.run(self, send) if attempts else send()
         except BaseException as error:
             exchange.fail(error)
             raise
@@ -159,5 +168,5 @@ def _iterate(raw: Any, method: Callable[..., Any], *args: Any, **options: Any) -
 def _close(raw: Any, method: Callable[..., Any], *args: Any, **options: Any) -> Any:
     # urllib3 itself closes a body whose chunks break off, before it raises the error.
     if raw._breakerd_reading.reader != threading.get_ident():
-        raw._breakerd_reading.end()
+        raw._breakerd_reading.close()
     return method(raw, *args, **options)

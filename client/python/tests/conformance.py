@@ -8,6 +8,7 @@ import sys
 import threading
 import time
 from concurrent.futures import CancelledError
+from contextlib import suppress
 
 import requests
 
@@ -123,6 +124,29 @@ class Application:
             return str(self.streams[-1].status_code)
 
         return describe(send)
+
+    def transaction(self, name: str, failures: str) -> str | None:
+        service = self.client.service(name)
+        try:
+            with service.acquire():
+                for _ in range(int(failures)):
+                    with suppress(ConnectionRefusedError, breakerd.Rejected):
+                        service.call(act, "fail")
+                self.client.flush()
+                return service.call(lambda: "ok")
+        except breakerd.Rejected as rejected:
+            return rejected.code
+
+    def drain(self, name: str, url: str) -> str:
+        with requests.Session() as session:
+            session.mount("http://", BreakerAdapter(self.client, key=lambda _: name))
+            try:
+                list(session.get(url, stream=True, timeout=20).iter_content(None))
+            except breakerd.Rejected:
+                return "rejected"
+            except requests.RequestException:
+                return "broken"
+        return "ok"
 
     def retry(self, url: str, attempts: str) -> str:
         import tenacity

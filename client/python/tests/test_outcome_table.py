@@ -48,6 +48,13 @@ def driver_errors():
         yield case, error
     for case in TABLE["redis"]:
         yield case, error_of("redis.RedisError redis.ResponseError", case["reply"].removeprefix("ERR "))
+    for case in TABLE["mongodb"]:
+        reply = {"code": case["code"]}
+        yield case, error_of("pymongo.OperationFailure", **reply)
+        yield case, error_of("pymongo.NotPrimaryError", details=reply)
+        for writes, concerns in (([reply, {"code": 1}], [{"code": 64}]), ([], [reply])):
+            details = {"writeErrors": writes, "writeConcernErrors": concerns}
+            yield case, error_of("pymongo.BulkWriteError", code=65, details=details)
     for case in TABLE["aws"]:
         response = {"Error": {"Code": case["code"]}, "ResponseMetadata": {"HTTPStatusCode": case["status"]}}
         yield case, error_of("ClientError", response=response)
@@ -99,8 +106,14 @@ class OutcomeTable(Stage):
             (error_of("shop.DoesNotExist"), "failure", "does_not_exist"),
             (error_of("django.core.exceptions.PermissionDenied"), "ignored", "misuse"),
             (error_of("sqlalchemy.exc.SQLAlchemyError sqlalchemy.orm.exc.StaleDataError"), "ignored", "conflict"),
-            (error_of("sqlalchemy.exc.SQLAlchemyError sqlalchemy.exc.TimeoutError"), "timeout", None),
+            (error_of("sqlalchemy.exc.SQLAlchemyError sqlalchemy.exc.TimeoutError"), "timeout", "pool_timeout"),
             (error_of("sqlalchemy.SQLAlchemyError sqlalchemy.DatabaseError", "connection refused"), "failure", "connect"),
+            (raised(error_of("httpx.PoolTimeout"), TimeoutError()), "timeout", "pool_timeout"),
+            (raised(error_of("psycopg_pool.PoolTimeout"), ConnectionRefusedError()), "failure", "connect"),
+            (error_of("psycopg2.PoolError", "connection pool exhausted"), "timeout", "pool_timeout"),
+            (error_of("redis.ConnectionError", "No connection available."), "timeout", "pool_timeout"),
+            (raised(error_of("azure.CredentialUnavailableError"), TimeoutError()), "ignored", "no_credentials"),
+            (error_of("pymongo.AutoReconnect", details=[]), "failure", "auto_reconnect"),
             (error_of("valkey.ValkeyError valkey.WatchError"), "ignored", "conflict"),
             (error_of("DatabaseError IntegrityError"), "ignored", "constraint"),
             (error_of("DatabaseError ProgrammingError"), "ignored", "misuse"),
