@@ -43,6 +43,13 @@ interface Agent {
     return PolicyKind.ENTRY;
   }
 
+  default boolean isFullyEnforced(Service service) {
+    return true;
+  }
+
+  /** Adds to the number of the application's own breakers that reject calls, and to their rejections. */
+  default void noteOwnBreakers(Service service, int opened, int rejected) {}
+
   default void claim(Service service, String application) {}
 
   Listeners listeners();

@@ -129,6 +129,10 @@ final class Classifier {
         return Objects.requireNonNullElse(decided, Outcome.CALLERS_ACT);
       } else if (type.equals("caller_fault") || Guesses.isInvalidRequest(cause)) {
         return Outcome.IGNORED;
+      } else if (answer.isEmpty() && ClientErrors.lacksCredentials(cause)) {
+        return withClasses(ErrorRules.of("no_credentials"), general, causes);
+      } else if (answer.isEmpty() && ClientErrors.isPoolTimeout(cause)) {
+        return withClasses(ofPoolTimeout(causes.subList(causes.indexOf(cause) + 1, causes.size())), Outcome.TIMEOUT, causes);
       } else if (DatabaseErrors.isCancelledQuery(cause)) {
         Outcome cancelled = withClasses(Guesses.ofCancelledQuery(outcome.result() == Result.TIMEOUT, tookNanos), general, causes);
         if (tookNanos != 0) {
@@ -154,6 +158,14 @@ final class Classifier {
       outcome = ErrorRules.of("misuse");
     }
     return withClasses(answer.orElse(outcome), general, causes);
+  }
+
+  private static Outcome ofPoolTimeout(List<Throwable> reasons) {
+    if (reasons.stream().noneMatch(ClientErrors::isConnectionError)) {
+      return ClientErrors.POOL_TIMEOUT;
+    }
+    Outcome reason = ofCauses(reasons, 0);
+    return reason.isFailure() ? reason : Outcome.TIMEOUT;
   }
 
   /** A timeout stays one, because libraries implement it by cancelling the request or by closing its socket. */

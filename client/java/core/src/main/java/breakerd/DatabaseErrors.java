@@ -8,7 +8,7 @@ import java.util.Set;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
-/** Finds the code in the error of an SQL database or Redis. tests/data/outcomes.json has the cases. */
+/** Finds the code in the error of an SQL database, Redis or MongoDB. tests/data/outcomes.json has the cases. */
 final class DatabaseErrors {
   static final Outcome CONNECT = ErrorRules.of("connect");
 
@@ -29,9 +29,9 @@ final class DatabaseErrors {
   private static final Pattern REDIS_DISCONNECTED =
       Pattern.compile("ERR max number of clients|Connection (closed|disconnected)|Currently not connected");
 
-  /** The messages of HikariCP, Commons Pool, Tomcat's pool, Agroal, and PostgreSQL's {@code loginTimeout}. */
+  /** The messages of HikariCP, Commons Pool, Tomcat's pool, Agroal, R2DBC's pool, and PostgreSQL's {@code loginTimeout}. */
   private static final Pattern CONNECT_TIMEOUTS = Pattern.compile("Connection is not available, request timed out"
-      + "|Timeout waiting for idle object|Timeout: Pool empty|[Aa]cquisition timeout|^Connection attempt timed out");
+      + "|Timeout waiting for idle object|Timeout: Pool empty|[Aa]cquisition time(d )?out|^Connection attempt timed out");
 
   private DatabaseErrors() {}
 
@@ -42,13 +42,14 @@ final class DatabaseErrors {
     // A server's message may quote any data. A pool copies the code of its last attempt into a connection error.
     boolean isFromServer = coded.isPresent() && !coded.get().equals(CONNECT) && !ofClass(error).equals(Optional.of(CONNECT));
     if ((isSql || error instanceof NoSuchElementException) && !isFromServer && CONNECT_TIMEOUTS.matcher(message(error)).find()) {
-      return Optional.of(Outcome.TIMEOUT);
+      return Optional.of(message(error).startsWith("Connection attempt") ? Outcome.TIMEOUT : ClientErrors.POOL_TIMEOUT);
     } else if (isSql) {
       // HikariCP says this of a broken connection. The error of the rollback then replaces the original one.
       return coded.isEmpty() && message(error).equals("Connection is closed") ? Optional.of(CONNECT) : coded;
     }
     boolean isReply = Reflection.isAny(error, REDIS_REPLIES);
-    return isReply || REDIS_ERRORS.contains(error.getClass().getName()) ? ofRedis(message(error), isReply) : Optional.empty();
+    boolean isRedis = isReply || REDIS_ERRORS.contains(error.getClass().getName());
+    return isRedis ? ofRedis(message(error), isReply) : MongoErrors.of(error);
   }
 
   /** Classifies an error by the nearest of its classes that JDBC, JPA, Spring or a well-known library defines. */

@@ -28,7 +28,7 @@ final class ErrorRules {
       return Outcome.of(Outcome.Result.IGNORED, code);
     }
     String kind = switch (rule.result()) {
-      case TIMEOUT, ABANDONED, CANCELLED -> "";
+      case TIMEOUT, ABANDONED, CANCELLED -> rule.kind();
       default -> rule.kind().isEmpty() ? code : rule.kind();
     };
     return new Outcome(rule.result(), kind, false, null, rule.aliases());

@@ -33,7 +33,7 @@ public final class FakeBreakerClient extends BreakerClient {
     return this;
   }
 
-  /** Rejects all calls to a service and its endpoints, with a {@code retryAfter} of 30 seconds. */
+  /** Rejects calls to a service and its endpoints, even lifted ones, with a {@code retryAfter} of 30 seconds. */
   public void openBreaker(String service) {
     fake.breaker(service).isOpen = true;
     fake.announce();
@@ -116,11 +116,14 @@ public final class FakeBreakerClient extends BreakerClient {
 
     @Override
     public Grant acquire(Service service, long sampled, Grant enclosing) {
-      if (!service.usesBreaker) {
+      if (!service.usesBreaker()) {
         return UnreportedCall.grant(breaker(service.name), () -> {});
       }
       for (FakeBreaker breaker : breakers.values()) {
         if (isAvailable && breaker.isOpen && Permit.isBelow(service.name, breaker.name)) {
+          if (service.gate == Gate.HONOURED) {
+            return new Grant(breaker(service.name), Terms.waived(0), System.nanoTime(), 0);
+          }
           breaker(service.name).rejections.incrementAndGet();
           Duration wait = Duration.ofSeconds(30);
           throw new RejectedException(new Rejection(breaker.name, "open", "test", "own", wait, "opened by the test"), 0);

@@ -97,6 +97,21 @@ final class Grant {
     }
   }
 
+  /** Frees the worker, and moves the right to report to a new grant that no guard holds. Returns null if it is used. */
+  Grant defer(long tookNanos) {
+    int before = STATE.getAndSet(this, USED);
+    if (before == USED) {
+      return null;
+    }
+    Grant deferred = new Grant(ledger, terms, began, 0);
+    deferred.state = before;
+    deferred.setResting(true);
+    if (worker != null) {
+      worker.share.pool.leave(worker, Outcome.Result.SUCCESS, tookNanos);
+    }
+    return deferred;
+  }
+
   void settle(Ended call) {
     int before = STATE.getAndSet(this, USED);
     if (before == RESTING && !terms.isPermit()) {

@@ -25,9 +25,6 @@ final class Link implements Agent, Connection.Listener {
   private static final System.Logger LOG = System.getLogger("breakerd");
   private static final int QUESTIONS_MAX = 65_536;
 
-  /** The call needs no answer from the agent. Any other selection is a share. */
-  private static final long NO_PERMIT = -1;
-
   /** Runs the continuations of asynchronous callers, which must not stall the connection. */
   static final Executor CONTINUATIONS = Threads.pool("breakerd-permits",
       Math.max(Runtime.getRuntime().availableProcessors(), 4), QUESTIONS_MAX + WaitQueues.CALLS_MAX,
@@ -36,6 +33,7 @@ final class Link implements Agent, Connection.Listener {
   private final Tallies tallies;
   private final Outbox outbox;
   private final PoolReports reports;
+  private final OwnReports ownReports;
   private final WaitQueues queues;
   private final Connection connection;
   private final Thread atExit = new Thread(null, this::flush, "breakerd-flush", 0, false);
@@ -56,6 +54,7 @@ final class Link implements Agent, Connection.Listener {
     reports = new PoolReports(tallies);
     queues = new WaitQueues(tallies, reports, this::attempt);
     outbox = tallies.outbox;
+    ownReports = new OwnReports(outbox);
     connection = new Connection(options, outbox, this);
     deadlineNanos = options.deadline().toNanos();
   }
@@ -120,9 +119,9 @@ final class Link implements Agent, Connection.Listener {
     Decision decision = use.tally.decision;
     if (worker.phase == Worker.Phase.REJECTED) {
       return CompletableFuture.completedFuture(new Refused(rejectForPool(use), Source.RESERVE));
-    } else if (!waiter.service.usesBreaker) {
+    } else if (!waiter.service.usesBreaker()) {
       return CompletableFuture.completedFuture(attemptOf(waiter, use, Line.NONE));
-    } else if (decision != null && decision.terms().share() >= Protocol.ALL_CALLS && decision.permits().equals("none")) {
+    } else if (decision != null && decision.allowsAll() && !use.tally.claimConfirmation(false)) {
       Grant grant = use.tally.allow(decision.terms(), decision.timesAll() || use.isTight());
       return CompletableFuture.completedFuture(new Allowed(grant, false));
     }
@@ -139,8 +138,8 @@ final class Link implements Agent, Connection.Listener {
       return new Refused(use.tally.rejectForPool("slow calls hold too many workers, and the rest are reserved"), Source.RESERVE);
     }
     try {
-      Grant grant = waiter.service.usesBreaker ? grant(use, answer, true) : use.tally.allowUnreported(true);
-      return new Allowed(grant, waiter.service.usesBreaker && !grant.terms.isPermit());
+      Grant grant = waiter.service.usesBreaker() ? grant(use, answer, true) : use.tally.allowUnreported(true);
+      return new Allowed(grant, waiter.service.usesBreaker() && !grant.terms.isPermit());
     } catch (RejectedException rejected) {
       if (!answer.text(0).equals("rejected")) {
         return new Refused(rejected, rejected.code().equals("local_breaker") ? Source.LOCAL_BREAKER : Source.CLIENT);
@@ -164,7 +163,8 @@ final class Link implements Agent, Connection.Listener {
   private Worker enter(Service service, Pool pool, Grant enclosing) {
     PoolShare share = tallies.of(service).shareOf(pool);
     reports.noteCall(share);
-    return pool.enter(share, enclosing, !service.isAsynchronous, null);
+    return service.gate == Gate.HONOURED ? pool.enterUnchecked(share, enclosing)
+        : pool.enter(share, enclosing, !service.isAsynchronous, null);
   }
 
   /** Throws if the pool has rejected the call. */
@@ -194,51 +194,52 @@ final class Link implements Agent, Connection.Listener {
   }
 
   private Grant decide(Service service, PoolShare use, long sampled) {
-    Tally tally = use.tally;
-    if (!service.usesBreaker) {
-      return tally.allowUnreported(false);
+    if (!service.usesBreaker()) {
+      return use.tally.allowUnreported(false);
     }
-    Decision decision = tally.decision;
-    long share = select(tally, decision, sampled);
-    if (share == NO_PERMIT) {
-      return tally.allow(decision.terms(), decision.timesAll() || use.isTight());
+    Decision decision = use.tally.decision;
+    long share = Selection.of(service.gate, use.tally, decision, sampled, true);
+    return share < 0 || tallies.problem != null ? withoutAsking(service, use, decision, share) : awaitPermit(service, use, share);
+  }
+
+  private Grant withoutAsking(Service service, PoolShare use, Decision decision, long selection) {
+    if (selection == Selection.NO_PERMIT) {
+      return use.tally.allow(decision.terms(), decision.timesAll() || use.isTight());
     }
-    return tallies.problem == null ? awaitPermit(service, use, share) : withoutAnswer(use, false);
+    return selection == Selection.WAIVED ? use.tally.allowWaived() : grantOrWaive(service.gate, use, Line.NONE);
   }
 
   private Grant awaitPermit(Service service, PoolShare use, long share) {
-    Line answer = askForPermit(use.tally, share).await();
-    while (answer.isPoolWait() && !service.isAsynchronous) {
+    Line answer = askForPermit(service.gate, use.tally, share).await();
+    while (mustAskAgain(service, answer)) {
       Service.sleep(answer.poolWaitNanos());
       if (Thread.currentThread().isInterrupted()) {
         throw use.tally.reject("calls_overdue", "the thread was interrupted while it waited for overdue calls");
       }
-      answer = askForPermit(use.tally, share).await();
+      answer = askForPermit(service.gate, use.tally, share).await();
     }
-    return grant(use, answer, false);
+    return grantOrWaive(service.gate, use, answer);
   }
 
   private CompletableFuture<Grant> decideAsync(Service service, PoolShare use, long sampled, CompletableFuture<?> caller) {
     Tally tally = use.tally;
-    if (!service.usesBreaker) {
+    if (!service.usesBreaker()) {
       return CompletableFuture.completedFuture(tally.allowUnreported(false));
     }
     Decision decision = tally.decision;
-    long share = select(tally, decision, sampled);
-    if (share == NO_PERMIT) {
-      return CompletableFuture.completedFuture(tally.allow(decision.terms(), decision.timesAll() || use.isTight()));
-    } else if (tallies.problem != null) {
-      return CompletableFuture.completedFuture(withoutAnswer(use, false));
+    long share = Selection.of(service.gate, tally, decision, sampled, false);
+    if (share < 0 || tallies.problem != null) {
+      return CompletableFuture.completedFuture(withoutAsking(service, use, decision, share));
     }
     return awaitPermitAsync(service, use, share, caller);
   }
 
   private CompletableFuture<Grant> awaitPermitAsync(Service service, PoolShare use, long share, CompletableFuture<?> caller) {
-    Question question = askForPermit(use.tally, share);
+    Question question = askForPermit(service.gate, use.tally, share);
     question.startTimer();
     return question.answer.thenComposeAsync(answer -> {
-      if (!answer.isPoolWait() || service.isAsynchronous) {
-        return CompletableFuture.completedFuture(grant(use, answer, false));
+      if (!mustAskAgain(service, answer)) {
+        return CompletableFuture.completedFuture(grantOrWaive(service.gate, use, answer));
       }
       CompletableFuture<Void> pause = new CompletableFuture<>();
       pause.completeOnTimeout(null, answer.poolWaitNanos(), TimeUnit.NANOSECONDS);
@@ -247,21 +248,31 @@ final class Link implements Agent, Connection.Listener {
     }, CONTINUATIONS);
   }
 
-  /** Returns the share with which the call asks for a permit, or rejects it. */
-  private static long select(Tally tally, Decision decision, long sampled) {
-    if (decision == null || sampled != 0) {
-      return sampled;
-    }
-    long share = decision.terms().share();
-    if (share < Protocol.ALL_CALLS && !tally.selects(share) && !(share == 0 && decision.claimRetry())) {
-      tally.countRejection();
-      throw decision.reject(decision.rejection().code(), decision.rejection().reason());
-    }
-    return share == 0 || !decision.permits().equals("none") ? share : NO_PERMIT;
+  private static boolean mustAskAgain(Service service, Line answer) {
+    return answer.isPoolWait() && !service.isAsynchronous && service.gate != Gate.HONOURED;
   }
 
-  private Question askForPermit(Tally tally, long sampled) {
-    return ask(tally, Protocol.line("acquire", tally.name(), sampled));
+  private Question askForPermit(Gate gate, Tally tally, long sampled) {
+    return ask(tally,
+        gate == Gate.LIFTED ? Protocol.line("acquire", tally.name(), 0, 0, 1) : Protocol.line("acquire", tally.name(), sampled));
+  }
+
+  private Grant grantOrWaive(Gate gate, PoolShare use, Line answer) {
+    if (answer.text(0).equals("rejected")) {
+      boolean isFinal = gate == Gate.LIFTED && revision >= Protocol.OWN_REVISION;
+      return !isFinal && gate.waives(answer.rejection(2)) ? use.tally.allowWaived() : grant(use, answer, false);
+    } else if (!gate.passesTrips()) {
+      return grant(use, answer, false);
+    }
+    try {
+      return grant(use, answer, true);
+    } catch (RejectedException rejected) {
+      if (gate.waives(rejected.rejection)) {
+        return use.tally.allowWaived();
+      }
+      use.tally.countRejection();
+      throw rejected;
+    }
   }
 
   private Grant grant(PoolShare use, Line answer, boolean isAttempt) {
@@ -300,6 +311,8 @@ final class Link implements Agent, Connection.Listener {
         tally.countRejection();
       }
       throw decision.reject("unconfirmed", "the agent did not grant a permit in time");
+    } else if (decision != null && decision.allowsAll()) {
+      return tally.allow(decision.terms(), true);
     }
     String why = tallies.problem;
     if (why != null && !hasWarned.getAndSet(true)) {
@@ -372,6 +385,7 @@ final class Link implements Agent, Connection.Listener {
       case "heartbeat" -> {
         PermitWatch.sweep();
         reports.noteHeartbeat(line.number(1));
+        ownReports.noteHeartbeat(line.number(1));
         queues.noteHeartbeat(line.number(1));
         revision = line.number(1);
         tallies.all().forEach(Tally::confirmInFlight);
@@ -394,6 +408,7 @@ final class Link implements Agent, Connection.Listener {
     tallies.problem = why;
     revision = -1;
     reports.noteDisconnect();
+    ownReports.noteDisconnect();
     queues.noteDisconnect();
     tallies.all().forEach(Tally::forget);
     tallies.all().forEach(Tally::announce);
@@ -428,6 +443,16 @@ final class Link implements Agent, Connection.Listener {
     return known >= 0 && known < Protocol.CLAIM_REVISION ? PolicyKind.ENTRY : tallies.of(service).policyKind;
   }
 
+  @Override
+  public boolean isFullyEnforced(Service service) {
+    return tallies.of(service).isFullyEnforced;
+  }
+
+  @Override
+  public void noteOwnBreakers(Service service, int opened, int rejected) {
+    ownReports.note(service.name, opened, rejected);
+  }
+
   private State stateOf(Tally tally) {
     State state = tally.readState();
     if (state == State.UNKNOWN) {
@@ -459,6 +484,7 @@ final class Link implements Agent, Connection.Listener {
   @Override
   public boolean flush() {
     queues.flush();
+    ownReports.flush();
     return ask(null, "sync\n").await() != Line.NONE;
   }
 

@@ -22,6 +22,9 @@ public final class Permit {
   /** How long an open stream or body may hold the permit of a recovering service. */
   private static final long STREAM_WAIT_NANOS = TimeUnit.SECONDS.toNanos(1);
 
+  /** How many inner calls in a row may fail after this permit has saved them from a rejection. */
+  private static final int WAIVED_FAILURES_MAX = 10;
+
   private static final Warning NO_RESULT = new Warning();
   private static final AtomicBoolean HAS_WARNED_OF_LOOP = new AtomicBoolean();
 
@@ -46,6 +49,8 @@ public final class Permit {
   private boolean hasStalled;
   private boolean mayBeQuiet;
   private boolean hasWaited;
+  private boolean wasLastInnerWaived;
+  private int waivedFailures;
 
   /** Whether an inner call has waited for a permit. This one then keeps no grant between inner calls. */
   private boolean yields;
@@ -175,7 +180,7 @@ public final class Permit {
     report(hasWaited && outcome.result() == Outcome.Result.TIMEOUT ? Outcome.ABANDONED : outcome);
   }
 
-  /** Returns false if the call is unguarded, or if the local breaker has allowed it. */
+  /** Returns false if the call is unguarded, or if only the local breaker or an outer permit has allowed it. */
   public boolean isDecidedByAgent() {
     return terms.isPermit() || !terms.ticket().isEmpty();
   }
@@ -259,6 +264,21 @@ public final class Permit {
       }
     }
     report(Outcome.SUCCESS);
+  }
+
+  /**
+   * Like {@link #established}, for a stream whose end the caller can observe. While the service's streams keep breaking early,
+   * the result reports the outcome instead.
+   */
+  public OpenStream openStream() {
+    OpenStream stream;
+    synchronized (this) {
+      StreamStrikes strikes = grant == null ? new StreamStrikes() : grant.ledger.streams().strikes;
+      long tookNanos = endedNow(Outcome.SUCCESS).tookNanos();
+      stream = new OpenStream(strikes, !hasEnded && strikes.defersOutcomes() ? grant.defer(tookNanos) : null, tookNanos);
+    }
+    established();
+    return stream;
   }
 
   /** Ends the call. Only the first report counts. An abandoned response is a success, unless its body has stalled. */
@@ -391,6 +411,9 @@ public final class Permit {
             hold(other.grant, other.pending, other.sampled);
             // An outcome counts for a service and its ancestors.
             service = isDeeper ? service.renamed(other.service.name) : service;
+            if (isDeeper && service.usesBreaker() && other.service.usesBreaker() && other.waivedFailures < WAIVED_FAILURES_MAX) {
+              service = service.through(Gate.HONOURED);
+            }
           }
         }
       }
@@ -436,6 +459,12 @@ public final class Permit {
     if (!inner.borrows || hasEnded) {
       return false;
     }
+    wasLastInnerWaived = inner.terms != null && inner.terms.isWaived();
+    if (hasFailed || inner.hasInnerFailure) {
+      waivedFailures += wasLastInnerWaived ? 1 : 0;
+    } else if (call.outcome().result() == Outcome.Result.SUCCESS || call.outcome().result() == Outcome.Result.IGNORED) {
+      waivedFailures = 0;
+    }
     isLent = false;
     if (hasFailed) {
       hold(null, null, 0);
@@ -447,6 +476,18 @@ public final class Permit {
     setResting(pending != null);
     yieldGrant();
     return !hasFailed;
+  }
+
+  /** Returns whether the last call to a service inside this thread's guards was allowed only by an outer permit. */
+  static boolean wasLastCallWaived(Service called) {
+    for (Permit other = EnclosingGuards.innermost(); other != null; other = other.enclosing) {
+      synchronized (other) {
+        if (!other.hasEnded && other.service.agent == called.agent && isBelow(other.service.name, called.name)) {
+          return other.wasLastInnerWaived;
+        }
+      }
+    }
+    return false;
   }
 
   void watchForDrop() {

@@ -69,6 +69,14 @@ final class Pool {
     return worker;
   }
 
+  /** Counts a call that must neither wait nor be rejected. */
+  synchronized Worker enterUnchecked(PoolShare share, Grant enclosing) {
+    Worker worker = new Worker(share, Slots.NONE);
+    nest(worker, enclosing);
+    move(worker, Phase.IN_FLIGHT);
+    return worker;
+  }
+
   synchronized int heldWithQueued() {
     return counted + slots.taken() + queued;
   }

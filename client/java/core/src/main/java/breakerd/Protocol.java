@@ -26,6 +26,9 @@ final class Protocol {
   /** An agent of an earlier revision does not know the verb {@code waiting}, and counts each refused attempt. */
   static final long WAIT_REVISION = 4;
 
+  /** An agent of an earlier revision does not know the verb {@code own}, and takes a lifted call for an ordinary one. */
+  static final long OWN_REVISION = 4;
+
   private static final long POOL_WAIT_MICROS = 50_000;
 
   private Protocol() {}
@@ -51,6 +54,15 @@ final class Protocol {
       return !mayRetry && (isPermit || isLocal());
     }
 
+    boolean isWaived() {
+      return !mayRetry && !isPermit && !isLocal() && ticket.isEmpty();
+    }
+
+    /** Returns the terms of a call that its {@link Gate} has saved from a rejection. */
+    static Terms waived(long timeoutNanos) {
+      return new Terms("", 0, timeoutNanos, false, false);
+    }
+
     static Terms unguarded(long timeoutNanos) {
       return new Terms("", 0, timeoutNanos, true, false);
     }
@@ -66,7 +78,11 @@ final class Protocol {
    */
   record Decision(
       Terms terms, String permits, boolean timesAll, Rejection rejection, State state, PolicyKind policyKind,
-      long received, AtomicLong successes, AtomicBoolean isRetried) {
+      boolean isFullyEnforced, long received, AtomicLong successes, AtomicBoolean isRetried) {
+    boolean allowsAll() {
+      return terms.share() >= ALL_CALLS && permits.equals("none");
+    }
+
     /** Returns whether this is the first call after the retry time. The next decision arrives slightly later. */
     boolean claimRetry() {
       Duration wait = rejection.retryAfter();
@@ -105,9 +121,10 @@ final class Protocol {
 
     Decision decision() {
       PolicyKind kind = number(15) == 1 ? PolicyKind.SHADOW : number(14) == 1 ? PolicyKind.ENTRY : PolicyKind.DEFAULTS;
+      boolean isFullyEnforced = text(16).isEmpty() ? kind != PolicyKind.SHADOW : number(16) >= ALL_CALLS;
       return new Decision(
-          terms(), text(6), number(7) == 1, rejection(8), State.named(text(9)), kind, System.nanoTime(), new AtomicLong(),
-          new AtomicBoolean());
+          terms(), text(6), number(7) == 1, rejection(8), State.named(text(9)), kind, isFullyEnforced, System.nanoTime(),
+          new AtomicLong(), new AtomicBoolean());
     }
 
     Limits limits() {

@@ -11,7 +11,7 @@ public final class RejectedException extends RuntimeException {
   /** How long a drill delays the rejection. */
   final long waitNanos;
 
-  private final Protocol.Rejection rejection;
+  final Protocol.Rejection rejection;
 
   RejectedException(Protocol.Rejection rejection, long waitNanos) {
     super("calls to " + rejection.service() + " are rejected: " + rejection.reason());

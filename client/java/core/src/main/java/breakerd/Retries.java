@@ -49,7 +49,7 @@ public final class Retries {
   }
 
   private boolean spend() {
-    return service.isJob() || service.agent.spendRetry(service);
+    return !Permit.wasLastCallWaived(service) && (service.isJob() || service.agent.spendRetry(service));
   }
 
   private boolean spendOn(Outcome outcome) {

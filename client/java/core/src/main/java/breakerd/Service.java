@@ -27,7 +27,7 @@ public final class Service {
   final Agent agent;
   final String name;
   final boolean isAsynchronous;
-  final boolean usesBreaker;
+  final Gate gate;
 
   /** How long a call may wait for its permit. */
   final long maxWaitNanos;
@@ -39,17 +39,16 @@ public final class Service {
   volatile Tally tally;
 
   Service(Agent agent, String name, long maxWaitNanos) {
-    this(agent, name, false, true, null, maxWaitNanos);
+    this(agent, name, false, Gate.BREAKER, null, maxWaitNanos);
   }
 
-  private Service(
-      Agent agent, String name, boolean isAsynchronous, boolean usesBreaker, OutcomeClassifier classifier, long maxWaitNanos) {
+  private Service(Agent agent, String name, boolean isAsynchronous, Gate gate, OutcomeClassifier classifier, long maxWaitNanos) {
     this.agent = agent;
     this.name = name;
     this.isAsynchronous = isAsynchronous;
-    this.usesBreaker = usesBreaker;
+    this.gate = gate;
     this.classifier = classifier;
-    this.maxWaitNanos = maxWaitNanos;
+    this.maxWaitNanos = gate.passesTrips() ? 0 : maxWaitNanos;
   }
 
   /**
@@ -59,7 +58,7 @@ public final class Service {
    * or the HTTP interceptor has counted.
    */
   public Service classify(OutcomeClassifier rule) {
-    return new Service(agent, name, isAsynchronous, usesBreaker, Objects.requireNonNull(rule), maxWaitNanos);
+    return new Service(agent, name, isAsynchronous, gate, Objects.requireNonNull(rule), maxWaitNanos);
   }
 
   /**
@@ -67,7 +66,7 @@ public final class Service {
    * overdue calls, they are rejected, unless the number of workers is set.
    */
   public Service asynchronous() {
-    return new Service(agent, name, true, usesBreaker, classifier, maxWaitNanos);
+    return new Service(agent, name, true, gate, classifier, maxWaitNanos);
   }
 
   /**
@@ -75,7 +74,23 @@ public final class Service {
    * {@code max_concurrent} can reject them, and the agent does not get their outcomes.
    */
   public Service withoutBreaker() {
-    return new Service(agent, name, isAsynchronous, false, classifier, maxWaitNanos);
+    return through(Gate.UNREPORTED);
+  }
+
+  /**
+   * Returns this service for calls that the application allows despite a trip or a ramp. Overrides, drills and limits still
+   * reject them, the agent gets their outcomes, and they have no {@linkplain #withWait wait}.
+   */
+  public Service lifted() {
+    return through(Gate.LIFTED);
+  }
+
+  Service through(Gate other) {
+    return new Service(agent, name, isAsynchronous, other, classifier, maxWaitNanos);
+  }
+
+  boolean usesBreaker() {
+    return gate != Gate.UNREPORTED;
   }
 
   /**
@@ -97,7 +112,7 @@ public final class Service {
    * @throws IllegalArgumentException if the wait is negative
    */
   public Service withWait(Duration wait) {
-    return new Service(agent, name, isAsynchronous, usesBreaker, classifier, Waiter.nanosOf(wait));
+    return new Service(agent, name, isAsynchronous, gate, classifier, Waiter.nanosOf(wait));
   }
 
   boolean isJob() {
@@ -105,7 +120,7 @@ public final class Service {
   }
 
   Service renamed(String other) {
-    return name.equals(other) ? this : new Service(agent, other, isAsynchronous, usesBreaker, classifier, maxWaitNanos);
+    return name.equals(other) ? this : new Service(agent, other, isAsynchronous, gate, classifier, maxWaitNanos);
   }
 
   /** Makes a call and reports its outcome, or throws {@link RejectedException}. */
@@ -338,6 +353,16 @@ public final class Service {
   /** Returns how the agent's configuration covered this service in its last decision. It never blocks. */
   public PolicyKind policyKind() {
     return agent.policyKind(this);
+  }
+
+  /** Returns false if the policy's {@code enforce} was below 100% in the agent's last decision. It never blocks. */
+  public boolean isFullyEnforced() {
+    return agent.isFullyEnforced(this);
+  }
+
+  /** Returns a new handle that shows one of the application's own breakers for this service to the agent. */
+  public OwnBreaker ownBreaker() {
+    return new OwnBreaker(this);
   }
 
   /** Tells the agent that an application has chosen this name by itself. It raises a notice if another one does so too. */

@@ -8,6 +8,8 @@ final class StreamHistory {
   private static final long PROMPT_NANOS = 5_000_000_000L;
   private static final int PROMPT_RESPONSES = 10;
 
+  final StreamStrikes strikes = new StreamStrikes();
+
   private volatile long hangsUntil = System.nanoTime();
   private int promptResponses;
 

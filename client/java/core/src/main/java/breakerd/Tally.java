@@ -18,6 +18,9 @@ final class Tally implements Grant.Ledger {
   /** Calls of a batch that are timed, and durations in one line. */
   private static final int TIMED_MAX = 32;
 
+  /** After this many failures in a row, the copy of the decision may be outdated. */
+  private static final int UNCONFIRMED_MAX = 10;
+
   private static final long MILLISECOND = 1_000_000;
 
   /** How long the state of an unused, closed service stays subscribed. Addresses come and go. */
@@ -39,6 +42,11 @@ final class Tally implements Grant.Ledger {
 
   /** That of the last decision. */
   volatile PolicyKind policyKind = PolicyKind.DEFAULTS;
+
+  volatile boolean isFullyEnforced = true;
+
+  /** The failures in a row since a call last asked the agent because of them. */
+  private volatile int unconfirmed;
 
   /** The application that claims the service, or empty. */
   volatile String claimant = "";
@@ -119,6 +127,23 @@ final class Tally implements Grant.Ledger {
       list();
     }
     return new Grant(this, terms, calls <= TIMED_MAX || timesAll ? System.nanoTime() : 0, 0);
+  }
+
+  Grant allowWaived() {
+    return allow(Terms.waived(timeoutNanos), true);
+  }
+
+  /** Returns whether this call must ask the agent, because a tight loop of failures could outrun its decision. */
+  boolean claimConfirmation(boolean blocks) {
+    if (unconfirmed < UNCONFIRMED_MAX || owner.problem != null || blocks && EventLoops.isCurrentThread()) {
+      return false;
+    }
+    synchronized (this) {
+      collectSuccesses();
+      boolean isDue = unconfirmed >= UNCONFIRMED_MAX;
+      unconfirmed = isDue ? 0 : unconfirmed;
+      return isDue;
+    }
   }
 
   Grant allowWithPermit(Line granted) {
@@ -243,6 +268,7 @@ final class Tally implements Grant.Ledger {
 
   synchronized void follow(Decision next) {
     policyKind = next.policyKind();
+    isFullyEnforced = next.isFullyEnforced();
     decision = next;
     timeoutNanos = next.terms().timeoutNanos();
     if (circuit != null) {
@@ -392,6 +418,7 @@ final class Tally implements Grant.Ledger {
     if (counting != null && counting.successes().get() > 0) {
       long calls = counting.successes().getAndSet(0);
       inFlight -= calls;
+      unconfirmed = 0;
       succeeded(counting.terms().ticket(), calls, 0);
     }
   }
@@ -409,7 +436,13 @@ final class Tally implements Grant.Ledger {
       earlierCalls += result == Result.CANCELLED ? 0 : 1;
       lastPermitMayRetry = terms.mayRetry();
     } else if (terms.isLocal()) {
-      recordLocally(terms, result, tookNanos);
+      boolean isExcused = outcome.kind().equals(ClientErrors.POOL_TIMEOUT.kind()) && System.nanoTime() - lastEnded < tookNanos;
+      recordLocally(terms, isExcused ? Result.CANCELLED : result, tookNanos);
+    }
+    if (result == Result.FAILURE || result == Result.TIMEOUT) {
+      unconfirmed = Math.min(unconfirmed + 1, UNCONFIRMED_MAX);
+    } else if (result == Result.SUCCESS) {
+      unconfirmed = 0;
     }
     if (result == Result.FAILURE || terms.isPermit() && result == Result.SUCCESS) {
       streams.forgetHang();

@@ -8,6 +8,13 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import breakerd.Outcome.Result;
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
+import com.mongodb.MongoBulkWriteException;
+import com.mongodb.MongoCommandException;
+import com.mongodb.MongoTimeoutException;
+import com.mongodb.ServerAddress;
+import com.mongodb.bulk.BulkWriteError;
+import com.mongodb.bulk.BulkWriteResult;
+import com.mongodb.bulk.WriteConcernError;
 import io.grpc.Status;
 import jakarta.ws.rs.WebApplicationException;
 import java.io.File;
@@ -20,11 +27,14 @@ import java.sql.SQLException;
 import java.sql.SQLIntegrityConstraintViolationException;
 import java.sql.SQLNonTransientConnectionException;
 import java.sql.SQLTimeoutException;
+import java.sql.SQLTransientConnectionException;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.NoSuchElementException;
 import java.util.Optional;
+import java.util.Set;
+import org.bson.BsonDocument;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
@@ -57,7 +67,7 @@ class OutcomeTableTest {
   }
 
   @ParameterizedTest
-  @ValueSource(strings = {"sql", "mysql", "sqlite", "redis", "aws", "grpc"})
+  @ValueSource(strings = {"sql", "mysql", "sqlite", "redis", "mongodb", "aws", "grpc"})
   void errorsCountAsTheTableSays(String section) throws IOException {
     JsonNode rows = new ObjectMapper().readTree(new File("../../../tests/data/outcomes.json")).get(section);
     assertFalse(rows.isEmpty());
@@ -65,6 +75,7 @@ class OutcomeTableTest {
       Exception error = switch (section) {
         case "sqlite" -> new SQLiteException("", SQLiteErrorCode.valueOf(row.get("name").asText()));
         case "redis" -> new JedisDataException(row.get("reply").asText());
+        case "mongodb" -> new MongoCommandException(BsonDocument.parse(row.toString()), new ServerAddress());
         case "aws" -> new AwsException(row);
         case "grpc" -> Status.fromCodeValue(row.get("code").asInt()).asException();
         default -> new SQLException(row.path("message").asText(), row.get("sqlstate").asText(), row.path("number").asInt());
@@ -91,6 +102,29 @@ class OutcomeTableTest {
     ).forEach((error, expected) -> assertEquals(expected, describe(error), error.toString()));
     assertEquals("abandoned", describe(new InterruptedIOException()));
     assertEquals("failure connect", describe(new SQLException("Connection is closed")));
+  }
+
+  @Test
+  void bulkWriteCountsByItsFirstError() {
+    WriteConcernError concern = new WriteConcernError(91, "", "", new BsonDocument());
+    List<BulkWriteError> duplicate = List.of(new BulkWriteError(11000, "", new BsonDocument(), 0));
+    BulkWriteResult none = BulkWriteResult.unacknowledged();
+    ServerAddress server = new ServerAddress();
+    assertEquals("ignored constraint", describe(new MongoBulkWriteException(none, duplicate, concern, server, Set.of())));
+    assertEquals("failure mongo_91", describe(new MongoBulkWriteException(none, List.of(), concern, server, Set.of())));
+  }
+
+  @Test
+  void clientsOwnErrorsHaveTheirKinds() {
+    String hikari = "db - Connection is not available, request timed out after 250ms";
+    Map.of(
+        new SQLTransientConnectionException(hikari), "timeout pool_timeout",
+        new SQLTransientConnectionException(hikari, "08001", new ConnectException()), "failure connect",
+        new NoSuchElementException("Timeout waiting for idle object"), "timeout pool_timeout",
+        new MongoTimeoutException("Timed out after 50 ms while waiting for a connection to server db"), "timeout pool_timeout",
+        new MongoTimeoutException("Timed out while waiting for a server that matches"), "timeout",
+        new IOException("Your default credentials were not found."), "ignored no_credentials"
+    ).forEach((error, expected) -> assertEquals(expected, describe(new IllegalStateException(error)), error.toString()));
   }
 
   @Test

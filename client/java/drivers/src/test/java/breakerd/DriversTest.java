@@ -141,7 +141,7 @@ class DriversTest {
       Thread.currentThread().interrupt();
       expect("abandoned", pool::getConnection);
       assertTrue(Thread.interrupted());
-      expect("timeout", () -> ((HikariPool) pool.getHikariPoolMXBean()).getConnection(20));
+      expect("timeout pool_timeout", () -> ((HikariPool) pool.getHikariPoolMXBean()).getConnection(20));
       only.close();
     }
   }

@@ -32,7 +32,8 @@ import org.springframework.http.client.ClientHttpResponse;
 
 /**
  * Guards the requests of a {@code RestClient} or {@code RestTemplate}. Pass its request factory to {@link #around}. A call
- * ends with its body, so a truncated response is a failure. A stream is a success once it is established.
+ * ends with its body, so a truncated response is a failure. A stream is a success once it is established, unless the
+ * service's streams keep breaking early.
  *
  * <p>Use {@code requestInterceptor(breaker)} only for a breaker outside other interceptors. It guards the whole request, with the
  * retries of interceptors that were added later, and Spring then holds uploads in memory. In the {@code Bean} method of a
@@ -156,15 +157,17 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
       if (isRedirected.test(response)) {
         permit.report(outcome.isFailure() ? Outcome.CANCELLED : outcome);
         return response;
-      } else if (outcome.equals(Outcome.SUCCESS) && (status == 101 || isStreamType(headers.getFirst("Content-Type")))) {
+      } else if (outcome.equals(Outcome.SUCCESS) && status == 101) {
         permit.established();
+      } else if (outcome.equals(Outcome.SUCCESS) && isStreamType(headers.getFirst("Content-Type"))) {
+        return new ObservedResponse(response, permit, permit.openStream());
       } else if (outcome.equals(Outcome.SUCCESS) && !"0".equals(headers.getFirst("Content-Length"))) {
         permit.responded();
       } else {
         permit.report(outcome);
         return response;
       }
-      return new ObservedResponse(response, permit);
+      return new ObservedResponse(response, permit, null);
     } catch (Throwable error) {
       // A load balancer without instances may throw the same class, which needs the fallback of an enclosing guard.
       if (error.getClass() == IllegalArgumentException.class && INVALID.matcher(String.valueOf(error.getMessage())).find()) {

@@ -1,6 +1,7 @@
 package breakerd.spring;
 
 import breakerd.Action;
+import breakerd.OpenStream;
 import breakerd.Outcome;
 import breakerd.Permit;
 import java.io.FilterInputStream;
@@ -9,6 +10,7 @@ import java.io.InputStream;
 import java.lang.ref.Cleaner;
 import java.lang.ref.Reference;
 import java.util.Objects;
+import java.util.function.Consumer;
 import org.springframework.http.HttpHeaders;
 import org.springframework.http.HttpStatusCode;
 import org.springframework.http.client.ClientHttpResponse;
@@ -20,15 +22,22 @@ final class ObservedResponse implements ClientHttpResponse {
 
   private final ClientHttpResponse response;
   private final Permit permit;
+  /** Null unless the response is a stream. */
+  private final OpenStream stream;
+  private final Consumer<Outcome> end;
   private final Cleaner.Cleanable abandon;
   private volatile boolean isClosed;
   /** When the latest read ended. */
   private volatile long pausedAt = System.nanoTime();
 
-  ObservedResponse(ClientHttpResponse response, Permit permit) {
+  ObservedResponse(ClientHttpResponse response, Permit permit, OpenStream stream) {
     this.response = response;
     this.permit = permit;
-    abandon = DROPPED.register(this, () -> permit.report(Outcome.ABANDONED));
+    this.stream = stream;
+    // The cleaner must not refer to this response.
+    Consumer<Outcome> report = stream == null ? permit::report : stream::end;
+    end = report;
+    abandon = DROPPED.register(this, () -> report.accept(Outcome.ABANDONED));
   }
 
   @Override
@@ -69,7 +78,9 @@ final class ObservedResponse implements ClientHttpResponse {
     try {
       T result = read.run();
       if (result instanceof Integer count && count == -1) {
-        permit.report(Outcome.SUCCESS);
+        end.accept(Outcome.SUCCESS);
+      } else if (stream != null && result instanceof Number) {
+        stream.received();
       }
       return result;
     } catch (IOException | RuntimeException error) {
@@ -77,7 +88,7 @@ final class ObservedResponse implements ClientHttpResponse {
       if (isClosed || isLate) {
         permit.blameCaller(error);
       }
-      permit.report(isLate ? Outcome.SUCCESS : HttpOutcomes.ofBrokenBody(error));
+      end.accept(isLate && stream == null ? Outcome.SUCCESS : HttpOutcomes.ofBrokenBody(error));
       throw error;
     } finally {
       pausedAt = System.nanoTime();

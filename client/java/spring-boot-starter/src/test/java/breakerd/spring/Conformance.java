@@ -63,6 +63,8 @@ public final class Conformance {
         }
         released = new CompletableFuture<>();
       }
+      case "transaction" -> answer = transaction(words[1], Integer.parseInt(words[2]));
+      case "drain" -> answer = shapes().drain(words[1], words[2]);
       case "get" -> answer = describe(() -> shapes().get(words[1]));
       case "fan-out" -> answer = describe(() -> shapes().fanOut(words[1], words[2].equals("guarded")));
       case "detached" -> answer = describe(() -> shapes().detached(words[1]));
@@ -108,6 +110,20 @@ public final class Conformance {
         throw new RuntimeException("the lookup failed", error);
       }
     });
+  }
+
+  private String transaction(String name, int failures) {
+    try {
+      return client.service(name).execute(() -> {
+        for (int made = 0; made < failures; made++) {
+          describe(() -> call(List.of(name), "fail", false));
+        }
+        client.flush();
+        return client.service(name).execute(() -> "ok");
+      });
+    } catch (RejectedException rejected) {
+      return rejected.code();
+    }
   }
 
   private static void act(String action) throws Exception {

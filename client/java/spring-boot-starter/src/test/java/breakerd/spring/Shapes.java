@@ -2,6 +2,7 @@ package breakerd.spring;
 
 import breakerd.BreakerClient;
 import breakerd.EnclosingGuards;
+import breakerd.RejectedException;
 import breakerd.Retries;
 import breakerd.Service;
 import java.net.URI;
@@ -20,6 +21,7 @@ import org.springframework.http.ResponseEntity;
 import org.springframework.http.client.JdkClientHttpRequestFactory;
 import org.springframework.http.client.SimpleClientHttpRequestFactory;
 import org.springframework.web.client.RestClient;
+import org.springframework.web.client.RestClientException;
 
 /** The HTTP callers of the conformance suite. */
 final class Shapes {
@@ -49,6 +51,18 @@ final class Shapes {
       }
       return response.getStatusCode().value();
     }, !isStream);
+  }
+
+  String drain(String name, String url) {
+    RestClient named = http.mutate().requestInterceptors(all -> all.set(0, new BreakerInterceptor(client, sent -> name))).build();
+    try {
+      named.get().uri(url).exchange((request, response) -> response.getBody().readAllBytes());
+      return "ok";
+    } catch (RejectedException rejected) {
+      return "rejected";
+    } catch (RestClientException broken) {
+      return "broken";
+    }
   }
 
   /** The core's tests use a real retry library. */

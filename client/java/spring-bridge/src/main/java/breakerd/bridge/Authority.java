@@ -3,22 +3,26 @@ package breakerd.bridge;
 import static breakerd.State.UNKNOWN;
 
 import breakerd.BreakerClient;
+import breakerd.FakeBreakerClient;
 import breakerd.Outcome;
-import breakerd.Permit;
+import breakerd.OwnBreaker;
 import breakerd.PolicyKind;
 import breakerd.RejectedException;
 import breakerd.Service;
 import io.github.resilience4j.circuitbreaker.CircuitBreaker;
 import io.github.resilience4j.circuitbreaker.CircuitBreaker.State;
+import io.github.resilience4j.circuitbreaker.CircuitBreakerConfig;
 import java.lang.System.Logger.Level;
 import java.util.Arrays;
 import java.util.function.Consumer;
+import java.util.stream.IntStream;
 
 /**
  * Tracks whether the agent or resilience4j decides a breaker's calls, and shows the state of the one that does.
  *
  * <p>Without an entry in the agent's file, both count calls, and the first to open decides alone until it has recovered.
- * Otherwise its failed probes would open the other one too, and their waits would add up.
+ * Otherwise its failed probes would open the other one too, and their waits would add up. If the application has chosen no
+ * wait, the local breaker is probed early instead, and yields to the agent's once that has opened.
  */
 final class Authority {
   private static final System.Logger LOG = System.getLogger("breakerd");
@@ -26,11 +30,17 @@ final class Authority {
   /** Evaluates the application's thresholds and transitions. */
   final CircuitBreaker local;
 
+  /** Shows the local breaker to the agent. */
+  final OwnBreaker own;
+
   private final BreakerClient client;
   private final Service service;
   private final Events events;
   private final Runnable onClose;
   private final Outage outage;
+  private final Lift lift = new Lift();
+  private final EarlyProbes probes;
+  private final boolean hasDefaultWait;
   private volatile Decider decider;
   private volatile State shown;
 
@@ -38,6 +48,10 @@ final class Authority {
   private volatile breakerd.State agent = breakerd.State.CLOSED;
 
   private volatile PolicyKind policy;
+  private volatile boolean isFullyEnforced;
+
+  /** Whether the local breaker has opened by its thresholds. With {@code transitionOnResult}, the application sets the wait. */
+  private volatile boolean isOverThreshold;
 
   private enum Decider { AGENT, BOTH, LOCAL, MANUAL }
 
@@ -48,10 +62,20 @@ final class Authority {
     this.onClose = onClose;
     local = CircuitBreaker.of(original.getName(), original.getCircuitBreakerConfig());
     outage = new Outage(original.getCircuitBreakerConfig().getWaitIntervalFunctionInOpenState().apply(1));
+    own = service.ownBreaker();
+    probes = new EarlyProbes(original.getCircuitBreakerConfig(), this::closeAfterProbes);
+    hasDefaultWait = IntStream.of(1, 2).allMatch(attempt -> 1000L * CircuitBreakerConfig.DEFAULT_WAIT_DURATION_IN_OPEN_STATE
+        == original.getCircuitBreakerConfig().getWaitIntervalFunctionInOpenState().apply(attempt));
     shown = original.getState();
     decider = shown == State.CLOSED ? Decider.BOTH : Decider.MANUAL;
     moveLocal(shown);
+    local.getEventPublisher().onFailureRateExceeded(event -> isOverThreshold = true)
+        .onSlowCallRateExceeded(event -> isOverThreshold = true);
     local.getEventPublisher().onStateTransition(event -> {
+      probes.restart(0);
+      if (event.getStateTransition().getToState() == State.CLOSED) {
+        isOverThreshold = false;
+      }
       if (!Thread.holdsLock(this)) {
         state();
       }
@@ -67,6 +91,39 @@ final class Authority {
     return decider == Decider.MANUAL;
   }
 
+  boolean isLifted() {
+    return lift.isActive();
+  }
+
+  boolean followsAgentsRecovery() {
+    return holdsCallsBack() && !isManual() && !isLifted() && !isLocalTrip();
+  }
+
+  boolean mayAddTrialCalls() {
+    return decider == Decider.LOCAL && local.getState() == State.HALF_OPEN && isFullyEnforced && agent != UNKNOWN;
+  }
+
+  /** Returns null unless the next call may pass the open local breaker. */
+  EarlyProbes.Probe claimProbe() {
+    return isProbedEarly() ? probes.claim() : null;
+  }
+
+  private boolean isProbedEarly() {
+    return decider == Decider.LOCAL && local.getState() == State.OPEN && recoversEarly();
+  }
+
+  private boolean recoversEarly() {
+    return hasDefaultWait && isOverThreshold && isFullyEnforced && agent != UNKNOWN;
+  }
+
+  private void closeAfterProbes() {
+    update(() -> {
+      if (isProbedEarly()) {
+        local.transitionToClosedState();
+      }
+    });
+  }
+
   /** Returns whether the local breaker has counted the calls that led to the current state. */
   boolean hasLocalCounts() {
     return !isAgent() || policy == PolicyKind.DEFAULTS && isTripped();
@@ -79,7 +136,7 @@ final class Authority {
 
   /** Publishes a transition that no call and no event causes: the end of a wait, a reload, or the loss of the agent. */
   void review() {
-    if (shown != State.CLOSED) {
+    if (shown != State.CLOSED || isLifted()) {
       state();
     }
   }
@@ -93,7 +150,8 @@ final class Authority {
   }
 
   void noteGrant() {
-    if (agent != breakerd.State.CLOSED || shown != State.CLOSED || policy != service.policyKind()) {
+    if (agent != breakerd.State.CLOSED || shown != State.CLOSED || policy != service.policyKind()
+        || isFullyEnforced != service.isFullyEnforced()) {
       update(() -> readAgent(breakerd.State.CLOSED));
     }
   }
@@ -115,17 +173,20 @@ final class Authority {
   }
 
   /** A success from before the trip proves nothing. Unlike a probe, such a call may be retried. */
-  void noteOutcome(Permit permit, Outcome outcome) {
-    if (isAgent() && isTripped()) {
+  void noteOutcome(Ticket ticket, Outcome outcome) {
+    lift.noteOutcome(outcome);
+    if (isLifted()) {
+      state();
+    } else if (isAgent() && isTripped() && ticket.permit().isPresent()) {
       if (outcome.isFailure()) {
         update(outage::noteFailure);
-      } else if (!permit.mayRetry() && outcome.result() != Outcome.Result.CANCELLED) {
+      } else if (!ticket.permit().get().mayRetry() && outcome.result() != Outcome.Result.CANCELLED) {
         update(outage::noteSuccess);
       }
     }
   }
 
-  /** Applies the application's own transition. The local breaker then decides until it is closed. */
+  /** Applies the application's own transition. The local breaker then decides until it is closed, which lifts a trip. */
   State override(Consumer<CircuitBreaker> transition) {
     state();
     return update(() -> {
@@ -143,8 +204,11 @@ final class Authority {
     synchronized (this) {
       change.run();
       boolean wasManual = isManual();
+      reviewLift();
       selectDecider();
       next = isAgent() || decider == Decider.BOTH ? agentState() : local.getState();
+      own.setRejecting((isManual() || decider == Decider.LOCAL)
+          && (next == State.OPEN || next == State.HALF_OPEN || next == State.FORCED_OPEN));
       isOverruled = wasManual && !isManual() && next != State.CLOSED;
       if (shown == State.OPEN && next == State.CLOSED && !wasManual) {
         // Other hosts have probed. resilience4j never skips this state by itself, so a listener may wait for it.
@@ -178,8 +242,29 @@ final class Authority {
       agent = UNKNOWN;
     }
     policy = service.policyKind();
+    isFullyEnforced = service.isFullyEnforced();
     if (wasServing && isTripped()) {
       outage.noteFailure();
+    }
+  }
+
+  private void reviewLift() {
+    boolean isClosed = local.getState() == State.CLOSED;
+    // Only the test controls a fake's breakers.
+    if (isManual() && isClosed && !(client instanceof FakeBreakerClient)) {
+      lift.begin();
+    }
+    if (!isLifted()) {
+      return;
+    }
+    // An entry hides the local breaker, so the lift lasts until the agent has counted the same failures.
+    if (policy == PolicyKind.ENTRY ? !isClosed && isTripped() : !isClosed || lift.hasFailedInARow()) {
+      lift.end();
+      outage.noteFailure();
+    } else if (isOverridden()) {
+      lift.end();
+    } else {
+      lift.followAgent(holdsCallsBack());
     }
   }
 
@@ -188,11 +273,11 @@ final class Authority {
     Decider next;
     if (isManual() && !isClosed) {
       next = Decider.MANUAL;
-    } else if (agent == UNKNOWN || policy == PolicyKind.SHADOW) {
+    } else if (agent == UNKNOWN || policy == PolicyKind.SHADOW || isLifted() || !isFullyEnforced && !isOverridden()) {
       next = Decider.LOCAL;
     } else if (policy == PolicyKind.ENTRY || isOverridden()) {
       next = Decider.AGENT;
-    } else if (!isAgent() && !isClosed) {
+    } else if (!isAgent() && !isClosed && !(isTripped() && recoversEarly())) {
       next = Decider.LOCAL;
     } else {
       next = isTripped() ? Decider.AGENT : Decider.BOTH;
@@ -211,6 +296,10 @@ final class Authority {
 
   private boolean isTripped() {
     return agent == breakerd.State.OPEN || agent == breakerd.State.HALF_OPEN;
+  }
+
+  private boolean holdsCallsBack() {
+    return isTripped() || agent == breakerd.State.RAMPING;
   }
 
   private boolean isOverridden() {

@@ -52,7 +52,10 @@ final class Bridge implements AutoCloseable {
   }
 
   void forget(CircuitBreaker breaker) {
-    byOriginal.remove(breaker instanceof BridgedBreaker bridged ? bridged.original : breaker);
+    BridgedBreaker removed = byOriginal.remove(breaker instanceof BridgedBreaker bridged ? bridged.original : breaker);
+    if (removed != null) {
+      removed.retire();
+    }
   }
 
   /** Returns whether the agent answers, and logs a change. */
@@ -70,5 +73,6 @@ final class Bridge implements AutoCloseable {
   public void close() {
     registration.close();
     reviews.shutdown();
+    byOriginal.values().forEach(BridgedBreaker::retire);
   }
 }

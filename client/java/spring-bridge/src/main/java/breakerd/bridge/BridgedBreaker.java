@@ -34,6 +34,7 @@ final class BridgedBreaker implements CircuitBreaker {
   private final Authority authority;
   private final OpenCalls calls = new OpenCalls();
   private final SparePermits spares = new SparePermits();
+  private final FanOut fanOut = new FanOut();
   private final AtomicBoolean isIntroduced = new AtomicBoolean();
 
   BridgedBreaker(CircuitBreaker original, Service service, Bridge bridge) {
@@ -43,7 +44,7 @@ final class BridgedBreaker implements CircuitBreaker {
     asynchronous = service.asynchronous();
     events = new Events(original);
     window = new Window(original, this::openOnRequest);
-    authority = new Authority(original, bridge.client, service, events, window::clear);
+    authority = new Authority(original, bridge.client, service, events, this::noteClosed);
     window.recorder.getEventPublisher().onEvent(this::forward);
     authority.local.getEventPublisher().onEvent(this::forward);
     // This subscribes, so that the first call need not ask the agent.
@@ -59,6 +60,16 @@ final class BridgedBreaker implements CircuitBreaker {
     authority.review();
   }
 
+  void retire() {
+    authority.own.close();
+  }
+
+  private void noteClosed() {
+    window.clear();
+    spares.forgetRejection();
+    fanOut.reset();
+  }
+
   /** Requests the ticket of a subscription. */
   Ticket request() {
     return request(Ticket.forSubscription(service));
@@ -66,8 +77,13 @@ final class BridgedBreaker implements CircuitBreaker {
 
   private Ticket request(Service called) {
     calls.expire(System.nanoTime());
-    return authority.isManual() ? Ticket.NONE
-        : Ticket.request(authority.needsAgent(bridge.checkAgent()) ? called : called.withoutBreaker());
+    if (authority.isManual()) {
+      return Ticket.NONE;
+    } else if (authority.needsAgent(bridge.checkAgent())) {
+      return Ticket.request(authority.isLifted() ? called.lifted() : called);
+    }
+    EarlyProbes.Probe probe = authority.claimProbe();
+    return probe == null ? Ticket.request(called.withoutBreaker()) : new Ticket(Ticket.request(called).answer(), probe);
   }
 
   /** Requests the ticket of a call that cannot be deferred. */
@@ -75,8 +91,18 @@ final class BridgedBreaker implements CircuitBreaker {
     if (!EventLoops.isCurrentThread()) {
       return request(called);
     }
+    boolean isRecovering = authority.followsAgentsRecovery();
+    if (isRecovering && fanOut.join()) {
+      return request(asynchronous.lifted());
+    }
     Ticket ticket = request(asynchronous);
-    return ticket == Ticket.NONE ? ticket : spares.exchange(ticket, service.knownState());
+    if (ticket != Ticket.NONE && ticket.probe() == null) {
+      ticket = spares.exchange(ticket, authority.isLifted() ? breakerd.State.CLOSED : service.knownState());
+    }
+    if (isRecovering) {
+      fanOut.noteDecision(ticket.rejection().isEmpty());
+    }
+    return ticket;
   }
 
   /** Returns whether the call may start. */
@@ -87,17 +113,35 @@ final class BridgedBreaker implements CircuitBreaker {
       notePermit(ticket.permit().get());
     } else if (ticket.rejection().filter(rejection -> !rejection.code().equals("local_breaker")).isPresent()) {
       authority.noteRejection(ticket.rejection().get());
+      ticket.report(Outcome.CANCELLED);
       window.countRejection();
       events.publish(new CircuitBreakerOnCallNotPermittedEvent(getName()));
       return false;
     } else {
       authority.noteNoDecision();
     }
-    if (machine().tryAcquirePermission()) {
+    if (ticket.probe() != null || acquireLocally()) {
       return true;
     }
+    authority.own.countRejection();
     ticket.report(Outcome.CANCELLED);
     return false;
+  }
+
+  private boolean acquireLocally() {
+    boolean isAllowed = machine().tryAcquirePermission();
+    if (authority.mayAddTrialCalls()) {
+      if (!isAllowed && fanOut.join()) {
+        return true;
+      }
+      fanOut.noteDecision(isAllowed);
+    }
+    return isAllowed;
+  }
+
+  void releaseLocally() {
+    fanOut.noteCancellation();
+    machine().releasePermission();
   }
 
   private void notePermit(Permit permit) {
@@ -109,7 +153,7 @@ final class BridgedBreaker implements CircuitBreaker {
   }
 
   /** Returns the state machine that records calls now. */
-  CircuitBreaker machine() {
+  private CircuitBreaker machine() {
     return authority.isAgent() ? window.recorder : authority.local;
   }
 
@@ -121,7 +165,10 @@ final class BridgedBreaker implements CircuitBreaker {
       recording.applyTo(machine());
       Outcome outcome = Verdicts.outcome(VERDICT.get(), error);
       ticket.report(outcome);
-      ticket.permit().ifPresent(permit -> authority.noteOutcome(permit, outcome));
+      authority.noteOutcome(ticket, outcome);
+      if (outcome.isFailure()) {
+        fanOut.reset();
+      }
     } catch (Throwable fromPredicate) {
       ticket.report(Outcome.IGNORED);
       throw fromPredicate;
@@ -205,7 +252,7 @@ final class BridgedBreaker implements CircuitBreaker {
   @Override
   public void releasePermission() {
     calls.cancel(System.nanoTime());
-    machine().releasePermission();
+    releaseLocally();
   }
 
   @Override
@@ -239,7 +286,7 @@ final class BridgedBreaker implements CircuitBreaker {
   @Override
   public void transitionToClosedState() {
     if (authority.override(CircuitBreaker::transitionToClosedState) == State.CLOSED) {
-      window.clear();
+      noteClosed();
     }
   }
 

@@ -25,6 +25,7 @@ final class OpenCalls {
   private final NavigableMap<Long, Ticket> byStart = new TreeMap<>();
   private final ThreadLocal<Started> onThread = new ThreadLocal<>();
   private long lastStart = Long.MIN_VALUE;
+  private long lastOutcome = Long.MIN_VALUE;
 
   /** Where a call is expected to end. */
   enum Ending { SAME_THREAD, ANY_THREAD }
@@ -67,6 +68,11 @@ final class OpenCalls {
 
   /** Removes the call that has just ended. A duration of zero is unknown. */
   synchronized Optional<Ticket> take(long tookNanos, long now) {
+    lastOutcome = now;
+    return remove(tookNanos, now);
+  }
+
+  private Optional<Ticket> remove(long tookNanos, long now) {
     Started own = onThread.get();
     if (own != null && (own.ending() == Ending.SAME_THREAD || tookNanos <= 0) && byStart.containsKey(own.at())) {
       return Optional.of(byStart.remove(own.at()));
@@ -78,9 +84,10 @@ final class OpenCalls {
     return Optional.of(byStart.remove(start == null ? byStart.firstKey() : start));
   }
 
-  /** Ends a cancelled call. Its wait may count as a timeout only if it cannot be that of another call. */
+  /** Ends a cancelled call. Its wait may count as a timeout if it is the only open call, or if all of them hang. */
   synchronized void cancel(long now) {
-    Outcome outcome = byStart.size() == 1 ? Outcome.ABANDONED : Outcome.CANCELLED;
-    take(0, now).ifPresent(ticket -> ticket.report(outcome));
+    boolean isSilent = !byStart.isEmpty() && byStart.firstKey() > lastOutcome;
+    Outcome outcome = byStart.size() == 1 || isSilent ? Outcome.ABANDONED : Outcome.CANCELLED;
+    remove(0, now).ifPresent(ticket -> ticket.report(outcome));
   }
 }

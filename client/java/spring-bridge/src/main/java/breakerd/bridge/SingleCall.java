@@ -19,7 +19,10 @@ record SingleCall(BridgedBreaker breaker, Supplier<Ticket> ticket) implements In
   public Object invoke(Object proxy, Method method, Object[] arguments) throws Throwable {
     return switch (method.getName()) {
       case "tryAcquirePermission" -> breaker.admit(ticket.get());
-      case "releasePermission" -> AopUtils.invokeJoinpointUsingReflection(breaker.machine(), method, arguments);
+      case "releasePermission" -> {
+        breaker.releaseLocally();
+        yield null;
+      }
       case "onSuccess", "onResult", "onError" -> {
         Throwable error = method.getName().equals("onError") ? (Throwable) arguments[2] : null;
         breaker.end(ticket.get(), error, machine -> AopUtils.invokeJoinpointUsingReflection(machine, method, arguments));

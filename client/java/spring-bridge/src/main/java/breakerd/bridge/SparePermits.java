@@ -61,6 +61,10 @@ final class SparePermits {
     return spare;
   }
 
+  void forgetRejection() {
+    last = null;
+  }
+
   private void keep(Ticket ticket, Permit permit) {
     if (spares.size() >= SPARES_MAX) {
       permit.report(Outcome.CANCELLED);

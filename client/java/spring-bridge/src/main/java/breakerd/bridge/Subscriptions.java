@@ -40,7 +40,8 @@ final class Subscriptions {
   private static void abandon(Ticket ticket) {
     if (ticket.isAnswered()) {
       ticket.report(Outcome.ABANDONED);
-    } else if (!ticket.answer().cancel(false)) {
+    } else {
+      ticket.answer().cancel(false);
       ticket.report(Outcome.CANCELLED);
     }
   }

@@ -9,9 +9,16 @@ import breakerd.Service;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 
-/** The agent's answer for one call: a permit, a rejection, or null if the agent was not asked. It may still be on its way. */
-record Ticket(CompletableFuture<Permit> answer) {
+/**
+ * The agent's answer for one call: a permit, a rejection, or null if the agent was not asked. It may still be on its way. The
+ * probe is null unless the call may pass resilience4j's open breaker.
+ */
+record Ticket(CompletableFuture<Permit> answer, EarlyProbes.Probe probe) {
   static final Ticket NONE = new Ticket(CompletableFuture.completedFuture(null));
+
+  Ticket(CompletableFuture<Permit> answer) {
+    this(answer, null);
+  }
 
   /** Waits for the answer unless this is an event loop, so that other calls keep their thread and its local values. */
   static Ticket request(Service service) {
@@ -55,5 +62,8 @@ record Ticket(CompletableFuture<Permit> answer) {
         permit.report(outcome);
       }
     });
+    if (probe != null) {
+      probe.end(outcome);
+    }
   }
 }

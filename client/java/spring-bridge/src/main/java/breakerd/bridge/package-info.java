@@ -5,13 +5,17 @@
  *
  * <ul>
  *   <li>An entry is a key under {@code services} that matches the service or a parent, except for a pattern that matches
- *       everything. A reload applies at once. {@code FakeBreakerClient} decides alone, as if each service had an entry.
+ *       everything. A reload applies at once. {@code FakeBreakerClient} decides alone, as if each service had an entry,
+ *       and closing does not lift its trips.
  *   <li>Without an entry, the application's thresholds apply wherever it sets them, also at run time. So do resilience4j's
- *       defaults: if half of 100 calls fail before the agent opens, it opens for 60 s. If both open, the longer wait applies.
+ *       defaults: if half of 100 calls fail before the agent opens, it opens. With a wait of exactly 60 s, it is probed early
+ *       (see {@code EarlyProbes}), and the agent counts those calls. With any other, if both open, the longer wait applies.
  *   <li>resilience4j takes over if the agent is absent, frozen for 1.5 s, or refuses the name. It starts half-open if the
  *       agent's breaker was open or recovering. The worker reserve and the last {@code max_concurrent} still apply.
  *   <li>A {@code transitionTo} method, {@code transitionOnResult}, {@code initialState} and Actuator change only this process's
  *       breaker. Until that is closed again, the agent counts no call, and none of its limits applies.
+ *   <li>Closing lifts the agent's trip until the agent's breaker closes, or the application's thresholds are exceeded. Without an
+ *       entry, ten failures in a row end it too. If a call has failed in the last minute, it also lifts a trip of the next 10 s.
  * </ul>
  *
  * <h2>Outcomes</h2>
@@ -44,7 +48,8 @@
  * with a {@code CompletableFuture}, start before the answer, so a burst can exceed a limit (see {@code SparePermits}).
  *
  * <p>With a decorator or {@code CircuitBreakerOperator}, resilience4j does not identify a call. A cancellation among concurrent
- * calls is then not counted, and a stream is in flight until it ends. {@code OpenCalls} limits the permits without an outcome.
+ * calls then counts only if no call has had an outcome since the oldest began, and a stream is in flight until it ends.
+ * {@code OpenCalls} limits the permits without an outcome.
  *
  * <h2>Spring Cloud without resilience4j</h2>
  *

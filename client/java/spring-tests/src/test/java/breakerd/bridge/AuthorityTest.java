@@ -11,6 +11,7 @@ import io.github.resilience4j.circuitbreaker.CircuitBreaker;
 import io.github.resilience4j.circuitbreaker.CircuitBreaker.State;
 import io.github.resilience4j.circuitbreaker.CircuitBreakerConfig;
 import io.github.resilience4j.circuitbreaker.CircuitBreakerRegistry;
+import io.github.resilience4j.reactor.circuitbreaker.operator.CircuitBreakerOperator;
 import java.io.IOException;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -28,6 +29,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
+import reactor.core.publisher.Mono;
 
 /** Who decides, and which state is shown, with a real agent. */
 class AuthorityTest {
@@ -47,6 +49,9 @@ class AuthorityTest {
         services:
           listed: {circuit_breaker: {failure_threshold: 7}}
           watched: {circuit_breaker: {failure_threshold: 2, enforce: 0%}}
+          partial: {circuit_breaker: {enforce: 10%}}
+          limited: {circuit_breaker: {failure_threshold: 1, max_concurrent: 1}}
+          imported: {circuit_breaker: {failure_threshold: 4, recovery_timeout: 1h}}
           probed: {circuit_breaker: {failure_threshold: 1, recovery_timeout: 10ms, half_open: {permits: 8}, ramp: off}}
         """);
     agent.start();
@@ -143,11 +148,10 @@ class AuthorityTest {
   }
 
   @Test
-  void closingSaysThatTheAgentStillRejects() {
+  void closingSaysThatTheAgentStillRejects() throws Exception {
     CircuitBreaker pay = registry.circuitBreaker("pay");
-    Service sameHost = client.service("pay");
-    IntStream.range(0, 10).forEach(call -> sameHost.acquire().report(Outcome.TIMEOUT));
-    client.flush();
+    agent.control("force-open", "pay");
+    await().until(() -> pay.getState() == State.FORCED_OPEN);
     List<String> log = new CopyOnWriteArrayList<>();
     Logger logger = Logger.getLogger("breakerd");
     logger.setLevel(Level.WARNING);
@@ -158,9 +162,78 @@ class AuthorityTest {
       logger.setFilter(null);
       logger.setLevel(null);
     }
-    assertThat(log).singleElement().asString().startsWith("WARNING").contains("is OPEN", "still rejects calls to \"pay\"");
-    assertThat(pay.getState()).isEqualTo(State.OPEN);
+    assertThat(log).singleElement().asString().startsWith("WARNING").contains("is FORCED_OPEN", "still rejects calls to \"pay\"");
+    assertThat(pay.getState()).isEqualTo(State.FORCED_OPEN);
     assertThat(succeed(pay, 1)).isZero();
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"unlisted", "imported"})
+  void eachCloseStartsAfresh(String name) {
+    CircuitBreaker pay = registry.circuitBreaker(name);
+    for (int round = 0; round < 3; round++) {
+      pay.transitionToClosedState();
+      assertThat(fail(pay, 3)).isEqualTo(3);
+      pay.reset();
+      assertThat(fail(pay, 3)).isEqualTo(3);
+      assertThat(pay.getState()).isEqualTo(State.CLOSED);
+      assertThat(fail(pay, 3)).isOne();
+      assertThat(pay.getState()).isEqualTo(State.OPEN);
+      pay.transitionToClosedState();
+      pay.transitionToOpenState();
+      pay.transitionToHalfOpenState();
+      assertThat(succeed(pay, 3)).isEqualTo(3);
+      assertThat(pay.getState()).isEqualTo(State.CLOSED);
+    }
+  }
+
+  @Test
+  void closingLiftsOnlyTheCurrentTripAndNoLimit() throws Exception {
+    CircuitBreaker pay = registry.circuitBreaker("limited");
+    Service sameHost = client.service("limited");
+    sameHost.acquire().report(Outcome.TIMEOUT);
+    client.flush();
+    pay.reset();
+    assertThat(List.of(pay.tryAcquirePermission(), pay.tryAcquirePermission())).containsExactly(true, false);
+    pay.releasePermission();
+    assertThat(sameHost.state()).isEqualTo(breakerd.State.OPEN);
+    agent.control("force-close", "limited");
+    await().until(() -> sameHost.state() == breakerd.State.CLOSED && pay.getState() == State.CLOSED);
+    sameHost.acquire().report(Outcome.TIMEOUT);
+    await().until(() -> pay.getState() == State.OPEN);
+  }
+
+  @Test
+  void requestThatNeedsMoreTrialCallsThanPermittedRecovers() {
+    CircuitBreaker pay =
+        registry.circuitBreaker("pay", CircuitBreakerConfig.from(STRICT).waitDurationInOpenState(Duration.ofMillis(1)).build());
+    fail(pay, 4);
+    Mono<Long> call = Mono.delay(Duration.ofMillis(100)).transformDeferred(CircuitBreakerOperator.of(pay));
+    await().ignoreExceptions().until(() -> Mono.zip(call, call, call, call).block() != null && pay.getState() == State.CLOSED);
+  }
+
+  @Test
+  void agentShowsTheApplicationsTrip() {
+    fail(registry.circuitBreaker("pay"), 9);
+    await().untilAsserted(() -> assertThat(agent.control("status", "--format=json")).contains("application_breaker"));
+    assertThat(client.service("pay").execute(() -> "ok")).isEqualTo("ok");
+  }
+
+  @ParameterizedTest
+  @ValueSource(ints = {4, 10})
+  void defaultWaitEndsEarlyOnlyAtFullEnforcement(int window) {
+    CircuitBreakerConfig config = CircuitBreakerConfig.custom().slidingWindowSize(window).build();
+    CircuitBreaker pay = registry.circuitBreaker("pay", config);
+    List<CircuitBreaker> waiting = List.of(registry.circuitBreaker("partial", config), registry.circuitBreaker("patient"),
+        registry.circuitBreaker("forced", config));
+    waiting.forEach(breaker -> fail(breaker, window));
+    registry.circuitBreaker("forced").transitionToOpenState();
+    fail(pay, window);
+    assertThat(pay.getState()).isEqualTo(State.OPEN);
+    await().atMost(Duration.ofSeconds(40)).until(() -> {
+      assertThat(waiting).allMatch(breaker -> succeed(breaker, 1) == 0);
+      return succeed(pay, 5) == 5;
+    });
   }
 
   @Test

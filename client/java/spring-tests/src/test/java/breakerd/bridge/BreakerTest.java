@@ -152,6 +152,16 @@ class BreakerTest {
   }
 
   @Test
+  void concurrentCancellationsCountOnlyWhileNoCallEnds() {
+    OpenCalls calls = new OpenCalls();
+    IntStream.range(0, 4).forEach(call -> calls.add(Ticket.request(fake.service("pay")), OpenCalls.Ending.ANY_THREAD, call));
+    calls.cancel(100);
+    calls.take(200, 200);
+    calls.cancel(300);
+    assertThat(fake.outcomes("pay")).containsExactly(Outcome.ABANDONED);
+  }
+
+  @Test
   void forgottenCallsAreLimitedInNumberAndAge() {
     OpenCalls calls = new OpenCalls();
     calls.add(Ticket.request(fake.service("pay")), OpenCalls.Ending.ANY_THREAD, 0);

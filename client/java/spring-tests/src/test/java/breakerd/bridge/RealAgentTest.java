@@ -57,6 +57,7 @@ class RealAgentTest {
           limited/*: {circuit_breaker: {max_concurrent: 1}}
           listed: {circuit_breaker: {exceptions: [java.io.IOException, resilience4j]}}
           killed: {}
+          fan/*: {circuit_breaker: {failure_threshold: 1, recovery_timeout: 100ms, ramp: off}}
         """ + Arrays.stream(Style.values()).map(style -> "  " + style + ": {}\n").collect(Collectors.joining()));
     agent.start();
     shop = Shop.start(null, "breakerd.socket=" + agent.socket, "breakerd.deadline=5s",
@@ -110,6 +111,28 @@ class RealAgentTest {
     String name = "unlisted-" + style;
     assertThat(Stream.generate(() -> style.call(shop, name, DOWN)).limit(10).filter(REJECTED::equals)).hasSize(6);
     assertThat(breaker(name).getState()).isEqualTo(State.OPEN);
+  }
+
+  @ParameterizedTest
+  @EnumSource
+  void resetLiftsATripUntilCallsFailAgain(Style style) {
+    String name = "reset-" + style;
+    Stream.generate(client.service(name)::acquire).limit(10).forEach(permit -> permit.report(Outcome.TIMEOUT));
+    await().until(() -> style.call(shop, name, DOWN).equals(REJECTED));
+    breaker(name).reset();
+    assertThat(breaker(name).getState()).isEqualTo(State.CLOSED);
+    assertThat(Stream.generate(() -> style.call(shop, name, DOWN)).limit(10).filter(REJECTED::equals)).hasSize(6);
+    assertThat(breaker(name).getState()).isEqualTo(State.OPEN);
+  }
+
+  @ParameterizedTest
+  @EnumSource(names = {"MONO", "OPERATOR"})
+  void requestOfFourParallelCallsRecovers(Style style) {
+    String name = "fan/" + style;
+    await().until(() -> style.call(shop, name, DOWN).equals(REJECTED));
+    Mono<String> call = style.guard(shop, name, OK.delayElement(Duration.ofMillis(30)));
+    await().pollInterval(Duration.ofMillis(200)).ignoreExceptions()
+        .until(() -> Mono.zip(call, call, call, call).block() != null && breaker(name).getState() == State.CLOSED);
   }
 
   @Test

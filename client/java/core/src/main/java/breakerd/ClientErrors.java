@@ -1,0 +1,43 @@
+package breakerd;
+
+import java.util.Arrays;
+import java.util.NoSuchElementException;
+import java.util.Set;
+import java.util.regex.Pattern;
+
+/** Recognizes errors that arise in the client before it calls the service. Most have no type of their own. */
+final class ClientErrors {
+  static final Outcome POOL_TIMEOUT = ErrorRules.of("pool_timeout");
+
+  private static final Set<String> CREDENTIAL_ERRORS = Set.of(
+      "software.amazon.awssdk.core.exception.SdkClientException", "com.amazonaws.SdkClientException", "java.io.IOException");
+
+  /** The messages of the SDKs of AWS and Google. */
+  private static final Pattern NO_CREDENTIALS = Pattern.compile("Unable to load (AWS )?credentials from (?!service endpoint)"
+      + "|Your default credentials were not found|The Application Default Credentials are not available");
+
+  private static final Set<String> CONNECTION_ERRORS =
+      Set.of("java.io.IOException", "java.sql.SQLException", "io.r2dbc.spi.R2dbcException");
+
+  private ClientErrors() {}
+
+  static boolean lacksCredentials(Throwable error) {
+    return ErrorRules.codeOf(error).equals("no_credentials")
+        || Reflection.isAny(error, CREDENTIAL_ERRORS) && NO_CREDENTIALS.matcher(String.valueOf(error.getMessage())).lookingAt();
+  }
+
+  static boolean isPoolTimeout(Throwable error) {
+    return ErrorRules.codeOf(error).equals("pool_timeout") || DatabaseErrors.ofCode(error).orElse(null) == POOL_TIMEOUT
+        || error instanceof NoSuchElementException && "Pool exhausted".equals(error.getMessage())
+        && isThrownIn(error, "org.apache.commons.pool2.");
+  }
+
+  /** Returns whether the cause of a pool's timeout is the reason why the pool could not open a connection. */
+  static boolean isConnectionError(Throwable cause) {
+    return Reflection.isAny(cause, CONNECTION_ERRORS) && !isPoolTimeout(cause);
+  }
+
+  static boolean isThrownIn(Throwable error, String prefix) {
+    return Arrays.stream(error.getStackTrace()).limit(1).anyMatch(frame -> frame.getClassName().startsWith(prefix));
+  }
+}
