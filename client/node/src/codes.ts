@@ -15,7 +15,9 @@ const types = new Map(TYPES.flatMap(({ code, types }) => types.map((type: string
 /** Returns the outcome of a code such as `sql_23505`, if the table has a rule for it or for its group. */
 export function outcomeOfCode(code: string, group = code): Outcome | undefined {
   const rule = rules.get(code) ?? rules.get(group);
-  return rule && (WITHOUT_KIND[rule.result] ?? { result: rule.result, kind: rule.kind || code, classes: rule.aliases });
+  if (!rule) return undefined;
+  const plain = rule.kind ? undefined : WITHOUT_KIND[rule.result];
+  return plain ?? { result: rule.result, kind: rule.kind || code, classes: rule.aliases };
 }
 
 /** Classifies an error by its `name` or its code. Prisma, Next.js and BullMQ keep some codes in other fields. */

@@ -1,6 +1,7 @@
 // Derives the codes of the error table from the errors of database drivers and ORMs.
 
 import { outcomeOfCode, outcomeOfType } from "./codes";
+import { mongoCode } from "./mongodb";
 import { ABANDONED, CONNECT, type Outcome, TIMEOUT } from "./outcome";
 import { property, text } from "./shape";
 
@@ -16,7 +17,7 @@ const SQLITE_CODES = (
 // pg, mysql2, ioredis and node-redis report timeouts and lost connections without a code.
 const TIMEOUTS = [
   /^(Connection terminated due to connection timeout|Query read timeout|Command timed out|Connection timeout$)/,
-  /^(timeout expired|timeout exceeded when trying to connect|Socket timeout)/,
+  /^(timeout expired|Socket timeout)/,
 ];
 const DISCONNECTS = [
   /^(Connection terminated unexpectedly|Client has encountered a connection error|Connection is closed\.)/,
@@ -33,6 +34,8 @@ export function outcomeOfDatabaseError(error: object): Outcome | undefined {
   if (name === "ReplyError") return outcomeOfRedis(error);
   if (code.includes("SQLITE_")) return outcomeOfSqlite(code, property(error, "errcode"));
   if (name === "SequelizeUniqueConstraintError") return withClass(outcomeOfType(error), "misuse");
+  const ofMongo = mongoCode(error);
+  if (ofMongo) return withClass(outcomeOfReply(ofMongo), ofMongo);
 
   const state = text(error, "sqlState") || text(error, "sqlstate");
   const isMysql = "sqlState" in error || /^(ER|CR)_/.test(code);
@@ -105,7 +108,8 @@ function outcomeOfPrisma(error: object, message: string): Outcome | undefined {
   const fromServer = outcomeOfServerCode(quoted ?? text(property(error, "meta"), "code"), message);
   if (fromServer) return fromServer;
   if (/Can't reach database server|Server has closed the connection/.test(message)) return CONNECT;
-  if (/Unable to start a transaction|expired transaction/.test(message)) return TIMEOUT;
+  if (message.includes("Unable to start a transaction")) return outcomeOfCode("pool_timeout");
+  if (message.includes("expired transaction")) return TIMEOUT;
   if (!/^P[12]\d{3}$/.test(code)) return undefined;
   const kind = `prisma_${code.toLowerCase()}`;
   // These are a failed raw query without a code, errors of the database or its adapter, and too many connections.

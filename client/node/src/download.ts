@@ -19,7 +19,7 @@ const IDLE_READER_MS = 1000;
 const HIDES_ABORT_REASON = /^([0-6]|7\.(1?\d|20))\./.test(process.versions.undici ?? "");
 const BODY_METHODS = ["arrayBuffer", "blob", "bytes", "formData", "json", "text"];
 
-type Controller = ReadableStreamDefaultController<Uint8Array> | ReadableByteStreamController;
+export type Controller = ReadableStreamDefaultController<Uint8Array> | ReadableByteStreamController;
 
 /** Releases the connection of a response that was dropped unread, as fetch does. */
 const dropped = new FinalizationRegistry<ReadableStream>((body) => {
@@ -33,12 +33,20 @@ const unreachable = new FinalizationRegistry<Download>((download) => {
 
 /** Returns an equal response whose body ends the call, or undefined if it has no body that can be observed. */
 export function observeDownload(response: Response, permit: Permit, limit: Limit): Response | undefined {
-  const source = property(response, "body");
-  if (!(source instanceof ReadableStream) || source.locked || response.constructor.name !== "Response")
-    return undefined;
+  const source = observableBody(response);
+  if (!source) return undefined;
   permit.responded();
   const type = isByteStream(source) ? "bytes" : undefined;
-  const body = new Download(source as ReadableStream<Uint8Array>, permit, limit).open(type);
+  return withBody(response, new Download(source, permit, limit).open(type), limit);
+}
+
+export function observableBody(response: Response): ReadableStream<Uint8Array> | undefined {
+  const body = property(response, "body");
+  const isObservable = body instanceof ReadableStream && !body.locked && response.constructor.name === "Response";
+  return isObservable ? (body as ReadableStream<Uint8Array>) : undefined;
+}
+
+export function withBody(response: Response, body: ReadableStream<Uint8Array>, limit: Limit): Response {
   const { status, headers } = response;
   const copy = new (response.constructor as typeof Response)(body, { status, headers });
   dropped.register(copy, body);
@@ -126,8 +134,7 @@ class Download {
       this.readAhead();
       controller.enqueue(chunk);
     } else {
-      controller.close();
-      if ("byobRequest" in controller) (controller.byobRequest as ReadableStreamBYOBRequest | undefined)?.respond(0);
+      closeBody(controller);
     }
   }
 
@@ -185,7 +192,12 @@ class Download {
   }
 }
 
-function isByteStream(stream: ReadableStream): boolean {
+export function closeBody(controller: Controller): void {
+  controller.close();
+  if ("byobRequest" in controller) (controller.byobRequest as ReadableStreamBYOBRequest | undefined)?.respond(0);
+}
+
+export function isByteStream(stream: ReadableStream): boolean {
   try {
     stream.getReader({ mode: "byob" }).releaseLock();
     return true;

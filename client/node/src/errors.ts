@@ -1,5 +1,6 @@
 // Classifies errors, as agent/docs/libraries.md specifies.
 
+import { outcomeOfClientError } from "./client-errors";
 import { outcomeOfCode, outcomeOfType } from "./codes";
 import { outcomeOfDatabaseError } from "./database";
 import { guessOutcome } from "./deprecated";
@@ -57,6 +58,8 @@ export function rejectionOf(error: unknown): RejectedError | undefined {
  * - Throttling errors of the AWS SDK count by their codes. So do the errors of pg, Postgres.js, mysql2, ioredis and
  *   node-redis, also inside those of Prisma, Sequelize, Knex and Drizzle. A driver's error without a `name` or a code
  *   is recognized by its class, message or stack. That guess is deprecated, and `classify` replaces it.
+ * - MongoDB's errors count by the server's code. Mongoose's validation errors and missing cloud credentials are ignored.
+ * - A full connection pool is a timeout of the kind `pool_timeout`, which is excused while the service answers.
  * - A failed name lookup, a missing route and a lack of sockets are failures of this host alone.
  * - Anything else is a failure. A policy's `ignore` matches its class, `name` and `code`.
  */
@@ -79,8 +82,7 @@ function outcomeOfCauses(error: unknown, depth: number): Outcome {
     classes.push(...namesOf(cause));
     const found = outcomeOfCause(cause, depth);
     if (found === CALLERS_ACT) return found;
-    // Libraries implement their timeouts by aborting the request.
-    if (found && outcome?.result !== "timeout") {
+    if (found && yieldsTo(outcome, found)) {
       if (outcome?.kind && isFailure(outcome) && isFailure(found)) classes.push(outcome.kind);
       outcome = found;
     }
@@ -90,6 +92,13 @@ function outcomeOfCauses(error: unknown, depth: number): Outcome {
   outcome ??= { result: "failure", kind: text(error, "name") };
   if (!isFailure(outcome) && !outcome.kind) return outcome;
   return { ...outcome, classes: [...new Set([...(outcome.classes ?? []), ...classes])] };
+}
+
+/** Whether the outcome of a cause replaces that of the error around it. */
+function yieldsTo(outer: Outcome | undefined, cause: Outcome): boolean {
+  if (outer?.kind === "pool_timeout") return cause.result === "failure";
+  // Libraries implement their timeouts by aborting the request, and look for credentials on the network.
+  return outer?.result !== "timeout" && outer?.kind !== "no_credentials";
 }
 
 /** Classifies the reason of an aborted signal. It may be the rejection of a concurrent call. */
@@ -136,7 +145,8 @@ function outcomeOfCause(cause: object, depth: number): Outcome | undefined {
   if (typeof status === "number" && status >= 300) return outcomeOfStatus(status, property(response, "headers"));
   if (OWN_FAULTS.test(code)) return OWN_FAULT;
   if (GOAWAYS.test(text(cause, "message"))) return GOAWAY;
-  const known = outcomeOfDatabaseError(cause) ?? outcomeOfType(cause) ?? guessOutcome(cause);
+  const known =
+    outcomeOfClientError(cause) ?? outcomeOfDatabaseError(cause) ?? outcomeOfType(cause) ?? guessOutcome(cause);
   if (known) return known;
   if (name.includes("Timeout") || code.endsWith("TIMEOUT")) return TIMEOUT;
   return name === "AbortError" || code === "ERR_CANCELED" ? ABORTED : undefined;

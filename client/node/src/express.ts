@@ -20,6 +20,7 @@ import { RejectedError } from "./rejected";
 import { RouteRejections } from "./route-rejections";
 import type { Service } from "./service";
 import { hasMethod, isObject } from "./shape";
+import type { StreamWatch } from "./stream-watch";
 import { checkedWait, type WaitOptions } from "./wait-option";
 
 type Next = (error?: unknown) => void;
@@ -95,7 +96,8 @@ function observe(request: IncomingMessage, response: ServerResponse, permit: Per
   const rejections = new RouteRejections(request);
   permit.onRejection = rejections.record.bind(rejections);
   if (acceptsStream(request.headers.accept)) permit.expectStream();
-  const flow = observeFlow(request, response, permit);
+  let stream: StreamWatch | undefined;
+  const flow = observeFlow(request, response, permit, () => stream?.noteData());
   const report = (outcome: Outcome): void => {
     const hasLeftUpload = !request.complete && (socket.readableEnded || socket.errored !== null);
     if (hasLeftUpload && !response.errored) permit.report(CALLERS_ACT);
@@ -108,11 +110,14 @@ function observe(request: IncomingMessage, response: ServerResponse, permit: Per
     const headers = { ...response.getHeaders(), ...headersIn(values.at(-1)) };
     flow.waitFor("service");
     if (response.statusCode >= 400) report(outcomeOfStatus(response.statusCode, headers));
-    else if (isStream(response.statusCode, header(headers, "content-type"))) permit.established();
+    else if (response.statusCode === 101) permit.established();
+    else if (isStream(response.statusCode, header(headers, "content-type"))) stream = permit.watchStream();
     else permit.responded();
     return result;
   };
   response.once("close", () => {
+    if (response.writableEnded) stream?.end("complete");
+    else stream?.end(isBrokenOff(response, socket) ? "broken" : "closed");
     if (response.writableEnded) report(outcomeOfStatus(response.statusCode));
     else if (isBrokenOff(response, socket)) report(BROKEN_OFF);
     else report(response.headersSent && !flow.isStalled ? CALLERS_ACT : ABANDONED);
@@ -120,7 +125,7 @@ function observe(request: IncomingMessage, response: ServerResponse, permit: Per
 }
 
 /** Follows whether the handlers wait for the client, which may send or read slowly. */
-function observeFlow(request: IncomingMessage, response: ServerResponse, permit: Permit): Flow {
+function observeFlow(request: IncomingMessage, response: ServerResponse, permit: Permit, onWrite: () => void): Flow {
   const flow = new Flow(permit);
   const update = (): void => {
     const awaitsUpload = request.readableFlowing === true && !request.complete;
@@ -131,6 +136,7 @@ function observeFlow(request: IncomingMessage, response: ServerResponse, permit:
   const write = response.write.bind(response) as (...values: unknown[]) => boolean;
   response.write = (...values: unknown[]) => {
     const hasRoom = write(...values);
+    onWrite();
     update();
     return hasRoom;
   };

@@ -12,6 +12,7 @@ import { RejectedError } from "./rejected";
 import { acceptOf, type Input, requestIn, snapshot, urlOf, withOptions } from "./request";
 import { rememberJob } from "./retries";
 import { hasMethod, property, text } from "./shape";
+import { observeStream } from "./stream-body";
 import { Upload } from "./upload";
 import { checkedWait, isJob, type WaitOptions } from "./wait-option";
 
@@ -46,7 +47,8 @@ export interface FetchOptions extends WaitOptions {
 
 /**
  * Returns a `fetch` that guards each request. A call ends with its body, so a truncated response is a failure. A stream
- * is a success once it is established, and a quiet one does not delay recovery.
+ * is a success once it is established, and a quiet one does not delay recovery. Once two streams of a service in turn
+ * have broken early, the next ones count when they end or have lasted 5 s, and an early break is a failure.
  *
  * The latency leaves out the time in which the call waits for you. The policy's `timeout` limits the wait for the
  * response, and then each wait for a chunk, also of an error. A longer download is not interrupted, but counts as a
@@ -148,10 +150,9 @@ function receive(response: Response, permit: Permit, limit: Limit): Response {
   const [status, headers] = [Number(property(response, "status") ?? 200), property(response, "headers")];
   const outcome = outcomeOfStatus(status, headers);
   if (outcome !== SUCCESS) permit.report(outcome);
-  const isOpenEnded = outcome === SUCCESS && isStream(status, header(headers, "content-type"));
-  if (isOpenEnded) permit.established();
+  else if (isStream(status, header(headers, "content-type"))) return observeStream(response, permit, limit);
   // The body of an error needs only the policy's timeout. A response cannot be copied with a status above 599.
-  const isObserved = outcome === SUCCESS ? !isOpenEnded : permit.timeoutMs > 0 && status < 600;
+  const isObserved = outcome === SUCCESS || (permit.timeoutMs > 0 && status < 600);
   const observed = isObserved ? observeDownload(response, permit, limit) : undefined;
   if (!observed) limit.end(outcome);
   return observed ?? response;

@@ -1,5 +1,7 @@
 // What this process has seen of a service's responses.
 
+import { Strikes } from "./stream-watch";
+
 /** Streams are expected to respond once this many in a row have done so within `PROMPT_MS`. */
 const PROMPT_STREAMS = 10;
 const PROMPT_MS = 5000;
@@ -12,6 +14,7 @@ export class History {
   streamsHangUntil = 0;
   /** The latest success that was timed. */
   lastSuccess: { readonly tookMs: number; readonly ended: number } | undefined;
+  readonly strikes = new Strikes();
   private promptStreams = 0;
   private budget = BUDGET_MAX;
 

@@ -2,14 +2,17 @@
 
 import { performance } from "node:perf_hooks";
 
+import { type Batch, emptyBatch } from "./batch";
 import { Connection, type Listener, NOT_RESPONDING } from "./connection";
 import { Events, type State } from "./events";
 import { PolicyFallback } from "./fallback";
+import type { Grant } from "./grant";
 import { History } from "./history";
+import { acquireHonoured } from "./honour";
 import { type LocalBreakerOptions, LocalBreakers } from "./local";
 import type { Log } from "./log";
 import { CANCELLED, isFailure } from "./outcome";
-import type { Agent, Grant } from "./permit";
+import type { Agent } from "./permit";
 import { Pool } from "./pool";
 import {
   ALL_CALLS,
@@ -47,6 +50,7 @@ const POOL_REVISION = 2;
 /** The first revision with `waiting`. */
 const WAIT_REVISION = 4;
 const POOL_WAIT_MS = 50;
+const UNCONFIRMED_FAILURES_MAX = 10;
 
 interface Question {
   readonly tally: Tally | undefined;
@@ -103,6 +107,7 @@ export class Link implements Agent, Decider, Listener, Outbox {
   allowPlain(service: string): Grant | undefined {
     const tally = this.tallies.get(service);
     if (!tally?.decision?.isPlain || !tally.use.isAmple || this.unbrokenCalls >= UNBROKEN_CALLS_MAX) return undefined;
+    if (this.needsConfirmation(tally)) return undefined;
     this.unbrokenCalls++;
     const grant = tally.allow(tally.decision.terms, tally.decision.timesAll);
     grant.worker = new Worker(tally.use);
@@ -112,6 +117,11 @@ export class Link implements Agent, Decider, Listener, Outbox {
 
   get knowsWaits(): boolean {
     return this.revision >= WAIT_REVISION;
+  }
+
+  /** Whether the latest failures may have tripped the breaker, which the copy would not show yet. */
+  needsConfirmation(tally: Tally): boolean {
+    return tally.unconfirmedFailures >= UNCONFIRMED_FAILURES_MAX && !this.problem;
   }
 
   /** A loop of calls that end without I/O would otherwise never let the agent's decisions in. */
@@ -129,6 +139,12 @@ export class Link implements Agent, Decider, Listener, Outbox {
 
   /** Applies the pool's rule, and then the breaker's decision. */
   private admit(tally: Tally, sampled: number, caller: Caller): Grant | Promise<Grant> {
+    if (caller.isHonoured && tally.decision?.state !== "forced_open") {
+      if (!this.needsConfirmation(tally)) return acquireHonoured(this, tally, caller);
+      // Unlike an `acquire`, this updates the copy without counting a rejection.
+      tally.unconfirmedFailures = 0;
+      return this.flush().then(() => this.admit(tally, sampled, caller));
+    }
     if (caller.waitMs > 0) return acquireWithin(this, tally, caller);
     const worker = new Worker(tally.use);
     const hasRoom = worker.take(caller);
@@ -175,7 +191,8 @@ export class Link implements Agent, Decider, Listener, Outbox {
         tally.changing().rejected++;
         throw new RejectedError(decision.rejection());
       }
-      if (sampled > 0 && decision.permits === "none") return tally.allow(decision.terms, decision.timesAll);
+      if (sampled > 0 && decision.permits === "none" && !this.needsConfirmation(tally))
+        return tally.allow(decision.terms, decision.timesAll);
     }
     return this.problem ? this.withoutAnswer(tally) : this.askForPermit(tally, sampled, worker, caller);
   }
@@ -197,6 +214,7 @@ export class Link implements Agent, Decider, Listener, Outbox {
   }
 
   sendAcquire(tally: Tally, sampled: number, waitMs = 0): Promise<Fields> {
+    tally.unconfirmedFailures = 0;
     tally.use.noteCalls();
     this.batch.questions += this.dueReports(tally);
     const wait = waitMs > 0 ? `\t${micros(waitMs)}` : "";
@@ -224,6 +242,7 @@ export class Link implements Agent, Decider, Listener, Outbox {
         reason: "the agent did not grant a permit in time",
       });
     }
+    if (decision?.permits === "none") return tally.allow(decision.terms, decision.timesAll);
     if (this.problem && !this.hasWarned) {
       this.hasWarned = true;
       const effect = this.local ? "local breakers decide calls" : "calls are allowed unguarded";
@@ -459,21 +478,6 @@ function pause(ms: number, caller: Caller): Promise<void> {
   if (caller.hasEnded) left.abort();
   else caller.onLeave = left.abort.bind(left);
   return sleep(ms, undefined, { signal: left.signal });
-}
-
-interface Batch {
-  readonly tallies: Tally[];
-  readonly reports: Report[];
-  /** For each service, how many reports precede its latest success. */
-  readonly lastSuccesses: Map<string, number>;
-  /** Whether it was collected without an agent. */
-  isBacklog: boolean;
-  questions: string;
-  began: number;
-}
-
-function emptyBatch(): Batch {
-  return { tallies: [], reports: [], lastSuccesses: new Map(), isBacklog: false, questions: "", began: Infinity };
 }
 
 const links = new Set<Link>();

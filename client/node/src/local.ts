@@ -3,8 +3,8 @@
 import { performance } from "node:perf_hooks";
 
 import type { Events, State } from "./events";
+import { Grant, type Ledger } from "./grant";
 import type { Outcome } from "./outcome";
-import { Grant, type Ledger } from "./permit";
 import { SERVICES_MAX, unguardedTerms } from "./protocol";
 import { RejectedError } from "./rejected";
 import type { Tally } from "./tally";
@@ -156,14 +156,15 @@ class Breaker {
     return true;
   }
 
-  record(now: number, { result }: Outcome, tookMs: number): void {
+  record(now: number, { result, kind }: Outcome, tookMs: number): void {
     const hasHung = tookMs >= this.hangMs && now - this.answeredAt >= tookMs;
+    const isExcused = kind === "pool_timeout" && now - this.answeredAt < tookMs;
     if (result === "success" || result === "ignored") {
       this.failures = 0;
       this.answeredAt = now;
       this.hangMs = Math.min(Math.max(2 * tookMs, HANG_MIN_MS), HANG_MAX_MS);
       if (this.state !== "closed") this.enter("closed", now);
-    } else if (result === "cancelled" || (result === "abandoned" && !hasHung)) {
+    } else if (result === "cancelled" || isExcused || (result === "abandoned" && !hasHung)) {
       this.probes = Math.max(this.probes - 1, 0);
       // The probe may have needed the rejected calls, as a fan-out does.
       if (this.hasRejected) this.probesMax = Math.min(2 * this.probesMax, PROBES_MAX);

@@ -5,12 +5,13 @@ import { performance } from "node:perf_hooks";
 
 import type { Events, State } from "./events";
 import type { PolicyFallback } from "./fallback";
-import type { History } from "./history";
+import type { Ended, Grant } from "./grant";
+import { Honour } from "./honour";
 import type { InnerCalls } from "./inner";
 import type { Log } from "./log";
 import { ABANDONED, CALLERS_ACT, CANCELLED, isFailure, type Outcome, SUCCESS, TIMEOUT } from "./outcome";
-import type { Terms } from "./protocol";
 import { RejectedError } from "./rejected";
+import { StreamWatch } from "./stream-watch";
 import { clearTimeout, setTimeout } from "./timers";
 import type { Caller, Worker } from "./worker";
 
@@ -20,6 +21,8 @@ const STREAM_WAIT_MS = 1000;
 const DEADLINE_MIN_MS = 90;
 /** The agent judges an earlier abort, because it sees what became of the other calls. */
 const HANG_MIN_MS = 450;
+/** Shorter than a probe's lease, so that quiet streams cannot hold the probes twice. */
+const HANG_MEMORY_MS = 25_000;
 
 /** The source of decisions: the link to the real agent, or a fake. */
 export interface Agent {
@@ -38,76 +41,6 @@ export interface Agent {
   readonly log: Log;
   readonly events: Events;
   readonly counters: { unguarded: number; outcomesLost: number };
-}
-
-/** Receives the outcomes of one service. */
-export interface Ledger {
-  readonly name: string;
-  /** Returns the outcome as it was counted. */
-  report(terms: Terms, outcome: Outcome, tookMs: number): Outcome;
-  addInFlight?(calls: number): void;
-  /** Whether a grant still allows an inner call. */
-  isCurrent(grant: Grant): boolean;
-  /** Whether these are the terms of a probe or of a call in a ramp. */
-  isRecovering(terms: Terms): boolean;
-  readonly history: History;
-}
-
-/** Shorter than a probe's lease, so that quiet streams cannot hold the probes twice. */
-const HANG_MEMORY_MS = 25_000;
-
-/** The right to report one call. */
-export class Grant {
-  isUsed = false;
-  worker: Worker | undefined = undefined;
-  /** The caller's signals, if a wait has used part of their time. */
-  waitedSignals: readonly AbortSignal[] | undefined = undefined;
-  private isResting = false;
-
-  constructor(
-    readonly ledger: Ledger,
-    readonly terms: Terms,
-    /** If the call is not timed, this is the start of an earlier call of its batch. */
-    readonly began: number,
-    readonly isTimed = true,
-  ) {}
-
-  /**
-   * Whether it allows an inner call. After an earlier inner call, only the permit of a recovering service does, because
-   * a second one might be rejected halfway through the outer call.
-   */
-  covers(service: string, earlier: Ended | undefined): boolean {
-    const { terms, ledger } = this;
-    if (earlier && (!terms.isPermit || terms.mayRetry || earlier.outcome.result === "abandoned")) return false;
-    return ledger.name === service && !this.isUsed && ledger.isCurrent(this);
-  }
-
-  /** Sets whether the call is open without waiting for the service. The agent would take it for a hang. */
-  setResting(isResting: boolean): void {
-    if (isResting === this.isResting || this.isUsed) return;
-    this.isResting = isResting;
-    this.worker?.setResting(isResting);
-    if (!this.terms.isPermit) this.ledger.addInFlight?.(isResting ? -1 : 1);
-  }
-
-  /** Reports a call, or returns the grant unused. */
-  settle(call: Ended | undefined): void {
-    this.setResting(false);
-    if (!this.isUsed) this.report(call?.outcome ?? CANCELLED, call?.tookMs ?? 0);
-  }
-
-  /** Reports a call that is in flight. */
-  report(outcome: Outcome, tookMs: number): void {
-    this.isUsed = true;
-    if (this.waitedSignals?.some(({ aborted }) => aborted) && outcome.result === "timeout") outcome = ABANDONED;
-    const counted = this.ledger.report(this.terms, outcome, tookMs);
-    this.worker?.end(counted, tookMs);
-  }
-}
-
-interface Ended {
-  readonly outcome: Outcome;
-  readonly tookMs: number;
 }
 
 /** It holds null inside a listener for rejections. */
@@ -198,6 +131,8 @@ export class Permit implements Caller {
   private pausedAt = 0;
   /** Whether it is a known stream whose silence is no sign of a hang. */
   private isQuiet = false;
+  /** Shared by a permit and its borrowers of the same name. */
+  private honour: Honour | undefined;
   private borrows = false;
   private isLent = false;
   private hasInnerFailure = false;
@@ -250,6 +185,16 @@ export class Permit implements Caller {
     } catch (error) {
       this.reject(called, error);
     }
+  }
+
+  get isHonoured(): boolean {
+    return this.honour?.isSpent === false;
+  }
+
+  /** Whether only this permit, or one around it, has allowed the latest inner call to a service. */
+  hasHonoured(agent: Agent, service: string): boolean {
+    if (agent === this.agent && isBelow(this.service, service) && this.honour?.isInUse) return true;
+    return this.enclosing?.hasHonoured(agent, service) ?? false;
   }
 
   outerWorker(): Worker | undefined {
@@ -357,6 +302,31 @@ export class Permit implements Caller {
     this.report(SUCCESS);
   }
 
+  /** Like `established`, for a stream whose end can be seen. While the service's streams break, that end is the outcome. */
+  watchStream(): StreamWatch | undefined {
+    const { grant } = this;
+    if (this.hasEnded || !grant || grant.isUsed) {
+      this.established();
+      return undefined;
+    }
+    const { strikes } = grant.ledger.history;
+    if (!strikes.defersStreams) {
+      this.established();
+      return new StreamWatch(strikes);
+    }
+    const { tookMs } = this.endedNow(SUCCESS);
+    this.recordStream();
+    clearTimeout(this.watched?.timer);
+    this.isQuiet = true;
+    this.updateResting();
+    grant.returnSlot();
+    return new StreamWatch(strikes, (outcome, isOpen) => {
+      // An enclosing guard may run for as long as the stream.
+      if (isOpen || grant.ledger.isRecovering(grant.terms)) grant.settle({ outcome, tookMs });
+      this.end(outcome, { outcome, tookMs });
+    });
+  }
+
   /** Counts the call as a success, because another service continues it. Fallbacks still learn how it ends. */
   redirected(): void {
     if (!this.hasEnded) this.grant?.settle(this.endedNow(SUCCESS));
@@ -364,10 +334,13 @@ export class Permit implements Caller {
 
   /** Ends the call. Only the first report counts. */
   report(outcome: Outcome): void {
+    this.end(outcome, (outcome === CALLERS_ACT ? this.watched?.call : undefined) ?? this.endedNow(outcome));
+  }
+
+  private end(outcome: Outcome, call: Ended): void {
     if (this.hasEnded) return;
     const { outer, grant: held } = this;
     let grant = held;
-    let call = (outcome === CALLERS_ACT ? this.watched?.call : undefined) ?? this.endedNow(outcome);
     this.onLeave?.();
     this.endWatch(outcome);
     if (call.outcome.result !== "success") this.tellFallbacks(call.outcome);
@@ -390,8 +363,9 @@ export class Permit implements Caller {
   }
 
   private endedNow(outcome: Outcome): Ended {
-    // The agent judges an abandoned call by its duration, so an estimate is better than none.
-    const hasDuration = this.isTimed || (outcome.result === "abandoned" && this.began > 0);
+    // The agent judges these by their duration, so an estimate is better than none.
+    const needsDuration = outcome.result === "abandoned" || outcome.kind === "pool_timeout";
+    const hasDuration = this.isTimed || (needsDuration && this.began > 0);
     return { outcome, tookMs: hasDuration ? (this.pausedAt || performance.now()) - this.began : 0 };
   }
 
@@ -416,6 +390,7 @@ export class Permit implements Caller {
       this.hold(outer.grant, outer.pending, outer.sampled);
       // An outcome counts for a service and its ancestors.
       if (isDeeper) this.service = outer.service;
+      if (isDeeper) this.honour = outer.honour ??= new Honour();
     }
   }
 
@@ -441,6 +416,8 @@ export class Permit implements Caller {
 
   private accept(grant: Grant): void {
     grant.waitedSignals = this.waitedSignals;
+    grant.honour = this.honour;
+    if (this.honour) this.honour.isInUse = grant.terms.isHonoured === true;
     // The caller has left while the agent was asked.
     if (this.hasEnded) grant.settle(undefined);
     else if (this.borrows) this.outer?.hold(grant, undefined, 0);

@@ -21,6 +21,8 @@ export interface Terms {
   readonly timeoutMs: number;
   readonly mayRetry: boolean;
   readonly isPermit: boolean;
+  /** Whether only an outer permit allows the call. */
+  readonly isHonoured?: boolean;
 }
 
 /** The copy of the agent's decision for one service. */
@@ -30,7 +32,9 @@ export interface Decision {
   readonly permits: string;
   readonly timesAll: boolean;
   readonly state: State;
-  /** Whether it allows all calls without a permit or a timeout. */
+  /** Whether it allows all calls without a permit. */
+  readonly allowsAll: boolean;
+  /** Whether it also has no timeout. */
   readonly isPlain: boolean;
   rejection(): Rejection;
   /** Whether this is the first call after the retry time. The next decision arrives slightly later. */
@@ -42,6 +46,10 @@ export type Fields = readonly string[];
 
 export function unguardedTerms(timeoutMs: number): Terms {
   return { ticket: "", share: 0, timeoutMs, mayRetry: true, isPermit: false };
+}
+
+export function honouredTerms(timeoutMs: number): Terms {
+  return { ...unguardedTerms(timeoutMs), mayRetry: false, isHonoured: true };
 }
 
 export function parseMs(field: string | undefined): number {
@@ -85,8 +93,18 @@ export function parseDecision(fields: Fields): Decision {
   };
   const state = (fields[9] ?? "unknown") as State;
   const terms = parseTerms(fields);
-  const isPlain = terms.share === ALL_CALLS && fields[6] === "none" && !terms.timeoutMs;
-  return { state, isPlain, terms, permits: fields[6] ?? "", timesAll: fields[7] === "1", rejection, claimRetry };
+  const allowsAll = terms.share === ALL_CALLS && fields[6] === "none";
+  const isPlain = allowsAll && !terms.timeoutMs;
+  return {
+    state,
+    allowsAll,
+    isPlain,
+    terms,
+    permits: fields[6] ?? "",
+    timesAll: fields[7] === "1",
+    rejection,
+    claimRetry,
+  };
 }
 
 export function parseRule([, , strategy = "off", age, entries = "", bytes = "", json = ""]: Fields): Rule {

@@ -2,7 +2,7 @@
 
 import { outcomeOfError } from "./errors";
 import { isUnserved, type Outcome } from "./outcome";
-import type { Agent } from "./permit";
+import { type Agent, enclosingPermit } from "./permit";
 import { isObject, property } from "./shape";
 import { sleep, TIMER_MAX_MS } from "./timers";
 
@@ -42,6 +42,7 @@ export function retryPredicate(
   { maxWaitMs = 10_000, deadline = Infinity, signal }: RetryOptions,
 ): (attempt: unknown) => Promise<boolean> {
   return async (attempt) => {
+    if (enclosingPermit()?.hasHonoured(agent, service)) return false;
     // p-retry passes the error itself before version 7.
     const error = attempt instanceof Error ? attempt : (property(attempt, "error") ?? attempt);
     const outcome = (isObject(error) ? outcomes.get(error) : undefined) ?? outcomeOfError(error);

@@ -78,6 +78,9 @@ export class Service {
    *
    * A guard inside `call` for the same service, a parent or an endpoint shares the permit and the worker. Where the
    * context of `AsyncLocalStorage` is lost, the call counts twice, but the service still recovers.
+   *
+   * A trip or a limit neither rejects nor delays an inner guard for the same service or a parent, unless it runs beside
+   * another. That ends once ten calls in a row that would have been rejected have failed.
    */
   guard<T, F = never>(call: (call: Call) => T | PromiseLike<T>, options?: GuardOptions<F>): Promise<T | F> {
     // This is no async function, which would cost each call a second promise.

@@ -4,9 +4,9 @@ import { performance } from "node:perf_hooks";
 
 import type { State } from "./events";
 import type { PolicyFallback } from "./fallback";
+import { Grant, type Ledger } from "./grant";
 import type { History } from "./history";
 import { CANCELLED, isFailure, type Outcome, SUCCESS } from "./outcome";
-import { Grant, type Ledger } from "./permit";
 import type { PoolUse } from "./pool";
 import { ALL_CALLS, type Decision, micros, reportLine, type Terms } from "./protocol";
 import { sleep } from "./timers";
@@ -57,6 +57,8 @@ export class Tally implements Ledger {
   wasOpen = false;
   /** Until when calls that a drill has delayed may hold workers. */
   drilledUntil = 0;
+  /** The failures and timeouts in a row since a call last asked the agent. */
+  unconfirmedFailures = 0;
   policy: PolicyFallback | undefined;
   shortWaits: WaitQueue | undefined;
   jobs: WaitQueue | undefined;
@@ -129,6 +131,7 @@ export class Tally implements Ledger {
 
   isCurrent({ terms, began }: Grant): boolean {
     const { decision } = this;
+    if (terms.isHonoured) return decision?.state !== "forced_open";
     if (!terms.isPermit)
       return decision?.terms.ticket === terms.ticket || (!decision && performance.now() - began < LEASE_MS);
     const rejection = decision?.terms.share === 0 ? decision.rejection() : undefined;
@@ -145,6 +148,8 @@ export class Tally implements Ledger {
     if (terms.isPermit) this.hasEndedPermit = true;
     else this.inFlight--;
     const { result } = outcome;
+    if (result === "success") this.unconfirmedFailures = 0;
+    else if (result === "failure" || result === "timeout") this.unconfirmedFailures++;
     if (result !== "cancelled") this.history.earnRetry();
     if (result === "failure" || (terms.isPermit && result === "success")) this.history.streamsHangUntil = 0;
     if (result === "success" && tookMs) this.history.lastSuccess = { tookMs, ended: performance.now() };

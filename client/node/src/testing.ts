@@ -5,15 +5,17 @@ import { performance } from "node:perf_hooks";
 import { Client } from "./client";
 import { Events, type State } from "./events";
 import { NO_RULE, PolicyFallback } from "./fallback";
+import { Grant, type Ledger } from "./grant";
 import { History } from "./history";
 import { Log } from "./log";
 import { checkName } from "./name";
 import type { Outcome } from "./outcome";
-import { type Agent, Grant, isBelow, type Ledger } from "./permit";
-import { type Terms, unguardedTerms } from "./protocol";
+import { type Agent, isBelow } from "./permit";
+import { honouredTerms, type Terms, unguardedTerms } from "./protocol";
 import { RejectedError } from "./rejected";
 import type { Service } from "./service";
 import type { WaitOptions } from "./wait-option";
+import type { Caller } from "./worker";
 
 /** A client without an agent, whose breakers the test controls. Every change applies to the very next call. */
 export class FakeClient extends Client {
@@ -34,13 +36,13 @@ export class FakeClient extends Client {
 
   /** Rejects all calls to a service and its endpoints, with a `retryAfterMs` of 30 seconds. */
   openBreaker(service: string): void {
-    this.fake.breaker(service).isOpen = true;
+    Object.assign(this.fake.breaker(service), { isOpen: true, isForced: true });
     this.fake.announce();
   }
 
   /** Allows the calls to a service again. */
   closeBreaker(service: string): void {
-    Object.assign(this.fake.breaker(service), { isOpen: false, failures: 0 });
+    Object.assign(this.fake.breaker(service), { isOpen: false, isForced: false, failures: 0 });
     this.fake.announce();
   }
 
@@ -110,9 +112,10 @@ class FakeAgent implements Agent {
     return [...this.breakers.values()].find(({ isOpen, name }) => isOpen && isBelow(service, name));
   }
 
-  acquire(service: string): Grant {
+  acquire(service: string, _: number, { isHonoured }: Caller): Grant {
     const open = this.rejecting(service);
     if (!open) return new Grant(this.breaker(service), unguardedTerms(0), performance.now());
+    if (isHonoured && !open.isForced) return new Grant(this.breaker(service), honouredTerms(0), performance.now());
     this.breaker(service).rejections++;
     const reason = "opened by the test";
     throw new RejectedError({
@@ -128,6 +131,7 @@ class FakeAgent implements Agent {
 
 class FakeBreaker implements Ledger {
   isOpen = false;
+  isForced = false;
   threshold = Infinity;
   failures = 0;
   rejections = 0;

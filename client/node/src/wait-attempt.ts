@@ -2,8 +2,8 @@
 
 import { performance } from "node:perf_hooks";
 
-import type { Grant } from "./permit";
-import { ALL_CALLS, type Fields, parseMs, parseRejection, parseTerms } from "./protocol";
+import type { Grant } from "./grant";
+import { type Fields, parseMs, parseRejection, parseTerms } from "./protocol";
 import { RejectedError, type Rejection } from "./rejected";
 import type { Tally } from "./tally";
 import { type Caller, Worker } from "./worker";
@@ -13,6 +13,7 @@ export interface Decider {
   /** False for an older agent, which counts each refused attempt. */
   readonly knowsWaits: boolean;
   dueTurn(): Promise<void> | undefined;
+  needsConfirmation(tally: Tally): boolean;
   poolRejection(tally: Tally): Rejection;
   sendAcquire(tally: Tally, sampled: number, waitMs: number): Promise<Fields>;
   decideLocally(tally: Tally, answer: Fields): Grant;
@@ -41,7 +42,7 @@ export function attempt(link: Decider, tally: Tally, caller: Caller, queued: 0 |
   const worker = new Worker(tally.use);
   if (!worker.tryTake(caller, queued)) return new Refusal(link.poolRejection(tally), "pool");
   const { decision } = tally;
-  if (decision?.terms.share === ALL_CALLS && decision.permits === "none")
+  if (decision?.allowsAll && !link.needsConfirmation(tally))
     return { grant: worker.send(tally.allow(decision.terms, decision.timesAll || queued > 0)) };
   return link.sendAcquire(tally, 0, caller.waitMs).then((answer) => {
     const verdict = verdictOf(link, tally, answer);
@@ -51,7 +52,7 @@ export function attempt(link: Decider, tally: Tally, caller: Caller, queued: 0 |
   });
 }
 
-function verdictOf(link: Decider, tally: Tally, answer: Fields): Verdict {
+export function verdictOf(link: Decider, tally: Tally, answer: Fields): Verdict {
   if (answer[0] === "granted")
     return { grant: tally.permit(parseTerms(answer), performance.now()), drillDelayMs: parseMs(answer[1]) };
   if (answer[0] === "rejected") {

@@ -2,7 +2,7 @@
 
 import { performance } from "node:perf_hooks";
 
-import type { Grant } from "./permit";
+import type { Grant } from "./grant";
 import type { Tally } from "./tally";
 import { type Allowed, attempt, type Decider, Refusal, type Verdict } from "./wait-attempt";
 import { isJob } from "./wait-option";

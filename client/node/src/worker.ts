@@ -8,6 +8,8 @@ export interface Caller {
   /** The worker of the nearest running guard for an unrelated name. */
   outerWorker(): Worker | undefined;
   readonly waitMs: number;
+  /** Whether an outer permit of the same service allows the call. */
+  readonly isHonoured: boolean;
   /** Precedes a wait for a permit, and returns the function that follows it. */
   beginWait(): () => void;
   readonly hasEnded: boolean;
@@ -58,6 +60,12 @@ export class Worker {
     this.endAdmission(this.use.admitAttempt(queued));
     this.use.pool.wake();
     return this.isHeld;
+  }
+
+  /** Takes a worker even if it is reserved. */
+  takeRegardless(caller: Caller): void {
+    this.beginAdmission(caller);
+    this.endAdmission(true);
   }
 
   /** Counts a call that waits for its permit, until the returned function runs. */

@@ -101,6 +101,22 @@ const commands = {
     await Promise.all(held);
     held = [];
   },
+  transaction(name, failures) {
+    const service = client.service(name);
+    const work = async () => {
+      for (let made = 0; made < failures; made++) await service.guard(() => act("fail")).catch(describe);
+      await client.flush();
+      await service.guard(() => {});
+    };
+    return service.guard(work).catch(({ code }) => code);
+  },
+  drain: (name, url) =>
+    guardFetch(client, { fetch, name: () => name })(url)
+      .then((response) => response.arrayBuffer())
+      .then(
+        () => "ok",
+        (error) => (error instanceof RejectedError ? "rejected" : "broken"),
+      ),
   get: (url) => get(url).catch(describe),
   "fan-out": (url, outer) => (outer === "guarded" ? guard(url, () => fanOut(url)) : fanOut(url).catch(describe)),
   detached: (url) =>

@@ -16,6 +16,11 @@ const SHAPES = {
   mysql: ({ number, sqlstate }) => [error({ errno: number, sqlState: sqlstate, code: "ER_LOCK_WAIT_TIMEOUT" })],
   sqlite: ({ code, name }) => [error({ code: name }), error({ code: "ERR_SQLITE_ERROR", errcode: code })],
   redis: ({ reply }) => [error({ name: "ReplyError", message: reply }), new ErrorReply(reply)],
+  mongodb: ({ code }) => [
+    error({ name: "MongoServerError", code }),
+    error({ name: "MongoBulkWriteError", code: 64, writeErrors: [{ code }, { code: 1 }] }),
+    error({ name: "MongoClientBulkWriteError", writeErrors: new Map(), writeConcernErrors: [{ code }] }),
+  ],
   aws: ({ code, status }) => [
     error({ name: code, $metadata: { httpStatusCode: status } }),
     error({ code, statusCode: status, retryable: true }),
@@ -54,13 +59,27 @@ test("errors without a server's code", () => {
     [prisma("P2002"), "ignored", "constraint"],
     [prisma("P2000"), "ignored", "prisma_p2000"],
     [prisma("P2025"), "ignored", "no_rows"],
-    [prisma("P2024"), "timeout"],
+    [prisma("P2024"), "timeout", "pool_timeout"],
+    [{ message: "Queue limit reached." }, "timeout", "pool_timeout"],
+    [{ message: "Knex: Timeout acquiring a connection." }, "timeout", "pool_timeout"],
+    [{ name: "MongoWaitQueueTimeoutError", cause: { name: "TimeoutError" } }, "timeout", "pool_timeout"],
+    [{ name: "MongoWaitQueueTimeoutError", cause: { code: "ECONNREFUSED" } }, "failure", "connect"],
+    [{ name: "MongoServerSelectionError", code: 2 }, "failure", "MongoServerSelectionError"],
+    [{ name: "ValidationError" }, "failure", "ValidationError"],
+    [{ name: "CredentialsProviderError", cause: { code: "EHOSTUNREACH" } }, "ignored", "no_credentials"],
     [prisma("P2037"), "failure", "prisma_p2037"],
     [prisma("P1001"), "failure", "connect"],
   ]) {
     const found = outcomeOfError(error(fields));
     assert.deepEqual([found.result, found.kind], [result, kind], JSON.stringify(fields));
   }
+});
+
+test("Mongoose's own errors are answers, unless it has no connection", () => {
+  class MongooseError extends Error {}
+  const kinds = { ValidationError: "misuse", DocumentNotFoundError: "no_rows", MongooseError: "MongooseError" };
+  for (const [name, kind] of Object.entries(kinds))
+    assert.equal(outcomeOfError(Object.assign(new MongooseError(), { name })).kind, kind);
 });
 
 test("a policy can still match an ignored database error by its name and code", () => {

@@ -78,7 +78,9 @@ test("pg", async (context) => {
   await counts("timeout", async () => (await connect({ query_timeout: 20 })).query("select pg_sleep(5)"));
   await counts("timeout", () => connect({ ...silent, connectionTimeoutMillis: 20 }));
   const pool = new pg.Pool({ ...silent, max: 1, connectionTimeoutMillis: 20 });
-  await Promise.all([1, 2].map(() => counts("timeout", () => pool.query("select 1"))));
+  await Promise.all(
+    ["timeout", "timeout pool_timeout"].map((expected) => counts(expected, () => pool.query("select 1"))),
+  );
 });
 
 async function checkReplies(redis, send) {
