@@ -74,6 +74,9 @@ type download struct {
 func (d *download) Read(buffer []byte) (int, error) {
 	d.turn(true)
 	n, err := d.ReadCloser.Read(buffer)
+	if n > 0 {
+		d.exchange.stream.noteData()
+	}
 	if err != nil && err != io.EOF {
 		return n, d.exchange.fail(err, "connection_closed")
 	}
@@ -83,6 +86,7 @@ func (d *download) Read(buffer []byte) (int, error) {
 		d.exchange.endIfUnread()
 	}
 	if err == io.EOF {
+		d.exchange.stream.end(streamComplete)
 		d.exchange.release()
 	}
 	return n, err
@@ -99,6 +103,7 @@ func (d *download) turn(isWaiting bool) {
 // Close is a success, unless it interrupts a read that has stalled.
 func (d *download) Close() error {
 	e := d.exchange
+	e.stream.end(streamClosed)
 	e.locked(func() {
 		switch {
 		case e.closedAs != "":

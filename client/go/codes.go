@@ -32,7 +32,7 @@ func outcomeOfCode(code string) Outcome {
 	case rule == nil:
 		return Outcome{Result: Ignored, Kind: code}
 	case rule.result == Timeout || rule.result == Abandoned || rule.result == Cancelled:
-		return Outcome{Result: rule.result}
+		return Outcome{Result: rule.result, Kind: rule.kind}
 	default:
 		return Outcome{Result: rule.result, Kind: cmp.Or(rule.kind, code)}
 	}
@@ -51,6 +51,9 @@ func codeOf(cause error) string {
 			return row.code
 		}
 	}
+	if code := sdkTypes[typeName(cause)]; code != "" {
+		return code
+	}
 	text := cause.Error()
 	for _, known := range slices.Concat(messages, guessedMessages) {
 		if known.text.MatchString(text) {
@@ -65,6 +68,13 @@ var sentinels = map[error]string{
 	http.ErrAbortHandler: "control_flow",
 }
 
+var sdkTypes = map[string]string{
+	"azidentity.credentialUnavailableError": "no_credentials",
+	"mongo.ErrMapForOrderedArgument":        misuse,
+	"mongo.InvalidArgumentError":            misuse,
+	"mongo.MarshalError":                    misuse,
+}
+
 // typeName returns a name such as "pgconn.PgError".
 func typeName(cause error) string {
 	name, _, _ := strings.Cut(strings.TrimLeft(reflect.TypeOf(cause).String(), "*"), "[")
@@ -76,13 +86,21 @@ type message struct {
 	text *regexp.Regexp
 }
 
-// messages are the missing rows, timeouts and lost connections that drivers report with nothing but a text.
+// messages are the missing rows and credentials, full pools and lost connections that are known by their texts.
 var messages = []message{
 	{"no_rows", anyOf(
 		`(pg: )?no rows in result set`, `record not found`, `mongo: no documents in result`,
 		`redis: nil`, `redigo: nil returned`, `(redis|valkey) nil message`, `memcache: cache miss`,
 	)},
-	{"timeout", anyOf(`(redis|pg): connection pool timeout`)},
+	{poolTimeout, anyOf(
+		`(redis|pg): connection pool timeout`, `(redis|redigo): connection pool exhausted`,
+		`timed out while checking out a connection from connection pool.*`,
+	)},
+	{"no_credentials", anyOf(
+		`no EC2 IMDS role found, .*`, `NoCredentialProviders: .*`, `static credentials are empty`,
+		`(google|credentials): could not find default credentials\..*`,
+	)},
+	{misuse, anyOf(mongoMistakes...)},
 	{"connect", anyOf(`invalid connection`, `conn closed`, `redis: all (ring shards are down|sentinels .*)`)},
 }
 

@@ -3,6 +3,8 @@ package breakerd
 // Errors of database drivers are recognized by their methods, fields and types, so that no driver is a dependency.
 
 import (
+	"errors"
+	"net"
 	"reflect"
 	"regexp"
 	"slices"
@@ -10,10 +12,10 @@ import (
 	"strings"
 )
 
-const misuse = "misuse"
+const misuse, poolTimeout = "misuse", "pool_timeout"
 
 // databaseKind matches the kinds of this file. A policy's exceptions can list them even if they are ignored.
-var databaseKind = regexp.MustCompile(`^((no_rows|misuse|conflict|constraint)$|(sql|mysql|mssql|sqlite|redis)_)`)
+var databaseKind = regexp.MustCompile(`^((no_rows|no_credentials|misuse|conflict|constraint)$|(sql|mysql|mssql|sqlite|redis|mongo)_)`)
 
 func outcomeOfDatabase(cause error) (Outcome, bool) {
 	name := typeName(cause)
@@ -37,7 +39,13 @@ func outcomeOfDatabase(cause error) (Outcome, bool) {
 	if code := field(cause, "Code"); code.CanInt() && field(cause, "ExtendedCode").CanInt() {
 		return outcomeOfSQLite(int(code.Int())), true
 	}
+	if code := mongoCode(cause); code != 0 {
+		return outcomeOfCode("mongo_" + strconv.FormatInt(code, 10)), true
+	}
 	if code := codeOf(cause); code != "" {
+		if code == poolTimeout && errors.As(cause, new(*net.OpError)) {
+			return Outcome{}, false // The failed connection decides.
+		}
 		return outcomeOfCode(code), true
 	}
 	if _, ok := cause.(interface{ RedisError() }); ok || slices.Contains(redisTypes, name) {

@@ -30,19 +30,26 @@ type (
 		status int
 	}
 	codedError struct{ Code string }
+	mongoError struct {
+		Code              int
+		WriteErrors       []mongoError
+		WriteConcernError *mongoError
+	}
 )
 
-func (e *pgError) Error() string          { return e.message }
-func (e *pgError) SQLState() string       { return e.code }
-func (*mysqlError) Error() string         { return "mysql" }
-func (sqliteError) Error() string         { return "sqlite" }
-func (e redisError) Error() string        { return string(e) }
-func (redisError) RedisError()            {}
-func (e awsError) Error() string          { return string(e) }
-func (e awsError) ErrorCode() string      { return string(e) }
-func (e awsResponse) Unwrap() error       { return e.error }
-func (e awsResponse) HTTPStatusCode() int { return e.status }
-func (e codedError) Error() string        { return e.Code }
+func (e *pgError) Error() string             { return e.message }
+func (e *pgError) SQLState() string          { return e.code }
+func (*mysqlError) Error() string            { return "mysql" }
+func (sqliteError) Error() string            { return "sqlite" }
+func (e redisError) Error() string           { return string(e) }
+func (redisError) RedisError()               {}
+func (e awsError) Error() string             { return string(e) }
+func (e awsError) ErrorCode() string         { return string(e) }
+func (e awsResponse) Unwrap() error          { return e.error }
+func (e awsResponse) HTTPStatusCode() int    { return e.status }
+func (mongoError) Error() string             { return "mongo" }
+func (mongoError) HasErrorLabel(string) bool { return false }
+func (e codedError) Error() string           { return e.Code }
 
 func TestDatabaseErrorsCountAsTheTableSays(t *testing.T) {
 	type row struct {
@@ -51,7 +58,7 @@ func TestDatabaseErrorsCountAsTheTableSays(t *testing.T) {
 		Number, Status                 int
 		Outcome                        breakerd.Result
 	}
-	var table struct{ SQL, MySQL, SQLite, Redis, AWS []row }
+	var table struct{ SQL, MySQL, SQLite, Redis, MongoDB, AWS []row }
 	testkit.Must(0, json.Unmarshal(testkit.Must(os.ReadFile("../../tests/data/outcomes.json")), &table))
 	check := func(rows []row, errorOf func(row) error) {
 		if len(rows) == 0 {
@@ -67,6 +74,10 @@ func TestDatabaseErrorsCountAsTheTableSays(t *testing.T) {
 	check(table.MySQL, func(r row) error { return &mysqlError{uint16(r.Number), [5]byte([]byte(r.SQLState))} })
 	check(table.SQLite, func(r row) error { code := int(r.Code.(float64)); return sqliteError{code & 0xff, code} })
 	check(table.Redis, func(r row) error { return redisError(r.Reply) })
+	mongo := func(r row) *mongoError { return &mongoError{Code: int(r.Code.(float64))} }
+	check(table.MongoDB, func(r row) error { return mongo(r) })
+	check(table.MongoDB, func(r row) error { return mongoError{WriteConcernError: mongo(r)} })
+	check(table.MongoDB, func(r row) error { return mongoError{0, []mongoError{*mongo(r), {Code: 1}}, &mongoError{Code: 64}} })
 	check(table.AWS, func(r row) error { return awsResponse{awsError(r.Code.(string)), r.Status} })
 }
 
@@ -97,6 +108,9 @@ func TestReportsCarryWhatAPolicyCanList(t *testing.T) {
 		{errors.Join(own, sql.ErrTxDone), "failure||"},
 		{awsResponse{awsError("SlowDown"), 503}, "throttled|http_429|breakerd_test.awsResponse,http_503,breakerd_test.awsError"},
 		{errors.Join(errors.New("duplicated key not allowed"), &pgError{code: "23505"}), "ignored|sql_23505|errors.joinError"},
+		{mongoError{Code: 10107}, "ignored|mongo_10107|breakerd_test.mongoError"},
+		{errors.New("redis: connection pool timeout"), "timeout|pool_timeout|errors.errorString"},
+		{fmt.Errorf("no EC2 IMDS role found, %w", syscall.EHOSTUNREACH), "ignored|no_credentials|fmt.wrapError,syscall.Errno"},
 		{statusError(404), "ignored||"},
 		{syscall.ECONNREFUSED, "failure|connect|syscall.Errno,ECONNREFUSED"},
 		{syscall.ECONNRESET, "failure|connect|syscall.Errno"},

@@ -16,6 +16,9 @@ import (
 // and worker. Rows, transactions, bodies and streams stay usable after call has returned, and for results of such types
 // the context's Deadline does not show the policy's timeout.
 //
+// A trip or a limit neither rejects nor delays an inner guard for the same service or a parent, unless it runs beside
+// another. That ends once ten calls in a row that would have been rejected have failed.
+//
 // If the context ends during the call, a driver's own error for that counts as the context's. If it had ended before,
 // the call is not counted. A panic is a failure. [http.ErrAbortHandler] is not counted, as an error or as a panic,
 // unless the context has ended.
@@ -117,7 +120,9 @@ func (s *Service) classify(ctx context.Context, err error) ended {
 	if isChosen || outcome.Result == Cancelled {
 		return ended{Outcome: outcome, isChosen: isChosen}
 	}
-	if result := interruption(ctx); result != "" && (isCause || outcome.mayBeInterruption()) {
+	result := interruption(ctx)
+	isPoolTimeout := result == Timeout && outcome.Kind == poolTimeout
+	if result != "" && !isPoolTimeout && (isCause || outcome.mayBeInterruption()) {
 		return ended{Outcome: Outcome{Result: result}}
 	}
 	return ended{Outcome: outcome, classes: classesOf(outcome, chain)}

@@ -25,11 +25,13 @@ import (
 // unrecognized error whose types all come from errors, fmt, net/url or net/http has no name, so it always counts,
 // unless [WithOutcome] gives it a Kind.
 //
-// The errors of database/sql, pgx, lib/pq, MySQL, SQLite, GORM and go-redis also have kinds that a policy can list:
-//   - sql_23505, mysql_1062, sqlite_19 or redis_oom, for example: the server's code
+// The errors of database/sql, pgx, lib/pq, MySQL, SQLite, GORM, MongoDB and go-redis also have kinds that a policy can list:
+//   - sql_23505, mysql_1062, sqlite_19, mongo_91 or redis_oom, for example: the server's code
 //   - no_rows: a missing row or key
+//   - pool_timeout: a full connection pool; those of database/sql and pgx give a plain timeout
+//   - no_credentials: missing credentials in the SDKs of AWS, Google and Azure
 //   - conflict or db_conflict: a failed WATCH
-//   - constraint or db_conflict: a constraint violation that GORM has translated
+//   - constraint or db_conflict: a constraint violation of MongoDB, or one that GORM has translated
 //   - misuse or db_misuse: a wrong argument or Scan, or a finished transaction
 //
 // Most errors of the last two kinds, and invalid HTTP or gRPC requests, have no type and are recognized by their texts.

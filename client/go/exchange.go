@@ -18,6 +18,8 @@ type exchange struct {
 	hasTimedOut atomic.Bool
 
 	isResolving, isConnected atomic.Bool
+	isQueued                 atomic.Bool  // Whether the request waits for one of MaxConnsPerHost.
+	stream                   *streamWatch // Set before the body is returned.
 
 	mutex                  sync.Mutex
 	pace                   pace // Of the upload, and then of the download.
@@ -34,7 +36,8 @@ type exchange struct {
 // send makes the call.
 func (e *exchange) send(ctx context.Context, base http.RoundTripper) (response *http.Response, err error) {
 	e.pace = pace{isWaiting: true, since: now()}
-	ctx = e.trace(ctx)
+	transport, _ := base.(*http.Transport)
+	ctx = e.trace(ctx, transport != nil && transport.MaxConnsPerHost > 0)
 	// The timeout is a timer, not a deadline, because it must not end a stream or a long download.
 	if e.permit.terms.timeout > 0 {
 		ctx, e.cancel = context.WithCancelCause(ctx)
@@ -69,11 +72,13 @@ func (e *exchange) send(ctx context.Context, base http.RoundTripper) (response *
 }
 
 // trace notes what net/http's errors do not show, such as whether the request waits for a name lookup.
-func (e *exchange) trace(ctx context.Context) context.Context {
+func (e *exchange) trace(ctx context.Context, hasQueue bool) context.Context {
 	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		DNSStart: func(httptrace.DNSStartInfo) { e.isResolving.Store(true) },
-		DNSDone:  func(lookup httptrace.DNSDoneInfo) { e.isResolving.Store(lookup.Err != nil) },
-		GotConn:  func(httptrace.GotConnInfo) { e.isConnected.Store(true) },
+		GetConn:      func(string) { e.isQueued.Store(hasQueue) },
+		ConnectStart: func(_, _ string) { e.isQueued.Store(false) },
+		DNSStart:     func(httptrace.DNSStartInfo) { e.isResolving.Store(true) },
+		DNSDone:      func(lookup httptrace.DNSDoneInfo) { e.isResolving.Store(lookup.Err != nil) },
+		GotConn:      func(httptrace.GotConnInfo) { e.isConnected.Store(true) },
 		// net/http closes the connection of an invalid request, and may return that error instead.
 		WroteRequest: func(wrote httptrace.WroteRequestInfo) {
 			if wrote.Err != nil && invalidRequest.MatchString(wrote.Err.Error()) {
@@ -96,6 +101,11 @@ func (e *exchange) fail(err error, kind string) error {
 	} else if isCancelled && result == "" {
 		result = Abandoned
 	}
+	if result == "" && outcome.Result == Failure && e.sourceErr == nil {
+		e.stream.end(streamBroken)
+	} else {
+		e.stream.end(streamClosed)
+	}
 	switch {
 	case e.sourceErr != nil:
 		e.permit.blameCaller(err, Cancelled)
@@ -104,6 +114,8 @@ func (e *exchange) fail(err error, kind string) error {
 		e.permit.blameCaller(err, e.closedAs)
 	case result == Timeout && e.isResolving.Load() && !e.isConnected.Load() && !e.hasResponded:
 		e.end(ownFault)
+	case result == Timeout && e.isQueued.Load() && !e.isConnected.Load():
+		e.end(outcomeOfCode(poolTimeout))
 	case result != "":
 		if !e.interrupt(result) && result != Timeout {
 			e.permit.blameCaller(err, Cancelled)
@@ -150,6 +162,8 @@ func (e *exchange) receive(response *http.Response) {
 		response.Body = &download{ReadCloser: response.Body, exchange: e, isStream: isStream}
 	}
 	switch {
+	case isStream && !isComplete:
+		e.stream, e.hasEnded = e.permit.watchStream(e.request.Context()), true
 	case isStream:
 		e.permit.established()
 	case isComplete || outcome.Result != Success || response.ContentLength == 0 || e.request.Method == http.MethodHead:

@@ -25,12 +25,12 @@ func NewFake() *Fake {
 
 // OpenBreaker rejects all calls to a service and its endpoints, with a RetryAfter of 30 seconds.
 func (f *Fake) OpenBreaker(service string) {
-	f.change(service, func(b *fakeBreaker) { b.isOpen = true })
+	f.change(service, func(b *fakeBreaker) { b.isOpen, b.isForced = true, true })
 }
 
 // CloseBreaker allows the calls to a service again.
 func (f *Fake) CloseBreaker(service string) {
-	f.change(service, func(b *fakeBreaker) { b.isOpen, b.failures = false, 0 })
+	f.change(service, func(b *fakeBreaker) { b.isOpen, b.isForced, b.failures = false, false, 0 })
 }
 
 // OpenAfter opens a service's breaker after this many failures or timeouts in a row.
@@ -79,8 +79,9 @@ type fakeAgent struct {
 }
 
 type fakeBreaker struct {
+	strikes
 	agent                           *fakeAgent
-	isOpen                          bool
+	isOpen, isForced                bool
 	threshold, failures, rejections int
 	outcomes                        []Outcome
 	announced                       State
@@ -104,7 +105,9 @@ func (a *fakeAgent) acquire(p *permitState, _ time.Duration) (err error) {
 	}
 	a.with(service.name, func(called *fakeBreaker) {
 		into.terms, into.ledger = &terms{mayRetry: true}, called
-		if name := a.openBreaker(service.name); name != "" {
+		if name := a.openBreaker(service.name); name != "" && into.honour.applies() && !a.isForcedOpen(service.name) {
+			into.terms = &terms{isHonoured: true}
+		} else if name != "" {
 			called.rejections++
 			err = &RejectedError{name, "open", "test", "opened by the test", "own", 30 * time.Second, nil}
 		}
@@ -120,6 +123,16 @@ func (a *fakeAgent) openBreaker(service string) string {
 		}
 	}
 	return ""
+}
+
+// isForcedOpen returns whether the test itself has opened such a breaker. The caller holds the mutex.
+func (a *fakeAgent) isForcedOpen(service string) bool {
+	for name, breaker := range a.breakers {
+		if breaker.isForced && isBelow(service, name) {
+			return true
+		}
+	}
+	return false
 }
 
 // stateOf needs the mutex.

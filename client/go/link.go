@@ -66,6 +66,18 @@ func newLink(options Options) *link {
 
 func (l *link) acquire(p *permitState, wait time.Duration) error {
 	ctx, t, into := p.parent, l.tallyOf(p.service), &p.own
+	if into.honour.applies() {
+		// Unlike an acquire, this updates the copy without counting a rejection.
+		if t.needsConfirmation() && ctx.Err() == nil {
+			t.unconfirmedFailures.Store(0)
+			if l.ask(ctx, nil, "sync\n") == nil && ctx.Err() != nil {
+				return ctx.Err()
+			}
+		}
+		if !t.decision.Load().isForcedOpen() {
+			return l.acquireHonoured(ctx, t, into)
+		}
+	}
 	if wait > 0 {
 		return t.acquireWithin(p, wait)
 	}
@@ -76,9 +88,7 @@ func (l *link) acquire(p *permitState, wait time.Duration) error {
 		into.worker.end(ended{})
 		return err
 	}
-	if into.worker.send() && into.began == 0 {
-		into.began = now()
-	}
+	into.send()
 	return nil
 }
 
@@ -92,7 +102,7 @@ func (l *link) decide(ctx context.Context, t *tally, sampled int64, into *grant)
 		switch {
 		case !isSelected && !mustAsk:
 			return d.reject()
-		case isSelected && d.permits == "none":
+		case isSelected && d.permits == "none" && !t.needsConfirmation():
 			into.terms, into.ledger, into.began = &d.terms, t, t.allow(d.timesAll)
 			return nil
 		}
@@ -128,6 +138,10 @@ func (t *tally) acceptPermit(answer fields, into *grant) {
 
 // decideLocally decides a call that the agent has neither granted nor rejected. Its error is a *RejectedError.
 func (l *link) decideLocally(t *tally, answer fields, into *grant) error {
+	if d := t.decision.Load(); d != nil && d.share > 0 && d.permits == "none" {
+		into.terms, into.ledger, into.began = &d.terms, t, t.allow(d.timesAll)
+		return nil
+	}
 	if answer.text(0) == "error" {
 		l.warn("breakerd does not guard this service", "service", t.name, "reason", answer.text(1))
 	} else {
@@ -154,8 +168,7 @@ func (l *link) askForPermit(ctx context.Context, t *tally, sampled int64) (field
 		asking = context.WithoutCancel(ctx)
 	}
 	for {
-		t.notePoolUse(0)
-		answer := l.ask(asking, t, "acquire\t"+t.name+"\t"+strconv.FormatInt(sampled, 10)+"\n")
+		answer := l.sendAcquire(asking, t, strconv.FormatInt(sampled, 10))
 		if answer == nil {
 			return nil, asking.Err()
 		}
@@ -166,6 +179,12 @@ func (l *link) askForPermit(ctx context.Context, t *tally, sampled int64) (field
 			return nil, ctx.Err()
 		}
 	}
+}
+
+func (l *link) sendAcquire(ctx context.Context, t *tally, arguments string) fields {
+	t.notePoolUse(0)
+	t.unconfirmedFailures.Store(0)
+	return l.ask(ctx, t, "acquire\t"+t.name+"\t"+arguments+"\n")
 }
 
 // unanswered rejects a call that needs a permit while the copy of the decision is valid.

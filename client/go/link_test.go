@@ -88,6 +88,31 @@ func TestOverdueLocalProbeStillCounts(t *testing.T) {
 	}
 }
 
+func TestLocalBreakerExcusesFullPoolWhileServiceAnswers(t *testing.T) {
+	c := newCircuit(LocalBreaker{Failures: 1, Wait: time.Second})
+	var call terms
+	_ = c.admit(0, "pay", &call)
+	c.record(10, &call, ended{Outcome: Outcome{Result: Success}})
+	for index, want := range []State{StateClosed, StateOpen} {
+		if c.record(time.Duration(11+10*index), &call, ended{Outcome: outcomeOfCode(poolTimeout), took: 5}); c.state != want {
+			t.Error(index, c.state)
+		}
+	}
+}
+
+func TestOnlySuccessiveEarlyBreaksAreStrikes(t *testing.T) {
+	var counted strikes
+	for index, row := range []struct {
+		age, silence time.Duration
+		want         int64
+	}{{6 * time.Second, 0, 0}, {3 * time.Second, 3 * time.Second, 0}, {0, 0, 1}, {time.Second, 0, 1}, {0, 0, 2}} {
+		(&streamWatch{strikes: &counted, began: now() - row.age, lastData: now() - row.silence}).end(streamBroken)
+		if got := counted.count.Load(); got != row.want {
+			t.Error(index, got)
+		}
+	}
+}
+
 func FuzzLinesKeepTheCacheWithinItsRule(f *testing.F) {
 	f.Add("heartbeat\t1\nfallback\tpay\tcached_response\t1000\t2\t64\t\n" + closedLine + "\nforget\tpay\nfallback\tpay\toff")
 	f.Fuzz(func(t *testing.T, text string) {

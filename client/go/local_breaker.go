@@ -118,6 +118,8 @@ func (c *circuit) hasFailed(now time.Duration, terms *terms, call ended) bool {
 	case Abandoned:
 		hasAnsweredMeanwhile := now-c.answered < call.took
 		return !hasAnsweredMeanwhile && call.took >= min(max(2*c.latency, hangMin), hangMax)
+	case Timeout:
+		return call.Kind != poolTimeout || now-c.answered >= call.took
 	case Throttled:
 		return c.state == StateHalfOpen
 	default:

@@ -17,6 +17,7 @@ type permitState struct {
 	outer     *permitState // The nearest related one.
 	observer  *innerCalls  // Nil outside of [DoWithPolicy].
 	own       grant
+	honour    honour
 	terms     *terms
 	began     time.Duration
 	borrows   bool
@@ -45,14 +46,16 @@ type grant struct {
 	began   time.Duration // Zero if the call is not timed.
 	state   atomic.Int32
 	worker  worker
+	honour  *honour // That of the outer permit, for a borrower of the same name.
 	// The caller's deadline if a wait has used part of its time, and otherwise zero.
 	shortDeadline time.Duration
 }
 
 // The states of a grant.
 const (
-	grantWaiting int32 = iota
-	grantResting       // Its call is open, but is not reported as in flight.
+	grantWaiting  int32 = iota
+	grantResting        // Its call is open, but is not reported as in flight.
+	grantReturned       // Its call is open, and the agent has its permit back.
 	grantUsed
 )
 
@@ -61,6 +64,7 @@ type ledger interface {
 	// report returns the call as it was counted.
 	report(terms *terms, call ended) ended
 	isCurrent(g *grant) bool
+	streamStrikes() *strikes
 }
 
 // ended is a finished call.
@@ -115,6 +119,9 @@ func (s *Service) acquire(ctx context.Context) (*permitState, error) {
 	}
 	p.observer.note(p.service.name, Outcome{Result: Success})
 	p.own.service = p.service.name
+	if p.own.honour != nil {
+		p.own.honour.isInUse.Store(p.own.terms.isHonoured)
+	}
 	p.held, p.terms, p.began = held{grant: &p.own}, p.own.terms, p.own.began
 	if p.borrows {
 		p.outer.mutex.Lock()
@@ -153,6 +160,7 @@ func (p *permitState) borrow() {
 			p.held, outer.isLent = outer.held, true
 			if isDeeper {
 				p.service = outer.service // An outcome counts for a service and its ancestors.
+				p.own.honour = outer.sharedHonour()
 			}
 		}
 		outer.mutex.Unlock()
@@ -270,18 +278,30 @@ func (g *grant) settle(call *ended) {
 	if g == nil {
 		return
 	}
-	before := g.state.Swap(grantUsed)
-	if before == grantResting {
+	reported, counted := g.terms, ended{Outcome: Outcome{Result: Cancelled}}
+	switch g.state.Swap(grantUsed) {
+	case grantUsed:
+		return
+	case grantResting:
 		g.tally().addInFlight(1)
+	case grantReturned:
+		g.tally().addInFlight(1)
+		reported = &terms{}
 	}
-	switch {
-	case before == grantUsed:
-	case call == nil:
-		g.worker.end(g.ledger.report(g.terms, ended{Outcome: Outcome{Result: Cancelled}}))
-	case call.Result == Timeout && g.shortDeadline != 0 && now() >= g.shortDeadline:
-		g.worker.end(g.ledger.report(g.terms, ended{Outcome: Outcome{Result: Abandoned}, took: call.took}))
-	default:
-		g.worker.end(g.ledger.report(g.terms, *call))
+	if call != nil {
+		counted = *call
+	}
+	if counted.Result == Timeout && g.shortDeadline != 0 && now() >= g.shortDeadline {
+		counted = ended{Outcome: Outcome{Result: Abandoned}, took: counted.took}
+	}
+	g.honour.record(reported, counted)
+	g.worker.end(g.ledger.report(reported, counted))
+}
+
+// send starts an allowed call, and times it if the pool needs its duration.
+func (g *grant) send() {
+	if g.worker.send() && g.began == 0 {
+		g.began = now()
 	}
 }
 

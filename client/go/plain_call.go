@@ -26,7 +26,7 @@ func (s *Service) beginPlain(ctx context.Context) *plainCall {
 		return nil
 	}
 	d := t.decision.Load()
-	if d == nil || d.share != allCalls || d.permits != "none" || d.timeout != 0 || ctx.Err() != nil || ctx.Value(permitKey{}) != nil {
+	if !d.allowsAll() || t.needsConfirmation() || d.timeout != 0 || ctx.Err() != nil || ctx.Value(permitKey{}) != nil {
 		return nil
 	}
 	if !t.use.takePlain() {

@@ -25,6 +25,8 @@ type terms struct {
 	timeout  time.Duration
 	mayRetry bool
 	isPermit bool
+	// Whether only an outer permit allows the call.
+	isHonoured bool
 	// Zero unless the local breaker has allowed the call.
 	localGeneration int64
 }
@@ -83,6 +85,15 @@ func (f fields) decision(of *tally) *decision {
 
 func (f fields) fallback() fallbackRule {
 	return fallbackRule{strategy: f.text(2), ageMax: f.duration(3), entriesMax: f.number(4), bytesMax: f.number(5), json: f.text(6)}
+}
+
+// allowsAll returns whether all calls are allowed without a permit. The decision may be nil, as for isForcedOpen.
+func (d *decision) allowsAll() bool {
+	return d != nil && d.share == allCalls && d.permits == "none"
+}
+
+func (d *decision) isForcedOpen() bool {
+	return d != nil && State(d.rejection.State) == StateForcedOpen
 }
 
 // claimRetry returns whether this is the first call after the retry time. The next decision arrives slightly later.

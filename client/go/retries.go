@@ -23,10 +23,12 @@ type Retries struct {
 
 // Allows returns whether to retry after this error. If so, it takes a retry from the service's budget.
 // If the Service has a wait above 3 s, neither the budget nor the breaker's state limits retries.
+// A call that only the permit in ctx has allowed is never retried.
 func (r Retries) Allows(ctx context.Context, err error) bool {
 	outcome := OutcomeOfError(err)
 	hasTime := ctx.Err() == nil && outcome.RetryAfter <= r.longestWait() && !endsWithin(ctx, outcome.RetryAfter)
-	return isUnserved(outcome, err) && hasTime && (isJob(r.Service.wait) || r.Service.agent.spendRetry(r.Service))
+	return isUnserved(outcome, err) && hasTime && !r.Service.wasHonoured(ctx) &&
+		(isJob(r.Service.wait) || r.Service.agent.spendRetry(r.Service))
 }
 
 // Wait returns the backoff with jitter, or the error's Retry-After if that is longer. The first retry is number 1.

@@ -14,6 +14,9 @@ const (
 	linesMax = 16_384 // Unsent lines of all services.
 	// How long a permit is shared without a decision, which would show an override.
 	permitAgeMax = 30 * time.Second
+
+	unconfirmedFailuresMax = 10
+	poolTimeoutMemory      = time.Minute
 )
 
 // tally holds the decision for one service, and what has happened since the last batch.
@@ -22,17 +25,23 @@ type tally struct {
 	name     string
 	decision atomic.Pointer[decision]
 	timeout  atomic.Int64 // The last known timeout, which still applies without an agent.
-	_        cacheLine
-	allowed  atomic.Int64
-	_        cacheLine
-	use      poolUse
+
+	unconfirmedFailures atomic.Int64 // Failures and timeouts in a row since a call last asked the agent.
+	// The time of a recent pool timeout, or zero. The agent judges those by their duration, so all calls are then timed.
+	poolTimedOut atomic.Int64
+
+	_       cacheLine
+	allowed atomic.Int64
+	_       cacheLine
+	use     poolUse
 	// Until when silence is no sign of a healthy stream, because a caller has waited in vain for a stream or a body.
 	streamsHangUntil atomic.Int64
 	// Until when calls that a drill has delayed may hold workers.
 	drilledUntil atomic.Int64
 	streams      streamHistory
-	status       status
-	fallback     fallbackStore
+	strikes
+	status   status
+	fallback fallbackStore
 
 	mutex                           sync.Mutex
 	isListed                        bool // Whether it is in the next batch.
@@ -69,10 +78,27 @@ func (t *tally) allow(timesAll bool) time.Duration {
 	if calls == 1 {
 		t.update(func() {})
 	}
-	if calls <= timedMax || timesAll {
+	if calls <= timedMax || timesAll || t.poolTimedOut.Load() != 0 {
 		return now()
 	}
 	return 0
+}
+
+// needsConfirmation returns whether the latest failures may have tripped the breaker, which the copy would not show yet.
+func (t *tally) needsConfirmation() bool {
+	return t.unconfirmedFailures.Load() >= unconfirmedFailuresMax && !t.link.isAway.Load()
+}
+
+// noteOutcome avoids a write for a success, because all calls read these fields.
+func (t *tally) noteOutcome(outcome Outcome) {
+	if outcome.Result == Failure || outcome.Result == Timeout {
+		t.unconfirmedFailures.Add(1)
+	} else if outcome.Result == Success && t.unconfirmedFailures.Load() != 0 {
+		t.unconfirmedFailures.Store(0)
+	}
+	if outcome.Kind == poolTimeout {
+		t.poolTimedOut.Store(int64(now()))
+	}
 }
 
 // selects returns whether a call is within the share, and whether it must ask the agent although the share is zero.
@@ -96,11 +122,13 @@ func (t *tally) isCurrent(g *grant) bool {
 		t.status.Lock()
 		defer t.status.Unlock()
 		return t.status.circuit.isCurrent(g.terms)
+	case g.terms.isHonoured:
+		return !current.isForcedOpen()
 	case current == nil:
 		return !g.terms.isPermit || now()-g.began < permitAgeMax
 	case g.terms.isPermit:
 		hasRecovered := !g.terms.mayRetry && current.mayRetry && current.permits == "none"
-		return current.rejection.State != "forced_open" && !hasRecovered
+		return !current.isForcedOpen() && !hasRecovered
 	default:
 		return current.ticket == g.terms.ticket
 	}
@@ -128,6 +156,7 @@ func (t *tally) collect(d *decision) {
 	if d != nil && d.successes.Load() > 0 {
 		calls := d.successes.Swap(0)
 		t.succeeded(d.ticket, calls, 0)
+		t.noteOutcome(Outcome{Result: Success})
 		t.inFlight, t.outdated = t.inFlight-calls, len(t.lines)
 	}
 }
@@ -141,6 +170,7 @@ func (t *tally) report(terms *terms, call ended) ended {
 	}
 	t.mutex.Lock()
 	t.collectSuccesses()
+	t.noteOutcome(call.Outcome)
 	if terms.isPermit {
 		t.hasEndedPermit, t.wasLastPermitProbe = true, terms.isProbe()
 		if call.Result != Cancelled {
@@ -251,6 +281,9 @@ func (t *tally) drain(batch []byte) ([]byte, int64) {
 	t.inFlight += allowed
 	t.earlierCalls += allowed
 	t.noteUse()
+	if at := t.poolTimedOut.Load(); at != 0 && now()-time.Duration(at) > poolTimeoutMemory {
+		t.poolTimedOut.Store(0)
+	}
 	if allowed+t.rejected > 0 {
 		t.notePoolUse(0)
 	}

@@ -14,7 +14,8 @@ import (
 )
 
 // Transport is an [http.RoundTripper] that guards each request. A call ends when its body is read or closed, so a
-// truncated response is a failure. A stream is a success once it is established.
+// truncated response is a failure. A stream is a success once it is established. Once two streams of a service in turn
+// have broken early, the next ones count when they end or have lasted 5 s, and an early break is a failure.
 //
 // A quiet stream or an unread body does not delay recovery. A body that is not read for a second returns its slot of
 // max_concurrent. A failed upload source, a cancellation while data flows and a late Close do not count against the
@@ -25,7 +26,7 @@ import (
 // So is one that is not followed within 50 ms of its body's end. During a recovery, the next call waits for that.
 //
 // A timeout during the name lookup is a failure of this host. Under [Do] alone and in gRPC, it is the service's
-// timeout.
+// timeout. A timeout in the queue of [http.Transport.MaxConnsPerHost] has the kind "pool_timeout".
 type Transport struct {
 	// Client decides the calls. It is required. To let requests wait, pass the result of [Client.WithWait].
 	Client *Client

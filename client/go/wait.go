@@ -24,8 +24,8 @@ func (c *Client) WithWait(wait time.Duration) *Client {
 // If its context ends first, a call returns the context's error and is not counted. A waiting call is not sent once its
 // deadline is too near for an answer. If it is sent and then misses that deadline, it counts as [Abandoned].
 //
-// An inner guard that shares the outer permit does not wait. Before any other waits, its related outer guards give up
-// their permits.
+// An inner guard that shares or honours the outer permit does not wait. Before any other waits, its related outer
+// guards give up their permits.
 func (s *Service) WithWait(wait time.Duration) *Service {
 	return &Service{agent: s.agent, name: s.name, wait: min(max(wait, 0), waitMax)}
 }

@@ -50,15 +50,14 @@ func (c *waitingCall) takeWorker() (hasRoom bool) {
 
 func (c *waitingCall) decide() (*refusal, error) {
 	ctx, t, into := c.permit.parent, c.queue.tally, &c.permit.own
-	if d := t.decision.Load(); d != nil && d.share == allCalls && d.permits == "none" {
+	if d := t.decision.Load(); d.allowsAll() && !t.needsConfirmation() {
 		into.terms, into.ledger, into.began = &d.terms, t, t.allow(d.timesAll)
 		return nil, nil
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	t.notePoolUse(0)
-	answer := t.link.ask(ctx, t, "acquire\t"+t.name+"\t0\t"+wireWait(c.wait)+"\n")
+	answer := t.link.sendAcquire(ctx, t, "0\t"+wireWait(c.wait))
 	switch {
 	case answer.text(0) == "granted":
 		t.acceptPermit(answer, into)

@@ -73,6 +73,15 @@ func (w *worker) take(ctx context.Context, t *tally) error {
 	return t.poolRejection()
 }
 
+// takeRegardless takes a worker even if it is reserved.
+func (w *worker) takeRegardless(t *tally) {
+	t.use.pool.change(func() {
+		w.attach(&t.use)
+		w.replaceOuter(1)
+		w.endAdmission(true)
+	})
+}
+
 func (t *tally) poolRejection() *RejectedError {
 	p := t.use.pool
 	reason := fmt.Sprintf("slow calls hold %d of %d workers, and the rest are reserved", p.total.Load(), p.workers)

@@ -48,7 +48,7 @@ func TestRedis(t *testing.T) {
 	single := connect(t, port, redis.Options{PoolSize: 1, PoolTimeout: time.Millisecond})
 	held := single.Conn()
 	id := testkit.Must(held.ClientID(background).Result())
-	expect(t, "timeout", command(single, "ping"))
+	expect(t, "timeout pool_timeout", command(single, "ping"))
 	expect(t, "success", command(client, "client", "kill", "id", id))
 	expect(t, "failure connect", func(ctx context.Context) error { return held.Ping(ctx).Err() })
 

@@ -57,6 +57,10 @@ func (a *application) run(words []string) (answer any) {
 		a.released = make(chan struct{})
 	case "get":
 		answer = describe(a.get(context.Background(), words[1]))
+	case "transaction":
+		answer = a.transaction(a.service(words[1]), number)
+	case "drain":
+		answer = a.drain(words[1], words[2])
 	case "fan-out":
 		if words[2] == "guarded" {
 			return a.guard(words[1], a.fanOut)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"strconv"
@@ -31,6 +32,38 @@ func (a *application) get(ctx context.Context, url string) (string, error) {
 		_, err = io.ReadAll(response.Body)
 	}
 	return strconv.Itoa(response.StatusCode), err
+}
+
+func (a *application) drain(service, url string) string {
+	transport := &breakerd.Transport{Client: a.client, Name: func(*http.Request) string { return service }}
+	response, err := (&http.Client{Transport: transport}).Get(url)
+	if err == nil {
+		defer func() { _ = response.Body.Close() }()
+		_, err = io.Copy(io.Discard, response.Body)
+	}
+	switch {
+	case errors.As(err, new(*breakerd.RejectedError)):
+		return "rejected"
+	case err != nil:
+		return "broken"
+	default:
+		return "ok"
+	}
+}
+
+func (a *application) transaction(service *breakerd.Service, failures int) string {
+	answer, err := breakerd.Do(context.Background(), service, func(ctx context.Context) (string, error) {
+		for range failures {
+			_, _ = breakerd.Do(ctx, service, func(context.Context) (any, error) { return nil, act("fail") })
+		}
+		a.client.Flush()
+		return breakerd.Do(ctx, service, func(context.Context) (string, error) { return "ok", nil })
+	})
+	var rejected *breakerd.RejectedError
+	if errors.As(err, &rejected) {
+		return rejected.Code
+	}
+	return answer
 }
 
 // guard runs work inside a guard of the URL's host.
