@@ -1,7 +1,7 @@
 //! Carries out commands for the socket's JSON connection and for HTTP. The driver checks the user's rights.
 
 use breaker_client::commands::{Override, OverrideScope};
-use breaker_client::queries::{Queries, Source};
+use breaker_client::queries::{Explanation, Queries, Source};
 use breaker_client::views::{LatencyBaseline, Rejections, WorkerUse};
 use breaker_client::wire::{Failure, FailureCode, Request, Response};
 use breaker_client::{Applied, AskError};
@@ -33,6 +33,10 @@ impl Commands<'_> {
 
     pub(crate) async fn policy(self, service: String) -> Result<serde_json::Value, Failure> {
         Ok(self.ask(|answer| Mail::Policy { service, answer }).await??.redacted().json())
+    }
+
+    pub(crate) async fn explain(self, service: String) -> Result<Explanation, Failure> {
+        self.ask(|answer| Mail::Explain { uid: self.uid, service, answer }).await?
     }
 
     pub(crate) async fn workers(self, service: Option<String>) -> Result<Vec<WorkerUse>, Failure> {

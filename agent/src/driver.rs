@@ -20,7 +20,7 @@ mod disconnect;
 mod drills;
 mod effects;
 mod engine;
-mod events;
+mod explain;
 mod fallbacks;
 mod fleet;
 mod history;
@@ -28,11 +28,11 @@ mod in_flight;
 mod keys;
 mod limits;
 mod lines;
-mod outages;
 mod overrides;
 mod proxies;
 mod publish;
 mod queries;
+mod recording;
 mod rejections;
 mod reload;
 mod replication;
@@ -60,7 +60,6 @@ use crate::core::cluster::overrides::{OverrideRegister, Replicator};
 use crate::core::drill::{Drill, Drills, WeeklySchedule};
 use crate::core::guards::Guards;
 use crate::core::name::{HostId, ServiceName};
-use crate::core::outage::{Failures, Ledger, Symptoms};
 use crate::core::proxy::Proxies;
 use crate::core::registry::{PERMITS_MAX, Registry, Settings};
 use crate::core::services::{OpenEnds, SERVICES_MAX};
@@ -68,21 +67,18 @@ use crate::core::time::MonoTime;
 use crate::core::warnings::Warnings;
 use crate::counters::Counters;
 use crate::datagram::Datagrams;
-use crate::history::activity::Activity;
-use crate::history::rejections::RejectionLog;
 use crate::mail::{ConnectionId, HistoryRequest, Mail, PingRequest, Published, RaisedAlert, ToPeers};
 use crate::notices::Notices;
 use crate::observe::Observer;
 use crate::page::Page;
+use crate::recorder::Recorder;
 use crate::workers::WorkerPools;
 use acknowledgements::{Acknowledgements, Change};
 use checks::HealthChecks;
 use convert::member_list::MemberList;
 use engine::Engine;
-use events::Events;
 use fallbacks::FallbackUsage;
 use fleet::Gateway;
-use history::Histories;
 use in_flight::InFlight;
 use in_flight::waiting::WaitingCalls;
 use keys::Keys;
@@ -165,14 +161,9 @@ pub struct Driver {
     peer_proxies: BTreeMap<HostId, ProxyStates>,
     health_checks: HealthChecks,
     datagrams: Option<Arc<dyn Datagrams>>,
-    failures: Failures,
     fallback_usage: FallbackUsage,
     claims: claims::Claims,
     warnings: Warnings,
-    events: Events,
-    rejections: RejectionLog,
-    ledger: Ledger,
-    symptoms: Symptoms,
     overrides: OverrideRegister,
     /// When an override was last refused at the limit.
     overrides_refused_at: Option<MonoTime>,
@@ -183,8 +174,7 @@ pub struct Driver {
     acknowledgements: Acknowledgements,
     /// The gossip keys, if any are configured.
     keys: Option<Keys>,
-    histories: Histories,
-    activity: Activity,
+    recorder: Recorder,
     awaited_pages: AwaitedPages,
     copying: Copying,
     drills: Drills,
@@ -290,14 +280,9 @@ impl Driver {
             peer_proxies: BTreeMap::new(),
             health_checks: HealthChecks::new(&identity.node, engine::seed(&config)),
             datagrams: None,
-            failures: Failures::default(),
             fallback_usage: FallbackUsage::default(),
             claims: claims::Claims::default(),
             warnings: Warnings::default(),
-            events: Events::of(identity.incarnation),
-            rejections: RejectionLog::since(identity.born_ms),
-            ledger: Ledger::default(),
-            symptoms: Symptoms::default(),
             overrides: OverrideRegister::default(),
             overrides_refused_at: None,
             replicator: Replicator::default(),
@@ -305,8 +290,7 @@ impl Driver {
             saving: Saving::default(),
             acknowledgements: Acknowledgements::default(),
             keys: None,
-            histories: Histories::default(),
-            activity: Activity::new(identity.born_ms),
+            recorder: Recorder::new(identity.incarnation, identity.born_ms),
             awaited_pages: AwaitedPages::default(),
             copying: Copying::default(),
             drills: Drills::default(),
@@ -415,6 +399,7 @@ impl Driver {
             }
             Mail::Workers { service, answer } => drop(answer.send(self.queries().workers(now, service.as_deref()))),
             Mail::Rejections { service, answer } => drop(answer.send(self.rejections_of(now, &service))),
+            Mail::Explain { uid, service, answer } => drop(answer.send(self.explanation(now, uid, &service))),
             Mail::Config { answer } => drop(answer.send(Arc::clone(&self.engine.config))),
             Mail::Lines { connection, exchange } => self.serve_lines(now, connection, exchange),
             Mail::Waiting { connection, message } => self.serve_waiting(now, connection, message),
@@ -466,9 +451,7 @@ impl Driver {
         if now.since(std::mem::replace(&mut self.ran_at, now)) > STALL {
             self.stalled_until = now + STALL;
         }
-        if self.activity.is_due(now) {
-            self.activity.advance(now, self.engine.registry.services());
-        }
+        self.recorder.advance(now, self.engine.services());
         let (registry, mut context) = self.engine.context(now);
         registry.advance(&mut context);
         self.advance_drill(now);

@@ -13,6 +13,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use breaker_client::commands::Override;
+use breaker_client::queries::Explanation;
 use breaker_client::views::{LatencyBaseline, Rejections, WorkerUse};
 use breaker_client::wire::{
     Failure, GossipHealth, ProxyKind, ProxyState, Request, RequestFrame, Response, ResponseFrame, waiting, workers,
@@ -25,7 +26,7 @@ use crate::core::cluster::overrides::{ClusterOverride, Replication, Subject};
 use crate::core::cluster::peers::Channel;
 use crate::core::digest::{Alert, FailureDigest, HostStatus, PeerReport};
 use crate::core::drill::DrillStatus;
-use crate::core::fleet::{Outages, PoolReport};
+use crate::core::fleet::{Outages, RegionReport};
 use crate::core::members::{AgentInfo, MemberView};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::proxy::ProxyId;
@@ -90,6 +91,8 @@ pub enum Mail {
     Baseline { service: String, answer: oneshot::Sender<Option<LatencyBaseline>> },
     /// Requests a service's periods of rejections.
     Rejections { service: String, answer: oneshot::Sender<Rejections> },
+    /// Requests all that this host knows of a service.
+    Explain { uid: Option<u32>, service: String, answer: oneshot::Sender<Result<Explanation, Failure>> },
     /// Requests the fullest worker pools.
     Workers { service: Option<String>, answer: oneshot::Sender<Vec<WorkerUse>> },
     /// Asks for the configuration in effect.
@@ -137,7 +140,7 @@ pub enum ToPeers {
     Replication { to: Vec<SocketAddr>, message: Box<Replication> },
     Report { to: ReportPeer, message: Box<ReportMessage> },
     Copies { to: SocketAddr, message: CopyMessage },
-    Pool { to: Vec<SocketAddr>, report: Box<PoolReport> },
+    Pool { to: Vec<SocketAddr>, report: Box<RegionReport> },
     Outages { to: Vec<SocketAddr>, outages: Outages },
 }
 
@@ -214,7 +217,7 @@ pub enum GossipNews {
     /// A peer offers or confirms copies of incidents.
     Copies { from: SocketAddr, message: CopyMessage },
     /// Another gateway's summary of its pool.
-    Pool(Box<PoolReport>),
+    Pool(Box<RegionReport>),
     /// The outages of global services in other pools, from a gateway of this one.
     Outages { from: SocketAddr, outages: Outages },
     /// A peer's keys.
@@ -264,7 +267,7 @@ pub struct Published {
     /// Its keys; `None` if it gossips without.
     pub keys: Option<PublishedKeys>,
     /// The summary of its pool, published only to other gateways.
-    pub pool: Option<PoolReport>,
+    pub pool: Option<RegionReport>,
 }
 
 /// The hashes of a service's name, and of an application that has a breaker of its own under that name.

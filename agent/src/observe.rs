@@ -21,7 +21,7 @@ pub enum Observed<'a> {
     /// A peer's failure digest was received.
     Report(&'a PeerReport),
     /// A gateway has reported the outages of global services in other pools.
-    OtherPools(&'a Outages),
+    OtherRegions(&'a Outages),
 }
 
 /// Called for each event, with the time on the agent's clock.

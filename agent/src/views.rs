@@ -34,8 +34,8 @@ use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio::time::{Instant, timeout};
 
 use crate::core::name::ServiceName;
-use crate::history::host_report::Scope;
-use crate::mail::{HistoryRequest, Mail, ViewMail};
+use crate::history::host_report::{ReportPage, Scope};
+use crate::mail::{HistoryRequest, Mail, Roster, ViewMail};
 use crate::runner::Runner;
 use reports::{HostPages, HostReports};
 use rounds::Rounds;
@@ -210,6 +210,12 @@ impl Views {
         });
         merged.await.map_err(|_died| stopping())
     }
+}
+
+/// The verdicts that follow from one page of this host's report.
+pub(crate) fn own_verdicts(roster: &Roster, page: &ReportPage) -> Vec<HostVerdict> {
+    let myself = roster.hosts.iter().take(1).map(|host| HostPages { host, pages: vec![(0, page)], is_complete: true });
+    services::verdicts(&HostReports::new(myself.collect(), &[], roster.unix_ms))
 }
 
 fn parse(service: &str) -> Result<ServiceName, Failure> {

@@ -378,6 +378,11 @@ impl Source for &Client {
     }
 
     #[cfg(feature = "_internal")]
+    async fn snapshot(&self, service: &str) -> Result<Option<crate::queries::Explanation>, AskError> {
+        self.command(&crate::commands::Command::Explain { service: service.to_owned() }).await
+    }
+
+    #[cfg(feature = "_internal")]
     async fn workers(&self, service: Option<String>) -> Result<Vec<crate::views::WorkerUse>, AskError> {
         Ok(self.command(&crate::commands::Command::Workers { service }).await?.unwrap_or_default())
     }

@@ -24,6 +24,11 @@ pub enum Command {
         /// Only of this service and its endpoints.
         service: Option<String>,
     },
+    /// Answered by this host's [`Explanation`](crate::queries::Explanation).
+    Explain {
+        /// The service's name.
+        service: String,
+    },
     /// Answered by this host's [`Rejections`](crate::views::Rejections).
     Rejections {
         /// The service's name.

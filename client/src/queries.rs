@@ -29,6 +29,11 @@ pub trait Source {
         async { Ok(None) }
     }
 
+    /// A whole explanation from one moment; `None` if it must be joined from single answers.
+    fn snapshot(&self, _service: &str) -> impl Future<Output = Result<Option<Explanation>, AskError>> + Send {
+        async { Ok(None) }
+    }
+
     /// The fullest worker pools, of one service or of all. An older agent has none.
     fn workers(&self, _service: Option<String>) -> impl Future<Output = Result<Vec<WorkerUse>, AskError>> + Send {
         async { Ok(Vec::new()) }

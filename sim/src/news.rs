@@ -57,7 +57,7 @@ impl News {
                     story.known.entry(host).or_insert(at);
                 }
             }
-            Observed::OtherPools(outages) => {
+            Observed::OtherRegions(outages) => {
                 let has_tripped =
                     |story: &&mut Story| outages.get(&story.service).is_some_and(|of| of.tripped_pools > 0);
                 if let Some(story) = self.lock().as_mut().filter(has_tripped) {

@@ -153,7 +153,7 @@ impl World {
                 trace_events::host(&state.recorder, at, host, *notice);
                 state.happened(at, &WorldEvent::Host { host, notice: *notice });
             }
-            Observed::OtherPools(_) => {}
+            Observed::OtherRegions(_) => {}
             Observed::Report(peer_report) => state.happened(at, &WorldEvent::Report { host, peer_report }),
         }
     }

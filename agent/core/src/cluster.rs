@@ -9,7 +9,7 @@
 pub mod carriers;
 mod criteria;
 mod decision;
-pub mod other_pools;
+pub mod other_regions;
 mod outgoing;
 pub mod outlier;
 mod overload;
@@ -25,7 +25,7 @@ mod tolerance;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use self::other_pools::{OtherPools, Outage};
+use self::other_regions::{OtherRegions, Outage};
 use super::breaker::notice::HostNotice;
 use super::calls::spans::{Span, Spans, aged_span, span};
 use super::digest::{HostView, PeerReport};
@@ -49,7 +49,7 @@ pub use settings::ClusterSettings;
 pub struct Cluster {
     pub(super) settings: ClusterSettings,
     pub(super) peers: Peers,
-    pub(super) other_pools: OtherPools,
+    pub(super) other_regions: OtherRegions,
     health: Health,
     /// Whether it hears fewer than half of all hosts, itself among them.
     is_isolated: bool,
@@ -162,7 +162,11 @@ impl Cluster {
 
     /// What other pools report of a service, if its policy declares it global.
     fn outage_elsewhere(&self, now: MonoTime, service: &Service) -> Outage {
-        if service.breaker.policy().is_global { self.other_pools.outage(now, &service.name) } else { Outage::default() }
+        if service.breaker.policy().is_global {
+            self.other_regions.outage(now, &service.name)
+        } else {
+            Outage::default()
+        }
     }
 
     /// Whether this host is excluded because it fails where others do not.

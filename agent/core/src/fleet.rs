@@ -1,8 +1,8 @@
 //! A fleet of pools. Each pool is a cluster that judges alone, and its *gateways* exchange summaries with those of the
 //! other pools.
 //!
-//! `summary` condenses a pool's failure digests into a [`PoolReport`]. [`Fleet`] is a gateway's table of these reports.
-//! From it the gateway derives the [`Outages`] of global services, which every host keeps in `cluster/other_pools.rs`.
+//! `summary` condenses a pool's failure digests into a [`RegionReport`]. [`Fleet`] is a gateway's table of these reports.
+//! From it the gateway derives the [`Outages`] of global services, which every host keeps in `cluster/other_regions.rs`.
 //!
 //! **Invariant:** another pool's report never opens a breaker. It only lowers the threshold for this pool's own failures.
 
@@ -16,9 +16,9 @@ use std::time::Duration;
 
 pub use lifted::Lifted;
 pub use names::{Misnamed, misnamed};
-pub use summary::{PoolCondition, PoolReport, PoolService, SERVICES_MAX, summarize};
+pub use summary::{RegionCondition, RegionReport, RegionService, SERVICES_MAX, summarize};
 
-pub use super::cluster::other_pools::{Outage, Outages};
+pub use super::cluster::other_regions::{Outage, Outages};
 use super::digest::Liveness;
 use super::members::MemberView;
 use super::name::{HostId, ServiceName};
@@ -28,7 +28,7 @@ use super::time::MonoTime;
 /// What a gateway knows of the other gateways and their pools.
 #[derive(Clone, Debug, Default)]
 pub struct Fleet {
-    reports: BTreeMap<HostId, PoolReport>,
+    reports: BTreeMap<HostId, RegionReport>,
     /// When each report arrived.
     received: BTreeMap<HostId, MonoTime>,
     live: BTreeSet<HostId>,
@@ -38,7 +38,7 @@ pub struct Fleet {
 
 impl Fleet {
     /// Keeps a gateway's report if it is the newest. Returns whether it is.
-    pub fn receive(&mut self, now: MonoTime, report: PoolReport) -> bool {
+    pub fn receive(&mut self, now: MonoTime, report: RegionReport) -> bool {
         let is_new = match self.reports.get(&report.gateway) {
             Some(known) => known.version < report.version,
             None => self.reports.len() < GATEWAYS_MAX,
@@ -60,7 +60,8 @@ impl Fleet {
         let mut departed = BTreeSet::new();
         self.reports.retain(|gateway, report| match liveness.get(gateway) {
             Some(Liveness::Left) => {
-                let has_override = report.services.iter().any(|service| service.condition == PoolCondition::Overridden);
+                let has_override =
+                    report.services.iter().any(|service| service.condition == RegionCondition::Overridden);
                 departed.extend((!has_override).then(|| Arc::clone(&report.pool)));
                 false
             }
@@ -81,7 +82,7 @@ impl Fleet {
 
     /// The report of each pool that has a live gateway. The gateway that hears most of its pool speaks for it, so that
     /// an isolated one hides nothing. Among equals, it is the one that knows of most trips.
-    pub fn pools(&self) -> BTreeMap<&str, &PoolReport> {
+    pub fn pools(&self) -> BTreeMap<&str, &RegionReport> {
         let mut reports: Vec<_> = self.reports.values().filter(|report| self.live.contains(&report.gateway)).collect();
         reports.sort_by_key(|report| (report.hosts, report.services.iter().filter(|of| of.is_tripped).count()));
         reports.into_iter().map(|report| (&*report.pool, report)).collect()
@@ -97,7 +98,7 @@ impl Fleet {
     /// Whether it is certain that no pool but `own` has an override of the service.
     pub fn is_automatic_elsewhere(&self, now: MonoTime, own: &str, service: &ServiceName) -> bool {
         let is_override =
-            |listed: &PoolService| listed.service == *service && listed.condition == PoolCondition::Overridden;
+            |listed: &RegionService| listed.service == *service && listed.condition == RegionCondition::Overridden;
         let others: Vec<_> = self.pools().into_values().filter(|report| *report.pool != *own).collect();
         !others.is_empty()
             && others.iter().all(|report| report.omitted == 0 && !report.services.iter().any(is_override))
@@ -109,8 +110,10 @@ impl Fleet {
         let mut outages = Outages::new();
         for report in self.pools().into_values().filter(|report| *report.pool != *own) {
             let is_fresh = self.received.get(&report.gateway).is_some_and(|at| now.since(*at) < SPAN);
-            for of in
-                report.services.iter().filter(|of| of.condition != PoolCondition::Overridden && is_global(&of.service))
+            for of in report
+                .services
+                .iter()
+                .filter(|of| of.condition != RegionCondition::Overridden && is_global(&of.service))
             {
                 if outages.len() < SERVICES_MAX || outages.contains_key(&of.service) {
                     let outage = outages.entry(of.service.clone()).or_default();

@@ -42,7 +42,6 @@ pub struct Registry {
     cluster: Cluster,
     open_ends: OpenEnds,
     untracked: u64,
-    unenforced: u64,
     unisolated: u64,
     effects: Effects,
     /// When the backlogs of services are to be reviewed.
@@ -122,6 +121,15 @@ pub enum ReportFate {
     Untracked,
 }
 
+/// What became of reported calls.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Reported {
+    /// How many of them a breaker counted; `None` if the service is not tracked.
+    pub counted: Option<u32>,
+    /// Whether a fully enforced policy would have rejected them.
+    pub is_unenforced: bool,
+}
+
 /// The permit was never issued, is already used, or has expired. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnknownPermit;
@@ -135,7 +143,6 @@ impl Registry {
             permits_max: settings.permits_max,
             open_ends: settings.open_ends,
             untracked: 0,
-            unenforced: 0,
             unisolated: 0,
             effects: Effects::default(),
             reviews: BTreeSet::new(),
@@ -189,11 +196,6 @@ impl Registry {
     /// How often a call was let through without being tracked.
     pub fn untracked(&self) -> u64 {
         self.untracked
-    }
-
-    /// The number of calls without a permit that a fully enforced policy would have rejected.
-    pub fn unenforced(&self) -> u64 {
-        self.unenforced
     }
 
     /// Returns the time of the next timer.

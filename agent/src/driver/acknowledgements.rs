@@ -9,12 +9,12 @@ use breaker_client::commands::{Override, OverrideScope};
 use breaker_client::wire::{FLEET_SUFFIX, FRAME_MAX, KeyChange, Member, Presence, Request, Response};
 use tokio::sync::oneshot;
 
-use super::convert::encoding::{PAGE_RESERVE, page};
 use super::reload::ReplyTo;
 use super::{Asker, Driver};
 use crate::core::cluster::overrides::{Push, Replication, Subject};
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
+use crate::encoding::{PAGE_RESERVE, page};
 
 /// What a command changes.
 pub(super) enum Change {

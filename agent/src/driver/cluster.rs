@@ -15,7 +15,7 @@ impl Driver {
             self.engine.counters.testimonies_heard.one();
             if *way == Channel::Alert {
                 self.engine.counters.alerts_heard.one();
-                self.engine.counters.alerts_heard_age_us.add(super::convert::encoding::micros(peer_report.age));
+                self.engine.counters.alerts_heard_age_us.add(crate::encoding::micros(peer_report.age));
             }
             self.engine.observe(now, Observed::Report(peer_report));
             self.gateway.iter_mut().for_each(|gateway| gateway.note_digest(now, &peer_report.digest));

@@ -2,7 +2,5 @@
 
 pub mod answers;
 pub(super) mod drills;
-pub mod encoding;
 pub(super) mod evidence;
 pub(super) mod member_list;
-pub(super) mod outages;

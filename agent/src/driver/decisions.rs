@@ -8,7 +8,7 @@ use breaker_client::wire::{
     TENANT_MAX, Used,
 };
 
-use super::convert::{answers, encoding, evidence};
+use super::convert::{answers, evidence};
 use super::rejections::RejectedBy;
 use super::{Asker, Driver};
 use crate::core::breaker::state::StateKind;
@@ -16,6 +16,7 @@ use crate::core::policy::Rate;
 use crate::core::services::users::Caller;
 use crate::core::services::{Outlook, PermitPurpose, SlotId};
 use crate::core::time::MonoTime;
+use crate::encoding;
 use crate::mail::ConnectionId;
 
 impl Driver {

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use breaker_client::wire::{Delayed, DrillReport, FRAME_MAX, Failure, FailureCode, Faults, Permit, Response};
 
-use super::convert::encoding::{PAGE_RESERVE, micros, millis, page};
 use super::convert::{answers, drills as convert};
 use super::engine::Engine;
 use super::{Asker, Driver};
@@ -17,6 +16,7 @@ use crate::core::services::Context;
 use crate::core::services::permits::{Holder, PermitId};
 use crate::core::services::users::Caller;
 use crate::core::time::MonoTime;
+use crate::encoding::{PAGE_RESERVE, micros, millis, page};
 use crate::mail::{GossipNews, RaisedAlert};
 use crate::workers::RefusedBy;
 
@@ -64,7 +64,7 @@ impl Driver {
         let (config, unix_ms) = (self.engine.config.clone(), self.engine.unix_ms(now));
         let naming = config.naming(None);
         let services = config.names().filter_map(|name| naming.service(ServiceName::parse(name).ok()?));
-        let recent_calls = |service: &ServiceName| self.histories.recent_calls(unix_ms, service);
+        let recent_calls = |service: &ServiceName| self.recorder.recent_calls(unix_ms, service);
         let (host, mut context) = local_host(&mut self.engine, now);
         let Some(request) = self.weekly_drills.due(now, &host, &self.drills, services, recent_calls) else { return };
         let service = request.service.clone();

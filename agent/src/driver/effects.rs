@@ -5,7 +5,7 @@
 
 use breaker_client::wire::{Event, Response, ResponseFrame, ShareChange};
 
-use super::convert::{encoding, evidence};
+use super::convert::evidence;
 use super::engine::{Engine, PUBLISH_PAUSE};
 use super::{Connection, Driver};
 use crate::core::breaker::notice::{ClusterNotice, HostNotice, Notice, WayIn};
@@ -13,6 +13,7 @@ use crate::core::name::ServiceName;
 use crate::core::reason::Reason;
 use crate::core::recovery::ramp::StepCause;
 use crate::core::time::MonoTime;
+use crate::encoding;
 use crate::mail::{IN_FLIGHT_MAX, RaisedAlert};
 use crate::observe::Observed;
 
@@ -31,7 +32,7 @@ impl Driver {
             self.engine.log_limit(&service, reason.as_ref());
             // A limit is no event, but proxies must follow it at once.
             self.proxies.expire_gates();
-            self.engine.outlets.happened.send_replace(self.events.total);
+            self.engine.outlets.happened.send_replace(self.recorder.events().total);
         }
         if self.engine.registry.effects().notices.is_empty() {
             return;
@@ -39,7 +40,7 @@ impl Driver {
         let notices = std::mem::take(&mut self.engine.registry.effects().notices);
         for (service, notice) in &notices {
             self.engine.observe(now, Observed::Service(service, notice));
-            self.record_notice(now, service, notice);
+            self.recorder.record_notice(self.engine.host(now, &self.warnings), service, notice);
             self.engine.log_service_notice(service, notice);
         }
         let events: Vec<Event> = notices.iter().filter_map(|(service, notice)| event(service, notice)).collect();
@@ -48,10 +49,8 @@ impl Driver {
 
     /// Stores events for later queries and sends them to watchers.
     pub(super) fn announce(&mut self, now: MonoTime, events: &[Event]) {
-        let before = self.events.total;
-        events.iter().for_each(|event| self.events.keep(now, event));
-        if self.events.total > before {
-            self.engine.outlets.happened.send_replace(self.events.total);
+        if self.recorder.record_events(now, events) {
+            self.engine.outlets.happened.send_replace(self.recorder.events().total);
         }
         self.notify_watchers(events);
     }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use breaker_client::wire::{Failure, FailureCode, GossipHealth};
 use rand::rngs::StdRng;
 
+use super::convert::answers;
 use super::convert::member_list::MemberList;
-use super::convert::{answers, encoding};
 use super::{Asker, Identity, Outlets};
 use crate::clock::Clock;
 use crate::config::Config;
@@ -22,6 +22,7 @@ use crate::core::services::users::Caller;
 use crate::core::services::{Context, Services};
 use crate::core::time::MonoTime;
 use crate::counters::Counters;
+use crate::encoding;
 use crate::notices::Notices;
 use crate::observe::Observed;
 

@@ -49,7 +49,7 @@ impl Driver {
     pub(super) fn count_fallbacks(&mut self, service: &ServiceName, kind: FallbackKind, tried: u64, answered: u64) {
         // An untracked service has no history.
         if tried > 0 && self.engine.services().view(service.as_str()).is_some() {
-            self.ledger.fell_back(self.engine.services(), service, kind as usize, tried, answered.min(tried));
+            self.recorder.record_fallbacks(self.engine.services(), service, kind as usize, tried, answered);
         }
     }
 

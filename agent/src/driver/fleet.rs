@@ -17,7 +17,9 @@ use tokio::sync::{mpsc, watch};
 use super::Driver;
 use crate::core::cluster::overrides::{Command, OverrideRegister, Replicator};
 use crate::core::digest::{FailureDigest, Liveness};
-use crate::core::fleet::{Fleet, Lifted, Outages, PoolCondition, PoolReport, PoolService, SERVICES_MAX, summarize};
+use crate::core::fleet::{
+    Fleet, Lifted, Outages, RegionCondition, RegionReport, RegionService, SERVICES_MAX, summarize,
+};
 use crate::core::members::{AgentInfo, MemberView};
 use crate::core::name::HostId;
 use crate::core::recovery::ramp::Delays;
@@ -42,7 +44,7 @@ pub(super) struct Gateway {
     fleet: Fleet,
     /// The other gateways.
     members: Vec<MemberView>,
-    report: PoolReport,
+    report: RegionReport,
     summarized_at: MonoTime,
     summarize_at: Option<MonoTime>,
     /// What the pool was last told, and when.
@@ -93,7 +95,7 @@ impl Driver {
         self.gateway = outlets.map(|outlets| Gateway {
             fleet: Fleet::default(),
             members: Vec::new(),
-            report: PoolReport {
+            report: RegionReport {
                 pool: Arc::clone(&outlets.pool),
                 gateway: outlets.node.clone(),
                 version: (self.engine.identity.incarnation, 0),
@@ -133,7 +135,7 @@ impl Driver {
     }
 
     pub(super) fn receive_outages(&mut self, now: MonoTime, gateway: Option<SocketAddr>, outages: Outages) {
-        self.engine.observe(now, Observed::OtherPools(&outages));
+        self.engine.observe(now, Observed::OtherRegions(&outages));
         let (registry, mut context) = self.engine.context(now);
         registry.receive_outages(&mut context, gateway, outages);
     }
@@ -157,11 +159,11 @@ impl Driver {
         let overridden = in_force.map(|of| of.service).collect();
         let (peers, own) = (self.engine.registry.peers(), self.engine.outlets.published.borrow());
         let mut services = summarize(now, peers, (&own.host, &own.digests), &overridden);
-        let is_global = |of: &&mut PoolService| self.engine.config.policy_of(&of.service).is_global;
+        let is_global = |of: &&mut RegionService| self.engine.config.policy_of(&of.service).is_global;
         for of in services.iter_mut().take(SERVICES_MAX).filter(is_global) {
             let tracked = self.engine.services().view(of.service.as_str());
             of.delays = self.engine.registry.cluster().pool_delays(now, &of.service, tracked);
-            if of.condition == PoolCondition::Recovering || of.delays.calls() > 0 {
+            if of.condition == RegionCondition::Recovering || of.delays.calls() > 0 {
                 gateway.summarize_at = Some(now + RAMP_PAUSE);
             }
         }
@@ -181,7 +183,7 @@ impl Driver {
         let (before, at) = &gateway.outages;
         let trips =
             |outages: &Outages| Vec::from_iter(outages.iter().map(|(name, of)| (name.clone(), of.tripped_pools > 0)));
-        let is_ramping = |of: &PoolService| outages.get(&of.service).is_some_and(|other| other.delays.calls() > 0);
+        let is_ramping = |of: &RegionService| outages.get(&of.service).is_some_and(|other| other.delays.calls() > 0);
         let pause = if gateway.report.services.iter().any(is_ramping) { RAMP_PAUSE } else { REPEAT_AFTER };
         if trips(before) == trips(&outages) && (outages.is_empty() || now.since(*at) < pause) {
             return;

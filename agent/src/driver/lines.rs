@@ -10,7 +10,7 @@ use breaker_client::wire::{
     SUCCESSES_MAX, Used, VERSIONS, Waiting,
 };
 
-use super::convert::{answers, encoding};
+use super::convert::answers;
 use super::decisions::purpose;
 use super::rejections::RejectedBy;
 use super::subscriptions::Subscription;
@@ -22,6 +22,7 @@ use crate::core::outcome::{Call, Outcome};
 use crate::core::policy::Rate;
 use crate::core::services::{Located, Outlook};
 use crate::core::time::MonoTime;
+use crate::encoding;
 use crate::mail::{
     AgentRole, ConnectionId, LineExchange, LineReply, LineRequest, ReportedCalls, Terms, Ticket, UsedCounts,
 };

@@ -6,13 +6,13 @@ use breaker_client::commands::{Override, OverrideScope};
 use breaker_client::wire::{Action as WireAction, Deploy, Event, Failure, FailureCode, Reason, Response};
 
 use super::convert::answers;
-use super::convert::encoding::millis;
 use super::engine::Engine;
 use super::{Asker, Driver};
 use crate::core::breaker::state::{Action, LocalOverride};
 use crate::core::cluster::overrides::{ClusterOverride, Command, Effect, OVERRIDES_MAX, TooMany};
 use crate::core::name::{Namespace, ServiceName, namespace_of, plain_of};
 use crate::core::time::MonoTime;
+use crate::encoding::millis;
 use crate::notices::{Source, notice};
 use crate::override_wire;
 

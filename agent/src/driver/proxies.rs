@@ -29,7 +29,7 @@ pub(super) type ProxyStates = BTreeMap<wire::ProxyKind, wire::ProxyState>;
 
 impl Driver {
     pub(super) fn serve_proxy(&mut self, now: MonoTime, proxy: ProxyId, mail: ProxyMail) {
-        let events = self.events.total;
+        let events = self.recorder.events().total;
         let naming = &self.engine.config.naming(None);
         let observed = |calls| observed(naming, calls);
         let watched = |call: WatchedCall| Some(WatchedCall { service: naming.service(call.service)?, ..call });
@@ -174,7 +174,8 @@ impl Breakers for Driver {
     fn record_instance_outcome(&mut self, now: MonoTime, instance: &str, call: &Call) {
         self.engine.registry.count_ended_alone(instance, call);
         if Failures::is_error(call) {
-            self.record_errors(now, [instance], call, now.before(call.duration.unwrap_or_default()), 1);
+            let (recorder, host) = self.recording(now);
+            recorder.record_errors(host, instance, call, now.before(call.duration.unwrap_or_default()), 1);
         }
     }
 }

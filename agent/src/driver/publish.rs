@@ -21,9 +21,7 @@ impl Driver {
     /// Does the periodic housekeeping and rebuilds the published state. Wakes gossip if it has changed.
     pub(super) fn publish(&mut self, now: MonoTime) {
         self.engine.registry.reclaim(now, RECLAIM_CELLS);
-        self.review_incidents(now);
-        self.review_rejections(now);
-        self.sample_history(now);
+        self.review_records(now);
         self.copy_incidents(now);
         self.end_warnings(now);
         self.workers.sweep(now);

@@ -12,10 +12,10 @@ use super::checks::HealthChecks;
 use super::engine::Engine;
 use super::in_flight::InFlight;
 use super::{Connection, Driver};
-use crate::core::outage::{Failures, Ledger};
 use crate::core::warnings::Warnings;
 use crate::datagram::Datagrams;
 use crate::mail::ConnectionId;
+use crate::recorder::Recorder;
 use crate::workers::WorkerPools;
 
 pub(super) use metrics::Selection;
@@ -23,9 +23,8 @@ pub(super) use metrics::Selection;
 pub(super) struct Queries<'a> {
     engine: &'a Engine,
     in_flight: &'a InFlight,
-    failures: &'a Failures,
+    recorder: &'a Recorder,
     warnings: &'a Warnings,
-    ledger: &'a Ledger,
     health_checks: &'a HealthChecks,
     datagrams: Option<&'a dyn Datagrams>,
     connections: usize,
@@ -35,22 +34,9 @@ pub(super) struct Queries<'a> {
 
 impl Driver {
     pub(super) fn queries(&self) -> Queries<'_> {
-        let Self {
-            engine, in_flight, failures, warnings, ledger, health_checks, workers, connections: clients, ..
-        } = self;
+        let Self { engine, in_flight, recorder, warnings, health_checks, workers, connections: clients, .. } = self;
         let datagrams = self.datagrams.as_deref();
         let connections = self.connections.values().filter(|connection| connection.outbox.is_some()).count();
-        Queries {
-            engine,
-            in_flight,
-            failures,
-            warnings,
-            ledger,
-            health_checks,
-            datagrams,
-            connections,
-            clients,
-            workers,
-        }
+        Queries { engine, in_flight, recorder, warnings, health_checks, datagrams, connections, clients, workers }
     }
 }

@@ -133,7 +133,8 @@ impl Driver {
 
     /// Puts `config` into effect, and starts to apply it to the tracked services. That restarts a rollout in progress.
     fn apply_config(&mut self, now: MonoTime, config: Config, mut answers: Vec<(ReplyTo, Response)>) {
-        self.end_limit_periods(now);
+        let ended = self.recorder.end_limit_periods();
+        self.announce(now, &ended);
         self.engine.config = Arc::new(config);
         self.engine.outlets.config.send_replace(Arc::clone(&self.engine.config));
         self.engine.registry.set_cluster_settings(self.engine.cluster_settings());

@@ -9,21 +9,20 @@ use breaker_client::wire::{
 
 use super::acknowledgements::Change;
 use super::convert::answers;
-use super::events::EventFilter;
 use super::queries::Selection;
 use super::reload::ReplyTo;
 use super::workers::fate;
 use super::{Asker, Driver, Watcher};
 use crate::core::calls::answer_times::BURST;
-use crate::core::name::levels;
-use crate::core::outage::Failures;
 use crate::core::outcome::{Call, Outcome};
 use crate::core::reason::Reason;
-use crate::core::registry::{Answer, Ask, ReportFate};
+use crate::core::registry::{Answer, Ask, ReportFate, Reported};
 use crate::core::services::permits::{Holder, PermitId};
 use crate::core::services::users::Caller;
 use crate::core::time::MonoTime;
 use crate::mail::{ConnectionId, HistoryKind, ReportedCalls};
+use crate::recorder::EndedCalls;
+use crate::recorder::events::EventFilter;
 use crate::workers::RefusedBy;
 
 /// How reported calls were admitted.
@@ -98,10 +97,14 @@ impl Driver {
             Request::Usual { service, after, limit } => {
                 self.queries().baseline(now, Selection { service: service.as_deref(), after: after.as_deref(), limit })
             }
-            Request::Events { service, after, within_ms, limit } => self.events.page(
-                now,
-                EventFilter { service: service.as_deref(), after, within_ms, limit, version: self.version(asker) },
-            ),
+            Request::Events { service, after, within_ms, limit } => {
+                service.as_deref().map(answers::name).transpose().and_then(|service| {
+                    let (service, limit, version) =
+                        (service.as_ref(), answers::page_limit(limit)?, self.version(asker));
+                    let filter = EventFilter { service, after, within_ms, limit, version };
+                    Ok(Response::Events(self.recorder.events().page(now, filter)))
+                })
+            }
         };
         Some(ResponseFrame { id, response: response.unwrap_or_else(Response::Failed) })
     }
@@ -284,7 +287,7 @@ impl Driver {
         Ok(sum(record(BURST)?, record(calls - BURST)?))
     }
 
-    /// Interprets identical calls, and records them in the breakers, the warnings, the failures and the ledger.
+    /// Interprets identical calls, and records them in the breakers, the warnings and the recorder.
     fn record_outcome(
         &mut self,
         now: MonoTime,
@@ -306,40 +309,32 @@ impl Driver {
             (reported.outcome == Outcome::Abandoned).then(|| Call { duration: call.duration, ..reported.clone() });
         let reported = abandoned.as_ref().unwrap_or(&call);
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
-        let unenforced = registry.unenforced();
-        let (counted, straggling_since) = match admitted {
-            Admitted::Permitted { permit, granted_at, .. } => {
-                match registry.report(&mut context, permit, reported).map_err(|_expired| unknown_permit())? {
+        let mut took = call.duration;
+        let (Reported { counted, is_unenforced }, straggling_since) = match admitted {
+            Admitted::Permitted { permit, granted_at, is_unenforced, .. } => {
+                took.get_or_insert(elapsed);
+                let fate = registry.report(&mut context, permit, reported).map_err(|_expired| unknown_permit())?;
+                let (counted, since) = match fate {
                     ReportFate::Counted => (Some(calls), None),
                     ReportFate::Dropped => (Some(0), Some(granted_at)),
                     ReportFate::Untracked => (None, None),
-                }
+                };
+                (Reported { counted, is_unenforced }, since)
             }
             Admitted::Late { is_marked } => {
-                registry.report_late(&mut context, service, &call, calls);
-                (Some(0), is_marked.then(|| call.duration.map_or(MonoTime::START, |took| now.before(took))))
+                let since = is_marked.then(|| took.map_or(MonoTime::START, |took| now.before(took)));
+                (registry.report_late(&mut context, service, &call, calls), since)
             }
             Admitted::Unpermitted => {
                 (registry.report_unasked(&mut context, service, reported, calls).map_err(answers::failed)?, None)
             }
         };
-        match admitted {
-            Admitted::Permitted { is_unenforced: false, .. } => {}
-            Admitted::Permitted { is_unenforced: true, .. } => {
-                let took = call.duration.unwrap_or(elapsed);
-                self.ledger.record_unenforced(self.engine.services(), now, service, &call, took, calls);
-            }
-            Admitted::Late { .. } | Admitted::Unpermitted => {
-                self.record_if_unenforced(now, unenforced, service, &call, calls);
-            }
-        }
         if !matches!(admitted, Admitted::Late { .. }) {
             self.watch_latency(now, asker, service, &call, calls);
         }
-        if Failures::is_error(&call) {
-            let began = straggling_since.unwrap_or(now.before(call.duration.unwrap_or(elapsed)));
-            self.record_errors(now, levels(service), &call, began, calls);
-        }
+        let began = straggling_since.unwrap_or(now.before(took.unwrap_or_default()));
+        let (recorder, host) = self.recording(now);
+        recorder.record_outcome(host, EndedCalls { service, call: &call, calls, began, took, is_unenforced });
         Ok(match counted {
             Some(counted) => Receipt { counted: counted.into(), dropped: (calls - counted).into(), untracked: 0 },
             None => Receipt { untracked: calls.into(), ..Receipt::default() },

@@ -4,23 +4,20 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use breaker_client::text::plural;
-use breaker_client::views::RecordGap;
 
 use super::Driver;
 use super::convert::drills;
-use super::convert::encoding::millis_up;
 use super::keys::Keys;
 use crate::core::breaker::snapshot::{Snapshot, SnapshotState};
 use crate::core::breaker::state::StateKind;
 use crate::core::cluster::overrides::{ClusterOverride, Command};
 use crate::core::name::ServiceName;
-use crate::core::outage::IncidentsOf;
 use crate::core::time::MonoTime;
-use crate::history::rejections::RejectionLog;
+use crate::encoding::millis_up;
 use crate::mail::{SavePart, SavedPage};
 use crate::notices::{Source, notice};
 use crate::storage::Loaded;
-use crate::storage::saved::{Saved, SavedCluster, SavedService, SavedShard};
+use crate::storage::saved::{Saved, SavedCluster, SavedShard};
 
 /// What has yet to be saved at once, and how saving goes.
 #[derive(Debug, Default)]
@@ -76,7 +73,7 @@ impl Driver {
         saved.at_ms = self.engine.unix_ms(now);
         if let SavePart::Services { after } = part {
             let (snapshots, next) = self.engine.services().kept(now, after.as_ref(), SERVICES_PER_PAGE);
-            saved.services = snapshots.iter().map(|snapshot| self.saved_service(now, snapshot)).collect();
+            saved.services = snapshots.iter().map(|snapshot| self.recorder.saved_service(now, snapshot)).collect();
             return SavedPage { next, ..page };
         }
         let changed = std::mem::take(&mut self.saving.services);
@@ -84,13 +81,12 @@ impl Driver {
         if *part == SavePart::Agent {
             saved.node.clone_from(&self.engine.identity.node);
             saved.cluster = Some(self.saved_cluster());
-            saved.rejections = Some(self.rejections.saved());
             saved.drills = self.saved_drills(now);
-            (saved.life, saved.told, saved.events) = self.events.saved(now);
+            self.recorder.save_logs(now, saved);
         } else {
             for name in changed {
                 match self.engine.services().snapshot(now, &name) {
-                    Some(snapshot) => saved.services.push(self.saved_service(now, &snapshot)),
+                    Some(snapshot) => saved.services.push(self.recorder.saved_service(now, &snapshot)),
                     None => saved.removed.push(name),
                 }
             }
@@ -123,36 +119,26 @@ impl Driver {
         self.saving.set_aside = set_aside;
         if let Some(saved) = saved {
             self.restore(saved, away);
-            self.symptoms.skip_restored(self.engine.registry.services());
-            self.activity.skip_restored(self.engine.registry.services());
+            self.recorder.skip_restored(self.engine.services());
         }
         self.update_storage_notices(MonoTime::START);
         self
     }
 
-    fn restore(&mut self, saved: Saved, away: Duration) {
+    fn restore(&mut self, mut saved: Saved, away: Duration) {
         let now = MonoTime::START;
+        self.recorder.restore_logs(&mut saved, self.engine.identity.incarnation, self.engine.unix_ms(now), away);
         saved.shards.into_iter().for_each(|shard| self.overrides.restore(shard.snapshot(away)));
-        // After a crash, events since the last save are lost, and their ids must not be reused.
-        let life = if saved.ended { saved.life } else { self.engine.identity.incarnation };
-        self.events.restore(life, saved.told, saved.events, away);
-        if let Some(rejections) = saved.rejections {
-            let gap = RecordGap { from_ms: saved.at_ms, until_ms: self.engine.unix_ms(now) };
-            self.rejections = RejectionLog::restore(rejections, gap);
-        }
         self.drills.restore(saved.drills.into_iter().map(|report| drills::restored(report, away)).collect());
         for mut service in saved.services {
             let (history, impact, incidents) = (service.past.take(), service.impact.take(), service.take_incidents());
             let Some((kept, outage_stats)) = service.kept() else { continue };
-            self.histories.restore(&kept.service, history, impact);
             let name = kept.service.clone();
-            if let Some(outage_stats) = outage_stats {
-                self.ledger.restore(self.engine.services(), &kept.service, outage_stats);
-            }
+            self.recorder.restore_totals(self.engine.services(), &name, history, impact, outage_stats);
             self.adopt_override(&kept, away);
             let (registry, mut context) = self.engine.context(now);
             registry.restore(&mut context, kept, away);
-            self.restore_incidents(&name, incidents, away);
+            self.recorder.restore_incidents(self.engine.services(), &name, incidents, away);
         }
         if let Some(difference) = saved.cluster.and_then(|cluster| cluster.difference(&self.saved_cluster())) {
             let dropped = self.overrides.leave_cluster(now);
@@ -210,13 +196,6 @@ impl Driver {
         let gossip = &self.started_with.gossip;
         let seeds = gossip.seeds.value.iter().map(|seed| seed.as_str().to_owned()).collect();
         SavedCluster { name: gossip.cluster.value.as_str().to_owned(), key_ids, seeds }
-    }
-
-    fn saved_service(&self, now: MonoTime, snapshot: &Snapshot) -> SavedService {
-        let name = &snapshot.service;
-        let mut service = SavedService::of(snapshot, self.ledger.outage_stats_of(name));
-        (service.past, service.impact) = self.histories.saved(name);
-        service.with_incidents(self.incidents(now, IncidentsOf::Service(name)))
     }
 
     fn update_storage_notices(&self, now: MonoTime) {

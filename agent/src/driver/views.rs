@@ -8,16 +8,20 @@ mod trouble;
 
 use std::collections::BTreeMap;
 
+use breaker_client::views::HostVerdict;
 use breaker_client::wire::Presence;
 use tokio::sync::oneshot;
 
 pub(super) use self::copies::Copying;
 use super::Driver;
-use super::convert::encoding::{millis, millis_up};
 use super::convert::member_list::full_name;
 use crate::core::members::{MemberView, PeerAgent};
+use crate::core::name::ServiceName;
 use crate::core::time::{Moment, MonoTime};
-use crate::history::host_report::{ReportFormat, ReportMessage, ReportPage, ReportPeer, Scope, Timestamp};
+use crate::encoding::{millis, millis_up};
+use crate::history::host_report::{
+    Cursor, Question, ReportFormat, ReportMessage, ReportPage, ReportPeer, Scope, Timestamp,
+};
 use crate::mail::{Roster, RosterHost, ToPeers, ViewMail};
 
 /// The questions to peers that a view is waiting for, by number.
@@ -67,6 +71,14 @@ impl Driver {
                 }
             }
         }
+    }
+
+    /// This host's verdicts of a service and its instances.
+    pub(super) fn own_verdicts(&mut self, now: MonoTime, service: &str) -> Vec<HostVerdict> {
+        let Ok(service) = ServiceName::parse(service) else { return Vec::new() };
+        let question = Question { scope: Scope::Service(service.to_string()), cursor: Cursor::default() };
+        let page = ReportPage { copies: Vec::new(), ..self.report_page(now, &question) };
+        crate::views::own_verdicts(&self.roster(now), &page)
     }
 
     /// A message that finds the queue full is lost, and the view asks again.

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use breaker_client::wire::{Event, Failure, LimitExceeded, Quantile as WireQuantile, Response};
 
 use super::convert::answers;
-use super::convert::encoding::micros;
 use super::{Asker, Connection, Driver};
 use crate::core::latency::Exceeded;
 use crate::core::name::top_of;
@@ -13,6 +12,7 @@ use crate::core::outcome::Call;
 use crate::core::policy::{LatencyLimit, Quantile};
 use crate::core::time::MonoTime;
 use crate::core::warnings::{Warning, WarningChange};
+use crate::encoding::micros;
 use crate::mail::ConnectionId;
 
 impl Driver {

@@ -6,7 +6,6 @@ use breaker_client::reserve::{Admission, FIRST_SAMPLES, service_of};
 use breaker_client::wire::workers::{Learned, Limits, PoolReport, ReserveMode};
 use breaker_client::wire::{Delayed, Rejection, Response};
 
-use super::convert::encoding::micros;
 use super::convert::{answers, drills};
 use super::rejections::RejectedBy;
 use super::{Asker, Driver};
@@ -16,6 +15,7 @@ use crate::core::outcome::Outcome;
 use crate::core::reason::Reason;
 use crate::core::services::{Rejected, SlotId};
 use crate::core::time::MonoTime;
+use crate::encoding::micros;
 use crate::mail::ConnectionId;
 use crate::workers::{Fate, Member, RefusedBy};
 
@@ -99,7 +99,8 @@ impl Driver {
             drill.update_pool(&mut context, service.as_str(), update);
         }
         if update.would_reject > 0 && !is_drilled {
-            self.record_unenforced_by_pool(now, slot, update.would_reject);
+            let (recorder, host) = self.recording(now);
+            recorder.record_unenforced_by_pool(host, slot, update.would_reject);
         }
         let full = Reason::PoolFull { held: update.usage.held, workers: update.usage.workers };
         let by = if is_drilled { RejectedBy::Drill } else { RejectedBy::Rule(&service, &full) };

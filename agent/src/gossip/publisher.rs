@@ -28,7 +28,7 @@ use crate::core::checks::Pings;
 use crate::core::cluster::overrides::{ClusterOverride, Subject};
 use crate::core::digest::{FailureDigest, Flags, Phase, Stay};
 use crate::core::drill::DrillStatus;
-use crate::core::fleet::PoolReport;
+use crate::core::fleet::RegionReport;
 use crate::core::members::AgentInfo;
 use crate::core::name::ServiceName;
 use crate::core::recovery::probes::Probes;
@@ -55,7 +55,7 @@ pub(super) struct Publisher {
     proxies: TrackedValue<BTreeMap<ProxyKind, ProxyState>>,
     waits: TrackedValue<Waits>,
     claims: TrackedValue<ClaimHashes>,
-    pool: TrackedValue<PoolReport>,
+    pool: TrackedValue<RegionReport>,
     drill: TrackedValue<Option<DrillStatus>>,
     /// When the last writes were made, the newest last.
     recent: VecDeque<MonoTime>,
@@ -99,7 +99,7 @@ pub(super) enum Write {
     /// Which services wait for which others.
     Waits(Waits),
     Claims(ClaimHashes),
-    Pool(PoolReport),
+    Pool(RegionReport),
     Drill(Option<DrillStatus>),
 }
 

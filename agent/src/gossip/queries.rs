@@ -26,7 +26,7 @@ use super::wire::reports::{from_tagged, to_tagged};
 use crate::history::host_report::{
     Cursor, HostHistory, Question, ReportFormat, ReportMessage, ReportPage, ReportPeer, Scope,
 };
-use crate::history::incidents::{IncidentNote, NotedIncident};
+use crate::history::incidents::HostIncident;
 use crate::mail::{GossipNews, Mail, ToPeers};
 use crate::seal::{Plane, SealedTransport};
 
@@ -115,11 +115,11 @@ impl QueryMessage {
             },
             (ReportFormat::Figures, ReportMessage::Answer { number, page }) => {
                 let HostHistory { figures: stretches, incidents, .. } = page.history?;
-                let incidents = incidents.into_iter().map(|noted| noted.report.incident).collect();
+                let incidents = incidents.into_iter().map(|incident| incident.report().incident).collect();
                 Self::HistoryAnswer { number, page: HistoryPage { hosts: 1, answered: 1, stretches, incidents } }
             }
             (ReportFormat::Incidents, ReportMessage::Answer { number, page }) => {
-                let incidents = page.history?.incidents.into_iter().map(|noted| noted.report).collect();
+                let incidents = page.history?.incidents.into_iter().map(|incident| incident.report()).collect();
                 Self::IncidentsAnswer { number, page: IncidentsPage { hosts: 1, answered: 1, incidents } }
             }
         })
@@ -138,7 +138,6 @@ impl QueryMessage {
             let history = Some(HostHistory { figures, incidents, ..HostHistory::default() });
             Box::new(ReportMessage::Answer { number, page: Box::new(ReportPage { history, ..ReportPage::default() }) })
         };
-        let bare = |report| NotedIncident { report, note: IncidentNote::default(), undetected_ms: 0 };
         Some(match self {
             Self::History { number, service } => report(ReportFormat::Figures, question(number, service)),
             Self::HistoryAnswer { number, page } => {
@@ -146,7 +145,7 @@ impl QueryMessage {
             }
             Self::Incidents { number, service } => report(ReportFormat::Incidents, question(number, service)),
             Self::IncidentsAnswer { number, page } => {
-                let incidents = page.incidents.into_iter().map(bare).collect();
+                let incidents = page.incidents.into_iter().map(HostIncident::from).collect();
                 report(ReportFormat::Incidents, answer(number, Vec::new(), incidents))
             }
             Self::Report(message) => report(ReportFormat::Positional, message),

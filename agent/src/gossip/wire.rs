@@ -9,6 +9,7 @@ pub(super) mod entry;
 pub(super) mod fleet;
 pub(super) mod heartbeat;
 pub(super) mod host_status;
+mod incidents;
 pub(super) mod keys;
 pub(super) mod overrides;
 pub(super) mod pings;

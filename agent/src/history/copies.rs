@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::incidents::NotedIncident;
+use super::incidents::HostIncident;
 use crate::core::fnv::Fnv;
 use crate::core::outage::{Relevance, by_relevance};
 use crate::core::time::MonoTime;
@@ -29,7 +29,7 @@ pub struct IncidentCopy {
     pub began_unix_ms: u64,
     /// The time since it was recorded, which the incident's own ages do not include.
     pub age_ms: u64,
-    pub incident: NotedIncident,
+    pub incident: HostIncident,
 }
 
 /// A message between two hosts. The host that offers a copy chooses its number.
@@ -67,11 +67,11 @@ struct Entry {
 
 impl IncidentCopy {
     pub fn service(&self) -> &str {
-        &self.incident.report.incident.service
+        &self.incident.service
     }
 
     pub fn is_ongoing(&self) -> bool {
-        self.incident.report.incident.lasted_ms.is_none()
+        self.incident.lasted_ms.is_none()
     }
 
     pub fn began_ago_ms(&self) -> u64 {
@@ -98,10 +98,10 @@ impl Copies {
     pub fn record(&mut self, now: MonoTime, copy: IncidentCopy, refresh_after: Duration) {
         let is_current = |entry: &Entry| {
             let known = &entry.copy;
-            let is_final = !copy.is_ongoing() && known.incident.report.cost == copy.incident.report.cost;
+            let is_final = !copy.is_ongoing() && known.incident.cost == copy.incident.cost;
             let course = |copy: &IncidentCopy| {
-                let incident = &copy.incident.report.incident;
-                (copy.incarnation, incident.noticed_ms, incident.lasted_ms, copy.incident.note.is_retired)
+                let incident = &copy.incident;
+                (copy.incarnation, incident.noticed_ms, incident.lasted_ms, copy.incident.is_retired)
             };
             course(known) == course(&copy) && (is_final || now.since(entry.stored_at) < refresh_after)
         };

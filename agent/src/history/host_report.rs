@@ -12,7 +12,7 @@ use breaker_client::wire::{Event, Operator, ProxyKind, ProxyState, Recovery, Sta
 use serde::{Deserialize, Serialize};
 
 use super::copies::IncidentCopy;
-use super::incidents::{NotedIncident, Origin};
+use super::incidents::{HostIncident, Origin};
 
 /// The other end of a question or an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -255,7 +255,7 @@ pub struct HostHistory {
     /// The impact of each step, after the number of steps since.
     pub impact: Vec<(u64, Impact)>,
     pub services: Vec<ServiceImpact>,
-    pub incidents: Vec<NotedIncident>,
+    pub incidents: Vec<HostIncident>,
     /// The rejections of each step that have an estimate, after the number of steps since.
     #[serde(skip)]
     pub estimated: Vec<(u64, u64)>,

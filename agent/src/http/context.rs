@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use axum::body::Bytes;
 use breaker_client::AskError;
-use breaker_client::queries::{Queries, Source};
-use breaker_client::views::{HostVerdict, LatencyBaseline, Rejections, WorkerUse};
+use breaker_client::queries::{Explanation, Queries, Source};
+use breaker_client::views::{HostVerdict, WorkerUse};
 use breaker_client::wire::{EventId, EventsPage, Failure, Request, Response};
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tokio::task::yield_now;
@@ -135,14 +135,9 @@ impl Source for AskedBy<'_> {
         self.context.query(self.asker.class.is_background(), mail).await.map_err(AskError::Failed)
     }
 
-    async fn rejections(&self, service: &str) -> Result<Option<Rejections>, AskError> {
-        let mail = |answer| Mail::Rejections { service: service.to_owned(), answer };
-        self.context.query(self.asker.class.is_background(), mail).await.map(Some).map_err(AskError::Failed)
-    }
-
-    async fn latency_baseline(&self, service: &str) -> Result<Option<LatencyBaseline>, AskError> {
-        let mail = |answer| Mail::Baseline { service: service.to_owned(), answer };
-        self.context.query(self.asker.class.is_background(), mail).await.map_err(AskError::Failed)
+    async fn snapshot(&self, service: &str) -> Result<Option<Explanation>, AskError> {
+        let mail = |answer| Mail::Explain { uid: self.asker.uid, service: service.to_owned(), answer };
+        self.context.query(self.asker.class.is_background(), mail).await.flatten().map(Some).map_err(AskError::Failed)
     }
 
     async fn verdicts(&self, service: Option<&str>) -> Result<Option<Vec<HostVerdict>>, AskError> {

@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 
 use super::saved::{Saved, SavedService, SavedShard};
 use crate::core::fnv::Fnv;
-use crate::history::incidents::{IncidentNote, NotedIncident};
+use crate::history::incidents::{HostIncident, Origin};
 use crate::history::rejections::SavedRejections;
 use crate::history::series::PARTS;
 
@@ -62,7 +62,7 @@ struct IncidentRecord {
     #[serde(flatten)]
     report: IncidentReport,
     #[serde(default)]
-    note: IncidentNote,
+    note: NoteRecord,
     #[serde(default)]
     undetected_ms: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -71,6 +71,28 @@ struct IncidentRecord {
     outage: Option<Outage>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_retired: bool,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct NoteRecord {
+    origin: Option<Origin>,
+    unenforced: u64,
+}
+
+impl From<HostIncident> for IncidentRecord {
+    fn from(incident: HostIncident) -> Self {
+        let report = incident.report();
+        let HostIncident { origin, unenforced, undetected_ms, shadow, outage, is_retired, .. } = incident;
+        Self { report, note: NoteRecord { origin, unenforced }, undetected_ms, shadow, outage, is_retired }
+    }
+}
+
+impl From<IncidentRecord> for HostIncident {
+    fn from(IncidentRecord { report, note, undetected_ms, shadow, outage, is_retired }: IncidentRecord) -> Self {
+        let NoteRecord { origin, unenforced } = note;
+        Self { origin, unenforced, undetected_ms, shadow, outage, is_retired, ..report.into() }
+    }
 }
 
 /// Rebuilds the state from records in order of key.
@@ -118,17 +140,7 @@ fn encode_service(mut service: SavedService, at_ms: u64) -> ServiceRecords {
         let parts = parts.filter(|(_, bytes)| !bytes.is_empty());
         records.extend(parts.map(|(part, bytes)| Record::bytes(format!("{prefix}/{part}/{name}"), bytes.to_vec())));
     }
-    let incidents = service.take_incidents().into_iter();
-    let mut incidents: Vec<_> = incidents
-        .map(|NotedIncident { report, note, undetected_ms }| IncidentRecord {
-            shadow: note.shadow,
-            outage: note.outage,
-            is_retired: note.is_retired,
-            report,
-            note,
-            undetected_ms,
-        })
-        .collect();
+    let mut incidents: Vec<_> = service.take_incidents().into_iter().map(IncidentRecord::from).collect();
     let mut of_incidents = None;
     if !incidents.is_empty() {
         incidents.iter_mut().for_each(|record| to_time(&mut record.report.incident.ago_ms, at_ms));
@@ -199,14 +211,7 @@ impl Decoder {
             ("incidents", name) => {
                 let mut records: Vec<IncidentRecord> = from_json(value)?;
                 records.iter_mut().for_each(|record| to_age(&mut record.report.incident.ago_ms, at_ms));
-                let incidents = records.into_iter().map(
-                    |IncidentRecord { report, note, undetected_ms, shadow, outage, is_retired }| NotedIncident {
-                        report,
-                        note: IncidentNote { shadow, outage, is_retired, ..note },
-                        undetected_ms,
-                    },
-                );
-                let incidents = incidents.collect();
+                let incidents = records.into_iter().map(HostIncident::from).collect();
                 let service = self.service(name);
                 *service = std::mem::take(service).with_incidents(incidents);
             }

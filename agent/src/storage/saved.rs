@@ -21,7 +21,7 @@ use crate::core::calls::totals::{OutcomeCounts, Totals};
 use crate::core::cluster::overrides::{ClusterOverride, ShardSnapshot, ShardState, Subject};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::outage::OutageStats;
-use crate::history::incidents::{IncidentNote, NotedIncident};
+use crate::history::incidents::HostIncident;
 use crate::history::rejections::SavedRejections;
 use crate::history::series::Series;
 use crate::override_wire;
@@ -79,9 +79,9 @@ pub struct SavedService {
     /// The history of its impact.
     #[serde(skip)]
     pub impact: Option<Box<Series>>,
-    /// Each with the milliseconds until its incident was recognized.
     #[serde(skip)]
-    notes: Vec<(IncidentNote, u64)>,
+    recorded: Vec<HostIncident>,
+    /// The incidents of format 1.
     #[serde(skip_serializing)]
     incidents: Vec<Incident>,
     /// The first cause and the cost of each incident.
@@ -215,7 +215,7 @@ impl SavedService {
             latency: Some(latency.buckets().map(|(took, calls)| (took.as_micros() as u64, calls)).collect()),
             past: None,
             impact: None,
-            notes: Vec::new(),
+            recorded: Vec::new(),
             incidents: Vec::new(),
             costs: Vec::new(),
             troubles: outage_stats.map(SavedOutageStats::of),
@@ -238,24 +238,16 @@ impl SavedService {
         self.usual.as_mut().map(|baseline| &mut baseline.known_ms)
     }
 
-    pub fn with_incidents(self, noted: Vec<NotedIncident>) -> Self {
-        let split = |NotedIncident { report, note, undetected_ms }: NotedIncident| {
-            (report.incident, (report.first_cause, report.cost), (note, undetected_ms))
-        };
-        let (incidents, costs, notes) = noted.into_iter().map(split).collect();
-        Self { incidents, costs, notes, ..self }
+    pub fn with_incidents(self, recorded: Vec<HostIncident>) -> Self {
+        Self { recorded, incidents: Vec::new(), ..self }
     }
 
-    pub fn take_incidents(&mut self) -> Vec<NotedIncident> {
-        // Older files have no costs and no notes.
+    pub fn take_incidents(&mut self) -> Vec<HostIncident> {
+        // Older files have no costs.
         let costs = std::mem::take(&mut self.costs).into_iter().chain(std::iter::repeat_with(Default::default));
-        let notes = std::mem::take(&mut self.notes).into_iter().chain(std::iter::repeat_with(Default::default));
         let incidents = std::mem::take(&mut self.incidents).into_iter().zip(costs);
         let reports = incidents.map(|(incident, (first_cause, cost))| IncidentReport { incident, first_cause, cost });
-        reports
-            .zip(notes)
-            .map(|(report, (note, undetected_ms))| NotedIncident { report, note, undetected_ms })
-            .collect()
+        reports.map(HostIncident::from).chain(std::mem::take(&mut self.recorded)).collect()
     }
 
     /// Converts to a snapshot and outage statistics; `None` if the name is invalid.

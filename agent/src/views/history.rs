@@ -10,7 +10,7 @@ use breaker_client::wire::IncidentReport;
 use super::reports::{HostReports, sum};
 use super::wording::{cause_of_incident, with_dependency};
 use crate::history::copies::{IncidentCopy, distinct};
-use crate::history::incidents::{INCIDENTS_MAX, IncidentNote, NotedIncident, Origin, merge_noted};
+use crate::history::incidents::{HostIncident, INCIDENTS_MAX, Origin, merge_hosts};
 use crate::history::{impact, series};
 
 /// Lists the incidents of the services in `listed`, or of all if that is empty.
@@ -51,13 +51,13 @@ pub(super) fn view(reports: &HostReports<'_>, period: Period, listed: &[String])
         services: impact::largest(services.collect()),
         stretches: series::sum(histories().flat_map(|(_, history)| history.figures.iter().copied())),
         itemized: itemized.into_iter().map(|(name, totals)| ServiceTotals { service: name.into(), totals }).collect(),
-        incidents: merge_noted(incidents.into_values(), listed).into_iter().map(summary).collect(),
+        incidents: merge_hosts(incidents.into_values(), listed).into_iter().map(summary).collect(),
     }
 }
 
 /// Each host's incidents, and the number of hosts that have some only in copies.
-fn incidents_by_host(reports: &HostReports<'_>) -> (BTreeMap<String, Vec<NotedIncident>>, u64) {
-    let mut hosts: BTreeMap<String, Vec<NotedIncident>> = BTreeMap::new();
+fn incidents_by_host(reports: &HostReports<'_>) -> (BTreeMap<String, Vec<HostIncident>>, u64) {
+    let mut hosts: BTreeMap<String, Vec<HostIncident>> = BTreeMap::new();
     for (host, age_ms, page) in reports.pages() {
         let incidents = page.history.iter().flat_map(|history| &history.incidents);
         hosts.entry(host.id.to_string()).or_default().extend(incidents.map(|incident| aged(incident, age_ms)));
@@ -65,7 +65,7 @@ fn incidents_by_host(reports: &HostReports<'_>) -> (BTreeMap<String, Vec<NotedIn
     let mut departed = 0;
     for (host, mut copies) in distinct(reports.copies()) {
         let own = hosts.entry(host).or_default();
-        copies.retain(|copy| !own.iter().any(|own| copy.matches(&own.report.incident.service, own.began_ago_ms())));
+        copies.retain(|copy| !own.iter().any(|own| copy.matches(&own.service, own.began_ago_ms())));
         // A full answer may only have left them out.
         departed += u64::from(!copies.is_empty() && own.len() < INCIDENTS_MAX);
         own.extend(copies.iter().map(of_departed));
@@ -74,22 +74,22 @@ fn incidents_by_host(reports: &HostReports<'_>) -> (BTreeMap<String, Vec<NotedIn
 }
 
 /// An incident in progress lasted at least until its last record.
-fn of_departed(copy: &IncidentCopy) -> NotedIncident {
-    let mut noted = aged(&copy.incident, copy.age_ms);
-    noted.note.is_end_unknown = copy.is_ongoing();
-    noted.report.incident.lasted_ms.get_or_insert(copy.incident.report.incident.ago_ms);
-    noted
+fn of_departed(copy: &IncidentCopy) -> HostIncident {
+    let mut incident = aged(&copy.incident, copy.age_ms);
+    incident.is_end_unknown = copy.is_ongoing();
+    incident.lasted_ms.get_or_insert(copy.incident.ago_ms);
+    incident
 }
 
-fn aged(incident: &NotedIncident, age_ms: u64) -> NotedIncident {
+fn aged(incident: &HostIncident, age_ms: u64) -> HostIncident {
     let mut aged = incident.clone();
-    aged.report.incident.ago_ms = aged.report.incident.ago_ms.saturating_add(age_ms);
+    aged.ago_ms = aged.ago_ms.saturating_add(age_ms);
     aged
 }
 
-pub(crate) fn summary((report, notes): (IncidentReport, Vec<IncidentNote>)) -> IncidentSummary {
-    let origins = notes.iter().filter_map(|note| note.origin.as_ref());
-    let (would_reject, shadow) = (sum(notes.iter().map(|note| note.unenforced)), shadow_calls(&notes));
+pub(crate) fn summary((report, parts): (IncidentReport, Vec<HostIncident>)) -> IncidentSummary {
+    let origins = parts.iter().filter_map(|part| part.origin.as_ref());
+    let (would_reject, shadow) = (sum(parts.iter().map(|part| part.unenforced)), shadow_calls(&parts));
     // Enforcing would have kept the slow calls below the limit, and so allowed many of these.
     let is_only_slow = origins.clone().all(|origin| origin.symptom().is_some())
         && shadow.is_some_and(|shadow| shadow.would_avoid < would_reject / 2);
@@ -97,18 +97,18 @@ pub(crate) fn summary((report, notes): (IncidentReport, Vec<IncidentNote>)) -> I
         cause: cause_of_incident(origins.clone()).map(|cause| with_dependency(cause, report.first_cause.as_deref())),
         is_override: origins.clone().next().is_some_and(Origin::is_override),
         is_overload: is_only_slow || origins.clone().any(depends_on_load),
-        is_end_unknown: notes.iter().any(|note| note.is_end_unknown),
+        is_end_unknown: parts.iter().any(|part| part.is_end_unknown),
         would_reject,
         shadow,
-        outage: notes.first().filter(|_| notes.len() == 1).and_then(|note| note.outage),
+        outage: parts.first().filter(|_| parts.len() == 1).and_then(|part| part.outage),
         report,
     }
 }
 
 /// Returns `None` if shadow mode allowed no call, or if a host did not record the outcomes.
-fn shadow_calls(notes: &[IncidentNote]) -> Option<ShadowCalls> {
-    let has_calls = |note: &&IncidentNote| note.unenforced > 0 || note.shadow.is_some_and(|of| of.pool_full > 0);
-    let parts: Vec<ShadowCalls> = notes.iter().filter(has_calls).map(|note| note.shadow).collect::<Option<_>>()?;
+fn shadow_calls(parts: &[HostIncident]) -> Option<ShadowCalls> {
+    let has_calls = |part: &&HostIncident| part.unenforced > 0 || part.shadow.is_some_and(|of| of.pool_full > 0);
+    let parts: Vec<ShadowCalls> = parts.iter().filter(has_calls).map(|part| part.shadow).collect::<Option<_>>()?;
     (!parts.is_empty()).then(|| ShadowCalls {
         would_avoid: sum(parts.iter().map(|part| part.would_avoid)),
         would_save_ms: sum(parts.iter().map(|part| part.would_save_ms)),

@@ -59,7 +59,7 @@ fn other_parts(on_hosts: &[ServiceOnHost<'_>], copies: &[IncidentCopy]) -> Vec<P
         let own = on_hosts.iter().find(|on_host| on_host.host.id.as_str() == copy.host).and_then(ended);
         own.is_some_and(|own| copy.matches(copy.service(), own.began.ago_ms))
     };
-    let copied = copies.iter().filter(|copy| is_fault(&copy.incident.note.origin) && !is_outdated(copy));
+    let copied = copies.iter().filter(|copy| is_fault(&copy.incident.origin) && !is_outdated(copy));
     on_hosts.iter().filter_map(ended).chain(copied.map(Part::copied)).collect()
 }
 

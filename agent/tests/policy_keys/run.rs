@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use breaker_agent::config::Config;
 use breaker_core::breaker::state::StateKind;
-use breaker_core::cluster::other_pools::{Outage, Outages};
+use breaker_core::cluster::other_regions::{Outage, Outages};
 use breaker_core::name::ServiceName;
 use breaker_core::outcome::{Call, Outcome};
 use breaker_core::registry::Answer;

@@ -2,6 +2,8 @@
 
 use std::time::SystemTime;
 
+use serde::{Deserialize, Serialize};
+
 use super::{Queries, Selection, Source, empty_if_too_old};
 use crate::display::documents::{ExplainedDocument, StatusDocument, details_of, verdict_of};
 use crate::display::explain::usual_latency;
@@ -15,7 +17,7 @@ use crate::wire::{
 };
 
 /// The status of some services. Each list of services is in order of name.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FullStatus {
     /// The agent and the states of the services.
     pub page: StatusPage,
@@ -40,7 +42,7 @@ pub struct FullStatus {
 }
 
 /// One service, and why it is in its state.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Explanation {
     /// Its status.
     pub status: FullStatus,
@@ -72,6 +74,9 @@ impl<S: Source> Queries<S> {
 
     /// Explains the state of one service.
     pub async fn explanation(&self, service: &str) -> Result<Explanation, AskError> {
+        if let Some(explanation) = self.0.snapshot(service).await? {
+            return Ok(explanation);
+        }
         let status = self.full_status_of(service, WithPeers::Yes).await?;
         let events = empty_if_too_old(self.events(Some(service), None).await)?.events;
         let hosts = empty_if_too_old(self.hosts(service).await)?;

@@ -187,7 +187,7 @@ impl<'a> EligibleCallers<'a> {
         if self.tripped_pools > 0 && !judged.trips {
             let corroborated = self.judged_by(&self.criteria.corroborated());
             if corroborated.trips && !corroborated.first_hand_good && self.are_first_failures(&corroborated) {
-                return self.follow_other_pools(corroborated);
+                return self.follow_other_regions(corroborated);
             }
             // Peers stop calling after a few failures, so the usual span would reach back to successes before the outage.
             judged = Judgement { trips: false, ..corroborated };
@@ -224,16 +224,16 @@ impl<'a> EligibleCallers<'a> {
         let conditions = &service.breaker.policy().conditions;
         let trips_on_runs = conditions.failure_threshold.is_some() && conditions.sustained.is_none();
         (self.tripped_pools > 0 && is_closed && trips_on_runs && run.min(minute.failed) >= FIRST_FAILURES && are_first)
-            .then(|| self.trip_after_other_pools(Span { calls: run, failed: run }))
+            .then(|| self.trip_after_other_regions(Span { calls: run, failed: run }))
     }
 
-    fn trip_after_other_pools(&self, own: Span) -> ClusterDecision {
+    fn trip_after_other_regions(&self, own: Span) -> ClusterDecision {
         let (failed, calls) = (own.failed.into(), own.calls.into());
         ClusterDecision::Trip(Reason::FleetHastened { failed, calls, pools: self.tripped_pools, is_opening: false })
     }
 
     /// An opening needs two callers and an authoritative cluster. Otherwise a host with failures trips its own breaker.
-    fn follow_other_pools(&self, judged: Judgement) -> Option<ClusterDecision> {
+    fn follow_other_regions(&self, judged: Judgement) -> Option<ClusterDecision> {
         let pools = self.tripped_pools;
         if self.authority == Authority::Authoritative && judged.callers as usize >= QUORUM_MIN {
             let (number, how) = self.to_enter();
@@ -242,7 +242,7 @@ impl<'a> EligibleCallers<'a> {
                 ..self.entering(number, how, judged)
             }));
         }
-        Some(self.own_calls(judged.span)).filter(|own| own.failed > 0).map(|own| self.trip_after_other_pools(own))
+        Some(self.own_calls(judged.span)).filter(|own| own.failed > 0).map(|own| self.trip_after_other_regions(own))
     }
 
     /// If peers may only accelerate a trip, at least two local calls must fail, at the threshold rate.

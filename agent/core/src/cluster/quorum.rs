@@ -21,7 +21,7 @@
 //!
 //! There is no floating point, so hosts with the same reports reach the same result. `pool` computes the sums.
 
-mod pool;
+mod combined;
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ use crate::calls::spans::{Spans, span};
 use crate::guards::Guards;
 use crate::judgement::{Judgement, Scope};
 use crate::policy::Rate;
-use pool::{Quorum, Witnesses};
+use combined::{Quorum, Witnesses};
 
 /// One caller's evidence about the service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,11 +70,11 @@ pub fn judge(criteria: &Criteria, zone: Option<&str>, witnesses: &[Witness<'_>])
     let scope = Scope::of(here, witnesses.len());
     witnesses.retain(|witness| scope == Scope::All || witness.zone == zone);
     let callers = Witnesses { criteria, witnesses: &witnesses };
-    let (index, pool) = callers.judged();
+    let (index, combined) = callers.judged();
     // The shortfall to the minimum counts as successes.
-    let failed_needed = criteria.failed_needed(pool.calls.max(criteria.minimum));
+    let failed_needed = criteria.failed_needed(combined.calls.max(criteria.minimum));
     let (failing, standing) = (callers.failing(index), callers.standing(index));
-    let by_rate = criteria.trips_by_rate && pool.failed >= failed_needed && failing.is_reached();
+    let by_rate = criteria.trips_by_rate && combined.failed >= failed_needed && failing.is_reached();
     let Quorum { hosts, needed } = if !by_rate && standing.is_reached() { standing } else { failing };
     // Standing hosts say nothing about the last moments, in which even a busy host may have had too few calls.
     let is_good = callers.first_hand_good(index) || !by_rate && callers.has_only_successes(index.max(RECENT));
@@ -82,8 +82,8 @@ pub fn judge(criteria: &Criteria, zone: Option<&str>, witnesses: &[Witness<'_>])
         trips: by_rate || standing.is_reached(),
         scope,
         span: span(index),
-        calls: pool.calls,
-        failed: pool.failed,
+        calls: combined.calls,
+        failed: combined.failed,
         failed_needed,
         failing_hosts: hosts,
         standing_hosts: standing.hosts,

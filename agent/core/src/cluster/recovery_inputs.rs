@@ -144,7 +144,7 @@ impl Cluster {
     /// calls would notice too late that all pools together overload the service.
     pub(super) fn fleet_ramp(&self, now: MonoTime, service: &Service) -> Option<PeerRamp> {
         let ramp = service.breaker.ramp().filter(|_| service.breaker.policy().is_global)?;
-        let (seen, age) = self.other_pools.delays(now, &service.name)?;
+        let (seen, age) = self.other_regions.delays(now, &service.name)?;
         // Their baseline reflects their distance from the service.
         Some(PeerRamp { share: ramp.share(), seen, baseline: ramp.baseline(), age, lasted: Duration::ZERO })
     }

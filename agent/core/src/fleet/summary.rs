@@ -13,7 +13,7 @@ use crate::time::MonoTime;
 
 /// What a gateway says of its pool.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PoolReport {
+pub struct RegionReport {
     pub pool: Arc<str>,
     pub gateway: HostId,
     /// The gateway's incarnation among the gateways, and a number that rises with every change.
@@ -21,16 +21,16 @@ pub struct PoolReport {
     /// The pool's live hosts.
     pub hosts: u32,
     /// The most urgent first, at most [`SERVICES_MAX`].
-    pub services: Vec<PoolService>,
+    pub services: Vec<RegionService>,
     /// How many more there are.
     pub omitted: u32,
 }
 
 /// One service in one pool.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PoolService {
+pub struct RegionService {
     pub service: ServiceName,
-    pub condition: PoolCondition,
+    pub condition: RegionCondition,
     /// Whether the pool has decided that it fails: a host is in an opening, or most breakers are open.
     pub is_tripped: bool,
     pub affected: u32,
@@ -44,7 +44,7 @@ pub struct PoolService {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum PoolCondition {
+pub enum RegionCondition {
     /// The breaker is open on most callers.
     Down,
     /// It is open on some.
@@ -60,7 +60,7 @@ pub fn summarize(
     peers: &Peers,
     (own_status, own_digests): (&HostStatus, &BTreeMap<ServiceName, FailureDigest>),
     overridden: &BTreeSet<ServiceName>,
-) -> Vec<PoolService> {
+) -> Vec<RegionService> {
     let names: BTreeSet<_> = peers.services_after(None).chain(own_digests.keys()).chain(overridden).collect();
     let summary = |name: &ServiceName| {
         let theirs = peers.callers(now, name).map(|caller| caller.latest.map(|(report, _)| &report.digest));
@@ -79,7 +79,7 @@ fn service<'a>(
     name: &ServiceName,
     digests: impl Iterator<Item = Option<&'a FailureDigest>>,
     is_overridden: bool,
-) -> Option<PoolService> {
+) -> Option<RegionService> {
     let (mut callers, mut open, mut ramping, mut demand, mut has_opening) = (0, 0, 0, 0, false);
     let mut limited = 0;
     for digest in digests {
@@ -98,14 +98,14 @@ fn service<'a>(
         has_opening |= digest.stay.is_some_and(|stay| stay.is_in());
     }
     let (condition, affected) = match (open, ramping) {
-        _ if is_overridden => (PoolCondition::Overridden, callers),
+        _ if is_overridden => (RegionCondition::Overridden, callers),
         (0, 0) if limited == 0 => return None,
-        _ if open * 2 > callers => (PoolCondition::Down, open),
-        _ if ramping > open + limited => (PoolCondition::Recovering, open + ramping),
-        _ => (PoolCondition::Degraded, open + limited),
+        _ if open * 2 > callers => (RegionCondition::Down, open),
+        _ if ramping > open + limited => (RegionCondition::Recovering, open + ramping),
+        _ => (RegionCondition::Degraded, open + limited),
     };
-    let is_tripped = condition == PoolCondition::Down || condition == PoolCondition::Degraded && has_opening;
-    Some(PoolService {
+    let is_tripped = condition == RegionCondition::Down || condition == RegionCondition::Degraded && has_opening;
+    Some(RegionService {
         service: name.clone(),
         condition,
         is_tripped,
@@ -117,10 +117,10 @@ fn service<'a>(
     })
 }
 
-impl PoolReport {
+impl RegionReport {
     /// Replaces the contents. A service that was not listed before gets the start time `since_ms`. Returns whether the
     /// other pools need it at once: a condition has changed, or a ramp has measured delays.
-    pub fn update(&mut self, hosts: u32, mut services: Vec<PoolService>, since_ms: Option<u64>) -> bool {
+    pub fn update(&mut self, hosts: u32, mut services: Vec<RegionService>, since_ms: Option<u64>) -> bool {
         let omitted = u32::try_from(services.len().saturating_sub(SERVICES_MAX)).unwrap_or(u32::MAX);
         services.truncate(SERVICES_MAX);
         // An omitted service may have been in trouble for long.
@@ -128,7 +128,7 @@ impl PoolReport {
         let mut is_urgent = services.len() != self.services.len();
         for new in &mut services {
             let old = self.services.iter().find(|old| old.service == new.service);
-            let is_override = |of: &PoolService| of.condition == PoolCondition::Overridden;
+            let is_override = |of: &RegionService| of.condition == RegionCondition::Overridden;
             new.since_ms = old.filter(|old| is_override(old) == is_override(new)).map_or(since_ms, |old| old.since_ms);
             is_urgent |= new.delays.calls() > 0;
             is_urgent |= old.is_none_or(|old| (old.condition, old.is_tripped) != (new.condition, new.is_tripped));
@@ -152,7 +152,7 @@ pub const SERVICES_MAX: usize = 64;
 mod tests {
     use super::*;
 
-    fn summary(states: &[Option<StateKind>]) -> Option<(PoolCondition, bool, u32, u32)> {
+    fn summary(states: &[Option<StateKind>]) -> Option<(RegionCondition, bool, u32, u32)> {
         let name = ServiceName::parse("pay").unwrap();
         let digests: Vec<_> = states.iter().map(|state| Some(FailureDigest::of(name.clone(), (*state)?))).collect();
         let of = service(&name, digests.iter().map(Option::as_ref), false)?;
@@ -163,13 +163,13 @@ mod tests {
     fn one_open_breaker_among_healthy_callers_is_not_a_trip_of_the_pool() {
         let (open, ramping) = (Some(StateKind::Open), Some(StateKind::Ramping));
         assert_eq!(summary(&[Some(StateKind::Closed), None]), None);
-        assert_eq!(summary(&[open, None, None]), Some((PoolCondition::Degraded, false, 1, 3)));
-        assert_eq!(summary(&[open]), Some((PoolCondition::Down, true, 1, 1)));
-        assert_eq!(summary(&[open, ramping, ramping]), Some((PoolCondition::Recovering, false, 3, 3)));
+        assert_eq!(summary(&[open, None, None]), Some((RegionCondition::Degraded, false, 1, 3)));
+        assert_eq!(summary(&[open]), Some((RegionCondition::Down, true, 1, 1)));
+        assert_eq!(summary(&[open, ramping, ramping]), Some((RegionCondition::Recovering, false, 3, 3)));
     }
 
     #[test]
     fn an_expired_override_is_not_a_trip() {
-        assert_eq!(summary(&[Some(StateKind::HalfOpen); 3]), Some((PoolCondition::Recovering, false, 3, 3)));
+        assert_eq!(summary(&[Some(StateKind::HalfOpen); 3]), Some((RegionCondition::Recovering, false, 3, 3)));
     }
 }

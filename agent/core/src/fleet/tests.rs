@@ -1,7 +1,7 @@
 //! A gateway's table of pools, and the outages that hosts keep.
 
 use super::*;
-use crate::cluster::other_pools::OtherPools;
+use crate::cluster::other_regions::OtherRegions;
 use crate::members::{AgentInfo, PeerAgent};
 use crate::recovery::ramp::Delays;
 
@@ -13,9 +13,9 @@ fn name(text: &str) -> ServiceName {
     ServiceName::parse(text).unwrap()
 }
 
-fn down(service: &str) -> PoolService {
-    let condition = PoolCondition::Down;
-    PoolService {
+fn down(service: &str) -> RegionService {
+    let condition = RegionCondition::Down;
+    RegionService {
         service: name(service),
         condition,
         is_tripped: true,
@@ -28,9 +28,9 @@ fn down(service: &str) -> PoolService {
 }
 
 /// A gateway is named after its pool, with a digit.
-fn report(gateway: &str, hosts: u32, services: &[&str]) -> PoolReport {
+fn report(gateway: &str, hosts: u32, services: &[&str]) -> RegionReport {
     let (pool, services) = (gateway[..2].into(), services.iter().copied().map(down).collect());
-    PoolReport { pool, gateway: HostId::new(gateway), version: (1, 1), hosts, services, omitted: 0 }
+    RegionReport { pool, gateway: HostId::new(gateway), version: (1, 1), hosts, services, omitted: 0 }
 }
 
 fn members(all: &[(&str, Liveness)]) -> Vec<MemberView> {
@@ -47,7 +47,7 @@ fn members(all: &[(&str, Liveness)]) -> Vec<MemberView> {
     (1..).zip(all).map(member).collect()
 }
 
-fn fleet(reports: Vec<PoolReport>) -> Fleet {
+fn fleet(reports: Vec<RegionReport>) -> Fleet {
     let live = members(&reports.iter().map(|report| (report.gateway.as_str(), Liveness::Live)).collect::<Vec<_>>());
     let mut fleet = Fleet::default();
     assert!(reports.into_iter().all(|report| fleet.receive(at(0), report)));
@@ -74,8 +74,8 @@ fn a_gateway_that_has_lost_its_pool_does_not_speak_for_it() {
 
 #[test]
 fn a_delayed_report_does_not_replace_a_newer_one() {
-    let mut fleet = fleet(vec![PoolReport { version: (2, 0), ..report("us1", 5, &[]) }]);
-    assert!(!fleet.receive(at(0), PoolReport { version: (1, 99), ..report("us1", 5, &["pay"]) }));
+    let mut fleet = fleet(vec![RegionReport { version: (2, 0), ..report("us1", 5, &[]) }]);
+    assert!(!fleet.receive(at(0), RegionReport { version: (1, 99), ..report("us1", 5, &["pay"]) }));
     assert!(fleet.outages(at(0), "eu", |_| true).is_empty());
 }
 
@@ -91,7 +91,7 @@ fn a_silent_pool_is_unreachable_and_one_that_shut_down_is_gone() {
 #[test]
 fn a_pool_that_shuts_down_with_an_override_still_counts() {
     let mut overridden = report("ap1", 5, &["pay"]);
-    overridden.services[0].condition = PoolCondition::Overridden;
+    overridden.services[0].condition = RegionCondition::Overridden;
     let mut fleet = fleet(vec![report("us1", 5, &["db"]), overridden]);
     assert_eq!(["pay", "db"].map(|service| fleet.is_automatic_elsewhere(at(0), "eu", &name(service))), [false, true]);
     fleet.update_members(at(9), &members(&[("ap1", Liveness::Left), ("us1", Liveness::Live)]));
@@ -103,7 +103,7 @@ fn a_pool_that_shuts_down_with_an_override_still_counts() {
 fn a_report_keeps_start_times_and_is_urgent_only_for_a_new_condition() {
     let mut own = report("eu1", 5, &[]);
     assert!(own.update(5, vec![down("pay")], Some(10)));
-    assert!(!own.update(5, vec![PoolService { demand: 9, ..down("pay") }], Some(20)));
+    assert!(!own.update(5, vec![RegionService { demand: 9, ..down("pay") }], Some(20)));
     assert_eq!((own.services[0].since_ms, own.version), (Some(10), (1, 3)));
     own.update(5, (0..70).map(|n| down(&format!("s{n}"))).collect(), None);
     assert_eq!((own.services.len(), own.omitted), (SERVICES_MAX, 6));
@@ -112,7 +112,7 @@ fn a_report_keeps_start_times_and_is_urgent_only_for_a_new_condition() {
 #[test]
 fn a_host_keeps_an_outage_until_all_gateways_withdraw_it_or_fall_silent() {
     let (mut pools, outage) =
-        (OtherPools::default(), Outage { tripped_pools: 1, demand: 7, delays: Delays::default() });
+        (OtherRegions::default(), Outage { tripped_pools: 1, demand: 7, delays: Delays::default() });
     let gateway = Some(([127, 0, 0, 1], 1).into());
     for from in [None, gateway] {
         pools.receive(at(0), from, Outages::from([(name("pay"), outage)]));
@@ -123,8 +123,9 @@ fn a_host_keeps_an_outage_until_all_gateways_withdraw_it_or_fall_silent() {
 
 #[test]
 fn the_delays_of_other_ramps_add_up_while_they_are_fresh() {
-    let services = vec![PoolService { delays: Delays::delayed_by(500), ..down("pay") }];
-    let fleet = fleet(["us1", "ap1"].map(|of| PoolReport { services: services.clone(), ..report(of, 5, &[]) }).into());
+    let services = vec![RegionService { delays: Delays::delayed_by(500), ..down("pay") }];
+    let fleet =
+        fleet(["us1", "ap1"].map(|of| RegionReport { services: services.clone(), ..report(of, 5, &[]) }).into());
     assert_eq!([0, 1].map(|second| fleet.outages(at(second), "eu", |_| true)[&name("pay")].delays.calls()), [2, 0]);
 }
 

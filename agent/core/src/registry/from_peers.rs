@@ -41,7 +41,7 @@ impl Registry {
         self.advance(context);
         let tripped = outages.iter().filter(|(_, outage)| outage.tripped_pools > 0);
         let slots: Vec<_> = tripped.filter_map(|(service, _)| self.services.find(service.as_str())).collect();
-        self.cluster.other_pools.receive(context.now, gateway, outages);
+        self.cluster.other_regions.receive(context.now, gateway, outages);
         slots.into_iter().for_each(|slot| self.consider(context, slot));
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Registry, ReportFate, UnknownPermit};
+use super::{Registry, ReportFate, Reported, UnknownPermit};
 use crate::breaker::notice::Notice;
 use crate::breaker::state::{State, StateKind};
 use crate::breaker::{Disposition, Grant, Settled};
@@ -69,19 +69,18 @@ impl Registry {
         Ok(fate)
     }
 
-    /// Records `calls` identical, consecutive calls made without permits. Returns how many were counted (the rest were
-    /// dropped), or `None` if the service is not tracked.
+    /// Records `calls` identical, consecutive calls made without permits.
     pub fn report_unasked(
         &mut self,
         context: &mut Context<'_>,
         name: &str,
         call: &Call,
         calls: u32,
-    ) -> Result<Option<u32>, Unserved> {
+    ) -> Result<Reported, Unserved> {
         self.advance(context);
         let Some(slot) = self.resolve(context, name)? else {
             self.untracked += u64::from(calls);
-            return Ok(None);
+            return Ok(Reported::default());
         };
         let path = self.services.path(slot);
         let (reported, call) = (call, path.interpret(&self.services, context.now, call, Duration::ZERO));
@@ -89,7 +88,7 @@ impl Registry {
         self.register_user(context, path);
         self.note_end(context, path, &call, calls);
         self.end_unpermitted(context, path, &call, calls);
-        self.note_unenforced(context.now, path, &call, calls);
+        let is_unenforced = self.note_unenforced(context.now, path, &call, calls);
         let began = context.now.before(call.duration.unwrap_or_default());
         let is_outdated = self.is_outdated(context.now, context.caller, path, &call, began);
         let service = self.services.at_mut(slot);
@@ -122,7 +121,7 @@ impl Registry {
             left -= u32::from(some);
         }
         self.services.touch(slot);
-        Ok(Some(counted))
+        Ok(Reported { counted: Some(counted), is_unenforced })
     }
 
     /// Whether a failure says nothing about the present. The stuck calls of a past hang end together, long after it.
@@ -134,12 +133,12 @@ impl Registry {
     }
 
     /// Records calls that the page allowed in an earlier state. They count in the totals, and no breaker learns of them.
-    pub fn report_late(&mut self, context: &mut Context<'_>, name: &str, call: &Call, calls: u32) {
+    pub fn report_late(&mut self, context: &mut Context<'_>, name: &str, call: &Call, calls: u32) -> Reported {
         self.advance(context);
         let now = context.now;
-        let Some(slot) = self.services.find(name) else { return };
+        let Some(slot) = self.services.find(name) else { return Reported { counted: Some(0), is_unenforced: false } };
         let path = self.services.path(slot);
-        self.note_unenforced(now, path, call, calls);
+        let is_unenforced = self.note_unenforced(now, path, call, calls);
         self.end_unpermitted(context, path, call, calls);
         self.count_ended(path, call, calls);
         for (level, slot) in path.slots().iter().enumerate() {
@@ -153,6 +152,7 @@ impl Registry {
             }
         }
         self.services.touch(slot);
+        Reported { counted: Some(0), is_unenforced }
     }
 
     /// Takes back the permit of a call that a drill rejects, and counts the call as rejected.
@@ -272,11 +272,12 @@ impl Registry {
     /// Counts calls without a permit that a fully enforced policy would have rejected. The page or a proxy allowed
     /// them, so their report is the first that the agent knows of them.
     #[inline]
-    fn note_unenforced(&mut self, now: MonoTime, path: Path, call: &Call, calls: u32) {
-        if path.is_unenforced(&self.services, now, call) {
+    fn note_unenforced(&mut self, now: MonoTime, path: Path, call: &Call, calls: u32) -> bool {
+        let is_unenforced = calls > 0 && path.is_unenforced(&self.services, now, call);
+        if is_unenforced {
             self.services.at_mut(path.slots()[0]).totals.would_refuse += u64::from(calls);
-            self.unenforced += u64::from(calls);
         }
+        is_unenforced
     }
 
     fn settle_permit(&mut self, context: &mut Context<'_>, permit: &Permit, result: CallResult<'_>) -> ReportFate {

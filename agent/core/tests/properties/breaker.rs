@@ -90,7 +90,7 @@ impl Pair {
                 let fate = self.model.report_unasked(now, *done);
                 let call = call_of(*done);
                 let told = self.real.context(|registry, context| registry.report_unasked(context, S, &call, 1));
-                prop_assert_eq!(told == Ok(Some(0)), fate == Disposition::Dropped);
+                prop_assert_eq!(told.map(|reported| reported.counted) == Ok(Some(0)), fate == Disposition::Dropped);
             }
             Step::Lose(holder) => {
                 self.model.lose(now, *holder);

@@ -157,7 +157,7 @@ impl Stand {
     pub(crate) fn report_unasked(&mut self, service: &str, outcome: Outcome) -> ReportFate {
         let call = Call::of(outcome);
         let told = self.context(|registry, context| registry.report_unasked(context, service, &call, 1));
-        match told.expect("every name is served") {
+        match told.expect("every name is served").counted {
             Some(0) => ReportFate::Dropped,
             Some(_) => ReportFate::Counted,
             None => ReportFate::Untracked,

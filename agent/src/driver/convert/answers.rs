@@ -9,7 +9,6 @@ use breaker_client::wire::{
     Response, Retry, ServiceStatus, Standing, WindowStatus,
 };
 
-use super::encoding::{micros, millis, millis_up, reason, state};
 use super::evidence;
 use crate::config::Fallback;
 use crate::core::breaker::state::{LocalOverride, State, StateKind};
@@ -21,6 +20,7 @@ use crate::core::reason::Reason;
 use crate::core::registry::{Granted, ReportFate};
 use crate::core::services::{OpeningView, Rejected, Service, Services, Unserved};
 use crate::core::time::MonoTime;
+use crate::encoding::{micros, millis, millis_up, reason, state};
 use crate::mail::ReportFields;
 
 /// The answer to an acquire that the agent does not keep track of.

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use breaker_client::wire::{DRILL, DrillHost, DrillReport, DrillState, Evidence, Faults, Reason, Rejection, State};
 
-use super::encoding::millis;
 use crate::core::drill::{DrillCounts, DrillRequest, DrillStage, DrillSummary, HostSummary};
 use crate::core::name::ServiceName;
 use crate::core::time::{Moment, MonoTime};
+use crate::encoding::millis;
 
 pub(crate) fn request(service: ServiceName, faults: Faults) -> DrillRequest {
     let Faults { fail_ppm, delay_ms, hosts_ppm, for_ms } = faults;

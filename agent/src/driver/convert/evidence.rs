@@ -8,7 +8,6 @@ use breaker_client::wire::{
     OpeningStatus, OpeningStep, PeerDigest, PeerOpening, Phase as WirePhase, Scope as WireScope, SpanCounts,
 };
 
-use super::encoding::{encoded_len, millis, millis_up, reason as wire_reason, state};
 use super::member_list::MemberList;
 use crate::core::breaker::notice::{ClusterNotice, WayIn};
 use crate::core::breaker::state::StateKind;
@@ -18,6 +17,7 @@ use crate::core::digest::{Flags, PeerReport, Phase, Stay};
 use crate::core::judgement::{Judgement, Scope};
 use crate::core::outage::RefusalCause;
 use crate::core::services::OpeningView;
+use crate::encoding::{encoded_len, millis, millis_up, reason as wire_reason, state};
 
 /// How the cluster sees a service.
 pub(crate) fn cluster(view: &ClusterView) -> ClusterStatus {

@@ -5,12 +5,12 @@
 
 use breaker_client::wire::{GossipHealth, Member, Presence, Reason};
 
-use super::encoding::millis;
 use crate::core::digest::Liveness;
 use crate::core::members::MemberView;
 use crate::core::members::missing::MissingHosts;
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
+use crate::encoding::millis;
 use crate::notices::notice;
 
 #[derive(Clone, Debug, PartialEq)]

@@ -2,10 +2,10 @@
 
 use breaker_client::views::{PoolService, PoolSummary, Verdict};
 
-use crate::core::fleet::{self, PoolCondition, PoolReport};
+use crate::core::fleet::{self, RegionCondition, RegionReport};
 use crate::core::time::MonoTime;
 use crate::driver::Driver;
-use crate::driver::convert::encoding::{millis, page};
+use crate::encoding::{millis, page};
 
 impl Driver {
     /// The pools in order of name, with all their services or only one. Empty unless this agent is a gateway.
@@ -26,7 +26,7 @@ impl Driver {
     }
 }
 
-fn summary(report: &PoolReport, only: Option<&str>, unix_ms: u64, room: usize) -> PoolSummary {
+fn summary(report: &RegionReport, only: Option<&str>, unix_ms: u64, room: usize) -> PoolSummary {
     let wanted = report.services.iter().filter(|of| only.is_none_or(|only| of.service.as_str() == only));
     let count = wanted.clone().count();
     let services = page(wanted.map(|of| service(of, unix_ms)), room, usize::MAX).0;
@@ -41,14 +41,14 @@ fn summary(report: &PoolReport, only: Option<&str>, unix_ms: u64, room: usize) -
     }
 }
 
-fn service(of: &fleet::PoolService, unix_ms: u64) -> PoolService {
+fn service(of: &fleet::RegionService, unix_ms: u64) -> PoolService {
     PoolService {
         service: of.service.to_string(),
         verdict: match of.condition {
-            PoolCondition::Down => Verdict::Down,
-            PoolCondition::Degraded => Verdict::Degraded,
-            PoolCondition::Recovering => Verdict::Recovering,
-            PoolCondition::Overridden => Verdict::Overridden,
+            RegionCondition::Down => Verdict::Down,
+            RegionCondition::Degraded => Verdict::Degraded,
+            RegionCondition::Recovering => Verdict::Recovering,
+            RegionCondition::Overridden => Verdict::Overridden,
         },
         hosts: of.callers.into(),
         affected: of.affected.into(),

@@ -3,13 +3,14 @@
 
 use std::collections::BTreeSet;
 
-use breaker_client::wire::{DetailsPage, FRAME_MAX, Failure, Known, Reason, Response, ServiceDetails};
+use breaker_client::wire::{self, DetailsPage, FRAME_MAX, Failure, KindCount, Known, Reason, Response, ServiceDetails};
 
 use super::Queries;
 use crate::core::name::{ServiceName, plain_of};
+use crate::core::outage::{FirstFailure, KindFailures};
 use crate::core::time::MonoTime;
-use crate::driver::convert::encoding::{PAGE_RESERVE, encoded_len, page};
-use crate::driver::convert::{answers, outages};
+use crate::driver::convert::answers;
+use crate::encoding::{PAGE_RESERVE, encoded_len, millis, page};
 
 impl Queries<'_> {
     pub(crate) fn details(
@@ -44,15 +45,15 @@ impl Queries<'_> {
 
     fn details_of(&self, now: MonoTime, name: &ServiceName) -> ServiceDetails {
         let policy = self.engine.config.policy_of(name);
-        let first = self.failures.first(&self.engine.registry, now, &self.engine.identity.node, name);
+        let first = self.recorder.failures().first(&self.engine.registry, now, &self.engine.identity.node, name);
         ServiceDetails {
             service: name.to_string(),
             known: self.known(name),
             similar: Vec::new(),
             enforced_ppm: policy.enforce.ppm(),
-            failures: self.failures.by_kind(name).into_iter().map(|kind| outages::kind_count(now, kind)).collect(),
-            first_failure: first.map(outages::first_failure),
-            unseen: self.failures.unseen(&policy, name),
+            failures: self.recorder.failures().by_kind(name).into_iter().map(|kind| kind_count(now, kind)).collect(),
+            first_failure: first.map(first_failure),
+            unseen: self.recorder.failures().unseen(&policy, name),
         }
     }
 
@@ -102,6 +103,14 @@ impl Queries<'_> {
         near.sort_by(|(a, _), (b, _)| b.total_cmp(a));
         near.into_iter().take(SIMILAR_MAX).map(|(_, name)| name.to_owned()).collect()
     }
+}
+
+fn kind_count(now: MonoTime, of: &KindFailures) -> KindCount {
+    KindCount { kind: of.kind.clone(), calls: of.calls, last_ms: millis(now.since(of.last)), counts: of.counts }
+}
+
+fn first_failure(FirstFailure { node, kind, ago }: FirstFailure) -> wire::FirstFailure {
+    wire::FirstFailure { node, kind, ago_ms: millis(ago) }
 }
 
 /// How alike names must be to be suggested: clap suggests subcommands from 0.7, and names of services share more.

@@ -8,8 +8,8 @@ use super::Queries;
 use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
 use crate::driver::convert::answers;
-use crate::driver::convert::encoding::encoded_len;
 use crate::driver::proxies::ProxyStates;
+use crate::encoding::encoded_len;
 
 impl Queries<'_> {
     /// The proxies of all hosts, and the health checks of one service or of all whose pings fail or cannot start.

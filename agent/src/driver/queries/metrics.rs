@@ -11,8 +11,8 @@ use crate::core::name::ServiceName;
 use crate::core::services::Service;
 use crate::core::time::MonoTime;
 use crate::driver::convert::answers;
-use crate::driver::convert::encoding::{PAGE_RESERVE, micros, millis, page};
 use crate::driver::{overrides, warnings};
+use crate::encoding::{PAGE_RESERVE, micros, millis, page};
 use crate::history::metrics::{Measures, MeasuresPage};
 
 /// Selects one `service`, or up to `limit` services whose names sort after `after`.
@@ -55,7 +55,7 @@ impl Queries<'_> {
             waiting: self.waiting_for(view),
             workers: self.workers_of(now, view).into_iter().max_by_key(|pool| (pool.held_percent(), pool.source)),
             is_unused: view.is_unused(now),
-            is_retired: self.ledger.is_retired(view),
+            is_retired: self.recorder.ledger().is_retired(view),
             is_shadow: view.breaker.policy().enforce.ppm() == 0,
             failed_ppm: window.failure_rate_ppm,
             slow_ppm: window.slow_rate_ppm,
@@ -64,7 +64,7 @@ impl Queries<'_> {
             first_cause: self.warnings.cause(now, view.name.as_str()).map(str::to_owned),
             in_flight: view.in_flight.saturating_add(self.in_flight.of(&view.name)),
             totals: view.totals,
-            outage_stats: self.ledger.outage_stats_of(&view.name).unwrap_or_default(),
+            outage_stats: self.recorder.ledger().outage_stats_of(&view.name).unwrap_or_default(),
             monitoring: self.engine.config.monitoring_for(&view.name),
         }
     }

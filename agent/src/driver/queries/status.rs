@@ -10,8 +10,8 @@ use crate::core::name::ServiceName;
 use crate::core::services::Unserved;
 use crate::core::time::MonoTime;
 use crate::counters::Sampled;
-use crate::driver::convert::encoding::{PAGE_RESERVE, encoded_len, millis};
 use crate::driver::convert::{answers, evidence};
+use crate::encoding::{PAGE_RESERVE, encoded_len, millis};
 
 impl Queries<'_> {
     pub(crate) fn status(

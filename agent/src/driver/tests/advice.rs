@@ -6,7 +6,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::history::host_report::{Cursor, Scope};
-use crate::history::incidents::merge_noted;
+use crate::history::incidents::merge_hosts;
 use crate::replay::advice::{Advice, Candidate, Evidence, NoAdvice, ScoredCalls, ServiceCalls, SyntheticCalls};
 use crate::views::history::summary;
 
@@ -50,7 +50,7 @@ impl Stand {
     pub(super) fn history(&mut self) -> HistoryView {
         let scope = Scope::History { service: Some(S.into()), period: Period::of(0), itemized: Vec::new() };
         let history = self.report_page(scope, Cursor::default()).history.unwrap();
-        let incidents = merge_noted([history.incidents].into_iter(), &[]).into_iter().map(summary).collect();
+        let incidents = merge_hosts([history.incidents].into_iter(), &[]).into_iter().map(summary).collect();
         HistoryView { stretches: history.figures, incidents, ..HistoryView::default() }
     }
 }
@@ -245,7 +245,7 @@ fn a_metrics_only_incident_ends_when_calls_succeed_and_is_no_trip() {
     };
     assert_eq!(incidents_after(CallReport::failure("connect"), 30), [(30, false)]);
     assert_eq!(incidents_after(CallReport::success(), 100), [(30, true)]);
-    let outage_stats = stand.driver.ledger.outage_stats_of(&ServiceName::parse(S).unwrap()).unwrap();
+    let outage_stats = stand.driver.recorder.ledger().outage_stats_of(&ServiceName::parse(S).unwrap()).unwrap();
     assert_eq!((outage_stats.trips, outage_stats.recovered), (0, 0));
 }
 

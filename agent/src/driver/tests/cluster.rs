@@ -175,7 +175,7 @@ fn watchers_are_told_every_step_of_an_opening_with_its_number_and_evidence() {
     notice(&mut stand, ClusterNotice::Probe { number: 3, probe: 1 });
     notice(&mut stand, ClusterNotice::Probed { number: 3, probe: 1, good: false });
     notice(&mut stand, ClusterNotice::Left { number: 3, reason: Reason::ProbesSucceeded { probes: 1 } });
-    let reason = convert::encoding::reason(&Reason::ProbesSucceeded { probes: 1 });
+    let reason = crate::encoding::reason(&Reason::ProbesSucceeded { probes: 1 });
     let judged = judgement(&Judgement::default());
     let steps = [
         OpeningStep::Entered { how: WireEntry::Joined, from: None, evidence: Evidence::Hearsay, judged },

@@ -143,7 +143,7 @@ fn view_keeps_rare_events_beside_transitions_and_ramp_steps() {
         stand.ask(&mut root, operate(S, WireAction::ForceClose));
     }
     stand.driver.announce(stand.now, &vec![ramp_step(); 50]);
-    let shown: Vec<_> = stand.driver.events.highlights(S, 4).into_iter().map(|(_, event)| event).collect();
+    let shown: Vec<_> = stand.driver.recorder.events().highlights(S, 4).into_iter().map(|(_, event)| event).collect();
     assert!(
         matches!(
             shown[..],

@@ -17,8 +17,8 @@ use crate::core::name::{HostId, ServiceName};
 use crate::core::reason::Reason;
 use crate::core::recovery::probes::Probes;
 use crate::core::services::{OpeningView, Rejected};
-use crate::driver::convert::encoding::encoded_len;
 use crate::driver::convert::evidence::{PEERS_BYTES_MAX, cluster, peers};
+use crate::encoding::encoded_len;
 
 const JUDGED: Judgement = Judgement {
     trips: true,

@@ -11,7 +11,7 @@ use crate::core::digest::{FailureDigest, PeerReport};
 use crate::core::name::HostId;
 use crate::core::outage::IncidentsOf;
 use crate::history::host_report::{ReportFormat, ReportPeer};
-use crate::history::incidents::merge_noted;
+use crate::history::incidents::merge_hosts;
 use crate::mail::{GossipNews, Roster, RosterHost, ViewMail};
 use crate::runner::Runner;
 use crate::views::Views;
@@ -42,7 +42,7 @@ fn failing(of_seven: usize) -> impl Fn(usize) -> CallReport {
 
 /// The only incident, and the code of its origin.
 fn only_incident(stand: &Stand) -> (IncidentReport, String) {
-    let mut all = merge_noted(std::iter::once(stand.driver.incidents(stand.now, IncidentsOf::All)), &[]);
+    let mut all = merge_hosts(std::iter::once(stand.driver.recorder.incidents(stand.now, IncidentsOf::All)), &[]);
     assert_eq!(all.len(), 1, "{all:#?}");
     let (report, mut notes) = all.remove(0);
     (report, notes.remove(0).origin.unwrap().code)
@@ -88,7 +88,7 @@ fn the_successes_of_peers_separate_the_outages_of_a_quiet_host() {
         let peer_report = Box::new(PeerReport { host: HostId::new("b"), incarnation: 1, age: Duration::ZERO, digest });
         stand.receive(GossipNews::Report { peer_report, way: Channel::State });
         call(&mut stand, &[S], 1, failing(7));
-        assert_eq!(stand.driver.incidents(stand.now, IncidentsOf::All).len(), expected);
+        assert_eq!(stand.driver.recorder.incidents(stand.now, IncidentsOf::All).len(), expected);
     }
 }
 
@@ -258,8 +258,8 @@ fn a_service_that_trips_after_its_instance_keeps_the_first_failure_as_its_start(
     call(&mut stand, &["payments/a"], 30, failing(0));
     let (of_instance, _) = call(&mut stand, &["payments/a"], 5, failing(7));
     let (direct, _) = call(&mut stand, &[S], 5, failing(7));
-    let own = stand.driver.incidents(stand.now, IncidentsOf::Service(&ServiceName::parse(S).unwrap()));
-    let (report, _) = merge_noted(std::iter::once(own), &[]).remove(0);
+    let own = stand.driver.recorder.incidents(stand.now, IncidentsOf::Service(&ServiceName::parse(S).unwrap()));
+    let (report, _) = merge_hosts(std::iter::once(own), &[]).remove(0);
     assert_eq!((report.incident.ago_ms, report.cost.failed), (10_000, of_instance + direct));
 }
 

@@ -126,8 +126,9 @@ fn accounts_of_evicted_instances_are_dropped_though_no_state_changes() {
                 stand.ask(&mut root, Request::TellFallbacks { uses });
             }
         }
-        let has_account =
-            |name: &&String| stand.driver.ledger.outage_stats_of(&ServiceName::parse(name).unwrap()).is_some();
+        let has_account = |name: &&String| {
+            stand.driver.recorder.ledger().outage_stats_of(&ServiceName::parse(name).unwrap()).is_some()
+        };
         let accounts = names.iter().filter(has_account).count();
         assert!((SERVICES_MAX - 1..=2 * SERVICES_MAX).contains(&accounts), "{accounts}, refused: {is_refused}");
     }

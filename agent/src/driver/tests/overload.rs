@@ -71,7 +71,7 @@ fn an_overload_is_neither_a_trip_nor_a_recovery() {
     let Measures { limit, outage_stats, totals, .. } = measures(&stand);
     assert_eq!((limit, outage_stats.trips, outage_stats.recovered, outage_stats.prevented_ppm), (None, 0, 0, 0));
     assert_eq!(outage_stats.refused[0], totals.rejected);
-    let incidents = stand.driver.incidents(stand.now, IncidentsOf::All);
-    let shown: Vec<_> = incidents.iter().map(|of| (of.report.cost.refused, of.report.incident.recovered)).collect();
+    let incidents = stand.driver.recorder.incidents(stand.now, IncidentsOf::All);
+    let shown: Vec<_> = incidents.iter().map(|of| (of.cost.refused, of.recovered)).collect();
     assert_eq!(shown, [(totals.rejected, true)]);
 }

@@ -11,7 +11,7 @@ use crate::core::name::HostId;
 use crate::core::outage::IncidentsOf;
 use crate::core::proxy::{ProxyId, ProxyKind};
 use crate::history::host_report::{Cursor, Scope};
-use crate::history::incidents::{INCIDENTS_MAX, merge_noted};
+use crate::history::incidents::{INCIDENTS_MAX, merge_hosts};
 use crate::mail::{GossipNews, ProxyMail};
 
 const QUICK_RECOVERY: &str = "circuit_breaker: {recovery_timeout: 1s, ramp: off, backoff: {jitter: none}}";
@@ -37,7 +37,7 @@ fn repeat(stand: &mut Stand, service: &str, calls: usize, seconds: u32, succeeds
 }
 
 fn listed(stand: &Stand) -> Vec<IncidentReport> {
-    let merged = merge_noted(std::iter::once(stand.driver.incidents(stand.now, IncidentsOf::All)), &[]);
+    let merged = merge_hosts(std::iter::once(stand.driver.recorder.incidents(stand.now, IncidentsOf::All)), &[]);
     merged.into_iter().map(|(report, _)| report).collect()
 }
 

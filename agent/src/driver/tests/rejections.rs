@@ -214,7 +214,7 @@ fn the_rejections_of_a_delay_drill_are_its_own() {
         assert_eq!(drill.hosts[0].refused, rejected);
         assert!(periods(&stand).iter().all(|period| period.code == DRILL));
         assert_eq!(periods(&stand).iter().map(|period| period.calls).sum::<u64>(), rejected);
-        assert!(stand.driver.incidents(stand.now, crate::core::outage::IncidentsOf::All).is_empty(), "{yaml}");
+        assert!(stand.driver.recorder.incidents(stand.now, crate::core::outage::IncidentsOf::All).is_empty(), "{yaml}");
         assert_eq!(stand.driver.engine.services().view(S).unwrap().in_flight, 0);
     }
 }

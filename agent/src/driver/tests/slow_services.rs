@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::core::outage::IncidentsOf;
-use crate::history::incidents::merge_noted;
+use crate::history::incidents::merge_hosts;
 
 /// The start times of steady calls, in milliseconds.
 fn steady(rate: usize, seconds: Range<u64>) -> impl Iterator<Item = u64> {
@@ -25,7 +25,7 @@ fn has_incident(starts: impl Iterator<Item = u64>, mut latency: impl FnMut(u64) 
         let call = CallReport::success().took(Duration::from_millis(end - start));
         stand.ask(&mut client, Request::ReportBatch { entries: vec![entry(S, call, 1)] });
     }
-    !merge_noted(std::iter::once(stand.driver.incidents(stand.now, IncidentsOf::All)), &[]).is_empty()
+    !merge_hosts(std::iter::once(stand.driver.recorder.incidents(stand.now, IncidentsOf::All)), &[]).is_empty()
 }
 
 #[test]

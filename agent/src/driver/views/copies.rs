@@ -11,14 +11,13 @@ use crate::core::name::{HostId, ServiceName, levels};
 use crate::core::outage::{IncidentsOf, by_relevance};
 use crate::core::time::MonoTime;
 use crate::driver::Driver;
-use crate::driver::convert::encoding::{millis, page};
-use crate::history::copies::{COPIES_MAX, Carrier, Copies, CopyMessage, IncidentCopy};
+use crate::encoding::{millis, page};
+use crate::history::copies::{COPIES_MAX, Carrier, CopyMessage, IncidentCopy};
 use crate::history::host_report::PAGE_BYTES;
 use crate::mail::ToPeers;
 
 #[derive(Debug, Default)]
 pub(in crate::driver) struct Copying {
-    copies: Copies,
     offered_at: MonoTime,
     /// Set while the agent waits to stop.
     handover: Option<oneshot::Sender<()>>,
@@ -44,7 +43,7 @@ impl Driver {
             CopyMessage::Offer(_) if self.copying.handover.is_some() => {}
             CopyMessage::Offer(offered) => {
                 self.send_copies(from, CopyMessage::Confirm(offered.iter().map(|(number, _)| *number).collect()));
-                offered.into_iter().for_each(|(_, copy)| self.copying.copies.store(now, copy));
+                offered.into_iter().for_each(|(_, copy)| self.recorder.copies_mut().store(now, copy));
             }
             CopyMessage::Confirm(numbers) => {
                 let Some(peer) =
@@ -52,7 +51,7 @@ impl Driver {
                 else {
                     return;
                 };
-                self.copying.copies.confirm(from, peer.incarnation, &numbers);
+                self.recorder.copies_mut().confirm(from, peer.incarnation, &numbers);
                 if self.copying.handover.is_some() {
                     self.offer_copies(now, Some(from));
                 }
@@ -62,7 +61,7 @@ impl Driver {
 
     /// The incidents of departed hosts, for the history of one service and its instances, or of all.
     pub(in crate::driver) fn departed_copies(&self, now: MonoTime, service: Option<&str>) -> Vec<IncidentCopy> {
-        let copies = self.copying.copies.newest(now, |copy| is_about(copy, service) && self.is_departed(copy));
+        let copies = self.recorder.copies().newest(now, |copy| is_about(copy, service) && self.is_departed(copy));
         let copies = by_relevance(copies, |copy| copy.incident.relevance(copy.age_ms));
         page(copies.into_iter(), 2 * PAGE_BYTES, COPIES_MAX).0
     }
@@ -70,13 +69,14 @@ impl Driver {
     /// The incidents that may date a current or recent one, the oldest first.
     pub(super) fn recent_copies(&self, now: MonoTime, service: Option<&str>) -> Vec<IncidentCopy> {
         let me = self.engine.me();
-        let copies = self.copying.copies.newest(now, |copy| {
+        let copies = self.recorder.copies().newest(now, |copy| {
             is_about(copy, service) && (copy.is_ongoing() && copy.host != me.as_str() || self.is_departed(copy))
         });
-        let is_troubled =
-            |name: ServiceName| self.ledger.ongoing().contains(&name) || self.engine.registry.peers().report_on(&name);
+        let is_troubled = |name: ServiceName| {
+            self.recorder.ledger().ongoing().contains(&name) || self.engine.registry.peers().report_on(&name)
+        };
         let matters = |copy: &IncidentCopy| {
-            copy.ended_ago_ms() < RECOVERED_FOR_MS && !copy.incident.note.is_retired
+            copy.ended_ago_ms() < RECOVERED_FOR_MS && !copy.incident.is_retired
                 || copy.is_ongoing() && ServiceName::from_peer(copy.service()).is_ok_and(is_troubled)
         };
         page(copies.into_iter().rev().filter(matters), PAGE_BYTES / 2, COPIES_MAX).0
@@ -95,16 +95,16 @@ impl Driver {
         let clock = self.clock(now);
         // An incident that has left the list may still end or retire, and its copies must follow.
         let me = self.engine.me();
-        let unfinished = self.copying.copies.newest(now, |copy| {
-            let is_watched = |name: ServiceName| self.ledger.watched().contains(&name);
+        let unfinished = self.recorder.copies().newest(now, |copy| {
+            let is_watched = |name: ServiceName| self.recorder.ledger().watched().contains(&name);
             copy.host == me.as_str()
-                && !copy.incident.note.is_retired
+                && !copy.incident.is_retired
                 && (copy.is_ongoing() || ServiceName::from_peer(copy.service()).is_ok_and(is_watched))
         });
-        let mut incidents = self.incidents(clock.now, IncidentsOf::All);
+        let mut incidents = self.recorder.incidents(clock.now, IncidentsOf::All);
         for copy in &unfinished {
             let Ok(name) = ServiceName::from_peer(copy.service()) else { continue };
-            let own = self.incidents(clock.now, IncidentsOf::Service(&name));
+            let own = self.recorder.incidents(clock.now, IncidentsOf::Service(&name));
             incidents.extend(own.into_iter().filter(|own| copy.matches(name.as_str(), own.began_ago_ms())));
         }
         for incident in incidents {
@@ -116,7 +116,7 @@ impl Driver {
                 age_ms: 0,
                 incident,
             };
-            self.copying.copies.record(now, copy, refresh_after);
+            self.recorder.copies_mut().record(now, copy, refresh_after);
         }
     }
 
@@ -129,7 +129,8 @@ impl Driver {
             address: Some(peer.address),
         });
         let myself = Carrier { host: me.as_str(), incarnation: members.incarnation(), address: None };
-        let offers = self.copying.copies.offers(now, peers.chain(self.copying.handover.is_none().then_some(myself)));
+        let offers =
+            self.recorder.copies_mut().offers(now, peers.chain(self.copying.handover.is_none().then_some(myself)));
         self.copying.offered_at = now;
         if let Some(answer) = self.copying.handover.take_if(|_| offers.is_empty()) {
             answer.send(()).ok();

@@ -16,7 +16,7 @@ use crate::core::name::{HostId, ServiceName};
 use crate::core::policy::Rate;
 use crate::core::time::{Moment, MonoTime};
 use crate::driver::Driver;
-use crate::driver::convert::encoding::{millis, state};
+use crate::encoding::{millis, state};
 use crate::history::host_report::{Condition, ServiceReport, Trouble, is_failing};
 use crate::history::incidents::Origin;
 

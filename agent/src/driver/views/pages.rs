@@ -8,7 +8,7 @@ use crate::core::name::ServiceName;
 use crate::core::services::{Service, SlotId};
 use crate::core::time::MonoTime;
 use crate::driver::Driver;
-use crate::driver::convert::encoding::{encoded_len, micros, millis, page, state};
+use crate::encoding::{encoded_len, micros, millis, page, state};
 use crate::history::host_report::{
     BUCKET_MS, BUCKETS, Buckets, Condition, Cursor, HostFacts, LISTED_BUCKETS, PAGE_BYTES, Question, ReportPage, Scope,
     ServiceDetail, ServiceReport, Trouble,
@@ -24,11 +24,12 @@ impl Driver {
             Scope::History { service, period, itemized } => {
                 let copies = self.departed_copies(now, service.as_deref());
                 let service = service.as_deref().map(ServiceName::from_peer).transpose().ok();
-                let history = service.map(|service| self.history_report(now, service.as_ref(), *period, itemized));
+                let (recorder, host) = self.recording(now);
+                let history = service.map(|service| recorder.history_report(host, service.as_ref(), *period, itemized));
                 ReportPage { history, copies, ..ReportPage::default() }
             }
         };
-        page.bucket_elapsed_ms = millis(self.activity.elapsed(now));
+        page.bucket_elapsed_ms = millis(self.recorder.activity().elapsed(now));
         let service = match scope {
             Scope::Services if page.host.is_some() => None,
             Scope::Service(service) => Some(service.as_str()),
@@ -92,7 +93,7 @@ impl Driver {
         finished: usize,
     ) -> ServiceReport {
         let view = self.engine.services().at(slot);
-        let mut buckets = self.activity.buckets(self.engine.services(), slot, finished + 1);
+        let mut buckets = self.recorder.activity().buckets(self.engine.services(), slot, finished + 1);
         if trouble.is_none() && finished < BUCKETS {
             buckets.mean_us = Vec::new();
         }
@@ -105,14 +106,14 @@ impl Driver {
             enforced_ppm: view.breaker.policy().enforce.ppm(),
             recovered: self.recovered(clock, view).map(Box::new),
             trouble: trouble.map(Box::new),
-            is_retired: Some(self.ledger.is_retired(view)),
+            is_retired: Some(self.recorder.ledger().is_retired(view)),
         }
     }
 
     fn detail(&self, now: MonoTime, view: &Service) -> ServiceDetail {
         let latency = self.engine.services().latency_of(now, &view.name);
         let callers = self.warnings.callers(view.name.top()).take(CALLERS_MAX);
-        let events = self.events.highlights(view.name.as_str(), EVENTS_MAX);
+        let events = self.recorder.events().highlights(view.name.as_str(), EVENTS_MAX);
         let mut caller_calls: Vec<_> = self.warnings.recent_calls(now, view.name.top()).collect();
         caller_calls.sort_by_key(|(_, calls)| std::cmp::Reverse(*calls));
         caller_calls.truncate(CALLERS_MAX);
@@ -131,7 +132,7 @@ impl Driver {
     /// The breaker's states in the period of a detailed report, as far as the event log has them. Oldest first.
     fn states(&self, now: MonoTime, view: &Service) -> Vec<StateChange> {
         let period_ms = millis(now.since(MonoTime::START)).min((BUCKETS as u64 + 1) * BUCKET_MS);
-        let transitions = self.events.of_service(view.name.as_str()).filter_map(|(at, event)| match event {
+        let transitions = self.recorder.events().of_service(view.name.as_str()).filter_map(|(at, event)| match event {
             Event::Transition { from, to, .. } => Some((millis(at.age(now)), *from, *to)),
             _ => None,
         });
@@ -142,7 +143,8 @@ impl Driver {
         }
         if states.len() < STATES_MAX {
             let known_ms = self
-                .events
+                .recorder
+                .events()
                 .complete_for(now, view.name.as_str())
                 .map_or(period_ms, |known| millis(known).min(period_ms));
             states.push(StateChange { ago_ms: known_ms, state: earliest });

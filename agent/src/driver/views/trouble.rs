@@ -13,20 +13,20 @@ use crate::core::recovery::ramp::Ramp;
 use crate::core::services::{Service, SlotId};
 use crate::core::time::{Moment, MonoTime};
 use crate::driver::Driver;
-use crate::driver::convert::encoding::millis;
-use crate::driver::convert::{answers, drills, outages};
+use crate::driver::convert::{answers, drills};
+use crate::encoding::millis;
 use crate::history::host_report::{Condition, Recovered, Timestamp, Trouble, is_significant};
 use crate::history::incidents::Origin;
 
 impl Driver {
     pub(super) fn trouble(&self, clock: ReportClock, slot: SlotId) -> Option<Trouble> {
         let (now, view) = (clock.now, self.engine.services().at(slot));
-        if self.ledger.is_retired(view) {
+        if self.recorder.ledger().is_retired(view) {
             return None;
         }
         let finding = self.finding(now, slot);
         let (condition, since) = self.condition(clock, slot, finding)?;
-        let (incident, failures) = (self.ongoing_incident(view), self.failures.of_outage(view));
+        let (incident, failures) = (self.ongoing_incident(view), self.recorder.failures().of_outage(view));
         // Failures of an earlier outage are not the cause of this one.
         let failures = failures.filter(|failures| millis(now.since(failures.last)) <= since.ago_ms + 1);
         let kinds = failures.iter().flat_map(|failures| &failures.kinds).take(KINDS_MAX);
@@ -35,10 +35,10 @@ impl Driver {
         let last_attempt = view.last_asked.max(view.check_failed).max(last_failure).unwrap_or_default();
         // A service that nobody called during its override has no incident.
         let expiry = view.breaker.reason().filter(|reason| matches!(reason, Reason::OverrideExpired));
-        let trigger = incident.and_then(|incident| incident.trigger.clone()).map(outages::origin);
+        let trigger = incident.and_then(|incident| incident.trigger.clone()).map(Origin::from);
         // Peers take an overload for a limit that is in force, so only a recovery still names it.
         let trigger = trigger.filter(|origin| !origin.is_limit() || condition == Condition::Ramping);
-        let symptom = finding.map(|finding| outages::origin(finding.symptom.trigger(None)));
+        let symptom = finding.map(|finding| Origin::from(finding.symptom.trigger(None)));
         let limit = match finding.map(|finding| finding.symptom) {
             Some(Symptom::Overloaded) => symptom.clone(),
             Some(Symptom::Hanging) => view.backlog_reason().as_ref().map(Origin::of),
@@ -60,10 +60,11 @@ impl Driver {
 
     /// The service's last ended incident, if that is recent.
     pub(super) fn recovered(&self, clock: ReportClock, view: &Service) -> Option<Recovered> {
-        let incident = self.ledger.last_ended(&view.name).filter(|_| !self.ledger.is_retired(view))?;
+        let incident =
+            self.recorder.ledger().last_ended(&view.name).filter(|_| !self.recorder.ledger().is_retired(view))?;
         let began = clock.stamp(incident.at);
         let ended = clock.ago(began.ago_ms.saturating_sub(millis(incident.lasted?)));
-        let origin = || incident.trigger.clone().map(outages::origin);
+        let origin = || incident.trigger.clone().map(Origin::from);
         (ended.ago_ms < RECOVERED_FOR_MS).then(|| Recovered {
             began_ms: began.unix_ms,
             ended,
@@ -73,7 +74,7 @@ impl Driver {
     }
 
     fn ongoing_incident(&self, view: &Service) -> Option<&Incident> {
-        self.ledger.latest(&view.name).filter(|incident| incident.lasted.is_none())
+        self.recorder.ledger().latest(&view.name).filter(|incident| incident.lasted.is_none())
     }
 
     /// The start of the service's incident. `otherwise` applies until the next review has recorded one.
@@ -86,16 +87,19 @@ impl Driver {
     /// The most serious symptom. A ramp has some delay by design, and follows failures.
     fn finding(&self, now: MonoTime, slot: SlotId) -> Option<Finding> {
         let view = self.engine.services().at(slot);
-        self.ledger.findings(self.host_state(), now, slot).into_iter().find(|finding| match finding.symptom {
-            _ if view.state() != StateKind::Ramping => true,
-            Symptom::Overloaded | Symptom::Hanging => true,
-            Symptom::Failing => {
-                is_significant(window(now, view)) || view.breaker.tolerance(now).is_some() && window(now, view).1 > 0
+        self.recorder.findings(self.engine.host(now, &self.warnings), slot).into_iter().find(|finding| {
+            match finding.symptom {
+                _ if view.state() != StateKind::Ramping => true,
+                Symptom::Overloaded | Symptom::Hanging => true,
+                Symptom::Failing => {
+                    is_significant(window(now, view))
+                        || view.breaker.tolerance(now).is_some() && window(now, view).1 > 0
+                }
+                Symptom::Slow => {
+                    view.breaker.ramp().is_some_and(|ramp| !ramp.has_limited_since(now.before(FULL_SHARE_FOR)))
+                }
+                Symptom::Saturated => false,
             }
-            Symptom::Slow => {
-                view.breaker.ramp().is_some_and(|ramp| !ramp.has_limited_since(now.before(FULL_SHARE_FOR)))
-            }
-            Symptom::Saturated => false,
         })
     }
 
@@ -106,7 +110,7 @@ impl Driver {
                 Symptom::Overloaded if view.breaker.ramp().is_some_and(Ramp::is_throttled) => Condition::Tolerated,
                 Symptom::Overloaded | Symptom::Slow => Condition::Slow,
                 Symptom::Hanging if view.backlog_reason().is_some() => Condition::Hanging(view.backlogs.overdue()),
-                Symptom::Hanging => Condition::Hanging(self.symptoms.at(now, slot, view).waiting),
+                Symptom::Hanging => Condition::Hanging(self.recorder.symptoms().at(now, slot, view).waiting),
                 Symptom::Failing if view.breaker.degradation(now).is_some() => Condition::Tolerated,
                 Symptom::Failing => Condition::Failing,
                 Symptom::Saturated => Condition::Saturated,
@@ -132,12 +136,12 @@ impl Driver {
     /// A service's latest calls, and those of them that failed. They include no success if it has stopped answering.
     pub(super) fn latest_calls(&self, now: MonoTime, slot: SlotId) -> (u64, u64) {
         let view = self.engine.services().at(slot);
-        let streak = self.failures.streak(view);
-        let is_served = view.children > 0 && streak == 0 || self.symptoms.at(now, slot, view).is_served(now);
-        match self.failures.episode(view) {
+        let streak = self.recorder.failures().streak(view);
+        let is_served = view.children > 0 && streak == 0 || self.recorder.symptoms().at(now, slot, view).is_served(now);
+        match self.recorder.failures().episode(view) {
             _ if !is_served && (streak >= DEAD_STREAK || view.backlog_reason().is_some()) => (streak, streak),
             Some(episode) if view.state() != StateKind::Ramping => {
-                let (count, before) = (self.failures.count(view), episode.onset.before);
+                let (count, before) = (self.recorder.failures().count(view), episode.onset.before);
                 (count.calls - before.calls, count.failed - before.failed)
             }
             _ => window(now, view),

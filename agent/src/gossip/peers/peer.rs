@@ -15,7 +15,7 @@ use crate::core::cluster::overrides::{ClusterOverride, LEGACY_OVERRIDES_MAX, Sub
 use crate::core::cluster::peers::Channel;
 use crate::core::digest::{FailureDigest, HostStatus, Liveness, PeerReport};
 use crate::core::drill::DrillStatus;
-use crate::core::fleet::PoolReport;
+use crate::core::fleet::RegionReport;
 use crate::core::members::{AgentInfo, MemberView, PeerAgent};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
@@ -55,7 +55,7 @@ pub(super) struct Peer {
     pub(super) claims: ClaimHashes,
     pub(super) drill: Option<Box<DrillStatus>>,
     /// Its pool's summary, if this is the gateways' cluster.
-    pub(super) pool: Option<Box<PoolReport>>,
+    pub(super) pool: Option<Box<RegionReport>>,
     /// Whether it reads abbreviated messages.
     pub(super) reads_marks: bool,
     pub(super) is_present: bool,

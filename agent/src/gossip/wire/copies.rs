@@ -7,7 +7,7 @@ use prost::Message;
 use super::digest::{decode, encode};
 use crate::core::name::ServiceName;
 use crate::history::copies::{COPIES_MAX, CopyMessage, IncidentCopy};
-use crate::history::incidents::NotedIncident;
+use crate::history::incidents::HostIncident;
 
 #[derive(Message)]
 struct WireCopies {
@@ -65,16 +65,16 @@ impl WireCopy {
         IncidentCopy { host, incarnation, uptime_ms, began_unix_ms, age_ms, incident }: IncidentCopy,
     ) -> Self {
         let (positional, undetected_ms) = (encode(&incident), incident.undetected_ms);
-        let is_retired = incident.note.is_retired;
+        let is_retired = incident.is_retired;
         Self { host, incarnation, uptime_ms, began_unix_ms, age_ms, positional, undetected_ms, is_retired }
     }
 
     pub(super) fn into_copy(self) -> Option<IncidentCopy> {
         let Self { host, incarnation, uptime_ms, began_unix_ms, age_ms, positional, undetected_ms, is_retired } =
             Some(self).filter(|copy| copy.encoded_len() <= COPY_BYTES_MAX)?;
-        let mut incident = NotedIncident { undetected_ms, ..decode(&positional).ok()? };
-        incident.note.is_retired = is_retired;
-        ServiceName::from_peer(&incident.report.incident.service).ok()?;
+        let mut incident = HostIncident { undetected_ms, ..decode(&positional).ok()? };
+        incident.is_retired = is_retired;
+        ServiceName::from_peer(&incident.service).ok()?;
         Some(IncidentCopy { host, incarnation, uptime_ms, began_unix_ms, age_ms, incident })
     }
 }

@@ -44,7 +44,7 @@ use crate::core::checks::{Mark, Pings};
 use crate::core::cluster::overrides::{ClusterOverride, Subject};
 use crate::core::digest::{FailureDigest, HostStatus};
 use crate::core::drill::DrillStatus;
-use crate::core::fleet::PoolReport;
+use crate::core::fleet::RegionReport;
 use crate::core::members::AgentInfo;
 use crate::core::name::{ServiceName, for_peers};
 use crate::core::warnings::Waits;
@@ -86,7 +86,7 @@ pub enum KeyValue {
         marks: BTreeSet<Mark>,
     },
     /// A gateway's summary of its pool.
-    Pool(Box<PoolReport>),
+    Pool(Box<RegionReport>),
     /// The agent reads abbreviated messages.
     Marks,
     /// The agent is leaving.
@@ -185,7 +185,7 @@ pub(crate) fn claims_value(claims: &ClaimHashes) -> String {
     write(claims)
 }
 
-pub(crate) fn pool_value(report: &PoolReport) -> String {
+pub(crate) fn pool_value(report: &RegionReport) -> String {
     write(&WirePool::of(report))
 }
 

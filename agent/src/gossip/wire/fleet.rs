@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::digest::{Malformed, is_valid_name};
-use crate::core::fleet::{Outage, Outages, PoolCondition, PoolReport, PoolService, SERVICES_MAX};
+use crate::core::fleet::{Outage, Outages, RegionCondition, RegionReport, RegionService, SERVICES_MAX};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::recovery::ramp::{DELAY_CLASSES, Delays};
 
@@ -38,8 +38,8 @@ type WireDelays = ([u32; DELAY_CLASSES], u32);
 pub(crate) struct WireOutages(Vec<(String, u32, u64, WireDelays)>);
 
 impl WirePool {
-    pub(crate) fn of(report: &PoolReport) -> Self {
-        let service = |of: &PoolService| WireService {
+    pub(crate) fn of(report: &RegionReport) -> Self {
+        let service = |of: &RegionService| WireService {
             service: of.service.for_peers().into_owned(),
             condition: (0..)
                 .zip(CONDITIONS)
@@ -62,7 +62,7 @@ impl WirePool {
         }
     }
 
-    pub(crate) fn into_report(self) -> Result<PoolReport, Malformed> {
+    pub(crate) fn into_report(self) -> Result<RegionReport, Malformed> {
         if !is_valid_name(&self.pool) || !is_valid_name(&self.gateway) || self.services.len() > SERVICES_MAX {
             return Err(Malformed);
         }
@@ -81,7 +81,7 @@ impl WirePool {
             let delays = Delays { delayed, failed };
             let service = ServiceName::from_peer(&service).or(Err(Malformed))?;
             if let Some(&condition) = CONDITIONS.get(usize::from(condition)) {
-                services.push(PoolService {
+                services.push(RegionService {
                     service,
                     condition,
                     is_tripped,
@@ -94,7 +94,7 @@ impl WirePool {
             }
         }
         let (pool, gateway) = (self.pool.into(), HostId::new(&self.gateway));
-        Ok(PoolReport { pool, gateway, version: self.version, hosts: self.hosts, services, omitted: self.omitted })
+        Ok(RegionReport { pool, gateway, version: self.version, hosts: self.hosts, services, omitted: self.omitted })
     }
 }
 
@@ -129,8 +129,8 @@ impl WireOutages {
     }
 }
 
-const CONDITIONS: [PoolCondition; 4] =
-    [PoolCondition::Down, PoolCondition::Degraded, PoolCondition::Recovering, PoolCondition::Overridden];
+const CONDITIONS: [RegionCondition; 4] =
+    [RegionCondition::Down, RegionCondition::Degraded, RegionCondition::Recovering, RegionCondition::Overridden];
 
 #[cfg(test)]
 mod tests {
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn the_largest_report_is_read_back() {
-        let service = |n: usize| PoolService {
+        let service = |n: usize| RegionService {
             service: ServiceName::parse(&format!("{n:x<200}")).unwrap(),
             condition: CONDITIONS[n % CONDITIONS.len()],
             is_tripped: n == 0,
@@ -152,7 +152,7 @@ mod tests {
         let (name, services) = ("p".repeat(64), (0..SERVICES_MAX).map(service).collect());
         let gateway = HostId::new(&name);
         let report =
-            PoolReport { pool: name.into(), gateway, version: (u64::MAX, 9), hosts: 500, services, omitted: 3 };
+            RegionReport { pool: name.into(), gateway, version: (u64::MAX, 9), hosts: 500, services, omitted: 3 };
         assert_eq!(KeyValue::read(POOL, &pool_value(&report)), Ok(KeyValue::Pool(Box::new(report))));
     }
 }

@@ -19,7 +19,7 @@ pub(crate) fn incoming(mut message: Box<ReportMessage>) -> Box<ReportMessage> {
         page.pools.iter_mut().flat_map(|pool| &mut pool.services).for_each(|of| restore(&mut of.service));
         if let Some(history) = &mut page.history {
             history.services.retain(|of| !is_for_peers(&of.service));
-            history.incidents.retain(|of| !is_for_peers(&of.report.incident.service));
+            history.incidents.retain(|of| !is_for_peers(&of.service));
         }
     }
     message

@@ -10,7 +10,6 @@ use super::digest::{decode, encode};
 use super::rejections::WirePeriod;
 use crate::history::host_report::{Question, ReportMessage, ReportPage, Scope, UnappliedOverride};
 use crate::history::impact;
-use crate::history::incidents::NotedIncident;
 
 #[derive(Message)]
 struct TaggedReport {
@@ -128,13 +127,13 @@ pub(crate) fn to_tagged(message: ReportMessage) -> Vec<u8> {
                 });
             }
             let history = page.history.unwrap_or_default();
-            for (index, NotedIncident { note, .. }) in (0..).zip(&history.incidents) {
-                let shadow = note.shadow.filter(|shadow| note.unenforced > 0 || shadow.pool_full > 0);
+            for (index, incident) in (0..).zip(&history.incidents) {
+                let shadow = incident.shadow.filter(|shadow| incident.unenforced > 0 || shadow.pool_full > 0);
                 if let Some(ShadowCalls { would_avoid, would_save_ms, pool_full }) = shadow {
                     tagged.shadow.insert(index, TaggedShadow { would_avoid, would_save_ms, pool_full });
                 }
             }
-            tagged.retired_incidents = history.incidents.iter().map(|incident| incident.note.is_retired).collect();
+            tagged.retired_incidents = history.incidents.iter().map(|incident| incident.is_retired).collect();
             tagged.estimated = history.estimated.into_iter().collect();
             tagged.itemized = history.itemized.into_iter().map(TaggedTotals::of).collect();
         }
@@ -173,12 +172,12 @@ pub(crate) fn from_tagged(bytes: &[u8]) -> Option<ReportMessage> {
             if let Some(history) = &mut page.history {
                 for (index, incident) in (0..).zip(&mut history.incidents) {
                     let shadow = tagged.shadow.get(&index);
-                    incident.note.shadow = shadow.map(|&TaggedShadow { would_avoid, would_save_ms, pool_full }| {
+                    incident.shadow = shadow.map(|&TaggedShadow { would_avoid, would_save_ms, pool_full }| {
                         ShadowCalls { would_avoid, would_save_ms, pool_full }
                     });
                 }
                 for (incident, is_retired) in history.incidents.iter_mut().zip(tagged.retired_incidents) {
-                    incident.note.is_retired = is_retired;
+                    incident.is_retired = is_retired;
                 }
                 history.estimated = tagged.estimated.into_iter().collect();
                 history.itemized = tagged.itemized.into_iter().map(TaggedTotals::into_totals).collect();
@@ -219,7 +218,7 @@ mod tests {
 
     use super::*;
     use crate::history::host_report::{Cursor, HostHistory, ServiceDetail};
-    use crate::history::incidents::{IncidentNote, NotedIncident};
+    use crate::history::incidents::HostIncident;
 
     fn question(services: usize) -> ReportMessage {
         let scope = Scope::History { service: None, period: Period::of(0), itemized: vec!["pay".into(); services] };
@@ -235,8 +234,7 @@ mod tests {
         let incident =
             Incident { service, ago_ms: 2, noticed_by: None, noticed_ms: None, lasted_ms, recovered: true, hosts: 1 };
         let report = IncidentReport { incident, first_cause: None, cost: Cost::default() };
-        let note = IncidentNote { is_retired: true, ..IncidentNote::default() };
-        let incidents = vec![NotedIncident { report, note, undetected_ms: 1 }];
+        let incidents = vec![HostIncident { is_retired: true, undetected_ms: 1, ..report.into() }];
         let history = Some(HostHistory { estimated: vec![(2, 9)], itemized, incidents, ..HostHistory::default() });
         let detail = Some(ServiceDetail {
             caller_calls: vec![(String::new(), 3), ("web".into(), 9)],

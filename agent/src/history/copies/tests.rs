@@ -3,7 +3,6 @@
 use breaker_client::wire::{Cost, Incident, IncidentReport};
 
 use super::*;
-use crate::history::incidents::IncidentNote;
 
 fn at(seconds: u64) -> MonoTime {
     MonoTime::from_millis(seconds * 1_000)
@@ -15,7 +14,7 @@ fn copy(began: u64, now: u64, lasted_ms: Option<u64>) -> IncidentCopy {
     let incident =
         Incident { service, ago_ms, noticed_by: None, noticed_ms: None, lasted_ms, recovered: true, hosts: 1 };
     let report = IncidentReport { incident, first_cause: None, cost: Cost::default() };
-    let incident = NotedIncident { report, note: IncidentNote::default(), undetected_ms: 1 };
+    let incident = HostIncident { undetected_ms: 1, ..HostIncident::from(report) };
     IncidentCopy { host: "0".into(), incarnation: 1, uptime_ms: now * 1_000, began_unix_ms: 0, age_ms: 0, incident }
 }
 
@@ -73,10 +72,10 @@ fn the_copies_of_retired_instances_make_room_first() {
     let mut copies = Copies::default();
     for second in 0..530 {
         let mut copy = copy(second, second, Some(0));
-        copy.incident.note.is_retired = second > 0;
+        copy.incident.is_retired = second > 0;
         copies.store(at(second), copy);
     }
-    assert_eq!(copies.newest(at(530), |copy| !copy.incident.note.is_retired).len(), 1);
+    assert_eq!(copies.newest(at(530), |copy| !copy.incident.is_retired).len(), 1);
 }
 
 #[test]

@@ -5,8 +5,8 @@ use breaker_client::wire::{Cost, Incident, IncidentReport};
 use super::*;
 
 fn merge_overlapping(hosts: Vec<Vec<IncidentReport>>) -> Vec<IncidentReport> {
-    let bare = |report| NotedIncident { report, note: IncidentNote::default(), undetected_ms: 1 };
-    let merged = merge_noted(hosts.into_iter().map(|reports| reports.into_iter().map(bare).collect()), &[]);
+    let bare = |report| HostIncident { undetected_ms: 1, ..HostIncident::from(report) };
+    let merged = merge_hosts(hosts.into_iter().map(|reports| reports.into_iter().map(bare).collect()), &[]);
     merged.into_iter().map(|(report, _)| report).collect()
 }
 
@@ -48,10 +48,8 @@ fn an_incident_that_spans_two_of_another_host_joins_them() {
 
 #[test]
 fn a_host_that_recognizes_an_incident_later_does_not_move_its_start() {
-    let part = |ago_ms, undetected_ms| {
-        vec![NotedIncident { report: report(ago_ms, "a", 0, None), note: IncidentNote::default(), undetected_ms }]
-    };
-    let merged = merge_noted([part(60_000, 40_000), part(50_000, 3_000)].into_iter(), &[]);
+    let part = |ago_ms, undetected_ms| vec![HostIncident { undetected_ms, ..report(ago_ms, "a", 0, None).into() }];
+    let merged = merge_hosts([part(60_000, 40_000), part(50_000, 3_000)].into_iter(), &[]);
     assert_eq!(merged[0].0.incident.ago_ms, 50_000);
 }
 

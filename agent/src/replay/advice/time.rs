@@ -1,5 +1,7 @@
 //! Times as access logs write them, in milliseconds since 1970.
 
+use jiff::civil::{Date, date};
+
 /// Parses a time in any of the forms below, up to the year 2200.
 pub(super) fn parse(text: &str) -> Option<u64> {
     let ms = match text.as_bytes() {
@@ -45,8 +47,8 @@ fn millis(year: i64, month: i64, day: i64, clock: &str, zone: &str) -> Option<u6
     let mut clock = clock.split(':');
     let (hours, minutes) = (clock.next()?.parse::<i64>().ok()?, clock.next()?.parse::<i64>().ok()?);
     let seconds = clock.next()?.parse::<f64>().ok()?;
-    let is_date = (1_970..=9_999).contains(&year) && (1..=12).contains(&month) && (1..=31).contains(&day);
-    if !is_date || !(0..24).contains(&hours) || !(0..60).contains(&minutes) || !(0.0..61.0).contains(&seconds) {
+    let day = Date::new(year.try_into().ok()?, month.try_into().ok()?, day.try_into().ok()?).ok()?;
+    if !(0..24).contains(&hours) || !(0..60).contains(&minutes) || !(0.0..61.0).contains(&seconds) {
         return None;
     }
     let ahead = match zone.trim().trim_start_matches(['Z', 'z']) {
@@ -58,14 +60,8 @@ fn millis(year: i64, month: i64, day: i64, clock: &str, zone: &str) -> Option<u6
             if zone.starts_with('-') { -ahead } else { ahead }
         }
     };
-    let minutes = days(year, month, day) * 24 * 60 + hours * 60 + minutes - ahead;
+    let minutes = day.duration_since(date(1970, 1, 1)).as_mins() + hours * 60 + minutes - ahead;
     u64::try_from(minutes * 60_000 + (seconds * 1_000.0).round() as i64).ok()
-}
-
-/// Days since 1970, in a calendar whose years begin in March, so that a leap day is the last of its year.
-fn days(year: i64, month: i64, day: i64) -> i64 {
-    let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    year * 365 + year / 4 - year / 100 + year / 400 + (month * 153 + 2) / 5 + day - 719_469
 }
 
 /// The year 2200, so that any span between two times fits the core's nanoseconds.

@@ -77,6 +77,7 @@ pub(super) fn resolved_command(naming: &Naming, mut command: Command) -> Command
     match &mut command {
         Command::Override(Override { service, .. })
         | Command::Policy { service }
+        | Command::Explain { service }
         | Command::Baseline { service }
         | Command::Rejections { service } => {
             naming.resolve(service);
@@ -111,6 +112,6 @@ pub(super) fn shorten_line(naming: &Naming, reply: &mut LineReply) {
     }
 }
 
-fn shorten_rejection(naming: &Naming, Rejection { service, .. }: &mut Rejection) {
+pub(super) fn shorten_rejection(naming: &Naming, Rejection { service, .. }: &mut Rejection) {
     service.drain(..service.len() - naming.shorten(service).len());
 }

@@ -35,6 +35,13 @@ async fn serve_command<S: Stream>(stream: S, request: &[u8], uid: Option<u32>, n
         Ok(Command::Workers { service }) => line(views, commands.workers(service).await).await,
         Ok(Command::Baseline { service }) => line(views, commands.baseline(service).await).await,
         Ok(Command::Rejections { service }) => line(views, commands.rejections(service).await).await,
+        Ok(Command::Explain { service }) => {
+            let mut answer = commands.explain(service).await;
+            if let Some(refusal) = answer.as_mut().ok().and_then(|explanation| explanation.status.refusal.as_mut()) {
+                names::shorten_rejection(naming, refusal);
+            }
+            line(views, answer).await
+        }
         Ok(Command::Policies) => line(views, commands.policies(views.runner).await).await,
         Err(error) => line(views, unknown(&error)).await,
     };

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use breaker_core::outcome::{Call, Kind, Outcome};
+use breaker_core::outcome::{Call, Outcome};
 use breaker_core::policy::Policy;
 use breaker_core::registry::Answer;
 use breaker_core::services::permits::PermitId;
 
+use super::load::{failure, lasting};
 use super::world::World;
 use crate::support::S;
 
@@ -113,7 +114,7 @@ impl Application {
                 _ => answer,
             };
             self.counts[host].arrived += u64::from(is_whole);
-            self.schedule(host, ms, Pending::End(permit, timed(call, ms)));
+            self.schedule(host, ms, Pending::End(permit, lasting(ms, call)));
         }
     }
 
@@ -128,7 +129,7 @@ impl Application {
         let (ms, mut call) = if let Some(inner) = self.acquire(host) {
             let (ms, call) = backend.answer();
             self.counts[host].arrived += 1;
-            self.schedule(host, ms, Pending::End(inner, timed(call.clone(), ms)));
+            self.schedule(host, ms, Pending::End(inner, lasting(ms, call.clone())));
             (ms, call)
         } else {
             self.counts[host].rejected += 1;
@@ -137,7 +138,7 @@ impl Application {
         if wraps && call.outcome != Outcome::Success {
             call = failure("StockError");
         }
-        self.schedule(host, ms, Pending::End(outer, timed(call, delay_ms + ms)));
+        self.schedule(host, ms, Pending::End(outer, lasting(delay_ms + ms, call)));
     }
 
     fn acquire(&mut self, host: usize) -> Option<PermitId> {
@@ -170,14 +171,6 @@ impl Backend {
 pub(crate) fn total(counts: &[Counts]) -> Counts {
     let sum = |of: fn(&Counts) -> u64| counts.iter().map(of).sum();
     Counts { requests: sum(|of| of.requests), rejected: sum(|of| of.rejected), arrived: sum(|of| of.arrived) }
-}
-
-fn failure(kind: &str) -> Call {
-    Call { kind: Kind::parse(kind).ok(), ..Call::of(Outcome::Failure) }
-}
-
-fn timed(call: Call, ms: u64) -> Call {
-    Call { duration: Some(Duration::from_millis(ms)), ..call }
 }
 
 const STEP_MS: u64 = 10;

@@ -6,11 +6,12 @@ use std::ops::Range;
 use std::time::Duration;
 
 use breaker_core::backlog::{CallSource, InFlightChange, PoolUpdate, PoolUse};
-use breaker_core::outcome::{Call, Kind, Outcome};
+use breaker_core::outcome::{Call, Outcome};
 use breaker_core::policy::Policy;
 use breaker_core::registry::{Answer, Ask};
 use breaker_core::services::permits::PermitId;
 
+use super::load::{failure, lasting};
 use super::world::World;
 use crate::support::dice::Dice;
 use crate::support::{CLIENT, S};
@@ -275,8 +276,8 @@ impl Pools {
         self.clients[host].threads -= 1;
         self.seen.served += u32::from(outcome == Outcome::Success && took < expected + 3_000);
         self.seen.failed += u32::from(outcome != Outcome::Success);
-        let kind = (outcome == Outcome::Failure).then(|| Kind::parse("connection_refused").expect("it is a kind"));
-        let call = Call { kind, duration: Some(Duration::from_millis(took)), ..Call::of(outcome) };
+        let call = if outcome == Outcome::Failure { failure("connection_refused") } else { Call::of(outcome) };
+        let call = lasting(took, call);
         match permit {
             Some(permit) => _ = self.world.hosts[host].report_call(permit, &call).expect("the permit is outstanding"),
             None => self.clients[host].ended.push((call, generation)),

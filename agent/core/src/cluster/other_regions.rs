@@ -25,9 +25,9 @@ pub type Outages = BTreeMap<ServiceName, Outage>;
 
 /// The latest outages from each gateway of this pool.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct OtherPools(BTreeMap<Option<SocketAddr>, (MonoTime, Outages)>);
+pub struct OtherRegions(BTreeMap<Option<SocketAddr>, (MonoTime, Outages)>);
 
-impl OtherPools {
+impl OtherRegions {
     /// Replaces what a gateway has reported. `None` is this host.
     pub fn receive(&mut self, now: MonoTime, gateway: Option<SocketAddr>, outages: Outages) {
         self.0.retain(|from, (at, _)| *from != gateway && now.since(*at) < VALID_FOR);

@@ -8,25 +8,25 @@ use crate::core::breaker::state::StateKind;
 use crate::core::reason::Reason as Why;
 
 /// Whole milliseconds, rounded down. For ages.
-pub fn millis(duration: Duration) -> u64 {
+pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Whole milliseconds, rounded up. For waits, so that a client does not retry too early.
-pub fn millis_up(duration: Duration) -> u64 {
+pub(crate) fn millis_up(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
 /// Whole microseconds, rounded down.
-pub fn micros(duration: Duration) -> u64 {
+pub(crate) fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
-pub fn reason(why: &Why) -> Reason {
+pub(crate) fn reason(why: &Why) -> Reason {
     Reason { code: why.code().to_owned(), text: why.to_string() }
 }
 
-pub fn state(kind: StateKind) -> WireState {
+pub(crate) fn state(kind: StateKind) -> WireState {
     match kind {
         StateKind::Closed => WireState::Closed,
         StateKind::Open => WireState::Open,

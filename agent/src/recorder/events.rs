@@ -10,34 +10,34 @@ use std::mem::discriminant;
 use std::ops::Bound;
 use std::time::Duration;
 
-use breaker_client::wire::{Event, EventId, EventsPage, FRAME_MAX, Failure, OpeningStep, RecordedEvent, Response};
+use breaker_client::wire::{Event, EventId, EventsPage, FRAME_MAX, OpeningStep, RecordedEvent};
 
-use super::convert::answers;
-use super::convert::encoding::{PAGE_RESERVE, encoded_len, millis};
+use crate::core::name::ServiceName;
 use crate::core::time::{Moment, MonoTime};
+use crate::encoding::{PAGE_RESERVE, encoded_len, millis};
 use retention::Retention;
 
 #[derive(Debug, Default)]
-pub(super) struct Events {
+pub(crate) struct Events {
     /// By number.
     kept: BTreeMap<u64, (Moment, Event)>,
     retention: Retention,
     /// No later event has been dropped, apart from ramp steps.
     dropped_until: Option<Moment>,
     /// The total number of events so far.
-    pub(super) total: u64,
+    pub(crate) total: u64,
     /// The incarnation in the events' ids.
     life: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct EventFilter<'a> {
-    pub(super) service: Option<&'a str>,
-    pub(super) after: Option<EventId>,
-    pub(super) within_ms: Option<u64>,
-    pub(super) limit: u32,
+pub(crate) struct EventFilter<'a> {
+    pub(crate) service: Option<&'a ServiceName>,
+    pub(crate) after: Option<EventId>,
+    pub(crate) within_ms: Option<u64>,
+    pub(crate) limit: usize,
     /// The protocol version of the reader, if it has a connection.
-    pub(super) version: Option<u16>,
+    pub(crate) version: Option<u16>,
 }
 
 impl Events {
@@ -98,20 +98,20 @@ impl Events {
     }
 
     /// For how long the log has all transitions of a service, if earlier ones may have been dropped.
-    pub(super) fn complete_for(&self, now: MonoTime, name: &str) -> Option<Duration> {
+    pub(crate) fn complete_for(&self, now: MonoTime, name: &str) -> Option<Duration> {
         let dropped_until = self.dropped_until?;
         // A service's events are dropped in order.
         Some(self.of_service(name).map(|(at, _)| *at).fold(dropped_until, Moment::min).age(now))
     }
 
     /// The events of one service, newest first.
-    pub(super) fn of_service<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a (Moment, Event)> {
+    pub(crate) fn of_service<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a (Moment, Event)> {
         self.kept.values().rev().filter(move |(_, event)| event.service() == Some(name))
     }
 
     /// Up to `limit` events for a service's view, newest first. The kinds of events share the room, and of the ramp
     /// steps only the last is included.
-    pub(super) fn highlights<'a>(&'a self, name: &'a str, limit: usize) -> Vec<&'a (Moment, Event)> {
+    pub(crate) fn highlights<'a>(&'a self, name: &'a str, limit: usize) -> Vec<&'a (Moment, Event)> {
         let mut chosen: Vec<(usize, usize, &(Moment, Event))> = Vec::new();
         for (position, recorded @ (_, event)) in self.of_service(name).enumerate() {
             let room = match event {
@@ -132,9 +132,8 @@ impl Events {
         chosen.into_iter().map(|(.., recorded)| recorded).collect()
     }
 
-    pub(super) fn page(&self, now: MonoTime, wanted: EventFilter<'_>) -> Result<Response, Failure> {
-        let service = wanted.service.map(answers::name).transpose()?;
-        let limit = answers::page_limit(wanted.limit)?;
+    pub(crate) fn page(&self, now: MonoTime, wanted: EventFilter<'_>) -> EventsPage {
+        let EventFilter { service, limit, .. } = wanted;
         let life = self.life;
         // A cursor from another incarnation starts at the beginning.
         let after = wanted.after.filter(|after| after.life == life).map_or(0, |after| after.number.min(self.total));
@@ -149,7 +148,7 @@ impl Events {
                 page.missed += number - previous - 1;
             }
             previous = number;
-            let is_of_it = service.as_ref().is_none_or(|service| event.service() == Some(service.as_str()));
+            let is_of_it = service.is_none_or(|service| event.service() == Some(service.as_str()));
             let is_known =
                 !event.is_of_limit() || wanted.version.is_none_or(|version| event.since_version() <= version);
             if !is_of_it || !is_known || !is_wanted(at) {
@@ -166,7 +165,7 @@ impl Events {
             room -= len;
             page.events.push(event);
         }
-        Ok(Response::Events(page))
+        page
     }
 }
 

@@ -22,7 +22,7 @@ pub(super) struct Witnesses<'a> {
 
 /// Their calls in one span.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Pool {
+pub(super) struct CombinedCalls {
     pub(super) calls: u64,
     pub(super) failed: u64,
 }
@@ -42,29 +42,29 @@ impl Quorum {
 
 impl<'a> Witnesses<'a> {
     /// Returns the shortest span that has enough calls or trips without them, else the longest, with its pool.
-    pub(super) fn judged(&self) -> (usize, Pool) {
+    pub(super) fn judged(&self) -> (usize, CombinedCalls) {
         let shortest = self.criteria.shortest_span.min(SPANS - 1);
-        let mut pools = (shortest..SPANS).map(|index| (index, self.pool(index)));
+        let mut pools = (shortest..SPANS).map(|index| (index, self.combined(index)));
         pools
-            .find(|(index, pool)| {
-                pool.calls >= self.criteria.minimum || *index == SPANS - 1 || self.is_sure(*index, pool)
+            .find(|(index, combined)| {
+                combined.calls >= self.criteria.minimum || *index == SPANS - 1 || self.is_sure(*index, combined)
             })
             .unwrap_or_default()
     }
 
     /// Whether it trips though there are fewer calls than the minimum.
-    fn is_sure(&self, index: usize, pool: &Pool) -> bool {
-        pool.failed >= self.criteria.failed_needed(self.criteria.minimum) && self.failing(index).is_reached()
+    fn is_sure(&self, index: usize, combined: &CombinedCalls) -> bool {
+        combined.failed >= self.criteria.failed_needed(self.criteria.minimum) && self.failing(index).is_reached()
     }
 
-    fn pool(&self, index: usize) -> Pool {
+    fn combined(&self, index: usize) -> CombinedCalls {
         let heard: Vec<SpanEvidence> = self.reports(index).map(|(_, heard)| heard).collect();
         let sum = |of: fn(&SpanEvidence) -> u64| heard.iter().map(of).fold(0, u64::saturating_add);
         // `owed` calls were promised but not reported. `spare` calls exceed a promise, at most one per host.
         let owed = sum(|heard| heard.promised.saturating_sub(heard.calls));
         let spare = sum(|heard| heard.calls.saturating_sub(heard.promised).min(PARTS));
         let calls = sum(|heard| heard.calls).saturating_add(owed.saturating_sub(spare));
-        Pool { calls: calls / PARTS, failed: sum(|heard| heard.failed) / PARTS }
+        CombinedCalls { calls: calls / PARTS, failed: sum(|heard| heard.failed) / PARTS }
     }
 
     /// Counts the hosts that find the service failing.
