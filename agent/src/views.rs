@@ -160,7 +160,7 @@ impl Views {
         }
         let second = build(first.services_with_incidents()).await?;
         Ok(if itemize {
-            HistoryView { departed: first.departed, ..second }
+            HistoryView { departed: first.departed, restarted: first.restarted, ..second }
         } else if second.coverage.answered >= first.coverage.answered {
             HistoryView { incidents: second.incidents, ..first }
         } else {

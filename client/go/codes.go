@@ -51,9 +51,6 @@ func codeOf(cause error) string {
 			return row.code
 		}
 	}
-	if code := sdkTypes[typeName(cause)]; code != "" {
-		return code
-	}
 	text := cause.Error()
 	for _, known := range slices.Concat(messages, guessedMessages) {
 		if known.text.MatchString(text) {
@@ -66,13 +63,6 @@ func codeOf(cause error) string {
 var sentinels = map[error]string{
 	sql.ErrNoRows: "no_rows", sql.ErrTxDone: misuse, sql.ErrConnDone: misuse, driver.ErrBadConn: "connect",
 	http.ErrAbortHandler: "control_flow",
-}
-
-var sdkTypes = map[string]string{
-	"azidentity.credentialUnavailableError": "no_credentials",
-	"mongo.ErrMapForOrderedArgument":        misuse,
-	"mongo.InvalidArgumentError":            misuse,
-	"mongo.MarshalError":                    misuse,
 }
 
 // typeName returns a name such as "pgconn.PgError".

@@ -49,6 +49,8 @@ var errorTypes = []struct {
 }{
 	{"no_rows", []string{"ent.NotFoundError"}},
 	{"misuse", []string{"ent.NotSingularError", "ent.ValidationError", "json.UnsupportedTypeError",
-		"json.UnsupportedValueError", "pgx.ScanArgError"}},
+		"json.UnsupportedValueError", "pgx.ScanArgError", "mongo.ErrMapForOrderedArgument", "mongo.InvalidArgumentError",
+		"mongo.MarshalError"}},
+	{"no_credentials", []string{"azidentity.credentialUnavailableError"}},
 	{"control_flow", []string{"http.MaxBytesError"}},
 }

@@ -22,8 +22,8 @@ pub use history::{
 pub use pools::{PoolService, PoolSummary};
 pub use rejections::{GoverningSetting, RecordGap, RejectionCause, RejectionPeriod, Rejections};
 pub use services::{
-    CallCounts, Caller, ClusterEvent, HostLane, HostSummary, HostVerdict, HostsView, Rates, ServiceSummary,
-    ServiceView, ServicesView, StateChange, Traffic, Verdict, VerdictCounts,
+    CallCounts, Caller, ClusterEvent, HostLane, HostSummary, HostVerdict, HostsView, LastContact, Rates,
+    ServiceSummary, ServiceView, ServicesView, StateChange, Traffic, Verdict, VerdictCounts,
 };
 pub use workers::WorkerUse;
 

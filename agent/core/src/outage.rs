@@ -2,13 +2,13 @@
 //! (`first_failure`), whether it is slow or hangs (`symptoms`), its incidents (`ledger`), and their totals (`stats`).
 //! Nothing here affects a call.
 
+mod avoided;
 mod error_rate;
 mod exception_lists;
 mod failing_period;
 mod first_failure;
 mod incident;
 mod ledger;
-mod limited;
 mod ramp_progress;
 mod selection;
 mod significance;

@@ -89,7 +89,7 @@ pub enum Reason {
     Ramping { share: Rate },
     #[error("at capacity, with at least {} in flight from this host", many(.in_flight, "call"))]
     RampBusy { in_flight: u64 },
-    #[error("recovered")]
+    #[error("the ramp is complete")]
     RampOver,
     #[error("still failing with almost no traffic")]
     RampFailed,

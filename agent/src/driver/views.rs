@@ -93,6 +93,7 @@ impl Driver {
             node: identity.node.clone(),
             zone: identity.zone.clone(),
             presence: Presence::Myself,
+            last_contact: None,
             address: None,
         };
         let peer = |member: &MemberView| RosterHost {
@@ -100,6 +101,7 @@ impl Driver {
             node: full_name(member).unwrap_or(member.node.as_str()).to_owned(),
             zone: member.zone.as_deref().map(str::to_owned),
             presence: if member.is_live() { Presence::Live } else { Presence::Silent },
+            last_contact: (!member.is_live()).then(|| self.engine.members.last_contact(now, member)),
             address: member.is_live().then(|| ReportPeer { address: member.address, format: format(&member.agent) }),
         };
         let peers = self.engine.members.expected(now);

@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::incidents::HostIncident;
+use super::incidents::{HostIncident, Origin};
 use crate::core::fnv::Fnv;
-use crate::core::outage::{Relevance, by_relevance};
+use crate::core::outage::{Relevance, Symptom, by_relevance};
 use crate::core::time::MonoTime;
 
 /// An incident as its host last recorded it.
@@ -176,6 +176,20 @@ impl Copies {
         copies
     }
 
+    /// The services that another host has just recorded as partly failing.
+    pub fn failing_elsewhere(&self, now: MonoTime, own_host: &str) -> BTreeSet<&str> {
+        let current =
+            self.entries.iter().filter(|entry| entry.copy.is_ongoing() && entry.ended_ago_ms(now) < CURRENT_MS);
+        let is_failing =
+            |copy: &&IncidentCopy| copy.incident.origin.as_ref().and_then(Origin::symptom) == Some(Symptom::Failing);
+        current
+            .map(|entry| &entry.copy)
+            .filter(|copy| copy.host != own_host)
+            .filter(is_failing)
+            .map(IncidentCopy::service)
+            .collect()
+    }
+
     fn position(&self, now: MonoTime, copy: &IncidentCopy) -> Option<usize> {
         let is_alike = |known: &IncidentCopy| known.host == copy.host && known.service() == copy.service();
         self.entries.iter().position(|entry| is_alike(&entry.copy) && is_same(&entry.copy_at(now), copy))
@@ -226,6 +240,9 @@ const CARRIERS: usize = 2;
 
 /// Most copies on a host, and in a message.
 pub const COPIES_MAX: usize = 512;
+
+/// The copy of an ongoing incident is refreshed within this time.
+const CURRENT_MS: u64 = 7_000;
 
 /// A week.
 const KEPT_MS: u64 = 7 * 24 * 3_600_000;

@@ -152,7 +152,7 @@ pub struct Buckets {
     pub failed: Vec<u64>,
     pub rejected: Vec<u64>,
     pub would_reject: Vec<u64>,
-    /// Zero if unknown. Healthy services have it only in a detailed report.
+    /// Zero if unknown. In a list, healthy services have only the latest two.
     pub mean_us: Vec<u64>,
 }
 

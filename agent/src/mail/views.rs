@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use breaker_client::views::LastContact;
 use breaker_client::wire::{HistoryPage, IncidentsPage, Presence, Response, ResponseFrame, Stretch};
 use tokio::sync::oneshot;
 
@@ -81,6 +82,8 @@ pub struct RosterHost {
     pub node: String,
     pub zone: Option<String>,
     pub presence: Presence,
+    /// Set for a silent peer.
+    pub last_contact: Option<LastContact>,
     /// Set for a live peer.
     pub address: Option<ReportPeer>,
 }

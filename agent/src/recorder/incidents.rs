@@ -6,9 +6,9 @@ use std::time::Duration;
 use super::{Host, Recorder, convert};
 use crate::core::breaker::notice::Notice;
 use crate::core::drill::Drill;
-use crate::core::name::{ServiceName, levels};
+use crate::core::name::{HostId, ServiceName, levels};
 use crate::core::outage::{Failures, Finding, IncidentsOf};
-use crate::core::outcome::Call;
+use crate::core::outcome::{Call, Outcome};
 use crate::core::services::{Service, SlotId};
 use crate::core::time::MonoTime;
 use crate::history::incidents::{HostIncident, INCIDENTS_MAX};
@@ -36,6 +36,9 @@ impl Recorder {
         }
         if Failures::is_error(call) {
             levels(service).for_each(|level| self.record_errors(host, level, call, began, calls));
+        }
+        if let Some(took) = took.filter(|_| call.outcome != Outcome::Cancelled) {
+            self.ledger.record_if_stalled(host.state(&self.failures, &self.symptoms), host.now, service, took, calls);
         }
     }
 
@@ -71,6 +74,7 @@ impl Recorder {
         let suspects = self.symptoms.sample(now, services, waiting).into_iter().chain(warned);
         let suspects = suspects.map(|slot| services.name_at(slot)).chain(self.failures.watched());
         let names: BTreeSet<ServiceName> = suspects.chain(self.ledger.watched()).cloned().collect();
+        let failing_on_peers = self.copies.failing_elsewhere(now, HostId::new(host.node).as_str());
         // In reverse order, an instance can take the blame before its service does.
         for name in names.iter().rev() {
             if self.ledger.review_pause(host.state(&self.failures, &self.symptoms), now, name)
@@ -78,7 +82,7 @@ impl Recorder {
             {
                 self.failures.end(view);
             }
-            self.failures.review(host.registry, now, name);
+            self.failures.review(host.registry, now, name, failing_on_peers.contains(name.as_str()));
             // The delays and rejections that a drill injects are no incident.
             if self.ledger.ongoing().contains(name) || !drill.is_some_and(|drill| drill.asks(name.as_str())) {
                 self.ledger.review(host.state(&self.failures, &self.symptoms), now, name);

@@ -1,6 +1,6 @@
 //! The view of the past.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use breaker_client::views::{
     HistoryView, Impact, IncidentSummary, Period, ServiceImpact, ServiceTotals, ShadowCalls, Step,
@@ -42,10 +42,12 @@ pub(super) fn view(reports: &HostReports<'_>, period: Period, listed: &[String])
         }
     }
     let services = services.into_iter().map(|(service, impact)| ServiceImpact { service: service.to_owned(), impact });
-    let (incidents, departed) = incidents_by_host(reports);
+    let (incidents, only_copied) = incidents_by_host(reports);
+    let restarted = reports.pages().filter(|(host, ..)| only_copied.contains(host.id.as_str())).count() as u64;
     HistoryView {
         coverage: reports.coverage(),
-        departed,
+        departed: (only_copied.len() as u64).saturating_sub(restarted),
+        restarted,
         step_ms: period.step_ms,
         steps: (0..period.steps).rev().map(|ago| steps.get(&ago).copied().unwrap_or_default()).collect(),
         services: impact::largest(services.collect()),
@@ -55,22 +57,22 @@ pub(super) fn view(reports: &HostReports<'_>, period: Period, listed: &[String])
     }
 }
 
-/// Each host's incidents, and the number of hosts that have some only in copies.
-fn incidents_by_host(reports: &HostReports<'_>) -> (BTreeMap<String, Vec<HostIncident>>, u64) {
+/// Each host's incidents, and the hosts that have some only in copies.
+fn incidents_by_host(reports: &HostReports<'_>) -> (BTreeMap<String, Vec<HostIncident>>, BTreeSet<String>) {
     let mut hosts: BTreeMap<String, Vec<HostIncident>> = BTreeMap::new();
     for (host, age_ms, page) in reports.pages() {
         let incidents = page.history.iter().flat_map(|history| &history.incidents);
         hosts.entry(host.id.to_string()).or_default().extend(incidents.map(|incident| aged(incident, age_ms)));
     }
-    let mut departed = 0;
+    let mut only_copied = BTreeSet::new();
     for (host, mut copies) in distinct(reports.copies()) {
-        let own = hosts.entry(host).or_default();
+        let own = hosts.entry(host.clone()).or_default();
         copies.retain(|copy| !own.iter().any(|own| copy.matches(&own.service, own.began_ago_ms())));
         // A full answer may only have left them out.
-        departed += u64::from(!copies.is_empty() && own.len() < INCIDENTS_MAX);
+        only_copied.extend((!copies.is_empty() && own.len() < INCIDENTS_MAX).then_some(host));
         own.extend(copies.iter().map(of_departed));
     }
-    (hosts, departed)
+    (hosts, only_copied)
 }
 
 /// An incident in progress lasted at least until its last record.

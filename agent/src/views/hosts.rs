@@ -32,6 +32,7 @@ pub(super) fn view(reports: &HostReports<'_>) -> HostsView {
             node: node.to_owned(),
             zone: of.host.zone.clone(),
             presence: of.host.presence,
+            last_contact: of.host.last_contact.clone(),
             version: facts.map(|facts| facts.version.clone()),
             up_ms: facts.map(|facts| facts.up_ms),
             services: facts.map(|facts| facts.services),

@@ -113,6 +113,7 @@ impl<'a> Row<'a> {
             affected: self.affected.len() as u64,
             affected_hosts: first_few(self.affected.iter().copied()),
             rates: traffic::rates(&self.on_hosts),
+            mean_latency_us: traffic::mean_us(&self.on_hosts, &traffic::RECENT),
             traffic: traffic::series(&self.on_hosts, timeline, buckets),
             ..self.summary.clone()
         }

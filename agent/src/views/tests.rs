@@ -66,6 +66,7 @@ fn page(services: Vec<ServiceReport>) -> Option<(u64, ReportPage)> {
 /// The view from host number `viewer`. The hosts are h0, h1 and so on, each with an age and a page if it answered.
 fn seen_from(viewer: usize, pages: &[Option<(u64, ReportPage)>], digests: &[(HostId, ServiceReport)]) -> ServicesView {
     let host = |index: usize| RosterHost {
+        last_contact: None,
         id: HostId::new(&format!("h{index}")),
         node: format!("h{index}"),
         zone: None,

@@ -23,7 +23,8 @@ fn recipes(heading: &str, service: &str) -> Vec<String> {
 #[test]
 fn every_recipe_has_a_test() {
     let headings: Vec<&str> = PAGE.lines().filter_map(|line| line.strip_prefix("## ")).collect();
-    assert_eq!(headings, [FIVE_FAILURES, DATABASE, RATE_LIMIT, MODEL_API, BATCH_JOB]);
+    // The queue consumer has no policy. The core's tests of jobs cover it.
+    assert_eq!(headings, [FIVE_FAILURES, DATABASE, RATE_LIMIT, MODEL_API, "A queue consumer", BATCH_JOB]);
     assert_eq!(PAGE.matches("```yaml").count(), 5);
 }
 

@@ -43,7 +43,7 @@ TYPES: dict[str, list[str]] = {
     "timeout": ["httpx.TimeoutException", "redis.TimeoutError", "requests.Timeout"],
     "pool_timeout": ["httpcore.PoolTimeout", "httpx.PoolTimeout", "psycopg_pool.PoolTimeout",
         "psycopg_pool.TooManyRequests", "pymongo.WaitQueueTimeoutError", "redis.MaxConnectionsError",
-        "sqlalchemy.TimeoutError", "urllib3.EmptyPoolError"],
+        "playhouse.MaxConnectionsExceeded", "sqlalchemy.TimeoutError", "urllib3.EmptyPoolError"],
     "no_credentials": ["azure.CredentialUnavailableError", "botocore.NoAuthTokenError",
         "botocore.NoCredentialsError", "botocore.PartialCredentialsError", "botocore.SSOTokenLoadError",
         "botocore.UnauthorizedSSOTokenError", "google.DefaultCredentialsError"],

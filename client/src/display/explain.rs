@@ -3,12 +3,15 @@
 //!
 //! The cause comes from past events, because a half-open breaker's status no longer says why it opened.
 
+mod outlook;
+
+use self::outlook::{Outlook, is_saturated};
 use super::accounts::user;
 use super::legacy;
 use super::summary::{Summary, drill_notice, kind};
 use crate::namespace::plain_of;
 use crate::text::{brief, brief_us, percent, plural};
-use crate::views::{LatencyBaseline, ServiceView, Verdict};
+use crate::views::{LatencyBaseline, ServiceSummary, ServiceView, Verdict};
 use crate::wire::{
     Event, OpeningStep, Reason, RecordedEvent, Recovery, Rejection, ServiceDetails, ServiceStatus, ShareChange, State,
 };
@@ -27,8 +30,8 @@ pub fn explain(
 }
 
 impl Summary<'_> {
-    /// Returns the sentences, most important first. `events` are the service's recent events, oldest first; `refusal`
-    /// is the rejection that a call would get now. What the cluster knows comes first.
+    /// Returns the sentences. The first five give the verdict, what happens to calls, why, until when, and what to do.
+    /// `events` are the service's recent events, oldest first; `refusal` is the rejection that a call would get now.
     #[must_use]
     pub fn explain(
         &self,
@@ -45,24 +48,52 @@ impl Summary<'_> {
         let headline = self.headline().filter(|_| uses_digests || self.open_elsewhere_ms().is_none());
         let is_untripped = matches!(self.verdict(), Some(Verdict::Down | Verdict::Degraded)) && !is_open(service);
         let ancestor = refusal.filter(|refusal| plain_of(&refusal.service) != plain_of(&service.service));
-        let sentences = [
-            cluster
-                .map(|view| format!("This covers {}. On this host, {}:", view.coverage.describe(), view.coverage.node)),
-            headline.map(|headline| format!("{}: {headline}.", service.service)),
+        let headline = headline.map(|headline| format!("{}: {headline}.", service.service));
+        let on_cluster = cluster.filter(|view| view.summary.hosts > 0).map(|view| cluster_headline(&view.summary));
+        let (first, on_host) = if on_cluster.is_some() { (on_cluster, headline) } else { (headline, None) };
+        let Outlook { until, action } = Outlook::of(self, refusal, ancestor.is_some());
+        let answer = [
+            first,
+            Some(ancestor.map_or_else(|| calls(self, refusal), |refusal| rejected_by_parent(service, refusal))),
+            why(self, events),
+            next(service).or(until),
+            action.map(|action| format!("What to do: {action}.")),
+        ];
+        let details = [
+            cluster.map(|view| {
+                format!(
+                    "This covers {}. The rest is about this host, {}.",
+                    view.coverage.describe(),
+                    view.coverage.node
+                )
+            }),
+            on_host,
             self.progress().filter(|_| is_untripped).map(|progress| format!("Now: {progress}.")),
-            Some(ancestor.map_or_else(|| calls(self), |refusal| rejected_by_parent(service, refusal))),
             self.drill.map(|drill| drill_notice(drill, self.passwd)),
             enforcement(self),
-            why(self, events),
             warning(service, events),
             deployed(events, self.passwd),
             source(self),
             first_failure(self, uses_digests),
             last_step(service, events),
             self.still_failing().map(|ms| format!("It is still failing: the last failure here was {} ago.", brief(ms))),
-            next(service),
         ];
-        cluster.into_iter().flat_map(|view| view.summary.sentences()).chain(sentences.into_iter().flatten()).collect()
+        let of_cluster = cluster.filter(|view| view.summary.since.is_some()).map(|view| view.summary.sentences());
+        answer
+            .into_iter()
+            .flatten()
+            .chain(of_cluster.unwrap_or_default())
+            .chain(details.into_iter().flatten())
+            .collect()
+    }
+}
+
+fn cluster_headline(summary: &ServiceSummary) -> String {
+    let ServiceSummary { service, verdict, affected, hosts, cause, .. } = summary;
+    let cause = cause.as_ref().map(|cause| format!(" ({cause})")).unwrap_or_default();
+    match verdict {
+        Verdict::Healthy => format!("{service}: healthy on {}.", plural(*hosts, "host")),
+        _ => format!("{service}: {} on {affected} of {}{cause}.", verdict.as_str(), plural(*hosts, "host")),
     }
 }
 
@@ -76,7 +107,7 @@ fn is_open(service: &ServiceStatus) -> bool {
 }
 
 /// What happens to its calls.
-fn calls(summary: &Summary<'_>) -> String {
+fn calls(summary: &Summary<'_>, refusal: Option<&Rejection>) -> String {
     let ServiceStatus { service: name, state, recovery, .. } = summary.status;
     match (state, recovery) {
         (State::ForcedOpen, _) if summary.is_shadow() => format!("{name} is forced open, but its calls are allowed."),
@@ -97,6 +128,9 @@ fn calls(summary: &Summary<'_>) -> String {
         }
         _ if summary.is_overdue() => {
             format!("Calls to {name} are limited until the overdue calls end or it answers again.")
+        }
+        (State::Closed, _) if is_saturated(summary, refusal) => {
+            format!("Calls to {name} beyond max_concurrent are rejected.")
         }
         (State::Closed, _) if summary.open_elsewhere_ms().is_some() => {
             "This host has not called it recently, and may reject the next call.".to_owned()
@@ -279,10 +313,7 @@ fn next(service: &ServiceStatus) -> Option<String> {
     if let Some(operator) = &service.operator {
         return Some(match operator.ends_in_ms {
             Some(ms) => format!("The override expires in {}.", brief(ms)),
-            None => format!(
-                "The override does not expire. `breakerctl force-close {}` removes it; add --cluster for all hosts.",
-                service.service
-            ),
+            None => "The override does not expire.".to_owned(),
         });
     }
     Some(match service.recovery? {

@@ -30,6 +30,9 @@ pub struct HistoryView {
     /// The number of departed hosts whose incidents it includes. The other figures leave out their calls.
     #[serde(default)]
     pub departed: u64,
+    /// The number of live hosts that have lost some of their figures in a crash.
+    #[serde(default)]
+    pub restarted: u64,
     /// The length of a step, in milliseconds.
     pub step_ms: u64,
     /// The steps of the period, oldest first. The last one is not over.

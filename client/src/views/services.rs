@@ -89,6 +89,9 @@ pub struct ServiceSummary {
     pub affected_hosts: Vec<String>,
     /// Its current traffic, including that of its endpoints.
     pub rates: Rates,
+    /// The mean latency of those calls, in microseconds, if they were timed.
+    #[serde(default)]
+    pub mean_latency_us: Option<u64>,
     /// Its traffic over time.
     pub traffic: Traffic,
 }
@@ -274,6 +277,9 @@ pub struct HostSummary {
     pub zone: Option<String>,
     /// Whether gossip hears it.
     pub presence: Presence,
+    /// Its last contact, if it is silent.
+    #[serde(default)]
+    pub last_contact: Option<LastContact>,
     /// The version of its agent.
     pub version: Option<String>,
     /// The milliseconds since its agent started.
@@ -290,6 +296,16 @@ pub struct HostSummary {
     pub notices: Vec<String>,
     /// Its proxies.
     pub proxies: Vec<HostProxy>,
+}
+
+/// Where and when a host was last heard.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
+pub struct LastContact {
+    /// Its gossip address.
+    pub address: String,
+    /// The milliseconds since its last message.
+    pub ago_ms: u64,
 }
 
 impl Verdict {

@@ -36,6 +36,7 @@ fn service(name: &str, latency_ms: u64, streams: &[(usize, &str, u64)]) -> Calls
 
 fn cluster(zones: &[Option<&str>], services: Vec<CallsView>) -> Snapshot {
     let host = |(host, zone): (usize, &Option<&str>)| HostSummary {
+        last_contact: None,
         node: format!("node-{host:03}"),
         zone: zone.map(str::to_owned),
         presence: Presence::Live,

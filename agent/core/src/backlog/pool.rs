@@ -99,6 +99,11 @@ impl Backlog {
         }
     }
 
+    /// The smallest size that this user's pools have reported recently, or 0.
+    pub fn reported_workers(&self) -> u32 {
+        self.pool.workers()
+    }
+
     /// The pool that is assumed for this user's calls, if any.
     pub fn assumed_pool(&self, now: MonoTime) -> Option<PoolUse> {
         let [held, workers] = [count(self.ages.all()), self.assumed_workers()].map(|n| n.min(u32::MAX.into()) as u32);

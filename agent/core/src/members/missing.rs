@@ -92,6 +92,10 @@ impl MissingHosts {
         missing.map(|host| &host.member).filter(|member| MemberView::find(members, &member.node).is_none())
     }
 
+    pub fn departed_at(&self, host: &HostId) -> Option<MonoTime> {
+        self.departures.get(host).map(|departure| departure.at)
+    }
+
     /// Whether a host departed too long ago for a restart of gossip to explain it.
     pub fn is_lasting(&self, now: MonoTime, host: &HostId) -> bool {
         self.departures.get(host).is_some_and(|departure| now.since(departure.at) >= LASTING)

@@ -133,6 +133,18 @@ impl ErrorRate {
         }
     }
 
+    /// Starts an episode on less evidence, because a peer has one, if the service has hardly failed here before.
+    pub(super) fn join_peer(&mut self, ended: u64) {
+        let fits = |onset: &&Onset| {
+            let usual = self.usual_before(onset);
+            usual.is_clean() && self.count(ended).since(onset.before).surprise(usual) >= SURPRISE_BESIDE_PEER
+        };
+        if let Some(onset) = self.candidates.iter().find(fits).cloned() {
+            self.begin(Some(onset));
+            self.episode.iter_mut().for_each(|episode| episode.is_provisional = false);
+        }
+    }
+
     /// Starts an episode if this host's calls show one that began by `until`.
     pub(super) fn detect(&mut self, until: MonoTime, ended: u64) {
         let is_proven = |onset: &Onset| self.count(ended).since(onset.before).surprise(self.usual_before(onset)) >= 1.0;
@@ -286,6 +298,8 @@ const POOLED_CALLS_MIN: u64 = 40;
 
 /// Every host tests the pooled calls, so each needs stronger evidence.
 const POOLED_SURPRISE: f64 = 1.3;
+
+const SURPRISE_BESIDE_PEER: f64 = 0.25;
 
 /// An episode whose evidence has fallen this low was chance.
 const DOUBT: f64 = 0.85;

@@ -188,7 +188,7 @@ impl Failures {
     }
 
     /// Starts or ends a service's episode. Below a tripped ancestor it has none, because its calls are that one's probes.
-    pub fn review(&mut self, registry: &Registry, now: MonoTime, name: &ServiceName) {
+    pub fn review(&mut self, registry: &Registry, now: MonoTime, name: &ServiceName, fails_on_peer: bool) {
         let mut ancestors = levels(name.as_str()).skip(1).filter_map(|path| registry.services().view(path));
         let is_explained = ancestors.any(is_tripped);
         let found = registry.services().view(name.as_str()).and_then(|view| Some((view, self.rate_mut(view)?)));
@@ -196,7 +196,12 @@ impl Failures {
             None => drop(self.watched.remove(name)),
             Some((view, _)) if is_tripped(view) => {}
             Some((view, rate)) if is_explained => rate.end(view.ended_total),
-            Some((view, rate)) => rate.review(now, view.ended_total, &pooled(registry, now, view)),
+            Some((view, rate)) => {
+                if fails_on_peer {
+                    rate.join_peer(view.ended_total);
+                }
+                rate.review(now, view.ended_total, &pooled(registry, now, view));
+            }
         }
     }
 

@@ -4,15 +4,17 @@
 mod cost;
 mod findings;
 mod pauses;
+mod stalls;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::time::Duration;
 
+use super::avoided::UnconfirmedRejections;
+use super::error_rate::Episode;
 use super::failing_period::FailingPeriod;
 use super::first_failure::Failures;
 use super::incident::{Cost, Finding, Incident, Incidents, Symptom, Trigger};
-use super::limited::LimitedCalls;
 use super::ramp_progress::RampProgress;
 use super::selection::{Relevance, by_relevance};
 use super::significance::CallCount;
@@ -28,7 +30,7 @@ use crate::recovery::ramp::{Ramp, StepCause};
 use crate::services::{Service, Services};
 use crate::time::{Moment, MonoTime};
 use crate::warnings::Warnings;
-use cost::{UnconfirmedSpared, share};
+use cost::share;
 use pauses::Pauses;
 
 /// The accounts of all services that have one.
@@ -43,7 +45,6 @@ pub struct Ledger {
 
 #[derive(Clone, Debug, Default)]
 struct Account {
-    limited: LimitedCalls,
     outage_stats: OutageStats,
     incidents: Incidents,
     pauses: Pauses,
@@ -61,7 +62,13 @@ struct Account {
     failed_ppm: u64,
     /// The service's counts when the outage began, or at the restart if that was later.
     before: CallCount,
-    unconfirmed: UnconfirmedSpared,
+    /// The rejections of a limit, and those of the trip at `unconfirmed_trip`.
+    limited: UnconfirmedRejections,
+    unconfirmed: UnconfirmedRejections,
+    unconfirmed_trip: Option<Moment>,
+    last_failure_took: Duration,
+    /// In shadow mode: when the first of the latest stalled calls ended, and their number.
+    stalled: (MonoTime, u64),
 }
 
 /// The services whose incidents are wanted.
@@ -188,7 +195,8 @@ impl Ledger {
                     account.before = host.failures.before_opening(change.at, view);
                 }
                 let has_recovered = account.has_recovered_before(change);
-                account.changed(change);
+                let is_recent = |episode: &Episode| now.since(episode.last_at) < QUIET_RAMP;
+                account.changed(change, host.failures.episode(view).is_some_and(is_recent));
                 if change.to == StateKind::Open {
                     self.trip(host, now, view, change.at, &change.reason);
                 } else if matches!(change.reason, Reason::Overloaded(_)) {
@@ -358,7 +366,7 @@ impl Account {
         is_quiet && change.from == StateKind::Ramping && matches!(change.reason, Reason::Operator(_))
     }
 
-    fn changed(&mut self, change: &Transition) {
+    fn changed(&mut self, change: &Transition, still_fails: bool) {
         if let Some(index) = STATES.iter().position(|state| *state == change.to) {
             self.outage_stats.entered[index] += 1;
         }
@@ -393,8 +401,10 @@ impl Account {
             }
             StateKind::Ramping => self.ramp = self.ramp.or(Some(RampProgress::new(change.at, false))),
             StateKind::Closed => {
-                if let Some(tripped) =
-                    self.tripped.take().filter(|_| is_by_itself(change) && change.reason != Reason::Unused)
+                if let Some(tripped) = self
+                    .tripped
+                    .take()
+                    .filter(|_| is_by_itself(change) && change.reason != Reason::Unused && !still_fails)
                 {
                     self.outage_stats.recovered += 1;
                     self.outage_stats.recovering += tripped.age(change.at);

@@ -41,6 +41,10 @@ impl Sample {
         if self.calls > calls { Self { calls, failed: self.rate() * calls } } else { self }
     }
 
+    pub(super) fn is_clean(self) -> bool {
+        self.calls >= CLEAN_CALLS_MIN && self.rate() < USUAL_MIN
+    }
+
     pub(super) fn may_be_usual(self) -> bool {
         self.rate() <= USUAL_MAX
     }
@@ -97,6 +101,8 @@ const USUAL_MAX: f64 = 0.17;
 /// An episode lasts while the rate is this far above the usual one. To start, it must be higher by [`HYSTERESIS`].
 const MARGIN: f64 = 0.055;
 const HYSTERESIS: f64 = 0.025;
+
+const CLEAN_CALLS_MIN: f64 = 25.0;
 
 const FAILURES_MIN: f64 = 3.0;
 

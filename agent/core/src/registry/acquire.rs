@@ -308,6 +308,7 @@ impl Registry {
         }
         let slot = path.slots()[0];
         let refused = how.contains(&Admission::WouldRefuse) && !ask.source.is_lifted
+            || path.is_saturated_in_shadow(&self.services)
             || self.backlog_rejection(context.now, path, context.caller, ask.source).is_some();
         self.update_backlogs(context.now, path, context.caller, |backlog, child, _| {
             backlog.record_source(context.now, ask.source);

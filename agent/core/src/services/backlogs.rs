@@ -80,6 +80,10 @@ impl Backlogs {
         self.direct().filter_map(move |backlog| backlog.assumed_pool(now))
     }
 
+    pub fn smallest_pool(&self) -> Option<u32> {
+        self.direct().map(Backlog::reported_workers).filter(|workers| *workers > 0).min()
+    }
+
     /// Whether a user's calls are limited. The page, which is for [`Caller::Nobody`], says so only if all users' are.
     #[inline]
     pub fn limits(&self, caller: Caller) -> bool {

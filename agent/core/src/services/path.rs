@@ -86,6 +86,12 @@ impl Path {
         })
     }
 
+    /// Whether only shadow mode lets an allowed call exceed `max_concurrent`.
+    pub fn is_saturated_in_shadow(self, services: &Services) -> bool {
+        let levels = self.slots().iter().map(|slot| services.at(*slot));
+        levels.take_while(|level| !level.never_refuses()).any(|level| level.saturated().is_some())
+    }
+
     /// The lowest `max_concurrent` that [`Path::saturation`] enforces.
     pub fn max_concurrent(self, services: &Services) -> Option<u64> {
         let levels = self.slots().iter().map(|slot| services.at(*slot));

@@ -3,6 +3,7 @@
 //! Peers' evidence about services lives in the registry; nothing here decides anything. Each update from gossip
 //! replaces the whole list, so gossip's limit bounds its size.
 
+use breaker_client::views::LastContact;
 use breaker_client::wire::{GossipHealth, Member, Presence, Reason};
 
 use crate::core::digest::Liveness;
@@ -98,6 +99,12 @@ impl MemberList {
     pub(crate) fn expected(&self, now: MonoTime) -> impl Iterator<Item = &MemberView> {
         let listed = self.members.iter().filter(|member| member.liveness != Liveness::Left);
         listed.chain(self.missing.forgotten(now, &self.members))
+    }
+
+    pub(crate) fn last_contact(&self, now: MonoTime, member: &MemberView) -> LastContact {
+        let forgotten_at = self.missing.departed_at(&member.node).filter(|_| self.peer(&member.node).is_none());
+        let ago = member.last_contact + now.since(forgotten_at.unwrap_or(self.updated_at));
+        LastContact { address: member.address.to_string(), ago_ms: millis(ago) }
     }
 
     pub(crate) fn peer(&self, node: &HostId) -> Option<&MemberView> {

@@ -72,9 +72,10 @@ fn refused_writes_are_shown_and_trip_only_if_the_policy_lists_them() {
         let mut stand = Stand::with(&format!("circuit_breaker: {{{policy}}}"));
         let mut client = stand.connect(None);
         succeed(&mut stand, &mut client, 10);
-        for _ in 0..5 {
-            report(&mut stand, &mut client, of_kind(Outcome::Ignored, "sql_25006"), 20);
-            succeed(&mut stand, &mut client, 1);
+        for _ in 0..50 {
+            report(&mut stand, &mut client, of_kind(Outcome::Ignored, "sql_25006"), 2);
+            report(&mut stand, &mut client, CallReport::success(), 1);
+            stand.pass(SECOND / 10);
         }
         assert_eq!(stand.reported().trouble.map(|trouble| trouble.condition), expected, "{policy}");
     }

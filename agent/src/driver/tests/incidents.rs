@@ -127,6 +127,7 @@ async fn a_full_list_of_incidents_has_every_hosts_part() {
 
 fn roster_of_two() -> Roster {
     let host = |node: &str, presence, address| RosterHost {
+        last_contact: None,
         id: HostId::new(node),
         node: node.into(),
         zone: None,

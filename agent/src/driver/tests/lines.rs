@@ -156,13 +156,13 @@ fn a_decision_says_whether_the_file_has_an_entry_and_whether_it_is_enforced() {
     let client = stand.connect(Some(USER));
     let roles = |replies: Vec<Vec<String>>| -> Vec<String> {
         let decisions = replies.iter().filter(|line| line[0] == "decision");
-        decisions.map(|line| format!("{} {}", line[1], line[14..].concat())).collect()
+        decisions.map(|line| format!("{} {}", line[1], line[14..].join(" "))).collect()
     };
     let replies = stand.lines(&client, &["watch payments/a", "watch search", "watch shop*cart"], false);
-    assert_eq!(roles(replies), ["payments/a 10", "search 00", "shop*cart 00"]);
+    assert_eq!(roles(replies), ["payments/a 1 0 1000000", "search 0 0 1000000", "shop*cart 0 0 1000000"]);
     configure(&mut stand, "services: {payments: {circuit_breaker: {enforce: 0%}}, search: {}}");
     let replies = roles(stand.lines(&client, &[], false));
-    assert_eq!(replies[..2], ["payments/a 11", "search 10"]);
+    assert_eq!(replies[..2], ["payments/a 1 1 0", "search 1 0 1000000"]);
 }
 
 #[test]

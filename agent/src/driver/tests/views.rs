@@ -118,6 +118,11 @@ fn saved_waiting_time_is_that_of_the_failed_calls() {
     stand.calls(&mut client, S, CallReport::success().took(Duration::from_millis(1)), 9);
     stand.calls(&mut client, S, CallReport::of(Outcome::Timeout).took(3 * SECOND), 10);
     (0..8).for_each(|_| assert!(matches!(stand.acquire(&mut client, S), Response::Rejected(_))));
+    stand.pass(30 * SECOND);
+    let probe = stand.granted(&mut client, S);
+    stand.pass(3 * SECOND);
+    stand.report(&mut client, probe, CallReport::of(Outcome::Timeout).took(3 * SECOND));
+    assert!(matches!(stand.acquire(&mut client, S), Response::Rejected(_)));
     let stats = stand.driver.queries().measures(stand.now, None).services[0].outage_stats;
     assert!(stats.prevented_ppm > 0);
     assert_eq!((stats.timed_prevented_ppm, stats.prevented_us), (stats.prevented_ppm, 3 * stats.prevented_ppm));
@@ -162,4 +167,28 @@ fn hanging_calls_are_trouble_until_one_completes() {
     assert_eq!(stand.reported().trouble.unwrap().condition, Condition::Hanging(8));
     stand.report(&mut client, permit, CallReport::success());
     assert_eq!(stand.reported().trouble, None);
+}
+
+#[test]
+fn shadow_mode_records_a_stall_that_fills_the_pool() {
+    for (stalled, expected) in [(3, 0), (40, 1)] {
+        let mut stand = Stand::with("circuit_breaker: {enforce: 0%}");
+        let mut client = stand.connect(Some(USER));
+        for _ in 0..60 {
+            stand.calls(&mut client, S, CallReport::success().took(SECOND / 50), 10);
+            stand.pass(SECOND);
+        }
+        stand.calls(&mut client, S, CallReport::success().took(4 * SECOND), stalled);
+        let incidents = stand.driver.recorder.incidents(stand.now, crate::core::outage::IncidentsOf::All);
+        assert_eq!(incidents.iter().filter_map(|of| of.shadow).map(|of| of.pool_full).sum::<u64>(), expected);
+    }
+}
+
+#[test]
+fn shadow_mode_counts_the_calls_beyond_max_concurrent() {
+    let mut stand = Stand::with("circuit_breaker: {enforce: 0%, max_concurrent: 2}");
+    let mut client = stand.connect(Some(USER));
+    stand.send(&mut client, vec![acquire(S, WireHold::Connection); 5]);
+    let status = stand.service(&mut client, S);
+    assert_eq!((status.granted, status.would_refuse), (5, 3));
 }

@@ -95,7 +95,7 @@ impl Driver {
         let view = self.engine.services().at(slot);
         let mut buckets = self.recorder.activity().buckets(self.engine.services(), slot, finished + 1);
         if trouble.is_none() && finished < BUCKETS {
-            buckets.mean_us = Vec::new();
+            buckets.mean_us.truncate(2);
         }
         ServiceReport {
             service: view.name.to_string(),

@@ -31,7 +31,7 @@ impl Driver {
         let failures = failures.filter(|failures| millis(now.since(failures.last)) <= since.ago_ms + 1);
         let kinds = failures.iter().flat_map(|failures| &failures.kinds).take(KINDS_MAX);
         let dependency = self.warnings.cause(now, view.name.as_str()).map(str::to_owned);
-        let last_failure = failures.as_ref().map(|failures| failures.last);
+        let last_failure = failures.as_ref().filter(|of| !of.kinds.is_empty()).map(|failures| failures.last);
         let last_attempt = view.last_asked.max(view.check_failed).max(last_failure).unwrap_or_default();
         // A service that nobody called during its override has no incident.
         let expiry = view.breaker.reason().filter(|reason| matches!(reason, Reason::OverrideExpired));

@@ -34,6 +34,7 @@ function row(host) {
     element(
       "td.cause",
       version && `version ${version}, up ${duration(up_ms ?? 0)}`,
+      host.last_contact && `last heard ${duration(host.last_contact.ago_ms)} ago at ${host.last_contact.address}`,
       ...enforcing.map(({ proxy }) => element("small", `${PROXIES[proxy]} is enforcing`)),
       ...notices.map((notice) => element("small.degraded", notice)),
     ),

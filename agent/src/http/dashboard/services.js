@@ -5,7 +5,7 @@
 import { get } from "./api.js";
 import { sparkline } from "./charts.js";
 import { byId, element, figure, fill, fillTable, serviceLink, timeOf } from "./dom.js";
-import { all, covered, duration, number, percent, plural, someOf } from "./format.js";
+import { all, covered, duration, latency, number, percent, plural, someOf } from "./format.js";
 import { drawPools } from "./pools.js";
 
 /** A shape for each verdict, so that colour is not the only sign. */
@@ -60,7 +60,8 @@ function draw({ coverage, counts, notices, pools, services, matching }, filter) 
  * @param {Summary[]} services
  */
 export function drawRows(id, title, services) {
-  fillTable(id, [title, "Status", "Since", "Cause", "Hosts", "Last 2 minutes", ...RATE_TITLES], services.map(row));
+  const titles = [title, "Status", "Since", "Cause", "Hosts", "Last 2 minutes", "Latency", ...RATE_TITLES];
+  fillTable(id, titles, services.map(row));
 }
 
 /** @param {Summary} summary */
@@ -76,6 +77,7 @@ function row(summary) {
     element("td.cause", cause, progress && element("small", progress)),
     element("td.hosts", affected > 0 ? `${affected} of ${plural(hosts, "host")}` : plural(hosts, "host"), names),
     element("td.picture", sparkline(summary.traffic)),
+    figure("mean latency", summary.mean_latency_us === null ? "–" : latency(summary.mean_latency_us)),
     ...rateCells(summary.is_since_estimated ? null : summary.rates),
   );
   made.dataset.service = service;

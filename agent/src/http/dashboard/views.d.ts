@@ -32,6 +32,7 @@ export interface Summary {
   cause: string | null;
   progress: string | null;
   is_shadow: boolean;
+  mean_latency_us: number | null;
   hosts: number;
   affected: number;
   affected_hosts: string[];
@@ -103,6 +104,7 @@ export interface Host {
   node: string;
   zone: string | null;
   presence: string;
+  last_contact: { address: string; ago_ms: number } | null;
   version: string | null;
   up_ms: number | null;
   services: number | null;

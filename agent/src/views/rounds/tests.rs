@@ -21,6 +21,7 @@ struct Sent {
 
 fn roster(peers: u16) -> Roster {
     let peer = |port| RosterHost {
+        last_contact: None,
         id: HostId::new(&format!("h{port}")),
         node: format!("h{port}"),
         zone: None,

@@ -106,6 +106,9 @@ pub(crate) enum Verb {
     /// List recent incidents with their cause and cost
     Incidents {
         service: Option<String>,
+        /// Only those that lasted into this period, such as 2h
+        #[arg(long, value_name = "DURATION", value_parser = positive)]
+        since: Option<Duration>,
         /// Only on this host
         #[arg(long)]
         here: bool,

@@ -30,6 +30,9 @@ pub(crate) async fn history(
 pub(super) fn scope(service: Option<&str>, view: &HistoryView) -> String {
     let scope = format!("{} on {}", service.map_or("all services".into(), visible), view.coverage.describe());
     match view.departed {
+        0 if view.restarted > 0 => {
+            format!("{scope} (totals lack the last calls before the restart of {})", plural(view.restarted, "host"))
+        }
         0 => scope,
         hosts => format!("{scope} (plus the incidents, but not the totals, of {})", plural(hosts, "departed host")),
     }
@@ -72,11 +75,18 @@ pub(super) fn avoided(avoided: Avoided) -> String {
     }
 }
 
-/// Explains the column `AVOIDED` if one of its cells is not a plain number.
-pub(super) fn avoided_note(mut cells: impl Iterator<Item = Avoided>) -> Option<String> {
+/// Explains the column `AVOIDED` unless all of its cells are zero.
+pub(super) fn avoided_note(cells: impl Iterator<Item = Avoided>) -> Option<String> {
     let note = "AVOIDED is unknown for calls that were rejected during an overload, a quota, a ramp or an override, \
                 and may be for those of an earlier release. + marks a lower bound.";
-    cells.any(|cell| !matches!(cell, Avoided::About(_))).then(|| note.to_owned())
+    let cells: Vec<Avoided> = cells.collect();
+    let is_incomplete = cells.iter().any(|cell| !matches!(cell, Avoided::About(_)));
+    let has_estimate = cells.iter().any(|cell| matches!(cell, Avoided::About(1..) | Avoided::AtLeast(_)));
+    match (is_incomplete, has_estimate) {
+        (true, true) => Some(format!("{note} Its numbers are estimates.")),
+        (true, false) => Some(note.to_owned()),
+        (false, _) => has_estimate.then(|| "AVOIDED is an estimate.".to_owned()),
+    }
 }
 
 fn row(name: &str, of: Figures) -> Vec<super::table::Cell> {

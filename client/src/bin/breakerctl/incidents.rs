@@ -1,11 +1,11 @@
 //! `breakerctl incidents`: when services were in trouble, where the first failure was, the root cause, and what it cost.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use breaker_client::Client;
 use breaker_client::documents::IncidentsDocument;
 use breaker_client::views::{Avoided, HistoryQuery, HistoryView, INCIDENTS_LISTED, IncidentSummary};
-use breaker_client::wire::IncidentReport;
+use breaker_client::wire::{Incident, IncidentReport};
 
 use super::exit::{CliError, Exit};
 use super::history::{avoided, avoided_note, scope, story};
@@ -18,9 +18,20 @@ pub(crate) async fn incidents(
     client: &Client,
     service: Option<&str>,
     here: bool,
+    since: Option<Duration>,
     output: &Output,
 ) -> Result<Exit, CliError> {
-    let view = client.history_view(&HistoryQuery::new(service, !here)).await?;
+    let mut view = client.history_view(&HistoryQuery::new(service, !here)).await?;
+    if let Some(since) = since {
+        let listed = view.incidents.len();
+        view.incidents.retain(|summary| lasted_into(&summary.report.incident, since));
+        if view.incidents.len() < listed {
+            output.note(&format!(
+                "--since leaves out {} of the {listed} listed incidents",
+                listed - view.incidents.len()
+            ));
+        }
+    }
     let now = SystemTime::now();
     output.answer(|screen| render(service, &view, now, screen), &IncidentsDocument::new(&view, now))?;
     if let Some(service) = service.filter(|_| view.incidents.is_empty())
@@ -30,6 +41,12 @@ pub(crate) async fn incidents(
         output.note(&format!("services with similar names: {}", of.similar.join(", ")));
     }
     Ok(Exit::Ok)
+}
+
+fn lasted_into(incident: &Incident, period: Duration) -> bool {
+    incident
+        .lasted_ms
+        .is_none_or(|lasted_ms| Duration::from_millis(incident.ago_ms.saturating_sub(lasted_ms)) <= period)
 }
 
 fn render(service: Option<&str>, view: &HistoryView, now: SystemTime, screen: Screen) -> String {
@@ -74,17 +91,15 @@ fn row(summary: &IncidentSummary, now: SystemTime) -> Vec<Cell> {
 fn ending(IncidentSummary { report, is_override, is_end_unknown, .. }: &IncidentSummary) -> Option<&'static str> {
     match report.incident.lasted_ms {
         None => Some("ongoing"),
-        Some(_) if *is_end_unknown => Some("end unknown: its hosts have departed"),
+        Some(_) if *is_end_unknown => Some("end unknown: its agents stopped"),
         Some(_) => (!report.incident.recovered && !is_override).then_some("ended by an operator"),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use breaker_client::views::Coverage;
-    use breaker_client::wire::{Cost, Incident};
+    use breaker_client::wire::Cost;
 
     use super::*;
     use crate::screen::Palette;
@@ -118,6 +133,10 @@ mod tests {
 
         view.incidents =
             vec![summary("overload", None, None, 0), summary("HTTP 503", Some(40), Some(5_000), 399_900_000)];
+        let recent = |seconds| {
+            view.incidents.iter().filter(|of| lasted_into(&of.report.incident, Duration::from_secs(seconds))).count()
+        };
+        assert_eq!([54, 55].map(recent), [1, 2]);
         let expected = "\
 WHEN                  SERVICE  HOSTS  FAILED  REJECTED  AVOIDED  DURATION
 2026-04-22T10:00:00Z  cart         3      12       400  unknown         -

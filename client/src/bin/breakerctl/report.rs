@@ -244,15 +244,16 @@ impl Document {
         let unknown = format!("The effect of {} is unknown.", plural(all.unestimated, "rejection"));
         let spared = match all.avoided {
             Avoided::About(0) => self.shadow.is_empty().then(|| "No failed calls were avoided.".to_owned()),
-            Avoided::About(_) => Some(format!("Breakers avoided {saved}.")),
+            Avoided::About(_) => Some(format!("Breakers avoided about {saved}.")),
             Avoided::AtLeast(_) => Some(format!("Breakers avoided at least {saved}. {unknown}")),
             Avoided::Unknown => Some(unknown),
         };
-        let note = avoided_note(self.services.iter().map(|row| row.avoided));
+        let note =
+            avoided_note(self.services.iter().map(|row| row.avoided).filter(|of| !matches!(of, Avoided::About(_))));
         let fallbacks = (all.fallbacks > 0)
             .then(|| format!("Fallbacks answered {} of {}.", all.fallbacks_answered, plural(all.fallbacks, "attempt")));
         let drills = (self.drills > 0).then(|| format!("Drills passed: {} of {}.", self.drills_passed, self.drills));
-        let first = format!("Since {}, for {}.", self.since, self.scope);
+        let first = format!("Since {} (rounded to {}), for {}.", self.since, brief(self.timeline.step_ms), self.scope);
         let method = (all.refused > all.unestimated).then(|| METHOD.to_owned());
         let partial = self.is_partial.then(|| {
             format!(

@@ -61,7 +61,9 @@ pub(crate) async fn carry_out(cli: &Cli, verb: &Verb, output: &Output) -> Result
         Verb::Explain { service, at: None } => explain(&client, service, output).await,
         Verb::Events { service, since } => events(&client, service.as_deref(), *since, output).await,
         Verb::History { service, here } => history::history(&client, service.as_deref(), *here, output).await,
-        Verb::Incidents { service, here } => incidents::incidents(&client, service.as_deref(), *here, output).await,
+        Verb::Incidents { service, here, since } => {
+            incidents::incidents(&client, service.as_deref(), *here, *since, output).await
+        }
         Verb::Advise { service, flags } => {
             // Report a missing agent in the same way as the other verbs.
             client.members().await?;

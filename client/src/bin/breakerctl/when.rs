@@ -42,8 +42,16 @@ fn absolute(text: &str, now: &ZonedDateTime) -> Option<Timestamp> {
     if let Some(at) = with_offset.into_iter().chain([text.parse()]).flatten().next() {
         return Some(at);
     }
-    if let Ok(at) = text.parse().or_else(|_| DateTime::strptime("%Y/%m/%d %H:%M:%S%.f", text)) {
+    // nginx's error log, and HAProxy.
+    let local = ["%Y/%m/%d %H:%M:%S%.f", "%d/%b/%Y:%H:%M:%S%.f"].map(|format| DateTime::strptime(format, text));
+    if let Some(at) = std::iter::once(text.parse()).chain(local).flatten().next() {
         return in_zone(at);
+    }
+    // Syslog omits the year. A time of the next day is a mistaken zone, and not one of last year.
+    let in_year = |year: i16| in_zone(DateTime::strptime("%Y %b %e %H:%M:%S%.f", format!("{year} {text}")).ok()?);
+    let is_plausible = |at: &Timestamp| at.as_second() <= now.timestamp().as_second() + 86_400;
+    if let Some(at) = [now.year(), now.year() - 1].into_iter().filter_map(in_year).find(is_plausible) {
+        return Some(at);
     }
     // A time of day is the latest such time.
     let padded = if text.find(':') == Some(1) { format!("0{text}") } else { text.to_owned() };
@@ -87,6 +95,10 @@ mod tests {
             ("2026-12-29T14:03-05:00", "2026-12-29T19:03:00Z", 60),
             ("2026-12-29 14:03:07 -0500", "2026-12-29T19:03:07Z", 1),
             ("[29/Dec/2026:14:03:07 +0200]", "2026-12-29T12:03:07Z", 1),
+            ("[29/Dec/2026:14:03:07.655]", "2026-12-29T13:03:07Z", 1),
+            ("Dec  9 14:03:07", "2026-12-09T13:03:07Z", 1),
+            ("Dec 09 14:03:07.123456", "2026-12-09T13:03:07Z", 1),
+            ("Dec 31 23:59:00", "2025-12-31T22:59:00Z", 1),
             ("10m ago", "2026-12-30T13:20:00Z", 60),
             ("12s ago", "2026-12-30T13:29:48Z", 1),
             ("14:30", "2026-12-30T13:30:00Z", 1),

@@ -57,10 +57,12 @@ fn a_service_that_is_probed_still_says_why_it_was_opened() {
             "payments: down for 2s.",
             "Calls to payments are rejected, except for probes.",
             "The breaker opened 8s ago: 10 failures in a row (limit 10).",
+            "Traffic returns after 3 successful probes (1 so far).",
+            "What to do: repair the service, and traffic returns by itself; `breakerctl metrics-only payments --for 10m` \
+             allows all calls.",
             "Source: calls on this host.",
             "The first known failure was 9s ago on web-02 (HTTP 503).",
             "The breaker reopened 4s ago: a probe failed.",
-            "Traffic returns after 3 successful probes (1 so far).",
         ]
     );
     assert!(!explain(&probed, None, None, &events[..3]).iter().any(|sentence| sentence.contains("reopened")));
@@ -73,9 +75,8 @@ fn a_share_that_was_cut_says_what_cut_it() {
     let said = |why| explain(&ramping, None, None, &[share(why)]).join(" ");
     assert!(said(ShareChange::Delay).contains("target share was cut to 25% 300ms ago, because latency rose."));
     assert!(said(ShareChange::Failures).contains("because calls failed."));
-    assert!(
-        said(ShareChange::Borne).ends_with("rose to 25% 300ms ago. The next increase is in 600ms if calls succeed.")
-    );
+    assert!(said(ShareChange::Borne).ends_with("rose to 25% 300ms ago."));
+    assert!(said(ShareChange::Borne).contains("The next increase is in 600ms if calls succeed."));
     let all = history(300, Event::Share { service: "payments".into(), share_ppm: 1_000_000, why: ShareChange::Borne });
     let limited = explain(&ramping, None, None, &[all]).join(" ");
     assert!(limited.contains("25% of calls to payments are allowed."), "{limited}");
@@ -87,9 +88,9 @@ fn an_operator_is_named_with_what_ends_the_word() {
     let operator = |ends_in_ms| Some(Operator { uid: 7, reason: Some("deploy".into()), ends_in_ms });
     let forced = ServiceStatus { operator: operator(Some(60_000)), ..service(State::ForcedOpen, None) };
     let said = explain(&forced, None, None, &[]);
-    assert_eq!(said[1..], ["Set by uid 7 2s ago: deploy.", "The override expires in 60s."]);
+    assert_eq!(said[1..3], ["Set by uid 7 2s ago: deploy.", "The override expires in 60s."]);
     let forced = ServiceStatus { operator: operator(None), ..forced };
-    assert!(explain(&forced, None, None, &[])[2].contains("breakerctl force-close payments"));
+    assert!(explain(&forced, None, None, &[])[3].contains("breakerctl force-close payments"));
 }
 
 #[test]
@@ -110,5 +111,15 @@ fn a_service_above_that_refuses_and_shadow_mode_are_said() {
         explain(&ServiceStatus { would_refuse: 175, ..service(State::Open, None) }, Some(&details(0)), None, &[]);
     let expected =
         ["Calls to payments are allowed.", "Shadow mode (enforce: 0%): this host would have rejected 175 calls."];
-    assert_eq!(shadow[1..3], expected);
+    assert_eq!([&shadow[1], &shadow[4]], expected);
+}
+
+#[test]
+fn a_hang_is_answered_in_five_sentences_with_a_command_that_is_safe_to_paste() {
+    let reason = Some(Reason { code: "pool_full".into(), text: "slow calls hold 6 of 8 workers".into() });
+    let hanging = ServiceStatus { service: "shop*db".into(), reason, ..service(State::Closed, None) };
+    let answer = explain(&hanging, None, None, &[]).into_iter().take(5).collect::<String>();
+    for part in ["are limited", "6 of 8 workers", "until the service answers", "metrics-only 'shop*db'"] {
+        assert!(answer.contains(part), "{answer}");
+    }
 }

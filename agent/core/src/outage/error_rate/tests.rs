@@ -71,3 +71,18 @@ fn pooled_calls_confirm_an_episode_only_on_a_host_that_shares_it() {
         assert_eq!(rate.episode().is_some(), is_failing, "{calls} calls");
     }
 }
+
+#[test]
+fn a_peers_incident_confirms_new_failures_but_not_usual_ones() {
+    for (clean_calls, is_failing) in [(60, true), (0, false)] {
+        let mut rate = ErrorRate::default();
+        for failure in 1..=8 {
+            let now = MonoTime::from_millis(failure * 1_000);
+            rate.record(now, now, "failure", clean_calls + failure * 7, 1);
+            rate.review(now, clean_calls + failure * 7, &[]);
+        }
+        assert!(rate.episode().is_none());
+        rate.join_peer(clean_calls + 56);
+        assert_eq!(rate.episode().is_some(), is_failing);
+    }
+}

@@ -16,19 +16,7 @@ use crate::outage::stats::RefusalCause;
 use crate::outcome::{Call, Outcome};
 use crate::reason::Reason;
 use crate::services::{Service, Services};
-use crate::time::{Moment, MonoTime};
-
-/// Calls refused since the last sign that the service is failing. It may have recovered at any time since, so half of
-/// them count as spared at once, and the other half at the next sign of failure.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct UnconfirmedSpared {
-    /// The half that does not count yet, in millionths of a call.
-    ppm: u64,
-    /// The number of failed calls and probes known at the last refusal.
-    signs: u64,
-    /// The trip that caused that refusal.
-    since: Option<Moment>,
-}
+use crate::time::MonoTime;
 
 impl Ledger {
     /// Adds failed calls that began at `began` to the incident in which they were in flight, if any. Returns whether
@@ -42,6 +30,7 @@ impl Ledger {
         ) {
             return false;
         }
+        account.last_failure_took = call.duration.unwrap_or_default();
         let incident = account.incidents.covering(now, now.since(began).min(STRAGGLER_MAX));
         let Some(incident) = incident.filter(|incident| incident.lasted.is_none() || began < now) else { return false };
         incident.cost.failed = incident.cost.failed.saturating_add(calls.into());
@@ -126,8 +115,9 @@ impl Ledger {
         let share =
             asked.backlogs.overdue_share().filter(|_| !services.is_interrupted(now, service)).unwrap_or_default();
         let account = self.account(services, &asked.name);
-        let spared_ppm =
-            account.limited.record(now, u64::from(share.ppm()) * u64::from(calls), asked.totals.ended.timed_out);
+        let (ppm, timeouts) = (u64::from(share.ppm()) * u64::from(calls), asked.totals.ended.timed_out);
+        account.limited.discard_if_before(now.before(HANG_GAP_MAX));
+        let spared_ppm = account.limited.record(now, ppm, timeouts, account.last_failure_took);
         account.outage_stats.prevented_ppm += spared_ppm;
         account.outage_stats.estimated += spared_ppm / 1_000_000;
         account.add_refused(now, 0, spared_ppm);
@@ -165,9 +155,16 @@ impl Ledger {
         };
         let calls = u64::from(calls);
         let probes_failed = opening.map_or(0, |opening| u64::from(opening.stay.probes.failures));
-        let since = self.accounts.get(&by.name).and_then(|by| by.tripped);
+        let (trip, took) = self.accounts.get(&by.name).map(|by| (by.tripped, by.last_failure_took)).unwrap_or_default();
+        let took = took.max(failures.mean_duration(by).unwrap_or_default());
         let account = self.account(services, &asked.name);
-        let spared_ppm = account.unconfirmed.spared(failed_ppm * calls, count.failed + probes_failed, since);
+        if std::mem::replace(&mut account.unconfirmed_trip, trip) != trip || failed_ppm == 0 {
+            account.unconfirmed.discard();
+        }
+        // After quick failures, the service is as likely to be still down as to be back.
+        let ppm = failed_ppm * calls;
+        let assumed = if took < QUICK_FAILURE { ppm / 2 } else { 0 };
+        let spared_ppm = assumed + account.unconfirmed.record(now, ppm - assumed, count.failed + probes_failed, took);
         account.outage_stats.refused[cause as usize] += calls;
         let stats = &mut account.outage_stats;
         stats.prevented_ppm += spared_ppm;
@@ -208,21 +205,6 @@ impl Ledger {
     }
 }
 
-impl UnconfirmedSpared {
-    /// Adds refused calls that were expected to fail (`ppm`) after the trip at `since`. Returns how
-    /// much now counts as spared in addition.
-    fn spared(&mut self, ppm: u64, signs: u64, since: Option<Moment>) -> u64 {
-        if ppm == 0 || since != self.since {
-            // The service recovered in between.
-            self.ppm = 0;
-        }
-        let confirmed = if signs > self.signs { std::mem::take(&mut self.ppm) } else { 0 };
-        (self.signs, self.since) = (signs, since);
-        self.ppm += ppm / 2;
-        confirmed + ppm - ppm / 2
-    }
-}
-
 impl Account {
     /// The failure rate of the calls that ended since the outage began. That includes probes, and calls that were in
     /// flight at the trip.
@@ -258,3 +240,8 @@ const REFUSAL_GAP_MAX: Duration = Duration::from_secs(5);
 
 /// A call that fails later than this after an incident is a stream, which has outlived it.
 const STRAGGLER_MAX: Duration = Duration::from_secs(120);
+
+/// Rejections that are further apart belong to different hangs.
+const HANG_GAP_MAX: Duration = Duration::from_secs(10);
+
+const QUICK_FAILURE: Duration = Duration::from_millis(500);

@@ -68,7 +68,7 @@ pub(super) fn sentences(rows: &[ShadowRow]) -> Vec<String> {
     let Some((total, parts)) = rows.split_first() else { return Vec::new() };
     let pool = (total.pool_full > 0).then(|| {
         format!(
-            "Worker pools had no room for {}, whose outcomes are unknown. Enforcing would have rejected some of them, \
+            "Worker pools had no room for {}, whose outcomes are unknown. Enforcing may have rejected more or fewer, \
              good ones included. `breakerd replay --workers` estimates how many.",
             plural(total.pool_full, "call")
         )
@@ -129,6 +129,6 @@ impl ShadowRow {
     }
 }
 
-const UNSEEN: &str = "Calls that an application's own breaker rejected never reach the agent, and are not counted.";
+const UNSEEN: &str = "Calls that an application's own breaker rejected have no outcome, and are not counted here.";
 
 pub(super) const TITLES: [&str; 5] = ["SHADOW MODE", "WOULD REJECT", "FAILED", "SUCCEEDED", "WAITING"];

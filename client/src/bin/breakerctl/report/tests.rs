@@ -84,8 +84,8 @@ all                   175     160         15  48s
 pay                   175     160         15  48s
 Shadow mode: enforcing would have rejected 175 calls. That would have avoided
 160 failed calls (worth 3.20) and 48s of waiting, and cost 15 successful calls.
-Calls that an application's own breaker rejected never reach the agent, and are
-not counted.
+Calls that an application's own breaker rejected have no outcome, and are not
+counted here.
 ";
     let text = render(&document, Screen { palette: Palette::Plain, width: Some(80) });
     assert!(text.ends_with(expected), "{text}");
@@ -123,7 +123,7 @@ fn it_reads_as_a_table_with_sentences_and_prints_as_a_page() {
     let services = vec![row(None), row(Some("<b>pay</b>"))];
     let document = Document { drills: 3, drills_passed: 2, ..document(services) };
     let expected = "\
-Since 1970-01-01T01:00:00Z, for all services on 2 of 3 hosts.
+Since 1970-01-01T01:00:00Z (rounded to 5m), for all services on 2 of 3 hosts.
 SERVICE     CALLS  FAILED  REJECTED  SUCCESS  WITHOUT BREAKERS
 all          1000       9       100   89.10%  90.10%
 <b>pay</b>   1000       9       100   89.10%  90.10%
@@ -131,7 +131,7 @@ all          1000       9       100   89.10%  90.10%
 SERVICE     AVOIDED  TRIPS  MEAN RECOVERY  FALLBACKS
 all              90      2            25s  -
 <b>pay</b>       90      2            25s  -
-Breakers avoided 90 failed calls (worth 1.80) and 1.8s of waiting.
+Breakers avoided about 90 failed calls (worth 1.80) and 1.8s of waiting.
 Drills passed: 2 of 3.
 ";
     let text = render(&document, Screen { palette: Palette::Plain, width: None });

@@ -1,0 +1,64 @@
+//! Says how long a service's trouble affects its calls, and what an operator can do.
+
+use crate::display::summary::Summary;
+use crate::views::Verdict;
+use crate::wire::{Rejection, State};
+
+pub(super) struct Outlook {
+    /// Used if no probe, step or expiry is scheduled.
+    pub(super) until: Option<String>,
+    pub(super) action: Option<String>,
+}
+
+impl Outlook {
+    pub(super) fn of(summary: &Summary<'_>, refusal: Option<&Rejection>, is_by_parent: bool) -> Self {
+        let name = quoted(&summary.status.service);
+        let allow_all = format!("`breakerctl metrics-only {name} --for 10m` allows all calls");
+        let is_troubled = matches!(summary.verdict(), Some(Verdict::Down | Verdict::Degraded));
+        let (until, action) = match (refusal, summary.status.state, summary.reason_code()) {
+            (Some(refusal), ..) if is_by_parent => {
+                (Some("the parent allows calls"), format!("see `breakerctl explain {}`", quoted(&refusal.service)))
+            }
+            _ if summary.status.operator.is_some() => {
+                (None, format!("`breakerctl force-close {name}` ends the override; add --cluster for all hosts"))
+            }
+            _ if summary.drill.is_some() => {
+                (Some("the drill ends"), "`breakerctl drill --end` stops the drill".to_owned())
+            }
+            (_, _, Some("application_breaker")) => {
+                (Some("that breaker closes"), "check the service, or close that breaker in the application".to_owned())
+            }
+            _ if summary.is_shadow() && is_troubled => {
+                (None, "check the service; shadow mode rejects nothing".to_owned())
+            }
+            (_, _, Some("pool_full" | "calls_overdue")) => (
+                Some("the service answers promptly again"),
+                format!("find out why the service is slow, or shorten the timeout; {allow_all}"),
+            ),
+            (_, _, Some("overloaded")) => (None, format!("add capacity, or reduce the load; {allow_all}")),
+            (_, State::Open | State::HalfOpen, _) => {
+                (None, format!("repair the service, and traffic returns by itself; {allow_all}"))
+            }
+            (_, State::Ramping, _) => (None, format!("wait; `breakerctl force-close {name}` ends the ramp")),
+            _ if is_saturated(summary, refusal) => {
+                (Some("fewer calls are in flight"), "raise max_concurrent, or let the callers `wait`".to_owned())
+            }
+            _ if is_troubled => {
+                (None, format!("check the service; `breakerctl status {name}` lists its errors and latency"))
+            }
+            _ => return Self { until: None, action: None },
+        };
+        Self { until: until.map(|until| format!("This lasts until {until}.")), action: Some(action) }
+    }
+}
+
+pub(super) fn is_saturated(summary: &Summary<'_>, refusal: Option<&Rejection>) -> bool {
+    let cause = summary.health.as_ref().and_then(|health| health.cause.as_deref());
+    refusal.is_some_and(|refusal| refusal.reason.code == "max_concurrent") || cause == Some("max_concurrent reached")
+}
+
+/// A name as one word of a shell command. Applications choose names, and operators paste these commands.
+fn quoted(name: &str) -> String {
+    let is_plain = name.chars().all(|letter| letter.is_alphanumeric() || "/._:-".contains(letter));
+    if is_plain { name.to_owned() } else { format!("'{}'", name.replace('\'', r"'\''")) }
+}
