@@ -27,12 +27,13 @@ impl Driver {
         });
         // Libraries leave an agent that has stalled, while their calls continue.
         let is_by_agent = by_shutdown || now < self.stalled_until;
-        let is_excused = |services: &Services, service: &ServiceName| {
-            is_by_agent || services.view(service.as_str()).is_some_and(|view| view.excuses_exit(now, succeeded_at))
+        let is_excused = |services: &Services, service: &ServiceName, began| {
+            is_by_agent
+                || services.view(service.as_str()).is_some_and(|view| view.excuses_exit(now, began, succeeded_at))
         };
         let mut left = REPEAT_MAX;
         for (service, waiting) in self.waiting.end(connection) {
-            if !is_excused(self.engine.services(), &service) {
+            if !is_excused(self.engine.services(), &service, now.before(waiting.at.age(now))) {
                 let calls = waiting.calls.min(left);
                 left -= calls;
                 let call = Call { duration: Some(waiting.at.age(now)), ..Call::of(Outcome::Abandoned) };
@@ -41,8 +42,9 @@ impl Driver {
             }
         }
         while let Some(permit) = self.engine.registry.permits().any_of(Holder::Connection(connection.0)) {
-            let outcome = match self.engine.registry.service_of(permit) {
-                Some(service) if is_excused(self.engine.services(), service) => Outcome::Cancelled,
+            let outcome = match self.engine.registry.service_of(permit).zip(self.engine.registry.permits().peek(permit))
+            {
+                Some((service, held)) if is_excused(self.engine.services(), service, held.since) => Outcome::Cancelled,
                 _ => Outcome::Abandoned,
             };
             self.end_call(now, asker, permit, &Call::of(outcome)).ok();

@@ -29,11 +29,16 @@ struct Visitor {
     socket: PathBuf,
 }
 
+/// Copies in another process. A child that another test forks would inherit the open file, and keep it from running.
+fn copy_program(from: &std::path::Path, to: &std::path::Path) {
+    Ended::of(Command::new("cp").args([from, to])).well();
+}
+
 impl Visitor {
     /// With a program that they may run: the place where cargo put ours may be closed to them.
     fn to(agent: &Agent) -> Self {
         let program = agent.plan().folder().join("breakerctl");
-        std::fs::copy(&binaries().breakerctl, &program).expect("it can be copied");
+        copy_program(&binaries().breakerctl, &program);
         std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).expect("it is ours");
         Self { program, socket: agent.socket() }
     }
@@ -98,7 +103,7 @@ fn an_agent_names_the_lock_that_one_of_another_user_has_left() {
     require_root();
     let plan = Agent::alone("").plan().clone();
     let program = plan.folder().join("breakerd");
-    std::fs::copy(&binaries().breakerd, &program).expect("it can be copied");
+    copy_program(&binaries().breakerd, &program);
     let mut second = Command::new(&program);
     let ended = Ended::of(second.env_clear().args(plan.command().get_args()).uid(STRANGER).gid(STRANGER));
     assert!(ended.code != 0 && ended.err.contains("remove it if that agent is no longer running"), "{ended:?}");

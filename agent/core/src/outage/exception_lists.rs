@@ -29,7 +29,7 @@ impl ExceptionLists {
                 let errors = earlier.map_or(0, |earlier| earlier.errors) + u64::from(calls);
                 self.0.insert(view.name.clone(), Unlisted { errors, latest: call.clone(), at: now });
             }
-            Outcome::Ignored => {}
+            Outcome::Ignored | Outcome::Cancelled => {}
             _ => _ = self.0.remove(&view.name),
         }
     }

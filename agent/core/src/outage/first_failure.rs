@@ -320,7 +320,9 @@ impl ServiceFailures {
 fn kind_of(call: &Call) -> Option<&str> {
     let said = call.kind.as_ref().map(Kind::as_str);
     match call.outcome {
-        Outcome::Success | Outcome::Cancelled | Outcome::Abandoned => None,
+        // An excused pool timeout is listed, although it does not count.
+        Outcome::Cancelled => said.filter(|_| call.kind.as_ref().is_some_and(Kind::is_pool_timeout)),
+        Outcome::Success | Outcome::Abandoned => None,
         Outcome::Ignored => call.cause().and(said),
         Outcome::Failure => Some(said.unwrap_or("failure")),
         Outcome::Timeout => Some(said.unwrap_or("timeout")),

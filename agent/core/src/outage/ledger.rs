@@ -197,7 +197,8 @@ impl Ledger {
                 let has_recovered = account.has_recovered_before(change);
                 let is_recent = |episode: &Episode| now.since(episode.last_at) < QUIET_RAMP;
                 account.changed(change, host.failures.episode(view).is_some_and(is_recent));
-                if change.to == StateKind::Open {
+                // An idle breaker that reopens is no new incident.
+                if change.to == StateKind::Open && change.reason != Reason::MaxWaitOver {
                     self.trip(host, now, view, change.at, &change.reason);
                 } else if matches!(change.reason, Reason::Overloaded(_)) {
                     self.begin(host, now, view, change.at, Trigger::new(&change.reason, host.kind(view)));

@@ -21,9 +21,10 @@ impl Service {
         waited <= self.longest_usual_call() && self.is_answering(now, waited)
     }
 
-    /// Whether a caller has exited for reasons of its own. One that is killed in a hang has had no success for a while.
-    pub fn excuses_exit(&self, now: MonoTime, caller_succeeded_at: Option<MonoTime>) -> bool {
-        caller_succeeded_at.is_some_and(|at| now.since(at) <= ANSWER_GAP_MIN) && self.is_answering(now, ANSWER_GAP_MIN)
+    /// Whether a caller has exited for reasons of its own: it kept getting answers after its unfinished call `began`.
+    pub fn excuses_exit(&self, now: MonoTime, began: MonoTime, caller_succeeded_at: Option<MonoTime>) -> bool {
+        caller_succeeded_at.is_some_and(|at| now.since(at) <= ANSWER_GAP_MIN && at >= began + REPORT_DELAY)
+            && self.is_answering(now, ANSWER_GAP_MIN)
     }
 
     fn is_answering(&self, now: MonoTime, within: Duration) -> bool {
@@ -40,3 +41,6 @@ impl Service {
 /// The bounds of the time within which another call must have succeeded.
 const ANSWER_GAP_MIN: Duration = Duration::from_secs(1);
 const ANSWER_GAP_MAX: Duration = Duration::from_secs(5);
+
+/// Clients report a success within this time.
+const REPORT_DELAY: Duration = Duration::from_millis(250);

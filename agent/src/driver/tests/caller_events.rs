@@ -59,6 +59,8 @@ fn a_pool_timeout_is_excused_only_while_the_service_answers() {
         stand.pass(SECOND * silence);
         report(&mut stand, &mut client, of_kind(Outcome::Timeout, "pool_timeout").took(SECOND * 2), 20);
         assert_eq!(stand.service(&mut client, S).state, state);
+        let listed = stand.driver.recorder.failures().by_kind(&ServiceName::parse(S).unwrap());
+        assert_eq!(listed[0].counts, state == State::Open);
     }
 }
 

@@ -190,7 +190,9 @@ fn two_applications_with_one_breaker_name_raise_a_notice_unless_it_is_shared() {
 fn an_applications_own_breaker_is_shown_and_rejects_no_other_call() {
     let mut stand = Stand::new();
     let (application, mut other) = (stand.connect(Some(USER)), stand.connect(Some(USER)));
-    stand.lines(&application, &["own payments 1 70"], false);
+    stand.lines(&application, &["succeeded payments  20", "report payments  failure", "own payments 1 70"], false);
+    assert!(stand.reported().trouble.is_some());
+    assert_eq!(stand.driver.recorder.incidents(stand.now, crate::core::outage::IncidentsOf::All)[0].cost.refused, 70);
     stand.granted(&mut other, S);
     let status = stand.service(&mut other, S);
     assert_eq!((status.state, status.rejected), (State::Closed, 70));

@@ -33,7 +33,9 @@ fn serve() -> u16 {
                 "204" | "304" => (path, "\r\n"),
                 _ => (path, "Retry-After: 7\r\nContent-Length: 2\r\n\r\nok"),
             };
-            write!(stream, "HTTP/1.1 {status} Status\r\nConnection: close\r\n{rest}").ok();
+            // Node takes an announced close for the end of a chunked body.
+            let connection = if path == "cut" { "keep-alive" } else { "close" };
+            write!(stream, "HTTP/1.1 {status} Status\r\nConnection: {connection}\r\n{rest}").ok();
             if path == "cut" {
                 // A client that sees the break together with the headers fails the request itself.
                 std::thread::sleep(std::time::Duration::from_millis(200));

@@ -56,7 +56,7 @@ pub(crate) fn a_wait_that_runs_out_counts_as_one_rejection(language: Language) {
 }
 
 pub(crate) fn waiting_calls_supply_the_probes(language: Language) {
-    let (agent, mut application) = start(language, "");
+    let (agent, mut application) = start(language, "recovery_mode: adaptive");
     application.flush();
     application.ask("call pay fail 10");
     application.until_state("pay", "open");

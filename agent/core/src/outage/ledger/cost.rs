@@ -139,7 +139,8 @@ impl Ledger {
         path().for_each(|view| self.resume(now, view));
         let Some(by) = by else {
             // A limit may be over before the next review.
-            if asked.backlog_reason().is_some() && !self.ongoing.contains(&asked.name) {
+            if asked.backlog_reason().or(asked.application_reason(now)).is_some() && !self.ongoing.contains(&asked.name)
+            {
                 self.review(host, now, &asked.name);
             }
             self.record_refused_while_closed(services, now, asked, calls.into());

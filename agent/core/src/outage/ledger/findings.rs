@@ -26,6 +26,11 @@ impl Ledger {
             since: episode.onset.began,
             until: episode.last_at,
         });
+        // An application's own breaker can open on fewer failures than an episode needs.
+        let in_application = view.application_reason(now).and_then(|_| host.failures.of_outage(view));
+        let in_application =
+            in_application.map(|failures| failures.last).filter(|last| now.since(*last) < APPLICATION_WAIT_MAX);
+        let failing = failing.or(in_application.map(|since| Finding { symptom: Symptom::Failing, since, until: now }));
         let hang = view.backlogs.hang().filter(|_| view.may_limit());
         // A service can fill a pool without any overdue call.
         let is_slow = view.backlogs.overdue() == 0 && !view.backlogs.is_limited_by_agent();
@@ -96,3 +101,6 @@ impl Ledger {
 
 /// The levels of a path may see the same trouble end this far apart.
 const LAG_MAX: Duration = Duration::from_secs(15);
+
+/// An application's breaker that is open this long after the last failure has probably been forced open.
+const APPLICATION_WAIT_MAX: Duration = Duration::from_secs(300);

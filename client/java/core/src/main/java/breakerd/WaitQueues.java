@@ -62,7 +62,7 @@ final class WaitQueues {
     int workers = pool.size.workers();
     int held = pool.size.isKnown() && !hasWarned.get() ? Math.min(pool.heldWithQueued(), workers) : 0;
     if (4 * held > 3 * workers && !hasWarned.getAndSet(true)) {
-      System.getLogger("breakerd").log(Level.WARNING, "calls that wait for breakerd or are in flight hold " + held + " of "
+      System.getLogger("breakerd").log(Level.WARNING, "running and waiting calls hold " + held + " of "
           + workers + " workers; if this process serves requests, shorten `wait`");
     }
   }
