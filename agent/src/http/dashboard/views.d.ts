@@ -59,7 +59,7 @@ export interface ServicesView {
 }
 
 export interface Lane {
-  workers?: { caller: string | null; workers: number; held: number; source: "assumed" | "default" | "server" | "option" }[];
+  workers?: { caller: string | null; workers: number; held: number; waiting?: number; source: "assumed" | "default" | "server" | "option" }[];
   node: string;
   zone: string | null;
   state: string;

@@ -147,6 +147,7 @@ pub(crate) fn the_test_double_needs_no_agent(language: Language) {
 pub(crate) fn a_tight_loop_of_failures_is_stopped_within_ten_calls(language: Language) {
     let (agent, mut application) = start(language, "failure_threshold: 5, recovery_timeout: 1m");
     application.ask("call pay ok 5");
+    application.flush();
     application.ask("call pay fail 3000");
     let rejected = application.status(&agent, "pay").rejected;
     assert!(rejected >= 2_985, "{rejected}");
