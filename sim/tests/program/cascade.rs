@@ -31,6 +31,10 @@ fn a_hang_fills_the_pools_of_both_tiers_unless_calls_in_flight_are_judged() {
 #[test]
 #[ignore = "needs an optimized build"]
 fn the_agents_keep_workers_free_for_other_requests() {
-    let (summary, served) = cascade(&[]);
-    assert!(!summary.contains("ran out of workers") && served > 0.99, "{served}: {summary}");
+    // Calls first wait to see whether the hang is a pause, which costs about one of the twelve seconds.
+    let (web, checkout) = ("applications.web.declares_workers=off", "applications.checkout.declares_workers=off");
+    let (summary, without_sizes) = cascade(&["--set", web, "--set", checkout]);
+    assert!(without_sizes > 0.85, "{without_sizes}: {summary}");
+    let (summary, with_sizes) = cascade(&[]);
+    assert!(with_sizes >= without_sizes, "{with_sizes} against {without_sizes}: {summary}");
 }

@@ -377,10 +377,10 @@ impl Ramp {
         if level == self.level { None } else { self.go_to(now, level, why) }
     }
 
-    /// Takes the host's first answers as the usual latency, if it had none before the outage. After a delay they may
-    /// have queued, so it takes them only if it could not rise otherwise.
+    /// Takes the host's first answers as the usual latency, if it had none before the outage. A job's later
+    /// answers may have queued, so it takes them only if it could not rise otherwise.
     pub fn adopt_baseline(&mut self, misses: Misses) {
-        let is_trusted = self.is_quiet() || self.unloaded.is_far_below(misses.latency);
+        let is_trusted = self.is_quiet() || !self.has_endless_demand() || self.unloaded.is_far_below(misses.latency);
         if self.start.usual.p90.is_zero() && self.overload.is_none() && is_trusted {
             self.start.hits = misses.hits;
             self.accept_latency(misses.latency);

@@ -74,7 +74,9 @@ impl Pair {
     }
 
     fn step(&mut self, step: &Step) -> Result<(), TestCaseError> {
-        let now = self.real.now;
+        let (now, services) = (self.real.now, self.real.registry.services());
+        let usual = services.view(S).and_then(|service| service.backlogs.usual_latency());
+        self.model.usual_p99 = usual.map_or(Duration::ZERO, |usual| usual.p99);
         match step {
             Step::Ask { holder, timeout_ms } => {
                 self.ask(*holder, timeout_ms.map(Duration::from_millis))?;

@@ -58,6 +58,10 @@ pub(crate) struct Model {
     /// The length and the start of the run of abandoned calls.
     abandoned: (u32, MonoTime),
     succeeded_at: MonoTime,
+    /// Timeouts since then.
+    timeouts: u32,
+    /// The service's usual 99th percentile. The baseline has its own tests, so the model is given this.
+    pub(crate) usual_p99: Duration,
     left_closed_at: MonoTime,
     entered: MonoTime,
     /// For each condition, since when it holds.
@@ -99,6 +103,8 @@ impl Model {
             answers_ms: Vec::new(),
             abandoned: (0, MonoTime::START),
             succeeded_at: MonoTime::START,
+            timeouts: 0,
+            usual_p99: Duration::ZERO,
             left_closed_at: MonoTime::START,
             entered: MonoTime::START,
             since: vec![None; 8],
@@ -435,8 +441,9 @@ impl Model {
     /// What a caller's giving up means: a timeout after three times what calls usually take, or less in a run or a probe.
     fn interpret(&mut self, now: MonoTime, call: Done, out: Duration) -> Done {
         if call.outcome == Outcome::Success {
-            self.succeeded_at = now;
+            (self.succeeded_at, self.timeouts) = (now, 0);
         }
+        self.timeouts += u32::from(call.outcome == Outcome::Timeout);
         if matches!(call.outcome, Outcome::Success | Outcome::Ignored) {
             self.abandoned.0 = self.abandoned.0.saturating_sub(3);
         }
@@ -461,7 +468,11 @@ impl Model {
                     self.abandoned = ((run + 1).min(40), if run == 0 { began } else { since });
                 }
                 let is_long = waited >= usual(3) && (waited >= 450 || self.state != StateKind::Closed);
-                let hangs = is_long || is_in_run || is_probe && waited > usual(1);
+                let is_burst = self.timeouts >= 3 && self.succeeded_at > began + Duration::from_millis(usual(3));
+                let is_answering = self.state == StateKind::Closed && self.succeeded_at > began;
+                let is_usual = is_answering && Duration::from_millis(waited) <= self.usual_p99 * 3 / 2;
+                let hangs = !is_burst && (is_long && !is_usual || is_in_run || is_probe && waited > usual(1));
+                self.timeouts += u32::from(hangs);
                 let outcome = if hangs { Outcome::Timeout } else { Outcome::Cancelled };
                 return Done { outcome, ms: Some(waited), ..call };
             }

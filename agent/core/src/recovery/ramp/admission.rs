@@ -117,6 +117,11 @@ impl Ramp {
         self.admissions.delayed_at.is_some_and(|at| self.looked.since(at) < DELAYS_FOR)
     }
 
+    /// Whether its callers wait or keep asking, and so fill any capacity.
+    pub(super) fn has_endless_demand(&self) -> bool {
+        self.admissions.has_waiters || self.start.reference.is_some_and(|reference| self.demand / BURST_MAX > reference)
+    }
+
     /// The calls that are sent, as a share of the demand that counts.
     pub(super) fn load(&self) -> Rate {
         let sent = |reference: u32| Rate::of(self.admissions.sent.rate(self.looked).into(), reference.into());

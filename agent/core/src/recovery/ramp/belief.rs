@@ -90,6 +90,10 @@ impl Ramp {
             }
             Some(LateCall::Timeout) => {
                 (self.unloaded.times_out, self.out.late_returns) = (true, LateReturns::default());
+                // Answers that arrive just within the timeout do not show a queue either.
+                if let Some(p35) = self.unloaded.fastest() {
+                    self.accept_latency(UsualLatency { p35, ..UsualLatency::default() });
+                }
             }
         }
         (self.recent, self.belief.recent, self.belief.experiment, self.belief.scheduled_at) = Default::default();

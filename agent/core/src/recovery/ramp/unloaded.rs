@@ -57,6 +57,10 @@ impl Unloaded {
         if self.calls < OWN_MIN { self.time } else { self.time.max(with_margin(self.fastest)) }
     }
 
+    pub(super) fn fastest(self) -> Option<Duration> {
+        (self.calls > 0).then_some(self.fastest)
+    }
+
     /// Whether more calls fail than this rate, a margin and chance explain. Once they do, it takes a rate close to this
     /// one to end that, or the share would hover.
     pub(super) fn is_exceeded_by(self, recent: Sample, was_exceeded: bool) -> bool {
