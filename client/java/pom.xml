@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>breakerd</groupId>
   <artifactId>breakerd-parent</artifactId>
-  <version>0.2.0</version>
+  <version>0.2.1</version>
   <packaging>pom</packaging>
   <description>Guards calls with the circuit breakers of the host's breakerd agent</description>
   <licenses>
@@ -80,9 +80,9 @@
   </build>
   <profiles>
     <!--
-      Puts the licence into each jar, and installs the jar as version 0.1.0 too, which the instructions of earlier releases name.
-      That replaces a faulty jar in the local repository. The POM of 0.1.0 has this version's dependencies. It cannot
-      be a relocation, because Gradle would then omit the jar.
+      Puts the licence into each jar, and also installs the jar under the versions that earlier instructions name.
+      That replaces a faulty jar in the local repository. Their POMs have this version's dependencies. They cannot
+      be relocations, because Gradle would then omit the jar.
     -->
     <profile>
       <id>library</id>
@@ -115,7 +115,7 @@
                 </configuration>
               </execution>
               <execution>
-                <id>earlier-version</id>
+                <id>earlier-versions</id>
                 <phase>package</phase>
                 <goals>
                   <goal>copy-resources</goal>
@@ -126,7 +126,7 @@
                     <resource>
                       <directory>..</directory>
                       <includes>
-                        <include>earlier-version.xml</include>
+                        <include>earlier-versions/*.xml</include>
                       </includes>
                       <filtering>true</filtering>
                     </resource>
@@ -139,14 +139,25 @@
             <artifactId>maven-install-plugin</artifactId>
             <executions>
               <execution>
-                <id>earlier-version</id>
+                <id>version-0.1.0</id>
                 <phase>install</phase>
                 <goals>
                   <goal>install-file</goal>
                 </goals>
                 <configuration>
                   <file>${project.build.directory}/${project.build.finalName}.jar</file>
-                  <pomFile>${project.build.directory}/earlier-version.xml</pomFile>
+                  <pomFile>${project.build.directory}/earlier-versions/0.1.0.xml</pomFile>
+                </configuration>
+              </execution>
+              <execution>
+                <id>version-0.2.0</id>
+                <phase>install</phase>
+                <goals>
+                  <goal>install-file</goal>
+                </goals>
+                <configuration>
+                  <file>${project.build.directory}/${project.build.finalName}.jar</file>
+                  <pomFile>${project.build.directory}/earlier-versions/0.2.0.xml</pomFile>
                 </configuration>
               </execution>
             </executions>

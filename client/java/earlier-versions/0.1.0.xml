@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The template of the POM that each library installs as version 0.1.0. See the profile "library" in pom.xml. -->
+<!-- The template of the POM that each library installs as version 0.1.0. See the profile "library" in ../pom.xml. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>breakerd</groupId>
