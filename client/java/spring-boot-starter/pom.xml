@@ -9,7 +9,7 @@
   <artifactId>breakerd-spring-boot-starter</artifactId>
   <properties>
     <boot.version>3.5.16</boot.version>
-    <!-- For ../earlier-version.xml. -->
+    <!-- For ../earlier-versions. -->
     <earlier.dependencies><![CDATA[
       <dependency>
         <groupId>org.springframework.boot</groupId>

@@ -135,10 +135,7 @@ impl ErrorRate {
 
     /// Starts an episode on less evidence, because a peer has one, if the service has hardly failed here before.
     pub(super) fn join_peer(&mut self, ended: u64) {
-        let fits = |onset: &&Onset| {
-            let usual = self.usual_before(onset);
-            usual.is_clean() && self.count(ended).since(onset.before).surprise(usual) >= SURPRISE_BESIDE_PEER
-        };
+        let fits = |onset: &&Onset| self.starts_new_failures(onset, self.count(ended));
         if let Some(onset) = self.candidates.iter().find(fits).cloned() {
             self.begin(Some(onset));
             self.episode.iter_mut().for_each(|episode| episode.is_provisional = false);
@@ -202,11 +199,20 @@ impl ErrorRate {
     }
 
     fn begin(&mut self, onset: Option<Onset>) {
-        let Some(onset) = onset else { return };
+        let Some(likeliest) = onset else { return };
+        // A dense run often confirms an episode that began with sparser failures.
+        let earlier = self.candidates.iter().find(|earlier| self.starts_new_failures(earlier, likeliest.before));
+        let onset = earlier.cloned().unwrap_or(likeliest);
         self.usual = self.usual_before(&onset);
         self.candidates = VecDeque::new();
         let (last, last_at, recent) = (self.latest, self.latest_at, self.latest.since(onset.before));
         self.episode = Some(Episode { onset, last_at, last, recent, is_shared: false, is_provisional: true });
+    }
+
+    /// Whether the service hardly failed before `onset`, and noticeably from there `until` these counts.
+    fn starts_new_failures(&self, onset: &Onset, until: CallCount) -> bool {
+        let usual = self.usual_before(onset);
+        usual.is_clean() && until.since(onset.before).surprise(usual) >= SUPPORTED_SURPRISE
     }
 
     fn usual_before(&self, onset: &Onset) -> Sample {
@@ -299,7 +305,8 @@ const POOLED_CALLS_MIN: u64 = 40;
 /// Every host tests the pooled calls, so each needs stronger evidence.
 const POOLED_SURPRISE: f64 = 1.3;
 
-const SURPRISE_BESIDE_PEER: f64 = 0.25;
+/// Enough where a peer, or later failures, have confirmed the episode.
+const SUPPORTED_SURPRISE: f64 = 0.25;
 
 /// An episode whose evidence has fallen this low was chance.
 const DOUBT: f64 = 0.85;

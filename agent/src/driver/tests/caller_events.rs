@@ -82,3 +82,20 @@ fn refused_writes_are_shown_and_trip_only_if_the_policy_lists_them() {
         assert_eq!(stand.reported().trouble.map(|trouble| trouble.condition), expected, "{policy}");
     }
 }
+
+#[test]
+fn an_incidents_failed_calls_include_excused_pool_timeouts() {
+    let mut stand = Stand::with("circuit_breaker: {}");
+    let mut client = stand.connect(None);
+    succeed(&mut stand, &mut client, 10);
+    for _ in 0..50 {
+        report(&mut stand, &mut client, of_kind(Outcome::Failure, "http_500"), 1);
+        report(&mut stand, &mut client, CallReport::success(), 2);
+        stand.pass(SECOND / 10);
+    }
+    let name = ServiceName::parse(S).unwrap();
+    let failed = |stand: &Stand| stand.driver.recorder.ledger().latest(&name).unwrap().cost.failed;
+    let before = failed(&stand);
+    report(&mut stand, &mut client, of_kind(Outcome::Timeout, "pool_timeout").took(SECOND), 7);
+    assert_eq!(failed(&stand), before + 7);
+}

@@ -86,3 +86,14 @@ fn a_peers_incident_confirms_new_failures_but_not_usual_ones() {
         assert_eq!(rate.episode().is_some(), is_failing);
     }
 }
+
+#[test]
+fn an_episode_includes_the_sparse_failures_before_the_run_that_confirms_it() {
+    let mut rate = ErrorRate::default();
+    for call in [41, 47, 53, 59, 65, 71].into_iter().chain(81..90) {
+        let now = MonoTime::from_millis(call * 300);
+        rate.record(now, now, "failure", call, 1);
+        rate.review(now, call, &[]);
+    }
+    assert_eq!(rate.episode().unwrap().onset.before, CallCount { calls: 40, failed: 0 });
+}

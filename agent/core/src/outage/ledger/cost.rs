@@ -13,7 +13,7 @@ use crate::outage::first_failure::Failures;
 use crate::outage::incident::{Incident, Trigger};
 use crate::outage::significance::CallCount;
 use crate::outage::stats::RefusalCause;
-use crate::outcome::{Call, Outcome};
+use crate::outcome::{Call, Kind, Outcome};
 use crate::reason::Reason;
 use crate::services::{Service, Services};
 use crate::time::MonoTime;
@@ -24,13 +24,14 @@ impl Ledger {
     pub fn record_failed(&mut self, now: MonoTime, view: &Service, call: &Call, began: MonoTime, calls: u32) -> bool {
         self.resume(now, view);
         let Some(account) = self.accounts.get_mut(&view.name) else { return false };
-        if !matches!(
-            view.breaker.policy().classify_for_views(call),
-            Outcome::Failure | Outcome::Timeout | Outcome::Throttled
-        ) {
-            return false;
+        match view.breaker.policy().classify_for_views(call) {
+            Outcome::Failure | Outcome::Timeout | Outcome::Throttled => {
+                account.last_failure_took = call.duration.unwrap_or_default();
+            }
+            // An excused pool timeout starts no incident, but is a part of its cost.
+            Outcome::Cancelled if call.kind.as_ref().is_some_and(Kind::is_pool_timeout) => {}
+            _ => return false,
         }
-        account.last_failure_took = call.duration.unwrap_or_default();
         let incident = account.incidents.covering(now, now.since(began).min(STRAGGLER_MAX));
         let Some(incident) = incident.filter(|incident| incident.lasted.is_none() || began < now) else { return false };
         incident.cost.failed = incident.cost.failed.saturating_add(calls.into());
