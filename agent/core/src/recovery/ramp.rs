@@ -377,10 +377,12 @@ impl Ramp {
         if level == self.level { None } else { self.go_to(now, level, why) }
     }
 
-    /// Takes the host's first answers as the usual latency, if it had none before the outage. A job's later
-    /// answers may have queued, so it takes them only if it could not rise otherwise.
+    /// Takes the host's first answers as the usual latency, if it had none before the outage. Later answers
+    /// may have queued, so it takes them only if it could not rise otherwise, or if its estimate came from cache hits.
     pub fn adopt_baseline(&mut self, misses: Misses) {
-        let is_trusted = self.is_quiet() || !self.has_endless_demand() || self.unloaded.is_far_below(misses.latency);
+        // A job fills the queue, and the calls that found it empty then resemble hits.
+        let has_cache = misses.hits.share >= Rate::percent(25) && !self.has_endless_demand();
+        let is_trusted = self.is_quiet() || has_cache || self.unloaded.is_far_below(misses.latency);
         if self.start.usual.p90.is_zero() && self.overload.is_none() && is_trusted {
             self.start.hits = misses.hits;
             self.accept_latency(misses.latency);
