@@ -330,6 +330,11 @@ impl Client {
         PendingReply { receiver, queue: self.shared.queue.clone() }
     }
 
+    /// Sends the batched reports ahead of the next request.
+    pub(crate) fn start_flush(&self) {
+        drop(self.request(QueuedRequest::flushing(), None, Priority::Normal));
+    }
+
     pub(crate) fn enqueue(&self, queued: QueuedRequest, priority: Priority) {
         self.shared.queue.send(queued, priority);
     }

@@ -10,7 +10,6 @@ use crate::agent_loss::is_loss;
 use crate::call::permit::{Permit, Standing};
 use crate::call::workers::record_drill_delay;
 use crate::client::Client;
-use crate::connection::queue::{Priority, QueuedRequest};
 use crate::deadline;
 use crate::error::{AskError, Rejected};
 use crate::fast_path::entry::ServiceEntry;
@@ -179,7 +178,7 @@ async fn exchange<'s>(
     };
     if entry.must_ask() {
         // The failures must arrive first.
-        client.enqueue(QueuedRequest::one_way(QueuedRequest::flushing(), None, 0), Priority::Normal);
+        client.start_flush();
     }
     entry.asking();
     let is_only_tracked = entry.purpose().is_some_and(|(_, purpose)| purpose == Purpose::Tracking);
