@@ -60,7 +60,8 @@ fn a_pool_timeout_is_excused_only_while_the_service_answers() {
         report(&mut stand, &mut client, of_kind(Outcome::Timeout, "pool_timeout").took(SECOND * 2), 20);
         assert_eq!(stand.service(&mut client, S).state, state);
         let listed = stand.driver.recorder.failures().by_kind(&ServiceName::parse(S).unwrap());
-        assert_eq!(listed[0].counts, state == State::Open);
+        let calls = |counts| listed.iter().find(|kind| kind.counts == counts).map(|kind| kind.calls);
+        assert_eq!((calls(false), calls(true)), (Some(20), (state == State::Open).then_some(20)));
     }
 }
 
