@@ -12,7 +12,7 @@ let client = new Client({ localBreaker: waitMs > 0 && { waitMs } });
 let unlisten;
 const events = [];
 let held = [];
-let queued = [];
+const queued = [];
 const releases = [];
 const streams = [];
 
@@ -88,10 +88,9 @@ const commands = {
     return (await Promise.all(Array.from({ length: Number(calls) }, start))).filter(Boolean).length;
   },
   async queue(name, calls, ms) {
-    const [service, results] = [client.service(name, { waitMs: Number(ms) }), []];
-    queued = results;
+    const service = client.service(name, { waitMs: Number(ms) });
     for (let number = 0; number < calls; number++) {
-      service.guard(() => results.push(number)).catch(({ code }) => results.push(code));
+      service.guard(() => queued.push(ms)).catch(({ code }) => queued.push(code));
       await sleep(20);
     }
   },

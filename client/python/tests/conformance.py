@@ -100,16 +100,15 @@ class Application:
 
     def queue(self, name, calls, wait_ms):
         service = self.client.service(name, wait=int(wait_ms) / 1000)
-        results = self.results = []
 
-        def run(number):
+        def run():
             try:
-                service.call(results.append, str(number))
+                service.call(self.results.append, wait_ms)
             except breakerd.Rejected as rejected:
-                results.append(rejected.code)
+                self.results.append(rejected.code)
 
-        for number in range(int(calls)):
-            threading.Thread(target=run, args=[number], daemon=True).start()
+        for _ in range(int(calls)):
+            threading.Thread(target=run, daemon=True).start()
             time.sleep(0.02)
 
     def queued(self):

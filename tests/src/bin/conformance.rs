@@ -48,7 +48,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     let ((record, events), mut fallbacks) = (channel(), BTreeMap::new());
     let (release, mut held) = (watch::Sender::new(()), JoinSet::new());
-    let mut queued = watch::Sender::new(Vec::new());
+    let queued = watch::Sender::new(Vec::new());
     let http = ClientBuilder::new(reqwest::Client::new()).with(BreakerMiddleware::by_host(client.clone())).build();
     while let Some(line) = tokio::task::spawn_blocking(|| io::stdin().lines().next()).await? {
         let line = line?;
@@ -64,8 +64,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
                 answer = burst(&client, name, calls.parse()?, &release, &mut held).await.to_string();
             }
             ["queue", name, calls, ms] => {
-                queued =
-                    queue(client.service(name).with_wait(Duration::from_millis(ms.parse()?)), calls.parse()?).await;
+                queue(client.service(name), calls.parse()?, ms.parse()?, &queued).await;
             }
             ["queued"] => {
                 answer = Some(queued.borrow().join(" ")).filter(|all| !all.is_empty()).unwrap_or("-".to_owned());
@@ -136,18 +135,17 @@ fn call<'c>(client: &'c Client, names: &'c [&'c str], action: &'c str, is_outerm
     Box::pin(guard(client.service(names[0]), work))
 }
 
-async fn queue(service: Service, calls: u32) -> watch::Sender<Vec<String>> {
-    let results = watch::Sender::new(Vec::new());
-    for number in 0..calls {
+async fn queue(service: Service, calls: u32, wait_ms: u64, results: &watch::Sender<Vec<String>>) {
+    let service = service.with_wait(Duration::from_millis(wait_ms));
+    for _ in 0..calls {
         let (service, results) = (service.clone(), results.clone());
         tokio::spawn(async move {
             let allowed = service.acquire().await.map(breaker_client::Permit::success);
-            let result = allowed.map_or_else(|rejected| rejected.code().into_owned(), |()| number.to_string());
+            let result = allowed.map_or_else(|rejected| rejected.code().into_owned(), |()| wait_ms.to_string());
             results.send_modify(|results| results.push(result));
         });
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    results
 }
 
 async fn transaction(client: &Client, name: &str, failures: u32) -> String {

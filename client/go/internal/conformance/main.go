@@ -48,7 +48,7 @@ func (a *application) run(words []string) (answer any) {
 		answer = a.burst(words[1], number)
 	case "queue":
 		calls, _ := strconv.Atoi(words[2])
-		a.queue(a.service(words[1]).WithWait(time.Duration(number)*time.Millisecond), calls)
+		a.queue(a.service(words[1]).WithWait(time.Duration(number)*time.Millisecond), calls, words[3])
 	case "queued":
 		answer = a.queued.peek()
 	case "release":
@@ -164,15 +164,13 @@ func (a *application) burst(name string, calls int) (started int) {
 	return started
 }
 
-func (a *application) queue(service *breakerd.Service, calls int) {
-	results := &eventLog{}
-	a.queued = results
-	for number := range calls {
+func (a *application) queue(service *breakerd.Service, calls int, label string) {
+	for range calls {
 		go func() {
-			record := func(context.Context) (any, error) { results.add(strconv.Itoa(number)); return nil, nil }
+			record := func(context.Context) (any, error) { a.queued.add(label); return nil, nil }
 			var rejected *breakerd.RejectedError
 			if _, err := breakerd.Do(context.Background(), service, record); errors.As(err, &rejected) {
-				results.add(rejected.Code)
+				a.queued.add(rejected.Code)
 			}
 		}()
 		time.Sleep(20 * time.Millisecond)

@@ -5,8 +5,8 @@
 //! | `call NAMES ACTION TIMES` | guards nested in the order of the comma-separated names; each wraps the error of the next | that of the last call: `ok`, `failed`, or `rejected RETRY_MS MESSAGE` |
 //! | `burst NAME CALLS` | starts concurrent calls, which stay in flight | how many were allowed |
 //! | `release` | lets them succeed | `ok` |
-//! | `queue NAME CALLS MILLISECONDS` | starts numbered calls with that `wait`, 20 ms apart | `ok` |
-//! | `queued` | reads their results so far, in order | the numbers of allowed calls and the codes of rejections, or `-` |
+//! | `queue NAME CALLS MILLISECONDS` | starts calls with that `wait`, 20 ms apart | `ok` |
+//! | `queued` | reads all their results so far, in order | the waits of allowed calls and the codes of rejections, or `-` |
 //! | `transaction NAME FAILURES` | inside one guard, makes that many failing calls, and then a good one | `ok`, or the code of its rejection |
 //! | `drain NAME URL` | reads a response to its end through the HTTP adapter | `ok`, `broken` or `rejected` |
 //! | `get URL` | sends a request through the HTTP adapter, and reads the body unless the path is `/stream` | the status, or as for `call` |

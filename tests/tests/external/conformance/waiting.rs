@@ -33,17 +33,16 @@ fn forced_open(language: Language, agent: Agent) -> (Agent, Application) {
 
 pub(crate) fn waiting_calls_are_shown_and_released_in_order(language: Language) {
     let (agent, mut application) = forced_open(language, Agent::alone(&policy("max_concurrent: 1")));
-    // A program's first calls may start in any order.
-    application.ask("queue stock 3 60000");
-    assert_all_allowed(&mut application, 3);
-    application.ask("queue pay 4 60000");
-    until_waiting(&agent, 4);
+    for (calls, wait_ms) in [(2, 63_000), (4, 60_000), (6, 66_000)] {
+        application.ask(&format!("queue pay 2 {wait_ms}"));
+        until_waiting(&agent, calls);
+    }
     assert_eq!(application.ask("queued"), "-");
     assert_eq!(application.call("stock", "ok"), "ok");
     agent.ctl(&["force-close", "pay"]).well();
-    assert_eq!(results(&mut application, 4), "0 1 2 3");
+    assert_eq!(results(&mut application, 6), "63000 63000 60000 60000 66000 66000");
     let status = application.status(&agent, "pay");
-    assert_eq!((status.granted, status.rejected), (4, 0));
+    assert_eq!((status.granted, status.rejected), (6, 0));
 }
 
 pub(crate) fn a_wait_that_runs_out_counts_as_one_rejection(language: Language) {
@@ -68,15 +67,16 @@ pub(crate) fn waiting_calls_supply_the_probes(language: Language) {
 pub(crate) fn calls_wait_for_a_worker_and_for_a_slot(language: Language) {
     let agent = Agent::alone("services: {limited: {circuit_breaker: {max_concurrent: 2}}}");
     let mut application = Application::with_workers(language, &agent.socket(), "8");
-    for (service, room) in [("pay", "6"), ("limited", "2")] {
+    for (service, room, total) in [("pay", "6", 2), ("limited", "2", 4)] {
         application.ask(&format!("call {service} ok 30"));
         application.flush();
         assert_eq!(application.ask(&format!("burst {service} {room}")), room);
+        let before = application.ask("queued");
         application.ask(&format!("queue {service} 2 60000"));
         until_waiting(&agent, 2);
-        assert_eq!(application.ask("queued"), "-");
+        assert_eq!(application.ask("queued"), before);
         application.ask("release");
-        assert_all_allowed(&mut application, 2);
+        assert_all_allowed(&mut application, total);
         assert_eq!(application.status(&agent, service).rejected, 0);
     }
     assert_eq!(application.log().matches("waiting calls hold").count(), 1, "{}", application.log());
@@ -91,9 +91,9 @@ pub(crate) fn a_job_leaves_the_last_slot_to_another_process(language: Language) 
     wait_for("the slot", || (web.call("pay", "ok") == "ok").then_some(()));
     web.flush();
     job.ask("queue pay 1 500");
-    assert_eq!(results(&mut job, 1), "waiting_turn");
+    assert_eq!(results(&mut job, 2), "60000 waiting_turn");
     job.ask("queue pay 1 60000");
-    assert_all_allowed(&mut job, 1);
+    assert_eq!(results(&mut job, 3), "60000 waiting_turn 60000");
 }
 
 pub(crate) fn waiting_calls_leave_gradually_without_an_agent(language: Language) {

@@ -32,7 +32,7 @@ public final class Conformance {
   private BreakerClient.Registration listener;
   private CompletableFuture<Object> released = new CompletableFuture<>();
   private Shapes shapes;
-  private BlockingQueue<String> queued = new LinkedBlockingQueue<>();
+  private final BlockingQueue<String> queued = new LinkedBlockingQueue<>();
 
   private Conformance() {}
 
@@ -166,14 +166,11 @@ public final class Conformance {
   }
 
   private void queue(String name, int calls, Duration wait) throws InterruptedException {
-    BlockingQueue<String> results = new LinkedBlockingQueue<>();
-    queued = results;
-    // The order of arrival must not depend on the time to connect.
+    String label = String.valueOf(wait.toMillis());
     client.flush();
     for (int made = 0; made < calls; made++) {
-      String number = String.valueOf(made);
-      client.service(name).withWait(wait).callAsync(() -> CompletableFuture.completedFuture(results.add(number)))
-          .exceptionally(error -> results.add(((RejectedException) error).code()));
+      client.service(name).withWait(wait).callAsync(() -> CompletableFuture.completedFuture(queued.add(label)))
+          .exceptionally(error -> queued.add(((RejectedException) error).code()));
       Thread.sleep(20);
     }
   }
