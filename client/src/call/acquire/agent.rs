@@ -176,12 +176,15 @@ async fn exchange<'s>(
         hold: Hold::Connection,
         pick,
     };
-    if entry.must_ask() {
+    let follows_failures = entry.must_ask();
+    // A decision that needs no permit has this purpose too.
+    let is_only_tracked = !follows_failures
+        && entry.purpose().is_some_and(|(word, purpose)| purpose == Purpose::Tracking && !word.lets_none_go());
+    if follows_failures {
         // The failures must arrive first.
         client.start_flush();
     }
     entry.asking();
-    let is_only_tracked = entry.purpose().is_some_and(|(_, purpose)| purpose == Purpose::Tracking);
     let answer = match options.deadline {
         deadline if deadline.is_none() && !is_only_tracked || !client.wait().is_zero() => {
             client.exchange_patiently(entry, request).await?
