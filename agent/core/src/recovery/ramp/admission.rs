@@ -2,7 +2,7 @@
 //!
 //! Rejected callers may ask again at once, so demand counts only up to a *reference*: about the rate that the service has
 //! completed for this host. Beyond it, the level also limits the rate of calls, except in a climb. The reference grows
-//! only with completed calls. Beside waiting calls, that rate replaces the share, and other calls may overdraw it.
+//! only while calls end in time. Beside waiting calls, that rate replaces the share, and other calls may overdraw it.
 //!
 //! Calls that arrive together usually serve one request, which fails if any is rejected. So in an overload, the first call
 //! of such a *burst* decides for the rest, and later calls pay for them.
@@ -139,11 +139,14 @@ impl Ramp {
 
     /// Raises the reference by the calls of a stage. Returns the next level, which keeps the limits while they are needed.
     pub(super) fn follow_completed(&mut self, now: MonoTime, next: Level) -> Level {
-        let completed = u64::from(std::mem::take(&mut self.admissions.completed)) * 1_000_000;
-        let completed = completed / (now.since(self.decided).as_millis() as u64).max(1);
+        let calls = u64::from(std::mem::take(&mut self.admissions.completed));
+        let completed = calls * 1_000_000 / (now.since(self.decided).as_millis() as u64).max(1);
         let Some(reference) = self.exceeded_reference().map(u64::from) else { return next };
         let is_kept = next == Level::UNLIMITED && self.limited_at >= Some(self.decided);
-        let stepped = if is_kept { completed.min(reference * if self.is_climbing { 15 } else { 11 } / 10) } else { 0 };
+        let step = if is_kept { reference * if self.is_climbing { 15 } else { 11 } / 10 } else { 0 };
+        // A fan-out can exceed the limit at any rate, and completes nothing if one rejection cancels it.
+        let keeps_up = calls >= self.out.counted() && !self.admissions.has_waiters;
+        let stepped = if keeps_up { step } else { step.min(completed) };
         // The limit on calls in flight has room for twice the level.
         let proven = if self.is_climbing { completed * 500_000 / u64::from(self.level.ppm().max(1)) } else { 0 };
         self.start.reference = Some(reference.max(stepped).max(proven).try_into().unwrap_or(u32::MAX));

@@ -127,3 +127,26 @@ fn a_peer_that_tells_of_more_calls_than_there_are_counts_as_one_that_is_busy() {
     assert_eq!(few.at_most(500), few);
     assert_eq!(Delays::default().at_most(0), Delays::default());
 }
+
+#[test]
+fn a_fan_out_wider_than_the_limit_gets_all_its_calls_back() {
+    for (width, every_ms, cancels) in [(5, 50, true), (20, 50, true), (20, 500, true), (20, 500, false)] {
+        let demand = u32::try_from(width * 1_000_000 / every_ms).unwrap();
+        let mut ramp = Ramp::begin(at(0), start(Rate::percent(50)).with_reference(0, demand));
+        let is_served = (0..10_000).step_by(50).any(|ms| {
+            ramp.look(at(ms), &[]);
+            let mut granted = 0;
+            for _ in 0..if ms % every_ms == 0 { width } else { 0 } {
+                ramp.asked(at(ms), false, demand, None);
+                if ramp.verdict_at(at(ms)) == Some(Ok(())) {
+                    ramp.granted(at(ms), ms + granted, LIMITS);
+                    granted += 1;
+                }
+            }
+            let end = if cancels && granted < width { CallEnd::Nothing } else { CallEnd::Success };
+            (0..granted).for_each(|call| _ = ramp.ended(at(ms + 20), ms + call, end));
+            granted == width
+        });
+        assert!(is_served, "{width} calls each {every_ms} ms, cancels: {cancels}");
+    }
+}
