@@ -21,10 +21,12 @@ fn check(reply: &str) -> Option<&str> {
     assert!(!reply.contains('\r'), "{reply:?}");
     let fields: Vec<&str> = reply.split('\t').collect();
     match (fields[0], fields.len()) {
-        ("decision", 16) | ("granted", 6) => Some(fields[2]),
-        ("rejected", 8) | ("fallback", 7) | ("limits", 4) | ("forget" | "error" | "heartbeat", 2) | ("synced", 1) => {
-            None
-        }
+        ("decision", 17) | ("granted", 6) => Some(fields[2]),
+        ("rejected", 8)
+        | ("fallback", 7)
+        | ("limits", 4 | 7)
+        | ("forget" | "error" | "heartbeat", 2)
+        | ("synced", 1) => None,
         _ => panic!("malformed reply {reply:?}"),
     }
 }
