@@ -601,6 +601,9 @@ class Service:
         turn = tally.turn(word)
         if share == ALL_PPM and not self._has_inner_guards:
             self._turn = turn
+            # The connection may have ended meanwhile, and nothing watches its page any more.
+            if tally.has_left:
+                self._turn = NO_TURN
         turn.begun.append(None)
         return turn.permit(turn.moment, monotonic_ns())
 

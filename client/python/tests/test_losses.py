@@ -78,6 +78,16 @@ class Losses(Stage):
         talk.tell_at_once("payments")
         self.assertFalse(talk.is_over)
 
+    def test_a_page_is_left_if_the_agent_is_lost_while_it_confirms_a_run_of_failures(self):
+        agent = self.agent()
+        service = self.client(agent, deadline=1.5).service("payments")
+        wait_for("calls by the page", lambda: service.acquire().guarded and service.placed)
+        agent.process.send_signal(signal.SIGSTOP)
+        self.addCleanup(agent.process.send_signal, signal.SIGCONT)
+        while service.placed:
+            service.acquire().failure("connect")
+        self.assertFalse(service.acquire().guarded)
+
     def test_an_agent_that_stands_still_costs_the_deadline_once(self) -> None:
         agent = self.agent()
         client = self.client(agent, deadline=0.05)
