@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::Breaker;
 use super::state::StateKind;
-use super::traffic::{SILENCE, Severity};
+use super::traffic::{SILENCE, Severity, Traffic};
 use crate::calls::counts::Sample;
 use crate::reason::Reason;
 use crate::time::MonoTime;
@@ -95,6 +95,10 @@ impl Breaker {
             self.children.get_or_insert_default().record(now, sample.lineage[0], sample.is_failure());
         }
         self.measure(now, sample);
+    }
+
+    pub(crate) fn forget_steady_traffic(&mut self) {
+        self.traffic = Traffic::default();
     }
 
     /// Records an ignored answer, such as a 404. Its caller was served too.

@@ -8,6 +8,7 @@ use super::summary::{DrillSummary, HostSummary};
 use super::{Drill, DrillCounts, DrillStage, DrillStatus, RECOVERING_MAX};
 use crate::members::MemberView;
 use crate::name::{HostId, ServiceName};
+use crate::policy::Rate;
 use crate::services::{Context, Services};
 use crate::time::{Moment, MonoTime};
 
@@ -210,6 +211,10 @@ impl Drills {
         let mut drill = Drill::begin(context.now, plan, context.rng.next_u64(), host.settings.clone());
         drill.registry.update_members(context, host.members.iter().map(MemberView::host).collect());
         drill.registry.learn_from(context, real.services(), &service);
+        if drill.plan.fail == Rate::ALL {
+            // This stands for a dead service, whose refused connections are not tolerated.
+            drill.registry.forget_steady_traffic(context, &service);
+        }
         for (peer, incarnation, status) in real.peers().statuses() {
             drill.registry.receive_status(context, peer, incarnation, status.clone());
         }

@@ -122,6 +122,14 @@ impl Registry {
         self.cluster.unwell.insert(slot);
     }
 
+    /// Stops a service and its descendants from tolerating quick errors because of earlier successes.
+    pub fn forget_steady_traffic(&mut self, context: &mut Context<'_>, name: &ServiceName) {
+        let Ok(Some(top)) = self.resolve(context, name.as_str()) else { return };
+        for slot in self.services.below(top).chain([top]).collect::<Vec<_>>() {
+            self.services.at_mut(slot).breaker.forget_steady_traffic();
+        }
+    }
+
     /// Copies the breakers and latencies of a service and its descendants from another registry's services.
     pub fn learn_from(&mut self, context: &mut Context<'_>, known: &Services, name: &ServiceName) {
         self.advance(context);

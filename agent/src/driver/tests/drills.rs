@@ -115,6 +115,23 @@ fn the_breaker_of_the_drill_opens_and_closes_and_the_real_one_learns_of_nothing(
 }
 
 #[test]
+fn after_steady_successes_only_a_drill_that_fails_every_call_trips_at_once() {
+    for (fail_ppm, trips) in [(1_000_000, true), (900_000, false)] {
+        let (mut stand, mut app, mut operator) = stand("drills: on");
+        for _ in 0..6 {
+            stand.pass(SECOND);
+            good(&mut stand, &mut app, 20);
+        }
+        stand.ask(&mut operator, drill(Faults { fail_ppm, ..ALL }));
+        for _ in 0..30 {
+            stand.acquire(&mut app, S);
+        }
+        let report = newest(stand.ask(&mut operator, Request::Drills));
+        assert_eq!(report.hosts[0].opened_ms.is_some(), trips, "{report:?}");
+    }
+}
+
+#[test]
 fn a_delay_is_part_of_the_call_for_the_drill_alone() {
     let (mut stand, mut app, mut operator) = stand(POLICY);
     stand.ask(&mut operator, drill(Faults { fail_ppm: 0, delay_ms: 2_000, ..ALL }));
