@@ -242,7 +242,7 @@ impl Baseline {
 }
 
 /// The answers that make a first baseline. A sample has twice as many.
-const ANSWERS_MIN: u64 = 10;
+pub(crate) const ANSWERS_MIN: u64 = 10;
 const SAMPLE_MIN: Duration = Duration::from_secs(1);
 
 /// The least extent of the initial measurement.

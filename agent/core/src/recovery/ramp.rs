@@ -43,7 +43,7 @@ mod unloaded;
 
 use std::time::Duration;
 
-use crate::baseline::{Misses, UsualLatency};
+use crate::baseline::{ANSWERS_MIN, Misses, UsualLatency};
 use crate::calls::trailing::Trailing;
 use crate::policy::Rate;
 use crate::time::MonoTime;
@@ -114,6 +114,8 @@ pub struct Ramp {
     belief: Belief,
     /// Whether a call has ended with an ignored answer or without a verdict since the last decision.
     is_answered: bool,
+    /// Whether even the faster calls have been delayed, among enough calls for a baseline.
+    has_queued: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -150,8 +152,8 @@ impl Ramp {
             successes: 0,
             is_failing: false,
             is_throttled: false,
-
             is_answered: false,
+            has_queued: false,
             overload: None,
             quota_test: None,
             drain: None,
@@ -307,6 +309,7 @@ impl Ramp {
             self.unloaded.newest.max(self.out.tolerable / 2),
         );
         let all = all.without_hits(self.hit_share());
+        self.has_queued |= u64::from(all.calls()) >= ANSWERS_MIN && all.delay() >= DELAY_TARGET;
         let is_delayed =
             if self.is_unlimited() { all.calls() >= ENOUGH && all.is_a_queue() } else { all.ends_a_climb() };
         // Half of the calls may be slow outer guards, so the fastest third must be delayed too.
@@ -377,12 +380,13 @@ impl Ramp {
         if level == self.level { None } else { self.go_to(now, level, why) }
     }
 
-    /// Takes the host's first answers as the usual latency, if it had none before the outage. Later answers
-    /// may have queued, so it takes them only if it could not rise otherwise, or if its estimate came from cache hits.
+    /// Takes the host's first answers as the usual latency, if it had none before the outage. Once there has been a
+    /// queue, it takes them only if its estimate came from cache hits, or if it could not rise otherwise.
     pub fn adopt_baseline(&mut self, misses: Misses) {
+        let is_plausible = !self.has_queued || self.unloaded.time() < misses.hits.faster_than;
         // A job fills the queue, and the calls that found it empty then resemble hits.
-        let has_cache = misses.hits.share >= Rate::percent(25) && !self.has_endless_demand();
-        let is_trusted = self.is_quiet() || has_cache || self.unloaded.is_far_below(misses.latency);
+        let is_trusted =
+            self.is_quiet() || is_plausible && !self.has_endless_demand() || self.unloaded.is_far_below(misses.latency);
         if self.start.usual.p90.is_zero() && self.overload.is_none() && is_trusted {
             self.start.hits = misses.hits;
             self.accept_latency(misses.latency);

@@ -1,7 +1,7 @@
 //! S5, S7 and L4 on the ramp: only the share is admitted, shares rise step by step, and every stage ends.
 //!
-//! The share of a ramp is known from its first change on. A fan-out may borrow from later ones. Beside calls that
-//! wait, a ramp limits the rate instead.
+//! The share of a ramp is known from its first change on. Written steps apply exactly. Otherwise a fan-out may borrow
+//! from later ones, and beside calls that wait, a ramp limits the rate instead.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -57,12 +57,14 @@ impl Invariant for WithinShare {
         let asks = |host: usize, path: PathId| {
             facts.roster.covers(path).iter().map(|service| facts.ledger.last(host, *service).asks).sum()
         };
+        let adaptive_lines =
+            |host, path| facts.roster.lines_to(host, path).filter(move |_| facts.roster.steps(path).is_none());
         match what {
             WorldEvent::Notice { host, path, notice: Notice::Changed(_), .. } => {
                 self.0.remove(&(*host, *path));
             }
             WorldEvent::Notice { host, path, notice: Notice::Share { share, .. }, .. }
-                if facts.roster.lines_to(*host, *path).all(|line| line.pattern.wait.is_zero()) =>
+                if adaptive_lines(*host, *path).all(|line| line.pattern.wait.is_zero()) =>
             {
                 let asks = asks(*host, *path);
                 let account = self.0.entry((*host, *path)).or_insert(ShareAccount { asks, left: 2 * CALL, share: 0 });
@@ -75,7 +77,7 @@ impl Invariant for WithinShare {
                 account.left -= CALL;
                 let share = Rate::from_ppm(u32::try_from(account.share).unwrap_or(0)).unwrap_or_default();
                 let label = breaker_label(facts, *host, *path);
-                let burst = facts.roster.lines_to(*host, *path).map(|line| line.pattern.permits()).fold(1, u32::max);
+                let burst = adaptive_lines(*host, *path).map(|line| line.pattern.permits()).fold(1, u32::max);
                 return (account.left < -CALL * i64::from(burst.min(BURST_MAX)))
                     .then(|| format!("{label} allows more than its share of {share}"));
             }

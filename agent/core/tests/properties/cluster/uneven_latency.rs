@@ -42,6 +42,20 @@ fn traffic_returns_to_hosts_that_started_during_the_outage() {
 
 #[test]
 #[ignore = "needs an optimized build"]
+fn a_new_host_does_not_mistake_varying_latencies_for_a_queue() {
+    for (hosts, seed) in (101..=106).flat_map(|seed| [(1, seed), (4, seed)]) {
+        for (rate, latency, sigma) in [(15.0, 400.0, 0.2), (60.0, 80.0, 0.6), (25.0, 150.0, 0.9)] {
+            let load = Load { rate, latency, sigma, ..HEALTHY };
+            let mut pools = Pools::new(hosts, &Policy::default(), seed);
+            pools.run(Load { is_down: true, ..load }, 5_000);
+            pools.run(load, 15_000);
+            assert_eq!(pools.run(load, 10_000).rejected, 0, "{hosts} hosts, seed {seed}: {load:?}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs an optimized build"]
 fn traffic_returns_to_a_service_that_has_lost_most_of_its_cache() {
     assert_traffic_returns(40_000, |pools, load| _ = pools.run(Load { cached: 0.95, ..load }, 15_000));
 }
