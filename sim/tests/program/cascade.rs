@@ -31,10 +31,22 @@ fn a_hang_fills_the_pools_of_both_tiers_unless_calls_in_flight_are_judged() {
 #[test]
 #[ignore = "needs an optimized build"]
 fn the_agents_keep_workers_free_for_other_requests() {
-    // Calls first wait to see whether the hang is a pause, which costs about one of the twelve seconds.
+    // These pools can hold the calls that wait to see whether the hang is a pause.
+    let (summary, served) =
+        cascade(&["--set", "applications.web.workers=100", "--set", "applications.checkout.workers=100"]);
+    assert!(!summary.contains("ran out of workers") && served > 0.99, "{served}: {summary}");
+}
+
+#[test]
+#[ignore = "needs an optimized build"]
+fn other_requests_are_served_even_if_waiting_calls_fill_the_pool() {
+    let mean_served = |more: &[&str]| {
+        let served =
+            ["1", "2", "3", "4", "5", "6", "7", "8"].map(|seed| cascade(&[&["--seed", seed], more].concat()).1);
+        assert!(served.iter().all(|served| *served > 0.95), "{more:?}: {served:?}");
+        served.iter().sum::<f64>() / 8.0
+    };
     let (web, checkout) = ("applications.web.declares_workers=off", "applications.checkout.declares_workers=off");
-    let (summary, without_sizes) = cascade(&["--set", web, "--set", checkout]);
-    assert!(without_sizes > 0.85, "{without_sizes}: {summary}");
-    let (summary, with_sizes) = cascade(&[]);
-    assert!(with_sizes >= without_sizes, "{with_sizes} against {without_sizes}: {summary}");
+    let (with_sizes, without_sizes) = (mean_served(&[]), mean_served(&["--set", web, "--set", checkout]));
+    assert!(with_sizes > 0.99 && with_sizes >= without_sizes, "{with_sizes} against {without_sizes}");
 }

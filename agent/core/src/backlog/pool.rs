@@ -22,6 +22,8 @@ pub(super) struct Pool {
     /// The smallest recently reported size, and until when it applies.
     smallest: (u32, MonoTime),
     full: Option<(PoolUse, MonoTime)>,
+    /// Until when the service holds its whole share of a pool, even if no call has been rejected for that.
+    pub(super) crowded_until: MonoTime,
 }
 
 /// What a call's client knows of its pool, and can do.
@@ -57,6 +59,13 @@ pub struct PoolUpdate {
     pub would_reject: u32,
 }
 
+impl PoolUse {
+    /// The libraries give a slow service three quarters of a pool.
+    fn is_whole_share(self) -> bool {
+        u64::from(self.held) * 4 >= u64::from(self.workers) * 3
+    }
+}
+
 impl Pool {
     pub(super) fn is_assumed(&self, now: MonoTime) -> bool {
         self.known_from.is_none_or(|from| now < from)
@@ -84,6 +93,9 @@ impl Backlog {
         }
         if update.usage.workers <= self.pool.smallest.0 || self.pool.smallest.1 <= now {
             self.pool.smallest = (update.usage.workers, now + REPORT_LASTS);
+        }
+        if update.is_full || update.usage.is_whole_share() {
+            self.pool.crowded_until = now + REPORT_LASTS;
         }
         if update.is_full && !self.is_for_children() {
             self.pool.full = Some((update.usage, now + REPORT_LASTS));

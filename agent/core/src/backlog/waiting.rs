@@ -6,7 +6,8 @@
 //!
 //! A pool of a known size waits only in a stall, and not below a sixteenth of its workers. That keeps a total hang
 //! from taking the service's whole share, and with it the workers of this application's own callers. Any late answer
-//! releases its calls. Unless the pool is full, they wait for the time of a total hang.
+//! releases its calls. They wait for the time of a total hang, unless the service holds its whole share. The library
+//! cannot end that wait: once the application's callers hold back too, no further call arrives to be rejected.
 
 use std::time::Duration;
 
@@ -74,7 +75,7 @@ impl Backlog {
         from: MonoTime,
         knows_pool: bool,
     ) -> Option<MonoTime> {
-        let has_room = knows_pool && self.pool.full_until().is_none_or(|until| until < began);
+        let has_room = knows_pool && self.pool.crowded_until < began;
         let longest = if has_room { self.hang_time() } else { self.stuck_after() };
         let began = began.max(self.holds_since.unwrap_or_default());
         let began = began.max(Some(self.waiting.harmless_until).filter(|until| *until <= now).unwrap_or_default());

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use crate::calls::answer_times::SLOW_FAILURE_MIN;
 use crate::calls::counts::Sample;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -56,10 +57,9 @@ impl LatestFailures {
 
 /// Whether a failure kept its caller waiting. `latency` is the usual median, or zero.
 pub(super) fn is_slow(sample: Sample, latency: Duration) -> bool {
-    let limit = if latency.is_zero() { SLOW_IF_UNKNOWN } else { (latency * 3).max(SLOW_MIN) };
+    let limit = if latency.is_zero() { SLOW_IF_UNKNOWN } else { (latency * 3).max(SLOW_FAILURE_MIN) };
     sample.is_timeout() || sample.duration().is_some_and(|took| took > limit)
 }
 
-/// A failure is slow if it takes three times the latency before the trip, and at least this long.
-const SLOW_MIN: Duration = Duration::from_millis(250);
+/// A failure is slow if it takes three times the latency before the trip, or this long if that is unknown.
 const SLOW_IF_UNKNOWN: Duration = Duration::from_secs(2);

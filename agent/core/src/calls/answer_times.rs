@@ -24,6 +24,8 @@ pub struct AnswerTimes {
     succeeded: MonoTime,
     /// Timeouts since then.
     timeouts: u32,
+    /// The first and the latest of the overtaken errors since they last paused.
+    late_errors: Option<(MonoTime, MonoTime)>,
     pub abandonments: Abandonments,
     pub silence: Silence,
 }
@@ -36,9 +38,9 @@ impl AnswerTimes {
         self.seen = if self.seen + 1 == 2 * KEPT as u8 { KEPT as u8 } else { self.seen + 1 };
     }
 
-    /// Records `calls` equal outcomes, for [`AnswerTimes::is_burst`].
+    /// Records `calls` equal outcomes, to recognize bursts.
     #[inline]
-    pub fn note_order(&mut self, now: MonoTime, outcome: Outcome, calls: u32) {
+    pub fn note_order(&mut self, now: MonoTime, outcome: Outcome, took: Option<Duration>, calls: u32) {
         if matches!(outcome, Outcome::Success | Outcome::Ignored) {
             self.abandonments.record_answers(calls);
             self.silence.record_answer();
@@ -46,6 +48,9 @@ impl AnswerTimes {
         match outcome {
             Outcome::Success => (self.succeeded, self.timeouts) = (now, 0),
             Outcome::Timeout => self.timeouts = self.timeouts.saturating_add(calls),
+            Outcome::Failure if took.is_some_and(|took| self.is_late_error(now, took)) => {
+                self.late_errors = Some((self.late_errors_since(now), now));
+            }
             _ => {}
         }
     }
@@ -54,7 +59,25 @@ impl AnswerTimes {
     /// later calls while it waited, and several others have already counted as timeouts since the latest answer.
     #[cold]
     pub fn is_burst(&self, now: MonoTime, waited: Duration) -> bool {
-        self.timeouts >= BURST && self.succeeded > now.before(waited) + self.patience()
+        self.timeouts >= BURST && self.is_overtaken(now, waited)
+    }
+
+    /// Whether an error belongs to a burst, as when the service gives up on all requests that wait for one of its own
+    /// dependencies. Slow errors that continue are none.
+    pub fn is_error_burst(&self, now: MonoTime, waited: Duration) -> bool {
+        now.since(self.late_errors_since(now)) < ERROR_BURST && self.is_late_error(now, waited)
+    }
+
+    fn late_errors_since(&self, now: MonoTime) -> MonoTime {
+        self.late_errors.filter(|(_, latest)| now.since(*latest) < ERROR_BURST).map_or(now, |(first, _)| first)
+    }
+
+    fn is_late_error(&self, now: MonoTime, waited: Duration) -> bool {
+        waited >= SLOW_FAILURE_MIN && self.is_overtaken(now, waited)
+    }
+
+    fn is_overtaken(&self, now: MonoTime, waited: Duration) -> bool {
+        self.succeeded > now.before(waited) + self.patience()
     }
 
     pub fn has_succeeded_within(&self, now: MonoTime, period: Duration) -> bool {
@@ -128,6 +151,12 @@ const UNKNOWN: Duration = Duration::from_millis(100);
 const SOON: Duration = Duration::from_millis(25);
 
 const STALE: Duration = Duration::from_secs(5);
+
+/// A quicker failure costs its caller little, however fast the service usually is.
+pub const SLOW_FAILURE_MIN: Duration = Duration::from_millis(250);
+
+/// The instances of a service give up at different moments.
+const ERROR_BURST: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests;

@@ -254,7 +254,7 @@ impl Registry {
         }
         for slot in path.slots() {
             let service = self.services.at_mut(*slot);
-            service.answer_times.note_order(context.now, call.outcome, calls);
+            service.answer_times.note_order(context.now, call.outcome, call.duration, calls);
             if has_failed && service.state() == StateKind::Closed {
                 service.opaque.record(context.now, call);
                 service.breaker.before.misses = service.backlogs.usual_misses().unwrap_or_default();

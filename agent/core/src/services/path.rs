@@ -236,7 +236,7 @@ impl Path {
     #[inline]
     pub fn record_own(self, services: &mut Services, now: MonoTime, level: usize, sample: Sample) -> Option<Span> {
         let service = services.at_mut(self.slots()[level]);
-        if sample.is_timeout() && service.is_stale_timeout(now, sample.duration()) {
+        if sample.is_failure() && service.is_stale_failure(now, sample.is_timeout(), sample.duration()) {
             service.evidence.record_unjudged(now, sample, sample.calls());
             return None;
         }

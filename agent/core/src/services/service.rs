@@ -417,7 +417,9 @@ impl Service {
             Outcome::Timeout if self.is_excused_pool_timeout(now, call) => {
                 Cow::Owned(Call { outcome: Outcome::Cancelled, ..call.clone() })
             }
-            Outcome::Timeout if self.is_stale_timeout(now, call.duration) => {
+            Outcome::Timeout | Outcome::Failure
+                if self.is_stale_failure(now, call.outcome == Outcome::Timeout, call.duration) =>
+            {
                 Cow::Owned(Call { sequence: Sequence::Unknown, ..call.clone() })
             }
             _ => Cow::Borrowed(call),

@@ -235,3 +235,32 @@ fn throttling_that_does_not_depend_on_load_is_tolerated_after_a_test() {
     assert!(pools.run(random, 60_000).rejected > 0);
     assert_eq!(pools.run(random, 30_000).rejected, 0);
 }
+
+#[test]
+fn a_service_that_gives_up_on_its_stuck_requests_does_not_trip() {
+    for (hosts, rate, hanging) in [(1, 50.0, 0.3), (3, 30.0, 0.4), (5, 100.0, 0.1)] {
+        let usual = Load { rate, knows_pool: true, ..HEALTHY };
+        let mut pools = warmed_up(hosts, usual);
+        for _ in 0..2 {
+            pools.run(Load { hanging, ..usual }, 2_500);
+            pools.give_up();
+            let seen = pools.run(usual, 3_000);
+            assert!(seen.failed > 10 && seen.rejected == 0, "{hosts} hosts: {seen:?}");
+        }
+        assert!(!has_entered(&pools, StateKind::Open), "{hosts} hosts");
+    }
+}
+
+#[test]
+fn slow_errors_trip_at_once_without_answers_and_otherwise_if_they_continue() {
+    for (hanging, seconds) in [(1.0, 1), (0.8, 3)] {
+        let usual = Load { knows_pool: true, ..HEALTHY };
+        let mut pools = warmed_up(1, usual);
+        for _ in 0..seconds {
+            pools.run(Load { hanging, ..usual }, 1_000);
+            pools.give_up();
+        }
+        pools.run(Load { hanging, ..usual }, 20);
+        assert!(has_entered(&pools, StateKind::Open), "{hanging}");
+    }
+}

@@ -166,6 +166,11 @@ impl Pools {
         self.queue.extend(self.hanging.drain(..));
     }
 
+    /// Lets the service fail the calls that hang.
+    pub(crate) fn give_up(&mut self) {
+        std::mem::take(&mut self.hanging).into_iter().for_each(|(id, _)| self.end(id, Outcome::Failure));
+    }
+
     fn request(&mut self, host: usize, load: Load) {
         self.seen.wanted += 1;
         if self.clients[host].threads < load.threads {
