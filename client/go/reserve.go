@@ -50,6 +50,9 @@ const allowCall, rejectCall admission = -1, -2
 
 // reserve is what one pool knows about one service. Its owner provides the lock and the time, which is never zero.
 type reserve struct {
+	// firstUntil is when the latest of the first samples ended. Calls that began earlier count too.
+	firstUntil time.Duration
+
 	samples                int64
 	usual                  time.Duration
 	usualShortage          float64
@@ -89,6 +92,7 @@ func (r *reserve) learned() learned {
 func (r *reserve) adopt(known learned) {
 	if !r.hasAgentReplied && known.samples > r.samples {
 		r.samples, r.usual, r.usualShortage = min(known.samples, samplesMax), known.latency, float64(known.shortagePPM)/allCalls
+		r.firstUntil = 0
 	}
 	r.hasAgentReplied = true
 }
@@ -157,7 +161,11 @@ func (r *reserve) recordEnd(e *endpoint, now time.Duration, u usage, isAnswer bo
 	r.isFanOut = r.isFanOut && !u.alone().hasRoom()
 	isShort := r.shortage != nil || !u.hasRoom()
 	fillsPool := isShort && !r.isFanOut
-	if isAnswer && r.samples < firstSamples && r.nextSampleAt <= now+sampleEvery {
+	isFirst := isAnswer && r.samples < firstSamples && r.nextSampleAt <= now+sampleEvery
+	if isFirst {
+		r.firstUntil = now
+	}
+	if isFirst || isAnswer && max(now-took, 0) < r.firstUntil {
 		r.learn(now, took, fillsPool)
 	}
 	slow := r.slow()

@@ -62,3 +62,18 @@ func TestReserveAwaitsTheAgentOnce(t *testing.T) {
 		t.Error("only a call without room waits, and for a limited time")
 	}
 }
+
+func TestLongCallsAreUsualIfTheyBeganBesideTheFirstAnswers(t *testing.T) {
+	for began, want := range map[time.Duration]bool{900: true, 1100: false} {
+		r, e := testReserve{T: t}, &endpoint{}
+		for i := 0; i < firstSamples; i++ {
+			r.end(e, 1000, 0, true, 2)
+		}
+		for i := 0; i < 20; i++ {
+			r.end(e, began+4000, 0, true, 4000)
+		}
+		if (r.slow() > 4*time.Second) != want {
+			t.Errorf("calls that began at %d: slow after %v", began, r.slow())
+		}
+	}
+}

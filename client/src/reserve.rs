@@ -80,6 +80,8 @@ pub struct Reserve {
     usual: Duration,
     usual_shortage: f64,
     next_sample_at: Duration,
+    /// When the latest of the first samples ended. Calls that began earlier count too, because fast ones end first.
+    first_until: Duration,
     /// Until when calls wait for the agent's first reply; zero once it has come.
     agent_due: Option<Duration>,
     /// Whether the latest call was slow and got no answer.
@@ -170,6 +172,7 @@ impl Reserve {
         if self.agent_due.replace(Duration::ZERO) != Some(Duration::ZERO) && learned.samples > self.samples {
             (self.samples, self.usual) = (learned.samples.min(SAMPLES_MAX), Duration::from_micros(learned.latency_us));
             self.usual_shortage = f64::from(learned.shortage_ppm) / MILLION;
+            self.first_until = Duration::ZERO;
         }
     }
 
@@ -222,7 +225,11 @@ impl Reserve {
         self.is_fan_out &= !usage.alone().has_room();
         let (is_answer, is_short) = (ending == Ending::Answer, self.shortage.is_some() || !usage.has_room());
         let fills_pool = is_short && !self.is_fan_out;
-        if is_answer && self.samples < FIRST_SAMPLES && self.next_sample_at <= now + SAMPLE_EVERY {
+        let is_first = is_answer && self.samples < FIRST_SAMPLES && self.next_sample_at <= now + SAMPLE_EVERY;
+        if is_first {
+            self.first_until = now;
+        }
+        if is_first || is_answer && now.saturating_sub(took) < self.first_until {
             self.learn(now, took, fills_pool);
         }
         let slow = self.slow();

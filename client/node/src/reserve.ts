@@ -53,6 +53,8 @@ export class Reserve {
   private usual = 0;
   private usualShortage = 0;
   private nextSampleAt = 0;
+  /** When the latest of the first samples ended. Calls that began earlier count too. */
+  private firstUntil = 0;
   private agentDue: number | undefined;
   private hasHung = false;
   private isFanOut = false;
@@ -67,6 +69,7 @@ export class Reserve {
       this.samples = Math.min(samples, SAMPLES_MAX);
       this.usual = latencyMicros / 1000;
       this.usualShortage = shortagePpm / MILLION;
+      this.firstUntil = 0;
     }
     this.agentDue = 0;
   }
@@ -110,8 +113,9 @@ export class Reserve {
     this.isFanOut &&= !hasRoom(alone(usage));
     const isShort = this.shortage !== undefined || !hasRoom(usage);
     const fillsPool = isShort && !this.isFanOut;
-    const isNew = this.samples < FIRST_SAMPLES && this.nextSampleAt <= now + SAMPLE_EVERY_MS;
-    if (isAnswer && isNew) this.learn(now, took, fillsPool);
+    const isFirst = isAnswer && this.samples < FIRST_SAMPLES && this.nextSampleAt <= now + SAMPLE_EVERY_MS;
+    if (isFirst) this.firstUntil = now;
+    if (isFirst || (isAnswer && Math.max(now - took, 0) < this.firstUntil)) this.learn(now, took, fillsPool);
     const { slow } = this;
     endpoint.recent = (endpoint.recent * 7 + Math.min(took, slow * 4)) / 8;
     this.hasHung = !isAnswer && took > slow;

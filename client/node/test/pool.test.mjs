@@ -37,6 +37,16 @@ test("the reserve makes calls wait, rejects them, and tries again", () => {
   assert.equal(admit(1000, 31), 1750);
 });
 
+test("long calls are usual if they began beside the first answers", () => {
+  const areUsual = [900, 1100].map((began) => {
+    const [reserve, endpoint] = [new Reserve(), new Endpoint()];
+    for (let call = 0; call < 20; call++) reserve.recordEnd(endpoint, 1000, usage(0), true, 2);
+    for (let call = 0; call < 20; call++) reserve.recordEnd(endpoint, began + 4000, usage(0), true, 4000);
+    return reserve.slow > 4000;
+  });
+  assert.deepEqual(areUsual, [true, false]);
+});
+
 test("the pool follows the last limits, and reports its rejections", async (context) => {
   const { client, hold, running, verbs, send, kill, pool } = await startPool(context);
   const reports = [];

@@ -72,6 +72,7 @@ class Reserve:
     usual: int = 0
     usual_shortage: float = 0.0
     next_sample_at: int = 0
+    first_until: int = 0  # When the latest of the first samples ended. Calls that began earlier count too.
     agent_due: int | None = None  # Until when calls wait for the agent's first reply; 0 once it has come.
     has_hung: bool = False  # Whether the latest call was slow and got no answer.
     is_fan_out: bool = False
@@ -86,6 +87,7 @@ class Reserve:
         """Takes what the agent knows, if this is its first reply and it knows more."""
         if self.agent_due != 0 and samples > self.samples:
             self.samples, self.usual, self.usual_shortage = samples, latency_us * 1000, shortage_ppm / MILLION
+            self.first_until = 0
         self.agent_due = 0
 
     def awaits_agent(self, now: int, usage: Usage) -> int | None:
@@ -134,8 +136,10 @@ class Reserve:
         self.is_fan_out = self.is_fan_out and not usage.alone().has_room()
         is_short = self.shortage is not None or not usage.has_room()
         fills_pool = is_short and not self.is_fan_out
-        is_new = self.samples < FIRST_SAMPLES and self.next_sample_at <= now + SAMPLE_EVERY
-        if is_answer and is_new:
+        is_first = is_answer and self.samples < FIRST_SAMPLES and self.next_sample_at <= now + SAMPLE_EVERY
+        if is_first:
+            self.first_until = now
+        if is_first or (is_answer and max(now - took, 0) < self.first_until):
             self._learn(now, took, fills_pool)
         slow = self.slow()
         endpoint.recent = (endpoint.recent * 7 + min(took, slow * 4)) // 8

@@ -28,6 +28,13 @@ class Rule(unittest.TestCase):
             admissions = [reserve.admit(name, 0, alone(workers, own, others)) for own in range(workers - others)]
             self.assertEqual(admissions.count(ALLOW), share)
 
+    def test_long_calls_are_usual_if_they_began_beside_the_first_answers(self) -> None:
+        for began, is_usual in ((900, True), (1100, False)):
+            reserve, name = Reserve(), Endpoint()
+            for now, took in [(1000, 2)] * 20 + [(began + 4000, 4000)] * 20:
+                reserve.record_end(name, now * MS, alone(32, 0), took * MS, is_answer=True)
+            self.assertEqual(reserve.slow() > 4000 * MS, is_usual)
+
     def test_calls_wait_and_are_then_rejected_except_for_trials(self) -> None:
         (reserve, name), usage, trials = trained(alone(32, 0)), alone(32, 24), []
         self.assertEqual([reserve.admit(name, ms * MS, usage) for ms in (0, 749, 750)], [750 * MS, 750 * MS, REJECT])

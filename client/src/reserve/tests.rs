@@ -145,3 +145,13 @@ fn a_new_pool_waits_briefly_for_the_first_reply_and_starts_from_it() {
         assert_eq!((rule.share(32, 0), rule.0.usual), (share, ms(10)));
     }
 }
+
+#[test]
+fn long_calls_are_usual_if_they_began_beside_the_first_answers() {
+    for (began, is_usual) in [(900, true), (1_100, false)] {
+        let mut rule = Rule::default();
+        (0..FIRST_SAMPLES).for_each(|_| rule.end(1_000, alone(0), Answer, 2));
+        (0..20).for_each(|_| rule.end(began + 4_000, alone(0), Answer, 4_000));
+        assert_eq!(rule.0.slow() > ms(4_000), is_usual);
+    }
+}

@@ -28,6 +28,8 @@ final class Reserve {
   private long usual;
   private double usualShortage;
   private long nextSampleAt;
+  // When the latest of the first samples ended. Calls that began earlier count too.
+  private long firstUntil;
   private long agentDue = NEVER;
   private boolean hasHung;
   private boolean isFanOut;
@@ -95,6 +97,7 @@ final class Reserve {
       samples = (int) Math.min(learned.samples, SAMPLES_MAX);
       usual = 1000 * Math.min(learned.latencyMicros, ADOPTED_MICROS_MAX);
       usualShortage = learned.shortagePpm / MILLION;
+      firstUntil = 0;
     }
     agentDue = 0;
   }
@@ -168,7 +171,11 @@ final class Reserve {
     boolean isAnswer = ending == Ending.ANSWER;
     boolean isShort = shortage != null || !usage.hasRoom();
     boolean fillsPool = isShort && !isFanOut;
-    if (isAnswer && samples < FIRST_SAMPLES && nextSampleAt <= now + SAMPLE_EVERY) {
+    boolean isFirst = isAnswer && samples < FIRST_SAMPLES && nextSampleAt <= now + SAMPLE_EVERY;
+    if (isFirst) {
+      firstUntil = now;
+    }
+    if (isFirst || isAnswer && Math.max(now - took, 0) < firstUntil) {
       learn(now, took, fillsPool);
     }
     long slow = slow();

@@ -76,4 +76,12 @@ class ReserveTest {
     assertEquals(WAIT, reserve.admit(endpoint, 5000 * MILLISECOND, usage(31, 0)));
     assertEquals(ALLOW, reserve.admit(endpoint, 9000 * MILLISECOND, usage(31, 0)));
   }
+
+  @Test
+  void longCallsAreUsualIfTheyBeganBesideTheFirstAnswers() {
+    IntStream.range(0, 20).forEach(call -> end(1000, 0, Ending.ANSWER, 2));
+    IntStream.range(0, 20).forEach(call -> end(4900, 0, Ending.ANSWER, 4000));
+    IntStream.range(0, 20).forEach(call -> end(4900, 0, Ending.ANSWER, 3800));
+    assertEquals(2_001_000.0, reserve.learned().latencyMicros, 10);
+  }
 }
