@@ -24,6 +24,8 @@ pub struct Baseline {
     first_call: MonoTime,
     /// When an answer was last learned without a comparison.
     unchecked_at: Option<MonoTime>,
+    /// The latency of the fastest recent answers. It falls at once, and rises over about ten answers.
+    floor: Duration,
     is_restored: bool,
     /// Whether the initial measurement is over. Until then, the sample has all answers, and each is learned at once.
     is_settled: bool,
@@ -144,7 +146,8 @@ impl Baseline {
     }
 
     /// Forgets the slow answers, if the initial measurement has run into a queue that then outgrew this `timeout`. A job
-    /// that overloads its service from the start would otherwise make that queue the norm.
+    /// that overloads its service from the start would otherwise make that queue the norm. A queue delays every answer,
+    /// unlike long calls beside cache hits.
     pub fn forget_queue(&mut self, now: MonoTime, timeout: Duration) {
         let is_recent = self.unchecked_at.is_some_and(|at| now.since(at) < timeout * 2);
         let mut prompt = Durations::default();
@@ -153,7 +156,7 @@ impl Baseline {
             .filter(|(took, _)| *took <= timeout / 4)
             .for_each(|(took, calls)| prompt.note(took, calls));
         let reaches_timeout = self.usual.is_some_and(|usual| usual.p90 > timeout / 2);
-        if is_recent && reaches_timeout && prompt.total() * 10 >= self.learned.total() {
+        if is_recent && reaches_timeout && self.floor > timeout / 4 && prompt.total() * 10 >= self.learned.total() {
             self.learned = prompt;
             self.summarize();
             self.settle(now);
@@ -167,6 +170,7 @@ impl Baseline {
     /// Records answers, and returns whether the baseline may have changed. `is_troubled` makes their sample unusual.
     #[inline]
     pub fn record_answers(&mut self, now: MonoTime, took: Duration, calls: u32, is_troubled: bool) -> bool {
+        self.floor = took.min(self.floor + took.saturating_sub(self.floor) / 8);
         // Calls of 20 s are missing from the first 20 s of answers. So those of the next 20 s count twice.
         let is_early = !self.is_restored && !is_troubled && now.since(self.first_call) / 2 < took;
         if is_early || !self.is_settled {
@@ -207,8 +211,10 @@ impl Baseline {
         if is_troubled || is_fast || slower > usual.p90 * 3 / 2 {
             self.held.merge(&sample.answers);
             self.held_for += now.since(sample.began).min(LASTING / 3);
-            // The first calls may have met a service or a caller that was still warming up.
-            let has_warmed_up = is_fast && !is_troubled && now.since(self.first_call) < LASTING;
+            // The first calls may have met a service or a caller that was still warming up. But if such fast answers
+            // were already common, they are cache hits or fallbacks, and the other calls may hang.
+            let is_new = Some(slower) < self.learned.quantile(50);
+            let has_warmed_up = is_fast && is_new && !is_troubled && now.since(self.first_call) < LASTING;
             if has_warmed_up || self.held_for >= LASTING {
                 self.learned = if has_warmed_up { sample.answers } else { take(&mut self.held) };
                 (self.held, self.held_for, self.faded_at) = (Durations::default(), Duration::ZERO, now);

@@ -54,6 +54,31 @@ fn fast_answers_beside_many_failures_are_not_learned() {
 }
 
 #[test]
+fn warm_up_is_forgotten_at_once() {
+    assert_near(after(40, |call| if call < 300 { 400 } else { 20 }).usual().unwrap().p90, 20);
+}
+
+#[test]
+fn cache_hits_during_a_hang_are_no_warm_up() {
+    for one_in in [4, 10] {
+        let miss = |call| if call < 600 { 400 } else { 600_000 };
+        let baseline = after(150, |call| if call % one_in == 0 { 2 } else { miss(call) });
+        assert_near(baseline.usual().unwrap().median, 400);
+    }
+}
+
+#[test]
+fn an_initial_queue_is_forgotten_but_long_calls_beside_cache_hits_are_not() {
+    let p90_after_trip = |took_ms: fn(u64) -> u64| {
+        let mut baseline = after(20, took_ms);
+        baseline.forget_queue(MonoTime::from_millis(21_000), Duration::from_secs(10));
+        baseline.usual().unwrap().p90
+    };
+    assert_near(p90_after_trip(|call| call * 100), 2_200);
+    assert_near(p90_after_trip(|call| if call % 4 == 0 { 2 } else { 6_000 }), 6_000);
+}
+
+#[test]
 fn restored_baseline_has_the_same_quantiles_and_resists_a_slowdown() {
     let before = after(300, |call| 10 + call * 37 % 200);
     let mut restored = Baseline::new(MonoTime::START, &before.condensed());
