@@ -64,10 +64,13 @@ fn render(service: Option<&str>, view: &HistoryView, now: SystemTime, screen: Sc
     ];
     let mut table = Table::new(columns, "DETAILS");
     view.incidents.iter().for_each(|summary| table.push(row(summary, now)));
+    let names = || view.incidents.iter().map(|summary| &summary.report.incident.service);
+    let are_nested = names().any(|above| names().any(|name| name.starts_with(&format!("{above}/"))));
     let notes = [
         Some(format!("This covers {}.", scope(service, view))),
         (view.incidents.len() >= INCIDENTS_LISTED)
             .then(|| format!("The list is limited to {INCIDENTS_LISTED}. Name a service or endpoint to see its own.")),
+        are_nested.then(|| "FAILED of a service includes the failures of its endpoints at that time.".to_owned()),
         avoided_note(view.incidents.iter().map(|summary| Avoided::of(summary.report.cost))),
     ];
     std::iter::once(table.render(screen)).chain(notes.iter().flatten().map(|note| screen.sentence(note))).collect()
@@ -151,5 +154,11 @@ AVOIDED is unknown";
         let document = serde_json::to_value(IncidentsDocument::new(&view, now)).unwrap();
         assert_eq!(document["incidents"][0]["incident"]["started_at"], "2026-04-22T10:00:00Z");
         assert_eq!(view.incidents_page(), serde_json::from_value(document).unwrap());
+
+        let overlaps = ["carts", "cart/add"].map(|name| {
+            view.incidents[1].report.incident.service = name.into();
+            render(None, &view, now, screen).contains("includes the failures of its endpoints")
+        });
+        assert_eq!(overlaps, [false, true]);
     }
 }
