@@ -82,6 +82,7 @@ class ReserveTest {
     IntStream.range(0, 20).forEach(call -> end(1000, 0, Ending.ANSWER, 2));
     IntStream.range(0, 20).forEach(call -> end(4900, 0, Ending.ANSWER, 4000));
     IntStream.range(0, 20).forEach(call -> end(4900, 0, Ending.ANSWER, 3800));
-    assertEquals(2_001_000.0, reserve.learned().latencyMicros, 10);
+    // Calls wait four times the mean of the first forty.
+    assertEquals(List.of(WAIT, WAIT, REJECT), List.of(admit(5000, 28), admit(13_000, 28), admit(13_010, 28)));
   }
 }
