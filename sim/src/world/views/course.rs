@@ -119,12 +119,10 @@ impl Course {
         let evident: Vec<_> = (first..=last).filter(|at| self.is_evident(*at)).collect();
         let has_loss = |at: &usize| self.second(*at).calls.harmed() > 0.0;
         let clear_from = evident.first().and_then(|at| (self.clear_since(*at).max(first)..=last).find(has_loss));
-        // A fault also harms the calls in flight, which count in the earlier seconds in which they began.
-        let fault_from = (first..=last).find(|at| self.second(*at).has_fault()).unwrap_or(first);
         let clear_until = evident.last().and_then(|at| (first..=*at).rfind(has_loss));
         let next_call = (last + 1..self.seconds.len()).find(|at| !self.second(*at).is_idle());
         Trouble {
-            start: first as f64..clear_from.unwrap_or(last).max(fault_from) as f64 + 1.0,
+            start: first as f64..clear_from.unwrap_or(last) as f64 + 1.0,
             end: clear_until.unwrap_or(first) as f64..next_call.map_or(f64::INFINITY, |at| at as f64),
             evident_for: evident.len(),
         }
@@ -168,10 +166,6 @@ impl Course {
 impl Second {
     fn is_idle(self) -> bool {
         self.calls.all == 0.0
-    }
-
-    fn has_fault(self) -> bool {
-        self.worst_doomed > HEALTHY_MAX || self.calls.constrained > 0.0
     }
 
     fn is_affected(self) -> bool {

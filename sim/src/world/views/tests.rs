@@ -189,14 +189,6 @@ fn a_true_incident_has_no_error() {
 }
 
 #[test]
-fn an_incident_may_start_with_its_fault_although_earlier_calls_were_lost() {
-    let faults = [fault(60, 100, FaultKind::ServiceDown { service: "a".to_owned(), mode: Down::Refuse })];
-    let failing = |second| if TROUBLE.contains(&second) { 20 } else { 0 };
-    assert_eq!(play(&faults, failing, listing(&[(60, Some(100), 1_600)])).into_wrong_views(), []);
-    assert_untrue(&play(&faults, failing, listing(&[(90, Some(100), 1_600)])), "start at 90.0 s");
-}
-
-#[test]
 fn untrue_incidents_are_caught() {
     assert_untrue(&outage(listing(&[])), "no incident");
     assert_untrue(&outage(listing(&[(50, Some(100), 1_600)])), "start at 50.0 s");
