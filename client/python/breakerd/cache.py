@@ -6,8 +6,10 @@ Results are pickled, which gives their size and keeps callers from changing them
 from __future__ import annotations
 
 import io
+import logging
 import pickle
 import threading
+import weakref
 from collections import OrderedDict
 from dataclasses import dataclass, field
 from time import monotonic
@@ -26,18 +28,31 @@ class Limits(NamedTuple):
     size: int = 0
 
 
+class Owner:
+    """Stands for a decoration, and outlasts it."""
+
+    def __init__(self, decoration: object) -> None:
+        self._decoration = weakref.ref(decoration)
+        self.calls = 0
+
+    def was_temporary(self) -> bool:
+        """Returns whether the decoration is gone after a single call."""
+        return self.calls == 1 and self._decoration() is None
+
+
 @dataclass(frozen=True)
 class Key:
     """Identifies a result. `scope` is the name of a cache, or stands for a function."""
 
     scope: object
     value: str | int
-    owner: object = field(compare=False)  # Stands for the decoration that makes the call.
-    is_shared: bool = field(compare=False)
+    owner: Owner | None  # A named cache has none.
+    may_inherit: bool = field(compare=False)  # Whether `scope` still describes the function.
 
-    def may_read(self, stored: Key) -> bool:
-        """Returns whether this call may get the result of one with an equal key."""
-        return self.owner is stored.owner or (self.is_shared and stored.is_shared)
+    @property
+    def subject(self) -> object:
+        """What the keys of matching decorations have in common."""
+        return self.scope, self.value
 
 
 class _Entry(NamedTuple):
@@ -53,7 +68,10 @@ class Cache:
     def __init__(self) -> None:
         self._limits = Limits()
         self._entries: OrderedDict[Key, _Entry] = OrderedDict()
-        self._invalidated_at: dict[int, float] = {}  # By the hash of the key.
+        self._invalidated_at: dict[int, float] = {}  # By the hash of the subject.
+        # By subject, the latest entries that a decoration has stored in its first call.
+        self._first_results: dict[object, list[Key]] = {}
+        self._has_warned = False
         self._forgotten_at = 0.0  # Stands in for the times that have been dropped.
         self.forked()
 
@@ -81,19 +99,22 @@ class Cache:
             mistakes.warn("result for cached_response", error, "it is not cached")
             entry = None
         with self._lock:
-            if began < self._invalidated_at.get(hash(key), self._forgotten_at):
+            if began < self._invalidated_at.get(hash(key.subject), self._forgotten_at):
                 return
-            self._remove(key)
+            self._remove(*self._readable(key))
             if entry and entry.size <= self._limits.size:
                 self._entries[key] = entry
                 self._size += entry.size
+                if key.owner and key.owner.calls == 1:
+                    self._first_results[key.subject] = [key, *self._first_results.get(key.subject, ())][:FIRST_RESULTS_MAX]
                 self._evict()
 
     def invalidate(self, key: Key) -> None:
         """Removes the key's result, and keeps the calls in flight from restoring it."""
         with self._lock:
-            self._remove(key)
-            self._invalidated_at[hash(key)] = monotonic()
+            self._remove(*self._readable(key))
+            self._first_results.pop(key.subject, None)
+            self._invalidated_at[hash(key.subject)] = monotonic()
             if len(self._invalidated_at) > INVALIDATIONS_MAX:
                 self._forgotten_at = monotonic()
                 self._invalidated_at.clear()
@@ -101,23 +122,38 @@ class Cache:
     def find(self, key: Key) -> tuple[Any, float] | None:
         """Returns a copy of the key's result, and its age."""
         with self._lock:
-            entry = self._entries.get(key)
-            if entry is None or not key.may_read(entry.key) or (age := monotonic() - entry.stored_at) > self._limits.age:
+            entry = next(filter(None, map(self._entries.get, self._readable(key))), None)
+            if entry is None or (age := monotonic() - entry.stored_at) > self._limits.age:
                 return None
-            self._entries.move_to_end(key)
+            self._entries.move_to_end(entry.key)
+            must_warn = entry.key != key and not self._has_warned
+            self._has_warned |= must_warn
+        if must_warn:
+            logging.getLogger("breakerd").warning(
+                "a function that is decorated for each call got the cached result of an earlier decoration; "
+                'pass cache="name" to policy_fallback, and include any tenant in the key'
+            )
         try:
             return _Unpickler(*entry.frozen).load() if isinstance(entry.frozen, tuple) else entry.frozen, age
         except Exception as error:
             mistakes.warn("result for cached_response", error, "it cannot be restored")
             return None
 
-    def _remove(self, key: Key) -> None:
-        if entry := self._entries.pop(key, None):
-            self._size -= entry.size
+    def _readable(self, key: Key) -> list[Key]:
+        """Returns the keys whose results a call may get, in order of preference."""
+        others = self._first_results.get(key.subject, ()) if key.may_inherit else ()
+        return [key, *(other for other in others if other.owner and other.owner.was_temporary())]
+
+    def _remove(self, *keys: Key) -> None:
+        for key in keys:
+            if entry := self._entries.pop(key, None):
+                self._size -= entry.size
+                if others := [other for other in self._first_results.pop(key.subject, ()) if other.owner is not key.owner]:
+                    self._first_results[key.subject] = others
 
     def _evict(self) -> None:
         while len(self._entries) > self._limits.entries or self._size > self._limits.size:
-            self._size -= self._entries.popitem(last=False)[1].size
+            self._remove(next(iter(self._entries)))
 
 
 def _freeze(value: object) -> tuple[bytes, list[object]]:
@@ -159,3 +195,4 @@ class _Unpickler(pickle.Unpickler):
 
 
 INVALIDATIONS_MAX = 1_024
+FIRST_RESULTS_MAX = 64  # Of one subject. Each call reads them all.

@@ -1,8 +1,9 @@
 """Decides which decorations of a function share cached results.
 
-A function that is decorated for each call must find its earlier results, but never those of another tenant's closure. So
-decorations share results only while their code, bound instance, defaults and captured values match. Plain data matches by
-type and content, and any other object by identity. An application's `__eq__` is never used, because it may omit the tenant.
+A function that is decorated for each call must find its earlier results, but never those of another tenant. So a decoration
+reads another's result only if that one is gone after a single call, and their code, bound instance, defaults and captured
+values match. Plain data matches by type and content, and any other object by identity. An application's `__eq__` is never
+used, because it may omit the tenant.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from dataclasses import dataclass, field
 from types import BuiltinMethodType, CellType, FunctionType, MethodType
 from typing import Any
 
-from .cache import Key
+from .cache import Key, Owner
 from .causes import attribute
 from .codes import is_of_type, type_names
 
@@ -27,7 +28,7 @@ class CacheScope:
     def __init__(self, name: str | None, function: object, callbacks: Iterable[object]) -> None:
         self._function = function
         self._callbacks = tuple(map(_logic_of, callbacks))
-        self._owner = object()
+        self._owner = Owner(self) if name is None else None
         # A fingerprint is taken at the first call, because a captured variable may be assigned after the decoration.
         self._initial: object = name
         self._is_shared = True
@@ -35,6 +36,8 @@ class CacheScope:
 
     def key(self, value: str | int) -> Key:
         """Returns the key of a call that starts now. Once its values have changed, a function has only its own results."""
+        if self._owner:
+            self._owner.calls += 1
         if not self._may_change:
             return Key(self._initial, value, self._owner, self._is_shared)
         current = _fingerprint(self._function, *self._callbacks)

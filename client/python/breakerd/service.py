@@ -290,9 +290,10 @@ class Service:
         Each decorated function has its own keys, unless functions of the service give the same name as `cache`.
         If the policy has no answer, `fallback` runs, or else the call ends as it would have.
 
-        A function that is decorated again keeps its results if its code, bound instance, defaults and captured values match,
-        and so does the code of `key` and `classify`. Up to about 500 values of plain data match by content, and other objects
-        by identity. So the key must cover global state and the attributes of such objects.
+        Without `cache`, a decoration reads another's result only if that one is gone after a single call, which is logged once.
+        Their code, bound instance, defaults and captured values must match, and so must the code of `key` and `classify`. Up to
+        about 500 values of plain data match by content, and other objects by identity. So the key must cover global state,
+        such as the tenant in a context variable, and the attributes of such objects.
 
         The keys `7` and `"7"` differ. A function that returns a coroutine must be `async def`. Results are pickled, so each
         caller gets a copy. Iterators, streamed bodies and results that cannot be pickled are not cached. Nor is a result

@@ -96,7 +96,34 @@ class Scopes(unittest.TestCase):
         changing()
         self.assertEqual((self.in_outage(changing), self.in_outage(constant)), ("['b']", None))
         constant()
-        self.assertIsNone(self.in_outage(changing))
+        self.assertEqual(self.in_outage(changing), "['b']")
+
+    def test_lasting_decorations_of_one_function_keep_their_own_results(self) -> None:
+        load = iter("abc").__next__
+        first, second = self.decorate(load), self.decorate(load)
+        first()
+        self.assertIsNone(self.in_outage(second))
+        second()
+        self.assertEqual([self.in_outage(first), self.in_outage(second)], ["a", "b"])
+        del first, second
+        gc.collect()
+        self.assertIsNone(self.in_outage(self.decorate(load)))
+
+    def test_temporary_decorations_take_one_entry_and_cause_one_warning(self) -> None:
+        self.client.cache_responses("api", 600, max_entries=2)
+        for name in "abbb":
+            self.decorate(closure(name))()
+        with self.assertLogs("breakerd") as logs:
+            self.assertEqual([self.in_outage(self.decorate(closure(name))) for name in "ab"], ["'a'", "'b'"])
+        self.assertEqual(["cache=" in line for line in logs.output], [True])
+
+    def test_a_denial_also_covers_a_decoration_that_ends_later(self) -> None:
+        load = iter(["a", type("Response", (), {"status_code": 403})()]).__next__
+        first = self.decorate(load)
+        first()
+        self.decorate(load)()
+        del first
+        self.assertIsNone(self.in_outage(self.decorate(load)))
 
     def test_a_variable_may_be_assigned_after_the_decoration(self) -> None:
         def make(name: str) -> Any:
