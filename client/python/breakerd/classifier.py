@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 from . import mistakes
-from .outcomes import FAILURES, kind_of
+from .outcomes import FAILURES, is_ignored_status, kind_of
 from .results import ABANDONED, FAILURE, RESULTS, SERVICE, THROTTLED, Outcome
 
 # Gets what a call has returned or raised. Returns a result, a result and a kind, or None for the default.
@@ -31,7 +31,8 @@ class Classifier:
         if isinstance(name, str) and name in RESULTS[:ABANDONED] and isinstance(kind, str | None):
             result = RESULTS.index(name)
             if result in (FAILURE, THROTTLED):
-                kind = kind or default[1] or (kind_of(ending) if isinstance(ending, BaseException) else None)
+                usual = None if is_ignored_status(*default[:2]) else default[1]
+                kind = kind or usual or (kind_of(ending) if isinstance(ending, BaseException) else None)
             # With a kind, the policy's `exceptions` could count a call that the application has ignored.
             self.outcome = (result, kind, default[2]) if result in FAILURES else (result, None, SERVICE)
         elif verdict is not None:

@@ -18,10 +18,10 @@ from typing import Protocol, cast
 
 from . import forks
 from .holding import holder_of
-from .outcomes import FAILURES
+from .outcomes import FAILURES, is_ignored_status
 from .permit import NO_PERMIT, UNUSED, Call, Permit, Scope, covers, enclosing, held, is_related, set_enclosing
 from .pool import Worker, lock
-from .results import ABANDONED, CANCELLED, TIMEOUT
+from .results import ABANDONED, CANCELLED, IGNORED, TIMEOUT
 
 
 class Nestable(Protocol):
@@ -213,6 +213,14 @@ class SharedPermit:
                 if call[0] == CANCELLED and self._pending and self._pending[0] == ABANDONED:
                     # A rejection has cut the inner call short.
                     self._pending = None
+                if (
+                    call[0] == IGNORED
+                    and call[2] is None
+                    and self._pending
+                    and is_ignored_status(self._pending[0], self._pending[2])
+                ):
+                    # The application ignores this call, so no policy may count it.
+                    self._pending = call
                 outcome = self._pending or (None if self._has_inner_failure else call)
             permit, self._permit, self._pending = self._permit, None, None
         _settle(permit, outcome)

@@ -164,7 +164,12 @@ def of_status(status: int) -> Outcome:
         return FAILURE, f"http_{status}", SERVICE
     if status == 429:
         return THROTTLED, "http_429", SERVICE
-    return (IGNORED, "http_408" if status == 408 else None, SERVICE) if status >= 400 else GOOD
+    return (IGNORED, f"http_{int(status)}", SERVICE) if status >= 400 else GOOD
+
+
+def is_ignored_status(result: int, kind: str | None) -> bool:
+    """Whether a kind is only for a policy that lists this status by its number."""
+    return is_negative(result, kind) and kind is not None and kind.startswith(("http_", "grpc_"))
 
 
 def is_negative(result: int | None, kind: str | None) -> bool:
@@ -191,7 +196,7 @@ def of_grpc(code: int, text: str = "") -> Outcome:
         return FAILURE, f"grpc_{code}", HOST if _names_own_fault(text) else SERVICE
     if code == 8:
         return THROTTLED, "grpc_8", SERVICE
-    return {0: SUCCESS, 1: ABANDONED, 4: TIMEOUT}.get(code, IGNORED), None, SERVICE
+    return {0: GOOD, 1: (ABANDONED, None, SERVICE), 4: TIMED_OUT}.get(code, (IGNORED, f"grpc_{code}", SERVICE))
 
 
 def grpc_code(thing: object) -> int | None:

@@ -15,7 +15,18 @@ from . import forks, mistakes
 from .causes import attribute, leaves, rejection_in
 from .classifier import Classifier
 from .marks import Mark, mark_of, set_mark
-from .outcomes import FAILURES, GOOD, NOT_MADE, classes_of, is_callers_deadline, is_interruption, of_answer, of_error, of_status
+from .outcomes import (
+    FAILURES,
+    GOOD,
+    NOT_MADE,
+    classes_of,
+    is_callers_deadline,
+    is_ignored_status,
+    is_interruption,
+    of_answer,
+    of_error,
+    of_status,
+)
 from .pool import Worker
 from .results import ABANDONED, CANCELLED, FAILURE, HOST, IGNORED, SERVICE, SUCCESS, THROTTLED, TIMEOUT, Outcome
 from .retry_after import wait_in_error, wait_in_headers, wait_of
@@ -319,7 +330,8 @@ class Permit:
                 set_mark(error, Mark(service.path, self._began, threading.get_ident(), is_callers, decided))
         # An ignored error of a database has a kind, because a policy may list it.
         result, kind, _ = outcome
-        self._end(*outcome, took_us, classes_of(error, kind) + wait_in_error(kind, error) if kind or result in FAILURES else ())
+        has_classes = result in FAILURES or (kind and not is_ignored_status(result, kind))
+        self._end(*outcome, took_us, classes_of(error, kind) + wait_in_error(kind, error) if has_classes else ())
 
     def _end(
         self,

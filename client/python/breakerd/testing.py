@@ -15,6 +15,7 @@ from .client import Client
 from .fallback import Rule
 from .honouring import honoured_permit
 from .names import checked
+from .outcomes import is_ignored_status
 from .permit import Call, Permit, covers
 from .rejected import Rejected
 from .results import CANCELLED, FAILURE, RESULTS, SUCCESS, TIMEOUT
@@ -133,5 +134,5 @@ class FakeClient(Client):
                 breaker.failures += 1
                 breaker.is_open |= breaker.failures == breaker.threshold
             if result != CANCELLED:
-                breaker.outcomes.append(Outcome(RESULTS[result], kind))
+                breaker.outcomes.append(Outcome(RESULTS[result], None if is_ignored_status(result, kind) else kind))
         self._events.compare()

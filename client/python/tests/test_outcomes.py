@@ -138,7 +138,7 @@ class Outcomes(unittest.TestCase):
             {
                 named("HTTPError", response=answered(500)): (FAILURE, "http_500", SERVICE),
                 named("HTTPStatusError", response=answered(503)): (FAILURE, "http_503", SERVICE),
-                named("HTTPStatusError", response=answered(404)): (IGNORED, None, SERVICE),
+                named("HTTPStatusError", response=answered(404)): (IGNORED, "http_404", SERVICE),
                 named("ClientResponseError", status=502): (FAILURE, "http_502", SERVICE),
                 named("ClientResponseError", status=429): (THROTTLED, "http_429", SERVICE),
                 named("ClientError", response={"ResponseMetadata": {"HTTPStatusCode": 503}}): (FAILURE, "http_503", SERVICE),
@@ -171,7 +171,7 @@ class Outcomes(unittest.TestCase):
         meanings = [
             (lambda: breakerd.Rejected("other", "open", "", "own", None), (CANCELLED, None, SERVICE)),
             (lambda: named("HTTPError", code=304), (SUCCESS, None, SERVICE)),
-            (lambda: named("HTTPError", code=404), (IGNORED, None, SERVICE)),
+            (lambda: named("HTTPError", code=404), (IGNORED, "http_404", SERVICE)),
             (lambda: named("HTTPError", code=503), (FAILURE, "http_503", SERVICE)),
             (lambda: named("ReadTimeout"), (TIMEOUT, None, SERVICE)),
         ]
@@ -233,7 +233,7 @@ class Outcomes(unittest.TestCase):
                 error(grpc.StatusCode.UNAVAILABLE, "hostname lookup error: address lookup failed"): (FAILURE, "grpc_14", HOST),
                 error(grpc.StatusCode.DEADLINE_EXCEEDED): (TIMEOUT, None, SERVICE),
                 error(grpc.StatusCode.RESOURCE_EXHAUSTED): (THROTTLED, "grpc_8", SERVICE),
-                error(grpc.StatusCode.NOT_FOUND): (IGNORED, None, SERVICE),
+                error(grpc.StatusCode.NOT_FOUND): (IGNORED, "grpc_5", SERVICE),
                 error(grpc.StatusCode.CANCELLED): (ABANDONED, None, SERVICE),
             }
         )
