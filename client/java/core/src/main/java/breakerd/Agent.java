@@ -13,18 +13,20 @@ interface Agent {
 
   /**
    * Grants a call or throws {@link RejectedException}. {@code sampled} is the share that has selected it, or zero.
-   * {@code enclosing} is the call whose worker it runs on, or null.
+   * {@code enclosing} is the call whose worker it runs on, and {@code loan} the slot that it has borrowed. Both may be null.
+   * The loan is returned with the grant, or at once without one.
    */
-  Grant acquire(Service service, long sampled, Grant enclosing);
+  Grant acquire(Service service, long sampled, Grant enclosing, HeldSlot loan);
 
   /** Like {@link #acquire}, but never blocks. It may also throw a rejection at once. It stops waiting when the caller is done. */
-  default CompletableFuture<Grant> acquireAsync(Service service, long sampled, Grant enclosing, CompletableFuture<?> caller) {
-    return CompletableFuture.completedFuture(acquire(service, sampled, enclosing));
+  default CompletableFuture<Grant> acquireAsync(
+      Service service, long sampled, Grant enclosing, HeldSlot loan, CompletableFuture<?> caller) {
+    return CompletableFuture.completedFuture(acquire(service, sampled, enclosing, loan));
   }
 
   /** Completes the result of a call that may wait, now or later. It never blocks, and may throw a rejection at once. */
   default void admit(Waiter waiter) {
-    waiter.result.complete(acquire(waiter.service, 0, waiter.enclosing));
+    waiter.result.complete(acquire(waiter.service, 0, waiter.enclosing, null));
   }
 
   /** Notes a permit that the application may drop. */

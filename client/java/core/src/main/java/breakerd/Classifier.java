@@ -213,7 +213,9 @@ final class Classifier {
     if (Reflection.isAny(cause, GRPC_ERRORS) && get(get(get(cause, "getStatus"), "getCode"), "value") instanceof Integer code) {
       return Optional.of(ofGrpc(code));
     } else if (Reflection.isAny(cause, JAX_RS_ERRORS)) {
-      return ofOwnAnswer(get(get(cause, "getResponse"), "getStatus"));
+      // A JAX-RS client throws these too, so the status may be the service's.
+      Object status = get(get(cause, "getResponse"), "getStatus");
+      return ofOwnAnswer(status).map(ignored -> IgnoredStatuses.ofHttp((Integer) status));
     }
     return ofStatusIn(cause, 300).or(() -> ofResponseStatus(cause.getClass()));
   }
@@ -259,7 +261,7 @@ final class Classifier {
       case 4 -> Outcome.TIMEOUT;
       case 8 -> Outcome.of(Result.THROTTLED, "grpc_8");
       case 2, 13, 14, 15 -> Outcome.of(Result.FAILURE, "grpc_" + code);
-      default -> Outcome.IGNORED;
+      default -> IgnoredStatuses.ofGrpc(code);
     };
   }
 

@@ -52,6 +52,8 @@ final class Connection implements Runnable {
     void receive(Line line);
 
     void lose(String problem);
+
+    boolean hasWaitingCalls();
   }
 
   Connection(BreakerClient.Options options, Outbox outbox, Listener listener) {
@@ -91,11 +93,19 @@ final class Connection implements Runnable {
         outbox.take(Outbox.Discard.ALL);
       }
       pause = isGreeted ? PAUSE_MIN_NANOS : pause;
-      Service.sleep(ThreadLocalRandom.current().nextLong(pause / 2, pause));
-      // Nobody outside of this class has a reason to interrupt the thread.
-      Thread.interrupted();
+      backOff(ThreadLocalRandom.current().nextLong(pause / 2, pause));
     }
     listener.lose("the client is closed");
+  }
+
+  /** Ends early while calls wait, because they leave their queues unguarded until the agent is back. */
+  private void backOff(long nanos) {
+    long end = System.nanoTime() + nanos;
+    do {
+      Service.sleep(Math.min(end - System.nanoTime(), PAUSE_MIN_NANOS));
+      // Nobody outside of this class has a reason to interrupt the thread.
+      Thread.interrupted();
+    } while (end - System.nanoTime() > 0 && !isClosed && !listener.hasWaitingCalls());
   }
 
   private void serve(SocketChannel channel, Selector selector) throws IOException {

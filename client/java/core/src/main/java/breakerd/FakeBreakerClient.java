@@ -115,9 +115,9 @@ public final class FakeBreakerClient extends BreakerClient {
     }
 
     @Override
-    public Grant acquire(Service service, long sampled, Grant enclosing) {
+    public Grant acquire(Service service, long sampled, Grant enclosing, HeldSlot loan) {
       if (!service.usesBreaker()) {
-        return UnreportedCall.grant(breaker(service.name), () -> {});
+        return UnreportedCall.grant(breaker(service.name));
       }
       for (FakeBreaker breaker : breakers.values()) {
         if (isAvailable && breaker.isOpen && Permit.isBelow(service.name, breaker.name)) {

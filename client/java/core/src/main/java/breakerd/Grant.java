@@ -23,6 +23,9 @@ final class Grant {
   /** Set before the caller gets the grant. Null with a fake agent. */
   Worker worker;
 
+  /** Set before the caller gets the grant. Null for most calls to a service without {@code max_concurrent}. */
+  SlotUse slot;
+
   private volatile int state;
 
   /** Receives the outcomes of one service. */
@@ -92,12 +95,15 @@ final class Grant {
     if (!terms.isPermit()) {
       ledger.addInFlight(isResting ? -1 : 1);
     }
+    if (slot != null) {
+      slot.setResting(isResting);
+    }
     if (worker != null) {
       worker.share.pool.setResting(this, isResting);
     }
   }
 
-  /** Frees the worker, and moves the right to report to a new grant that no guard holds. Returns null if it is used. */
+  /** Frees the slot and the worker, and moves the right to report to a new grant. Returns null if it is used. */
   Grant defer(long tookNanos) {
     int before = STATE.getAndSet(this, USED);
     if (before == USED) {
@@ -106,9 +112,7 @@ final class Grant {
     Grant deferred = new Grant(ledger, terms, began, 0);
     deferred.state = before;
     deferred.setResting(true);
-    if (worker != null) {
-      worker.share.pool.leave(worker, Outcome.Result.SUCCESS, tookNanos);
-    }
+    leave(Outcome.Result.SUCCESS, tookNanos);
     return deferred;
   }
 
@@ -121,9 +125,16 @@ final class Grant {
       boolean isHedged = call.outcome().result() == Outcome.Result.ABANDONED && ledger.isHedged(call.tookNanos());
       Outcome outcome = isHedged ? Outcome.CANCELLED : call.outcome();
       ledger.report(terms, outcome, call.tookNanos());
-      if (worker != null) {
-        worker.share.pool.leave(worker, outcome.result(), call.tookNanos());
-      }
+      leave(outcome.result(), call.tookNanos());
+    }
+  }
+
+  private void leave(Outcome.Result result, long tookNanos) {
+    if (slot != null) {
+      slot.end();
+    }
+    if (worker != null) {
+      worker.share.pool.leave(worker, result, tookNanos);
     }
   }
 }

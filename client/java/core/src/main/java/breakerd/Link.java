@@ -13,6 +13,7 @@ import java.util.Queue;
 import java.util.TreeMap;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
 import java.util.concurrent.Executor;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
@@ -67,24 +68,25 @@ final class Link implements Agent, Connection.Listener {
   }
 
   @Override
-  public Grant acquire(Service service, long sampled, Grant enclosing) {
+  public Grant acquire(Service service, long sampled, Grant enclosing, HeldSlot loan) {
     Worker worker = enter(service, tallies.pool(service.isAsynchronous), enclosing);
     if (worker.decided != null) {
       worker.await();
     }
     Grant grant = null;
     try {
-      grant = decide(service, admitted(worker), sampled);
+      grant = decide(service, admitted(worker), loan, sampled);
       return grant;
     } finally {
-      assign(worker, grant);
+      assign(worker, loan, grant);
     }
   }
 
   @Override
-  public CompletableFuture<Grant> acquireAsync(Service service, long sampled, Grant enclosing, CompletableFuture<?> caller) {
+  public CompletableFuture<Grant> acquireAsync(
+      Service service, long sampled, Grant enclosing, HeldSlot loan, CompletableFuture<?> caller) {
     Worker worker = enter(service, tallies.pool(true), enclosing);
-    Supplier<CompletableFuture<Grant>> decide = () -> decideAsync(service, admitted(worker), sampled, caller);
+    Supplier<CompletableFuture<Grant>> decide = () -> decideAsync(service, admitted(worker), loan, sampled, caller);
     CompletableFuture<Grant> granted;
     if (worker.decided == null) {
       granted = Futures.start(decide).toCompletableFuture();
@@ -92,7 +94,7 @@ final class Link implements Agent, Connection.Listener {
       caller.whenComplete((permit, error) -> worker.share.pool.stopWaiting(worker));
       granted = resumeAfter(worker.decided, caller, decide);
     }
-    return granted.whenComplete((grant, error) -> assign(worker, grant));
+    return granted.whenComplete((grant, error) -> assign(worker, loan, grant));
   }
 
   private static CompletableFuture<Grant> resumeAfter(
@@ -110,35 +112,48 @@ final class Link implements Agent, Connection.Listener {
     PoolShare use = queues.shareOf(waiter);
     reports.noteCall(use);
     Worker worker = use.pool.enter(use, waiter.enclosing, true, waiter);
-    return decideAttempt(waiter, worker)
-        .whenComplete((attempt, error) -> assign(worker, attempt instanceof Allowed allowed ? allowed.grant() : null));
+    HeldSlot offered = waiter.permit.offeredSlot();
+    HeldSlot loan = offered != null && offered.lendToAttempt(waiter) ? offered : null;
+    return decideAttempt(waiter, worker, loan).handle((attempt, error) -> {
+      boolean isDisplaced = loan != null && !loan.confirm(waiter);
+      Grant grant = attempt instanceof Allowed allowed ? allowed.grant() : null;
+      assign(worker, isDisplaced ? null : loan, grant);
+      if (error != null) {
+        throw new CompletionException(Futures.unwrap(error));
+      } else if (isDisplaced && grant != null) {
+        grant.slot.dropLoan();
+        grant.settle(Grant.Ended.UNUSED);
+        return new Refused(use.tally.reject("max_concurrent", "another call uses the outer guard's slot"), Source.CLIENT);
+      }
+      return attempt;
+    });
   }
 
-  private CompletableFuture<Attempt> decideAttempt(Waiter waiter, Worker worker) {
+  private CompletableFuture<Attempt> decideAttempt(Waiter waiter, Worker worker, HeldSlot loan) {
     PoolShare use = worker.share;
     Decision decision = use.tally.decision;
     if (worker.phase == Worker.Phase.REJECTED) {
       return CompletableFuture.completedFuture(new Refused(rejectForPool(use), Source.RESERVE));
     } else if (!waiter.service.usesBreaker()) {
-      return CompletableFuture.completedFuture(attemptOf(waiter, use, Line.NONE));
+      return CompletableFuture.completedFuture(attemptOf(waiter, use, loan, Line.NONE));
     } else if (decision != null && decision.allowsAll() && !use.tally.claimConfirmation(false)) {
-      Grant grant = use.tally.allow(decision.terms(), decision.timesAll() || use.isTight());
+      Grant grant = use.tally.allowByCopy(decision, use.isTight(), loan);
       return CompletableFuture.completedFuture(new Allowed(grant, false));
     }
-    Question question = ask(use.tally, Protocol.line("acquire", use.tally.name(), 0, waiter.waitMicros()));
+    Question question = ask(use.tally, Protocol.acquire(use.tally.name(), 0, waiter.waitMicros(), false, ticketOf(loan)));
     if (question.answer.getNow(null) == Line.NONE) {
-      return question.answer.thenApply(answer -> attemptOf(waiter, use, answer));
+      return question.answer.thenApply(answer -> attemptOf(waiter, use, loan, answer));
     }
     question.startTimer();
-    return question.answer.thenApplyAsync(answer -> attemptOf(waiter, use, answer), WaitQueues.SCHEDULER);
+    return question.answer.thenApplyAsync(answer -> attemptOf(waiter, use, loan, answer), WaitQueues.SCHEDULER);
   }
 
-  private Attempt attemptOf(Waiter waiter, PoolShare use, Line answer) {
+  private Attempt attemptOf(Waiter waiter, PoolShare use, HeldSlot loan, Line answer) {
     if (answer.isPoolWait()) {
       return new Refused(use.tally.rejectForPool("slow calls hold too many workers, and the rest are reserved"), Source.RESERVE);
     }
     try {
-      Grant grant = waiter.service.usesBreaker() ? grant(use, answer, true) : use.tally.allowUnreported(true);
+      Grant grant = waiter.service.usesBreaker() ? grant(use, loan, answer, true) : use.tally.allowUnreported(true, loan);
       return new Allowed(grant, waiter.service.usesBreaker() && !grant.terms.isPermit());
     } catch (RejectedException rejected) {
       if (!answer.text(0).equals("rejected")) {
@@ -183,9 +198,12 @@ final class Link implements Agent, Connection.Listener {
     return share.tally.rejectForPool("slow calls hold " + held + " of " + workers + " workers, and the rest are reserved");
   }
 
-  /** Gives the worker to the call, or returns it to the pool if there is no grant. */
-  private static void assign(Worker worker, Grant grant) {
+  /** Gives the worker to the call, or returns it and the loan if there is no grant. */
+  private static void assign(Worker worker, HeldSlot loan, Grant grant) {
     if (grant == null) {
+      if (loan != null) {
+        loan.takeBack();
+      }
       worker.share.pool.leave(worker, Outcome.Result.CANCELLED, 0);
     } else {
       grant.worker = worker;
@@ -193,58 +211,65 @@ final class Link implements Agent, Connection.Listener {
     }
   }
 
-  private Grant decide(Service service, PoolShare use, long sampled) {
+  private Grant decide(Service service, PoolShare use, HeldSlot loan, long sampled) {
     if (!service.usesBreaker()) {
-      return use.tally.allowUnreported(false);
+      return use.tally.allowUnreported(false, loan);
     }
     Decision decision = use.tally.decision;
     long share = Selection.of(service.gate, use.tally, decision, sampled, true);
-    return share < 0 || tallies.problem != null ? withoutAsking(service, use, decision, share) : awaitPermit(service, use, share);
+    return share < 0 || tallies.problem != null ? withoutAsking(service, use, loan, decision, share)
+        : awaitPermit(service, use, loan, share);
   }
 
-  private Grant withoutAsking(Service service, PoolShare use, Decision decision, long selection) {
+  private Grant withoutAsking(Service service, PoolShare use, HeldSlot loan, Decision decision, long selection) {
     if (selection == Selection.NO_PERMIT) {
-      return use.tally.allow(decision.terms(), decision.timesAll() || use.isTight());
+      return use.tally.allowByCopy(decision, use.isTight(), loan);
     }
-    return selection == Selection.WAIVED ? use.tally.allowWaived() : grantOrWaive(service.gate, use, Line.NONE);
+    return selection == Selection.WAIVED ? use.tally.allowWaived(loan) : grantOrWaive(service.gate, use, loan, Line.NONE);
   }
 
-  private Grant awaitPermit(Service service, PoolShare use, long share) {
-    Line answer = askForPermit(service.gate, use.tally, share).await();
+  private Grant awaitPermit(Service service, PoolShare use, HeldSlot loan, long share) {
+    Line answer = askForPermit(service.gate, use.tally, loan, share).await();
     while (mustAskAgain(service, answer)) {
       Service.sleep(answer.poolWaitNanos());
       if (Thread.currentThread().isInterrupted()) {
         throw use.tally.reject("calls_overdue", "the thread was interrupted while it waited for overdue calls");
       }
-      answer = askForPermit(service.gate, use.tally, share).await();
+      answer = askAgain(service, use.tally, loan, share).await();
+      rejectIfClosed(use.tally, answer);
     }
-    return grantOrWaive(service.gate, use, answer);
+    return grantOrWaive(service.gate, use, loan, answer);
   }
 
-  private CompletableFuture<Grant> decideAsync(Service service, PoolShare use, long sampled, CompletableFuture<?> caller) {
+  private CompletableFuture<Grant> decideAsync(
+      Service service, PoolShare use, HeldSlot loan, long sampled, CompletableFuture<?> caller) {
     Tally tally = use.tally;
     if (!service.usesBreaker()) {
-      return CompletableFuture.completedFuture(tally.allowUnreported(false));
+      return CompletableFuture.completedFuture(tally.allowUnreported(false, loan));
     }
     Decision decision = tally.decision;
     long share = Selection.of(service.gate, tally, decision, sampled, false);
     if (share < 0 || tallies.problem != null) {
-      return CompletableFuture.completedFuture(withoutAsking(service, use, decision, share));
+      return CompletableFuture.completedFuture(withoutAsking(service, use, loan, decision, share));
     }
-    return awaitPermitAsync(service, use, share, caller);
+    return awaitPermitAsync(service, use, loan, share, caller, false);
   }
 
-  private CompletableFuture<Grant> awaitPermitAsync(Service service, PoolShare use, long share, CompletableFuture<?> caller) {
-    Question question = askForPermit(service.gate, use.tally, share);
+  private CompletableFuture<Grant> awaitPermitAsync(
+      Service service, PoolShare use, HeldSlot loan, long share, CompletableFuture<?> caller, boolean isRepeat) {
+    Question question = isRepeat ? askAgain(service, use.tally, loan, share) : askForPermit(service.gate, use.tally, loan, share);
     question.startTimer();
     return question.answer.thenComposeAsync(answer -> {
+      if (isRepeat) {
+        rejectIfClosed(use.tally, answer);
+      }
       if (!mustAskAgain(service, answer)) {
-        return CompletableFuture.completedFuture(grantOrWaive(service.gate, use, answer));
+        return CompletableFuture.completedFuture(grantOrWaive(service.gate, use, loan, answer));
       }
       CompletableFuture<Void> pause = new CompletableFuture<>();
       pause.completeOnTimeout(null, answer.poolWaitNanos(), TimeUnit.NANOSECONDS);
       caller.whenComplete((permit, error) -> pause.complete(null));
-      return resumeAfter(pause, caller, () -> awaitPermitAsync(service, use, share, caller));
+      return resumeAfter(pause, caller, () -> awaitPermitAsync(service, use, loan, share, caller, true));
     }, CONTINUATIONS);
   }
 
@@ -252,58 +277,82 @@ final class Link implements Agent, Connection.Listener {
     return answer.isPoolWait() && !service.isAsynchronous && service.gate != Gate.HONOURED;
   }
 
-  private Question askForPermit(Gate gate, Tally tally, long sampled) {
-    return ask(tally,
-        gate == Gate.LIFTED ? Protocol.line("acquire", tally.name(), 0, 0, 1) : Protocol.line("acquire", tally.name(), sampled));
+  private Question askAgain(Service service, Tally tally, HeldSlot loan, long share) {
+    rejectIfClosed(tally, Line.NONE);
+    return askForPermit(service.gate, tally, loan, share);
   }
 
-  private Grant grantOrWaive(Gate gate, PoolShare use, Line answer) {
+  /** Rejects a call that has waited for overdue calls. After the disconnect, it would be allowed unguarded. */
+  private void rejectIfClosed(Tally tally, Line answer) {
+    if (queues.isClosed) {
+      returnUnused(tally, answer);
+      tally.countRejection();
+      throw tally.reject("calls_overdue", "the client was closed while the call waited for overdue calls");
+    }
+  }
+
+  private static void returnUnused(Tally tally, Line answer) {
+    if (answer.text(0).equals("granted")) {
+      tally.allowWithPermit(answer, null).settle(Grant.Ended.UNUSED);
+    }
+  }
+
+  private Question askForPermit(Gate gate, Tally tally, HeldSlot loan, long sampled) {
+    boolean isLifted = gate == Gate.LIFTED;
+    return ask(tally, Protocol.acquire(tally.name(), isLifted ? 0 : sampled, 0, isLifted, ticketOf(loan)));
+  }
+
+  private String ticketOf(HeldSlot loan) {
+    return loan == null || revision < Protocol.HOLD_REVISION ? "" : loan.ticket;
+  }
+
+  private Grant grantOrWaive(Gate gate, PoolShare use, HeldSlot loan, Line answer) {
     if (answer.text(0).equals("rejected")) {
       boolean isFinal = gate == Gate.LIFTED && revision >= Protocol.OWN_REVISION;
-      return !isFinal && gate.waives(answer.rejection(2)) ? use.tally.allowWaived() : grant(use, answer, false);
+      return !isFinal && gate.waives(answer.rejection(2)) ? use.tally.allowWaived(loan) : grant(use, loan, answer, false);
     } else if (!gate.passesTrips()) {
-      return grant(use, answer, false);
+      return grant(use, loan, answer, false);
     }
     try {
-      return grant(use, answer, true);
+      return grant(use, loan, answer, true);
     } catch (RejectedException rejected) {
       if (gate.waives(rejected.rejection)) {
-        return use.tally.allowWaived();
+        return use.tally.allowWaived(loan);
       }
       use.tally.countRejection();
       throw rejected;
     }
   }
 
-  private Grant grant(PoolShare use, Line answer, boolean isAttempt) {
+  private Grant grant(PoolShare use, HeldSlot loan, Line answer, boolean isAttempt) {
     switch (answer.text(0)) {
       case "granted":
         use.tally.recordDrillDelay(1000 * answer.number(1));
-        return use.tally.allowWithPermit(answer);
+        return use.tally.allowWithPermit(answer, loan);
       case "rejected":
         if (answer.isPoolWait()) {
-          return withoutWait(use);
+          return withoutWait(use, loan);
         }
         use.tally.recordDrillDelay(1000 * answer.number(1));
         throw new RejectedException(answer.rejection(2), 1000 * answer.number(1));
       case "error":
         refusal.log("breakerd does not guard \"" + use.tally.name() + "\": " + answer.text(1));
-        return withoutAnswer(use, isAttempt);
+        return withoutAnswer(use, loan, isAttempt);
       default:
-        return withoutAnswer(use, isAttempt);
+        return withoutAnswer(use, loan, isAttempt);
     }
   }
 
-  private static Grant withoutWait(PoolShare use) {
+  private static Grant withoutWait(PoolShare use, HeldSlot loan) {
     if (use.pool.size.isKnown()) {
-      return use.tally.allowWithoutWait();
+      return use.tally.allowWithoutWait(loan);
     }
     use.tally.countRejection();
     throw use.tally.reject("calls_overdue", "earlier calls are overdue, and this one cannot wait for them");
   }
 
   /** Rejects a call that needs a permit while the copy of the decision is valid. */
-  private Grant withoutAnswer(PoolShare use, boolean isAttempt) {
+  private Grant withoutAnswer(PoolShare use, HeldSlot loan, boolean isAttempt) {
     Tally tally = use.tally;
     Decision decision = tally.decision;
     if (decision != null && (decision.permits().equals("required") || decision.terms().share() == 0)) {
@@ -312,14 +361,14 @@ final class Link implements Agent, Connection.Listener {
       }
       throw decision.reject("unconfirmed", "the agent did not grant a permit in time");
     } else if (decision != null && decision.allowsAll()) {
-      return tally.allow(decision.terms(), true);
+      return tally.allowByCopy(decision, true, loan);
     }
     String why = tallies.problem;
     if (why != null && !hasWarned.getAndSet(true)) {
       String effect = tallies.localBreaker == null ? "calls are allowed unguarded" : "local breakers decide";
       LOG.log(Level.WARNING, "the breakerd agent is unavailable, so " + effect + ": " + why);
     }
-    Grant grant = tally.allowUndecided(use.isTight(), isAttempt);
+    Grant grant = tally.allowUndecided(use.isTight(), isAttempt, loan);
     unguarded.incrementAndGet();
     return grant;
   }
@@ -378,8 +427,8 @@ final class Link implements Agent, Connection.Listener {
       case "forget" -> tally.ifPresent(Tally::forget);
       case "granted", "rejected", "error", "synced" -> {
         Question question = nextQuestion();
-        if (question != null && !question.answer.complete(line) && line.text(0).equals("granted")) {
-          question.tally.allowWithPermit(line).settle(Grant.Ended.UNUSED);
+        if (question != null && !question.answer.complete(line)) {
+          returnUnused(question.tally, line);
         }
       }
       case "heartbeat" -> {
@@ -387,6 +436,7 @@ final class Link implements Agent, Connection.Listener {
         reports.noteHeartbeat(line.number(1));
         ownReports.noteHeartbeat(line.number(1));
         queues.noteHeartbeat(line.number(1));
+        outbox.noteHeartbeat(line.number(1));
         revision = line.number(1);
         tallies.all().forEach(Tally::confirmInFlight);
         tallies.all().forEach(this::watch);
@@ -415,7 +465,12 @@ final class Link implements Agent, Connection.Listener {
     tallies.all().forEach(tally -> tally.isClaimSent = false);
     questions.forEach(question -> question.answer.complete(Line.NONE));
     questions.clear();
-    outbox.dropQuestions();
+    outbox.noteDisconnect();
+  }
+
+  @Override
+  public boolean hasWaitingCalls() {
+    return queues.hasCalls();
   }
 
   @Override
@@ -491,6 +546,7 @@ final class Link implements Agent, Connection.Listener {
   @Override
   public void close() {
     queues.close();
+    tallies.rejectWaiting();
     flush();
     tallies.listeners.clear();
     connection.close();

@@ -20,6 +20,8 @@ final class Outbox {
   private Map<String, Integer> recoveries = new HashMap<>();
 
   private StringBuilder questions = new StringBuilder();
+  private StringBuilder holds = new StringBuilder();
+  private boolean agentHoldsSlots;
   private long lost;
   private long began;
   private boolean isUrgent;
@@ -67,6 +69,20 @@ final class Outbox {
     sendNow();
   }
 
+  /** Asks the agent to keep a permit's slot after its report. Returns false if it cannot. */
+  synchronized boolean hold(String service, String ticket) {
+    if (agentHoldsSlots) {
+      holds.append(Protocol.line("hold", service, ticket));
+    }
+    return agentHoldsSlots;
+  }
+
+  synchronized void release(String service, String ticket) {
+    if (agentHoldsSlots) {
+      ask(Protocol.line("release", service, ticket));
+    }
+  }
+
   synchronized void sendNow() {
     if (!isUrgent) {
       isUrgent = true;
@@ -86,11 +102,18 @@ final class Outbox {
     return lost;
   }
 
-  synchronized void dropQuestions() {
-    questions.setLength(0);
+  synchronized void noteHeartbeat(long revision) {
+    agentHoldsSlots = revision >= Protocol.HOLD_REVISION;
   }
 
-  /** Takes all unsent lines. Outcomes come before questions, which may depend on them. */
+  /** Drops the lines that are valid only on the lost connection. */
+  synchronized void noteDisconnect() {
+    questions.setLength(0);
+    holds.setLength(0);
+    agentHoldsSlots = false;
+  }
+
+  /** Takes all unsent lines. Holds come before outcomes, and those before questions, which may depend on them. */
   String take(Discard discard) {
     final List<Tally> tallies;
     final StringBuilder asked;
@@ -104,6 +127,8 @@ final class Outbox {
     StringBuilder batch = new StringBuilder();
     tallies.forEach(tally -> batch.append(tally.drain()));
     synchronized (this) {
+      batch.append(holds);
+      holds = new StringBuilder();
       for (int index = 0; index < entries.size(); index++) {
         Entry entry = entries.get(index);
         if (discard == Discard.ALL || discard == Discard.OUTDATED && entry.mayTrip() && index < recoveries.get(entry.service())) {

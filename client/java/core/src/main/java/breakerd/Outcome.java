@@ -87,13 +87,16 @@ public record Outcome(Result result, String kind, boolean ownFault, Duration ret
     return Classifier.ofException(error, 0);
   }
 
-  /** Classifies an HTTP response. {@code header} returns the value of a header, or null. */
+  /**
+   * Classifies an HTTP response. {@code header} returns the value of a header, or null. Report the result itself instead of a
+   * copy, so that a policy can count an ignored status.
+   */
   public static Outcome ofStatus(int status, UnaryOperator<String> header) {
     if (status == 408) {
-      return of(Result.IGNORED, "http_408");
+      return IgnoredStatuses.REQUEST_TIMEOUT;
     }
     if (status < 500 && status != 429) {
-      return status < 400 ? SUCCESS : IGNORED;
+      return status < 400 ? SUCCESS : IgnoredStatuses.ofHttp(status);
     }
     Duration wait = status == 429 || status == 503 ? waitIn(header) : Duration.ZERO;
     return new Outcome(status == 429 ? Result.THROTTLED : Result.FAILURE, "http_" + status, false, wait, List.of());

@@ -61,6 +61,12 @@ public final class Permit {
   private Ended pending;
   private long sampled;
 
+  // The slots of max_concurrent: that which this guard keeps, that of an outer guard, and the latter once it is borrowed.
+  private HeldSlot kept;
+  private HeldSlot offered;
+  private HeldSlot loan;
+  private boolean hasInnerGuards;
+
   private Provisional provisional;
   private PermitWatch dropWatch;
 
@@ -86,7 +92,7 @@ public final class Permit {
     this.service = service;
     enclosing = EnclosingGuards.innermost();
     observer = enclosing == null ? null : enclosing.observer;
-    borrow();
+    final boolean mayBeHonoured = borrow();
     if (grant != null && grant.covers(this.service.name, pending)) {
       began = grant.began == 0 ? 0 : System.nanoTime();
       terms = grant.terms;
@@ -100,6 +106,28 @@ public final class Permit {
       grant.settle(Objects.requireNonNullElse(pending, Ended.UNUSED));
       hold(null, null, share);
     }
+    if (grant == null && mayBeHonoured) {
+      honour();
+    }
+  }
+
+  /** Lets the outer permit cover this call, unless a parallel call uses its slot. */
+  private void honour() {
+    HeldSlot slot = offeredSlot();
+    loan = slot != null && slot.lend(true) ? slot : null;
+    if (slot == null || loan != null || !slot.isLimited()) {
+      service = service.through(Gate.HONOURED);
+    }
+  }
+
+  /** Returns the slot of an outer guard that this call may borrow, or null. */
+  HeldSlot offeredSlot() {
+    return offered == null ? null : offered.nearestKept();
+  }
+
+  private HeldSlot borrowSlot() {
+    HeldSlot slot = loan == null ? offeredSlot() : null;
+    return slot != null && slot.lend(false) ? slot : loan;
   }
 
   static Permit acquire(Service service) {
@@ -139,12 +167,12 @@ public final class Permit {
       System.getLogger("breakerd").log(Level.WARNING, "breakerd ignores `wait` for blocking calls on an event loop, such as this"
           + " one to \"" + service.name + "\"; use callAsync or acquireAsync");
     }
-    return service.agent.acquire(service, sampled, enclosingCall());
+    return service.agent.acquire(service, sampled, enclosingCall(), borrowSlot());
   }
 
   private CompletableFuture<Grant> requestGrant(CompletableFuture<?> caller) {
     if (service.maxWaitNanos == 0) {
-      return service.agent.acquireAsync(service, sampled, enclosingCall(), caller);
+      return service.agent.acquireAsync(service, sampled, enclosingCall(), borrowSlot(), caller);
     }
     Waiter waiter = new Waiter(service, this, enclosingCall(), false);
     service.agent.admit(waiter);
@@ -297,6 +325,9 @@ public final class Permit {
       if (dropWatch != null) {
         dropWatch.stop();
       }
+      if (kept != null) {
+        kept.release();
+      }
       held = grant;
       noteHang(outcome.result());
       if (pending != null && pending.outcome().result() == Outcome.Result.ABANDONED && outcome.equals(Outcome.CANCELLED)) {
@@ -306,7 +337,7 @@ public final class Permit {
       if (isLent && (!outcome.isFailure() || hasInnerFailure)) {
         // The inner call outlives this one, as a response body does, and reports when it ends.
         held = null;
-      } else if (hasInnerFailure || pending != null && !outcome.isFailure()) {
+      } else if (hasInnerFailure || pending != null && !overrules(outcome, pending.outcome())) {
         call = Objects.requireNonNullElse(pending, Ended.UNUSED);
       }
     }
@@ -317,6 +348,11 @@ public final class Permit {
       held.settle(call);
     }
     detach();
+  }
+
+  /** A status that a policy may count must not be hidden by the success of an inner call. */
+  private static boolean overrules(Outcome own, Outcome inner) {
+    return own.isFailure() || inner.result() == Outcome.Result.SUCCESS && !IgnoredStatuses.kindOf(own).isEmpty();
   }
 
   private void tellObserver(Outcome outcome) {
@@ -398,26 +434,51 @@ public final class Permit {
     }
   }
 
-  /** Finds the nearest related permit, and takes what it holds unless a concurrent call has done so. */
-  private void borrow() {
-    for (Permit other = enclosing; other != null && outer == null; other = other.enclosing) {
+  /**
+   * Finds the nearest related permit, and takes what it holds unless a concurrent call has done so. Returns whether that permit
+   * may save this call from a rejection.
+   */
+  private boolean borrow() {
+    for (Permit other = enclosing; other != null; other = other.enclosing) {
       boolean isDeeper = isBelow(other.service.name, service.name);
       if (other.service.agent == service.agent && (isDeeper || isBelow(service.name, other.service.name))) {
         synchronized (other) {
-          outer = other.hasEnded ? null : other;
-          borrows = !other.hasEnded && !other.isLent;
-          if (borrows) {
-            other.isLent = true;
-            hold(other.grant, other.pending, other.sampled);
-            // An outcome counts for a service and its ancestors.
-            service = isDeeper ? service.renamed(other.service.name) : service;
-            if (isDeeper && service.usesBreaker() && other.service.usesBreaker() && other.waivedFailures < WAIVED_FAILURES_MAX) {
-              service = service.through(Gate.HONOURED);
-            }
+          if (!other.hasEnded) {
+            enter(other, isDeeper);
+            return borrows && isDeeper && service.usesBreaker() && other.service.usesBreaker()
+                && other.waivedFailures < WAIVED_FAILURES_MAX;
           }
         }
       }
     }
+    return false;
+  }
+
+  private void enter(Permit other, boolean isDeeper) {
+    outer = other;
+    borrows = !other.isLent;
+    HeldSlot slot = other.keepSlot();
+    if (borrows) {
+      other.isLent = true;
+      hold(other.grant, other.pending, other.sampled);
+    }
+    // An outcome counts for a service and its ancestors. Under an ancestor's name, a call would wait for the slot in vain.
+    if (isDeeper && (borrows || service.maxWaitNanos > 0 && slot != null && slot.isLimited())) {
+      service = service.renamed(other.service.name);
+    }
+    offered = slot != null && isBelow(service.name, slot.tally.name()) ? slot : null;
+  }
+
+  /** Keeps this guard's slot from its first inner guard on. Returns the slot that inner calls may borrow, or null. */
+  private HeldSlot keepSlot() {
+    if (!hasInnerGuards && grant != null && grant.slot != null) {
+      kept = grant.slot.hold(grant.terms);
+      if (dropWatch != null) {
+        dropWatch.slot = kept;
+      }
+    }
+    hasInnerGuards = true;
+    return kept == null ? offered : kept;
   }
 
   /** Returns the nearest call around this one that holds a worker, or null. A lent grant is that of a concurrent call. */
@@ -493,7 +554,7 @@ public final class Permit {
   void watchForDrop() {
     if (!hasEnded) {
       synchronized (this) {
-        dropWatch = hasEnded ? null : new PermitWatch(this, grant, borrows ? outer : null);
+        dropWatch = hasEnded ? null : new PermitWatch(this, grant, kept, borrows ? outer : null);
       }
     }
   }

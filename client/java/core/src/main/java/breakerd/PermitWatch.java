@@ -21,12 +21,16 @@ final class PermitWatch extends PhantomReference<Permit> {
   /** What the permit holds now, or null. */
   volatile Grant grant;
 
+  /** The slot that the permit keeps, or null. */
+  volatile HeldSlot slot;
+
   /** Null unless the permit borrows its grant. */
   private final Permit lender;
 
-  PermitWatch(Permit permit, Grant grant, Permit lender) {
+  PermitWatch(Permit permit, Grant grant, HeldSlot slot, Permit lender) {
     super(permit, DROPPED);
     this.grant = grant;
+    this.slot = slot;
     this.lender = lender;
     ALL.add(this);
   }
@@ -36,15 +40,24 @@ final class PermitWatch extends PhantomReference<Permit> {
     replace((int) Thread.currentThread().getId() & SLOTS - 1, permit);
   }
 
-  /** Each connection's thread calls this about once a second. */
+  /** Each connection's thread calls this at least once a second. */
   static void sweep() {
     for (int slot = 0; slot < SLOTS; slot++) {
       replace(slot, null);
     }
     while (DROPPED.poll() instanceof PermitWatch watch) {
-      if (ALL.remove(watch) && (watch.lender == null || !watch.lender.reclaim(watch.grant)) && watch.grant != null) {
-        watch.grant.settle(Grant.Ended.UNUSED);
+      if (ALL.remove(watch)) {
+        watch.cancel();
       }
+    }
+  }
+
+  private void cancel() {
+    if (slot != null) {
+      slot.release();
+    }
+    if ((lender == null || !lender.reclaim(grant)) && grant != null) {
+      grant.settle(Grant.Ended.UNUSED);
     }
   }
 

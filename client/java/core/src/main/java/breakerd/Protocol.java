@@ -29,6 +29,9 @@ final class Protocol {
   /** An agent of an earlier revision does not know the verb {@code own}, and takes a lifted call for an ordinary one. */
   static final long OWN_REVISION = 4;
 
+  /** An agent of an earlier revision does not know the verbs {@code hold} and {@code release}. */
+  static final long HOLD_REVISION = 5;
+
   private static final long POOL_WAIT_MICROS = 50_000;
 
   private Protocol() {}
@@ -168,10 +171,21 @@ final class Protocol {
     };
   }
 
+  /** Omits the optional fields at the end. {@code heldTicket} is empty unless the call borrows a slot. */
+  static String acquire(String service, long sampled, long waitMicros, boolean isLifted, String heldTicket) {
+    if (!heldTicket.isEmpty()) {
+      return line("acquire", service, sampled, waitMicros, isLifted ? 1 : 0, heldTicket);
+    } else if (isLifted) {
+      return line("acquire", service, sampled, waitMicros, 1);
+    }
+    return waitMicros > 0 ? line("acquire", service, sampled, waitMicros) : line("acquire", service, sampled);
+  }
+
   static String report(String service, String ticket, Outcome outcome, long tookNanos) {
     long waitMicros = TimeUnit.MICROSECONDS.convert(outcome.retryAfter());
-    // A policy's `exceptions` may count an ignored exception, but not a call that the application itself has ignored.
-    String kind = outcome.result() == Outcome.Result.IGNORED && outcome.classes().isEmpty() ? "" : outcome.kind();
+    // A policy may count an ignored exception or status, but not a call that the application itself has ignored.
+    boolean hasOwnKind = outcome.result() != Outcome.Result.IGNORED || !outcome.classes().isEmpty();
+    String kind = hasOwnKind ? outcome.kind() : IgnoredStatuses.kindOf(outcome);
     return line("report", service, ticket, outcome.result().name().toLowerCase(Locale.ROOT),
         tookNanos > 0 ? tookNanos / 1000 : "", text(kind, 256), outcome.ownFault() ? "host" : "service",
         waitMicros > 0 ? waitMicros : "", text(String.join(",", outcome.classes()), 1024));

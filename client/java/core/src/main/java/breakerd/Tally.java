@@ -29,6 +29,9 @@ final class Tally implements Grant.Ledger {
   final Tallies owner;
   final FallbackStore fallback = new FallbackStore();
 
+  /** The process's own count for {@code max_concurrent}. */
+  final AtomicLong takenSlots = new AtomicLong();
+
   volatile Decision decision;
 
   /** The last known timeout, which still applies without an agent. */
@@ -72,9 +75,6 @@ final class Tally implements Grant.Ledger {
   private long policyFallbacks;
   private long policyAnswered;
   private long inFlight;
-
-  /** The calls in flight that {@code used} omits: those with a permit, and unreported ones. */
-  private final AtomicLong otherCalls = new AtomicLong();
 
   // The last timed success.
   private long lastTook = Long.MAX_VALUE;
@@ -129,8 +129,8 @@ final class Tally implements Grant.Ledger {
     return new Grant(this, terms, calls <= TIMED_MAX || timesAll ? System.nanoTime() : 0, 0);
   }
 
-  Grant allowWaived() {
-    return allow(Terms.waived(timeoutNanos), true);
+  Grant allowWaived(HeldSlot loan) {
+    return withSlot(allow(Terms.waived(timeoutNanos), true), loan, false);
   }
 
   /** Returns whether this call must ask the agent, because a tight loop of failures could outrun its decision. */
@@ -146,33 +146,47 @@ final class Tally implements Grant.Ledger {
     }
   }
 
-  Grant allowWithPermit(Line granted) {
-    otherCalls.incrementAndGet();
-    return new Grant(this, granted.terms(), System.nanoTime(), 1000 * granted.number(1));
+  Grant allowWithPermit(Line granted, HeldSlot loan) {
+    return withSlot(new Grant(this, granted.terms(), System.nanoTime(), 1000 * granted.number(1)), loan, true);
   }
 
   /** Allows a call that the agent has not decided, unless its last limit or the local breaker rejects it. */
-  synchronized Grant allowUndecided(boolean isTimed, boolean isAttempt) {
-    checkMaxConcurrent(isAttempt);
-    return isDecidedLocally() ? allow(admitLocally(), true) : allow(Terms.unguarded(timeoutNanos), isTimed);
+  synchronized Grant allowUndecided(boolean isTimed, boolean isAttempt, HeldSlot loan) {
+    checkMaxConcurrent(isAttempt, loan);
+    Grant grant = isDecidedLocally() ? allow(admitLocally(), true) : allow(Terms.unguarded(timeoutNanos), isTimed);
+    return withSlot(grant, loan, false);
   }
 
   /** Allows a call that cannot wait for its permit, unless the last limit rejects it. */
-  synchronized Grant allowWithoutWait() {
-    checkMaxConcurrent(false);
-    return allow(decision == null ? Terms.unguarded(timeoutNanos) : decision.terms(), true);
+  synchronized Grant allowWithoutWait(HeldSlot loan) {
+    checkMaxConcurrent(false, loan);
+    return withSlot(allow(decision == null ? Terms.unguarded(timeoutNanos) : decision.terms(), true), loan, false);
   }
 
-  synchronized Grant allowUnreported(boolean isAttempt) {
-    checkMaxConcurrent(isAttempt);
-    otherCalls.incrementAndGet();
-    return UnreportedCall.grant(this, otherCalls::decrementAndGet);
+  synchronized Grant allowUnreported(boolean isAttempt, HeldSlot loan) {
+    checkMaxConcurrent(isAttempt, loan);
+    return withSlot(UnreportedCall.grant(this), loan, true);
   }
 
-  private void checkMaxConcurrent(boolean isAttempt) {
-    collectSuccesses();
-    long most = limits == null ? 0 : limits.maxConcurrent();
-    if (most > 0 && inFlight + allowed.get() + otherCalls.get() >= most) {
+  /** Allows a call by the copy of a decision that needs no permits. */
+  Grant allowByCopy(Decision copy, boolean isTimed, HeldSlot loan) {
+    Grant grant = allow(copy.terms(), isTimed || copy.timesAll());
+    return loan == null && maxConcurrent() == 0 ? grant : withSlot(grant, loan, false);
+  }
+
+  private Grant withSlot(Grant grant, HeldSlot loan, boolean countsAtRest) {
+    grant.slot = new SlotUse(this, loan, countsAtRest);
+    return grant;
+  }
+
+  private long maxConcurrent() {
+    Limits known = limits;
+    return known == null ? 0 : known.maxConcurrent();
+  }
+
+  private void checkMaxConcurrent(boolean isAttempt, HeldSlot loan) {
+    long most = maxConcurrent();
+    if (most > 0 && takenSlots.get() >= most && !HeldSlot.covers(loan, this)) {
       if (!isAttempt) {
         countRejection();
       }
@@ -432,7 +446,6 @@ final class Tally implements Grant.Ledger {
     inFlight -= terms.isPermit() ? 0 : 1;
     Result result = outcome.result();
     if (terms.isPermit()) {
-      otherCalls.decrementAndGet();
       earlierCalls += result == Result.CANCELLED ? 0 : 1;
       lastPermitMayRetry = terms.mayRetry();
     } else if (terms.isLocal()) {

@@ -3,15 +3,13 @@ package breakerd;
 import breakerd.Protocol.Terms;
 
 /** The ledger of a call that no breaker decides or counts. */
-record UnreportedCall(String name, StreamHistory streams, Runnable onEnd) implements Grant.Ledger {
-  static Grant grant(Grant.Ledger service, Runnable onEnd) {
-    return new Grant(new UnreportedCall(service.name(), service.streams(), onEnd), Terms.unguarded(0), System.nanoTime(), 0);
+record UnreportedCall(String name, StreamHistory streams) implements Grant.Ledger {
+  static Grant grant(Grant.Ledger service) {
+    return new Grant(new UnreportedCall(service.name(), service.streams()), Terms.unguarded(0), System.nanoTime(), 0);
   }
 
   @Override
-  public void report(Terms terms, Outcome outcome, long tookNanos) {
-    onEnd.run();
-  }
+  public void report(Terms terms, Outcome outcome, long tookNanos) {}
 
   /** An inner guard needs a decision of its own. */
   @Override

@@ -2,15 +2,19 @@ package breakerd;
 
 import breakerd.Attempt.Allowed;
 import breakerd.Attempt.Refused;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.LinkedHashMap;
 import java.util.LinkedHashSet;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 
-/** The calls to one name that wait in order. Only the first one repeats its attempt. */
+/** The calls to one name that wait in order. Only the first one of each lane repeats its attempt. */
 final class WaitQueue {
   private static final long TICK_NANOS = 200_000_000;
   private static final int TICKS_PER_REPORT = 5;
@@ -20,25 +24,43 @@ final class WaitQueue {
 
   private final WaitQueues.Key key;
   private final WaitQueues owner;
-  private final Set<Waiter> waiters = new LinkedHashSet<>();
+  private final Map<Waiter, Lane> waiters = new LinkedHashMap<>();
+
+  /** The lanes that have calls, by their slot. */
+  private final Map<HeldSlot, Lane> lanes = new HashMap<>();
+
+  /** The calls whose first attempt is unanswered. */
+  private final Set<Waiter> arriving = new HashSet<>();
 
   /** The calls that use the queue, including those in their first attempt. */
   private final AtomicInteger unfinished = new AtomicInteger();
 
   private Refused latest;
-
-  /** Null while the queue is empty. Its identity tells a timer whether the queue has been empty meanwhile. */
-  private volatile WaitPace pace;
-
-  /** The head, while its attempt is unanswered. */
-  private Waiter attempting;
-
+  private volatile boolean hasWaiters;
   private long waitMicros;
   private boolean hasArrivals;
   private boolean isRetired;
   private long ticks;
   private int reportedCalls;
   private long rejected;
+
+  /** Inner calls that may borrow a slot have their own lane, because the calls ahead of them could be waiting for that slot. */
+  private static final class Lane {
+    /** Null for all other calls. */
+    final HeldSlot slot;
+
+    /** Once it is empty, the lane is not used again. */
+    final Set<Waiter> calls = new LinkedHashSet<>();
+
+    final WaitPace pace = new WaitPace(System.nanoTime());
+
+    /** The head, while its attempt is unanswered. */
+    Waiter attempting;
+
+    Lane(HeldSlot slot) {
+      this.slot = slot;
+    }
+  }
 
   WaitQueue(WaitQueues.Key key, WaitQueues owner) {
     this.key = key;
@@ -62,7 +84,8 @@ final class WaitQueue {
   }
 
   void admit(Waiter waiter) {
-    if (pace != null && join(waiter, null)) {
+    final boolean wasOpen = !owner.isClosed;
+    if (hasWaiters && hasLane(waiter) && join(waiter, null)) {
       return;
     }
     CompletableFuture<Attempt> first = owner.attempt(waiter);
@@ -70,8 +93,11 @@ final class WaitQueue {
       waiter.result.complete(allowed.grant());
       return;
     }
+    noteArriving(waiter, wasOpen);
     first.whenComplete((attempt, error) -> {
-      if (attempt instanceof Refused refused) {
+      if (!takeArriving(waiter)) {
+        returnUnused(attempt);
+      } else if (attempt instanceof Refused refused) {
         join(waiter, refused);
       } else {
         waiter.finish(attempt instanceof Allowed allowed ? allowed.grant() : null, error);
@@ -79,75 +105,121 @@ final class WaitQueue {
     });
   }
 
-  /** Returns false if the call has made no attempt, and the queue has become empty. */
+  private synchronized void noteArriving(Waiter waiter, boolean wasOpen) {
+    if (wasOpen && owner.isClosed) {
+      reject(waiter);
+    } else {
+      arriving.add(waiter);
+    }
+  }
+
+  /** Returns false if closing the client has rejected the call. */
+  private synchronized boolean takeArriving(Waiter waiter) {
+    return arriving.remove(waiter);
+  }
+
+  private static void returnUnused(Attempt attempt) {
+    if (attempt instanceof Allowed allowed) {
+      allowed.grant().settle(Grant.Ended.UNUSED);
+    }
+  }
+
+  private static HeldSlot slotOf(Waiter waiter) {
+    HeldSlot slot = waiter.permit.offeredSlot();
+    return slot != null && slot.isLimited() ? slot : null;
+  }
+
+  private synchronized boolean hasLane(Waiter waiter) {
+    return lanes.containsKey(slotOf(waiter));
+  }
+
+  /** Returns false if the call has made no attempt, and its lane has become empty. */
   private boolean join(Waiter waiter, Refused refused) {
     waiter.permit.prepareToWait();
     synchronized (this) {
       if (refused != null) {
         latest = refused;
-      } else if (waiters.isEmpty()) {
+      } else if (!hasLane(waiter)) {
         return false;
       }
       if (owner.isClosed || waiter.remainingNanos() <= 0 || !owner.places.tryAcquire()) {
         reject(waiter);
         return true;
       }
-      waiters.add(waiter);
       waiter.worker = waiter.pool.enqueue(owner.shareOf(waiter), waiter.enclosing);
       waiter.expiry = schedule(() -> expire(waiter), waiter.remainingNanos());
-      if (pace == null) {
-        WaitPace started = new WaitPace(System.nanoTime());
-        pace = started;
-        schedule(() -> poll(started), started.pauseAfter(latest, System.nanoTime()));
-      }
+      enterLane(waiter);
     }
     waiter.result.whenComplete((grant, error) -> leave(waiter));
     owner.warnIfCrowded(waiter.pool);
     return true;
   }
 
+  private void enterLane(Waiter waiter) {
+    Lane lane = lanes.computeIfAbsent(slotOf(waiter), Lane::new);
+    if (lane.calls.isEmpty()) {
+      schedule(() -> poll(lane), lane.pace.pauseAfter(latest, System.nanoTime()));
+    }
+    lane.calls.add(waiter);
+    waiters.put(waiter, lane);
+    hasWaiters = true;
+  }
+
+  private void leaveLane(Waiter waiter) {
+    Lane lane = waiters.remove(waiter);
+    lane.calls.remove(waiter);
+    if (lane.calls.isEmpty()) {
+      lanes.remove(lane.slot);
+    }
+  }
+
   private synchronized boolean leave(Waiter waiter) {
-    if (!waiters.remove(waiter)) {
+    if (!waiters.containsKey(waiter)) {
       return false;
     }
-    pace = waiters.isEmpty() ? null : pace;
+    leaveLane(waiter);
+    hasWaiters = !waiters.isEmpty();
     owner.places.release();
     waiter.expiry.cancel(false);
     waiter.pool.leave(waiter.worker, Outcome.Result.CANCELLED, 0);
     return true;
   }
 
-  private void poll(WaitPace current) {
+  private void poll(Lane current) {
     Waiter head;
     synchronized (this) {
-      if (pace != current) {
+      if (current.slot != null && current.slot.nearestKept() != current.slot) {
+        // These calls have outlived their outer guard.
+        List<Waiter> moved = List.copyOf(current.calls);
+        moved.forEach(this::leaveLane);
+        moved.forEach(this::enterLane);
+      }
+      if (current.calls.isEmpty()) {
         return;
       }
-      head = waiters.iterator().next();
-      attempting = head;
+      head = current.calls.iterator().next();
+      current.attempting = head;
     }
     owner.attempt(head).whenComplete((attempt, error) -> follow(current, head, attempt, error));
   }
 
-  private synchronized void follow(WaitPace current, Waiter head, Attempt attempt, Throwable error) {
-    attempting = attempting == head ? null : attempting;
+  private synchronized void follow(Lane current, Waiter head, Attempt attempt, Throwable error) {
+    current.attempting = null;
     long now = System.nanoTime();
     if (attempt instanceof Refused refused) {
       latest = refused;
       if (head.remainingNanos() <= 0) {
         expire(head);
       }
-      schedule(() -> poll(current), current.pauseAfter(refused, now));
+      schedule(() -> poll(current), current.pace.pauseAfter(refused, now));
       return;
     }
     Allowed allowed = (Allowed) attempt;
-    long due = now + (allowed == null ? 0 : current.pauseAfter(allowed, now));
+    long due = now + (allowed == null ? 0 : current.pace.pauseAfter(allowed, now));
     if (leave(head)) {
       head.finish(allowed == null ? null : allowed.grant(), error);
     } else {
-      if (allowed != null) {
-        allowed.grant().settle(Grant.Ended.UNUSED);
-      }
+      returnUnused(attempt);
       head.resumed.complete(null);
     }
     head.resumed.completeOnTimeout(null, HANDOVER_NANOS, TimeUnit.NANOSECONDS)
@@ -156,17 +228,24 @@ final class WaitQueue {
 
   /** An unanswered attempt may still bring a permit, so its answer ends the call. */
   private synchronized void expire(Waiter waiter) {
-    if (waiter != attempting && leave(waiter)) {
+    if (waiters.containsKey(waiter) && waiter != waiters.get(waiter).attempting && leave(waiter)) {
       reject(waiter);
     }
   }
 
   synchronized void rejectAll() {
-    attempting = null;
-    List.copyOf(waiters).forEach(this::expire);
+    lanes.values().forEach(lane -> lane.attempting = null);
+    List.copyOf(waiters.keySet()).forEach(this::expire);
+    List<Waiter> unanswered = List.copyOf(arriving);
+    arriving.clear();
+    unanswered.forEach(this::reject);
   }
 
   private void reject(Waiter waiter) {
+    if (latest == null) {
+      Tally tally = owner.tallies.of(waiter.service);
+      latest = new Refused(tally.reject("unconfirmed", "the client was closed before the agent answered"), Attempt.Source.CLIENT);
+    }
     if (!waiter.isCounted && !waiter.result.isDone()) {
       switch (latest.source()) {
         case AGENT -> rejected++;

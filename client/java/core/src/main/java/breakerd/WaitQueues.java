@@ -54,6 +54,10 @@ final class WaitQueues {
     return tallies.of(waiter.service).shareOf(waiter.pool);
   }
 
+  boolean hasCalls() {
+    return places.availablePermits() < CALLS_MAX;
+  }
+
   void remove(Key key) {
     queues.remove(key);
   }

@@ -78,6 +78,16 @@ class PoolTest {
   }
 
   @Test
+  void closingRejectsCallsThatWaitInTheReserve() throws Exception {
+    hold(6, 60);
+    CompletableFuture<Permit> waiting = pay.acquireAsync();
+    assertFalse(waiting.isDone());
+    client.close();
+    assertEquals(0, pool.usage(share).waiting());
+    assertEquals("pool_full", waiting.handle((permit, error) -> ((RejectedException) error).code()).get());
+  }
+
+  @Test
   void arrivalThatShowsFanOutReleasesEarlierCalls() {
     hold(6, 60);
     List<CompletableFuture<Permit>> waiting = List.of(pay.acquireAsync(), pay.acquireAsync());

@@ -9,6 +9,8 @@ import breakerd.Grant.Ended;
 import breakerd.Outcome.Result;
 import breakerd.Protocol.Line;
 import breakerd.Protocol.Terms;
+import io.grpc.Status;
+import jakarta.ws.rs.WebApplicationException;
 import java.lang.reflect.Proxy;
 import java.nio.charset.StandardCharsets;
 import java.sql.SQLException;
@@ -73,6 +75,26 @@ class ReportingTest {
     pay.acquire().report(Outcome.of(Result.IGNORED, "mine"));
     assertEquals(List.of("sql_23505 SQLException,Exception,Throwable", " "),
         outcomes(Outbox.Discard.NONE).stream().map(line -> line.text(5) + " " + line.text(8)).toList());
+  }
+
+  @Test
+  void ignoredStatusesAreReportedWithTheirKind() {
+    Outcome unpaid = Outcome.ofStatus(402, header -> null);
+    assertEquals(Outcome.IGNORED, unpaid);
+    assertTrue(unpaid.isNegative());
+    List.of(unpaid, Outcome.ofStatus(408, header -> null), Outcome.ofException(Status.FAILED_PRECONDITION.asException()),
+        Outcome.ofException(new WebApplicationException(404)), Outcome.IGNORED, Outcome.of(Result.IGNORED, "http_402")
+    ).forEach(outcome -> pay.acquire().report(outcome));
+    assertEquals(List.of("http_402", "http_408", "grpc_9", "http_404", "", ""),
+        outcomes(Outbox.Discard.NONE).stream().map(line -> line.text(5)).toList());
+  }
+
+  @Test
+  void statusThatEitherNestedGuardSeesIsReported() {
+    Service unpaid = pay.classify((result, error) -> Outcome.ofStatus(402, header -> null));
+    pay.execute(() -> unpaid.execute(() -> 1));
+    unpaid.execute(() -> pay.execute(() -> 1));
+    assertEquals(List.of("http_402", "http_402"), outcomes(Outbox.Discard.NONE).stream().map(line -> line.text(5)).toList());
   }
 
   @Test

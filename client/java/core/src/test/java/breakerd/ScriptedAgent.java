@@ -19,9 +19,17 @@ import java.util.concurrent.Semaphore;
 final class ScriptedAgent {
   final Semaphore slots = new Semaphore(0);
   volatile String refusal = "rejected  pay open failure_rate own 30000000 down";
+  volatile boolean mayRetry;
+
+  /** Whether it refuses calls despite a free slot. */
+  volatile boolean isOpen;
+
+  /** The pattern of the lines that the test answers itself. */
+  volatile String unanswered = "";
 
   private final Queue<String> received = new ConcurrentLinkedQueue<>();
   private volatile SocketChannel channel;
+  private int permits;
 
   ScriptedAgent(Path socket, int revision) throws IOException {
     ServerSocketChannel server = ServerSocketChannel.open(StandardProtocolFamily.UNIX).bind(UnixDomainSocketAddress.of(socket));
@@ -42,8 +50,11 @@ final class ScriptedAgent {
     BufferedReader lines = new BufferedReader(Channels.newReader(channel, StandardCharsets.ISO_8859_1));
     for (String line = lines.readLine(); line != null; line = lines.readLine()) {
       received.add(line.replace('\t', ' '));
+      if (line.replace('\t', ' ').matches(unanswered)) {
+        continue;
+      }
       switch (line.split("\t")[0]) {
-        case "acquire" -> send(slots.tryAcquire() ? "granted  p1 1000000  0" : refusal);
+        case "acquire" -> send(!isOpen && slots.tryAcquire() ? nextPermit() : refusal);
         case "report" -> slots.release();
         case "sync" -> send("synced");
         default -> {}
@@ -52,8 +63,16 @@ final class ScriptedAgent {
     return null;
   }
 
+  private String nextPermit() {
+    return "granted  p" + ++permits + " 1000000  " + (mayRetry ? 1 : 0);
+  }
+
   void send(String line) throws IOException {
     channel.write(StandardCharsets.ISO_8859_1.encode(line.replace(' ', '\t') + "\n"));
+  }
+
+  List<String> lines(String pattern) {
+    return received.stream().filter(line -> line.matches(pattern)).toList();
   }
 
   List<String> fields(String verb, int index) {

@@ -32,7 +32,7 @@ class TakeoverTest {
         .forEach((last, expected) -> {
           Tally pay = lostIn(last);
           assertEquals(expected, pay.readState(), last);
-          assertEquals(expected == State.HALF_OPEN, pay.allowUndecided(false, false).terms.isProbe(), last);
+          assertEquals(expected == State.HALF_OPEN, pay.allowUndecided(false, false, null).terms.isProbe(), last);
         });
   }
 
@@ -44,7 +44,7 @@ class TakeoverTest {
         halfOpen.countDown();
       }
     });
-    lostIn("closed").allowUndecided(false, false).settle(new Grant.Ended(Outcome.TIMEOUT, 1));
+    lostIn("closed").allowUndecided(false, false, null).settle(new Grant.Ended(Outcome.TIMEOUT, 1));
     assertTrue(halfOpen.await(1, TimeUnit.MINUTES));
   }
 

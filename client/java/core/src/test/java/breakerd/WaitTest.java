@@ -22,6 +22,8 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
@@ -225,6 +227,57 @@ class WaitTest {
     client.close();
     assertEquals("failure_rate", rejectionOf(calls.get(1)).code());
     assertEquals(3, agent.sum("waiting", 4));
+  }
+
+  @Test
+  void closingRejectsACallInItsFirstAttempt() throws Exception {
+    Service pay = connect(4, 0);
+    agent.unanswered = "acquire .*|sync";
+    CompletableFuture<Permit> call = pay.acquireAsync();
+    await(() -> !agent.lines("acquire .*").isEmpty());
+    Threads.daemon("closing", client::close).start();
+    assertEquals("unconfirmed", rejectionOf(call).code());
+    agent.send("granted  p1 1000000  1");
+    await(() -> agent.fields("report", 3).equals(List.of("cancelled")));
+    agent.stop();
+  }
+
+  @Test
+  void closingRejectsCallsThatWaitForOverdueCalls() throws Exception {
+    Service pay = connect(4, 0).withWait(null);
+    agent.refusal = "rejected  pay closed pool_wait own 1000";
+    FutureTask<Permit> blocking = new FutureTask<>(pay::acquire);
+    Threads.daemon("caller", blocking).start();
+    await(() -> !agent.lines("acquire .*").isEmpty());
+    CompletableFuture<Permit> deferred = pay.acquireAsync();
+    client.close();
+    assertEquals("calls_overdue", rejectionOf(blocking).code());
+    assertEquals("calls_overdue", rejectionOf(deferred).code());
+  }
+
+  @Test
+  void waitingCallsKeepTheBackoffShort() throws Exception {
+    Semaphore attempts = new Semaphore(0);
+    var options = new BreakerClient.Options(directory.resolve("absent"), null, "", "");
+    Connection connection = new Connection(options, new Outbox(), new Connection.Listener() {
+      @Override
+      public void receive(Protocol.Line line) {}
+
+      @Override
+      public void lose(String problem) {
+        attempts.release();
+      }
+
+      @Override
+      public boolean hasWaitingCalls() {
+        return true;
+      }
+    });
+    Threads.daemon("connection", connection).start();
+    // This takes 1.2 s, and over 10 s with the full backoff.
+    boolean isPrompt = attempts.tryAcquire(25, 10, TimeUnit.SECONDS);
+    connection.close();
+    assertTrue(isPrompt);
   }
 
   @Test

@@ -155,7 +155,8 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
       HttpHeaders headers = response.getHeaders();
       Outcome outcome = HttpOutcomes.ofStatus(status, headers);
       if (isRedirected.test(response)) {
-        permit.report(outcome.isFailure() ? Outcome.CANCELLED : outcome);
+        // The status is another service's, so no policy may count it.
+        permit.report(outcome.isFailure() ? Outcome.CANCELLED : Outcome.of(outcome.result(), outcome.kind()));
         return response;
       } else if (outcome.equals(Outcome.SUCCESS) && status == 101) {
         permit.established();
