@@ -107,7 +107,8 @@ func (c *Client) Flush() bool {
 	return c.agent.flush()
 }
 
-// Close sends the remaining outcomes and disconnects. Later calls are made as without an agent.
+// Close rejects the waiting calls, sends the remaining outcomes and disconnects. Later calls are made as without an
+// agent, and do not wait for a permit.
 func (c *Client) Close() {
 	c.agent.openRedirects().settle(everyRedirect)
 	c.agent.close()

@@ -35,7 +35,7 @@ func (l *link) run(ctx context.Context) {
 		if l.linesReceived.Load() != received {
 			pause, backlogBegan = pauseMin, now()
 		}
-		sleep(ctx, pause/2+rand.N(pause/2))
+		l.backOff(ctx, pause/2+rand.N(pause/2))
 		pause = min(2*pause, pauseMax)
 		if now()-backlogBegan > backlogAge {
 			_, outcomes := l.nextBatch()
@@ -44,6 +44,15 @@ func (l *link) run(ctx context.Context) {
 		}
 	}
 	l.lose("the client is closed")
+}
+
+// backOff ends early while calls wait, because they leave their queues unguarded until the agent is back.
+func (l *link) backOff(ctx context.Context, pause time.Duration) {
+	for end := now() + pause; now() < end && ctx.Err() == nil; {
+		if sleep(ctx, min(end-now(), pauseMin)); l.pool.permitWaiters.Load()+l.pool.waiting.Load() > 0 {
+			return
+		}
+	}
 }
 
 // connect serves one connection, and returns why it ended.

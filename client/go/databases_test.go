@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"syscall"
 	"testing"
@@ -120,6 +121,24 @@ func TestReportsCarryWhatAPolicyCanList(t *testing.T) {
 		client.Flush()
 		if got := agent.Reports()[index]; got.Result+"|"+got.Kind+"|"+got.Classes != row.want {
 			t.Errorf("%v: %v", row.err, got)
+		}
+	}
+}
+
+func TestIgnoredStatusIsReportedUnlessChosen(t *testing.T) {
+	agent, client := testkit.Connect(t, testkit.Policy{Revision: 5})
+	ctx, pay := context.Background(), client.Service("pay")
+	_ = fail(ctx, pay, errors.Join(statusError(402)))
+	_ = fail(ctx, pay, breakerd.WithOutcome(statusError(402), breakerd.Outcome{Result: breakerd.Ignored, Kind: "http_402"}))
+	_, _ = breakerd.Do(ctx, pay, func(ctx context.Context) (bool, error) { return fail(ctx, pay, statusError(403)) == nil, nil })
+	_, _ = breakerd.Do(ctx, pay, func(context.Context) (*http.Response, error) { return &http.Response{StatusCode: 408}, nil })
+	testkit.Must(pay.Acquire(ctx)).ReportError(statusError(409))
+	transport := &breakerd.Transport{Client: client, Base: http.NewFileTransport(http.Dir(t.TempDir()))}
+	testkit.Must(statusFrom(&http.Client{Transport: transport}, "http://pay/missing"))
+	client.Flush()
+	for index, want := range []string{"http_402", "", "http_403", "http_408", "http_409", "http_404"} {
+		if got := agent.Reports()[index]; got.Result != "ignored" || got.Kind != want {
+			t.Error(got, want)
 		}
 	}
 }

@@ -82,6 +82,7 @@ func guard[T any](ctx context.Context, service *Service, call func(context.Conte
 		}
 	} else if response := responseIn(&result); response != nil {
 		outcome.Outcome = OutcomeOfStatus(response.StatusCode, response.Header)
+		outcome.status = ignoredHTTP(outcome.Outcome, response.StatusCode)
 	} else {
 		outcome.Result = Success
 	}
@@ -125,7 +126,7 @@ func (s *Service) classify(ctx context.Context, err error) ended {
 	if result != "" && !isPoolTimeout && (isCause || outcome.mayBeInterruption()) {
 		return ended{Outcome: Outcome{Result: result}}
 	}
-	return ended{Outcome: outcome, classes: classesOf(outcome, chain)}
+	return ended{Outcome: outcome, classes: classesOf(outcome, chain), status: ignoredStatus(outcome, err)}
 }
 
 // outcomeOfPanic allows for handlers that abort their response, as httputil.ReverseProxy does when its client has left.

@@ -49,10 +49,8 @@ func OutcomeOfError(err error) (outcome Outcome) {
 	defer ignorePanic()
 	outcome = Outcome{Result: Failure}
 	chain := causes(err)
-	for _, cause := range chain {
-		if chosen, ok := cause.(*classifiedError); ok && chosen.outcome.isValid() {
-			return chosen.outcome
-		}
+	if chosen, ok := chosenOutcome(chain); ok {
+		return chosen
 	}
 	// AWS's SDK wraps the code in an error with the status, which is usually 400.
 	for _, cause := range chain {
@@ -69,6 +67,16 @@ func OutcomeOfError(err error) (outcome Outcome) {
 		}
 	}
 	return outcome
+}
+
+// chosenOutcome returns the outcome that the application has set with [WithOutcome].
+func chosenOutcome(chain []error) (Outcome, bool) {
+	for _, cause := range chain {
+		if chosen, ok := cause.(*classifiedError); ok && chosen.outcome.isValid() {
+			return chosen.outcome, true
+		}
+	}
+	return Outcome{}, false
 }
 
 var lostConnection = Outcome{Result: Failure, Kind: "connect"}
@@ -229,20 +237,28 @@ func worst(group []error) Outcome {
 	return found
 }
 
-// outcomeOfGRPC reads a status by reflection, so that this module does not depend on gRPC.
-func outcomeOfGRPC(cause error) (Outcome, bool) {
+// grpcCode reads a status by reflection, so that this module does not depend on gRPC.
+func grpcCode(cause error) (uint64, bool) {
 	method := reflect.ValueOf(cause).MethodByName("GRPCStatus")
 	if !method.IsValid() || method.Type().NumIn() != 0 || method.Type().NumOut() != 1 {
-		return Outcome{}, false
+		return 0, false
 	}
 	code := method.Call(nil)[0].MethodByName("Code")
 	if !code.IsValid() || code.Type().NumIn() != 0 || code.Type().NumOut() != 1 || code.Type().Out(0).Kind() != reflect.Uint32 {
+		return 0, false
+	}
+	return code.Call(nil)[0].Uint(), true
+}
+
+func outcomeOfGRPC(cause error) (Outcome, bool) {
+	code, ok := grpcCode(cause)
+	if !ok {
 		return Outcome{}, false
 	}
 	if invalidRPC.MatchString(cause.Error()) {
 		return Outcome{Result: Ignored}, true
 	}
-	switch code := code.Call(nil)[0].Uint(); code {
+	switch code {
 	case 1:
 		return Outcome{Result: Abandoned}, true
 	case 4:

@@ -26,6 +26,7 @@ type exchange struct {
 	uploadPauses           time.Duration
 	sourceErr              error
 	redirect               *http.Response // The response, if the caller may follow it.
+	status                 string         // The kind of an ignored status.
 	hasResponded, hasEnded bool
 	closedAs               Result      // Set when the caller closes the body: Abandoned if it had stalled, or else Cancelled.
 	timeout                *time.Timer // Limits the wait for the response, and then each wait for its body.
@@ -126,6 +127,7 @@ func (e *exchange) fail(err error, kind string) error {
 		if outcome.Result == Failure {
 			outcome.Kind = kind
 		}
+		e.status = ignoredStatus(outcome, err)
 		e.end(outcome)
 	}
 	return err
@@ -150,6 +152,7 @@ func (e *exchange) receive(response *http.Response) {
 	e.hasResponded, e.uploadPauses, e.pace = true, e.pace.callersTime(), pace{since: now()}
 	setTimer(e.timeout, false, 0)
 	outcome := OutcomeOfStatus(response.StatusCode, response.Header)
+	e.status = ignoredHTTP(outcome, response.StatusCode)
 	if isRedirect(response) {
 		e.redirect = response
 	}
@@ -214,6 +217,7 @@ func (e *exchange) end(outcome Outcome) {
 		e.unwatch()
 	}
 	call := e.permit.soFar(outcome, e.uploadPauses+e.pace.callersTime())
+	call.status = e.status
 	if e.redirect != nil && outcome.Result == Success {
 		e.permit.service.agent.openRedirects().hold(e.redirect, e.permit, call)
 	} else {

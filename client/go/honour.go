@@ -52,9 +52,8 @@ func (s *Service) wasHonoured(ctx context.Context) bool {
 	return false
 }
 
-// acquireHonoured allows an inner call without a wait, unless the agent answers that the breaker is forced open.
+// acquireHonoured allows an inner call that has a worker, unless the agent answers that the breaker is forced open.
 func (l *link) acquireHonoured(ctx context.Context, t *tally, into *grant) error {
-	into.worker.takeRegardless(t)
 	// While retries are forbidden, asking would make the agent count a rejection.
 	if d := t.decision.Load(); d.allowsAll() {
 		into.terms, into.ledger, into.began = &d.terms, t, t.allow(d.timesAll)
@@ -77,7 +76,7 @@ func (l *link) askOnce(ctx context.Context, t *tally, into *grant) error {
 	if ctx.Err() != nil {
 		return nil
 	}
-	switch answer := l.sendAcquire(ctx, t, "0"); {
+	switch answer := l.sendAcquire(ctx, t, &into.worker, 0, 0); {
 	case answer.text(0) == "granted":
 		t.acceptPermit(answer, into)
 		t.waitForDrill(ctx, answer.duration(1))

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,6 +17,7 @@ const (
 	turnsMax    = 80 // How long a call waits behind others while the agent answers them.
 
 	poolWaitDefault = 50 * time.Millisecond
+	notGranted      = "the agent did not grant a permit in time"
 )
 
 // link decides calls by its copies of the agent's decisions, and asks the agent for permits.
@@ -27,6 +27,9 @@ type link struct {
 	options     Options
 	due, urgent chan struct{} // They wake the writer: after the batch interval, or at once.
 	stop        context.CancelFunc
+	open        context.Context // Ends when the client begins to close.
+	endWaits    context.CancelFunc
+	waiters     sync.RWMutex // Each waiting call holds it, so that closing can report their rejections.
 	listeners   listeners
 	pool        pool
 	revision    atomic.Int64 // Of the agent's protocol. Zero until a connection's first heartbeat.
@@ -35,13 +38,14 @@ type link struct {
 	linesReceived, unsentLines, unguarded, outcomesLost atomic.Int64
 	hasWarned                                           atomic.Bool
 
-	mutex      sync.Mutex
-	tallies    map[string]*tally
-	listed     []*tally
-	unsent     []byte      // The lines of questions.
-	questions  []*question // Unanswered, in order.
-	problem    string      // Why calls do not wait for the agent. Empty if they do.
-	isWatching bool
+	mutex       sync.Mutex
+	tallies     map[string]*tally
+	listed      []*tally
+	unsent      []byte // The lines of questions and releases.
+	unsentHolds []byte
+	questions   []*question // Unanswered, in order.
+	problem     string      // Why calls do not wait for the agent. Empty if they do.
+	isWatching  bool
 }
 
 // question is a request that the agent answers.
@@ -57,6 +61,7 @@ func newLink(options Options) *link {
 	l := &link{
 		options: options, due: make(chan struct{}, 1), urgent: make(chan struct{}, 1), stop: stop, tallies: map[string]*tally{},
 	}
+	l.open, l.endWaits = context.WithCancel(ctx)
 	l.logger = options.Logger
 	l.pool.workers, l.pool.source = l.poolSize()
 	l.setDefaultMode(false)
@@ -74,7 +79,7 @@ func (l *link) acquire(p *permitState, wait time.Duration) error {
 				return ctx.Err()
 			}
 		}
-		if !t.decision.Load().isForcedOpen() {
+		if !t.decision.Load().isForcedOpen() && into.worker.takeHonoured(t) {
 			return l.acquireHonoured(ctx, t, into)
 		}
 	}
@@ -108,7 +113,7 @@ func (l *link) decide(ctx context.Context, t *tally, sampled int64, into *grant)
 		}
 		sampled = d.share
 	}
-	answer, err := l.askForPermit(ctx, t, sampled)
+	answer, err := l.askForPermit(ctx, t, &into.worker, sampled)
 	if err != nil {
 		return err
 	}
@@ -162,36 +167,50 @@ func (l *link) decideLocally(t *tally, answer fields, into *grant) error {
 }
 
 // askForPermit repeats its question while the agent holds the call. A call whose context has already ended asks once.
-func (l *link) askForPermit(ctx context.Context, t *tally, sampled int64) (fields, error) {
+func (l *link) askForPermit(ctx context.Context, t *tally, w *worker, sampled int64) (fields, error) {
 	asking := ctx
 	if ctx.Err() != nil {
 		asking = context.WithoutCancel(ctx)
 	}
-	for {
-		answer := l.sendAcquire(asking, t, strconv.FormatInt(sampled, 10))
-		if answer == nil {
-			return nil, asking.Err()
+	answer := l.sendAcquire(asking, t, w, sampled, 0)
+	if answer == nil {
+		return nil, asking.Err()
+	} else if !answer.isPoolWait() {
+		return answer, nil
+	}
+	waiting, endWait := l.beginWait(ctx)
+	defer endWait()
+	for answer.isPoolWait() {
+		held := answer
+		if sleep(waiting, cmp.Or(held.rejection(2).RetryAfter, poolWaitDefault)); waiting.Err() == nil {
+			answer = l.sendAcquire(waiting, t, w, sampled, 0)
 		}
-		if answer.text(0) != "rejected" || answer.rejection(2).Code != "pool_wait" {
-			return answer, nil
-		}
-		if sleep(ctx, cmp.Or(answer.rejection(2).RetryAfter, poolWaitDefault)); ctx.Err() != nil {
-			return nil, ctx.Err()
+		if answer.text(0) != "granted" && waiting.Err() != nil {
+			if ctx.Err() != nil {
+				return nil, ctx.Err()
+			}
+			t.notePoolUse(1)
+			return nil, l.refusalIn(held).rejection
 		}
 	}
+	return answer, nil
 }
 
-func (l *link) sendAcquire(ctx context.Context, t *tally, arguments string) fields {
+func (l *link) sendAcquire(ctx context.Context, t *tally, w *worker, sampled int64, wait time.Duration) fields {
 	t.notePoolUse(0)
 	t.unconfirmedFailures.Store(0)
-	return l.ask(ctx, t, "acquire\t"+t.name+"\t"+arguments+"\n")
+	ticket := ""
+	if l.revision.Load() >= slotRevision {
+		ticket = w.slotTicket()
+	}
+	return l.ask(ctx, t, acquireLine(t.name, sampled, wait, ticket))
 }
 
 // unanswered rejects a call that needs a permit while the copy of the decision is valid.
 func (l *link) unanswered(t *tally) error {
 	if d := t.decision.Load(); d != nil && (d.permits == "required" || d.share == 0) {
 		rejection := d.reject()
-		rejection.Code, rejection.Reason = "unconfirmed", "the agent did not grant a permit in time"
+		rejection.Code, rejection.Reason = "unconfirmed", notGranted
 		return rejection
 	}
 	l.mutex.Lock()
@@ -335,7 +354,7 @@ func (l *link) lose(problem string) {
 	for _, q := range l.questions {
 		q.giveUp()
 	}
-	l.unsent, l.questions = nil, nil
+	l.unsent, l.unsentHolds, l.questions = nil, nil, nil
 }
 
 // setProblem discards the state of the local breakers when the agent returns. The caller holds the mutex.
@@ -396,7 +415,7 @@ func (l *link) dropOutdated() {
 	}
 }
 
-// nextBatch takes all unsent lines. Outcomes come first, because a question may depend on them.
+// nextBatch takes all unsent lines. Outcomes precede questions, which may depend on them.
 func (l *link) nextBatch() (batch []byte, outcomes int64) {
 	l.mutex.Lock()
 	listed, questions := l.listed, l.unsent
@@ -407,6 +426,10 @@ func (l *link) nextBatch() (batch []byte, outcomes int64) {
 		batch, calls = t.drain(batch)
 		outcomes += calls
 	}
+	// Holds are taken last and sent first, so that none follows the report of its permit.
+	l.mutex.Lock()
+	batch, l.unsentHolds = slices.Insert(batch, 0, l.unsentHolds...), nil
+	l.mutex.Unlock()
 	return append(l.drainWaitReports(l.drainReports(batch)), questions...), outcomes
 }
 
@@ -437,6 +460,10 @@ func (l *link) flush() bool {
 }
 
 func (l *link) close() {
+	l.endWaits()
+	l.pool.rejectWaiting()
+	l.waiters.Lock()
+	defer l.waiters.Unlock()
 	l.flush()
 	l.listeners.replace(nil)
 	l.stop()

@@ -127,3 +127,13 @@ func FuzzLinesKeepTheCacheWithinItsRule(f *testing.F) {
 		}
 	})
 }
+
+func TestWaiterCutsTheBackoffShort(t *testing.T) {
+	l := &link{}
+	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	defer cancel()
+	time.AfterFunc(2*pauseMin, func() { l.pool.permitWaiters.Add(1) })
+	if l.backOff(ctx, time.Hour); ctx.Err() != nil || l.pool.permitWaiters.Load() == 0 {
+		t.Error("the backoff must last until a call waits")
+	}
+}

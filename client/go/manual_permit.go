@@ -49,6 +49,13 @@ func (p *Permit) Report(outcome Outcome) {
 	runtime.SetFinalizer(p, nil)
 }
 
+// ReportError is like [Permit.Report] with the result of [OutcomeOfError], but lets a policy count an ignored status.
+func (p *Permit) ReportError(err error) {
+	outcome := OutcomeOfError(err)
+	p.state.end(ended{Outcome: outcome, status: ignoredStatus(outcome, err)}.since(p.state.began))
+	runtime.SetFinalizer(p, nil)
+}
+
 // Context returns the context for the call. Guards that receive it share this permit.
 func (p *Permit) Context() context.Context {
 	return p.state.context()

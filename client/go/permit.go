@@ -25,6 +25,7 @@ type permitState struct {
 
 	mutex sync.Mutex
 	held
+	slot                              *slot // Nil before the first inner call, and after the end.
 	provisional                       *provisional
 	callersErrs                       []callersErr // The latest errors that an inner guard has found to be the caller's own.
 	isLent, hasInnerFailure, hasEnded bool
@@ -72,6 +73,7 @@ type ended struct {
 	Outcome
 	took     time.Duration // Zero if the call was not timed.
 	classes  string        // Further names of its error, separated by commas.
+	status   string        // The kind of an ignored HTTP or gRPC status.
 	isChosen bool          // By the application, with WithOutcome.
 }
 
@@ -108,6 +110,7 @@ func (s *Service) acquire(ctx context.Context) (*permitState, error) {
 		g.settle(p.pending)
 		p.grant, p.pending = nil, nil
 	}
+	p.findLenders(s.wait > 0)
 	p.own.worker.outer = p.outerWorker()
 	if err := s.agent.acquire(p, s.wait); err != nil {
 		p.hasInnerFailure = true
@@ -157,6 +160,7 @@ func (p *permitState) borrow() {
 			p.own.shortDeadline = outer.own.shortDeadline
 		}
 		if p.borrows {
+			outer.keepSlot()
 			p.held, outer.isLent = outer.held, true
 			if isDeeper {
 				p.service = outer.service // An outcome counts for a service and its ancestors.
@@ -193,7 +197,8 @@ func (p *permitState) end(call ended) {
 			call = ended{Outcome: Outcome{Result: Cancelled}}
 		}
 	}
-	p.hasEnded = true
+	p.slot.end()
+	p.hasEnded, p.slot = true, nil
 	p.mutex.Unlock()
 	if hasEnded || p.outer != nil && p.outer.takeBack(p.borrows, own, call, hasInnerFailure) {
 		return

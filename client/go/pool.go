@@ -48,7 +48,8 @@ type poolUse struct {
 
 	endpoint         endpoint
 	hasAnswered      bool
-	undecided        int64 // The held workers whose calls wait for the breaker's decision.
+	undecided        int64 // The held workers whose calls wait for the breaker's decision, outside of a kept slot.
+	idleSlots        int64 // The slots that guards keep, without a held worker of this name in them.
 	mode             string
 	maxConcurrent    int64
 	queue            list.List     // Of *waiter.
@@ -117,6 +118,16 @@ func (p *pool) serve() {
 	} else {
 		setTimer(p.timer, due != 0, time.Duration(due)-now())
 	}
+}
+
+// rejectWaiting ends the wait of all calls that the reserve holds.
+func (p *pool) rejectWaiting() {
+	p.change(func() {
+		for p.queued.Len() > 0 {
+			u := p.queued.Front().Value.(*poolUse)
+			u.dequeue(u.queue.Front(), false)
+		}
+	})
 }
 
 // isAmple returns whether a call needs neither the rule nor a duration, if this many others are in flight.

@@ -18,7 +18,7 @@ type testPool struct {
 }
 
 func newTestPool(t *testing.T) testPool {
-	p := testPool{t, &link{pool: pool{workers: 4, source: "option"}, tallies: map[string]*tally{}}}
+	p := testPool{t, &link{open: context.Background(), pool: pool{workers: 4, source: "option"}, tallies: map[string]*tally{}}}
 	p.receive(fields{"heartbeat", "2"})
 	for _, name := range []string{"pay", "pay/a", "pay/b", "page"} {
 		p.add(name)
@@ -96,6 +96,18 @@ func TestPoolRejectsAndReportsByMode(t *testing.T) {
 	p.hold(ctx, "pay", 1)
 	p.expectRejection("max_concurrent", "7 calls in flight (max_concurrent)")
 	p.expectUse(7, 0)
+}
+
+func TestCloseRejectsTheCallsInTheReserve(t *testing.T) {
+	p, ctx := newTestPool(t), context.Background()
+	p.pool.services["pay"].reserve.usual = time.Hour
+	p.hold(ctx, "pay", 3)
+	result := p.wait(ctx, "pay")
+	p.expectUse(3, 1)
+	if p.pool.rejectWaiting(); !isRejection(<-result) {
+		t.Error("the call must be rejected")
+	}
+	p.expectUse(3, 0)
 }
 
 func TestWaitingCallsLeaveTakeTurnsAndFanOut(t *testing.T) {

@@ -79,6 +79,10 @@ func (f fields) rejection(from int) RejectedError {
 	}
 }
 
+func (f fields) isPoolWait() bool {
+	return f.text(0) == "rejected" && f.rejection(2).Code == "pool_wait"
+}
+
 func (f fields) decision(of *tally) *decision {
 	return &decision{terms: f.terms(), tally: of, permits: f.text(6), timesAll: f.text(7) == "1", rejection: f.rejection(8), received: now()}
 }
@@ -135,13 +139,23 @@ func checkGreeting(greeting [8]byte) error {
 	}
 }
 
-func reportLine(service, ticket string, call ended) string {
+func acquireLine(service string, sampled int64, wait time.Duration, slotTicket string) string {
+	waitField := ""
+	if wait > 0 {
+		waitField = wireWait(wait)
+	}
+	return strings.TrimRight(fmt.Sprintf("acquire\t%s\t%d\t%s\t\t%s", service, sampled, waitField, slotTicket), "\t") + "\n"
+}
+
+func reportLine(service, ticket string, call ended, revision int64) string {
 	origin := "service"
 	if call.OwnFault {
 		origin = "host"
 	}
 	// A policy's exceptions can turn an ignored call with a kind into a failure.
-	if call.Result == Ignored && (call.isChosen || !databaseKind.MatchString(call.Kind)) {
+	if call.Result == Ignored && call.status != "" && revision >= statusRevision {
+		call.Kind, call.classes = call.status, ""
+	} else if call.Result == Ignored && (call.isChosen || !databaseKind.MatchString(call.Kind)) {
 		call.Kind = ""
 	}
 	if call.Result == Failure && call.Kind == "" {

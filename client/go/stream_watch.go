@@ -105,6 +105,7 @@ func (p *permitState) deferStream(g *grant) func(streamEnd) {
 	g.setResting(true)
 	if p.holdsSlot() && g.state.CompareAndSwap(grantWaiting, grantReturned) {
 		g.ledger.report(g.terms, ended{Outcome: Outcome{Result: Cancelled}})
+		g.worker.returnSlot()
 	}
 	return func(end streamEnd) {
 		if end == streamBroken {

@@ -189,7 +189,8 @@ func (t *tally) report(terms *terms, call ended) ended {
 	} else {
 		t.endRun()
 		if t.reserveLine(1, terms.isPermit) {
-			t.lines = append(t.lines, line{reportLine(t.name, terms.ticket, call), 1, call.Result != Success && call.Result != Cancelled})
+			text := reportLine(t.name, terms.ticket, call, t.link.revision.Load())
+			t.lines = append(t.lines, line{text, 1, call.Result != Success && call.Result != Cancelled})
 		}
 	}
 	if call.Result == Success {

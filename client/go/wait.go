@@ -19,13 +19,13 @@ func (c *Client) WithWait(wait time.Duration) *Client {
 //
 // Calls wait in the order of their arrival. Jobs, whose wait exceeds 3 s, have a separate queue. A waiting call counts
 // as one of [Options.Workers], and at most 100,000 calls of a client wait. The latency and the policy's timeout start
-// after the wait. If the agent is lost or the client is closed, the waiting calls are released gradually.
+// after the wait. If the agent is lost, the waiting calls are released gradually. [Client.Close] rejects them.
 //
 // If its context ends first, a call returns the context's error and is not counted. A waiting call is not sent once its
 // deadline is too near for an answer. If it is sent and then misses that deadline, it counts as [Abandoned].
 //
 // An inner guard that shares or honours the outer permit does not wait. Before any other waits, its related outer
-// guards give up their permits.
+// guards give up their permits, but keep their slots of max_concurrent, which their inner calls use in turn.
 func (s *Service) WithWait(wait time.Duration) *Service {
 	return &Service{agent: s.agent, name: s.name, wait: min(max(wait, 0), waitMax)}
 }
@@ -38,6 +38,8 @@ func isJob(wait time.Duration) bool {
 type waitingCall struct {
 	permit        *permitState
 	queue         *waitQueue
+	lender        *slot // Selects its lane.
+	lane          *lane
 	wait, arrived time.Duration
 	place         *list.Element // Nil until it joins the queue.
 	isFirst       chan struct{}
@@ -46,20 +48,19 @@ type waitingCall struct {
 }
 
 func (t *tally) acquireWithin(p *permitState, wait time.Duration) (err error) {
-	queue, isEmpty := t.arrive(wait)
-	c := waitingCall{permit: p, queue: queue, wait: wait, arrived: now()}
-	var refused *refusal
-	if isEmpty {
-		refused, err = c.attempt()
+	c := waitingCall{permit: p, wait: wait, arrived: now()}
+	refused := t.arrive(&c)
+	if refused == nil {
+		refused, err = c.attempt(p.parent)
 	}
-	if !isEmpty || refused != nil {
+	if refused != nil {
 		err = c.await(refused)
 	}
 	t.waitForDrill(p.parent, c.drillDelay)
 	return err
 }
 
-// await returns nil once the call is allowed. refused is nil if the call has made no attempt.
+// await returns nil once the call is allowed.
 func (c *waitingCall) await(refused *refusal) error {
 	ctx, expiry := c.permit.parent, c.arrived+c.wait
 	if err := ctx.Err(); err != nil {
@@ -73,25 +74,38 @@ func (c *waitingCall) await(refused *refusal) error {
 	}
 	c.permit.addWaiterToOuter(1)
 	defer c.permit.addWaiterToOuter(-1)
+	waiting, endWait := c.queue.tally.link.beginWait(ctx)
+	defer endWait()
 	if !c.queue.join(c, refused) {
-		return c.queue.reject()
+		return c.queue.reject(refused)
 	}
 	c.queue.tally.link.warnOfWaiters()
-	isAllowed := c.poll(leaveAt)
-	if c.queue.leave(c, isAllowed); isAllowed {
+	isAllowed := c.poll(waiting, leaveAt)
+	if refused = c.queue.leave(c, isAllowed); isAllowed {
 		return nil
 	}
-	if sleep(ctx, expiry-now()); ctx.Err() != nil {
+	if sleep(waiting, expiry-now()); ctx.Err() != nil {
 		return ctx.Err()
 	} else if endsWithin(ctx, 0) {
 		return context.DeadlineExceeded
 	}
-	return c.queue.reject()
+	return c.queue.reject(refused)
 }
 
-// poll repeats the attempt once the call is the first of its queue, and returns whether it was allowed in time.
-func (c *waitingCall) poll(until time.Duration) bool {
-	ctx, timer := c.permit.parent, time.NewTimer(until-now())
+// beginWait returns a context that also ends when the client closes. Closing waits for the returned function.
+func (l *link) beginWait(parent context.Context) (context.Context, func()) {
+	ctx, cancel := context.WithCancel(parent)
+	if l.open.Err() != nil || !l.waiters.TryRLock() {
+		cancel()
+		return ctx, cancel
+	}
+	stop := context.AfterFunc(l.open, cancel)
+	return ctx, func() { stop(); cancel(); l.waiters.RUnlock() }
+}
+
+// poll repeats the attempt once the call is the first of its lane, and returns whether it was allowed in time.
+func (c *waitingCall) poll(ctx context.Context, until time.Duration) bool {
+	timer := time.NewTimer(until - now())
 	select {
 	case <-c.isFirst:
 	case <-timer.C:
@@ -99,14 +113,17 @@ func (c *waitingCall) poll(until time.Duration) bool {
 	}
 	timer.Stop()
 	for {
-		if sleep(ctx, min(c.queue.nextAttempt(), until)-now()); ctx.Err() != nil || now() >= until {
+		if sleep(ctx, min(c.queue.nextAttempt(c.lane), until)-now()); ctx.Err() != nil || now() >= until {
 			return false
 		}
-		refused, err := c.attempt()
+		if c.queue.tally.link.open.Err() != nil { // The context follows slightly later.
+			return false
+		}
+		refused, err := c.attempt(ctx)
 		if refused == nil {
 			return err == nil
 		}
-		c.queue.postpone(refused)
+		c.queue.postpone(c.lane, refused)
 	}
 }
 
@@ -119,7 +136,7 @@ func (p *permitState) addWaiterToOuter(change int32) {
 	}
 }
 
-// yieldToWaiters gives up a probe or a slot that an inner call may be waiting for. The caller holds the mutex.
+// yieldToWaiters gives up a probe, or frees the slot, that an inner call may be waiting for. The caller holds the mutex.
 func (p *permitState) yieldToWaiters() {
 	if p.innerWaiters > 0 && !p.isLent && !p.hasEnded {
 		p.grant.settle(p.pending)

@@ -1,6 +1,9 @@
 package breakerd
 
-import "time"
+import (
+	"context"
+	"time"
+)
 
 // refusal is the result of an attempt that was not allowed. It is counted only when a call ends with it.
 type refusal struct {
@@ -20,12 +23,12 @@ const (
 )
 
 // attempt fills in the call's grant, or returns a refusal or the context's error.
-func (c *waitingCall) attempt() (*refusal, error) {
+func (c *waitingCall) attempt(ctx context.Context) (*refusal, error) {
 	t, into := c.queue.tally, &c.permit.own
 	if !c.takeWorker() {
 		return &refusal{t.poolRejection(), now(), inPoolLine}, nil
 	}
-	refused, err := c.decide()
+	refused, err := c.decide(ctx)
 	if refused != nil || err != nil {
 		into.worker.end(ended{})
 	} else if (into.worker.send() || c.place != nil) && into.began == 0 {
@@ -48,8 +51,8 @@ func (c *waitingCall) takeWorker() (hasRoom bool) {
 	return hasRoom
 }
 
-func (c *waitingCall) decide() (*refusal, error) {
-	ctx, t, into := c.permit.parent, c.queue.tally, &c.permit.own
+func (c *waitingCall) decide(ctx context.Context) (*refusal, error) {
+	t, into := c.queue.tally, &c.permit.own
 	if d := t.decision.Load(); d.allowsAll() && !t.needsConfirmation() {
 		into.terms, into.ledger, into.began = &d.terms, t, t.allow(d.timesAll)
 		return nil, nil
@@ -57,7 +60,8 @@ func (c *waitingCall) decide() (*refusal, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	answer := t.link.sendAcquire(ctx, t, "0\t"+wireWait(c.wait))
+	wasOpen := t.link.open.Err() == nil
+	answer := t.link.sendAcquire(ctx, t, &into.worker, 0, c.wait)
 	switch {
 	case answer.text(0) == "granted":
 		t.acceptPermit(answer, into)
@@ -67,6 +71,9 @@ func (c *waitingCall) decide() (*refusal, error) {
 		return nil, ctx.Err()
 	case answer.text(0) == "rejected":
 		return t.link.refusalIn(answer), nil
+	// An unanswered call goes unguarded only if the agent is away, the client is open, and no call is ahead of it.
+	case answer == nil && wasOpen && (!t.link.isAway.Load() || t.link.open.Err() != nil || c.queue.isAheadOf(c)):
+		return &refusal{t.localRejection("unconfirmed", notGranted), now(), inUsedLine}, nil
 	}
 	rejection, isRefused := t.link.decideLocally(t, answer, into).(*RejectedError)
 	switch {

@@ -15,83 +15,110 @@ const (
 
 // waitQueue holds one name's waiting calls, by the rules in agent/docs/lines.md. The pool's mutex guards it.
 type waitQueue struct {
-	tally          *tally
-	pool           *pool
+	tally  *tally
+	pool   *pool
+	calls  int
+	lanes  map[*slot]*lane // None is empty.
+	report waitReport
+}
+
+// lane orders calls of a queue. Those inside a guard with a scarce slot have their own, because the others may be waiting
+// for that guard to end.
+type lane struct {
 	calls          list.List // Of each call's isFirst.
 	latest         *refusal
 	progressed     time.Duration // When it ceased to be empty, or a call of it was allowed.
 	due            time.Duration // Of the next attempt.
 	unguarded      int           // The calls in a row that have left it unguarded.
 	firstUnguarded time.Duration
-	report         waitReport
 }
 
-// arrive returns the queue of a new call.
-func (t *tally) arrive(wait time.Duration) (q *waitQueue, isEmpty bool) {
+// arrive finds the queue of a new call. It returns the latest refusal of the calls ahead of it, or nil without any.
+func (t *tally) arrive(c *waitingCall) *refusal {
 	t.use.pool.mutex.Lock()
 	defer t.use.pool.mutex.Unlock()
-	slot := &t.use.shortWaits
-	if isJob(wait) {
-		slot = &t.use.jobs
+	queue := &t.use.shortWaits
+	if isJob(c.wait) {
+		queue = &t.use.jobs
 	}
-	if *slot == nil {
-		*slot = &waitQueue{tally: t, pool: t.use.pool}
+	if *queue == nil {
+		*queue = &waitQueue{tally: t, pool: t.use.pool, lanes: map[*slot]*lane{}}
 	}
-	q = *slot
-	if q.report.wait = wait; !q.report.hasArrivals {
+	q := *queue
+	if q.report.wait = c.wait; !q.report.hasArrivals {
 		q.report.hasArrivals = true
 		q.listIfDue()
 	}
-	return q, q.calls.Len() == 0
+	c.queue = q
+	if s := c.permit.own.worker.lender(); s.isScarce() {
+		c.lender = s
+	}
+	if ahead := q.lanes[c.lender]; ahead != nil {
+		return ahead.latest
+	}
+	return nil
 }
 
-// join returns false if too many calls wait. refused may be nil.
+// isAheadOf returns whether other calls have begun to wait during a call's first attempt.
+func (q *waitQueue) isAheadOf(c *waitingCall) bool {
+	q.pool.mutex.Lock()
+	defer q.pool.mutex.Unlock()
+	return c.lane == nil && q.lanes[c.lender] != nil
+}
+
+// join returns false if too many calls wait.
 func (q *waitQueue) join(c *waitingCall, refused *refusal) bool {
 	q.pool.change(func() {
-		if q.latest = cmp.Or(refused, q.latest); q.pool.permitWaiters.Load() >= waitersMax {
+		if q.pool.permitWaiters.Load() >= waitersMax {
 			return
 		}
 		c.isFirst = make(chan struct{}, 1)
-		if q.calls.Len() == 0 {
-			q.progressed, q.due, q.unguarded = now(), now()+attemptPauseMin, 0
+		if c.lane = q.lanes[c.lender]; c.lane == nil {
+			c.lane = &lane{latest: refused, progressed: now(), due: now() + attemptPauseMin}
+			q.lanes[c.lender] = c.lane
 			signal(c.isFirst)
 		}
-		c.place = q.calls.PushBack(c.isFirst)
+		c.place = c.lane.calls.PushBack(c.isFirst)
 		c.permit.own.worker.attach(&q.tally.use)
 		q.count(c, 1)
 	})
 	return c.place != nil
 }
 
-func (q *waitQueue) leave(c *waitingCall, isAllowed bool) {
+// leave returns the latest refusal of the lane.
+func (q *waitQueue) leave(c *waitingCall, isAllowed bool) (latest *refusal) {
 	q.pool.change(func() {
 		if isAllowed {
-			q.advance(c.isUnguarded)
+			c.lane.advance(c.isUnguarded)
 		}
-		if q.calls.Remove(c.place); q.calls.Len() > 0 {
-			signal(q.calls.Front().Value.(chan struct{}))
+		if c.lane.calls.Remove(c.place); c.lane.calls.Len() > 0 {
+			signal(c.lane.calls.Front().Value.(chan struct{}))
+		} else {
+			delete(q.lanes, c.lender)
 		}
 		q.count(c, -1)
+		latest = c.lane.latest
 	})
+	return latest
 }
 
 // postpone schedules the attempt after a refused one.
-func (q *waitQueue) postpone(refused *refusal) {
+func (q *waitQueue) postpone(l *lane, refused *refusal) {
 	q.pool.mutex.Lock()
 	defer q.pool.mutex.Unlock()
 	if code := refused.rejection.Code; code != "max_concurrent" && code != "pool_full" {
-		q.unguarded = 0
+		l.unguarded = 0
 	}
-	pause := min((now()-q.progressed)/4, attemptPauseMax)
+	pause := min((now()-l.progressed)/4, attemptPauseMax)
 	pause = min(pause-rand.N(pause/4+1), cmp.Or(refused.rejection.RetryAfter, pause))
-	q.latest, q.due = refused, now()+max(pause, attemptPauseMin)
+	l.latest, l.due = refused, now()+max(pause, attemptPauseMin)
 	q.listIfDue()
 }
 
-func (q *waitQueue) nextAttempt() time.Duration {
+func (q *waitQueue) nextAttempt(l *lane) time.Duration {
 	q.pool.mutex.Lock()
 	defer q.pool.mutex.Unlock()
-	return q.due
+	return l.due
 }
 
 func (q *waitQueue) slow() time.Duration {
@@ -100,10 +127,9 @@ func (q *waitQueue) slow() time.Duration {
 	return q.tally.use.service.reserve.slow()
 }
 
-// reject counts the latest refusal for a call, and returns its error.
-func (q *waitQueue) reject() error {
+// reject counts a refusal for a call, and returns its error.
+func (q *waitQueue) reject(refused *refusal) error {
 	q.pool.mutex.Lock()
-	refused := q.latest
 	if refused.countedIn == inWaitingLine {
 		q.report.rejected++
 		q.listIfDue()
@@ -121,18 +147,19 @@ func (q *waitQueue) reject() error {
 }
 
 // advance schedules the attempt after an allowed one. It needs the mutex, as does count.
-func (q *waitQueue) advance(isUnguarded bool) {
-	if q.progressed = now(); !isUnguarded {
-		q.unguarded = 0
+func (l *lane) advance(isUnguarded bool) {
+	if l.progressed = now(); !isUnguarded {
+		l.unguarded = 0
 		return
 	}
-	if q.unguarded++; q.unguarded == 1 {
-		q.firstUnguarded = now()
+	if l.unguarded++; l.unguarded == 1 {
+		l.firstUnguarded = now()
 	}
-	q.due = q.firstUnguarded + time.Duration(float64(time.Second/2)*math.Log1p(float64(q.unguarded)/10))
+	l.due = l.firstUnguarded + time.Duration(float64(time.Second/2)*math.Log1p(float64(l.unguarded)/10))
 }
 
 func (q *waitQueue) count(c *waitingCall, change int64) {
+	q.calls += int(change)
 	q.pool.permitWaiters.Add(change)
 	q.tally.use.service.permitWaiters += change
 	c.permit.own.worker.replaceOuter(int32(change))

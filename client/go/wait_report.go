@@ -31,7 +31,7 @@ func (t *tally) eachQueue(visit func(*waitQueue)) {
 // listIfDue adds the report to the next batch. The caller holds the pool's mutex.
 func (q *waitQueue) listIfDue() {
 	r, l := &q.report, q.tally.link
-	isDue := r.rejected > 0 || r.calls != q.calls.Len() || (r.hasArrivals || r.calls > 0) && now()-r.sent >= reportInterval
+	isDue := r.rejected > 0 || r.calls != q.calls || (r.hasArrivals || r.calls > 0) && now()-r.sent >= reportInterval
 	if isDue && !r.isListed && l.revision.Load() >= waitRevision {
 		r.isListed, q.pool.listedQueues = true, append(q.pool.listedQueues, q)
 		signal(l.due)
@@ -45,9 +45,9 @@ func (l *link) drainWaitReports(batch []byte) []byte {
 	for _, q := range l.pool.listedQueues {
 		r := &q.report
 		if r.isListed = false; l.revision.Load() >= waitRevision {
-			batch = fmt.Appendf(batch, "waiting\t%s\t%s\t%d\t%d\n", q.tally.name, wireWait(r.wait), q.calls.Len(),
+			batch = fmt.Appendf(batch, "waiting\t%s\t%s\t%d\t%d\n", q.tally.name, wireWait(r.wait), q.calls,
 				min(r.rejected, math.MaxUint32))
-			*r = waitReport{wait: r.wait, sent: now(), calls: q.calls.Len()}
+			*r = waitReport{wait: r.wait, sent: now(), calls: q.calls}
 		}
 	}
 	l.pool.listedQueues = nil

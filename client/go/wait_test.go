@@ -6,6 +6,7 @@ import (
 	"math"
 	"net/http"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -113,23 +114,44 @@ func TestDeadlineOfWaiterIsNoTimeout(t *testing.T) {
 }
 
 func TestWaitersLeaveGraduallyWithoutAgent(t *testing.T) {
-	for _, isClosed := range []bool{false, true} {
-		agent, client := testkit.Connect(t, forcedOpen)
-		var made atomic.Int64
-		for range 11 {
-			startCall(context.Background(), client.Service("pay").WithWait(time.Hour), func() { made.Add(1) })
+	agent, client := testkit.Connect(t, forcedOpen)
+	var made atomic.Int64
+	for range 11 {
+		startCall(context.Background(), client.Service("pay").WithWait(time.Hour), func() { made.Add(1) })
+	}
+	expectWaiters(t, agent, 11)
+	lost := time.Now()
+	agent.Stop()
+	testkit.WaitFor(t, "all calls", func() bool { return made.Load() == 11 })
+	if took := time.Since(lost); took < 340*time.Millisecond {
+		t.Error(took)
+	}
+}
+
+func rejectionCode(err error) string {
+	if rejected := new(breakerd.RejectedError); errors.As(err, &rejected) {
+		return rejected.Code
+	}
+	return ""
+}
+
+func TestCloseRejectsAndReportsWaiters(t *testing.T) {
+	agent, client := testkit.Connect(t, oneSlot)
+	pay := client.Service("pay").WithWait(time.Hour)
+	holdPermit(t, pay)
+	var results []<-chan error
+	for range 50 {
+		results = append(results, startCall(context.Background(), pay, t.Fail))
+	}
+	expectWaiters(t, agent, 50)
+	client.Close()
+	for _, result := range results {
+		if err := <-result; rejectionCode(err) != "max_concurrent" {
+			t.Error(err)
 		}
-		expectWaiters(t, agent, 11)
-		lost := time.Now()
-		if isClosed {
-			client.Close()
-		} else {
-			agent.Stop()
-		}
-		testkit.WaitFor(t, "all calls", func() bool { return made.Load() == 11 })
-		if took := time.Since(lost); took < 340*time.Millisecond {
-			t.Error(took)
-		}
+	}
+	if counted := sum(agent.Numbers("waiting", 4)); counted != 50 {
+		t.Error(counted)
 	}
 }
 
@@ -144,6 +166,30 @@ func TestInnerWaiterGetsTheOuterSlot(t *testing.T) {
 	expectWaiters(t, agent, 1)
 	borrower.Report(success)
 	testkit.ExpectResults(t, agent, client, "success success")
+}
+
+func TestOuterSlotIsHeldLentAndReleasedInOrder(t *testing.T) {
+	for revision, want := range map[int]string{
+		4: "acquire report acquire report",
+		5: "acquire hold report borrow report release",
+	} {
+		agent, client := testkit.Connect(t, testkit.Policy{Revision: revision, Permits: true})
+		_, _ = breakerd.Do(context.Background(), client.Service("pay"), func(ctx context.Context) (any, error) {
+			return nil, fail(ctx, client.Service("pay/a"), nil)
+		})
+		client.Flush()
+		var verbs []string
+		for _, line := range agent.Lines("acquire", "hold", "report", "release") {
+			if line[0] == "acquire" && len(line) > 5 && line[5] == "permit" {
+				verbs = append(verbs, "borrow")
+			} else {
+				verbs = append(verbs, line[0])
+			}
+		}
+		if strings.Join(verbs, " ") != want {
+			t.Error(revision, verbs)
+		}
+	}
 }
 
 func TestJobRetriesFreelyAndFakeNeverWaits(t *testing.T) {

@@ -12,6 +12,8 @@ type worker struct {
 	use     *poolUse // Nil for the call of a fake.
 	outer   *worker  // That of the guard around the call, for an unrelated name.
 	sibling *worker  // The nearest outer one of the same service.
+	lenders []*slot  // Those of the related guards around the call, the nearest first.
+	slot    *slot    // The one that it has borrowed, or nil.
 	// The calls inside this one that wait or are in flight. They replace it in the pool's total, and those to the same
 	// service also in that one's count.
 	inner, innerSiblings          int32
@@ -73,13 +75,17 @@ func (w *worker) take(ctx context.Context, t *tally) error {
 	return t.poolRejection()
 }
 
-// takeRegardless takes a worker even if it is reserved.
-func (w *worker) takeRegardless(t *tally) {
+// takeHonoured takes a worker even if it is reserved. It returns false if a parallel call has the outer guard's slot.
+func (w *worker) takeHonoured(t *tally) (isTaken bool) {
 	t.use.pool.change(func() {
-		w.attach(&t.use)
-		w.replaceOuter(1)
-		w.endAdmission(true)
+		s := w.lender()
+		if isTaken = !s.isScarce() || !s.isLent; isTaken {
+			w.attach(&t.use)
+			w.replaceOuter(1)
+			w.endAdmission(true)
+		}
 	})
+	return isTaken
 }
 
 func (t *tally) poolRejection() *RejectedError {
@@ -104,7 +110,7 @@ func (w *worker) checkLimit(t *tally) error {
 	u := w.use
 	u.pool.mutex.Lock()
 	most := u.maxConcurrent
-	isAllowed := most == 0 || u.held.Load()-u.undecided < most
+	isAllowed := most == 0 || w.slot.countsFor(u) || u.held.Load()-u.undecided+u.idleSlots < most
 	if isAllowed {
 		w.setDecided()
 	}
@@ -151,6 +157,7 @@ func (w *worker) end(call ended) {
 	if w.use == nil {
 		return
 	}
+	var borrowed *slot
 	w.use.pool.change(func() {
 		w.hasEnded = true
 		w.setDecided()
@@ -160,7 +167,19 @@ func (w *worker) end(call ended) {
 			w.use.recordEnd(call)
 		}
 		w.replaceOuter(-1)
+		borrowed, w.slot = w.slot, nil
 	})
+	borrowed.takeBack()
+}
+
+// returnSlot lets another inner call use the outer guard's slot, while this one stays open.
+func (w *worker) returnSlot() {
+	var borrowed *slot
+	w.use.pool.change(func() {
+		w.setHeld(false)
+		borrowed, w.slot = w.slot, nil
+	})
+	borrowed.takeBack()
 }
 
 // attach needs the pool's mutex, as do the methods below.
@@ -172,10 +191,13 @@ func (w *worker) attach(u *poolUse) {
 }
 
 func (w *worker) endAdmission(isAllowed bool) {
-	if w.isUndecided = isAllowed; isAllowed {
-		w.use.undecided++
-		w.setHeld(true)
+	if s := w.lender(); isAllowed && s != nil && !s.isLent {
+		w.occupy(s)
 	}
+	if w.isUndecided = isAllowed && !w.slot.countsFor(w.use); w.isUndecided {
+		w.use.undecided++
+	}
+	w.setHeld(isAllowed)
 	w.replaceOuter(-1)
 }
 
@@ -196,6 +218,9 @@ func (w *worker) setHeld(isHeld bool) {
 	}
 	if w.use.addHeld(change); w.inner == 0 {
 		w.use.pool.total.Add(change)
+	}
+	if w.slot.countsFor(w.use) {
+		w.use.idleSlots -= change
 	}
 	if w.innerSiblings > 0 {
 		w.use.service.rest.Add(-change)

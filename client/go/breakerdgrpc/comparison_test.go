@@ -132,3 +132,15 @@ func TestInterceptorsChangeNothing(t *testing.T) {
 		})
 	}
 }
+
+func TestIgnoredStatusHasItsKind(t *testing.T) {
+	agent, client := testkit.Connect(t, testkit.Policy{Revision: 5})
+	c := newCaller(t, client)
+	c.invoke("Missing", "")
+	c.finish(c.open("Missing", &grpc.StreamDesc{ServerStreams: true}, "a"))
+	c.invoke("Silent", "\xff")
+	testkit.ExpectResults(t, agent, client, "success ignored ignored ignored")
+	if got := agent.Reports(); got[1].Kind != "grpc_5" || got[2].Kind != "grpc_5" || got[3].Kind != "" {
+		t.Error(got)
+	}
+}

@@ -98,7 +98,7 @@ func (s *stream) end(err error) {
 	case s.isUploading && isCallersAct, code == codes.Canceled && errors.As(context.Cause(s.permit.Context()), &rejected):
 		s.permit.Report(breakerd.Outcome{Result: breakerd.Cancelled})
 	default:
-		s.permit.Report(breakerd.OutcomeOfError(err))
+		s.permit.ReportError(err)
 	}
 }
 

@@ -120,6 +120,13 @@ func (a *Agent) Numbers(verb string, field int) (numbers []int) {
 	return numbers
 }
 
+// Lines returns all lines with these verbs so far, as their fields.
+func (a *Agent) Lines(verbs ...string) [][]string {
+	a.mutex.Lock()
+	defer a.mutex.Unlock()
+	return slices.DeleteFunc(slices.Clone(a.lines), func(line []string) bool { return !slices.Contains(verbs, line[0]) })
+}
+
 // Stop disconnects the client.
 func (a *Agent) Stop() {
 	a.mutex.Lock()
