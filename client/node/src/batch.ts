@@ -9,10 +9,21 @@ export interface Batch {
   readonly lastSuccesses: Map<string, number>;
   /** Whether it was collected without an agent. */
   isBacklog: boolean;
+  /** They precede the reports. */
+  holds: string;
+  /** They follow the reports, and include releases. */
   questions: string;
   began: number;
 }
 
 export function emptyBatch(): Batch {
-  return { tallies: [], reports: [], lastSuccesses: new Map(), isBacklog: false, questions: "", began: Infinity };
+  return {
+    tallies: [],
+    reports: [],
+    lastSuccesses: new Map(),
+    isBacklog: false,
+    holds: "",
+    questions: "",
+    began: Infinity,
+  };
 }

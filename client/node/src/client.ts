@@ -98,7 +98,7 @@ export class Client {
     return this.agent.flush();
   }
 
-  /** Sends the remaining outcomes and disconnects. A process that simply exits does not need this. */
+  /** Rejects the waiting calls, sends the remaining outcomes and disconnects. A normal exit does not need this. */
   close(): Promise<void> {
     return this.agent.close();
   }

@@ -14,7 +14,8 @@ export const NOT_RESPONDING = "the agent does not respond; check it with `breake
 const CHECK_MS = 250;
 /** Three heartbeats. */
 const SILENT_CHECKS = 6;
-const HELLO_MS = 1000;
+/** The agent may disconnect a process that stalls for longer, before its hello or with a full socket. */
+const STALL_MS = 1000;
 const PAUSE_MIN_MS = 50;
 const PAUSE_MAX_MS = 1000;
 
@@ -23,6 +24,9 @@ export interface Listener {
   writable(): void;
   receive(line: Fields): void;
   lose(problem: string): void;
+  /** The connection is being replaced at once, and the agent is not known to be away. */
+  restart(): void;
+  readonly hasWaiters: boolean;
 }
 
 export class Connection {
@@ -65,18 +69,22 @@ export class Connection {
     const decoder = new StringDecoder();
     let [problem, partial, silent, isConnected] = ["the agent closed the connection", "", 0, false];
     let greeting = Buffer.alloc(0);
-    let isHelloLate = false;
-    const began = performance.now();
+    let [checkedAt, checksSinceStall, isEndedHere] = [performance.now(), Infinity, false];
+    const checkForStall = (): void => {
+      checksSinceStall = performance.now() - checkedAt > STALL_MS ? 0 : checksSinceStall + 1;
+      checkedAt = performance.now();
+    };
     const end = (why: string): void => {
-      problem = why;
+      [problem, isEndedHere] = [why, true];
       socket.destroy();
     };
     // Silence is counted in turns of a timer, so that a blocked event loop does not count as the agent's silence.
     const watchdog = setInterval(() => {
+      checkForStall();
       if (++silent > SILENT_CHECKS) end(NOT_RESPONDING);
     }, CHECK_MS).unref();
     socket.on("connect", () => {
-      [isConnected, isHelloLate] = [true, performance.now() - began > HELLO_MS];
+      isConnected = true;
       socket.write(helloIn(this.namespace));
     });
     socket.on("data", (data: Buffer) => {
@@ -100,8 +108,10 @@ export class Connection {
       clearInterval(watchdog);
       this.isGreeted = false;
       if (this.isClosed) return;
-      // A blocked event loop made the agent wait too long for the hello, so this says nothing about the agent.
-      if (isHelloLate && greeting.length === 0) {
+      checkForStall();
+      // After a blocked event loop, the end of the connection says nothing about the agent.
+      if (isConnected && !isEndedHere && checksSinceStall <= SILENT_CHECKS) {
+        this.listener.restart();
         this.connect();
         return;
       }
@@ -112,8 +122,17 @@ export class Connection {
       this.listener.lose(isConnected ? problem : `${failures.join(", ")}; start breakerd, or set BREAKERD_SOCKET`);
       const pauseMs = this.pauseMs * (0.5 + Math.random() / 2);
       this.pauseMs = Math.min(2 * this.pauseMs, PAUSE_MAX_MS);
-      this.retry = setTimeout(this.connect.bind(this), pauseMs).unref();
+      this.backOff(pauseMs);
     });
+  }
+
+  /** Ends early while calls wait, because they leave their queues unguarded until the agent is back. */
+  private backOff(ms: number): void {
+    const step = (): void => {
+      if (ms <= PAUSE_MIN_MS || this.listener.hasWaiters) this.connect();
+      else this.backOff(ms - PAUSE_MIN_MS);
+    };
+    this.retry = setTimeout(step, Math.min(ms, PAUSE_MIN_MS)).unref();
   }
 }
 

@@ -10,6 +10,7 @@ import {
   CALLERS_ACT,
   CANCELLED,
   GOAWAY,
+  ignoredStatus,
   isFailure,
   type Outcome,
   outcomeOfStatus,
@@ -157,7 +158,6 @@ function outcomeOfGrpc(code: number, details: string): Outcome {
   if ([2, 13, 14, 15].includes(code))
     return { result: "failure", kind, ownFault: code === 14 && OWN_FAULTS.test(details) };
   return (
-    { 0: SUCCESS, 1: ABANDONED, 4: TIMEOUT }[code] ??
-    (code === 8 ? { result: "throttled", kind } : { result: "ignored" })
+    { 0: SUCCESS, 1: ABANDONED, 4: TIMEOUT }[code] ?? (code === 8 ? { result: "throttled", kind } : ignoredStatus(kind))
   );
 }

@@ -2,6 +2,8 @@
 
 import { getEventListeners } from "node:events";
 
+import { offAbort, onAbort } from "./abort";
+
 /**
  * Aborts the controller with the source. The source refers to its signal only while that has a listener, as in the DOM
  * standard. At other times, the signal catches up when it is read.
@@ -19,8 +21,8 @@ export function follow(source: AbortSignal, controller: AbortController): void {
     const value = (...values: Parameters<EventTarget["addEventListener"]>): void => {
       const isOpen = !signal.aborted;
       EventTarget.prototype[name].apply(signal, values);
-      if (isOpen && getEventListeners(signal, "abort").length > 0) source.addEventListener("abort", catchUp);
-      else source.removeEventListener("abort", catchUp);
+      if (isOpen && getEventListeners(signal, "abort").length > 0) onAbort(source, catchUp);
+      else offAbort(source, catchUp);
     };
     Object.defineProperty(signal, name, { value, configurable: true, writable: true });
   }

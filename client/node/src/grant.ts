@@ -58,6 +58,7 @@ export class Grant {
   returnSlot(): void {
     if (this.isUsed || !this.terms.isPermit || this.ledger.isRecovering(this.terms)) return;
     this.ledger.report(this.terms, CANCELLED, 0);
+    this.worker?.returnSlot();
     this.terms = unguardedTerms(this.terms.timeoutMs);
     if (!this.isResting) this.ledger.addInFlight?.(1);
   }

@@ -2,6 +2,7 @@
 
 import { setMaxListeners } from "node:events";
 
+import { offAbort, onAbort, untilAborted } from "./abort";
 import { attributeToCaller, outcomeOfAbort } from "./errors";
 import { follow } from "./follow";
 import { ABANDONED, CALLERS_ACT, CANCELLED, type Outcome } from "./outcome";
@@ -22,28 +23,6 @@ export async function waitForPermit(
   }
 }
 
-/** Settles like the promise, or rejects with the signal's reason. */
-export function untilAborted<T>(promise: T | PromiseLike<T>, signal: AbortSignal): Promise<T> {
-  return new Promise((resolve, reject) => {
-    const abort = (): void => {
-      reject(signal.reason as Error);
-    };
-    if (signal.aborted) abort();
-    allowListeners(signal);
-    signal.addEventListener("abort", abort);
-    void Promise.resolve(promise)
-      .then(resolve, reject)
-      .finally(() => {
-        signal.removeEventListener("abort", abort);
-      });
-  });
-}
-
-/** Any number of calls may share a signal, which Node would take for a leak. */
-function allowListeners(signal: AbortSignal): void {
-  setMaxListeners(0, signal);
-}
-
 /** Reports a call as soon as it is cut short. */
 export class Limit {
   /** The signal for the call. The caller's signal still reaches it after `release`, while a response is being read. */
@@ -58,12 +37,10 @@ export class Limit {
     readonly caller: AbortSignal | undefined,
   ) {
     this.signal = permit.signal = caller && !permit.timeoutMs ? caller : this.own.signal;
-    if (caller && permit.timeoutMs) {
-      allowListeners(caller);
-      follow(caller, this.own);
-    }
-    allowListeners(this.signal);
-    this.signal.addEventListener("abort", this.onAbort);
+    if (caller && permit.timeoutMs) follow(caller, this.own);
+    // The call may pass our signal to any number of requests. With a limit of 0, Node 20's `getMaxListeners` throws.
+    if (this.signal !== caller) setMaxListeners(Number.MAX_SAFE_INTEGER, this.signal);
+    onAbort(this.signal, this.onAbort);
     this.startTimer();
   }
 
@@ -81,7 +58,7 @@ export class Limit {
 
   release(): void {
     this.stopTimer();
-    this.signal.removeEventListener("abort", this.onAbort);
+    offAbort(this.signal, this.onAbort);
   }
 
   end(outcome: Outcome): void {

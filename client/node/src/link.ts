@@ -2,6 +2,7 @@
 
 import { performance } from "node:perf_hooks";
 
+import { pause } from "./abort";
 import { type Batch, emptyBatch } from "./batch";
 import { Connection, type Listener, NOT_RESPONDING } from "./connection";
 import { Events, type State } from "./events";
@@ -11,7 +12,7 @@ import { History } from "./history";
 import { acquireHonoured } from "./honour";
 import { type LocalBreakerOptions, LocalBreakers } from "./local";
 import type { Log } from "./log";
-import { CANCELLED, isFailure } from "./outcome";
+import { isFailure } from "./outcome";
 import type { Agent } from "./permit";
 import { Pool } from "./pool";
 import {
@@ -27,20 +28,19 @@ import {
   unguardedTerms,
   wireText,
 } from "./protocol";
+import { Questions } from "./questions";
 import { RejectedError } from "./rejected";
+import { Slot, type SlotHolder } from "./slot";
 import { type Outbox, type Report, Tally } from "./tally";
-import { clearInterval, clearTimeout, nextTurn, setImmediate, setInterval, setTimeout, sleep } from "./timers";
+import { clearTimeout, nextTurn, setImmediate, setTimeout } from "./timers";
 import { acquireWithin } from "./wait";
 import type { Decider } from "./wait-attempt";
 import { type Caller, Worker } from "./worker";
 
 const LINES_MAX = 16_384;
-const QUESTIONS_MAX = 65_536;
 const BATCH_MS = 10;
 /** Older outcomes no longer describe the service. */
 const BACKLOG_MS = 5000;
-/** The deadline is measured in turns of a timer, so that a blocked event loop does not count as the agent's silence. */
-const SILENT_TURNS = 10;
 /** After this many calls without a turn of the event loop, calls wait for one. A failure counts as an eighth of them. */
 const UNBROKEN_CALLS_MAX = 4096;
 /** For how long listeners follow a closed service after its last use. Following keeps it in the agent. */
@@ -49,16 +49,13 @@ const FOLLOW_MS = 3_600_000;
 const POOL_REVISION = 2;
 /** The first revision with `waiting`. */
 const WAIT_REVISION = 4;
+/** The first revision with `hold` and `release`, which also counts ignored statuses. */
+const SLOT_REVISION = 5;
+const NOT_GRANTED = "the agent did not grant a permit in time";
 const POOL_WAIT_MS = 50;
 const UNCONFIRMED_FAILURES_MAX = 10;
 
-interface Question {
-  readonly tally: Tally | undefined;
-  /** Undefined once the caller has stopped waiting. */
-  resolve: ((answer: Fields) => void) | undefined;
-}
-
-export class Link implements Agent, Decider, Listener, Outbox {
+export class Link implements Agent, Decider, Listener, Outbox, SlotHolder {
   readonly counters = { unguarded: 0, outcomesLost: 0 };
   readonly events: Events;
   private readonly pool: Pool;
@@ -70,11 +67,9 @@ export class Link implements Agent, Decider, Listener, Outbox {
   private batch = emptyBatch();
   private batchTimer: NodeJS.Timeout | undefined;
   private isUrgent = false;
-  /** Unanswered, in order. The first `answered` of them are done. */
-  private questions: Question[] = [];
-  private answered = 0;
-  private deadlineTimer: NodeJS.Timeout | undefined;
-  private silentTurns = 0;
+  private readonly questions: Questions;
+  private readonly closer = new AbortController();
+  readonly closing: AbortSignal = this.closer.signal;
   /** Why calls do not wait for the agent. Empty if they do. */
   private problem = "";
   private hasWarned = false;
@@ -85,12 +80,13 @@ export class Link implements Agent, Decider, Listener, Outbox {
   constructor(
     socket: string | undefined,
     { serviceName, namespace }: { serviceName: string; namespace: string },
-    private readonly deadlineMs: number,
+    deadlineMs: number,
     readonly log: Log,
     localBreaker: LocalBreakerOptions | undefined,
     workers: number | undefined,
   ) {
     this.pool = new Pool(workers, localBreaker !== undefined, log);
+    this.questions = new Questions(deadlineMs, () => (this.problem = NOT_RESPONDING));
     this.events = new Events(log);
     this.local = localBreaker && new LocalBreakers(localBreaker, this.events);
     this.connection = new Connection(socket, namespace, `caller\t${wireText(serviceName)}\n`, this);
@@ -117,6 +113,34 @@ export class Link implements Agent, Decider, Listener, Outbox {
 
   get knowsWaits(): boolean {
     return this.revision >= WAIT_REVISION;
+  }
+
+  get knowsStatuses(): boolean {
+    return this.revision >= SLOT_REVISION;
+  }
+
+  get isAway(): boolean {
+    return this.problem !== "";
+  }
+
+  get hasWaiters(): boolean {
+    return this.pool.permitWaiters + this.pool.waiting > 0;
+  }
+
+  keepSlot(grant: Grant): Slot | undefined {
+    return Slot.keep(grant, this);
+  }
+
+  hold(service: string, ticket: string): boolean {
+    if (this.revision < SLOT_REVISION) return false;
+    this.batch.holds += `hold\t${service}\t${ticket}\n`;
+    return true;
+  }
+
+  release(service: string, ticket: string): void {
+    if (this.revision < SLOT_REVISION) return;
+    this.batch.questions += `release\t${service}\t${ticket}\n`;
+    this.schedule();
   }
 
   /** Whether the latest failures may have tripped the breaker, which the copy would not show yet. */
@@ -169,6 +193,10 @@ export class Link implements Agent, Decider, Listener, Outbox {
       : this.localRejection(tally, "pool_full", reason);
   }
 
+  unconfirmedRejection(tally: Tally): RejectedError {
+    return this.localRejection(tally, "unconfirmed", NOT_GRANTED);
+  }
+
   private localRejection(tally: Tally, code: string, reason: string): RejectedError {
     const state = tally.decision?.state ?? (this.problem && this.local ? this.local.state(tally) : "closed");
     return new RejectedError({ service: tally.name, state, code, reason, evidence: "own", retryAfterMs: undefined });
@@ -194,14 +222,17 @@ export class Link implements Agent, Decider, Listener, Outbox {
       if (sampled > 0 && decision.permits === "none" && !this.needsConfirmation(tally))
         return tally.allow(decision.terms, decision.timesAll);
     }
-    return this.problem ? this.withoutAnswer(tally) : this.askForPermit(tally, sampled, worker, caller);
+    return this.problem ? this.withoutAnswer(tally, worker) : this.askForPermit(tally, sampled, worker, caller);
   }
 
   private async askForPermit(tally: Tally, sampled: number, worker: Worker, caller: Caller): Promise<Grant> {
-    let answer = await this.sendAcquire(tally, sampled);
+    let answer = await this.sendAcquire(tally, worker, sampled);
     while (answer[0] === "rejected" && answer[4] === "pool_wait") {
-      await pause(parseMs(answer[6]) || POOL_WAIT_MS, caller);
-      answer = await this.sendAcquire(tally, sampled);
+      if (!caller.hasEnded)
+        await pause(parseMs(answer[6]) || POOL_WAIT_MS, this.closing, (end) => (caller.onLeave = end));
+      if (caller.hasEnded) throw new Error("the caller has left");
+      if (!this.closing.aborted) answer = await this.sendAcquire(tally, worker, sampled);
+      if (this.closing.aborted && answer[0] !== "granted") this.rejectForPool(tally);
     }
     const [verb, detail = ""] = answer;
     if (verb === "granted" || verb === "rejected") {
@@ -210,20 +241,21 @@ export class Link implements Agent, Decider, Listener, Outbox {
       if (verb === "rejected") throw new RejectedError(parseRejection(answer.slice(2)));
       return worker.send(tally.permit(parseTerms(answer), began));
     }
-    return worker.send(this.withoutAnswer(tally, answer));
+    return worker.send(this.withoutAnswer(tally, worker, answer));
   }
 
-  sendAcquire(tally: Tally, sampled: number, waitMs = 0): Promise<Fields> {
+  sendAcquire(tally: Tally, worker: Worker, sampled: number, waitMs = 0): Promise<Fields> {
     tally.unconfirmedFailures = 0;
     tally.use.noteCalls();
     this.batch.questions += this.dueReports(tally);
-    const wait = waitMs > 0 ? `\t${micros(waitMs)}` : "";
-    return this.ask(`acquire\t${tally.name}\t${sampled}${wait}\n`, tally);
+    const slot = this.revision >= SLOT_REVISION ? worker.slot : undefined;
+    const line = `acquire\t${tally.name}\t${sampled}\t${micros(waitMs)}\t\t${slot?.ticket ?? ""}`;
+    return this.ask(`${line.trimEnd()}\n`, tally);
   }
 
-  private withoutAnswer(tally: Tally, answer: Fields = []): Grant {
+  private withoutAnswer(tally: Tally, worker: Worker, answer: Fields = []): Grant {
     try {
-      return this.decideLocally(tally, answer);
+      return this.decideLocally(tally, worker, answer);
     } catch (error) {
       if (error instanceof RejectedError && error.code === "unconfirmed") tally.changing().rejected++;
       throw error;
@@ -231,7 +263,7 @@ export class Link implements Agent, Decider, Listener, Outbox {
   }
 
   /** Rejects a call that needs a permit while the copy of the decision is valid. Others have only local limits. */
-  decideLocally(tally: Tally, [verb, detail = ""]: Fields): Grant {
+  decideLocally(tally: Tally, worker: Worker, [verb, detail = ""]: Fields): Grant {
     if (verb === "error")
       this.log.warn(() => `breakerd does not guard ${JSON.stringify(tally.name)}: ${detail}`, "service");
     const { decision } = tally;
@@ -239,7 +271,7 @@ export class Link implements Agent, Decider, Listener, Outbox {
       throw new RejectedError({
         ...decision.rejection(),
         code: "unconfirmed",
-        reason: "the agent did not grant a permit in time",
+        reason: NOT_GRANTED,
       });
     }
     if (decision?.permits === "none") return tally.allow(decision.terms, decision.timesAll);
@@ -248,8 +280,8 @@ export class Link implements Agent, Decider, Listener, Outbox {
       const effect = this.local ? "local breakers decide calls" : "calls are allowed unguarded";
       this.log.warn(() => `the breakerd agent is unavailable, so ${effect}: ${this.problem}`);
     }
-    const { maxConcurrent: most, held, undecided } = tally.use;
-    if (most > 0 && held - undecided >= most)
+    const { maxConcurrent: most, held, undecided, idleSlots } = tally.use;
+    if (most > 0 && !worker.isInOwnSlot && held - undecided + idleSlots >= most)
       throw this.localRejection(
         tally,
         "max_concurrent",
@@ -262,25 +294,10 @@ export class Link implements Agent, Decider, Listener, Outbox {
 
   /** Sends a line and waits for its answer, which is empty if there is none. */
   private ask(line: string, tally?: Tally): Promise<Fields> {
-    if (this.problem || this.questions.length - this.answered >= QUESTIONS_MAX) return Promise.resolve([]);
-    if (!this.deadlineTimer) this.silentTurns = 0;
-    // This timer keeps the process alive, because a call is waiting.
-    this.deadlineTimer ??= setInterval(() => {
-      if (++this.silentTurns >= SILENT_TURNS) this.giveUp(NOT_RESPONDING);
-    }, this.deadlineMs / SILENT_TURNS);
+    if (this.problem || this.questions.isFull) return Promise.resolve([]);
     this.batch.questions += line;
     this.schedule();
-    return new Promise((resolve) => this.questions.push({ tally, resolve }));
-  }
-
-  private giveUp(problem: string): void {
-    this.problem = problem;
-    for (const question of this.questions) {
-      question.resolve?.([]);
-      question.resolve = undefined;
-    }
-    clearInterval(this.deadlineTimer);
-    this.deadlineTimer = undefined;
+    return this.questions.add(line, tally);
   }
 
   receive(line: Fields): void {
@@ -310,14 +327,9 @@ export class Link implements Agent, Decider, Listener, Outbox {
       const reports = this.connection.isWritable && [...this.tallies.values()].map(this.dueReports.bind(this)).join("");
       if (reports) this.connection.write(reports);
     } else if (["granted", "rejected", "error", "synced"].includes(verb)) {
-      const question = this.questions[this.answered++];
-      if (question?.resolve) question.resolve(line);
-      else if (verb === "granted") question?.tally?.report(parseTerms(line), CANCELLED, 0);
-      if (2 * this.answered >= this.questions.length)
-        [this.questions, this.answered] = [this.questions.slice(this.answered), 0];
-      if (this.questions.length === 0) this.giveUp("");
+      this.questions.answer(line);
     }
-    [this.problem, this.silentTurns] = ["", 0];
+    [this.problem, this.questions.silentTurns] = ["", 0];
     this.local?.discard();
     if (this.hasWarned) this.log.warn(() => "the breakerd agent is available again");
     this.hasWarned = false;
@@ -355,17 +367,23 @@ export class Link implements Agent, Decider, Listener, Outbox {
     return isAllowed && history.spendRetry();
   }
 
-  lose(problem: string): void {
-    this.revision = 0;
-    this.giveUp(problem);
-    [this.questions, this.answered, this.batch.questions] = [[], 0, ""];
+  restart(): void {
+    [this.revision, this.batch.holds, this.batch.questions] = [0, "", this.questions.restart()];
     for (const tally of this.tallies.values()) {
-      if (this.local && !this.isClosed && this.events.isAwaited(tally.name))
-        this.events.observe(tally.name, this.local.state(tally));
       tally.decision = undefined;
       tally.lastState = "unknown";
       for (const each of [tally.use, tally.shortWaits, tally.jobs]) if (each) each.reportedAt = -Infinity;
     }
+  }
+
+  lose(problem: string): void {
+    this.problem = problem;
+    this.questions.giveUp();
+    for (const tally of this.tallies.values()) {
+      if (this.local && !this.isClosed && this.events.isAwaited(tally.name))
+        this.events.observe(tally.name, this.local.state(tally));
+    }
+    this.restart();
     if (performance.now() - this.batch.began > BACKLOG_MS) {
       for (const { calls } of this.takeBatch().reports) this.counters.outcomesLost += calls;
     }
@@ -421,8 +439,8 @@ export class Link implements Agent, Decider, Listener, Outbox {
   /** Writes the batch. Outcomes come before questions, which may depend on them. */
   send(): void {
     if (!this.connection.isWritable) return;
-    const { counts, reports, lastSuccesses, isBacklog, questions } = this.takeBatch();
-    let lines = counts;
+    const { counts, reports, lastSuccesses, isBacklog, holds, questions } = this.takeBatch();
+    let lines = holds + counts;
     for (const [index, { service, outcome, line, isPermit }] of reports.entries()) {
       // Failures from the agent's absence would trip a service that has recovered since.
       const isOutdated = isBacklog && !isPermit && index < (lastSuccesses.get(service) ?? 0);
@@ -464,20 +482,19 @@ export class Link implements Agent, Decider, Listener, Outbox {
   }
 
   async close(): Promise<void> {
+    // The agent must still decide the calls that wait for a turn of the event loop.
+    if (this.turn) await this.turn;
+    const { hasWaiters } = this;
+    this.closer.abort();
+    this.pool.rejectWaiting();
+    // The attempts in progress end first, so that the agent learns of all rejections.
+    if (hasWaiters && (await this.flush())) await nextTurn();
     await this.flush();
     this.isClosed = true;
     this.local?.discard();
     this.connection.close();
     if (links.delete(this) && links.size === 0) process.off("exit", sendAll);
   }
-}
-
-/** Keeps the process alive, and rejects once the caller has left. */
-function pause(ms: number, caller: Caller): Promise<void> {
-  const left = new AbortController();
-  if (caller.hasEnded) left.abort();
-  else caller.onLeave = left.abort.bind(left);
-  return sleep(ms, undefined, { signal: left.signal });
 }
 
 const links = new Set<Link>();

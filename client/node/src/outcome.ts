@@ -61,10 +61,23 @@ export function isUnserved(outcome: Outcome): boolean {
   return isFailure(outcome) || outcome === GOAWAY;
 }
 
+const STATUS = Symbol("status");
+
+/** A policy can count it by its kind. That is hidden, because programs compare such an outcome with one that has none. */
+export function ignoredStatus(kind: string): Outcome {
+  return Object.defineProperty<Outcome>({ result: "ignored" }, STATUS, { value: kind });
+}
+
+/** Reveals the kind of an ignored status. */
+export function withStatusKind(outcome: Outcome & { readonly [STATUS]?: string }): Outcome {
+  const kind = outcome[STATUS];
+  return kind ? { result: "ignored", kind } : outcome;
+}
+
 /** Classifies an HTTP status. `headers` is a `Headers` or a plain object with lower-case keys. */
 export function outcomeOfStatus(status: number, headers?: unknown): Outcome {
   if (status === 408) return { result: "ignored", kind: "http_408" };
-  if (status < 500 && status !== 429) return status < 400 ? SUCCESS : { result: "ignored" };
+  if (status < 500 && status !== 429) return status < 400 ? SUCCESS : ignoredStatus(`http_${status}`);
   const retryAfterMs = status === 429 || status === 503 ? retryAfter(headers) : undefined;
   return { result: status === 429 ? "throttled" : "failure", kind: `http_${status}`, retryAfterMs };
 }

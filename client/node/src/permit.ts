@@ -11,6 +11,7 @@ import type { InnerCalls } from "./inner";
 import type { Log } from "./log";
 import { ABANDONED, CALLERS_ACT, CANCELLED, isFailure, type Outcome, SUCCESS, TIMEOUT } from "./outcome";
 import { RejectedError } from "./rejected";
+import { NO_SLOTS, type Slot } from "./slot";
 import { StreamWatch } from "./stream-watch";
 import { clearTimeout, setTimeout } from "./timers";
 import type { Caller, Worker } from "./worker";
@@ -30,6 +31,8 @@ export interface Agent {
   acquire(service: string, sampled: number, caller: Caller): Grant | Promise<Grant>;
   /** Grants a call if the service is closed, and needs neither a permit nor a timer. */
   allowPlain?(service: string): Grant | undefined;
+  /** Keeps the slot of a guard whose inner call begins. */
+  keepSlot?(grant: Grant): Slot | undefined;
   fellBack(service: string, by: "policy" | "function", answered: boolean): void;
   /** Returns the policy's fallback for a call with this fallback function, and counts that as its use. */
   usePolicy(service: string, fallback: unknown): PolicyFallback;
@@ -125,6 +128,10 @@ export class Permit implements Caller {
   private innerWaiters = 0;
   /** The nearest related permit. */
   private outer: Permit | undefined;
+  /** Its own slot, from its first inner call until its end. */
+  private slot: Slot | undefined;
+  /** Those of the related guards around it, the nearest first. */
+  private lenders = NO_SLOTS;
   private began = 0;
   private isTimed = false;
   /** Since when the call has waited for its caller, or zero. */
@@ -168,6 +175,7 @@ export class Permit implements Caller {
     this.signal = signal;
     const called = this.service;
     this.borrow();
+    if (this.outer) this.findLenders(this.outer);
     const { grant, pending } = this;
     this.grant = this.pending = undefined;
     if (grant?.covers(this.service, pending)) {
@@ -188,7 +196,12 @@ export class Permit implements Caller {
   }
 
   get isHonoured(): boolean {
-    return this.honour?.isSpent === false;
+    // While a parallel call has the slot, this one is parallel too.
+    return this.honour?.isSpent === false && !(this.lender?.isScarce && this.lender.isLent);
+  }
+
+  get lender(): Slot | undefined {
+    return this.lenders.find(({ hasEnded }) => !hasEnded);
   }
 
   /** Whether only this permit, or one around it, has allowed the latest inner call to a service. */
@@ -225,7 +238,7 @@ export class Permit implements Caller {
     };
   }
 
-  /** Gives up a probe or a slot that an inner call may be waiting for. */
+  /** Gives up a probe, or frees the slot, that an inner call may be waiting for. */
   private yieldToWaiters(): void {
     if (this.innerWaiters > 0 && !this.isLent && !this.hasEnded) this.grant?.settle(this.pending);
   }
@@ -351,8 +364,10 @@ export class Permit implements Caller {
       if (this.isLent) grant = undefined;
       else call = this.pending ?? (this.hasInnerFailure ? { outcome: CANCELLED, tookMs: 0 } : call);
     }
+    this.slot?.end();
     // Otherwise each call that schedules the next one would keep all earlier ones in memory.
-    this.enclosing = this.outer = this.onRejection = this.onLeave = this.signal = undefined;
+    this.enclosing = this.outer = this.onRejection = this.onLeave = this.signal = this.slot = undefined;
+    this.lenders = NO_SLOTS;
     this.hasEnded = true;
     if (!outer?.takeBack(this, grant, call)) grant?.settle(call);
   }
@@ -386,12 +401,22 @@ export class Permit implements Caller {
       this.outer = outer;
       this.waitedSignals = outer.waitedSignals;
       if (outer.isLent) return;
+      if (outer.grant?.ledger.name === outer.service) outer.slot ??= this.agent.keepSlot?.(outer.grant);
       this.borrows = outer.isLent = true;
       this.hold(outer.grant, outer.pending, outer.sampled);
       // An outcome counts for a service and its ancestors.
       if (isDeeper) this.service = outer.service;
       if (isDeeper) this.honour = outer.honour ??= new Honour();
     }
+  }
+
+  private findLenders({ slot, lenders }: Permit): void {
+    const slots = (slot ? [slot, ...lenders] : lenders).filter(({ hasEnded }) => !hasEnded);
+    // A slot is not lent to a call of a parent's name, which would therefore wait for its own outer guard.
+    if (this.waitMs > 0)
+      this.service =
+        slots.find(({ isScarce, service }) => isScarce && isBelow(service, this.service))?.service ?? this.service;
+    this.lenders = slots.filter(({ service }) => isBelow(this.service, service));
   }
 
   /** Records the end of an inner call, and returns whether this permit will report it. */

@@ -69,6 +69,12 @@ export class Pool {
     );
   }
 
+  /** Ends the wait of all calls that the reserve holds. */
+  rejectWaiting(): void {
+    for (const use of this.queued) use.rejectWaiting();
+    this.wake();
+  }
+
   /** Decides the waiting calls again. */
   wake(): void {
     if (this.queued.size > 0) this.serve();
@@ -101,8 +107,10 @@ class ServiceUse {
 /** One name's part of a pool. */
 export class PoolUse {
   held = 0;
-  /** The held workers whose calls wait for the breaker's decision. */
+  /** The held workers whose calls wait for the breaker's decision, outside of a kept slot. */
   undecided = 0;
+  /** The slots that guards keep, without a held worker of this name in them. */
+  idleSlots = 0;
   mode: string | undefined;
   maxConcurrent = 0;
   rejected = 0;
@@ -191,6 +199,13 @@ export class PoolUse {
     this.service.waiting--;
     this.pool.waiting--;
     return true;
+  }
+
+  rejectWaiting(): void {
+    for (const waiter of this.waiters) {
+      this.dequeue(waiter);
+      waiter(false);
+    }
   }
 
   /** Decides the first waiting call, or returns until when it waits. */

@@ -1,10 +1,11 @@
 // A predicate for a retry library.
 
+import { pause } from "./abort";
 import { outcomeOfError } from "./errors";
 import { isUnserved, type Outcome } from "./outcome";
 import { type Agent, enclosingPermit } from "./permit";
 import { isObject, property } from "./shape";
-import { sleep, TIMER_MAX_MS } from "./timers";
+import { TIMER_MAX_MS } from "./timers";
 
 export interface RetryOptions {
   /** A longer `Retry-After` ends the retries. The default is 10000. */
@@ -50,6 +51,7 @@ export function retryPredicate(
     const isInTime = waitMs <= Math.min(maxWaitMs, deadline - Date.now(), TIMER_MAX_MS) && !signal?.aborted;
     if (!isUnserved(outcome) || !isInTime || !(isJob || isOfJob(error) || agent.takeRetry(service))) return false;
     // A timer can fire a millisecond early.
-    return waitMs <= 0 || sleep(waitMs + 1, true, { signal }).catch(() => false);
+    if (waitMs > 0) await pause(waitMs + 1, signal);
+    return !signal?.aborted;
   };
 }

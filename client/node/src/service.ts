@@ -3,11 +3,12 @@
 import { performance } from "node:perf_hooks";
 import { Readable } from "node:stream";
 
+import { untilAborted } from "./abort";
 import { outcomeOfError, rejectionOf } from "./errors";
 import type { State } from "./events";
 import type { Answer, Key } from "./fallback";
 import { InnerCalls } from "./inner";
-import { Limit, untilAborted, waitForPermit } from "./limit";
+import { Limit, waitForPermit } from "./limit";
 import {
   ABORTED,
   CALLERS_ACT,

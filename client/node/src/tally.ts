@@ -6,7 +6,7 @@ import type { State } from "./events";
 import type { PolicyFallback } from "./fallback";
 import { Grant, type Ledger } from "./grant";
 import type { History } from "./history";
-import { CANCELLED, isFailure, type Outcome, SUCCESS } from "./outcome";
+import { CANCELLED, isFailure, type Outcome, SUCCESS, withStatusKind } from "./outcome";
 import type { PoolUse } from "./pool";
 import { ALL_CALLS, type Decision, micros, reportLine, type Terms } from "./protocol";
 import { sleep } from "./timers";
@@ -29,6 +29,8 @@ export interface Report {
 
 /** Collects the next batch. */
 export interface Outbox {
+  /** Whether the agent can count an ignored status. */
+  readonly knowsStatuses: boolean;
   enlist(tally: Tally): void;
   /** Appends a report, if there is room. */
   append(report: Report): void;
@@ -163,7 +165,12 @@ export class Tally implements Ledger {
     const reported = result === "abandoned" && this.isHedged(tookMs) ? CANCELLED : outcome;
     // Outcomes keep their order, because consecutive failures matter.
     this.endRun();
-    const line = reportLine(this.name, terms.ticket, reported, tookMs);
+    const line = reportLine(
+      this.name,
+      terms.ticket,
+      this.outbox.knowsStatuses ? withStatusKind(reported) : reported,
+      tookMs,
+    );
     this.outbox.append({ service: this.name, outcome: reported, calls: 1, isPermit: terms.isPermit, line });
     if (terms.isPermit || isFailure(outcome) || result === "abandoned") this.outbox.sendSoon();
     return reported;

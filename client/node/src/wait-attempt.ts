@@ -6,17 +6,22 @@ import type { Grant } from "./grant";
 import { type Fields, parseMs, parseRejection, parseTerms } from "./protocol";
 import { RejectedError, type Rejection } from "./rejected";
 import type { Tally } from "./tally";
+import type { WaitQueue } from "./wait-queue";
 import { type Caller, Worker } from "./worker";
 
 /** What a call with a wait needs from the link. Nothing here counts a rejection. */
 export interface Decider {
   /** False for an older agent, which counts each refused attempt. */
   readonly knowsWaits: boolean;
+  readonly isAway: boolean;
+  /** Aborted when the client begins to close. */
+  readonly closing: AbortSignal;
+  unconfirmedRejection(tally: Tally): Rejection;
   dueTurn(): Promise<void> | undefined;
   needsConfirmation(tally: Tally): boolean;
   poolRejection(tally: Tally): Rejection;
-  sendAcquire(tally: Tally, sampled: number, waitMs: number): Promise<Fields>;
-  decideLocally(tally: Tally, answer: Fields): Grant;
+  sendAcquire(tally: Tally, worker: Worker, sampled: number, waitMs: number): Promise<Fields>;
+  decideLocally(tally: Tally, worker: Worker, answer: Fields): Grant;
 }
 
 export interface Allowed {
@@ -38,21 +43,29 @@ export class Refusal {
 export type Verdict = Allowed | Refusal;
 
 /** `queued` is 1 for a call that is in its queue. Returns a promise only if it needs the agent. */
-export function attempt(link: Decider, tally: Tally, caller: Caller, queued: 0 | 1): Verdict | Promise<Verdict> {
+export function attempt(link: Decider, queue: WaitQueue, caller: Caller, queued: 0 | 1): Verdict | Promise<Verdict> {
+  const { tally } = queue;
   const worker = new Worker(tally.use);
   if (!worker.tryTake(caller, queued)) return new Refusal(link.poolRejection(tally), "pool");
   const { decision } = tally;
   if (decision?.allowsAll && !link.needsConfirmation(tally))
     return { grant: worker.send(tally.allow(decision.terms, decision.timesAll || queued > 0)) };
-  return link.sendAcquire(tally, 0, caller.waitMs).then((answer) => {
-    const verdict = verdictOf(link, tally, answer);
+  const hadAgent = !link.isAway;
+  return link.sendAcquire(tally, worker, 0, caller.waitMs).then((answer) => {
+    // An unanswered call goes unguarded only if the agent is away, the client is open, and no call is ahead of it.
+    const isHeld =
+      answer.length === 0 &&
+      (!link.isAway || (hadAgent && link.closing.aborted) || (!queued && queue.refusalAhead(caller) !== undefined));
+    const verdict = isHeld
+      ? new Refusal(link.unconfirmedRejection(tally), "used")
+      : verdictOf(link, tally, worker, answer);
     if (verdict instanceof Refusal) worker.cancel();
     else worker.send(verdict.grant);
     return verdict;
   });
 }
 
-export function verdictOf(link: Decider, tally: Tally, answer: Fields): Verdict {
+export function verdictOf(link: Decider, tally: Tally, worker: Worker, answer: Fields): Verdict {
   if (answer[0] === "granted")
     return { grant: tally.permit(parseTerms(answer), performance.now()), drillDelayMs: parseMs(answer[1]) };
   if (answer[0] === "rejected") {
@@ -61,7 +74,7 @@ export function verdictOf(link: Decider, tally: Tally, answer: Fields): Verdict 
     return new Refusal(rejection, link.knowsWaits ? "waiting" : undefined);
   }
   try {
-    return { grant: link.decideLocally(tally, answer), isUnguarded: true };
+    return { grant: link.decideLocally(tally, worker, answer), isUnguarded: true };
   } catch (error) {
     if (!(error instanceof RejectedError)) throw error;
     return new Refusal(error, error.code === "unconfirmed" ? "used" : undefined);

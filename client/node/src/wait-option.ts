@@ -12,12 +12,12 @@ export interface WaitOptions {
    *
    * Calls wait in the order of their arrival. Jobs, whose wait exceeds 3 s, have a separate queue. A waiting call counts
    * as one of the `workers` and keeps the process alive. At most 100,000 calls of a client wait. The latency and the
-   * policy's timeout start after the wait. If the agent is lost or the client is closed, calls are released gradually.
+   * policy's timeout start after the wait. If the agent is lost, calls are released gradually. `close` rejects them.
    *
    * A call's `signal` ends the wait, and the call is not counted. If it times out after a wait, the call is abandoned.
    *
    * An inner guard that shares the outer permit does not wait. Before any other waits, its related outer guards give
-   * up their permits.
+   * up their permits, but keep their slots of `max_concurrent`, which their inner calls use in turn.
    */
   readonly waitMs?: number | undefined;
 }

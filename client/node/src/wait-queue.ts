@@ -5,9 +5,10 @@ import { performance } from "node:perf_hooks";
 import { COUNT_MAX, REPORT_MS } from "./pool";
 import { micros } from "./protocol";
 import { RejectedError } from "./rejected";
+import type { Slot } from "./slot";
 import type { Tally } from "./tally";
-import { clearTimeout, setTimeout, TIMER_MAX_MS } from "./timers";
 import type { Allowed, Refusal } from "./wait-attempt";
+import type { Caller } from "./worker";
 
 const PAUSE_MIN_MS = 1;
 const PAUSE_MAX_MS = 100;
@@ -17,59 +18,22 @@ export class Place {
   previous: Place = this;
   next: Place = this;
   wake: (() => void) | undefined;
-
-  /** Keeps the process alive, and may end early. */
-  sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => {
-      const timer = setTimeout(resolve, Math.min(Math.ceil(ms), TIMER_MAX_MS));
-      this.wake = () => {
-        clearTimeout(timer);
-        resolve();
-      };
-    });
-  }
 }
 
-export class WaitQueue {
-  /** Undefined while the queue is empty. */
-  latest: Refusal | undefined;
-  reportedAt = -Infinity;
-  private readonly ends = new Place();
-  private calls = 0;
+/** Orders calls of a queue. Those inside a guard with a scarce slot have their own, because the others may wait for its end. */
+export class Lane {
+  readonly ends = new Place();
   /** When it ceased to be empty, or a call of it was allowed. */
-  private progressedAt = 0;
-  private due = 0;
+  private progressedAt = performance.now();
+  private due = this.progressedAt + PAUSE_MIN_MS;
   /** The calls in a row that have left it unguarded. */
   private unguarded = 0;
   private firstUnguardedAt = 0;
-  private waitMs = 0;
-  private hasArrivals = false;
-  private reportedCalls = 0;
-  private rejected = 0;
 
-  constructor(readonly tally: Tally) {}
-
-  arrive(waitMs: number): void {
-    this.waitMs = waitMs;
-    this.hasArrivals = true;
-  }
-
-  join(refusal: Refusal): Place {
-    const [place, now] = [new Place(), performance.now()];
-    if (this.calls++ === 0) [this.progressedAt, this.due, this.unguarded] = [now, now + PAUSE_MIN_MS, 0];
-    [place.previous, place.next] = [this.ends.previous, this.ends];
-    place.previous.next = place.next.previous = place;
-    this.latest = refusal;
-    this.tally.changing();
-    return place;
-  }
-
-  leave({ previous, next }: Place): void {
-    [previous.next, next.previous] = [next, previous];
-    if (previous === this.ends) next.wake?.();
-    if (--this.calls === 0) this.latest = undefined;
-    this.tally.changing();
-  }
+  constructor(
+    readonly slot: Slot | undefined,
+    public latest: Refusal,
+  ) {}
 
   nextAttempt(place: Place): number {
     return place === this.ends.next ? this.due : Infinity;
@@ -93,6 +57,52 @@ export class WaitQueue {
     this.unguarded = isUnguarded ? this.unguarded + 1 : 0;
     if (this.unguarded === 1) this.firstUnguardedAt = this.progressedAt;
     if (isUnguarded) this.due = this.firstUnguardedAt + 500 * Math.log1p(this.unguarded / 10);
+  }
+}
+
+function scarceSlotOf({ lender }: Caller): Slot | undefined {
+  return lender?.isScarce ? lender : undefined;
+}
+
+export class WaitQueue {
+  reportedAt = -Infinity;
+  /** None is empty. */
+  private readonly lanes = new Map<Slot | undefined, Lane>();
+  private calls = 0;
+  private waitMs = 0;
+  private hasArrivals = false;
+  private reportedCalls = 0;
+  private rejected = 0;
+
+  constructor(readonly tally: Tally) {}
+
+  arrive(waitMs: number): void {
+    this.waitMs = waitMs;
+    this.hasArrivals = true;
+  }
+
+  /** The latest refusal of the calls that a new one would queue behind, if there are any. */
+  refusalAhead(caller: Caller): Refusal | undefined {
+    return this.lanes.get(scarceSlotOf(caller))?.latest;
+  }
+
+  join(caller: Caller, place: Place, refusal: Refusal): Lane {
+    const slot = scarceSlotOf(caller);
+    const lane = this.lanes.get(slot) ?? new Lane(slot, refusal);
+    this.lanes.set(slot, lane);
+    [place.previous, place.next] = [lane.ends.previous, lane.ends];
+    place.previous.next = place.next.previous = place;
+    this.calls++;
+    this.tally.changing();
+    return lane;
+  }
+
+  leave({ ends, slot }: Lane, { previous, next }: Place): void {
+    [previous.next, next.previous] = [next, previous];
+    if (previous === ends) next.wake?.();
+    if (ends.next === ends) this.lanes.delete(slot);
+    this.calls--;
+    this.tally.changing();
   }
 
   /** Counts a call that ends with a refusal, and returns its error. */

@@ -2,11 +2,14 @@
 
 import { CANCELLED, type Outcome } from "./outcome";
 import type { PoolUse, Waiter } from "./pool";
+import type { Slot } from "./slot";
 
 /** What the pool and the wait queues need to know about the guard of a call. */
 export interface Caller {
   /** The worker of the nearest running guard for an unrelated name. */
   outerWorker(): Worker | undefined;
+  /** The slot of the nearest related guard that still runs. */
+  readonly lender: Slot | undefined;
   readonly waitMs: number;
   /** Whether an outer permit of the same service allows the call. */
   readonly isHonoured: boolean;
@@ -19,6 +22,8 @@ export interface Caller {
 
 export class Worker {
   isHeld = false;
+  /** The slot that it has borrowed from a guard. */
+  slot: Slot | undefined = undefined;
   /** The calls inside this one that wait or are in flight. They replace it in the pool's total. */
   private inner = 0;
   /** Those of them that call the same service. They also replace it in that one's count. */
@@ -29,6 +34,24 @@ export class Worker {
 
   constructor(readonly use: PoolUse) {}
 
+  /** Whether this process's own limit for the name already counts the call, by its slot. */
+  get isInOwnSlot(): boolean {
+    return this.slot?.use === this.use;
+  }
+
+  occupy(slot: Slot): void {
+    if (this.isHeld && !this.isInOwnSlot) this.use.idleSlots--;
+    this.slot = slot;
+    slot.isLent = true;
+  }
+
+  returnSlot(): void {
+    if (!this.slot) return;
+    if (this.isHeld && this.isInOwnSlot) this.use.idleSlots++;
+    this.slot.takeBack();
+    this.slot = undefined;
+  }
+
   /** Returns whether the call gets room in the pool. The promise of a caller that has left never settles. */
   take(caller: Caller): boolean | Promise<boolean> {
     const { use } = this;
@@ -36,17 +59,17 @@ export class Worker {
     // An inner call does not queue behind others, which would take the worker of its outer guard.
     const admission = use.service.waiting === 0 || this.outer ? use.admit(0) : undefined;
     if (typeof admission === "string") {
-      this.endAdmission(admission === "allow");
+      this.endAdmission(caller, admission === "allow");
       use.pool.wake();
       return this.isHeld;
     }
     return new Promise((resolve) => {
       const waiter: Waiter = (isAllowed) => {
-        resolve(this.endAdmission(isAllowed));
+        resolve(this.endAdmission(caller, isAllowed));
       };
       caller.onLeave = () => {
         if (!use.dequeue(waiter)) return;
-        this.endAdmission(false);
+        this.endAdmission(caller, false);
         use.pool.wake();
       };
       use.enqueue(waiter);
@@ -57,7 +80,7 @@ export class Worker {
   /** Returns whether a call with a wait gets room at once. `queued` is 1 if it is in its queue. */
   tryTake(caller: Caller, queued: 0 | 1): boolean {
     this.beginAdmission(caller);
-    this.endAdmission(this.use.admitAttempt(queued));
+    this.endAdmission(caller, this.use.admitAttempt(queued));
     this.use.pool.wake();
     return this.isHeld;
   }
@@ -65,7 +88,7 @@ export class Worker {
   /** Takes a worker even if it is reserved. */
   takeRegardless(caller: Caller): void {
     this.beginAdmission(caller);
-    this.endAdmission(true);
+    this.endAdmission(caller, true);
   }
 
   /** Counts a call that waits for its permit, until the returned function runs. */
@@ -73,14 +96,14 @@ export class Worker {
     this.beginAdmission(caller);
     this.use.addPermitWaiters(1);
     return () => {
-      this.endAdmission(false);
+      this.endAdmission(caller, false);
       this.use.addPermitWaiters(-1);
     };
   }
 
   /** Hands the worker to the grant with which the breaker has allowed the call. */
   send<Grant extends { worker: Worker | undefined }>(grant: Grant): Grant {
-    this.use.undecided--;
+    if (!this.isInOwnSlot) this.use.undecided--;
     this.use.recordSent();
     grant.worker = this;
     return grant;
@@ -93,7 +116,7 @@ export class Worker {
   }
 
   cancel(): void {
-    this.use.undecided--;
+    if (!this.isInOwnSlot) this.use.undecided--;
     this.end(CANCELLED, 0);
   }
 
@@ -110,6 +133,7 @@ export class Worker {
     this.setHeld(false);
     if (tookMs && outcome.result !== "cancelled") this.use.recordEnd(outcome, tookMs);
     this.replaceOuter(-1);
+    this.returnSlot();
     this.outer = this.sibling = undefined;
     this.use.pool.wake();
   }
@@ -119,6 +143,7 @@ export class Worker {
     const change = isHeld ? 1 : -1;
     this.isHeld = isHeld;
     this.use.held += change;
+    if (this.isInOwnSlot) this.use.idleSlots -= change;
     if (this.inner === 0) this.use.pool.total += change;
     if (this.innerSiblings === 0) this.use.service.held += change;
     this.replaceOuter(change);
@@ -130,8 +155,9 @@ export class Worker {
     this.replaceOuter(1);
   }
 
-  private endAdmission(isAllowed: boolean): boolean {
-    if (isAllowed) this.use.undecided++;
+  private endAdmission({ lender }: Caller, isAllowed: boolean): boolean {
+    if (isAllowed && lender && !lender.isLent) this.occupy(lender);
+    if (isAllowed && !this.isInOwnSlot) this.use.undecided++;
     this.setHeld(isAllowed);
     this.replaceOuter(-1);
     return isAllowed;

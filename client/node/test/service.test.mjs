@@ -187,3 +187,14 @@ test("the retry hint counts down, and the first call after it asks the agent", a
   await assert.rejects(pay.guard(Date), { code: "probes_out" });
   await assert.rejects(pay.guard(Date), { code: "failure_rate", retryAfterMs: 0 });
 });
+
+test("an ignored status reaches the agent, unless the application chose to ignore it", async (context) => {
+  const { pay, reports } = await startAgent(context, { revision: 5 });
+  await pay.guard(() => pay.guard(() => new Response(null, { status: 402 })).then(() => "parsed"));
+  await assert.rejects(pay.guard(() => Promise.reject({ code: 9, metadata: {} })));
+  await assert.rejects(pay.guard(() => Promise.reject({ status: 402 }), { classify: () => ({ result: "ignored" }) }));
+  assert.deepEqual(
+    (await reports(3)).map(({ kind }) => kind),
+    ["http_402", "grpc_9", ""],
+  );
+});

@@ -100,6 +100,7 @@ export async function startAgent(
     listen,
     verbs,
     send: (line) => send(line),
+    disconnect: () => connection.destroy(),
     kill() {
       server.close();
       connection.destroy();

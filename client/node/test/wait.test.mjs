@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
+import { getEventListeners, getMaxListeners } from "node:events";
 import { test } from "node:test";
 
 import { FakeClient, guardFetch, guardRoute } from "breakerd";
@@ -113,15 +114,69 @@ test("after a wait, only the policy's deadline is a timeout", async (context) =>
   }
 });
 
-test("waiters leave gradually once the agent or the client is gone", async (context) => {
-  for (const end of [({ kill }) => kill(), ({ client }) => client.close()]) {
-    const agent = await startLimited(context);
-    const calls = Array.from({ length: 11 }, () => agent.pay.guard(() => {}));
-    await until(() => agent.state.calls === 11);
-    const lost = performance.now();
-    await Promise.all([end(agent), ...calls]);
-    assert.ok(performance.now() - lost > 340);
+test("waiters leave gradually once the agent is gone", async (context) => {
+  const { pay, state, kill } = await startLimited(context);
+  const calls = Array.from({ length: 11 }, () => pay.guard(() => {}));
+  await until(() => state.calls === 11);
+  const lost = performance.now();
+  kill();
+  await Promise.all(calls);
+  assert.ok(performance.now() - lost > 340);
+});
+
+test("waiters share one listener on a signal, and closing rejects and reports them", async (context) => {
+  const { client, pay, state } = await startLimited(context);
+  const { signal } = new AbortController();
+  const calls = Array.from({ length: 50 }, () =>
+    assert.rejects(pay.guard(assert.fail, { signal }), { code: "max_concurrent" }),
+  );
+  await until(() => state.calls === 50);
+  assert.equal(getEventListeners(signal, "abort").length, 1);
+  state.slots = 50;
+  await Promise.all([client.close(), ...calls]);
+  assert.deepEqual([state.rejected.waiting, getEventListeners(signal, "abort")], [50, []]);
+});
+
+test("a caller's signal keeps its limit of listeners, and ours has a readable one", async (context) => {
+  for (const timeoutMs of [0, 60_000]) {
+    const { pay } = await startAgent(context, { timeoutMs });
+    const { signal } = new AbortController();
+    const before = getMaxListeners(signal);
+    assert.ok((await pay.guard((call) => getMaxListeners(call.signal), { signal })) >= before);
+    assert.equal(getMaxListeners(signal), before);
   }
+});
+
+test("closing rejects the calls that wait in the reserve", async (context) => {
+  const { client, pay } = await startAgent(context, { revision: 4, workers: 4 });
+  for (let call = 0; call < 3; call++) pay.guard(() => new Promise(() => {}));
+  const waiting = assert.rejects(pay.guard(assert.fail), { code: "pool_full" });
+  assert.equal(client.agent.pool.waiting, 1);
+  const closed = client.close();
+  assert.equal(client.agent.pool.waiting, 0);
+  await Promise.all([closed, waiting]);
+});
+
+test("a connection that ends while the event loop is blocked lets no waiter through", async (context) => {
+  const { client, pay, state, disconnect } = await startLimited(context);
+  const calls = Array.from({ length: 20 }, () => assert.rejects(pay.guard(assert.fail), { code: "max_concurrent" }));
+  disconnect();
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1100);
+  await until(() => state.calls === 20);
+  await Promise.all([client.close(), ...calls]);
+});
+
+test("a waiter cuts the backoff of the connection short", async (context) => {
+  const { client, pay, send, kill, listen } = await startAgent(context, { revision: 4, waitMs: Infinity });
+  send("limits\tpay\toff\t1");
+  await client.flush();
+  client.agent.connection.pauseMs = 3_600_000;
+  kill();
+  await until(() => client.agent.isAway);
+  await listen();
+  pay.guard(() => new Promise(() => {}));
+  pay.guard(() => {}).catch(() => {});
+  await until(() => client.flush());
 });
 
 test("releasing a long queue does not block the event loop", async (context) => {
