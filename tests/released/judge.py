@@ -1,4 +1,4 @@
-"""Compares the results of a release's tests with exceptions.txt.
+"""Fails unless all of a release's tests have run and passed.
 
 Usage: judge.py LANGUAGE LEFT_OUT REPORT...
 
@@ -11,8 +11,6 @@ from collections.abc import Iterator
 from pathlib import Path
 from xml.etree import ElementTree
 
-EXCEPTIONS = Path(__file__).with_name("exceptions.txt")
-ENTRY = re.compile(r"(rust|python|java|node|go) \| (.+?) \| (?:security|wrong result): \S.*")
 TAP = r"^(?P<result>ok|not ok) (\d+ )?- (?P<name>.+?)(?P<skip> # (SKIP|TODO).*)?$"
 RESULT_LINES = {
     "rust": r"^test (?P<name>\S+)( - should panic)? \.\.\. (?P<result>ok|FAILED)$",
@@ -37,26 +35,13 @@ def read_results(language: str, report: Path) -> Iterator[tuple[str, bool]]:
         yield line["name"], line["result"] in ("ok", "PASS") and not line.groupdict().get("skip")
 
 
-def read_exceptions(language: str) -> Iterator[str]:
-    for number, line in enumerate(EXCEPTIONS.read_text().splitlines(), 1):
-        if not line or line.startswith("#"):
-            continue
-        entry = ENTRY.fullmatch(line)
-        if not entry:
-            sys.exit(f"{EXCEPTIONS}:{number}: expected a language, a test and a reason, as the file's header describes")
-        if entry[1] == language:
-            yield entry[2]
-
-
 def main(language: str, left_out: str, *reports: str) -> None:
     results = [result for report in reports for result in read_results(language, Path(report))]
     ran = {name for name, _ in results}
     failed = {name for name, has_passed in results if not has_passed}
-    listed = set(read_exceptions(language))
     omitted = len(Path(left_out).read_text().splitlines())
-    print(f"{language}: {len(ran)} ran, {len(failed)} failed ({len(failed & listed)} listed), {omitted} left out")
-    errors = [f"failed, and is not in {EXCEPTIONS.name}: {name}" for name in sorted(failed - listed)]
-    errors += [f"is in {EXCEPTIONS.name}, but passed or does not exist: {name}" for name in sorted(listed - failed)]
+    print(f"{language}: {len(ran)} ran, {len(failed)} failed, {omitted} left out")
+    errors = [f"failed: {name}" for name in sorted(failed)]
     if not ran:
         errors.append("no test ran")
     if errors:

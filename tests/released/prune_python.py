@@ -64,13 +64,16 @@ def prune(path: Path) -> set[str]:
         free = names(node, ast.Load) - names(node, ast.Store) - parameters
         return bool(free & removed or internal_pattern(path.parent.parent).search(ast.unparse(node)))
 
+    def is_test_class(node: ast.ClassDef) -> bool:
+        return "Stage" in map(ast.unparse, node.bases) or any(test.startswith(f"{node.name}.") for test in tests)
+
     def keep(node: ast.stmt) -> bool:
         if isinstance(node, ast.ImportFrom) and node.level and str(node.module).startswith("test_"):
             missing = prune(path.with_name(f"{node.module}.py"))
             removed.update(alias.asname or alias.name for alias in node.names if alias.name in missing)
             node.names = [alias for alias in node.names if alias.name not in missing]
             return bool(node.names)
-        if isinstance(node, ast.ClassDef) and any(test.startswith(f"{node.name}.") for test in tests):
+        if isinstance(node, ast.ClassDef) and is_test_class(node):
             lost = {name for member in node.body if uses_internals(member) for name in defined_names(member)}
             node.body = [member for member in node.body if not defined_names(member) & lost]
             removed.update(f"self.{name}" for name in lost)

@@ -12,6 +12,5 @@ if __name__ == "__main__":
     suite = unittest.defaultTestLoader.discover("tests", top_level_dir=".")
     result = suite.run(Result())
     for failed, reason in result.failures + result.errors + result.skipped:
-        # A failed subtest has its own name, so an exception does not cover the other rows of its table.
         print(f"not ok - {failed.id()}\n{reason}")
     print(f"Ran {result.testsRun} tests")
