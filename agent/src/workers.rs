@@ -172,7 +172,7 @@ impl WorkerPools {
     }
 }
 
-fn member_of(connection: ConnectionId, uid: Option<u32>, report: &PoolReport) -> Option<Member> {
+pub(crate) fn member_of(connection: ConnectionId, uid: Option<u32>, report: &PoolReport) -> Option<Member> {
     let (workers, kind) = (report.workers.min(WORKERS_MAX), report.details.unwrap_or_default().kind);
     let (group, shape) = (Group { uid, number: report.group }, Shape { workers, threads: report.threads.max(1), kind });
     (report.group != 0).then_some(Member { group, connection, shape })

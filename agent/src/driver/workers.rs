@@ -17,7 +17,7 @@ use crate::core::services::{Rejected, SlotId};
 use crate::core::time::MonoTime;
 use crate::encoding::micros;
 use crate::mail::ConnectionId;
-use crate::workers::{Fate, Member, RefusedBy};
+use crate::workers::{Fate, Member, RefusedBy, member_of};
 
 impl Driver {
     /// Returns `None` if the service cannot be tracked.
@@ -27,6 +27,11 @@ impl Driver {
         let slot = registry.resolve(&mut context, &report.service).ok()??;
         // Any report shows that the caller is running.
         registry.track_in_flight(&mut context, &report.service, InFlightChange::default());
+        if let Some(member) = member_of(connection, asker.uid, &report)
+            && self.version(asker) >= Some(LOCAL_CALLS_SINCE)
+        {
+            self.workers.shared.set_local(now, member, &report.service, report.held);
+        }
         if let Some(update) = self.workers.record(now, connection, asker.uid, &report) {
             self.update_pool(now, asker, slot, update);
         }
@@ -134,3 +139,6 @@ pub(super) fn fate(response: &Response) -> Fate {
 
 /// A deferred answer would block the connection's other requests, so a waiting call asks again.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(5);
+
+/// From this protocol version, `held` in a shared pool's report counts only the calls without a permit.
+const LOCAL_CALLS_SINCE: u16 = 20;

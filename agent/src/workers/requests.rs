@@ -20,7 +20,7 @@ pub(super) struct Requests {
 
 #[derive(Clone, Debug)]
 pub(super) struct HeldCall {
-    /// `None` while the call waits unsent.
+    /// `None` while the call waits unsent, or if its process has allowed it.
     pub(super) permit: Option<u64>,
     pub(super) name: String,
     pub(super) depth: u32,

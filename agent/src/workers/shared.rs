@@ -1,6 +1,6 @@
 //! Routes the calls of each process to the pool that it shares with others.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use breaker_client::reserve::Admission;
@@ -52,6 +52,9 @@ struct Process {
     sent: u64,
     /// The counted calls, by their permits.
     calls: BTreeMap<u64, (Member, RequestId)>,
+    /// By name, the requests that stand for its calls without a permit, the oldest first.
+    local: BTreeMap<String, VecDeque<(Group, RequestId)>>,
+    local_begun: u64,
 }
 
 impl SharedPools {
@@ -74,6 +77,29 @@ impl SharedPools {
                     self.pools.entry(member.group).and_modify(|pool| pool.requests.update(request, Vec::clear));
                 }
             }
+        }
+    }
+
+    /// Sets the workers that a process holds with calls that it has allowed by itself. The line protocol has no such
+    /// calls, so only a process that sends notes can have them.
+    pub(crate) fn set_local(&mut self, now: MonoTime, member: Member, name: &str, held: u32) {
+        let Some(process) = self.processes.get_mut(&member.connection).filter(|of| of.noted.is_some()) else { return };
+        let mut requests = process.local.remove(name).unwrap_or_default();
+        let held = (held as usize).min(LOCAL_MAX - process.local.values().map(VecDeque::len).sum::<usize>());
+        for (group, request) in requests.drain(..requests.len().saturating_sub(held)) {
+            self.pools.entry(group).and_modify(|pool| pool.requests.update(request, Vec::clear));
+        }
+        if let Some(pool) = self.pools.get_mut(&member.group) {
+            while requests.len() < held {
+                // A process numbers its own requests upwards.
+                let request = (member.connection, u64::MAX - process.local_begun);
+                process.local_begun += 1;
+                pool.begin(request, HeldCall { permit: None, name: name.to_owned(), depth: 0, began: now });
+                requests.push_back((member.group, request));
+            }
+        }
+        if !requests.is_empty() {
+            process.local.insert(name.to_owned(), requests);
         }
     }
 
@@ -123,7 +149,9 @@ impl SharedPools {
         while let Some(&permit) = self.processes.get(&connection).and_then(|of| of.calls.keys().next()) {
             self.end(now, connection, permit, Outcome::Abandoned);
         }
-        self.processes.remove(&connection);
+        for (group, request) in self.processes.remove(&connection).unwrap_or_default().local.into_values().flatten() {
+            self.pools.entry(group).and_modify(|pool| pool.requests.update(request, Vec::clear));
+        }
     }
 
     pub(super) fn sweep(&mut self, now: MonoTime) {
@@ -141,3 +169,6 @@ impl SharedPools {
         ((connection, request), depth)
     }
 }
+
+/// The most workers that are counted for one process's calls without a permit.
+const LOCAL_MAX: usize = 1_024;
