@@ -6,10 +6,11 @@ import weakref
 from collections import OrderedDict
 from time import monotonic
 
+from .local_calls import LocalCalls
 from .names import SERVICES_MAX
 from .pool import Account, ServiceUse, lock
 from .sizes import Size
-from .wire import ENDED_NOTE, ENFORCE, OFF, POOL_DETAILS_SINCE, POOL_MARKER, POOLS_SINCE, pack
+from .wire import ENDED_NOTE, ENFORCE, LOCAL_CALLS_SINCE, OFF, POOL_DETAILS_SINCE, POOL_MARKER, POOLS_SINCE, pack
 
 
 class Accounts:
@@ -19,12 +20,14 @@ class Accounts:
         self.workers = workers  # The explicit size.
         self.is_agent_old = False  # Whether the last agent did not know pools.
         self.has_details = True  # Whether it counts requests, and keeps what pools have learned.
+        self.closings = 0  # A call stops waiting when this changes.
         self._is_enforced = workers is not None or has_local_breaker
         self._limits: dict[str, tuple[int, int]] = {}
         self.reset()
 
     def reset(self) -> None:
         """Forgets the calls. A forked child keeps the limits."""
+        self.local_calls = LocalCalls()
         self._by_path: OrderedDict[str, dict[int, Account]] = OrderedDict()  # Then by the source of the size.
         self._services: weakref.WeakValueDictionary[tuple[str, int], ServiceUse] = weakref.WeakValueDictionary()
         self._ended: set[int] = set()  # The requests whose calls have outlasted them, until the agent is told.
@@ -38,6 +41,15 @@ class Accounts:
         self.orphan_calls()
         self.is_agent_old, self._due_at = version < POOLS_SINCE, 0.0
         self.has_details = version >= POOL_DETAILS_SINCE
+        self.local_calls.are_supported = version >= LOCAL_CALLS_SINCE
+
+    def end_waits(self) -> None:
+        """Has the calls that wait for a worker rejected. Those of other clients go back to sleep."""
+        with lock[0]:
+            self.closings += 1
+            for pool in {service.pool for service in self._services.values()}:
+                for wake in tuple(pool.waiting.values()):
+                    wake()
 
     def orphan_calls(self) -> None:
         """Notes that the agent does not count the calls in flight."""
@@ -101,12 +113,13 @@ class Accounts:
             self._urgent.add(account)
         return is_urgent
 
-    def reports(self) -> list[bytes]:
-        """Returns the encoded reports that are due."""
+    def reports(self, *, is_urgent: bool) -> list[bytes]:
+        """Returns the encoded reports that are due. `is_urgent` says that the agent is about to decide a call."""
         now = monotonic()
-        if not (self._urgent or self._ended) and now < self._due_at:
-            return []
         with lock[0]:
+            self._urgent |= self.local_calls.recount(is_urgent=is_urgent)
+            if not (self._urgent or self._ended) and now < self._due_at:
+                return []
             due, self._urgent = self._urgent, set()
             if now >= self._due_at:
                 self._due_at = now + REPORT_INTERVAL
@@ -119,7 +132,13 @@ class Accounts:
             notes, self._ended = [ENDED_NOTE + pack("n", request) for request in self._ended if self.has_details], set()
             # A reply does not name its pool, and each adopts only the first.
             in_order = sorted(due, key=lambda account: -account.pool.size.source)
-            return notes + [_report(account) + _details(account) * self.has_details for account in in_order]
+            return notes + [
+                _report(account, self._held(account)) + _details(account) * self.has_details for account in in_order
+            ]
+
+    def _held(self, account: Account) -> int:
+        is_only_local = account.pool.size.group and self.local_calls.are_supported
+        return self.local_calls.held[account] if is_only_local else account.held - len(account.idle)
 
     def _close(self, account: Account) -> None:
         account.reclaim()
@@ -127,8 +146,8 @@ class Accounts:
         self._urgent.discard(account)
 
 
-def _report(account: Account) -> bytes:
-    counts = (account.held - len(account.idle), account.rejected, account.would_reject)
+def _report(account: Account, held: int) -> bytes:
+    counts = (held, account.rejected, account.would_reject)
     account.rejected = account.would_reject = 0
     return POOL_MARKER + pack("tnnnnnnn", account.path, *account.pool.size[:4], *(min(count, COUNT_MAX) for count in counts))
 

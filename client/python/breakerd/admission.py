@@ -8,9 +8,10 @@ from contextlib import closing
 from time import monotonic_ns
 from typing import Protocol
 
-from . import loops, nesting, origins, sizes
+from . import loops, nesting, origins, sizes, slots
 from .accounts import Accounts
 from .alarms import AsyncioAlarm, ThreadAlarm
+from .page import PagePermit
 from .permit import Permit
 from .pool import Account, Worker, lock
 from .rejected import Rejected
@@ -32,6 +33,7 @@ class Owner(Protocol):
 
     _accounts: Accounts
 
+    def _count(self, **calls: int) -> None: ...
     def _wake_reporter(self) -> None: ...
     def _without_wait(self, path: str, *, is_allowed: bool) -> Permit: ...
     def _own_rejection(self, path: str, code: str, reason: str, *, is_counted: bool) -> Rejected: ...
@@ -41,7 +43,6 @@ class Callee(Protocol):
     """The part of `Service` that an admission needs."""
 
     path: str
-    has_shared_pool: bool
     drilled_until: int
 
     def _use(self, account: Account) -> None: ...
@@ -60,6 +61,8 @@ class Admission:
         self._accounts = client._accounts
         self._service = service
         self._decide = decide
+        self._closings = self._accounts.closings
+        self._has_waited = False
 
     def wait(self) -> Permit:
         """Returns the permit, or raises `Rejected`. It blocks no event loop but that of a single request."""
@@ -80,25 +83,34 @@ class Admission:
         return self._permit
 
     def _steps(self, wake: Callable[[], None], may_wait: Callable[[], bool]) -> Generator[float, None, None]:
-        """Gets the permit, and yields the seconds of each wait on the way. `wake` ends a wait early, at most once."""
+        """Gets the permit, and yields the seconds of each wait on the way. `wake` ends a wait early."""
         worker = new_worker(self._client, self._service)
         account, is_nested = worker.account, nesting.share_worker(worker)
         try:
+            nesting.borrow_slot(worker)
+            if (ticket := worker.slot.ticket if worker.slot else None) != slots.borrowed.get():
+                slots.borrowed.set(ticket)
             is_shared, has_orphans = bool(account.pool.size.group), self._accounts.has_orphans(account)
             is_left_to_agent = is_shared and self._accounts.has_details and not has_orphans
+            may_be_local = False
             if is_left_to_agent:
                 with lock[0]:
+                    may_be_local = self._accounts.local_calls.allow(worker)
                     worker.take()
             yield from self._wait_for_room(worker, wake, may_wait)
             if has_orphans:
                 self._send_within_limit(worker)
             # An agent of 0.2.0 would take a nested call for another request.
             is_counted = is_shared and (self._accounts.has_details or not (is_nested or self._accounts.is_agent_old))
-            if undecided := (yield from self._ask(worker, is_counted, may_wait)):
+            origin = (worker.number, worker.depth) if is_counted else (0, 0)
+            if undecided := (yield from self._ask(origin, is_counted and not may_be_local, may_wait)):
                 if is_left_to_agent and undecided.retry_after is None:
                     worker.give_back()
                     yield from self._wait_for_room(worker, wake, may_wait)
                 self._permit = self._without_answer(worker, undecided)
+            elif may_be_local and isinstance(self._permit, PagePermit):
+                with lock[0]:
+                    self._accounts.local_calls.add(worker)
         except BaseException:
             worker.end()
             raise
@@ -106,20 +118,23 @@ class Admission:
         account.reserve.record_sent(account.endpoint, monotonic_ns())
         self._permit._worker = worker
 
-    def _ask(self, worker: Worker, is_counted: bool, may_wait: Callable[[], bool]) -> Generator[float, None, Undecided | None]:
+    def _ask(
+        self, origin: tuple[int, int], needs_permit: bool, may_wait: Callable[[], bool]
+    ) -> Generator[float, None, Undecided | None]:
         """Gets the permit from the page or the agent, or returns why it has none."""
-        decide = functools.partial(self._ask_breaker, is_counted)
+        decide = functools.partial(self._ask_breaker, needs_permit)
         while True:
-            if (origin := (worker.number, worker.depth) if is_counted else (0, 0)) != origins.asking.get():
+            if origin != origins.asking.get():
                 origins.asking.set(origin)
             try:
                 self._permit = decide()
             except Undecided as undecided:
                 if undecided.retry_after is None or not may_wait():
+                    self._reject_if_closed()
                     # Its traceback would keep this frame, and with it a dropped permit.
                     return undecided.with_traceback(None)
                 decide = functools.partial(self._service._ask, undecided.pick)
-                yield undecided.retry_after
+                yield from self._pause(undecided.retry_after)
             else:
                 return None
 
@@ -128,7 +143,21 @@ class Admission:
 
     def _wait_for_room(self, worker: Worker, wake: Callable[[], None], may_wait: Callable[[], bool]) -> Iterator[float]:
         while until := self._take(worker, wake, may_wait):
-            yield max(until - monotonic_ns(), 0) / 1e9
+            yield from self._pause(max(until - monotonic_ns(), 0) / 1e9)
+
+    def _pause(self, seconds: float) -> Iterator[float]:
+        self._has_waited = True
+        self._reject_if_closed()
+        yield seconds
+        self._reject_if_closed()
+
+    def _reject_if_closed(self) -> None:
+        if self._has_waited and self._closings != self._accounts.closings:
+            self._client._count(rejected=1)
+            reason = "the client was closed while the call waited for a worker"
+            rejected = Rejected(self._service.path, "closed", reason, "own", None, code="pool_full")
+            rejected._is_by_close = True
+            raise rejected
 
     def _take(self, worker: Worker, wake: Callable[[], None], may_wait: Callable[[], bool]) -> int | None:
         """Takes the worker, or returns until when to wait for it. Raises `Rejected`."""
@@ -171,7 +200,7 @@ class Admission:
         path = self._service.path
         _, most = self._accounts.limits(path)
         with lock[0]:
-            if not most or self._accounts.in_flight(path) < most:
+            if not most or worker.has_slot() or self._accounts.in_flight(path) < most:
                 worker.send()
         if not worker.is_sent:
             raise self._rejection("max_concurrent", f"{most} call{'s' * (most > 1)} in flight (max_concurrent)")
@@ -187,10 +216,13 @@ def spare_worker(client: Owner, service: Callee) -> Worker | None:
     """Returns a worker for a call that the page allows, if the rule need not decide."""
     with lock[0]:
         worker = new_worker(client, service)
-        account = worker.account
-        if account.pool.held >= account.pool.half or account.endpoint.shortage or service.has_shared_pool:
+        account, is_shared = worker.account, worker.account.pool.size.group
+        is_ample = client._accounts.local_calls.allow(worker) if is_shared else account.pool.held < account.pool.half
+        if account.endpoint.shortage or not is_ample:
             worker.release()
             return None
+        if is_shared:
+            client._accounts.local_calls.add(worker)
         worker.take(is_sent=True)
     return worker
 

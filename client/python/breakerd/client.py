@@ -36,6 +36,7 @@ from .results import SUCCESS
 from .retries import Budgets
 from .service import Service
 from .session import DEADLINE_MAX, GRACE, PATIENCE, TROUBLE, Session
+from .slots import Ticket
 from .states import States
 from .strikes import Strikes
 from .waiting import WaitingService, checked_wait
@@ -88,21 +89,23 @@ class Client:
     `local_breaker` decides calls while no agent answers. It is True for the defaults, or a `LocalBreaker`.
 
     `workers` is the smallest pool that the requests of the whole application share, such as ten database connections. It
-    defaults to `BREAKERD_WORKERS`, or else to the server's processes times their threads. With several processes, each call
-    asks the agent. With autoscaling it is the maximum. It follows gunicorn's `TTIN` and `TTOU`, but not `pool_grow` in
-    Celery's prefork. In an event loop, only `async def` guards and the httpx adapter can wait, unless they are inside a guard
-    of the same service. Other calls there are allowed instead if the size is known, and otherwise rejected.
+    defaults to `BREAKERD_WORKERS`, or else to the server's processes times their threads. With several processes, calls
+    ask the agent unless the service answers in time, and their process uses under half of its part. With autoscaling it is
+    the maximum. It follows gunicorn's `TTIN` and `TTOU`, but not `pool_grow` in Celery's prefork. In an event loop, only
+    `async def` guards and the httpx adapter can wait, unless they are inside a guard of the same service. Other calls there
+    are allowed instead if the size is known, and otherwise rejected.
 
     `wait` is how many seconds a call may wait for its permit, whatever would reject it. It may be `math.inf`. Calls go in
     order of arrival, and get the usual rejection or fallback when the time is up, or if 100,000 are waiting. A call's latency
     and the policy's time-out start after the wait. A cancellation, an interrupt or Celery's soft time limit ends the wait,
-    and nothing is reported. `close` does not end it.
+    and nothing is reported. `close` rejects the calls that wait.
 
     Threads, monkey-patched greenlets, and the tasks of asyncio and Trio can wait. A task needs a guard of an `async def`,
     `acquire_async` or the async httpx adapter: a synchronous call in an event loop does not wait, and that is logged once.
     An async generator waits, or is rejected, when it is first read; with `policy_fallback` it is a synchronous call.
     An inner guard that honours the outer permit does not wait. Before any other does, the guards of that service around it
-    give up their permits. The policy's time-out of an async guard keeps running while a guard inside it waits.
+    give up their permits, but keep their slots of `max_concurrent` for it. The policy's time-out of an async guard keeps
+    running while a guard inside it waits.
 
     Failures are reported at once, and successes by a background thread. So a process that is killed or calls `os._exit`
     loses the successes of its last few milliseconds, but no failures.
@@ -176,7 +179,7 @@ class Client:
         self._counters = Counters()
         self._session: Session | None = None
         self._attempts = 0
-        self._not_before = 0.0
+        self._not_before = self._attempted_at = 0.0
         self._unguarded_in_a_row = 0
         self._is_silent = False  # Whether the last connection ended because the agent stopped answering.
         self._backlog = Backlog(self._count)
@@ -244,7 +247,14 @@ class Client:
         return not self._backlog if session is None else session.flush(timeout)
 
     def close(self) -> None:
-        """Sends pending reports and disconnects; also runs at exit. A later call reconnects."""
+        """Rejects the waiting calls, sends pending reports and disconnects. A later call reconnects, and may wait."""
+        forks.check()
+        self._accounts.end_waits()
+        self._queues.wake_all()
+        self._disconnect()
+
+    def _disconnect(self) -> None:
+        """Also runs at exit, where a rejection would only make daemon threads print tracebacks."""
         forks.check()
         self._events.stop()
         with self._lock:
@@ -310,9 +320,11 @@ class Client:
         is_recovering = is_tracked and (retry != 0 or service.is_recovering())
         if self._local and not is_recovering:
             self._local.note_agent_state(service.path, "closed")
-        return Permit(
+        grant = Permit(
             tell, began, retry == 0, service.call_timeout, target=service, is_tracked=is_tracked, is_recovering=is_recovering
         )
+        grant._ticket = Ticket(session, permit) if is_tracked else None
+        return grant
 
     def resume(self, service: Service) -> Tally | None:
         """Returns an idle service to its slot on the page, if it has one."""
@@ -520,12 +532,15 @@ class Client:
             if self._session is not None:
                 self._is_silent = self._session.was_silent
             self._session = None
-            if monotonic() < self._not_before:
+            # Waiting calls leave their queues unguarded until the agent is back.
+            is_urgent = self._queues.has_calls() and monotonic() >= self._attempted_at + PAUSE_MIN
+            if monotonic() < self._not_before and not is_urgent:
                 raise ConnectionError("the last attempt to connect failed; waiting to retry")
             # Back off until a connection works, with jitter so that processes do not reconnect together.
             pause = min(PAUSE_MIN * 2 ** min(self._attempts, DOUBLINGS_MAX), PAUSE_MAX)
             self._not_before = monotonic() + pause * random.SystemRandom().uniform(0.5, 1)
-            self._attempts += 1
+            self._attempts += not is_urgent
+            self._attempted_at = monotonic()
             self._count(connects=1)
             hello = hello_in(self._namespace)
             line, on_answer = _connect(self._places), self._local.discard if self._local else lambda: None
@@ -655,7 +670,7 @@ def _is_ours(directory: str) -> bool:
 
 def _close_all() -> None:
     for client in tuple(_clients):
-        client.close()
+        client._disconnect()
 
 
 def _speak_at_the_end_of_jobs() -> None:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import functools
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Iterator
+from contextlib import AbstractContextManager, nullcontext
 from time import monotonic_ns
 from typing import Any, TypeVar
 
 from . import mistakes
+from .backoff import backing_off
 from .client import Client
 from .names import is_well_formed
 from .outcomes import NOT_MADE, is_interruption, is_stream, is_stream_type
@@ -156,6 +158,11 @@ class Gate:
         except Rejected as rejected:
             args, fields = rejected.args, vars(rejected)
         raise self._rejection(args, fields, request)
+
+    def backing_off(self, client: Client, key: Callable[[Any], str], request: Any) -> AbstractContextManager[bool]:
+        """Provides whether a rejected request may hold its worker until its next attempt."""
+        service = _service(client, request, key, self._host_of, None)
+        return backing_off(service) if service else nullcontext(True)
 
     def _rejection(self, args: tuple[Any, ...], fields: dict[str, Any], request: object) -> Any:
         error: Any = self._rejected(*args)

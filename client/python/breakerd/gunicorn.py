@@ -53,7 +53,6 @@ def _track_requests(config: Any) -> None:
 
     config.set("pre_request", pre_request)
     config.set("post_request", post_request)
-    origins.track()
 
 
 def _extend(worker_class: Any) -> None:
@@ -69,6 +68,7 @@ def _extend(worker_class: Any) -> None:
         original(worker)
 
     worker_class.init_process = init_process
+    origins.track()
 
 
 _processes = memoryview(mmap.mmap(-1, 8)).cast("Q")  # The master shares this memory with its workers.

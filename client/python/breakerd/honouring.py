@@ -12,6 +12,7 @@ from .permit import Permit
 from .pool import lock
 from .rejected import Rejected
 from .service import Service
+from .slots import SlotLentError
 
 
 def honour(client: WaitingClient, service: Service) -> Permit:
@@ -31,11 +32,15 @@ def honour(client: WaitingClient, service: Service) -> Permit:
 
 
 def honoured_permit(client: WaitingClient, service: Service, *, guarded: bool = True) -> Permit:
-    """Allows a call that would be rejected on its own."""
+    """Allows a call that would be rejected on its own, or raises `SlotLentError`."""
+    worker = new_worker(client, service)
+    if not nesting.borrow_slot(worker):
+        worker.end()
+        raise SlotLentError
     client._count(granted=guarded)
     permit = Permit(service.report_without_permit, monotonic_ns(), False, service.call_timeout, target=service, guarded=guarded)
     permit._is_honoured = True
-    permit._worker = worker = new_worker(client, service)
+    permit._worker = worker
     nesting.share_worker(worker)
     with lock[0]:
         worker.take(is_sent=True)

@@ -5,12 +5,13 @@ outer guard then reports nothing. Any other outcome waits for the outer guard, w
 a failure. Only one inner guard borrows at a time: concurrent ones are separate calls.
 
 Once the permit is used up, an inner guard needs a new one. If that is refused, it honours the outer permit and runs anyway,
-so that a trip cannot reject the rollback of a transaction.
+so that a trip cannot reject the rollback of a transaction. The outer guard keeps its slot of `max_concurrent` for these calls.
 """
 
 from __future__ import annotations
 
 import functools
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from time import monotonic_ns
@@ -22,6 +23,7 @@ from .outcomes import FAILURES, is_ignored_status
 from .permit import NO_PERMIT, UNUSED, Call, Permit, Scope, covers, enclosing, held, is_related, set_enclosing
 from .pool import Worker, lock
 from .results import ABANDONED, CANCELLED, IGNORED, TIMEOUT
+from .slots import HeldSlot
 
 
 class Nestable(Protocol):
@@ -30,6 +32,7 @@ class Nestable(Protocol):
     path: str
 
     def _word(self) -> int | None: ...
+    def _has_max_concurrent(self) -> bool: ...
     def _is_open(self) -> bool: ...
     def _is_forced_open(self) -> bool: ...
     def _honour(self, obtain: Obtain | None) -> Permit: ...
@@ -99,6 +102,29 @@ def share_worker(worker: Worker) -> bool:
     return False
 
 
+def slot_for(path: str) -> HeldSlot | None:
+    """Returns the slot of the nearest enclosing guard that keeps one for this name or a parent."""
+    guard: Permit | None = enclosing()
+    for _ in range(DEPTH_MAX):
+        if guard is None or guard._scope is None:
+            break
+        shared = guard._scope.shared
+        if isinstance(shared, SharedPermit) and (slot := shared.slot) and slot.is_kept and covers(slot.path, path):
+            return slot
+        guard = guard._scope.outer
+    return None
+
+
+def borrow_slot(worker: Worker) -> bool:
+    """Gives a call that slot, if there is one. Returns False if another call has it."""
+    with lock[0]:
+        if slot := slot_for(worker.account.path):
+            if slot.is_lent:
+                return False
+            slot.is_lent, worker.slot = True, slot
+    return True
+
+
 def _acquire_beside(holder: Permit, service: Nestable, is_guard: bool, obtain: Obtain | None) -> Permit:
     """Returns a permit in a context that holds a related one.
 
@@ -146,14 +172,16 @@ def _share(permit: Permit) -> SharedPermit | None:
             grant = permit._detach()
             if permit._follows_wait():
                 grant._note_wait()
-            scope.shared = SharedPermit(grant, scope.outer)
+            scope.shared = SharedPermit(grant, scope.outer, is_guard=scope.is_guard)
         return cast("SharedPermit | None", scope.shared)
 
 
 class SharedPermit:
     """The permit of a guard that has inner guards."""
 
-    def __init__(self, permit: Permit, outer: Permit | None) -> None:
+    slot: HeldSlot | None = None
+
+    def __init__(self, permit: Permit, outer: Permit | None, *, is_guard: bool) -> None:
         self._service = cast(Nestable, permit._service())
         self._outer = outer
         self._permit: Permit | None = permit  # None once it is used up or returned.
@@ -167,6 +195,15 @@ class SharedPermit:
         self._separate_calls = 0  # The inner guards in flight with permits of their own.
         self._honoured_failures = 0  # In a row.
         self.was_honoured = False  # Whether the last inner guard would have been rejected on its own.
+        original = permit._original()
+        if is_guard and original._worker and self._service._has_max_concurrent():
+            self.slot = original._worker.keep_slot(original._ticket)
+
+    def __del__(self, is_finalizing: Callable[[], bool] = sys.is_finalizing) -> None:
+        if self.slot and self.slot.is_kept and not is_finalizing():
+            forks.check()
+            with lock[0]:
+                self.slot.close()
 
     def lend(self, inner: Nestable, obtain: Obtain | None) -> Permit:
         """Returns a permit for an inner guard, or raises `Rejected`."""
@@ -203,6 +240,8 @@ class SharedPermit:
         """Takes the outer guard's outcome."""
         with lock[0]:
             self._has_ended = True
+            if self.slot:
+                self.slot.close()
             outcome: Call | None = call
             # The outer guard's time limit ran while an inner one waited.
             is_cut_short = call[0] == TIMEOUT and self._has_inner_wait and self._pending and self._pending[0] == ABANDONED

@@ -25,7 +25,7 @@ class Request:
         self.number = next(numbers)
         self.is_running = True
         self.guessed_at = 0  # Requests with a lower number may have made its calls.
-        self.calls: dict[int, Callable[[], None]] = {}  # Each with the function that moves it to the background.
+        self.calls: dict[int, Callable[[Request], None]] = {}  # Each with the function that moves it to the background.
         self.counts: dict[object, int] = {}  # Its calls in flight, by pool, service and account.
 
     def count(self, key: object, change: int) -> int:
@@ -56,7 +56,7 @@ def end(**_: object) -> None:
             return
         request.is_running = False
     for detach in tuple(request.calls.values()):
-        detach()
+        detach(request)
 
 
 def current() -> Request | None:

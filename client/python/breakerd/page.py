@@ -176,6 +176,7 @@ class PagePermit(Permit):
     _lender = None
     _probe = None
     _tell = None
+    _ticket = None
 
     @property
     def guarded(self) -> bool:

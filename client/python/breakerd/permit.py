@@ -30,6 +30,7 @@ from .outcomes import (
 from .pool import Worker
 from .results import ABANDONED, CANCELLED, FAILURE, HOST, IGNORED, SERVICE, SUCCESS, THROTTLED, TIMEOUT, Outcome
 from .retry_after import wait_in_error, wait_in_headers, wait_of
+from .slots import Ticket
 from .strikes import Strikes
 from .timer import STREAM_WAIT, timer
 from .wire import CALL_US_MAX, KIND_MAX
@@ -83,6 +84,7 @@ class Permit:
         "_scope",
         "_target",
         "_tell",
+        "_ticket",
         "_unless_success",
         "_was_guard",
         "_watched_since",
@@ -117,6 +119,7 @@ class Permit:
         self._scope: Scope | None = None
         self._lender: Permit | None = None  # The permit on which an inner guard runs.
         self._worker: Worker | None = None
+        self._ticket: Ticket | None = None
 
     @property
     def guarded(self) -> bool:
@@ -389,6 +392,7 @@ class Permit:
         grant = self._on_same_terms(None, self._began)
         grant._tell, grant._is_tracked, self._tell = self._tell, self._is_tracked, None
         grant._lender, grant._worker, self._worker = self._lender, self._worker, None
+        grant._ticket = self._ticket
         return grant
 
     def _on_same_terms(self, tell: Callable[[Call], None] | None, began: int | None) -> Permit:

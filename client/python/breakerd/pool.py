@@ -1,12 +1,16 @@
 """Counts the workers that calls hold in a pool, and passes free ones to waiting calls.
 
 A lock would double the cost of a call. So while a pool is at most half full, a success leaves its `Worker` counted, on a stack
-from which the service's next call pops it. Those idle workers are reclaimed before they could affect a decision. Such a
-worker has no request, so a pool that counts requests reuses none.
+from which the service's next call pops it. Those idle workers are reclaimed before they could affect a decision.
+
+The agent counts a shared pool by its permits. A process that uses under half of its part makes *local* calls instead, which
+have no permit, and reports only their number. It may do so for a second after a call with a permit has ended in time. So the
+agent keeps learning the latency, and decides every call once the service is slow.
 """
 
 from __future__ import annotations
 
+import math
 import sys
 import threading
 import weakref
@@ -15,12 +19,13 @@ from collections.abc import Callable
 from contextlib import suppress
 from time import monotonic_ns
 
-from . import forks
+from . import forks, origins
 from .origins import Request, numbers
 from .reserve import ALLOW, FIRST_SAMPLES, SAMPLE_EVERY, Endpoint, Reserve, Usage
 from .results import CANCELLED, IGNORED, SUCCESS
 from .servers import TASKS, UNKNOWN
 from .sizes import Size
+from .slots import HeldSlot, Ticket
 
 
 class Pool:
@@ -30,8 +35,10 @@ class Pool:
         self.size = size
         # The agent applies the rule to a shared pool. Without one, each process protects its own threads.
         self.workers = min(size.threads, size.workers) if size.group else size.workers
-        self.counts_requests = bool(size.group) or (size.kind != UNKNOWN and size.workers > 1)
+        self.counts_requests = size.kind != UNKNOWN and size.workers > 1 and origins.is_tracked
         self.half = self.workers // 2 if self.workers > 1 else sys.maxsize  # Less `queued`.
+        if size.group:
+            self.half = max(math.ceil(size.part / 2) - 1, 0)
         self.held = 0
         self.queued = 0  # The workers whose calls wait for a permit.
         self.waiting: dict[Worker, Callable[[], None]] = {}  # In order, each with the function that wakes its caller.
@@ -75,7 +82,8 @@ class Account:
         self.endpoint = Endpoint()
         self.held = 0  # This and the next count include idle workers.
         self.sent = 0  # The calls in flight that the breaker has allowed.
-        self.idle: deque[Worker] = deque()
+        self.idle: deque[Worker] = RequestStack() if self.pool.counts_requests else deque()
+        self.local_until = 0  # Until then, calls in a shared pool may be local.
         self.reuse_until = 0  # Until then, a success only appends its worker to `idle`.
         self.rejected = self.would_reject = 0  # Since the last report.
 
@@ -91,22 +99,62 @@ class Account:
         while worker := self.pop_idle():
             worker.release()
 
+    def count_sent(self, change: int) -> None:
+        """Adds or removes a slot that an outer guard keeps."""
+        self.sent += change
+
     def pop_idle(self) -> Worker | None:
         """Takes an idle worker. This needs no lock."""
         try:
-            return self.idle.pop() if self.idle else None
+            return self.idle.popleft() if self.idle else None
         except IndexError:
             return None
 
-    def record_end(self, now: int, request: Request | None, outcome: int, took_us: int) -> None:
+    def record_end(self, now: int, worker: Worker, outcome: int, took_us: int) -> None:
         """Learns from a call."""
         pool, is_answer = self.pool, outcome in (SUCCESS, IGNORED)
         self.reclaim()
-        is_in_time = self.reserve.record_end(self.endpoint, now, self.usage(request), took_us * 1000, is_answer=is_answer)
-        is_ample = pool.held < pool.half and not pool.waiting
-        if is_in_time and is_ample and self.reserve.samples >= FIRST_SAMPLES and not pool.counts_requests:
-            self.reuse_until = now + SAMPLE_EVERY
+        is_in_time = self.reserve.record_end(
+            self.endpoint, now, self.usage(worker.request), took_us * 1000, is_answer=is_answer
+        )
+        is_usual = is_in_time and self.reserve.samples >= FIRST_SAMPLES
+        if not (is_usual and worker.is_local):
+            self.local_until = now + LOCAL_FOR if is_usual else 0
+        if is_usual and pool.held < pool.half and not pool.waiting:
+            self.reuse_until = min(now + SAMPLE_EVERY, self.local_until)
             pool.reusing.add(self)
+
+
+class RequestStack(deque["Worker"]):
+    """The idle workers of a pool that counts requests. Each counts as one, so it can stand for a request's only call."""
+
+    def pop(self) -> Worker:  # type: ignore[override]
+        """Assigns a worker to the running request, or raises `IndexError`."""
+        request = origins.current()
+        with lock[0]:
+            if request is None or request.calls:
+                raise IndexError("not the only call of a request")
+            worker = self.popleft()
+            account = worker.account
+            request.calls[id(worker)] = worker.detach
+            request.counts = {account.pool: 1, account.service: 1, account: 1}
+            worker.request, worker.number = request, request.number
+            if not request.is_running:
+                worker.detach(request)
+        return worker
+
+    def append(self, worker: Worker) -> None:
+        """Takes a worker from its request, or else ends it."""
+        # At exit, a stopped thread may hold the lock.
+        if sys.is_finalizing():
+            return
+        with lock[0]:
+            request = worker.request
+            if request and worker.number and len(request.calls) == 1:
+                request.calls, request.counts, worker.request = {}, {}, None
+                self.appendleft(worker)
+            else:
+                worker.end()
 
 
 class Worker:
@@ -120,20 +168,24 @@ class Worker:
         "_outer",
         "account",
         "depth",
+        "detach",
         "is_active",
+        "is_local",
         "is_sent",
         "is_taken",
         "number",
         "request",
+        "slot",
     )
 
     def __init__(self, account: Account) -> None:
         self.account = account
         self.is_active = True  # False while the call rests, and after its end.
-        self.is_taken = self.is_sent = self._is_queued = False
+        self.is_taken = self.is_sent = self.is_local = self._is_queued = False
         self._outer: Worker | None = None
         self._inner_calls = 0
         self.request: Request | None = None
+        self.slot: HeldSlot | None = None  # The one that it has borrowed.
         # What the agent counts it as: a number for its request, which is 0 in the background, and the calls around it.
         self.number, self.depth = next(numbers), 0
         self._counted = (False, False)  # What it adds to `held` and `sent`.
@@ -142,16 +194,21 @@ class Worker:
         """Counts together with the other calls of a request, until that ends. This needs `lock`."""
         reference = weakref.ref(self)  # A dropped permit must still release it.
 
-        def detach() -> None:
+        def detach(ended: Request) -> None:
             with lock[0]:
-                if worker := reference():
+                if (worker := reference()) and worker.request is ended:
                     worker.number = 0
                     worker._recount()
                     worker.account.pool.hand_over()
-            on_detach(request.number)
+            on_detach(ended.number)
 
-        request.calls[id(self)] = detach
+        request.calls[id(self)] = self.detach = detach
         self.request, self.number = request, request.number if request.is_running else 0
+
+    @property
+    def is_held(self) -> bool:
+        """Whether it counts in the pool."""
+        return self._counted[0]
 
     def awaits_agent(self) -> int | None:
         """Returns until when it waits for what the agent knows. This needs `lock`."""
@@ -211,6 +268,16 @@ class Worker:
             self.is_taken = False
             self._recount()
 
+    def keep_slot(self, ticket: Ticket | None) -> HeldSlot:
+        """Makes its slot outlast the call. This needs `lock`."""
+        self.slot = HeldSlot(self.account.path, ticket, self.slot, self.account.count_sent)
+        self._recount()
+        return self.slot
+
+    def has_slot(self) -> bool:
+        """Returns whether a borrowed slot counts in its place for `max_concurrent`."""
+        return self.slot is not None and self.slot.path == self.account.path
+
     def send(self) -> None:
         """Begins to count for `max_concurrent` too."""
         if not self.is_sent:
@@ -227,7 +294,9 @@ class Worker:
     def end(self, outcome: int = CANCELLED, took_us: int | None = None) -> None:
         """Ends the call. Its owner must not use the worker afterwards."""
         account, now = self.account, monotonic_ns()
-        is_reusable = outcome == SUCCESS and not self._inner_calls
+        is_reusable = (
+            outcome == SUCCESS and not (self._inner_calls or self.slot) and (self.is_local or not account.pool.size.group)
+        )
         if is_reusable and now < account.reuse_until and (self._outer or not self.is_active):
             self._renew()
         if is_reusable and now < account.reuse_until and self.is_active and not self._outer:
@@ -239,7 +308,7 @@ class Worker:
                 outer, self._outer = self._outer if self.is_active else None, None
                 self.release()
                 if outcome != CANCELLED and took_us is not None and self.number:
-                    account.record_end(now, self.request, outcome, took_us)
+                    account.record_end(now, self, outcome, took_us)
                 if outer is not None:
                     outer._lend(-1)
                 if account.pool.waiting:
@@ -254,9 +323,12 @@ class Worker:
         self._set_active(False)
         if self.request:
             self.request.calls.pop(id(self), None)
+        slot, self.slot = self.slot, None
+        if slot:
+            slot.take_back()
 
     def __del__(self, is_finalizing: Callable[[], bool] = sys.is_finalizing) -> None:
-        if self.is_active and not is_finalizing():
+        if (self.is_active or self.slot) and not is_finalizing():
             self.end()
 
     def _stop_waiting(self) -> None:
@@ -268,6 +340,7 @@ class Worker:
         if not sys.is_finalizing():
             with lock[0]:
                 outer, self._outer = self._outer, None
+                self.number, self.depth = self.number and next(numbers), 0
                 if outer and self.is_active:
                     outer._lend(-1)
                 self._set_active(True)
@@ -286,7 +359,7 @@ class Worker:
     def _recount(self) -> None:
         account, pool = self.account, self.account.pool
         is_held = self.is_active and self.is_taken and not self._inner_calls and self.number > 0
-        is_sent = self.is_active and self.is_sent
+        is_sent = self.is_active and self.is_sent and not self.has_slot()
         (was_held, was_sent), self._counted = self._counted, (is_held, is_sent)
         account.sent += is_sent - was_sent
         if change := is_held - was_held:
@@ -304,6 +377,7 @@ def _reset_in_child() -> None:
     _pools.clear()
 
 
+LOCAL_FOR = 1_000_000_000  # Nanoseconds.
 QUEUED = "queued"  # With a pool, the key under which a request counts its queued calls.
 # Reentrant, because a dropped permit's finalizer can run while it is held. For the same reason shared permits use it too:
 # two locks could be taken in either order.

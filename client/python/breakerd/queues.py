@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import random
+import weakref
 from collections import OrderedDict
 from time import monotonic
 from typing import Literal
@@ -12,6 +13,7 @@ from .alarms import Alarm
 from .names import SERVICES_MAX
 from .pool import lock
 from .rejected import Rejected
+from .slots import HeldSlot
 from .wire import QUEUE_REPORT, pack
 
 Refuser = Literal["agent", "reserve", "other"]  # Decides which report counts the rejection.
@@ -35,19 +37,15 @@ class Refusal:
         return rejected
 
 
-class Queue:
-    """The calls that wait for one name, which are either all jobs or none. Its methods need `lock`."""
+class Lane:
+    """Calls that make their attempts in order. Its methods need `lock`."""
 
-    refusal: Refusal  # The latest. A queue with calls has one.
+    refusal: Refusal  # The latest. A lane with calls has one.
 
-    def __init__(self, path: str, wait_us: int) -> None:
+    def __init__(self, queue: Queue) -> None:
+        self.queue = queue
         self.calls: OrderedDict[Alarm, float] = OrderedDict()  # Each with the end of its wait.
         self.due = 0.0  # When the first call makes its next attempt.
-        self.rejected = 0  # This and the next are since the last report.
-        self.has_arrivals = False
-        self.report_due = 0.0
-        self._reported_calls = 0
-        self._header = QUEUE_REPORT + pack("tn", path, wait_us)
         self._moved_at = self._unguarded_since = 0.0
         self._unguarded = 0
 
@@ -73,6 +71,24 @@ class Queue:
             self._unguarded_since = self._moved_at
         self.due = self._unguarded_since + RELEASE_TIME * math.log1p(self._unguarded / RELEASE_CALLS)
 
+
+class Queue:
+    """The calls that wait for one name, which are either all jobs or none. Its methods need `lock`."""
+
+    def __init__(self, path: str, wait_us: int) -> None:
+        self.calls: set[Alarm] = set()  # Those of all lanes.
+        self.rejected = 0  # This and the next are since the last report.
+        self.has_arrivals = False
+        self.report_due = 0.0
+        self._reported_calls = 0
+        self._header = QUEUE_REPORT + pack("tn", path, wait_us)
+        self._main_lane = Lane(self)
+        self._inner_lanes: weakref.WeakKeyDictionary[HeldSlot, Lane] = weakref.WeakKeyDictionary()
+
+    def lane(self, slot: HeldSlot | None) -> Lane:
+        """The calls inside a guard with a slot have their own lane, because the others may wait for that slot."""
+        return self._main_lane if slot is None else self._inner_lanes.setdefault(slot, Lane(self))
+
     def has_changed(self) -> bool:
         """Returns whether the agent's counts are out of date."""
         return self.rejected > 0 or len(self.calls) != self._reported_calls
@@ -93,8 +109,8 @@ class Queues:
         self._calls = 0
         self._due_at = 0.0
 
-    def arrive(self, path: str, wait_us: int) -> Queue:
-        """Notes a call, and returns its queue. This needs `lock`."""
+    def arrive(self, path: str, wait_us: int, slot: HeldSlot | None) -> Lane:
+        """Notes a call, and returns its lane. This needs `lock`."""
         key = (path, wait_us > JOB_WAIT_US)
         queue = self.active.get(key)
         if queue is None:
@@ -102,27 +118,39 @@ class Queues:
                 self.active.pop(next((name for name, each in self.active.items() if not each.calls), key), None)
             queue = self.active[key] = Queue(path, wait_us)
             self._due_at = 0.0
-        queue.has_arrivals = True
+        queue.has_arrivals, lane = True, queue.lane(slot)
         # A task whose loop no longer runs cannot leave by itself.
-        while queue.calls and (head := queue.head()) and (head.is_orphaned() or queue.calls[head] < monotonic()):
-            self.leave(queue, head)
-        return queue
+        while lane.calls and (head := lane.head()) and (head.is_orphaned() or lane.calls[head] < monotonic()):
+            self.leave(lane, head)
+        return lane
 
-    def join(self, queue: Queue, call: Alarm, until: float) -> bool:
+    def join(self, lane: Lane, call: Alarm, until: float) -> bool:
         """Appends a call. Returns False if too many are waiting. This needs `lock`."""
         if self._calls >= CALLS_MAX:
             return False
-        queue.calls[call] = until
+        lane.calls[call] = until
+        lane.queue.calls.add(call)
         self._calls += 1
         return True
 
-    def leave(self, queue: Queue, call: Alarm) -> None:
+    def leave(self, lane: Lane, call: Alarm) -> None:
         """Removes a call if it is there, and wakes a new first one."""
         with lock[0]:
-            was_head = queue.head() is call
-            self._calls -= queue.calls.pop(call, None) is not None
-            if was_head and (head := queue.head()):
+            was_head = lane.head() is call
+            self._calls -= lane.calls.pop(call, None) is not None
+            lane.queue.calls.discard(call)
+            if was_head and (head := lane.head()):
                 head.ring()
+
+    def wake_all(self) -> None:
+        """Ends the sleep of every call."""
+        with lock[0]:
+            for call in [call for queue in self.active.values() for call in queue.calls]:
+                call.ring()
+
+    def has_calls(self) -> bool:
+        """Returns whether any call waits."""
+        return self._calls > 0
 
     def connected(self) -> None:
         """Notes a new connection, which needs all reports."""

@@ -6,6 +6,8 @@ from __future__ import annotations
 class Rejected(Exception):
     """The call was rejected."""
 
+    _is_by_close = False  # Whether `Client.close` has ended its wait.
+
     def __init__(
         self, service: str, state: str, reason: str, evidence: str, retry_after: float | None, *, code: str | None = None
     ) -> None:

@@ -39,12 +39,13 @@ from .page import (
     seconds_until,
 )
 from .permit import Call, Permit, enclosing, set_enclosing
-from .pool import Account, Worker
+from .pool import Account, RequestStack, Worker
 from .proxy import GeneratorFunction
 from .rejected import CODE_BY_STATE, EVIDENCE, STATES, WHOSE, Rejected
 from .results import SUCCESS
 from .retries import Retries
 from .scopes import CacheScope
+from .slots import SlotLentError
 from .strikes import Strikes
 from .wire import PICK_AGENT, PICK_CLIENT, Answer
 
@@ -69,7 +70,6 @@ class AgentClient(Owner, RuleSource, Source, Protocol):
     def _without_answer(self, service: Service, trouble: Exception, *, counts_rejection: bool) -> Permit: ...
     def _honour(self, service: Service) -> Permit: ...
     def _report_without_permit(self, path: str, call: Call) -> None: ...
-    def _count(self, **calls: int) -> None: ...
     def _earn_retry(self, path: str) -> None: ...
     def _spend_retry(self, path: str) -> bool: ...
 
@@ -412,7 +412,11 @@ class Service:
             self._mixed_until = monotonic_ns() + MIXED_MEMORY_NS
         self._account = account
         self.has_shared_pool = bool(account.pool.size.group) and not self._client._accounts.is_agent_old
-        self._idle = deque() if self.has_shared_pool or monotonic_ns() < self._mixed_until else account.idle
+        if account.pool.counts_requests or monotonic_ns() >= self._mixed_until:
+            self._idle = account.idle
+        elif not isinstance(self._idle, RequestStack):
+            # That stack refuses the calls of other pools by itself.
+            self._idle = deque()
 
     def _run(self, function: Function, fallback: Function | None, args: Any, kwargs: Any, _classifier: None = None) -> Any:
         """Runs one call. The fast path repeats `acquire`, because calling it would cost a tenth more."""
@@ -644,14 +648,19 @@ class Service:
         return Admission(self._client, self, lambda _: self._ask(pick)).wait()
 
     def _honour(self, obtain: nesting.Obtain | None) -> Permit:
-        """Gets the permit of an inner guard. If an operator rejects a call with a wait, `obtain` decides."""
+        """Gets the permit of an inner guard. If a call with a wait cannot be honoured, `obtain` decides."""
         try:
             return self._client._honour(self)
+        except SlotLentError:
+            pass
         except Rejected:
             if obtain is None:
                 self._client._count(rejected=1)
                 raise
-        return obtain(self)
+        return obtain(self) if obtain else self._acquire_alone()
+
+    def _has_max_concurrent(self) -> bool:
+        return self._client._accounts.limits(self.path)[1] > 0
 
     def _word(self) -> int | None:
         """Returns the page's decision, if the service has a slot. Calls that share a permit leave it idle."""

@@ -42,10 +42,12 @@ from .permit import UNUSED, Call
 from .queues import Queues
 from .results import ABANDONED, CANCELLED, TIMEOUT
 from .service import Service
+from .slots import Ticket, borrowed
 from .wire import (
     ACQUIRE,
     ATTEMPT,
     BATCH_MAX,
+    BORROW,
     CALLS_NOTE,
     CANCEL,
     CLASS_SEPARATOR,
@@ -56,6 +58,7 @@ from .wire import (
     GRANTED,
     HELLO,
     HELLO_LEN,
+    HOLD,
     INTRODUCE,
     LATE,
     LATE_SINCE,
@@ -65,10 +68,12 @@ from .wire import (
     POOL_MARKER,
     POOLS_SINCE,
     QUERY,
+    RELEASE,
     REPORT,
     REPORT_BATCH,
     RETRY_AFTER_PREFIX,
     RETRY_AFTER_SINCE,
+    SLOTS_SINCE,
     TELL_FALLBACKS,
     TELL_USED,
     TELL_WAITING,
@@ -86,13 +91,14 @@ from .wire import (
 class _Acquire:
     """A request for a permit. Either its answer arrives or its caller gives up; `setdefault` decides atomically."""
 
-    __slots__ = ("origin", "pick", "result", "service", "wait_us")
+    __slots__ = ("origin", "pick", "result", "service", "ticket", "wait_us")
 
     def __init__(self, service: Service, pick: int, wait_us: int) -> None:
         self.wait_us = wait_us
         self.service = service
         self.pick = pick
         self.origin = origins.asking.get()
+        self.ticket = borrowed.get()
         self.result: dict[None, Answer | None] = {}
 
 
@@ -135,6 +141,7 @@ class Session:
         self._under_way: dict[str, int] = {}
         self._waiting: dict[str, int] = {}
         self._reports: list[tuple[int, Call]] = []
+        self._slot_notes: list[bytes] = []
         self._reports_by_path: list[tuple[str, Call]] = []
         self._fallbacks: list[tuple[str, int, bool]] = []
         # `SimpleQueue.put` is the only reentrant way to wake a thread, which finalizers need.
@@ -240,6 +247,17 @@ class Session:
             self._reports.append((permit, call))
             # A finalizer may cancel a permit while this thread holds the lock, so cancelling must not wait for it.
             self.wake() if call[0] == CANCELLED and self._has_thread else self.tell_at_once()
+
+    def hold(self, ticket: Ticket) -> None:
+        """Has the agent keep a permit's slot after its report. That report carries the message."""
+        if self._version >= SLOTS_SINCE:
+            self._slot_notes.append(HOLD + pack("n", ticket.permit))
+
+    def release(self, ticket: Ticket) -> None:
+        """Frees that slot."""
+        if self._version >= SLOTS_SINCE and not self.is_over:
+            self._slot_notes.append(RELEASE + pack("n", ticket.permit))
+            self.wake() if self._has_thread else self.tell_at_once()
 
     def report_without_permit(self, path: str, call: Call) -> None:
         """Reports the outcome of a call that neither the page nor the agent keeps track of."""
@@ -357,12 +375,12 @@ class Session:
         """Queues the waiting requests for permits and, the first time, for their services' slots."""
         if not self._start_thread():
             self._send_backlog()
-        if self._reports:
+        acquires = list(self._acquires)
+        if self._reports or self._slot_notes:
             # Calls that have ended must free their permits first.
             self._tell_news(())
-        acquires = list(self._acquires)
         # The agent must know the pool of each of these calls.
-        self._tell_pools()
+        self._tell_pools(is_urgent=True)
         self._tell_queues()
         for acquire in acquires:
             service = acquire.service
@@ -372,6 +390,8 @@ class Session:
                 self._origin = acquire.origin
                 self._send_frame(CALLS_NOTE + pack("nn", *acquire.origin))
             prefix = ATTEMPT + pack("n", acquire.wait_us) if acquire.wait_us and self.knows_waits else b""
+            if acquire.ticket and acquire.ticket.session is self and self._version >= SLOTS_SINCE:
+                prefix = BORROW + pack("nn", acquire.ticket.permit, acquire.wait_us)
             request = pack("ntNnn", ACQUIRE, service.path, None, 0, acquire.pick)
             self._send(request, functools.partial(self._answer, acquire), prefix)
             if acquire.pick == PICK_AGENT and self._has_thread and self._page is not None and service.asked_on is not self:
@@ -548,9 +568,9 @@ class Session:
     def _all_tallies(self) -> list[Tally]:
         return [tally for tallies in tuple(self._tallies.values()) for tally in tallies]
 
-    def _tell_pools(self) -> bool:
+    def _tell_pools(self, *, is_urgent: bool = False) -> bool:
         """Queues the reports on worker pools that are due. Returns whether there were any."""
-        reports = self._accounts.reports() if self._version >= POOLS_SINCE else []
+        reports = self._accounts.reports(is_urgent=is_urgent) if self._version >= POOLS_SINCE else []
         for report in reports:
             self._send_frame(report)
         return bool(reports)
@@ -593,6 +613,8 @@ class Session:
                 for of_paths in (self._tallies, self._under_way, self._waiting):
                     of_paths.pop(path, None)
         reports = taken(self._reports)
+        for note in taken(self._slot_notes):
+            self._send_frame(note)
         for permit, call in reports:
             if call[0] == CANCELLED or (call[0] == ABANDONED and self._version < 7):
                 self._send(pack("nn", CANCEL, permit), functools.partial(self._note_taken, 0))

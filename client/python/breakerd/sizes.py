@@ -16,13 +16,14 @@ ASSUMED, DEFAULT, SERVER, OPTION = range(4)  # Sources of a size, numbered as in
 
 
 class Size(NamedTuple):
-    """Identifies a pool. The fields are those of `PoolReport`."""
+    """Identifies a pool. All fields but the last are those of `PoolReport`."""
 
     workers: int
     source: int
     group: int = 0  # The number that the processes of a shared pool have in common.
     threads: int = 0  # In a shared pool, the most workers of this process.
     kind: int = servers.UNKNOWN
+    part: float = 0  # This process's part of a shared pool, if the number of processes is known.
 
 
 def explicit(workers: int | None) -> int | None:
@@ -49,7 +50,9 @@ def current(workers: int | None) -> Size:
         size, source = (workers, OPTION) if workers else (min(server.processes * server.threads, WORKERS_MAX), SERVER)
         if server.processes == 1 or size == 1:
             return Size(size, source, kind=server.kind)
-        return Size(size, source, _group(server.master), server.threads, server.kind)
+        return Size(
+            size, source, _group(server.master), server.threads, server.kind, min(size / server.processes, server.threads)
+        )
     if workers is not None:
         parent = workers > 1 and _forked_from()
         return Size(workers, OPTION, _group(parent), workers) if parent else Size(workers, OPTION)

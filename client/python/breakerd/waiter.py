@@ -15,7 +15,7 @@ from .attempt import Attempt, WaitingClient
 from .marks import Mark, set_mark
 from .permit import Permit
 from .pool import Account, lock
-from .queues import Queue, Refusal
+from .queues import Lane, Refusal
 from .rejected import Rejected
 from .service import Service
 
@@ -39,6 +39,7 @@ class Waiter:
         self._is_guard = is_guard
         self._is_queued = False
         self._delay = 0.0
+        self._closings = client._accounts.closings
 
     @contextmanager
     def sleeps(self) -> Iterator[Iterator[float]]:
@@ -71,33 +72,36 @@ class Waiter:
 
     def _wait_in_queue(self, account: Account) -> Generator[float, None, bool]:
         """Returns True with a permit, or False if the caller's deadline leaves too little time for the call."""
-        left, queue = self._alarm.time_left(), None
+        left, lane = self._alarm.time_left(), None
         too_late = monotonic() + left - min(account.reserve.slow() / 1e9, left / 2)
         try:
             with lock[0]:
-                queue = arrive(self._client, self._target.path, self._wait_us)
-                if not queue.calls:
-                    queue.note_refusal(self._refusal)
-                self._is_queued = self._queues.join(queue, self._alarm, self._until)
-            while self._is_queued and (now := monotonic()) < self._until:
+                lane = arrive(self._client, self._target.path, self._wait_us)
+                if not lane.calls:
+                    lane.note_refusal(self._refusal)
+                self._is_queued = self._queues.join(lane, self._alarm, self._until)
+            while self._is_queued and not self._is_closed() and (now := monotonic()) < self._until:
                 if now >= too_late:
-                    self._refusal = queue.refusal
+                    self._refusal = lane.refusal
                     return False
                 with lock[0]:
-                    due = queue.due if queue.head() is self._alarm else self._until
+                    due = lane.due if lane.head() is self._alarm else self._until
                 if now < due:
                     yield min(min(due, self._until, too_late) - now, SLEEP_MAX)
                     continue
                 is_allowed = self._attempt()
                 with lock[0]:
                     if is_allowed:
-                        queue.note_grant(is_guarded=self.permit.guarded)
+                        lane.note_grant(is_guarded=self.permit.guarded)
                         return True
-                    queue.note_refusal(self._refusal)
-            raise self._rejection(queue.refusal, account)
+                    lane.note_refusal(self._refusal)
+            raise self._rejection(lane.refusal, account)
         finally:
-            if queue is not None:
-                self._queues.leave(queue, self._alarm)
+            if lane is not None:
+                self._queues.leave(lane, self._alarm)
+
+    def _is_closed(self) -> bool:
+        return self._closings != self._client._accounts.closings
 
     def _attempt(self) -> bool:
         """Returns whether the call has borrowed a permit or got its own."""
@@ -112,9 +116,9 @@ class Waiter:
         service = cast(Service, target)
         if not self._is_queued:
             self._target = service
-            queue = arrive(self._client, service.path, self._wait_us)
-            if queue.calls:
-                self._refusal = queue.refusal
+            lane = arrive(self._client, service.path, self._wait_us)
+            if lane.calls:
+                self._refusal = lane.refusal
                 raise _RefusedError
         attempt = Attempt(self._client, service, self._wait_us, is_queued=self._is_queued)
         try:
@@ -122,6 +126,12 @@ class Waiter:
         except Rejected as rejected:
             self._refusal = Refusal(rejected, attempt.refuser)
             raise _RefusedError from None
+        if self._is_closed() and (self._is_queued or not permit.guarded):
+            permit.cancel()
+            if not self._is_queued:
+                reason = "the client was closed before the agent answered"
+                self._refusal = Refusal(Rejected(service.path, "closed", reason, "own", None, code="unconfirmed"), "other")
+            raise _RefusedError
         self._delay = attempt.delay
         return permit
 
@@ -146,7 +156,7 @@ class Waiter:
         """Counts and builds the rejection."""
         with lock[0]:
             if refusal.by == "agent":
-                arrive(self._client, self._target.path, self._wait_us).rejected += 1
+                arrive(self._client, self._target.path, self._wait_us).queue.rejected += 1
             elif refusal.by == "reserve":
                 account.rejected += 1
                 report_use(self._client, account, is_urgent=account.rejected == 1)
@@ -154,16 +164,18 @@ class Waiter:
         if tally := self._target.placed if is_late else None:
             tally.refused.append(None)
         self._client._count(rejected=tally is None, late=is_late)
-        return refusal.rejection()
+        rejected = refusal.rejection()
+        rejected._is_by_close = self._is_closed()
+        return rejected
 
 
-def arrive(client: WaitingClient, path: str, wait_us: int) -> Queue:
-    """Returns the queue for a call, and has a new one reported."""
+def arrive(client: WaitingClient, path: str, wait_us: int) -> Lane:
+    """Returns the lane for a call, and has a new queue reported."""
     with lock[0]:
-        queue = client._queues.arrive(path, wait_us)
-    if not queue.report_due:
+        lane = client._queues.arrive(path, wait_us, nesting.slot_for(path))
+    if not lane.queue.report_due:
         client._wake_reporter()
-    return queue
+    return lane
 
 
 def microseconds(wait: float) -> int:

@@ -11,6 +11,7 @@ from . import alarms, holding, loops
 from .attempt import WaitingClient
 from .classifier import Classifier, Classify
 from .permit import Permit, enclosing
+from .pool import Account
 from .queues import JOB_WAIT_US
 from .service import Function, Service
 from .waiter import Waiter, arrive, microseconds
@@ -36,6 +37,9 @@ class WaitingService(Service):
 
     def __getattr__(self, name: str) -> Any:
         return getattr(object.__getattribute__(self, "_plain"), name)
+
+    def _use(self, account: Account) -> None:
+        self._plain._use(account)
 
     def acquire(self) -> Permit:
         turn = self._plain._turn

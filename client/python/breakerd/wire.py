@@ -120,13 +120,15 @@ def version_of(welcome: bytes, *, has_namespace: bool = False) -> int:
 # Version 7 added abandoned calls and `TELL_WAITING`, version 8 `TELL_FALLBACKS`, version 10 `INTRODUCE`. These are not
 # sent to older agents. Since version 13 the agent can delay a call with `DELAYED`, and since version 15 a kind may be
 # followed by class names.
-VERSION_MIN, VERSION_MAX = 6, 19
+VERSION_MIN, VERSION_MAX = 6, 20
 CLASSES_SINCE, CLASS_SEPARATOR = 15, "\x1f"
 RETRY_AFTER_SINCE, RETRY_AFTER_PREFIX = 16, "retry_after_ms="
 LATE_SINCE, LATE = 17, ("late=1",)  # Replaces the class names of a call that counts only in totals.
 POOLS_SINCE, POOL_MARKER = 18, b"\xff"  # Replaces the id in a pool's report and in the limits that answer it.
 POOL_DETAILS_SINCE = 19
+LOCAL_CALLS_SINCE = 20  # A shared pool's report has the workers that calls without a permit hold.
 WAITS_SINCE, ATTEMPT, QUEUE_REPORT = 19, b"\xfd\0", b"\xfd\1"  # The marker and the variant of a message on waiting calls.
+SLOTS_SINCE, HOLD, RELEASE, BORROW = 20, b"\xfd\2", b"\xfd\3", b"\xfd\4"  # Likewise, on the slot of an outer guard.
 CALLS_NOTE, ENDED_NOTE = b"\xfe\0", b"\xfe\1"  # The marker and the variant of a note on a request.
 OFF, SHADOW, ENFORCE = range(3)  # Modes of a pool's reserve.
 MAGIC, HELLO_LEN = b"BRKD", 8

@@ -9,7 +9,8 @@ within the service. A rejection is both a `breakerd.Rejected` and a `requests.Co
 certificates come from the session. The shorter of the request's timeout and the policy's applies until the call returns.
 
 With `max_retries`, each attempt is a call with its own `wait`, and backoff is not latency. The `Retry` sees a rejected
-attempt as a failure to connect. If that was the last attempt, the caller gets the rejection.
+attempt as a failure to connect. The caller gets the rejection if that was the last attempt, or if the backoff would exceed the
+service's share of the workers. `pool_full`, `calls_overdue` and an operator's rejection are final.
 
 `wait` replaces the client's: the seconds for which a request may wait for its permit. Its timeouts start after that.
 
@@ -88,7 +89,8 @@ class BreakerAdapter(HTTPAdapter):
         redirect = leading_to(request.hooks)
         acquire = functools.partial(_gate.acquire, self._client, self._key, request, redirect, self._wait)
         retry, body = Retry.from_int(own_retries(self), redirect=False), request.body
-        attempts = None if retry.total == 0 else Attempts(retry, request, acquire)
+        backing_off = functools.partial(_gate.backing_off, self._client, self._key, request)
+        attempts = None if retry.total == 0 else Attempts(retry, request, acquire, backing_off)
         exchange = attempts.exchange if attempts else Exchange(acquire(), request)
         try:
             request.body = _watched(body, exchange)

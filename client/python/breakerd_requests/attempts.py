@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from contextvars import ContextVar
 from typing import Any
 
@@ -10,6 +11,7 @@ import requests
 from urllib3 import Retry, connection_from_url, exceptions
 
 from breakerd import Permit, Rejected
+from breakerd.backoff import is_final
 from breakerd.exchange import Exchange
 
 REJECTIONS_MAX = 1_000  # Ends a `Retry` without a limit, as the recursion limit does in urllib3.
@@ -30,7 +32,14 @@ class _ExhaustedError(Exception):
 class Attempts(Retry):
     """Stands for the application's `Retry` during one request. Creating it gets the first permit, or raises `Rejected`."""
 
-    def __init__(self, retry: Retry, request: requests.PreparedRequest, acquire: Callable[[], Permit]) -> None:
+    def __init__(
+        self,
+        retry: Retry,
+        request: requests.PreparedRequest,
+        acquire: Callable[[], Permit],
+        backing_off: Callable[[], AbstractContextManager[bool]],
+    ) -> None:
+        self._backing_off = backing_off
         self.retry, self._request, self._acquire = retry, request, acquire
         self.exchange = Exchange(self._permit(), request)
 
@@ -82,10 +91,15 @@ class Attempts(Retry):
             try:
                 return self._acquire()
             except Rejected as rejected:
-                if not self._spend_retry(rejected):
+                if is_final(rejected) or not self._spend_retry(rejected) or not self._back_off():
                     raise
-            self.retry.sleep()
         return self._acquire()
+
+    def _back_off(self) -> bool:
+        with self._backing_off() as has_room:
+            if has_room:
+                self.retry.sleep()
+            return has_room
 
     def _spend_retry(self, rejected: Rejected) -> bool:
         # A subclass of `Retry` may read the pool's host. This pool never connects.

@@ -62,7 +62,8 @@ class Honouring(Stage):
                 agent.ask("force-open", "database")
                 wait_for("a rejection", lambda service=service: not succeeds(service.call, work, False))
 
-    def test_a_call_beyond_a_limit_is_reported_and_not_retried(self):
+    @mock.patch("breakerd.session.SLOTS_SINCE", 2**16)
+    def test_a_call_beyond_the_limit_of_an_older_agent_is_reported_and_not_retried(self):
         agent = self.agent(COUNTING + ", max_concurrent: 1")
         client, other = self.client(agent), self.client(agent)
         service, failing = client.service("database"), mock.Mock(side_effect=ConnectionResetError)

@@ -18,7 +18,8 @@ TABLE = json.loads((ROOT.parent.parent / "tests/data/outcomes.json").read_text()
 
 
 def expected(case):
-    return getattr(outcomes, case["outcome"].upper()), case.get("kind")
+    status = f"http_{case['status']}" if "status" in case else f"grpc_{case['code']}" if case in TABLE["grpc"] else None
+    return getattr(outcomes, case["outcome"].upper()), case.get("kind", status if case["outcome"] == "ignored" else None)
 
 
 def error_of(classes, *args, **attributes):
@@ -90,6 +91,22 @@ class OutcomeTable(Stage):
     def test_statuses(self):
         self.assertEqual([outcomes.of_status(case["status"])[:2] for case in TABLE["http"]], list(map(expected, TABLE["http"])))
         self.assertEqual([outcomes.of_grpc(case["code"])[:2] for case in TABLE["grpc"]], list(map(expected, TABLE["grpc"])))
+
+    def test_a_policy_counts_an_ignored_status_only_by_its_number(self):
+        agent = self.agent("exceptions: [http_402, ApiError]")
+        client = self.client(agent)
+        api = client.service("api")
+
+        @api.guard
+        def call(status):
+            raise error_of("ApiError", "declined", status_code=status)
+
+        for function in (call, api.guard(call), api.guard(call, classify=lambda _: "ignored")):
+            for status in (402, 404):
+                with self.assertRaisesRegex(Exception, "declined"):
+                    function(status)
+        wait_for("a flush", client.flush)
+        self.assertEqual(agent.service("api")["window"]["failed"], 2)
 
     def test_errors_of_drivers_and_their_wrappers(self):
         for case, error in driver_errors():

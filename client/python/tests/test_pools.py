@@ -97,6 +97,35 @@ class Pools(Stage):
             permits[0].success()
             self.assertEqual(call.result(PATIENCE), 3)
 
+    def test_closing_rejects_a_call_that_waits_for_a_worker(self) -> None:
+        self.start(patience=2 * PATIENCE)
+        permits = [self.pay.acquire() for _ in range(3)]
+        with ThreadPoolExecutor(1) as threads:
+            call = threads.submit(self.rejection, self.pay)
+            wait_for("the call to wait", lambda: self.pool.waiting)
+            self.caller.close()
+            self.assertEqual((call.result(PATIENCE).code, self.held()), ("pool_full", len(permits)))
+
+    def test_a_process_decides_alone_below_half_of_its_part_and_the_agent_counts_all_calls(self) -> None:
+        def shown() -> list[int]:
+            return [use["held"] for use in agent.service("pay")["workers"]]
+
+        agent, size = self.agent(), sizes.Size(16, sizes.SERVER, 7, 8, servers.REQUESTS, 8)
+        with (
+            mock.patch.object(sizes, "current", return_value=size),
+            mock.patch.object(origins, "is_tracked", True),
+            mock.patch.object(origins, "current", origins.Request),
+            mock.patch.object(pool, "LOCAL_FOR", 10**12),
+        ):
+            self.start(agent.socket)
+            permits = [self.pay.acquire() for _ in range(5)]
+            self.assertEqual(([permit._is_tracked for permit in permits], shown()), ([False] * 3 + [True] * 2, [5]))
+            for permit in permits:
+                permit.success()
+            wait_for("an empty pool", lambda: shown() == [0])
+            with self.pay.acquire():
+                wait_for("a report without any request", lambda: shown() == [1])
+
     def test_tasks_wait_until_they_are_cancelled_or_outnumber_the_workers(self) -> None:
         self.start(patience=2 * PATIENCE)
 

@@ -1,12 +1,15 @@
 """urllib3's `Retry` in the requests adapter."""
 
 import io
+import os
 import pickle
+from unittest import mock
 
 import requests
 from urllib3 import Retry
 
 import breakerd
+from breakerd import sizes
 from breakerd.testing import FakeClient
 from breakerd_requests import BreakerAdapter
 
@@ -69,6 +72,30 @@ class Urllib3Retries(Stage):
                 self.session(retry).post(url)
             self.assertIsInstance(caught.exception, requests.ConnectionError)
             self.assertEqual(self.fake.rejections("shop") - before, rejections)
+
+    def test_backoff_after_a_rejection_stays_within_the_share_of_the_workers(self):
+        def get(*_):
+            self.assertRaises(breakerd.Rejected, self.session(Retry(1)).get, url)
+
+        url = f"http://{test_http.Http.closed_port(self, False)}"
+        self.fake.open_breaker("shop")
+        for size, share in [(sizes.Size(8, sizes.SERVER), 6), (sizes.Size(4, sizes.SERVER, os.getpid(), 1), 3)] * 2:
+            # Each backoff lasts until the next request has ended.
+            with (
+                mock.patch.object(sizes, "current", return_value=size),
+                mock.patch.object(Retry, "sleep", side_effect=get) as sleep,
+            ):
+                get()
+            self.assertEqual(sleep.call_count, share)
+
+    def test_a_full_pool_and_an_operator_are_final(self):
+        url = f"http://{test_http.Http.closed_port(self, False)}"
+        for state, code in (("closed", "pool_full"), ("forced_open", "operator")):
+            with mock.patch.object(
+                self.fake, "ask", side_effect=breakerd.Rejected("shop", state, "", "own", None, code=code)
+            ) as ask:
+                self.assertRaises(breakerd.Rejected, self.session(3).get, url)
+            ask.assert_called_once()
 
     def test_the_adapter_keeps_its_retries(self):
         adapter = BreakerAdapter(self.fake)

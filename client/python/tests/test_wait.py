@@ -98,15 +98,39 @@ class WaitStage(Stage):
 
 
 class Waiting(WaitStage):
-    def test_calls_go_in_order_and_survive_close(self):
+    def test_calls_go_in_order(self):
         self.start()
         permit, order = self.occupy(), []
         for number in range(6):
             self.enqueue(order.append, number)
-        self.caller.close()
         permit.success()
         self.threads.shutdown()
         self.assertEqual((order, self.caller.counters.rejected), (list(range(6)), 0))
+
+    def test_closing_rejects_the_waiting_calls(self):
+        self.start()
+        self.host.ask("force-open", "pay")
+        calls = [self.enqueue(int) for _ in range(6)]
+        self.caller.close()
+        self.assertEqual([call.exception(PATIENCE / 2).code for call in calls], ["operator"] * 6)
+
+    def test_a_call_whose_attempt_is_cut_short_by_closing_is_not_sent(self):
+        def close(*_):
+            self.caller.close()
+            raise OSError
+
+        self.start()
+        self.patch(mock.patch.object(session.Session, "ask", close))
+        self.assertRaises(breakerd.Rejected, self.pay.call, self.fail)
+
+    def test_a_waiting_call_reconnects_despite_the_backoff(self):
+        self.start(local_breaker=breakerd.LocalBreaker(1, 600))
+        self.host.kill()
+        self.pay.acquire().failure("connect")
+        self.caller._not_before = math.inf
+        call = self.enqueue(int)
+        self.host.start()
+        self.assertEqual(call.result(), 0)
 
     def test_expiry_causes_one_rejection_event_and_fallback(self):
         self.start("failure_threshold: 1, recovery_timeout: 1m")
