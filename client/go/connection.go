@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"syscall"
@@ -73,7 +74,7 @@ func (l *link) connect(ctx context.Context) error {
 	go func() { defer tasks.Done(); end(l.write(ctx, socket, greeted)) }()
 	for seen, silent := l.linesReceived.Load(), 0; ctx.Err() == nil; {
 		sleep(ctx, checkInterval)
-		if silent++; l.linesReceived.Load() != seen {
+		if silent += l.endTurn(); l.linesReceived.Load() != seen {
 			seen, silent = l.linesReceived.Load(), 0
 		} else if silent >= silentChecks {
 			end(errors.New(notResponding))
@@ -82,6 +83,15 @@ func (l *link) connect(ctx context.Context) error {
 	end(socket.Close())
 	tasks.Wait()
 	return context.Cause(ctx)
+}
+
+// endTurn returns 1 if a timer's turn counts as the agent's silence, and 0 if this process is behind. In a burst, the
+// reader and the writer queue behind thousands of goroutines, which a timer's goroutine overtakes unless it yields.
+func (l *link) endTurn() int {
+	if runtime.Gosched(); l.working.Load() > 0 {
+		return 0
+	}
+	return 1
 }
 
 func (l *link) read(socket net.Conn, opening string, greeted chan<- struct{}) error {
@@ -144,8 +154,8 @@ func dial(path string) (net.Conn, error) {
 		return net.Dial("unix", path)
 	}
 	directories := []string{"/run/breakerd"}
-	if runtime := os.Getenv("XDG_RUNTIME_DIR"); filepath.IsAbs(runtime) {
-		directories = append(directories, filepath.Join(runtime, "breakerd"))
+	if own := os.Getenv("XDG_RUNTIME_DIR"); filepath.IsAbs(own) {
+		directories = append(directories, filepath.Join(own, "breakerd"))
 	}
 	if temporary := filepath.Join(os.TempDir(), fmt.Sprint("breakerd-", os.Geteuid())); isPrivate(temporary) {
 		directories = append(directories, temporary)

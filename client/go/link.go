@@ -34,6 +34,8 @@ type link struct {
 	pool        pool
 	revision    atomic.Int64 // Of the agent's protocol. Zero until a connection's first heartbeat.
 	isAway      atomic.Bool  // Whether there is a problem, for readers without the mutex.
+	isLost      atomic.Bool  // Whether a connection has ended since the agent's last line.
+	working     atomic.Int32 // The reader and the writer, while they do not wait for the socket.
 
 	linesReceived, unsentLines, unguarded, outcomesLost atomic.Int64
 	hasWarned                                           atomic.Bool
@@ -257,8 +259,9 @@ func (l *link) watch() {
 	defer turn.Stop()
 	for seen, silent, isWatching := l.linesReceived.Load(), 0, true; isWatching; {
 		<-turn.C
+		elapsed := l.endTurn()
 		l.mutex.Lock()
-		if silent++; l.linesReceived.Load() != seen {
+		if silent += elapsed; l.linesReceived.Load() != seen {
 			seen, silent = l.linesReceived.Load(), 0
 		}
 		if silent >= silentTurns && len(l.questions) > 0 && l.problem == "" {
@@ -284,10 +287,13 @@ func (q *question) giveUp() {
 
 // receive handles a line from the agent.
 func (l *link) receive(line fields) {
+	l.working.Add(1)
+	defer l.working.Add(-1)
 	var q *question
 	var toConfirm []*tally
 	l.mutex.Lock()
 	l.linesReceived.Add(1)
+	l.isLost.Store(false)
 	l.setProblem("")
 	switch t := l.tallies[line.text(1)]; line.text(0) {
 	case "decision":
@@ -344,6 +350,7 @@ func (l *link) receive(line fields) {
 func (l *link) lose(problem string) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
+	l.isLost.Store(true)
 	l.setProblem(problem)
 	l.revision.Store(0)
 	for _, t := range l.tallies {
@@ -417,6 +424,8 @@ func (l *link) dropOutdated() {
 
 // nextBatch takes all unsent lines. Outcomes precede questions, which may depend on them.
 func (l *link) nextBatch() (batch []byte, outcomes int64) {
+	l.working.Add(1)
+	defer l.working.Add(-1)
 	l.mutex.Lock()
 	listed, questions := l.listed, l.unsent
 	l.listed, l.unsent = nil, nil

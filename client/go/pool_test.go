@@ -98,6 +98,23 @@ func TestPoolRejectsAndReportsByMode(t *testing.T) {
 	p.expectUse(7, 0)
 }
 
+func TestJobWithoutDecisionOutwaitsShortSilence(t *testing.T) {
+	p, result := newTestPool(t), make(chan error, 1)
+	p.setProblem(notResponding)
+	go func() {
+		_, err := (&Service{agent: p.link, name: "new", wait: time.Minute}).admit(context.Background())
+		result <- err
+	}()
+	for ; p.pool.permitWaiters.Load() == 0; time.Sleep(time.Millisecond) {
+		if len(result) > 0 {
+			t.Fatal("the job has not waited")
+		}
+	}
+	if p.lose(notResponding); <-result != nil {
+		t.Error("the job must be allowed without an agent")
+	}
+}
+
 func TestCloseRejectsTheCallsInTheReserve(t *testing.T) {
 	p, ctx := newTestPool(t), context.Background()
 	p.pool.services["pay"].reserve.usual = time.Hour

@@ -71,8 +71,7 @@ func (c *waitingCall) decide(ctx context.Context) (*refusal, error) {
 		return nil, ctx.Err()
 	case answer.text(0) == "rejected":
 		return t.link.refusalIn(answer), nil
-	// An unanswered call goes unguarded only if the agent is away, the client is open, and no call is ahead of it.
-	case answer == nil && wasOpen && (!t.link.isAway.Load() || t.link.open.Err() != nil || c.queue.isAheadOf(c)):
+	case answer == nil && wasOpen && !c.mayGoUnguarded():
 		return &refusal{t.localRejection("unconfirmed", notGranted), now(), inUsedLine}, nil
 	}
 	rejection, isRefused := t.link.decideLocally(t, answer, into).(*RejectedError)
@@ -85,6 +84,13 @@ func (c *waitingCall) decide(ctx context.Context) (*refusal, error) {
 	default:
 		return &refusal{rejection, now(), inNoLine}, nil
 	}
+}
+
+// mayGoUnguarded follows an unanswered attempt. A job that knows nothing about its service outwaits a short silence.
+func (c *waitingCall) mayGoUnguarded() bool {
+	t := c.queue.tally
+	isGone := t.link.isLost.Load() || t.link.isAway.Load() && (!isJob(c.wait) || t.decision.Load() != nil)
+	return isGone && t.link.open.Err() == nil && !c.queue.isAheadOf(c)
 }
 
 func (l *link) refusalIn(answer fields) *refusal {

@@ -72,6 +72,7 @@ export class Link implements Agent, Decider, Listener, Outbox, SlotHolder {
   readonly closing: AbortSignal = this.closer.signal;
   /** Why calls do not wait for the agent. Empty if they do. */
   private problem = "";
+  isLost = false;
   private hasWarned = false;
   private isClosed = false;
   private unbrokenCalls = 0;
@@ -329,7 +330,7 @@ export class Link implements Agent, Decider, Listener, Outbox, SlotHolder {
     } else if (["granted", "rejected", "error", "synced"].includes(verb)) {
       this.questions.answer(line);
     }
-    [this.problem, this.questions.silentTurns] = ["", 0];
+    [this.problem, this.isLost, this.questions.silentTurns] = ["", false, 0];
     this.local?.discard();
     if (this.hasWarned) this.log.warn(() => "the breakerd agent is available again");
     this.hasWarned = false;
@@ -377,7 +378,7 @@ export class Link implements Agent, Decider, Listener, Outbox, SlotHolder {
   }
 
   lose(problem: string): void {
-    this.problem = problem;
+    [this.problem, this.isLost] = [problem, true];
     this.questions.giveUp();
     for (const tally of this.tallies.values()) {
       if (this.local && !this.isClosed && this.events.isAwaited(tally.name))

@@ -6,6 +6,7 @@ import type { Grant } from "./grant";
 import { type Fields, parseMs, parseRejection, parseTerms } from "./protocol";
 import { RejectedError, type Rejection } from "./rejected";
 import type { Tally } from "./tally";
+import { isJob } from "./wait-option";
 import type { WaitQueue } from "./wait-queue";
 import { type Caller, Worker } from "./worker";
 
@@ -13,7 +14,10 @@ import { type Caller, Worker } from "./worker";
 export interface Decider {
   /** False for an older agent, which counts each refused attempt. */
   readonly knowsWaits: boolean;
+  /** Whether the agent is lost, or has been silent for the deadline. */
   readonly isAway: boolean;
+  /** Whether a connection has ended since the agent's last line. */
+  readonly isLost: boolean;
   /** Aborted when the client begins to close. */
   readonly closing: AbortSignal;
   unconfirmedRejection(tally: Tally): Rejection;
@@ -52,10 +56,12 @@ export function attempt(link: Decider, queue: WaitQueue, caller: Caller, queued:
     return { grant: worker.send(tally.allow(decision.terms, decision.timesAll || queued > 0)) };
   const hadAgent = !link.isAway;
   return link.sendAcquire(tally, worker, 0, caller.waitMs).then((answer) => {
-    // An unanswered call goes unguarded only if the agent is away, the client is open, and no call is ahead of it.
+    // A job that knows nothing about its service outwaits a short silence.
+    const isGone = link.isLost || (link.isAway && (!isJob(caller.waitMs) || tally.decision !== undefined));
+    // An unanswered call goes unguarded only if the agent is gone, the client is open, and no call is ahead of it.
     const isHeld =
       answer.length === 0 &&
-      (!link.isAway || (hadAgent && link.closing.aborted) || (!queued && queue.refusalAhead(caller) !== undefined));
+      (!isGone || (hadAgent && link.closing.aborted) || (!queued && queue.refusalAhead(caller) !== undefined));
     const verdict = isHeld
       ? new Refusal(link.unconfirmedRejection(tally), "used")
       : verdictOf(link, tally, worker, answer);
