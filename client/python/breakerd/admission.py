@@ -67,7 +67,7 @@ class Admission:
     def wait(self) -> Permit:
         """Returns the permit, or raises `Rejected`. It blocks no event loop but that of a single request."""
         alarm = ThreadAlarm()
-        with closing(self._steps(alarm.ring, _may_block)) as steps:
+        with closing(self._steps(alarm.ring, self._may_block)) as steps:
             for seconds in steps:
                 alarm.sleep(seconds)
         return self._permit
@@ -81,6 +81,11 @@ class Admission:
             for seconds in steps:
                 await alarm.sleep(seconds)
         return self._permit
+
+    def _may_block(self) -> bool:
+        if nesting.can_await.get() and loops.asyncio_loop() is not None:
+            raise nesting.MustWaitError(self.wait_async)
+        return loops.may_block() or origins.is_in_request()
 
     def _steps(self, wake: Callable[[], None], may_wait: Callable[[], bool]) -> Generator[float, None, None]:
         """Gets the permit, and yields the seconds of each wait on the way. `wake` ends a wait early."""
@@ -240,10 +245,6 @@ def new_worker(client: Owner, service: Callee) -> Worker:
         if request and account.pool.counts_requests:
             worker.serve(request, functools.partial(_note_ended, client))
     return worker
-
-
-def _may_block() -> bool:
-    return loops.may_block() or origins.is_in_request()
 
 
 def _note_ended(client: Owner, request: int) -> None:

@@ -92,8 +92,8 @@ class Client:
     defaults to `BREAKERD_WORKERS`, or else to the server's processes times their threads. With several processes, calls
     ask the agent unless the service answers in time, and their process uses under half of its part. With autoscaling it is
     the maximum. It follows gunicorn's `TTIN` and `TTOU`, but not `pool_grow` in Celery's prefork. In an event loop, only
-    `async def` guards and the httpx adapter can wait, unless they are inside a guard of the same service. Other calls there
-    are allowed instead if the size is known, and otherwise rejected.
+    `async def` guards and the httpx adapter can wait. Other calls there are allowed instead if the size is known, and
+    otherwise rejected.
 
     `wait` is how many seconds a call may wait for its permit, whatever would reject it. It may be `math.inf`. Calls go in
     order of arrival, and get the usual rejection or fallback when the time is up, or if 100,000 are waiting. A call's latency

@@ -12,8 +12,9 @@ from __future__ import annotations
 
 import functools
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
+from contextvars import ContextVar
 from time import monotonic_ns
 from typing import Protocol, cast
 
@@ -44,6 +45,13 @@ class Nestable(Protocol):
 Obtain = Callable[[Nestable], Permit]
 
 
+class MustWaitError(Exception):
+    """Leaves the sharing of permits, which is synchronous, so that a task can wait for a worker."""
+
+    def __init__(self, wait: Callable[[], Awaitable[Permit]]) -> None:
+        self.wait = wait
+
+
 def acquire(service: Nestable, is_guard: bool, obtain: Obtain | None = None) -> Permit:
     """Returns a permit for a call that other guards may enclose. Without `is_guard`, it is for the application."""
     outer = _related(enclosing(), service.path)
@@ -51,6 +59,24 @@ def acquire(service: Nestable, is_guard: bool, obtain: Obtain | None = None) -> 
     return (
         _acquire_inside(outer, service, None, obtain) if holder is None else _acquire_beside(holder, service, is_guard, obtain)
     )
+
+
+async def acquire_async(service: Nestable) -> Permit:
+    """Like `acquire`, for the guard of an asyncio task."""
+    token = can_await.set(True)
+    try:
+        return acquire(service, True)
+    except MustWaitError as error:
+        wait = error.wait
+    finally:
+        can_await.reset(token)
+    with without_permits(service.path, True):
+        unused = [await wait()]
+    try:
+        return acquire(service, True, lambda _: unused.pop())
+    finally:
+        for permit in unused:
+            permit.cancel()
 
 
 @contextmanager
@@ -312,8 +338,8 @@ class SharedPermit:
         outer = _related(self._outer, self._service.path)
         try:
             return _acquire_inside(outer, service, parent, (lambda target: target._honour(obtain)) if is_entitled else obtain)
-        except BaseException:
-            self._has_inner_failure |= obtain is None
+        except BaseException as error:
+            self._has_inner_failure |= obtain is None and not isinstance(error, MustWaitError)
             raise
 
     def _take_back(self, call: Call) -> None:
@@ -363,6 +389,7 @@ def _reset_in_child() -> None:
 
 
 forks.in_child(_reset_in_child)
+can_await = ContextVar("breakerd_can_await", default=False)  # Whether the caller handles `MustWaitError`.
 
 HONOURED_FAILURES_MAX = 10  # They spend the outer permit, so that a long loop is still protected.
 DEPTH_MAX = 100  # Enclosing guards that are searched.

@@ -206,10 +206,11 @@ class Service:
             permit._was_guard = True
             return permit
         self._prepare()
-        if nesting.may_borrow(self.path):
-            return self.acquire_for_guard()
         try:
-            permit = self._acquire_nested_at_once() or await Admission(self._client, self, self._decide).wait_async()
+            if nesting.may_borrow(self.path):
+                permit = await nesting.acquire_async(self)
+            else:
+                permit = self._acquire_nested_at_once() or await Admission(self._client, self, self._decide).wait_async()
         except Rejected as rejected:
             self._announce_rejection(rejected)
             raise

@@ -1,6 +1,7 @@
 """How calls take, wait for and release workers."""
 
 import asyncio
+import contextvars
 import os
 import subprocess
 import sys
@@ -142,6 +143,22 @@ class Pools(Stage):
             self.assertEqual((self.held(), len(self.pool.waiting)), (5, 0))
 
         asyncio.run(run())
+        self.assertEqual(self.held(), 0)
+
+    def test_an_inner_task_waits_for_a_worker(self) -> None:
+        self.start(patience=2 * PATIENCE)
+        endpoint = self.caller.service("pay/1")
+
+        async def run() -> None:
+            await endpoint.call(asyncio.sleep, 0)
+            permits = [contextvars.Context().run(self.pay.acquire) for _ in range(3)]
+            task = asyncio.create_task(endpoint.call(asyncio.sleep, 0))
+            await asyncio.sleep(0)
+            self.assertEqual((self.held(), len(self.pool.waiting)), (3, 1))
+            permits.clear()
+            await task
+
+        asyncio.run(self.pay.call(run))
         self.assertEqual(self.held(), 0)
 
     def test_shadow_mode_only_counts(self) -> None:
