@@ -14,5 +14,6 @@ pub(crate) mod nesting;
 pub(crate) mod permit;
 pub(crate) mod retry;
 pub(crate) mod service;
+mod slot;
 mod state;
 mod workers;

@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout};
 use crate::agent_loss::{LossAlarm, OnAgentLoss};
 use crate::connection::backlog::Backlog;
 use crate::connection::queue::{
-    self, AgentReply, ConnectionNumber, PendingReply, Priority, QueueSender, QueuedRequest, ReplyTo, WaitNote,
+    self, AgentReply, ConnectionNumber, PendingReply, Priority, Question, QueueSender, QueuedRequest, ReplyTo, WaitNote,
 };
 use crate::connection::socket_path::Environment;
 use crate::connection::task::ConnectionTask;
@@ -138,7 +138,8 @@ impl Client {
     ///
     /// Calls wait in the order of their arrival. A wait of over 3 s marks a job: its calls go last while capacity is short,
     /// and its retries need no budget. Dropping the future ends the wait, and so does the task's deadline, early enough for
-    /// the call to complete. Beyond 100,000 waiting calls, further ones are rejected at once.
+    /// the call to complete. Beyond 100,000 waiting calls, further ones are rejected at once. Waiting calls are
+    /// also rejected if the background task stops.
     #[must_use]
     pub fn with_wait(self, wait: Duration) -> Self {
         Self { wait_us: micros(wait.min(WAIT_MAX)), ..self }
@@ -224,6 +225,11 @@ impl Client {
         if self.wait_us == 0 { entry.decide_at_once(measured_by) } else { PageDecision::Ask(Pick::Agent) }
     }
 
+    /// Returns whether the background task has stopped, as when its runtime shuts down.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.shared.queue.is_closed()
+    }
+
     pub(crate) fn on_agent_loss(&self) -> OnAgentLoss {
         self.shared.on_agent_loss
     }
@@ -275,11 +281,11 @@ impl Client {
 
     pub(crate) async fn exchange(
         &self,
-        request: Request,
+        question: impl Into<Question>,
         bound: Option<ConnectionNumber>,
         deadline: Duration,
     ) -> Result<AgentReply, AskError> {
-        let mut pending = self.request(request, bound, Priority::Normal);
+        let mut pending = self.request(question.into(), bound, Priority::Normal);
         reply_within(&mut pending, deadline).await.unwrap_or(Err(AskError::Late(deadline)))
     }
 
@@ -293,13 +299,13 @@ impl Client {
     pub(crate) async fn exchange_patiently(
         &self,
         entry: &ServiceEntry,
-        request: Request,
+        question: impl Into<Question>,
     ) -> Result<AgentReply, AskError> {
         let liveness = self.liveness();
         let needs_answer = || !entry.has_slot() && liveness.page().restricts() && liveness.is_live();
         let is_worth_waiting = || liveness.expects_answers() || needs_answer();
         let priority = if is_worth_waiting() { Priority::Reserved } else { Priority::Normal };
-        let mut pending = self.request(request, None, priority);
+        let mut pending = self.request(question.into(), None, priority);
         if let Some(reply) = reply_within(&mut pending, self.deadline()).await {
             return reply;
         }
@@ -322,17 +328,22 @@ impl Client {
         Err(AskError::Late(self.deadline()))
     }
 
-    fn request(&self, request: Request, bound: Option<ConnectionNumber>, priority: Priority) -> PendingReply {
+    fn request(
+        &self,
+        Question { request, held }: Question,
+        bound: Option<ConnectionNumber>,
+        priority: Priority,
+    ) -> PendingReply {
         let (caller, receiver) = oneshot::channel();
         let is_attempt = self.wait_us > 0 && matches!(request, Request::Acquire { hold: Hold::Connection, .. });
-        let wait = is_attempt.then_some(WaitNote::Attempt { wait_us: self.wait_us });
+        let wait = (is_attempt || held.is_some()).then_some(WaitNote::Acquire { wait_us: self.wait_us, held });
         self.enqueue(QueuedRequest { request, bound, reply: ReplyTo::Caller(caller), wait }, priority);
         PendingReply { receiver, queue: self.shared.queue.clone() }
     }
 
     /// Sends the batched reports ahead of the next request.
     pub(crate) fn start_flush(&self) {
-        drop(self.request(QueuedRequest::flushing(), None, Priority::Normal));
+        drop(self.request(QueuedRequest::flushing().into(), None, Priority::Normal));
     }
 
     pub(crate) fn enqueue(&self, queued: QueuedRequest, priority: Priority) {

@@ -1,8 +1,8 @@
 //! Classifies HTTP and gRPC responses as outcomes.
 //!
 //! Server errors count as failures. 429 counts as throttled: the service is up but wants less load. Other client errors
-//! are ignored. A gRPC status takes precedence over the HTTP status. It arrives in the headers if the call fails at
-//! once, and otherwise in the trailers.
+//! are ignored, unless the policy lists their kind. A gRPC status takes precedence over the HTTP status. It arrives in
+//! the headers if the call fails at once, and otherwise in the trailers.
 //!
 //! ```no_run
 //! use breaker_client::Client;
@@ -145,7 +145,7 @@ pub fn grpc_answer(code: u16) -> CallReport {
         8 => CallReport { kind: Some("grpc_8".to_owned()), ..CallReport::of(Outcome::Throttled) },
         // UNKNOWN, INTERNAL, UNAVAILABLE, DATA_LOSS
         2 | 13 | 14 | 15 => CallReport::failure(format!("grpc_{code}")),
-        _ => CallReport::of(Outcome::Ignored),
+        _ => CallReport { kind: Some(format!("grpc_{code}")), ..CallReport::of(Outcome::Ignored) },
     }
 }
 

@@ -101,8 +101,7 @@ impl CallReport {
         match status {
             429 => Self { kind: Some("http_429".to_owned()), ..Self::of(Outcome::Throttled) },
             500.. => Self::failure(format!("http_{status}")),
-            408 => ignored("http_408".to_owned()),
-            400..=499 => Self::of(Outcome::Ignored),
+            400..=499 => ignored(format!("http_{status}")),
             _ => Self::success(),
         }
     }

@@ -13,7 +13,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use super::holder;
-use super::nesting::{self, SharedPermit, Step};
+use super::nesting::{self, InnerCall, SharedPermit, Step};
 use super::permit::Permit;
 use crate::client::Client;
 use crate::error::{AskError, Rejected};
@@ -108,7 +108,7 @@ impl<'s> Acquire<'s> {
 
     #[cold]
     fn ask(&mut self, pick: Pick, context: &mut Context<'_>) -> Poll<Box<AcquireResult<'s>>> {
-        self.asking = Some(Box::pin(ask(self.client, self.entry, self.options, Some(pick))));
+        self.asking = Some(Box::pin(ask(self.client, self.entry, self.options, Some(pick), None)));
         self.poll_asking(context)
     }
 
@@ -169,15 +169,16 @@ async fn ask<'s>(
     entry: &'s Arc<ServiceEntry>,
     options: AcquireOptions,
     pick: Option<Pick>,
+    inner: Option<&InnerCall>,
 ) -> AcquireResult<'s> {
     if !client.wait().is_zero() {
-        return Box::pin(waiting::ask(client, entry, options)).await;
+        return Box::pin(waiting::ask(client, entry, options, inner)).await;
     }
     // The page has not been read for a call that needs a worker.
     let pick = pick.filter(|pick| *pick == Pick::Client || !entry.needs_worker());
     let pick = pick.or_else(|| entry.must_ask().then_some(Pick::Agent));
     let worker = client.take_worker(entry).await?;
-    Ok(ask_breaker(client, entry, options, pick, worker.as_ref()).await?.holding(worker))
+    Ok(ask_breaker(client, entry, options, pick, inner, worker.as_ref()).await?.holding(worker))
 }
 
 async fn ask_breaker<'s>(
@@ -185,16 +186,25 @@ async fn ask_breaker<'s>(
     entry: &'s Arc<ServiceEntry>,
     options: AcquireOptions,
     pick: Option<Pick>,
+    inner: Option<&InnerCall>,
     worker: Option<&Worker>,
 ) -> AcquireResult<'s> {
     let resumes = || client.liveness().is_live() && entry.resume();
-    let mut decision = pick.map_or_else(|| entry.decide(options.measured_by), PageDecision::Ask);
+    let has_held_slot = inner.is_some_and(|inner| inner.occupy(entry, worker).is_some());
+    // The page counts that slot as taken.
+    let decide = || match has_held_slot && !entry.is_open() {
+        true => {
+            entry.pass_if_unrestricted(options.measured_by).map_or(PageDecision::Ask(Pick::Agent), PageDecision::Go)
+        }
+        false => entry.decide(options.measured_by),
+    };
+    let mut decision = pick.map_or_else(decide, PageDecision::Ask);
     if matches!(decision, PageDecision::Ask(Pick::Agent)) && !entry.has_slot() {
         if resumes() {
             client.locate(entry, None);
         }
         // Another call may have restored the slot at the same time.
-        decision = entry.decide(options.measured_by);
+        decision = decide();
     }
     let pick = match decision {
         PageDecision::Go(pass) => return Ok(Permit::passed(entry, pass)),
@@ -206,7 +216,7 @@ async fn ask_breaker<'s>(
         _ => None,
     };
     // Boxed, so that a call that only needs a worker has a small future.
-    Box::pin(agent::ask(client, entry, options, pick, worker)).await
+    Box::pin(agent::ask(client, entry, options, pick, inner, worker)).await
 }
 
 /// Acquires a permit inside a related guard.
@@ -216,28 +226,34 @@ pub(crate) fn inside<'s>(
     entry: &Arc<ServiceEntry>,
     options: AcquireOptions,
 ) -> AgentExchange<'s> {
-    ask_inside(Some(outer), (client.clone(), Arc::clone(entry)), options, None, false)
+    let service = (client.clone(), Arc::clone(entry));
+    Box::pin(async move {
+        let inner = InnerCall::begin(Arc::clone(&outer));
+        let permit = ask_inside(&inner, Some(outer), service, options, None, false).await?;
+        Ok(permit.into_owned().in_slot(inner.take_loan()))
+    })
 }
 
 /// Acquires a permit inside related guards, of which `outer` is the nearest. `parent` is the service of a guard that
 /// has returned its permit for this call to take over.
-fn ask_inside<'s>(
+fn ask_inside(
+    inner: &InnerCall,
     outer: Option<Arc<SharedPermit>>,
     (client, entry): (Client, Arc<ServiceEntry>),
     options: AcquireOptions,
     parent: Option<Arc<ServiceEntry>>,
     is_honoured: bool,
-) -> AgentExchange<'s> {
+) -> AgentExchange<'_> {
     Box::pin(async move {
         let Some(outer) = outer else {
             let permit = match parent.filter(|_| client.wait().is_zero()) {
-                _ if is_honoured => return honour(client, &entry, options).await,
+                _ if is_honoured => return honour(client, &entry, options, inner).await,
                 Some(parent) => {
                     let worker = client.take_worker(&entry).await?;
                     let pick = pick_after(&parent, &entry);
-                    agent::ask(&client, &entry, options, pick, worker.as_ref()).await?.holding(worker)
+                    agent::ask(&client, &entry, options, pick, Some(inner), worker.as_ref()).await?.holding(worker)
                 }
-                None => ask(&client, &entry, options, None).await?,
+                None => ask(&client, &entry, options, None, Some(inner)).await?,
             };
             return Ok(permit.into_owned());
         };
@@ -249,12 +265,18 @@ fn ask_inside<'s>(
         } else {
             own.clone()
         };
-        match outer.lend(&target.1) {
+        match outer.lend(&target.1, inner.is_parallel()) {
             Step::Borrowed(permit) => Ok(permit),
             Step::Acquire { loan, is_handover, honours } => {
                 let parent = is_handover.then(|| Arc::clone(&outer.entry));
-                let service = if loan.is_borrower() { target } else { own };
-                let permit = ask_inside(outer.outer.clone(), service, options, parent, is_honoured || honours).await?;
+                // The agent does not lend an endpoint's slot to a call of its parent.
+                let may_borrow_slot = || {
+                    (!inner.is_parallel() || !own.0.wait().max(options.wait).is_zero())
+                        && outer.client.pool().ledger().has_max_concurrent(&outer.entry)
+                };
+                let service = if loan.is_borrower() || may_borrow_slot() { target } else { own };
+                let permit =
+                    ask_inside(inner, outer.outer.clone(), service, options, parent, is_honoured || honours).await?;
                 Ok(loan.complete(permit.into_owned()))
             }
         }
@@ -262,12 +284,17 @@ fn ask_inside<'s>(
 }
 
 /// Allows a further call inside a guard of the same service, unless an operator forbids it.
-async fn honour(client: Client, entry: &Arc<ServiceEntry>, options: AcquireOptions) -> AcquireResult<'static> {
+async fn honour(
+    client: Client,
+    entry: &Arc<ServiceEntry>,
+    options: AcquireOptions,
+    inner: &InnerCall,
+) -> AcquireResult<'static> {
     let client = client.with_wait(Duration::ZERO);
     let restriction = entry.word().filter(|word| !word.lets_all_go()).and_then(Word::decision);
     // The agent would count its rejection.
     if restriction.is_none_or(|decision| decision.retry == Retry::Yes) {
-        match ask(&client, entry, AcquireOptions { wait: Duration::ZERO, ..options }, None).await {
+        match ask(&client, entry, AcquireOptions { wait: Duration::ZERO, ..options }, None, Some(inner)).await {
             Err(rejected) if rejected.state() != State::ForcedOpen => {}
             answer => return answer.map(Permit::into_owned),
         }

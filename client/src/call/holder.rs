@@ -18,14 +18,14 @@ use tokio::task;
 
 use crate::fast_path::entry::ServiceEntry;
 use crate::fast_path::lineage::Lineage;
-use crate::wire::Outcome;
+use crate::wire::{CallReport, Outcome};
 
 /// The last guard that ended on this thread.
 #[derive(Clone, Copy)]
 struct EndedGuard {
     task: Option<task::Id>,
     service: Lineage,
-    has_succeeded: bool,
+    outcome: Outcome,
 }
 
 thread_local! {
@@ -37,10 +37,15 @@ thread_local! {
 
 /// Records that a guard has reported its call.
 #[inline]
-pub(crate) fn guard_ended(entry: &ServiceEntry, outcome: Outcome) {
-    if !matches!(outcome, Outcome::Cancelled | Outcome::Ignored) {
-        let has_succeeded = outcome == Outcome::Success;
-        ENDED.set(Some(EndedGuard { task: task::try_id(), service: entry.lineage(), has_succeeded }));
+pub(crate) fn guard_ended(entry: &ServiceEntry, call: &CallReport) {
+    let may_count = match call.outcome {
+        Outcome::Cancelled => false,
+        // A policy may list its kind. It does not replace a guard that has surely counted.
+        Outcome::Ignored => call.kind.is_some() && !follows_guard(),
+        _ => true,
+    };
+    if may_count {
+        ENDED.set(Some(EndedGuard { task: task::try_id(), service: entry.lineage(), outcome: call.outcome }));
         IS_CURRENT.set(true);
     }
 }
@@ -61,7 +66,7 @@ pub(crate) fn follows_guard() -> bool {
 pub(crate) fn is_reported(entry: &ServiceEntry, outcome: Outcome) -> bool {
     ENDED.get().filter(|_| IS_CURRENT.replace(false)).is_some_and(|guard| {
         let is_same_call = guard.task == task::try_id() && entry.lineage().contains(guard.service);
-        is_same_call && (outcome == Outcome::Success || !guard.has_succeeded)
+        is_same_call && (outcome == guard.outcome || !matches!(guard.outcome, Outcome::Success | Outcome::Ignored))
     })
 }
 

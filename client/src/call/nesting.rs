@@ -5,12 +5,14 @@
 //! gets the stack through [`EnclosingGuards`]. A permit from `acquire` has no extent, and is not on it (see `holder`).
 
 mod inherited;
+mod inner_call;
 mod shared;
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 pub use self::inherited::EnclosingGuards;
+pub(crate) use self::inner_call::InnerCall;
 pub(crate) use self::shared::{SharedPermit, Step};
 use super::permit::HeldPermit;
 use crate::client::Client;

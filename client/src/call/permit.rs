@@ -14,9 +14,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::holder::{self, Borrow, Registration};
+use super::slot::{SlotLoan, SlotSource};
 use crate::agent_loss::is_loss;
 use crate::client::Client;
-use crate::connection::queue::{ConnectionNumber, Priority, QueuedRequest};
+use crate::connection::queue::{ConnectionNumber, Priority, QueuedRequest, Ticket};
 use crate::error::AskError;
 use crate::error::cold_box::ColdBox;
 use crate::fast_path::entry::ServiceEntry;
@@ -51,6 +52,8 @@ struct BoxedPermit {
     is_resting: bool,
     /// It is released after the report, so that the agent sees that before the next call.
     worker: Option<Worker>,
+    /// An enclosing guard's slot, which is also returned after the report.
+    loan: Option<Arc<SlotLoan>>,
 }
 
 #[derive(Debug)]
@@ -108,6 +111,7 @@ struct AgentGrant {
     registration: Option<Registration>,
     /// The worker of the permit that this one stands for.
     delegated_worker: Option<WorkerId>,
+    slot: SlotSource,
 }
 
 /// How a call was let through.
@@ -121,12 +125,6 @@ pub enum Standing {
     Untracked,
     /// The agent did not answer, for this reason. The outcome is reported if it answers again within a few seconds.
     Unguarded(AskError),
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Ticket {
-    id: u64,
-    connection: ConnectionNumber,
 }
 
 impl<'s> Permit<'s> {
@@ -157,6 +155,7 @@ impl<'s> Permit<'s> {
             waited,
             registration: None,
             delegated_worker: None,
+            slot: SlotSource::default(),
         };
         Self::boxed(client, entry, GrantSource::Asked(asked))
     }
@@ -172,6 +171,28 @@ impl<'s> Permit<'s> {
             boxed.worker = Some(worker);
         }
         permit
+    }
+
+    /// Attaches the slot that an inner guard has borrowed.
+    pub(crate) fn in_slot(mut self, loan: Option<Arc<SlotLoan>>) -> Self {
+        if let PermitKind::Boxed(boxed) = &mut self.0
+            && let Some(boxed) = boxed.get_mut()
+            && let GrantSource::Asked(asked) = &mut boxed.grant
+        {
+            asked.slot.loan = loan.as_ref().map(Arc::downgrade).unwrap_or_default();
+            boxed.loan = loan;
+        }
+        self
+    }
+
+    pub(crate) fn slot_source(&self) -> SlotSource {
+        match self.parts().1 {
+            Err(&AgentGrant { recipient: Recipient::Agent(ticket), .. }) => {
+                SlotSource { ticket: Some(ticket), ..SlotSource::default() }
+            }
+            Err(asked) => asked.slot.clone(),
+            Ok(_) => SlotSource::default(),
+        }
     }
 
     pub(crate) fn worker_id(&self) -> Option<WorkerId> {
@@ -206,6 +227,7 @@ impl<'s> Permit<'s> {
             waited: Duration::ZERO,
             registration: None,
             delegated_worker: None,
+            slot: SlotSource::default(),
         };
         Self::boxed(client, entry, GrantSource::Asked(asked))
     }
@@ -233,6 +255,7 @@ impl<'s> Permit<'s> {
             waited: Duration::ZERO,
             registration: None,
             delegated_worker: None,
+            slot: SlotSource::default(),
         };
         Self::boxed(client, entry, GrantSource::Asked(asked))
     }
@@ -273,6 +296,7 @@ impl<'s> Permit<'s> {
             waited: Duration::ZERO,
             registration: None,
             delegated_worker: self.worker_id(),
+            slot: self.slot_source(),
         }
     }
 
@@ -341,6 +365,7 @@ impl<'s> Permit<'s> {
             grant,
             is_resting: false,
             worker: None,
+            loan: None,
         })))
     }
 
@@ -547,7 +572,7 @@ pub(crate) enum HeldPermit {
 impl HeldPermit {
     #[inline]
     pub(crate) fn report(self, call: CallReport) {
-        holder::guard_ended(self.entry(), call.outcome);
+        holder::guard_ended(self.entry(), &call);
         #[cfg(feature = "fallback")]
         super::inner_outcome::record(&call);
         match self {

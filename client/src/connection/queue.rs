@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::counters::LiveCounters;
 use crate::error::AskError;
 use crate::fast_path::entry::ServiceEntry;
-use crate::wire::waiting::WaitReport;
+use crate::wire::waiting::{WaitMessage, WaitReport};
 use crate::wire::{Delayed, Permit, Pick, Request, Response, Word};
 
 /// The callers' end of the queue.
@@ -61,6 +61,10 @@ impl QueueSender {
         }
     }
 
+    pub(crate) fn is_closed(&self) -> bool {
+        self.sender.is_closed()
+    }
+
     pub(crate) fn has_room(&self, priority: Priority) -> bool {
         let len = self.len.load(Ordering::Relaxed);
         match priority {
@@ -101,6 +105,27 @@ const RESERVE: usize = 65_536;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ConnectionNumber(pub(crate) u64);
 
+/// Identifies a permit that the agent tracks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Ticket {
+    pub(crate) id: u64,
+    pub(crate) connection: ConnectionNumber,
+}
+
+/// A request whose answer is awaited.
+#[derive(Debug)]
+pub(crate) struct Question {
+    pub(crate) request: Request,
+    /// The permit whose held slot an `Acquire` may borrow.
+    pub(crate) held: Option<Ticket>,
+}
+
+impl From<Request> for Question {
+    fn from(request: Request) -> Self {
+        Self { request, held: None }
+    }
+}
+
 /// A request, and where its response goes.
 #[derive(Debug)]
 pub(crate) struct QueuedRequest {
@@ -111,11 +136,17 @@ pub(crate) struct QueuedRequest {
     pub(crate) wait: Option<WaitNote>,
 }
 
-/// What a request tells the agent of calls that can wait. An older agent gets only the request.
+/// What a request tells the agent of calls that can wait, or that are nested. An older agent gets only the request.
 #[derive(Debug)]
 pub(crate) enum WaitNote {
-    Attempt { wait_us: u64 },
+    /// The wait is 0 for a call that cannot wait.
+    Acquire {
+        wait_us: u64,
+        held: Option<Ticket>,
+    },
     Report(Box<WaitReport>),
+    /// Holds or releases a slot. It is sent in place of the request.
+    Slot(Box<WaitMessage>),
 }
 
 /// The recipient of a response.
@@ -158,6 +189,11 @@ impl QueuedRequest {
     /// Returns an empty batch, which the agent answers after all earlier reports.
     pub(crate) fn flushing() -> Request {
         Request::ReportBatch { entries: Vec::new() }
+    }
+
+    /// Returns whether it stems from a call that can wait.
+    pub(crate) fn is_of_waiter(&self) -> bool {
+        matches!(self.wait, Some(WaitNote::Acquire { wait_us: 1.., .. } | WaitNote::Report(_)))
     }
 
     /// Returns whether batched reports must be sent first.

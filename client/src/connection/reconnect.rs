@@ -3,6 +3,8 @@
 //! There is no timer. The client connects when a request arrives after the pause; earlier requests fail at once. So an
 //! idle process never wakes up for a missing agent, and a busy one makes one attempt per pause. Equal jitter (half
 //! fixed, half random) keeps a host's processes from reconnecting together.
+//!
+//! For a call that can wait, the pause does not grow, or its whole queue would leave unguarded beside a running agent.
 
 use std::time::Duration;
 
@@ -16,11 +18,12 @@ pub(crate) struct Reconnect {
     rng: StdRng,
     failures: u32,
     not_before: Option<Instant>,
+    failed_at: Option<Instant>,
 }
 
 impl Reconnect {
     pub(crate) fn new(seed: u64) -> Self {
-        Self { rng: StdRng::seed_from_u64(seed), failures: 0, not_before: None }
+        Self { rng: StdRng::seed_from_u64(seed), failures: 0, not_before: None, failed_at: None }
     }
 
     /// Whether the pause is over.
@@ -28,11 +31,17 @@ impl Reconnect {
         self.not_before.is_none_or(|due| now >= due)
     }
 
+    /// Whether the pause is over for a call that can wait.
+    pub(crate) fn is_due_for_waiter(&self, now: Instant) -> bool {
+        self.is_due(now) || self.failed_at.is_some_and(|at| now >= at + PAUSE_MIN)
+    }
+
     /// An attempt failed.
     pub(crate) fn failed(&mut self, now: Instant) {
         let full = PAUSE_MIN.saturating_mul(1 << self.failures.min(DOUBLINGS_MAX)).min(PAUSE_MAX);
         let half = full / 2;
         self.not_before = Some(now + half + half.mul_f64(self.rng.random_range(0.0..=1.0)));
+        self.failed_at = Some(now);
         self.failures = self.failures.saturating_add(1);
     }
 
@@ -92,6 +101,13 @@ mod tests {
         assert!(!retry.is_due(now) && retry.is_due(now + PAUSE_MIN));
         retry.served();
         assert!(retry.is_due(now));
+    }
+
+    #[test]
+    fn the_pause_of_a_waiting_call_does_not_grow() {
+        let (now, mut retry) = (Instant::now(), Reconnect::new(1));
+        (0..10).for_each(|_| retry.failed(now));
+        assert!(!retry.is_due_for_waiter(now) && retry.is_due_for_waiter(now + PAUSE_MIN));
     }
 
     #[test]

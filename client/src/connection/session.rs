@@ -300,13 +300,25 @@ impl Session {
             return queued.reply.fail(AskError::too_old(self.version), &self.tally);
         };
         let frame = RequestFrame { id: self.next_id, request };
-        let encoded = match queued.wait.filter(|_| self.version >= waiting::SINCE) {
-            None => ClientCodec::default().encode(&frame, &mut self.out),
-            Some(WaitNote::Attempt { wait_us }) => {
+        let (knows_waits, knows_slots) = (self.version >= waiting::SINCE, self.version >= waiting::HOLDS_SINCE);
+        let encoded = match queued.wait {
+            Some(WaitNote::Slot(message)) => {
+                if knows_slots {
+                    waiting::encode(&message, &mut self.out).expect("invariant: a permit's id fits in a frame");
+                }
+                return;
+            }
+            Some(WaitNote::Acquire { wait_us, held: Some(held) }) if knows_slots && held.connection == self.number => {
+                waiting::encode(&WaitMessage::Inner { held: held.id, wait_us, frame }, &mut self.out)
+            }
+            Some(WaitNote::Acquire { wait_us: wait_us @ 1.., .. }) if knows_waits => {
                 waiting::encode(&WaitMessage::Attempt { wait_us, frame }, &mut self.out)
             }
-            Some(WaitNote::Report(report)) => waiting::encode(&WaitMessage::Report(*report), &mut self.out)
-                .and_then(|()| ClientCodec::default().encode(&frame, &mut self.out)),
+            Some(WaitNote::Report(report)) if knows_waits => {
+                waiting::encode(&WaitMessage::Report(*report), &mut self.out)
+                    .and_then(|()| ClientCodec::default().encode(&frame, &mut self.out))
+            }
+            _ => ClientCodec::default().encode(&frame, &mut self.out),
         };
         match encoded {
             Ok(()) => self.expect(self.next_id, queued.reply),

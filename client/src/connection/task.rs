@@ -71,9 +71,10 @@ impl ConnectionTask {
             if queued.is_abandoned() {
                 continue;
             }
+            let is_due = if queued.is_of_waiter() { Reconnect::is_due_for_waiter } else { Reconnect::is_due };
             if queued.bound.is_some() {
                 queued.fail(connection_ended(), &self.shared.tally);
-            } else if !self.retry.is_due(Instant::now()) && !queued.is_flushing() {
+            } else if !is_due(&self.retry, Instant::now()) && !queued.is_flushing() {
                 queued.fail(self.last_failure.clone(), &self.shared.tally);
             } else {
                 self.connect_for(queued).await;

@@ -4,10 +4,28 @@
 //! rate of 20 % would look like an outage. So the calls since the last batch are spread evenly. The batch ends with a
 //! failure, because a failure triggered it or another comes next.
 
-use crate::wire::{BatchEntry, SUCCESSES_MAX};
+use std::collections::BTreeMap;
 
-/// Returns the calls to one service in a plausible order.
-pub(crate) fn weave(successes: Vec<BatchEntry>, failures: Vec<BatchEntry>) -> Vec<BatchEntry> {
+use crate::wire::{BatchEntry, CallReport, Outcome, SUCCESSES_MAX};
+
+/// Returns the calls to one service in a plausible order. Each ignored status is spread by itself: the policy may
+/// count it, and otherwise it must not push the failures together.
+pub(crate) fn weave(successes: Vec<BatchEntry>, mut others: Vec<BatchEntry>) -> Vec<BatchEntry> {
+    let mut statuses: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for entry in others.extract_if(.., |entry| is_ignored_status(&entry.call)) {
+        statuses.entry(entry.call.kind.clone()).or_default().push(entry);
+    }
+    statuses.into_values().fold(alternate(successes, others), alternate)
+}
+
+/// Returns whether the call is ignored, and its kind is an HTTP client error or a gRPC code.
+pub(crate) fn is_ignored_status(call: &CallReport) -> bool {
+    let number = |prefix| call.kind.as_deref()?.strip_prefix(prefix)?.parse::<u16>().ok();
+    call.outcome == Outcome::Ignored
+        && matches!((number("http_"), number("grpc_")), (Some(400..500), _) | (_, Some(..=16)))
+}
+
+fn alternate(successes: Vec<BatchEntry>, failures: Vec<BatchEntry>) -> Vec<BatchEntry> {
     let calls = |entries: &[BatchEntry]| entries.iter().map(|entry| u64::from(entry.repeat)).sum::<u64>();
     let (good, bad) = (calls(&successes), calls(&failures));
     let rows = good.min(bad).clamp(1, ROWS_MAX);
@@ -57,7 +75,6 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::wire::{CallReport, Outcome};
 
     fn heap(call: &CallReport, repeats: &[u32]) -> Vec<BatchEntry> {
         repeats.iter().map(|repeat| BatchEntry { service: "a".into(), call: call.clone(), repeat: *repeat }).collect()
@@ -78,6 +95,20 @@ mod tests {
             (sketch(&[], &[3]), sketch(&[3], &[]), sketch(&[], &[])),
             ("FFF".into(), "sss".into(), String::new())
         );
+    }
+
+    #[test]
+    fn ignored_statuses_make_no_kind_consecutive() {
+        let status = |kind: &str| CallReport { kind: Some(kind.into()), ..CallReport::of(Outcome::Ignored) };
+        let [failure, rare, frequent] = [CallReport::failure("x"), status("http_402"), status("http_404")];
+        let others = [heap(&failure, &[5]), heap(&rare, &[5]), heap(&frequent, &[100])].concat();
+        let woven = weave(heap(&CallReport::success(), &[10]), others);
+        assert_eq!(woven.iter().map(|entry| entry.repeat).sum::<u32>(), 120);
+        for counted in [failure, rare] {
+            let runs = woven.split(|entry| entry.call.outcome == Outcome::Success);
+            let calls = |run: &[BatchEntry]| run.iter().filter(|of| of.call == counted).map(|of| of.repeat).sum();
+            assert_eq!(runs.map(calls).max(), Some(1_u32), "{counted:?}");
+        }
     }
 
     proptest! {

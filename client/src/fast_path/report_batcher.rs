@@ -19,7 +19,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::entry::ServiceEntry;
-use super::interleave::weave;
+use super::interleave::{is_ignored_status, weave};
 use super::liveness::BEAT_MAX;
 use super::long_running::{LongRunning, PendingCalls};
 use super::stripes::Sums;
@@ -33,9 +33,8 @@ use crate::wire::{
 pub(crate) struct ReportBatcher {
     /// Outcomes that came one by one.
     outcomes_queued: Vec<BatchEntry>,
-    /// The number of ignored calls to each service. They are not urgent, and must not take the place of failures when
-    /// successes are interleaved with those.
-    ignored: BTreeMap<String, u32>,
+    /// The number of ignored calls to each service, by status if they have one. They are not urgent.
+    ignored: BTreeMap<(String, Option<String>), u32>,
     watched: Vec<WatchedService>,
     /// Messages that the agent has not acknowledged yet.
     out: usize,
@@ -72,8 +71,9 @@ impl ReportBatcher {
 
     /// Queues an outcome, and returns whether there was room.
     pub(crate) fn take(&mut self, entry: BatchEntry) -> bool {
-        if entry.call == CallReport::of(Outcome::Ignored) && self.pause().is_some() {
-            let calls = self.ignored.entry(entry.service).or_default();
+        if (entry.call == CallReport::of(Outcome::Ignored) || is_ignored_status(&entry.call)) && self.pause().is_some()
+        {
+            let calls = self.ignored.entry((entry.service, entry.call.kind)).or_default();
             let has_room = calls.saturating_add(entry.repeat) <= REPEAT_MAX;
             *calls += if has_room { entry.repeat } else { 0 };
             return has_room;
@@ -142,6 +142,11 @@ impl ReportBatcher {
     pub(crate) fn requests(&mut self, now: Instant) -> Vec<Request> {
         let (mut used, mut waiting, mut outcomes) = (Vec::new(), Vec::new(), Vec::new());
         let mut fallbacks = Vec::new();
+        let (mut statuses, mut ignored) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+        for ((service, kind), repeat) in std::mem::take(&mut self.ignored) {
+            let entries = if kind.is_some() { statuses.entry(service.clone()).or_default() } else { &mut ignored };
+            entries.push(BatchEntry { service, call: CallReport { kind, ..CallReport::of(Outcome::Ignored) }, repeat });
+        }
         self.watched.retain_mut(|watched| {
             let (news, sums) = watched.entry.news();
             if news != Sums::default() {
@@ -173,17 +178,17 @@ impl ReportBatcher {
                 let (granted, rejected) = (count(news.granted), count(news.rejected));
                 used.push(Used { service: path.to_owned(), granted, rejected, under_way });
             }
-            let (others, rest) = std::mem::take(&mut self.outcomes_queued)
+            let (mut others, rest): (Vec<_>, _) = std::mem::take(&mut self.outcomes_queued)
                 .into_iter()
                 .partition(|entry| entry.service == path && !entry.call.is_late());
             self.outcomes_queued = rest;
+            others.extend(statuses.remove(path).unwrap_or_default());
             outcomes.append(&mut weave(successes(&watched.entry, news), others));
             stays
         });
         // The rest are late, or belong to services that have left the page.
         outcomes.append(&mut self.outcomes_queued);
-        let ignored = |(service, repeat)| BatchEntry { service, call: CallReport::of(Outcome::Ignored), repeat };
-        outcomes.extend(std::mem::take(&mut self.ignored).into_iter().map(ignored));
+        outcomes.extend(statuses.into_values().flatten().chain(ignored));
         let used = used.chunks(USED_MAX).map(|services| Request::TellUsed { services: services.to_vec() });
         let waiting = waiting.chunks(USED_MAX).map(|services| Request::TellWaiting { services: services.to_vec() });
         let outcomes =

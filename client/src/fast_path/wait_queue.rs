@@ -73,6 +73,11 @@ impl QueueState {
         Refusal { rejected: refusal.rejected.repeated_after(now - *at), by: refusal.by }
     }
 
+    /// Returns whether calls wait, and the latest was refused for `max_concurrent`.
+    pub(crate) fn waits_for_slot(&self) -> bool {
+        self.calls > 0 && self.latest.as_ref().is_some_and(|(refusal, _)| refusal.rejected.is_saturated())
+    }
+
     /// Returns the waiting and the rejected calls, if a report is due.
     pub(crate) fn take_report(&mut self, now: Instant) -> Option<(u32, u32)> {
         let is_due = self.reported.is_none_or(|(at, calls)| match calls != self.calls || self.rejected > 0 {

@@ -1,6 +1,7 @@
 //! Counts the calls of a pool, and applies the rule of [`crate::reserve`] to them.
 
 mod queued;
+mod slots;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -78,9 +79,9 @@ struct Share {
 #[derive(Clone, Copy, Debug, Default)]
 struct Counts {
     held: u32,
-    /// The calls that count for `max_concurrent`.
+    /// The calls and held slots that count for `max_concurrent`.
     sent: u32,
-    /// Those of them that are in the striped counters too.
+    /// The calls that are in the striped counters too.
     by_page: u32,
 }
 
@@ -89,6 +90,8 @@ struct Call {
     service: usize,
     stage: Stage,
     is_resting: bool,
+    /// Whether it runs in a slot that a guard holds.
+    is_in_held_slot: bool,
     /// The guard of another service around this call, and the number of calls inside it that stand for its worker.
     outer: Option<WorkerId>,
     inner_calls: u32,
@@ -108,7 +111,7 @@ impl Call {
         let has_reached = |stage| u32::from(self.stage >= stage && !self.is_resting);
         Counts {
             held: if self.inner_calls == 0 { has_reached(Stage::Admitted) } else { 0 },
-            sent: has_reached(Stage::Sent),
+            sent: if self.is_in_held_slot { 0 } else { has_reached(Stage::Sent) },
             by_page: has_reached(Stage::SentByPage),
         }
     }
@@ -229,20 +232,6 @@ impl Ledger {
         self.shares[service].waiting.contains_key(&id).then(|| deadline.map_or(until, |deadline| deadline.min(until)))
     }
 
-    /// Counts a call against the last `max_concurrent`, unless it is counted already.
-    pub(super) fn claim_slot(&mut self, id: WorkerId) -> Decision {
-        let Call { service, stage, .. } = self.calls[&id];
-        self.recount(service);
-        let share = &self.shares[service];
-        let most = share.limits.as_ref().map_or(0, |limits| limits.max_concurrent);
-        if stage < Stage::Sent && most > 0 && share.counts.sent + share.striped >= most {
-            let text = format!("{most} call{} in flight (max_concurrent)", if most == 1 { "" } else { "s" });
-            return Err(Reason { code: "max_concurrent".to_owned(), text });
-        }
-        self.update(id, |call| call.stage = Stage::Sent);
-        Ok(())
-    }
-
     pub(super) fn record_sent(&mut self, now: Instant, id: WorkerId, stage: Stage) {
         self.update(id, |call| call.stage = stage);
         let (now, (reserve, endpoint)) = (now - self.origin, self.rule(self.calls[&id].service));
@@ -279,7 +268,10 @@ impl Ledger {
         let id = self.next_id;
         self.next_id += 1;
         self.reports.record_call(service);
-        self.calls.insert(id, Call { service, stage: Stage::Outside, is_resting: false, outer, inner_calls: 0 });
+        self.calls.insert(
+            id,
+            Call { service, stage: Stage::Outside, is_resting: false, is_in_held_slot: false, outer, inner_calls: 0 },
+        );
         self.settle(now);
         if let Some(outer) = outer {
             self.update(outer, |call| call.inner_calls += 1);

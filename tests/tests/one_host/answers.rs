@@ -222,7 +222,7 @@ async fn a_grpc_call_ends_as_its_trailers_say_and_is_for_its_service() {
     let mut client = HealthClient::new(BreakerLayer::by_host(ledger.client()).layer(channel.clone()));
     for (status, outcome, kind) in [
         (Some("0"), Outcome::Success, None),
-        (Some("5"), Outcome::Ignored, None),
+        (Some("5"), Outcome::Ignored, Some("grpc_5")),
         (Some("4"), Outcome::Timeout, None),
         (Some("8"), Outcome::Throttled, Some("grpc_8")),
         (Some("13"), Outcome::Failure, Some("grpc_13")),

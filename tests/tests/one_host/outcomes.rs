@@ -24,6 +24,15 @@ fn cases(section: &str) -> Vec<Value> {
     table[section].as_array().filter(|cases| !cases.is_empty()).expect("the section has cases").clone()
 }
 
+/// Returns the cases of a section, in which an ignored status has its number as the kind.
+fn statuses(section: &str, protocol: &str, field: &str) -> Vec<Value> {
+    let mut cases = cases(section);
+    for case in cases.iter_mut().filter(|case| case["outcome"] == "ignored" && case["kind"].is_null()) {
+        case["kind"] = format!("{protocol}_{}", case[field]).into();
+    }
+    cases
+}
+
 fn number(value: &Value) -> u16 {
     serde_json::from_value(value.clone()).expect("a status")
 }
@@ -64,14 +73,14 @@ fn by_envoy(status: u16, flags: &str, grpc: &str) -> CallReport {
 
 #[test]
 fn a_status_counts_alike_everywhere() {
-    for case in cases("http") {
+    for case in statuses("http", "http", "status") {
         let status = number(&case["status"]);
         let library = http_answer(StatusCode::from_u16(status).unwrap(), &HeaderMap::new());
         let logs = [Attempt::of_status(status).report(), Attempt::of_haproxy(Some(status), "----").report()];
         assert_all(&case, &[library, by_nginx(&status.to_string(), "0.010", "-"), by_envoy(status, "-", "-")]);
         assert_all(&case, &logs);
     }
-    for case in cases("grpc") {
+    for case in statuses("grpc", "grpc", "code") {
         let code = case["code"].to_string();
         let library = grpc_answer(number(&case["code"]));
         assert_all(&case, &[library, by_nginx("200", "0.010", &code), by_envoy(200, "-", &code)]);
@@ -95,7 +104,7 @@ fn a_database_error_counts_by_its_code() {
     for case in cases("redis") {
         assert_all(&case, &[CallReport::of_redis(text(&case["reply"]))]);
     }
-    for case in cases("aws") {
+    for case in statuses("aws", "http", "status") {
         assert_all(&case, &[CallReport::of_aws(text(&case["code"]), number(&case["status"]))]);
     }
 }

@@ -7,9 +7,11 @@ use tokio::time::{Instant, sleep};
 
 use super::AcquireResult;
 use crate::agent_loss::is_loss;
+use crate::call::nesting::InnerCall;
 use crate::call::permit::{Permit, Standing};
 use crate::call::workers::record_drill_delay;
 use crate::client::Client;
+use crate::connection::queue::{Question, Ticket};
 use crate::deadline;
 use crate::error::{AskError, Rejected};
 use crate::fast_path::entry::ServiceEntry;
@@ -23,9 +25,10 @@ pub(super) async fn ask<'s>(
     entry: &'s Arc<ServiceEntry>,
     options: AcquireOptions,
     pick: Pick,
+    inner: Option<&InnerCall>,
     worker: Option<&Worker>,
 ) -> AcquireResult<'s> {
-    let answer = exchange_until_free(client, entry, options, pick, worker).await;
+    let answer = exchange_until_free(client, entry, options, pick, inner, worker).await;
     if let Some(word) = unconfirmed(client, entry, &answer) {
         return Err(entry.refuse_without_permit(word).unconfirmed());
     }
@@ -37,9 +40,10 @@ pub(super) async fn attempt<'s>(
     client: &'s Client,
     entry: &'s Arc<ServiceEntry>,
     options: AcquireOptions,
+    held: Option<Ticket>,
     worker: Option<&Worker>,
 ) -> Result<Permit<'s>, Refusal> {
-    let answer = exchange(client, entry, options, Pick::Agent).await;
+    let answer = exchange(client, entry, options, Pick::Agent, held).await;
     let by = if answer.is_ok() { RefusedBy::Agent } else { RefusedBy::Client };
     if let Some(word) = unconfirmed(client, entry, &answer) {
         return Err(Refusal { rejected: Rejected::by_page(word, 0).unconfirmed(), by });
@@ -125,12 +129,14 @@ async fn exchange_until_free<'s>(
     entry: &'s Arc<ServiceEntry>,
     options: AcquireOptions,
     pick: Pick,
+    inner: Option<&InnerCall>,
     worker: Option<&Worker>,
 ) -> Result<AcquireResult<'s>, AskError> {
     let began = Instant::now();
     let mut pause = PAUSE_MIN;
     loop {
-        let answer = exchange_until_decided(client, entry, options, pick).await;
+        let held = inner.and_then(|inner| inner.occupy(entry, worker));
+        let answer = exchange_until_decided(client, entry, options, pick, held).await;
         let left = options.wait.saturating_sub(began.elapsed());
         let left = deadline::remaining().map_or(left, |remaining| left.min(remaining));
         match &answer {
@@ -141,6 +147,7 @@ async fn exchange_until_free<'s>(
         }
         sleep(pause.mul_f64(0.5 + 0.5 * f64::from(client.random()) / f64::from(u32::MAX)).min(left)).await;
         pause = (pause * 2).min(PAUSE_MAX);
+        inner.inspect(|inner| inner.borrow_again());
     }
 }
 
@@ -150,9 +157,10 @@ async fn exchange_until_decided<'s>(
     entry: &'s Arc<ServiceEntry>,
     options: AcquireOptions,
     pick: Pick,
+    held: Option<Ticket>,
 ) -> Result<AcquireResult<'s>, AskError> {
     loop {
-        let pause = match exchange(client, entry, options, pick).await? {
+        let pause = match exchange(client, entry, options, pick, held).await? {
             Err(rejected) if rejected.code() == "pool_wait" => rejected.retry_after().unwrap_or(PAUSE_MAX),
             answer => return Ok(answer),
         };
@@ -169,6 +177,7 @@ async fn exchange<'s>(
     entry: &'s Arc<ServiceEntry>,
     options: AcquireOptions,
     pick: Pick,
+    held: Option<Ticket>,
 ) -> Result<AcquireResult<'s>, AskError> {
     let request = Request::Acquire {
         service: entry.path().to_owned(),
@@ -176,6 +185,7 @@ async fn exchange<'s>(
         hold: Hold::Connection,
         pick,
     };
+    let question = Question { request, held };
     let follows_failures = entry.must_ask();
     // A decision that needs no permit has this purpose too.
     let is_only_tracked = !follows_failures
@@ -187,9 +197,9 @@ async fn exchange<'s>(
     entry.asking();
     let answer = match options.deadline {
         deadline if deadline.is_none() && !is_only_tracked || !client.wait().is_zero() => {
-            client.exchange_patiently(entry, request).await?
+            client.exchange_patiently(entry, question).await?
         }
-        deadline => client.exchange(request, None, deadline.unwrap_or(client.deadline())).await?,
+        deadline => client.exchange(question, None, deadline.unwrap_or(client.deadline())).await?,
     };
     if pick == Pick::Agent && !entry.has_slot() && entry.wants_slot(answer.connection.0) {
         client.locate(entry, Some(answer.connection));

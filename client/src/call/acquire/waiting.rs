@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{AcquireResult, agent};
-use crate::call::nesting;
+use crate::call::nesting::InnerCall;
 use crate::call::permit::Permit;
 use crate::client::{Client, WAIT_MAX};
 use crate::connection::queue::{Priority, QueuedRequest, WaitNote};
@@ -14,10 +15,11 @@ use crate::error::Rejected;
 use crate::fast_path::entry::ServiceEntry;
 use crate::fast_path::wait_queue::{Refusal, RefusedBy, WaitQueue};
 use crate::options::AcquireOptions;
-use crate::wire::micros;
-use crate::wire::waiting::WaitReport;
+use crate::wire::waiting::{WaitReport, is_job};
+use crate::wire::{CallReport, Outcome, micros};
 
-struct Waiter<'s> {
+struct Waiter<'s, 'i> {
+    inner: Option<&'i InnerCall>,
     client: &'s Client,
     entry: &'s Arc<ServiceEntry>,
     queue: &'s WaitQueue,
@@ -29,29 +31,43 @@ pub(super) async fn ask<'s>(
     client: &'s Client,
     entry: &'s Arc<ServiceEntry>,
     options: AcquireOptions,
+    inner: Option<&InnerCall>,
 ) -> AcquireResult<'s> {
     let (began, queue) = (Instant::now(), entry.wait_queue(client.wait()));
-    let mut waiter = Waiter { client, entry, queue, options, is_queued: false };
-    let is_first = queue.state().calls == 0;
+    let mut waiter = Waiter { inner, client, entry, queue, options, is_queued: false };
+    let own_turn = waiter.turn_within_guard();
+    let is_first = own_turn.as_ref().is_some_and(|turn| turn.try_lock().is_ok()) || queue.state().calls == 0;
     if is_first && let Some(permit) = waiter.attempt().await {
         return Ok(permit);
     }
+    // The first attempt may have revealed the limit.
+    let own_turn = own_turn.or_else(|| waiter.turn_within_guard());
     if waiter.join()
-        && let Some(permit) = waiter.wait_until(waiter.deadline(began)).await
+        && let Some(permit) =
+            waiter.wait_until(waiter.deadline(began), own_turn.as_deref().unwrap_or(&queue.turn)).await
     {
         return Ok(permit);
     }
     Err(waiter.reject())
 }
 
-impl<'s> Waiter<'s> {
+impl<'s> Waiter<'s, '_> {
+    /// An inner call queues only behind those of its own guard, if the others may wait for that guard's slot.
+    fn turn_within_guard(&self) -> Option<Arc<Mutex<()>>> {
+        let inner = self.inner.filter(|inner| inner.is_slot_taken())?;
+        let is_limited = self.client.pool().ledger().has_max_concurrent(self.entry);
+        let is_limited = is_limited || self.queue.state().waits_for_slot();
+        is_limited.then(|| inner.outer.turn(self.entry.path(), is_job(self.client.wait())))
+    }
+
     /// Returns whether the call waits. A test double's rejection is final.
     fn join(&mut self) -> bool {
         let is_test = self.queue.state().latest_refusal(Instant::now()).rejected.code() == "test";
         self.is_queued = !is_test && self.client.pool().ledger().add_queued(self.entry);
         self.queue.state().calls += u32::from(self.is_queued);
-        if self.is_queued && nesting::is_inside() {
-            nesting::enclosing(self.client, self.entry.path()).inspect(|outer| outer.give_up());
+        if let Some(inner) = self.inner.filter(|_| self.is_queued) {
+            inner.outer.give_up();
+            drop(inner.take_loan());
         }
         self.is_queued
     }
@@ -65,21 +81,23 @@ impl<'s> Waiter<'s> {
         deadline::limit(None).map_or(until, |left| until.min(Instant::now() + (left - needed.min(left / 2))))
     }
 
-    async fn wait_until(&self, until: Instant) -> Option<Permit<'s>> {
-        let _turn = timeout_at(until, self.queue.turn.lock()).await.ok()?;
+    async fn wait_until(&self, until: Instant, turn: &Mutex<()>) -> Option<Permit<'s>> {
+        let _turn = timeout_at(until, turn.lock()).await.ok()?;
         loop {
             self.report();
             let next = self.queue.state().next_attempt.filter(|next| *next > Instant::now());
             if let Some(next) = next {
                 sleep_until(next.min(until)).await;
             }
-            if Instant::now() >= until {
+            if Instant::now() >= until || self.client.is_closed() {
                 return None;
             }
+            self.inner.inspect(|inner| inner.borrow_again());
             if let Some(permit) = self.attempt().await {
                 self.queue.state().record_release(Instant::now(), permit.is_unguarded());
                 return Some(permit);
             }
+            drop(self.inner.and_then(InnerCall::take_loan));
         }
     }
 
@@ -93,10 +111,15 @@ impl<'s> Waiter<'s> {
         let worker = client
             .try_take_worker(entry, is_queued)
             .map_err(|rejected| Refusal { rejected, by: RefusedBy::Reserve })?;
+        let held = self.inner.and_then(|inner| inner.occupy(entry, worker.as_ref()));
         let permit = match entry.pass_if_unrestricted(options.measured_by) {
             Some(pass) => Permit::passed(entry, pass),
-            None => Box::pin(agent::attempt(client, entry, options, worker.as_ref())).await?,
+            None => Box::pin(agent::attempt(client, entry, options, held, worker.as_ref())).await?,
         };
+        if is_queued && client.is_closed() {
+            permit.deliver(CallReport::of(Outcome::Cancelled));
+            return Err(self.queue.state().latest_refusal(Instant::now()));
+        }
         Ok(permit.holding(worker))
     }
 
@@ -123,7 +146,7 @@ impl<'s> Waiter<'s> {
     }
 }
 
-impl Drop for Waiter<'_> {
+impl Drop for Waiter<'_, '_> {
     fn drop(&mut self) {
         if self.is_queued {
             self.queue.state().calls -= 1;

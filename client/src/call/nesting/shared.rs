@@ -13,10 +13,13 @@
 //! - The outer permit is *honoured* for those of the same name or a parent: they are not rejected, so that a transaction
 //!   can roll back. That ends once ten in a row have failed while the service was restricted, because the outer guard
 //!   may enclose a long loop.
+//! - The outer guard keeps its slot of `max_concurrent` until it ends, and lends it to one call at a time (see `slot`).
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use crate::call::permit::{Delegate, Permit};
+use crate::call::slot::HeldSlot;
 use crate::client::Client;
 use crate::fast_path::entry::ServiceEntry;
 use crate::wire::{CallReport, Outcome};
@@ -29,6 +32,9 @@ pub(crate) struct SharedPermit {
     pub(crate) entry: Arc<ServiceEntry>,
     /// The next related guard further out.
     pub(crate) outer: Option<Arc<SharedPermit>>,
+    pub(super) slot: Weak<HeldSlot>,
+    /// The inner calls that wait or run.
+    loans: AtomicUsize,
     sharing: Mutex<Sharing>,
 }
 
@@ -45,7 +51,11 @@ struct Sharing {
     has_inner_failure: bool,
     /// The consecutive inner calls that failed while the service was restricted.
     restricted_failures: u8,
+    /// Set from when an inner call waits until all inner calls have ended.
+    is_suspended: bool,
     has_ended: bool,
+    /// The turns of the inner calls that wait, by name and by whether they belong to a job.
+    turns: Vec<(Box<str>, bool, Arc<tokio::sync::Mutex<()>>)>,
 }
 
 /// What an inner guard must do to get its permit.
@@ -81,7 +91,10 @@ enum Role {
 
 /// The outer guard's end.
 #[derive(Debug)]
-struct Lender(Arc<SharedPermit>);
+struct Lender {
+    shared: Arc<SharedPermit>,
+    _slot: Arc<HeldSlot>,
+}
 
 impl SharedPermit {
     /// Shares a permit. Also returns the one that the outer guard reports with from now on.
@@ -91,15 +104,24 @@ impl SharedPermit {
         outer: Option<Arc<Self>>,
     ) -> (Arc<Self>, Permit<'static>) {
         let entry = Arc::clone(permit.entry());
-        let shared = Arc::new(Self { client: client.clone(), entry, outer, sharing: Mutex::default() });
-        let lender = permit.delegated(client, Box::new(Lender(Arc::clone(&shared))));
+        let slot = HeldSlot::new(client, &entry, &permit.slot_source(), permit.worker_id());
+        let shared = Arc::new(Self {
+            client: client.clone(),
+            entry,
+            outer,
+            slot: Arc::downgrade(&slot),
+            loans: 0.into(),
+            sharing: Mutex::default(),
+        });
+        let lender = permit.delegated(client, Box::new(Lender { shared: Arc::clone(&shared), _slot: slot }));
         shared.sharing().permit = Some(permit);
         (shared, lender)
     }
 
     /// Begins an inner guard's call to `target`, the deeper of the two guards' services.
-    pub(crate) fn lend(self: &Arc<Self>, target: &Arc<ServiceEntry>) -> Step {
+    pub(crate) fn lend(self: &Arc<Self>, target: &Arc<ServiceEntry>, is_parallel: bool) -> Step {
         let mut sharing = self.sharing();
+        sharing.is_suspended &= self.loans.load(Ordering::Relaxed) > 0;
         let honours = target.path() == self.entry.path()
             && !target.is_forced_open()
             && sharing.restricted_failures < HONOURED_FAILURES_MAX;
@@ -107,7 +129,7 @@ impl SharedPermit {
         let is_open = !honours
             && target.is_open()
             && (self.client.liveness().is_live() || !sharing.permit.as_ref().is_some_and(Permit::is_unguarded));
-        if sharing.is_lent || sharing.has_ended || is_open {
+        if is_parallel || sharing.is_lent || sharing.is_suspended || sharing.has_ended || is_open {
             // The local breaker cannot recognize its own rejection in the error of a fan-out, so all its calls share the probe.
             if let Some(probe) = sharing.permit.as_ref().filter(|permit| permit.is_local_probe() && !is_open) {
                 return Step::Borrowed(probe.delegated(&self.client, Box::new(self.loan(Role::Separate(None)))));
@@ -132,7 +154,7 @@ impl SharedPermit {
     #[cfg(feature = "tower")]
     pub(super) fn adopt(self: &Arc<Self>, own: Permit<'static>) -> Permit<'static> {
         let target = if self.entry.path().len() > own.entry().path().len() { &self.entry } else { own.entry() };
-        match self.lend(target) {
+        match self.lend(target, false) {
             Step::Borrowed(permit) => {
                 own.deliver(CallReport::of(Outcome::Cancelled));
                 permit
@@ -141,10 +163,10 @@ impl SharedPermit {
         }
     }
 
-    /// Ends the sharing, because an inner call waits, perhaps for this very permit. A borrower reports when it ends.
+    /// Suspends the sharing, because an inner call waits, perhaps for this very permit. A borrower reports at its end.
     pub(crate) fn give_up(&self) {
         let mut sharing = self.sharing();
-        sharing.has_ended = true;
+        sharing.is_suspended = true;
         let (permit, pending) =
             if sharing.is_lent { (None, None) } else { (sharing.permit.take(), sharing.pending.take()) };
         drop(sharing);
@@ -152,7 +174,20 @@ impl SharedPermit {
         self.outer.iter().for_each(|outer| outer.give_up());
     }
 
+    /// Returns the lock that orders this guard's waiting calls to one name.
+    pub(crate) fn turn(&self, path: &str, is_job: bool) -> Arc<tokio::sync::Mutex<()>> {
+        let turns = &mut self.sharing().turns;
+        turns.retain(|(.., turn)| Arc::strong_count(turn) > 1);
+        let index =
+            turns.iter().position(|(name, of_job, _)| (&**name, *of_job) == (path, is_job)).unwrap_or_else(|| {
+                turns.push((path.into(), is_job, Arc::default()));
+                turns.len() - 1
+            });
+        Arc::clone(&turns[index].2)
+    }
+
     fn loan(self: &Arc<Self>, role: Role) -> Loan {
+        self.loans.fetch_add(1, Ordering::Relaxed);
         Loan { shared: Arc::clone(self), role }
     }
 
@@ -160,7 +195,7 @@ impl SharedPermit {
     fn take_back(&self, call: CallReport) {
         let mut sharing = self.sharing();
         sharing.is_lent = false;
-        let is_final = is_failure(&call) || sharing.has_ended;
+        let is_final = is_failure(&call) || sharing.is_suspended || sharing.has_ended;
         if call.outcome == Outcome::Success {
             sharing.restricted_failures = 0;
         } else if is_failure(&call) && sharing.permit.as_ref().is_some_and(|permit| !permit.may_retry()) {
@@ -258,6 +293,7 @@ impl Delegate for Loan {
 
 impl Drop for Loan {
     fn drop(&mut self) {
+        self.shared.loans.fetch_sub(1, Ordering::Relaxed);
         if !matches!(self.role, Role::Reported) {
             self.shared.note_inner_failure();
         }
@@ -269,14 +305,14 @@ impl Drop for Loan {
 
 impl Delegate for Lender {
     fn set_resting(&mut self, is_resting: bool) {
-        let mut sharing = self.0.sharing();
+        let mut sharing = self.shared.sharing();
         if !sharing.is_lent {
             sharing.set_resting(is_resting);
         }
     }
 
     fn report(self: Box<Self>, call: CallReport) {
-        let mut sharing = self.0.sharing();
+        let mut sharing = self.shared.sharing();
         sharing.has_ended = true;
         let call = match sharing.pending.take() {
             _ if is_failure(&call) && !sharing.has_inner_failure => Some(call),
