@@ -7,9 +7,12 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Client, FakeClient, guardFetch, RejectedError } from "breakerd";
 import pRetry from "p-retry";
 
+import { Workload } from "./workload.mjs";
+
 const waitMs = Number(process.env.CONFORMANCE_LOCAL_WAIT_MS);
 let client = new Client({ localBreaker: waitMs > 0 && { waitMs } });
 let unlisten;
+let workload;
 const events = [];
 let held = [];
 const queued = [];
@@ -21,6 +24,7 @@ async function act(action) {
     fail: { code: "ECONNREFUSED" },
     timeout: { code: "ETIMEDOUT" },
     ignored: { status: 404 },
+    unpaid: { status: 402 },
     cancelled: { name: "AbortError" },
   }[action];
   if (fields) throw Object.assign(new Error(action), fields);
@@ -164,6 +168,13 @@ const commands = {
   },
   unlisten: () => unlisten(),
   events: () => events.splice(0).join(" ") || "none",
+  work(callers, kind, ...steps) {
+    workload = new Workload(client, Number(callers), kind === "cancellable", steps);
+  },
+  progress: () => workload.progress(),
+  proceed: () => workload.proceed(),
+  cancel: () => workload.cancel(),
+  "close-client": () => client.close(),
   flush: () => client.flush(),
   fake: () => void (client = new FakeClient()),
   open: (name) => client.openBreaker(name),

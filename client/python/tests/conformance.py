@@ -21,10 +21,16 @@ class NotFoundError(Exception):
     status = 404
 
 
+class UnpaidError(Exception):
+    status = 402
+
+
 def act(action):
     errors = {"fail": ConnectionRefusedError, "timeout": TimeoutError, "ignored": NotFoundError, "cancelled": CancelledError}
     if action in errors:
         raise errors[action]
+    if action == "unpaid":
+        raise UnpaidError
     if action == "slow":
         time.sleep(0.2)
 
@@ -201,6 +207,23 @@ class Application:
 
     def impatient(self, url: str, milliseconds: str) -> None:
         self.shapes.start(self.shapes.impatient(url, int(milliseconds) / 1000))
+
+    def work(self, callers: str, kind: str, *steps: str) -> None:
+        from .workload import Workload
+
+        self.workload = Workload(self.client, int(callers), kind == "cancellable", list(steps))
+
+    def progress(self) -> str:
+        return self.workload.progress()
+
+    def proceed(self) -> None:
+        self.workload.gate.set_result(None)
+
+    def cancel(self) -> None:
+        self.workload.cancel()
+
+    def close_client(self) -> None:
+        self.client.close()
 
     def flush(self):
         return str(self.client.flush()).lower()

@@ -1,12 +1,13 @@
 //! The conformance suite: the same cases against each of the five client libraries and a real agent.
 //!
-//! `tests/second-tier conformance::go` runs those of one language.
+//! `tests/second-tier conformance::go` runs the cases of one language, and `conformance::pairs` the combined features.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail like the tests themselves")]
 
 mod agent_loss;
 mod application;
 mod calls;
+mod closing;
 mod events;
 mod fallbacks;
 mod http;
@@ -14,11 +15,15 @@ mod in_flight;
 mod local_breaker;
 mod namespaces;
 mod nesting;
+mod pairs;
+mod reconnection;
 mod recovery;
 mod retries;
 mod service;
+mod slots;
 mod waiting;
 mod workers;
+mod workload;
 
 macro_rules! suite {
     ($($module:ident: $language:ident),*) => {$(
@@ -54,6 +59,7 @@ macro_rules! suite {
                 http::a_refused_connection_counts_for_its_host,
                 http::only_streams_that_keep_breaking_early_trip,
                 http::retry_after_sets_the_time_of_the_probe,
+                http::an_ignored_status_counts_only_if_the_policy_lists_its_number,
                 in_flight::a_total_hang_is_limited_before_any_call_fails,
                 in_flight::only_calls_that_wait_for_the_service_are_in_flight,
                 local_breaker::the_local_breaker_decides_only_while_no_agent_answers,
@@ -67,10 +73,18 @@ macro_rules! suite {
                 nesting::nested_guards_share_a_probe,
                 nesting::a_trip_does_not_interrupt_a_transaction_but_ends_a_failing_loop,
                 nesting::wrapped_errors_keep_their_meaning,
+                reconnection::a_client_with_waiting_calls_reconnects_four_times_a_second,
+                reconnection::waiting_calls_stop_leaving_when_the_agent_returns,
                 recovery::only_healthy_services_recover_on_one_agent,
                 recovery::only_healthy_services_recover_on_three_agents,
                 retries::retries_obey_the_outcome_the_wait_and_the_budget,
                 retries::neither_a_probe_nor_a_rejection_is_retried,
+                slots::an_outer_guard_keeps_its_slot,
+                slots::an_outer_guard_keeps_its_slot_without_an_agent,
+                slots::waiting_inner_calls_take_turns_ahead_of_other_outer_guards,
+                slots::a_rollback_uses_the_slot_and_is_not_rejected,
+                slots::a_rollback_never_runs_beside_a_parallel_inner_call,
+                slots::a_killed_application_releases_the_slot_of_its_outer_guard,
                 waiting::waiting_calls_are_shown_and_released_in_order,
                 waiting::a_wait_that_runs_out_counts_as_one_rejection,
                 waiting::waiting_calls_supply_the_probes,
@@ -91,8 +105,18 @@ macro_rules! suite {
                 workers::limits_and_modes_outlast_a_killed_agent,
                 workers::a_valid_size_protects_a_process_that_never_reached_an_agent
             );
+            suite!(@closing $language);
         }
     )*};
+    // A Rust client has no `close`: it lives as long as its calls.
+    (@closing Rust) => {};
+    (@closing $language:ident) => {
+        suite!($language;
+            closing::closing_rejects_waiting_calls,
+            closing::closing_rejects_a_call_whose_attempt_is_unanswered,
+            closing::closing_rejects_calls_that_wait_for_a_worker
+        );
+    };
     ($language:ident; $($file:ident::$case:ident),*) => {$(
         #[test]
         #[ignore = "needs Python, and the libraries that tests/libraries builds"]

@@ -26,6 +26,7 @@ type application struct {
 	events   eventLog
 	unlisten func()
 	queued   *eventLog
+	workload *workload
 }
 
 func main() {
@@ -84,6 +85,17 @@ func (a *application) run(words []string) (answer any) {
 		a.unlisten()
 	case "events":
 		answer = a.events.take()
+	case "work":
+		callers, _ := strconv.Atoi(words[1])
+		a.workload = startWorkload(a.client, callers, words[2] == "cancellable", words[3:])
+	case "progress":
+		answer = a.workload.progress()
+	case "proceed":
+		close(a.workload.gate)
+	case "cancel":
+		a.workload.cancel()
+	case "close-client":
+		a.client.Close()
 	case "flush":
 		answer = a.client.Flush()
 	case "fake":
@@ -130,6 +142,11 @@ func (a *application) call(ctx context.Context, names []string, action string, i
 	return err
 }
 
+type unpaidError struct{}
+
+func (unpaidError) Error() string   { return "payment required" }
+func (unpaidError) StatusCode() int { return 402 }
+
 func act(action string) error {
 	switch action {
 	case "fail":
@@ -138,6 +155,8 @@ func act(action string) error {
 		return os.ErrDeadlineExceeded
 	case "ignored":
 		return breakerd.WithOutcome(errors.New("not found"), breakerd.Outcome{Result: breakerd.Ignored})
+	case "unpaid":
+		return unpaidError{}
 	case "cancelled":
 		return context.Canceled
 	case "slow":

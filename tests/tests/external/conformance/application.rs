@@ -19,13 +19,17 @@
 //! | `state NAME` | reads the state | its name in the protocol, or `unknown` |
 //! | `listen`, `unlisten` | sets or removes a listener that records each event, calls the library, and throws | `ok` |
 //! | `events` | takes the recorded events | `SERVICE:FROM>TO` and `SERVICE:rejected`, separated by spaces, or `none` |
+//! | `work CALLERS KIND STEP…` | starts a new [workload](super::workload), whose kind is `plain` or `cancellable` | `ok` |
+//! | `proceed`, `cancel` | lets its queries end from now on, or cancels its callers | `ok` |
+//! | `progress` | reads its counts | `SENT HELD PEAK RESULT…` |
+//! | `close-client` | closes the client, except in Rust | `ok` |
 //! | `flush` | waits for the agent | `true` or `false` |
 //! | `fake` | switches to the test double, which `open NAME`, `close NAME` and `open-after NAME FAILURES` control | `ok` |
 //! | `inspect NAME` | reads the double | the comma-separated outcomes, and the number of rejections |
 //!
-//! The innermost call succeeds, unless the action is `fail` (a refused connection), `timeout`, `ignored`, `cancelled`, or
-//! `slow` (200 ms). With `spoil`, the outermost guard fails after that success. With `twice`, each guard runs the next one
-//! twice. At the end of its input, the application exits as its language's programs usually do.
+//! The innermost call succeeds, unless the action is `fail` (a refused connection), `timeout`, `ignored`, `cancelled`,
+//! `unpaid` (a 402), or `slow` (200 ms). With `spoil`, the outermost guard fails after that success. With `twice`, each guard
+//! runs the next one twice. At the end of its input, the application exits as its language's programs usually do.
 //!
 //! `CONFORMANCE_LOCAL_WAIT_MS` turns the local breaker on, with that wait.
 
@@ -39,6 +43,9 @@ use breaker_client::wire::ServiceStatus;
 use breaker_tests::harness::{Agent, Folder, binaries, library_program, policy, wait_for};
 use breaker_tests::tidy::root;
 use rustix::process::{Pid, Signal, kill_process};
+
+/// The keys of a policy under which failures trip nothing.
+pub(crate) const NO_TRIPS: &str = "failure_threshold: off, failure_criteria: {error_rate: off}";
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Language {
@@ -132,6 +139,15 @@ impl Application {
     /// Waits until the agent has all outcomes.
     pub(crate) fn flush(&mut self) {
         wait_for("a flush", || (self.ask("flush") == "true").then_some(()));
+    }
+
+    /// Makes enough calls for the library to know the limits and the usual latency of these names.
+    pub(crate) fn learn_limits(&mut self, names: &[&str]) {
+        self.flush();
+        for name in names {
+            self.ask(&format!("call {name} ok 30"));
+        }
+        self.flush();
     }
 
     /// Returns a service's status, with all outcomes so far.

@@ -8,9 +8,9 @@ use breaker_tests::harness::{Agent, free_address, wait_for};
 use breaker_tests::tidy::root;
 use serde_json::Value;
 
-use super::application::{Language, rejection, start};
-
-const NO_TRIPS: &str = "failure_threshold: off, failure_criteria: {error_rate: off}";
+use super::application::{Language, NO_TRIPS, rejection, start};
+use super::retries::retry;
+use super::service::Service;
 
 /// Starts a server whose paths are statuses, `truncated`, `stream`, `cut` and `whole`. Returns its port.
 fn serve() -> u16 {
@@ -124,4 +124,28 @@ pub(crate) fn only_streams_that_keep_breaking_early_trip(language: Language) {
         application.ask(&format!("{drain}/whole"));
         (agent.service("model").state == State::Closed).then_some(())
     });
+}
+
+pub(crate) fn an_ignored_status_counts_only_if_the_policy_lists_its_number(language: Language) {
+    let fallback = "fallback: {strategy: cached_response, max_age: 10m}";
+    for (exceptions, failed) in [("exceptions: [connect, http_402]", 1), ("exceptions: [connect, 5xx]", 0), ("", 0)] {
+        let (agent, mut application) = start(language, &format!("{NO_TRIPS}, {fallback}, {exceptions}"));
+        application.flush();
+        for (service, names) in [("pay", "pay"), ("cart", "cart,cart"), ("mail", "mail,mail/a")] {
+            assert_eq!(application.ask(&format!("call {names} unpaid 3")), "failed");
+            application.call(names, "ignored");
+            assert_eq!(application.counted(&agent, service), (3 * failed, 3 * failed), "{names}; {exceptions}");
+        }
+
+        let service = Service::start();
+        let host = service.address.to_string();
+        assert_eq!(application.ask(&format!("get http://{host}/status/404")), "404");
+        assert_eq!(application.ask(&format!("get http://{host}/status/402")), "402");
+        assert_eq!(retry(&mut application, &service, "status/402", 3), ("402".to_owned(), 1));
+        assert_eq!(application.counted(&agent, &host), (2 * failed, 2 * failed), "the adapter; {exceptions}");
+
+        assert_eq!(application.ask("fallback prices a ok 1 -"), "fresh 1");
+        assert_eq!(application.ask("fallback prices a unpaid - own"), "failed");
+        assert_eq!(application.ask("fallback prices a fail - -"), "failed", "a denial evicts the result");
+    }
 }

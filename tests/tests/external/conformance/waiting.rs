@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use super::application::{Application, Language, start};
 use crate::upgrade::released;
 
-fn results(application: &mut Application, calls: usize) -> String {
+pub(crate) fn results(application: &mut Application, calls: usize) -> String {
     let is_complete = |results: &String| results != "-" && results.split(' ').count() == calls;
     wait_for("the calls to be decided", || Some(application.ask("queued")).filter(is_complete))
 }
@@ -24,7 +24,7 @@ fn until_waiting(agent: &Agent, calls: u32) {
     wait_for(&text, || status().contains(&text).then_some(()));
 }
 
-fn forced_open(language: Language, agent: Agent) -> (Agent, Application) {
+pub(crate) fn forced_open(language: Language, agent: Agent) -> (Agent, Application) {
     agent.ctl(&["force-open", "pay"]).well();
     let mut application = Application::connected(language, &agent);
     application.until_state("pay", "forced_open");

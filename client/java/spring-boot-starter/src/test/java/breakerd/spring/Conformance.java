@@ -22,6 +22,8 @@ import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.stream.Collectors;
+import org.springframework.http.HttpStatus;
+import org.springframework.web.client.HttpClientErrorException;
 
 /** The Java client in the conformance suite. tests/tests/external/conformance/application.rs describes the commands. */
 public final class Conformance {
@@ -32,6 +34,7 @@ public final class Conformance {
   private BreakerClient.Registration listener;
   private CompletableFuture<Object> released = new CompletableFuture<>();
   private Shapes shapes;
+  private Workload workload;
   private final BlockingQueue<String> queued = new LinkedBlockingQueue<>();
 
   private Conformance() {}
@@ -79,6 +82,11 @@ public final class Conformance {
         List<String> taken = new ArrayList<>();
         answer = events.drainTo(taken) == 0 ? "none" : String.join(" ", taken);
       }
+      case "work" -> workload = new Workload(client, Integer.parseInt(words[1]), List.of(words).subList(3, words.length));
+      case "progress" -> answer = workload.progress();
+      case "proceed" -> workload.proceed();
+      case "cancel" -> workload.cancel();
+      case "close-client" -> client.close();
       case "flush" -> answer = client.flush();
       case "fake" -> client = fake;
       case "open" -> fake.openBreaker(words[1]);
@@ -131,6 +139,7 @@ public final class Conformance {
       case "fail" -> throw new ConnectException();
       case "timeout" -> throw new SocketTimeoutException();
       case "ignored" -> throw new SQLException("duplicate key", "23505");
+      case "unpaid" -> throw new HttpClientErrorException(HttpStatus.PAYMENT_REQUIRED);
       case "cancelled" -> throw new CancellationException();
       case "slow" -> Thread.sleep(200);
       default -> {}

@@ -2,10 +2,13 @@
 
 #![expect(clippy::print_stdout, reason = "the suite reads the answers")]
 
+mod workload;
+
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 
@@ -16,10 +19,13 @@ use breaker_client::testing::FakeAgent;
 use breaker_client::{
     BreakerEvent, CallError, CallReport, Client, LocalBreaker, Outcome, Rejected, RetryPolicy, Service, State,
 };
+use reqwest::StatusCode;
+use reqwest::header::HeaderMap;
 use reqwest_middleware::{ClientBuilder, ClientWithMiddleware, RequestBuilder};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+use workload::Workload;
 
 type Call<'c> = Pin<Box<dyn Future<Output = Result<(), Wrapped>> + Send + 'c>>;
 
@@ -49,6 +55,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let ((record, events), mut fallbacks) = (channel(), BTreeMap::new());
     let (release, mut held) = (watch::Sender::new(()), JoinSet::new());
     let queued = watch::Sender::new(Vec::new());
+    let mut workload = Arc::<Workload>::default();
     let http = ClientBuilder::new(reqwest::Client::new()).with(BreakerMiddleware::by_host(client.clone())).build();
     while let Some(line) = tokio::task::spawn_blocking(|| io::stdin().lines().next()).await? {
         let line = line?;
@@ -103,6 +110,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
             ["events"] => {
                 answer = events.try_iter().reduce(|all, next| format!("{all} {next}")).unwrap_or("none".to_owned());
             }
+            ["work", callers, _, ref steps @ ..] => workload = Workload::start(&client, callers.parse()?, steps),
+            ["progress"] => answer = workload.progress(),
+            ["proceed"] => workload.proceed(),
+            ["cancel"] => workload.cancel(),
             ["flush"] => answer = client.flush().await.is_ok().to_string(),
             ["fake"] => client = fake.client(),
             ["open", name] => fake.open_breaker(name),
@@ -175,6 +186,7 @@ async fn act(action: &str) -> Result<(), Wrapped> {
         "fail" => return failure(io::ErrorKind::ConnectionRefused),
         "timeout" => return failure(io::ErrorKind::TimedOut),
         "ignored" => return failure(io::ErrorKind::NotFound),
+        "unpaid" => return failure(io::ErrorKind::QuotaExceeded),
         "cancelled" => return failure(io::ErrorKind::Interrupted),
         "slow" => tokio::time::sleep(Duration::from_millis(200)).await,
         _ => {}
@@ -188,7 +200,8 @@ fn failure(kind: io::ErrorKind) -> Result<(), Wrapped> {
 
 fn classify<T>(result: &Result<T, Wrapped>) -> CallReport {
     let Err(error) = result else { return CallReport::success() };
-    match error.0.downcast_ref().map(io::Error::kind) {
+    match cause_in(error).map(io::Error::kind) {
+        Some(io::ErrorKind::QuotaExceeded) => http_answer(StatusCode::PAYMENT_REQUIRED, &HeaderMap::new()),
         Some(io::ErrorKind::NotFound) => CallReport::of(Outcome::Ignored),
         Some(io::ErrorKind::Interrupted) => CallReport::of(Outcome::Cancelled),
         _ => CallReport::of_error(error, "connect"),
@@ -303,10 +316,12 @@ fn status(result: Result<u16, Wrapped>) -> String {
     result.map_or_else(|error| describe(&error), |status| status.to_string())
 }
 
+fn cause_in<'e, E: Error + 'static>(error: &'e (dyn Error + 'static)) -> Option<&'e E> {
+    std::iter::successors(Some(error), |&error| error.source()).find_map(|of| of.downcast_ref())
+}
+
 fn describe(error: &(dyn Error + 'static)) -> String {
-    let rejected =
-        std::iter::successors(Some(error), |&error| error.source()).find_map(|of| of.downcast_ref::<Rejected>());
-    rejected.map_or("failed".to_owned(), |rejected| {
+    cause_in::<Rejected>(error).map_or("failed".to_owned(), |rejected| {
         format!("rejected {} {rejected}", rejected.retry_after().unwrap_or_default().as_millis())
     })
 }
