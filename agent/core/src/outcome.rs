@@ -94,9 +94,13 @@ impl Call {
     }
 
     /// Whether a kind that a policy lists matches this failed call, by its cause or by a class of its exception.
+    /// An ignored status matches only its own number, because `4xx` or `HTTPError` would include every 404.
     pub fn is_of(&self, listed: &Kind) -> bool {
         let has_class = || self.kind.as_ref().is_some_and(|kind| listed.is_class_of(kind));
-        self.cause().is_some_and(|cause| listed.covers(cause) || has_class())
+        match self.cause() {
+            Some(cause) => listed.covers(cause) || has_class(),
+            None => self.outcome == Outcome::Ignored && self.kind.as_ref().is_some_and(|of| listed.is_number_of(of)),
+        }
     }
 }
 

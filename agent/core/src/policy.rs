@@ -338,9 +338,9 @@ impl Policy {
         }
         let named = |kinds: &[Kind]| kinds.iter().any(|kind| call.is_of(kind));
         match call.cause() {
-            Some(_) if named(&self.ignore) => Outcome::Ignored,
+            _ if named(&self.ignore) => Outcome::Ignored,
             // The policy overrules a library that ignores this error by default.
-            Some(_) if call.outcome == Outcome::Ignored => {
+            _ if call.outcome == Outcome::Ignored => {
                 let has_condition = self.conditions.kinds.iter().any(|condition| call.is_of(&condition.kind));
                 if has_condition || named(&self.exceptions) { Outcome::Failure } else { Outcome::Ignored }
             }

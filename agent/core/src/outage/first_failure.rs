@@ -323,7 +323,7 @@ fn kind_of(call: &Call) -> Option<&str> {
         // An excused pool timeout is listed, although it does not count.
         Outcome::Cancelled => said.filter(|_| call.kind.as_ref().is_some_and(Kind::is_pool_timeout)),
         Outcome::Success | Outcome::Abandoned => None,
-        Outcome::Ignored => call.cause().and(said),
+        Outcome::Ignored => said,
         Outcome::Failure => Some(said.unwrap_or("failure")),
         Outcome::Timeout => Some(said.unwrap_or("timeout")),
         Outcome::Throttled => Some(said.unwrap_or("throttled")),

@@ -125,6 +125,13 @@ impl Kind {
         reported.classes.as_ref().is_some_and(|classes| classes.contains(&self.name))
     }
 
+    /// Whether this kind, listed in a policy, is the number of a reported HTTP or gRPC status.
+    pub fn is_number_of(&self, reported: &Self) -> bool {
+        matches!(self.cause.0, Meaning::Http(..) | Meaning::Grpc(_))
+            && self.cause == reported.cause
+            && self.word.ends_with(|last: char| last.is_ascii_digit())
+    }
+
     /// Whether it names an error that a service has answered with, other than a status. A report with classes but without
     /// a kind is named after its outcome.
     pub fn is_error_reply(&self) -> bool {
