@@ -103,6 +103,7 @@ macro_rules! suite {
                 workers::a_batch_that_usually_fills_the_pool_loses_nothing,
                 workers::limits_and_modes_outlast_a_frozen_agent,
                 workers::limits_and_modes_outlast_a_killed_agent,
+                workers::the_reserve_outlasts_an_agent_that_had_forced_the_service_open,
                 workers::a_valid_size_protects_a_process_that_never_reached_an_agent
             );
             suite!(@closing $language);

@@ -172,6 +172,17 @@ fn limits_and_modes_outlast(language: Language, signal: Signal) {
     assert_hang_stops_at_the_share(&mut application);
 }
 
+pub(crate) fn the_reserve_outlasts_an_agent_that_had_forced_the_service_open(language: Language) {
+    let (mut agent, mut application) = start(language, &policy(""), "8", &[]);
+    agent.ctl(&["force-open", "pay"]).well();
+    application.until_rejected("pay");
+    application.learn_limits(&["pay"]);
+    agent.kill();
+    wait_for("the rejection to end", || (application.call("pay", "ok") == "ok").then_some(()));
+    application.ask("call pay ok 30");
+    assert_hang_stops_at_the_share(&mut application);
+}
+
 pub(crate) fn a_valid_size_protects_a_process_that_never_reached_an_agent(language: Language) {
     let folder = Folder::new();
     let [mut valid, mut invalid] =
