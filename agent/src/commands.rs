@@ -3,12 +3,13 @@
 use breaker_client::commands::{Override, OverrideScope};
 use breaker_client::queries::{Explanation, Queries, Source};
 use breaker_client::views::{LatencyBaseline, Rejections, WorkerUse};
-use breaker_client::wire::{Failure, FailureCode, Request, Response};
+use breaker_client::wire::{Action, Failure, FailureCode, Request, Response, Verdict};
 use breaker_client::{Applied, AskError};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::mail::Mail;
 use crate::runner::Runner;
+use crate::views::Views;
 
 /// The commands of one user.
 #[derive(Clone, Copy)]
@@ -18,8 +19,9 @@ pub(crate) struct Commands<'a> {
 }
 
 impl Commands<'_> {
-    pub(crate) async fn apply(self, request: Override) -> Result<Applied, Failure> {
-        let members = match request.scope {
+    pub(crate) async fn apply(self, request: Override, views: &Views) -> Result<Applied, Failure> {
+        let (service, action, scope) = (request.service.clone(), request.action, request.scope);
+        let members = match scope {
             OverrideScope::Host => Vec::new(),
             OverrideScope::Cluster | OverrideScope::Fleet => Queries(self).members().await.map_err(stopping)?,
         };
@@ -28,7 +30,20 @@ impl Commands<'_> {
             Response::Members(unconfirmed) => unconfirmed,
             _ => Vec::new(),
         };
-        Ok(Applied::new(&members, &unconfirmed, &Queries(self).notices_after_command().await))
+        let mut applied = Applied::new(&members, &unconfirmed, &Queries(self).notices_after_command().await);
+        if action != Action::Deploy {
+            applied.rejecting = self.rejecting(&service, scope, views).await;
+        }
+        Ok(applied)
+    }
+
+    async fn rejecting(self, service: &str, scope: OverrideScope, views: &Views) -> Option<Vec<String>> {
+        let mut names = views.rejecting(service, scope != OverrideScope::Host).await?;
+        // The report of an overridden endpoint does not name a parent that is forced open.
+        if let Verdict::Refused(rejection) = Queries(self).verdict(service).await.ok()? {
+            names.extend(Some(rejection.service).filter(|name| name != service));
+        }
+        Some(names.into_iter().collect())
     }
 
     pub(crate) async fn policy(self, service: String) -> Result<serde_json::Value, Failure> {

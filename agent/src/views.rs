@@ -9,6 +9,7 @@ pub(crate) mod history;
 mod hosts;
 mod overrides;
 mod pools;
+mod rejecting;
 mod reports;
 mod rounds;
 mod service;
@@ -89,6 +90,16 @@ impl Views {
         let name = parse(service)?;
         let scope = Scope::Service(name.to_string());
         self.build(scope, Some(name.clone()), Peers::Cached, move |reports| service::view(reports, name.as_str())).await
+    }
+
+    /// The other names that reject a service's calls now, on this host or on any. `None` if that takes too long.
+    pub async fn rejecting(&self, service: &str, cluster: bool) -> Option<BTreeSet<String>> {
+        let name = parse(service).ok()?;
+        let peers = if cluster { Peers::Fresh(REJECTING_TIME) } else { Peers::Excluded };
+        let scope = Scope::Service(name.to_string());
+        let names =
+            self.build(scope, Some(name.clone()), peers, move |reports| rejecting::names(reports, name.as_str()));
+        timeout(REJECTING_TIME * 4, names).await.ok()?.ok()
     }
 
     /// Who calls a service, from which hosts, and how often.
@@ -240,6 +251,9 @@ pub const HISTORY_REQUESTS_MAX: usize = 32;
 
 /// How long those wait for peers. Earlier releases of `breakerctl` give up after a second.
 const HISTORY_REQUEST_TIME: Duration = Duration::from_millis(500);
+
+/// How long the answer to an override waits for the peers' reports.
+const REJECTING_TIME: Duration = Duration::from_millis(500);
 
 /// The most that a handover adds to a stop.
 const HANDOVER_TIME: Duration = Duration::from_millis(400);

@@ -55,6 +55,9 @@ pub struct Override {
     pub for_ms: Option<u64>,
     /// The reason, shown with the override.
     pub reason: Option<String>,
+    /// Whether it also applies to all names below the service.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub recursive: bool,
 }
 
 /// The hosts to which an override applies.

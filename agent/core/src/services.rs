@@ -10,6 +10,7 @@ mod blame;
 mod caller_events;
 mod disuse;
 pub mod index;
+pub mod inheritance;
 mod job_pace;
 pub mod opening;
 mod outlook;
@@ -256,7 +257,7 @@ impl Services {
         service.in_flight == 0
             && service.children == 0
             && service.evidence.opening.is_none()
-            && service.state() == StateKind::Closed
+            && (service.state() == StateKind::Closed || service.inherits_override())
     }
 
     fn remove(&mut self, slot: SlotId) {

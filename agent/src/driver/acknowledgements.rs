@@ -27,15 +27,20 @@ impl Change {
     pub(super) fn decode(request: Request) -> Option<Self> {
         Some(match request {
             Request::ChangeKeys { change, force } => Self::Keys { change, force },
-            Request::Operate { service, action, for_ms, reason } => {
-                Self::Override(Override { service, action, scope: OverrideScope::Host, for_ms, reason })
-            }
+            Request::Operate { service, action, for_ms, reason } => Self::Override(Override {
+                service,
+                action,
+                scope: OverrideScope::Host,
+                for_ms,
+                reason,
+                recursive: false,
+            }),
             Request::Order { service, action, for_ms, reason } => {
                 let (scope, reason) = match reason.as_deref().and_then(|reason| reason.strip_suffix(FLEET_SUFFIX)) {
                     Some(reason) => (OverrideScope::Fleet, (!reason.is_empty()).then(|| reason.to_owned())),
                     None => (OverrideScope::Cluster, reason),
                 };
-                Self::Override(Override { service, action, scope, for_ms, reason })
+                Self::Override(Override { service, action, scope, for_ms, reason, recursive: false })
             }
             _ => return None,
         })

@@ -22,7 +22,7 @@ impl Driver {
         &mut self,
         now: MonoTime,
         asker: Asker<'_>,
-        Override { service, action, scope, for_ms, reason }: Override,
+        Override { service, action, scope, for_ms, reason, recursive }: Override,
     ) -> Result<Option<ClusterOverride>, Failure> {
         let (command, local_override) = command(&self.engine, now, asker, action, for_ms, reason.as_deref())?;
         let host = if scope == OverrideScope::Fleet { self.fleet_host()? } else { self.engine.me() };
@@ -38,11 +38,14 @@ impl Driver {
             is_expired: false,
             issued_ms: self.confirmed_ms(now),
             is_estimated: false,
+            // A deploy always covers the names below its service.
+            is_recursive: recursive && command != Command::Deploy,
         };
         if scope == OverrideScope::Host {
             self.act(now, &service, command.action(local_override))?;
             self.save_soon(Some(cluster_override.service.clone()));
             self.overrides.record_local(now, cluster_override);
+            self.follow_recursive(now);
             return Ok(None);
         }
         let cluster_override =
@@ -54,6 +57,7 @@ impl Driver {
         self.act(now, &service, cluster_override.action(now))?;
         self.save_soon(Some(cluster_override.service.clone()));
         self.overrides.record(now, cluster_override.clone());
+        self.follow_recursive(now);
         self.engine.publish_soon();
         Ok(Some(cluster_override))
     }
@@ -100,7 +104,7 @@ impl Driver {
         if !self.engine.config.cluster.authority.value.follows_overrides() {
             return None;
         }
-        let mut unapplied = None;
+        let (mut unapplied, mut has_changed) = (None, false);
         for (subject, effect) in self.overrides.pending(now) {
             let service = &subject.service;
             if let Some(action) = effect.action(now, self.engine.services(), &subject) {
@@ -117,8 +121,21 @@ impl Driver {
                 self.save_soon(Some(service.clone()));
             }
             self.overrides.settle(&subject, &effect);
+            has_changed = true;
+        }
+        if has_changed {
+            self.follow_recursive(now);
         }
         unapplied
+    }
+
+    /// Updates the names below recursive overrides, after the commands that this host follows have changed.
+    pub(super) fn follow_recursive(&mut self, now: MonoTime) {
+        let inheritance = self.overrides.resolve_recursive(now);
+        let (registry, mut context) = self.engine.context(now);
+        for service in registry.set_inheritance(&mut context, inheritance) {
+            self.save_soon(Some(service));
+        }
     }
 
     fn act(&mut self, now: MonoTime, service: &str, action: Action) -> Result<Response, Failure> {

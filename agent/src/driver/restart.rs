@@ -148,7 +148,8 @@ impl Driver {
                 format!("{difference}, so this host has dropped {dropped} of its previous cluster")
             });
         }
-        // A breaker's snapshot has no deploy.
+        // A breaker's snapshot has neither an inherited override nor a deploy.
+        self.follow_recursive(now);
         for subject in self.overrides.deploys() {
             let followed =
                 self.overrides.followed(now, &subject).filter(|(cluster_override, _)| cluster_override.is_in_force());
@@ -185,6 +186,7 @@ impl Driver {
             is_expired: false,
             issued_ms: None,
             is_estimated: false,
+            is_recursive: false,
         };
         if !self.overrides.explains(&cluster_override.subject()) {
             self.overrides.record_local(MonoTime::START, cluster_override);

@@ -65,7 +65,9 @@ impl QueryTask {
                 Some(inbound) = self.inbox.recv() => self.receive(&inbound),
                 Some(outgoing) = questions.recv() => match outgoing {
                     ToPeers::Replication { to, message } => {
-                        self.send(&to, &QueryMessage::Replication(WireReplication::of(*message))).await;
+                        for form in WireReplication::forms(*message) {
+                            self.send(&to, &QueryMessage::Replication(form)).await;
+                        }
                     }
                     ToPeers::Pool { to, report } => self.send(&to, &QueryMessage::Pool(WirePool::of(&report))).await,
                     ToPeers::Outages { to, outages } => {

@@ -119,6 +119,9 @@ pub(super) struct Operate {
     /// Whether it applies to all hosts of all regions. The answer counts only the hosts of this region.
     #[serde(default)]
     pub(super) fleet: bool,
+    /// Whether it also applies to all names below the service, including those that appear later.
+    #[serde(default)]
+    pub(super) recursive: bool,
     /// The duration in milliseconds. Default: until another action. Not allowed for force_close and reset.
     #[schemars(with = "Option<f64>", range(min = 1))]
     pub(super) for_ms: Option<Millis>,

@@ -160,7 +160,7 @@ async fn operate(
     Extension(asker): Extension<Asker>,
     wanted: Result<Json<Operate>, JsonRejection>,
 ) -> Result<Answer, Problem> {
-    let Operate { mut service, namespace, action, cluster, fleet, for_ms, reason } = body(wanted)?;
+    let Operate { mut service, namespace, action, cluster, fleet, recursive, for_ms, reason } = body(wanted)?;
     if let Some(namespace) = stated(namespace)? {
         context.naming(Some(&namespace)).resolve(&mut service);
     }
@@ -173,11 +173,15 @@ async fn operate(
     let details = context.queries(asker).details(Selection::One(&service)).await?;
     let delayed =
         if fleet { PoolSummary::out_of_reach(&context.views.services(String::new(), 1).await?.pools) } else { None };
-    let request = Override { service: service.clone(), action, scope, for_ms, reason: reason.clone() };
-    let applied = Commands { mailbox: &context.mailbox, uid: asker.uid }.apply(request).await?;
+    let request = Override { service: service.clone(), action, scope, for_ms, reason: reason.clone(), recursive };
+    let applied = Commands { mailbox: &context.mailbox, uid: asker.uid }.apply(request, &context.views).await?;
     let name = details.services.first().map(NameDocument::of);
     let operated = OperatedDocument { service: &service, action, for_ms, reason: reason.as_deref(), name };
-    json(&OverrideDocument { in_pool: AppliedDocument { operated, applied: &applied }, delayed: delayed.as_deref() })
+    json(&OverrideDocument {
+        in_pool: AppliedDocument { operated, applied: &applied },
+        recursive,
+        delayed: delayed.as_deref(),
+    })
 }
 
 /// Parses the namespace of a request. An empty one is none.

@@ -156,6 +156,8 @@ struct SavedClusterOverride {
     is_expired: bool,
     #[serde(default)]
     issued_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_recursive: bool,
 }
 
 impl SavedCluster {
@@ -365,6 +367,7 @@ impl SavedClusterOverride {
             lasting_ms: cluster_override.lasting.map(millis),
             is_expired: cluster_override.is_expired,
             issued_ms: cluster_override.issued_ms,
+            is_recursive: cluster_override.is_recursive,
         }
     }
 
@@ -381,6 +384,7 @@ impl SavedClusterOverride {
             is_expired: self.is_expired,
             issued_ms: self.issued_ms,
             is_estimated: true,
+            is_recursive: self.is_recursive,
         })
     }
 }

@@ -162,6 +162,10 @@ pub struct Applied {
     pub unsaved: Option<String>,
     /// Why `hosts` may be too low: the agent expects peers, but knows none, or hosts are missing. Otherwise `null`.
     pub isolated: Option<String>,
+    /// The service's endpoints and parents that still reject calls on those hosts. Each host reports about a hundred at
+    /// most. Absent if the agent did not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rejecting: Option<Vec<String>>,
 }
 
 impl Applied {
@@ -184,6 +188,7 @@ impl Applied {
             applied,
             unconfirmed: unconfirmed.into_iter().collect(),
             unsaved: unsaved(notices).map(str::to_owned),
+            rejecting: None,
         }
     }
 }
@@ -202,6 +207,9 @@ pub struct OverrideDocument<'a> {
     /// The effect on this region.
     #[serde(flatten)]
     pub in_pool: AppliedDocument<'a>,
+    /// Whether it also applies to all names below the service. Absent if it does not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub recursive: bool,
     /// For an action on the fleet, why some pools will apply it only later. Otherwise absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delayed: Option<&'a str>,

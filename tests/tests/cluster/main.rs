@@ -13,6 +13,7 @@ mod outage;
 mod overrides;
 mod recording;
 mod recovery;
+mod recursive_overrides;
 mod rejections;
 mod replacement;
 mod totals;

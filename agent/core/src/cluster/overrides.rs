@@ -16,6 +16,7 @@ mod cluster_override;
 mod effect;
 mod legacy;
 mod push;
+mod recursive;
 mod replicator;
 mod shard;
 
@@ -83,6 +84,7 @@ impl OverrideRegister {
             }
         }
         let previous = known.map_or(0, |known| known.cluster_override.number).max(shard.horizon);
+        let previous = previous.max(self.latest_related(&cluster_override));
         Ok(ClusterOverride { number: cluster_ms.max(previous + 1), ..cluster_override })
     }
 

@@ -23,24 +23,35 @@ use crate::services::{Context, Services, Unserved};
 impl Registry {
     /// Carries out an operator's action. Returns whether there was room to track the service.
     pub fn operate(&mut self, context: &mut Context<'_>, name: &str, action: Action) -> Result<ReportFate, Unserved> {
+        self.advance(context);
+        let Some(slot) = self.resolve(context, name)? else { return Ok(ReportFate::Untracked) };
+        if !matches!(action, Action::Deploy(_)) {
+            self.services.at_mut(slot).inherited = None;
+        }
+        self.operate_at(context, slot, action);
+        Ok(ReportFate::Counted)
+    }
+
+    pub(super) fn operate_at(&mut self, context: &mut Context<'_>, slot: SlotId, action: Action) {
         let closes = match &action {
             Action::ForceClose(operator) | Action::Reset(operator) => Some(Reason::Operator(operator.clone())),
             Action::ForceOpen(_) | Action::Disable(_) | Action::MetricsOnly(_) | Action::Deploy(_) => None,
         };
         let deploy = if let Action::Deploy(local_override) = &action { Some(local_override.clone()) } else { None };
-        let fate = self.transition(context, name, |breaker, context| breaker.operate(context.now, action))?;
-        if let (Some(reason), Some(slot)) = (closes, self.services.find(name)) {
+        let notice = self.services.at_mut(slot).breaker.operate(context.now, action);
+        self.own_change(context, slot, notice);
+        self.services.touch(slot);
+        if let Some(reason) = closes {
             self.take_part(context, slot, |part| part.leave_by_hand(reason));
             self.write_off_backlogs(context, slot);
         }
         // A deploy also covers all descendants.
-        if let (Some(local_override), Some(slot)) = (deploy, self.services.find(name)) {
+        if let Some(local_override) = deploy {
             let below: Vec<SlotId> = self.services.below(slot).collect();
             for slot in below {
                 self.services.at_mut(slot).breaker.deploy = Some(Box::new(local_override.clone()));
             }
         }
-        Ok(fate)
     }
 
     /// Opens a service's breaker, for the given time or as long as the backoff says; counts for the backoff.

@@ -1,6 +1,7 @@
 //! One tracked service: its breaker, its users and its counters.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 use std::time::Duration;
 
 use rand_core::Rng;
@@ -8,6 +9,7 @@ use rand_core::Rng;
 use super::Context;
 use super::SlotId;
 use super::backlogs::Backlogs;
+use super::inheritance::RecursiveOverride;
 use super::opening::Opening;
 use super::own_report::OwnEvidence;
 use super::users::{Caller, Users};
@@ -38,6 +40,8 @@ pub struct Service {
     pub breaker: Breaker,
     /// Whether clients may call it directly.
     pub is_admitted: bool,
+    /// The ancestor's command that it follows.
+    pub inherited: Option<Arc<RecursiveOverride>>,
     /// Its part in each ancestor's window, the nearest first.
     pub contributions: Vec<Contribution>,
     /// Unique in this incarnation; never 0.
@@ -143,6 +147,7 @@ impl Service {
             name,
             breaker: Breaker::new(policy, now),
             is_admitted,
+            inherited: None,
             contributions: vec![Contribution::default(); ancestors],
             serial,
             parent,
@@ -217,6 +222,11 @@ impl Service {
     /// Whether it has opened and some users are exempt.
     pub fn goes_on_for_some(&self) -> bool {
         self.users.exempts_any() && self.is_tripped_locally()
+    }
+
+    /// Whether its state is an ancestor's override. It gets that again after an eviction or a restart.
+    pub fn inherits_override(&self) -> bool {
+        self.inherited.is_some() && self.breaker.state().local_override().is_some()
     }
 
     /// Whether an operator lets all of its calls through.

@@ -36,6 +36,7 @@ fn kept(now: MonoTime, service: &Service) -> Option<Snapshot> {
     let breaker = &service.breaker;
     let state = service.state();
     let state = match breaker.state().local_override() {
+        Some(_) if service.inherits_override() => SnapshotState::Closed,
         Some(LocalOverride { uid, reason, until }) => {
             let left = until.map(|until| until.since(now));
             SnapshotState::Overridden { state, uid: *uid, comment: reason.clone(), left }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use breaker_core::breaker::state::{Action, StateKind};
+use breaker_core::breaker::state::{Action, LocalOverride, StateKind};
 use breaker_core::cluster::peers::Channel;
 use breaker_core::digest::{FailureDigest, HostView, Liveness, PeerReport};
 use breaker_core::name::{HostId, ServiceName};
@@ -12,7 +12,8 @@ use breaker_core::reason::Reason;
 use breaker_core::registry::{Answer, Settings};
 use breaker_core::services::Elsewhere;
 use breaker_core::services::OpenEnds;
-use breaker_core::time::MonoTime;
+use breaker_core::services::inheritance::{Inheritance, RecursiveOverride};
+use breaker_core::time::{Moment, MonoTime};
 
 use crate::support::{S, Stand, local_override, settings, three_in_a_row};
 
@@ -153,4 +154,19 @@ fn a_new_instance_does_not_evict_its_own_service_or_an_override() {
     }
     stand.at_ms(100_000).ask("payments/a");
     assert!(DEAD[1..].iter().chain(&[S]).all(|name| stand.state(name) != StateKind::Closed));
+}
+
+#[test]
+fn inherited_overrides_leave_room_for_other_services() {
+    let mut stand = in_time(three_in_a_row());
+    let action = Some(Action::Disable(LocalOverride { uid: 0, reason: None, until: None }));
+    let disabled = RecursiveOverride { issued: Moment::before(stand.now, Duration::ZERO), action };
+    let mut inheritance = Inheritance::default();
+    inheritance.recursive.insert(ServiceName::parse("api").expect("a name"), disabled.into());
+    stand.context(|registry, context| registry.set_inheritance(context, inheritance));
+    for name in ["api/1", "api/2", "api/3", "api/4", "other", "api/1"] {
+        stand.calls(name, Failure, 3);
+        let state = stand.registry.services().view(name).expect("it is tracked").state();
+        assert_eq!(state, if name == "other" { StateKind::Open } else { StateKind::Disabled }, "{name}");
+    }
 }

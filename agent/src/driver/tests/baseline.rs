@@ -134,6 +134,7 @@ fn a_peer_s_deploy_is_one_here_too() {
         is_expired: false,
         issued_ms: None,
         is_estimated: false,
+        is_recursive: false,
     };
     stand.receive(crate::mail::GossipNews::Override {
         relay: HostId::new("peer"),

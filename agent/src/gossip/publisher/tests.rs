@@ -243,6 +243,7 @@ fn an_operators_word_goes_first_and_once_until_there_is_a_newer_one() {
         is_expired: false,
         issued_ms: None,
         is_estimated: false,
+        is_recursive: false,
     };
     let with = |overrides: Vec<ClusterOverride>| Published {
         overrides: overrides

@@ -48,8 +48,14 @@ pub(crate) enum WireReplication {
     Push { cluster_override: WireEntry, cluster_ms: u64 },
     Confirm { host: String, service: String, is_deploy: bool, number: u64, is_applied: bool },
     Compare { sent_ns: u64, checksums: Vec<u64> },
-    Differences { host: String, sent_ns: u64, clock_ms: u64, shards: Vec<(usize, u64, Vec<WireEntry>)> },
+    Differences { host: String, sent_ns: u64, clock_ms: u64, shards: Vec<WireShard<WireEntry>> },
+    // Agents up to 0.2.1 ignore the following ones.
+    RecursivePush { cluster_override: WireEntry, cluster_ms: u64 },
+    RecursiveDifferences { host: String, sent_ns: u64, clock_ms: u64, shards: Vec<WireShard<(WireEntry, bool)>> },
 }
+
+/// A shard's index, horizon and entries.
+type WireShard<E> = (usize, u64, Vec<E>);
 
 impl WireOverride {
     pub(crate) fn of(cluster_override: &ClusterOverride, stamp: Stamp) -> Self {
@@ -92,6 +98,7 @@ impl OverrideFields {
             is_expired: false,
             issued_ms: None,
             is_estimated: false,
+            is_recursive: false,
         })
     }
 }
@@ -104,23 +111,41 @@ impl WireEntry {
         Self { service, fields, age_ms: millis(cluster_override.age), is_expired, issued_ms, is_estimated }
     }
 
-    fn into_override(self) -> Result<ClusterOverride, Malformed> {
+    fn into_override(self, is_recursive: bool) -> Result<ClusterOverride, Malformed> {
         let Self { service, fields, age_ms, is_expired, issued_ms, is_estimated } = self;
         Ok(ClusterOverride {
             age: Duration::from_millis(age_ms),
             is_expired,
             issued_ms,
             is_estimated,
+            is_recursive,
             ..fields.into_override(service_name(&service)?)?
         })
     }
 }
 
 impl WireReplication {
-    pub(crate) fn of(message: Replication) -> Self {
-        let shard =
-            |state: &ShardState| (state.index, state.horizon, state.overrides.iter().map(WireEntry::of).collect());
+    /// The forms in which a message is sent. Shards with a recursive override also go in the form that all agents read.
+    /// Its push does not, so an agent that applies it to the service alone never confirms it.
+    pub(crate) fn forms(message: Replication) -> impl Iterator<Item = Self> {
+        let recursive = match &message {
+            Replication::Differences { host, sent, clock_ms, shards }
+                if shards.iter().flat_map(|shard| &shard.overrides).any(|entry| entry.is_recursive) =>
+            {
+                let shards = write_shards(shards, |entry| (WireEntry::of(entry), entry.is_recursive));
+                let (host, sent_ns) = (host.to_string(), sent.as_nanos());
+                Some(Self::RecursiveDifferences { host, sent_ns, clock_ms: *clock_ms, shards })
+            }
+            _ => None,
+        };
+        recursive.into_iter().chain([Self::of(message)])
+    }
+
+    fn of(message: Replication) -> Self {
         match message {
+            Replication::Push { cluster_override, cluster_ms } if cluster_override.is_recursive => {
+                Self::RecursivePush { cluster_override: WireEntry::of(&cluster_override), cluster_ms }
+            }
             Replication::Push { cluster_override, cluster_ms } => {
                 Self::Push { cluster_override: WireEntry::of(&cluster_override), cluster_ms }
             }
@@ -138,22 +163,18 @@ impl WireReplication {
                 host: host.to_string(),
                 sent_ns: sent.as_nanos(),
                 clock_ms,
-                shards: shards.iter().map(shard).collect(),
+                shards: write_shards(&shards, WireEntry::of),
             },
         }
     }
 
     pub(crate) fn into_message(self) -> Result<Replication, Malformed> {
-        let shard = |(index, horizon, overrides): (usize, u64, Vec<WireEntry>)| {
-            if index >= SHARDS || overrides.len() > SHARD_MAX {
-                return Err(Malformed);
-            }
-            let overrides = overrides.into_iter().map(WireEntry::into_override).collect::<Result<_, _>>()?;
-            Ok(ShardState { index, horizon, overrides })
-        };
         Ok(match self {
             Self::Push { cluster_override, cluster_ms } => {
-                Replication::Push { cluster_override: cluster_override.into_override()?, cluster_ms }
+                Replication::Push { cluster_override: cluster_override.into_override(false)?, cluster_ms }
+            }
+            Self::RecursivePush { cluster_override, cluster_ms } => {
+                Replication::Push { cluster_override: cluster_override.into_override(true)?, cluster_ms }
             }
             Self::Confirm { host, service, is_deploy, number, is_applied } => {
                 let subject = Subject { service: service_name(&service)?, is_deploy };
@@ -166,10 +187,34 @@ impl WireReplication {
                 host: host_id(&host)?,
                 sent: MonoTime::from_nanos(sent_ns),
                 clock_ms,
-                shards: shards.into_iter().map(shard).collect::<Result<_, _>>()?,
+                shards: read_shards(shards, |entry| entry.into_override(false))?,
+            },
+            Self::RecursiveDifferences { host, sent_ns, clock_ms, shards } => Replication::Differences {
+                host: host_id(&host)?,
+                sent: MonoTime::from_nanos(sent_ns),
+                clock_ms,
+                shards: read_shards(shards, |(entry, is_recursive)| entry.into_override(is_recursive))?,
             },
         })
     }
+}
+
+fn write_shards<E>(shards: &[ShardState], write: fn(&ClusterOverride) -> E) -> Vec<WireShard<E>> {
+    shards.iter().map(|shard| (shard.index, shard.horizon, shard.overrides.iter().map(write).collect())).collect()
+}
+
+fn read_shards<E>(
+    shards: Vec<WireShard<E>>,
+    read: fn(E) -> Result<ClusterOverride, Malformed>,
+) -> Result<Vec<ShardState>, Malformed> {
+    let shard = |(index, horizon, overrides): WireShard<E>| {
+        if index >= SHARDS || overrides.len() > SHARD_MAX {
+            return Err(Malformed);
+        }
+        let overrides = overrides.into_iter().map(read).collect::<Result<_, _>>()?;
+        Ok(ShardState { index, horizon, overrides })
+    };
+    shards.into_iter().map(shard).collect()
 }
 
 fn host_id(text: &str) -> Result<HostId, Malformed> {
@@ -193,6 +238,10 @@ mod tests {
 
     #[test]
     fn the_largest_messages_fit_and_read_back() {
+        [false, true].into_iter().for_each(assert_largest_messages_read_back);
+    }
+
+    fn assert_largest_messages_read_back(is_recursive: bool) {
         let host = HostId::new(&"h".repeat(LABEL_MAX));
         let cluster_override = ClusterOverride {
             service: ServiceName::parse(&"s".repeat(NAME_MAX)).unwrap(),
@@ -206,6 +255,7 @@ mod tests {
             is_expired: true,
             issued_ms: Some(u64::MAX),
             is_estimated: true,
+            is_recursive,
         };
         let mut shards = vec![ShardState { index: SHARDS - 1, horizon: u64::MAX, overrides: Vec::new() }; SHARDS];
         shards[0].overrides = vec![cluster_override.clone(); SHARD_MAX];
@@ -221,7 +271,7 @@ mod tests {
             Replication::Compare { sent, checksums: vec![u64::MAX; SHARDS] },
             Replication::Differences { host, sent, clock_ms: u64::MAX, shards },
         ] {
-            let bytes = encode(&WireReplication::of(message.clone()));
+            let bytes = encode(&WireReplication::forms(message.clone()).next().unwrap());
             assert!(bytes.len() < MESSAGE_MAX - 16, "{}", bytes.len());
             assert_eq!(decode::<WireReplication>(&bytes).and_then(WireReplication::into_message), Ok(message));
         }

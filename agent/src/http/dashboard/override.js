@@ -31,8 +31,11 @@ export function offerOverrides(service, onApplied) {
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
     try {
-      const unconfirmed = await apply(service, action, new FormData(form));
-      if (unconfirmed.length > 0) fill("trouble", `Applied, but not yet confirmed by ${unconfirmed.join(", ")}.`);
+      const { unconfirmed, rejecting = [] } = await apply(service, action, new FormData(form));
+      const gaps = [];
+      if (unconfirmed.length > 0) gaps.push(`not yet confirmed by ${unconfirmed.join(", ")}`);
+      if (rejecting.length > 0 && action !== "force_open") gaps.push(`calls are still rejected by ${rejecting.join(", ")}`);
+      if (gaps.length > 0) fill("trouble", `Applied, but ${gaps.join(", and ")}.`);
       else dialog.close();
       onApplied();
     } catch (error) {
@@ -46,11 +49,11 @@ export function offerOverrides(service, onApplied) {
 }
 
 /**
- * Returns the hosts that have not confirmed the override.
+ * Returns the hosts that have not confirmed the override, and the names that still reject calls.
  * @param {string} service
  * @param {string} action
  * @param {FormData} fields
- * @returns {Promise<string[]>}
+ * @returns {Promise<{ unconfirmed: string[], rejecting?: string[] }>}
  */
 async function apply(service, action, fields) {
   const [lasting, token] = [action === "force_close" ? "" : fields.get("for"), String(fields.get("token"))];
@@ -59,7 +62,5 @@ async function apply(service, action, fields) {
   // An Authorization header would replace the browser's login at a reverse proxy.
   // Without this header the agent would answer 401, which also ends that login.
   const headers = { "content-type": "application/json", "breakerd-token": token.trim() || "none" };
-  /** @type {{ unconfirmed: string[] }} */
-  const answer = await send("v1/operate", { method: "POST", headers, body: JSON.stringify(body) });
-  return answer.unconfirmed;
+  return await send("v1/operate", { method: "POST", headers, body: JSON.stringify(body) });
 }

@@ -30,7 +30,7 @@ pub(super) async fn serve<S: Stream>(mut stream: S, uid: Option<u32>, naming: &N
 async fn serve_command<S: Stream>(stream: S, request: &[u8], uid: Option<u32>, naming: &Naming, links: &Links) {
     let (commands, views) = (Commands { mailbox: &links.mailbox, uid }, &links.views);
     let answer = match serde_json::from_slice(request).map(|command| names::resolved_command(naming, command)) {
-        Ok(Command::Override(request)) => line(views, commands.apply(request).await).await,
+        Ok(Command::Override(request)) => line(views, commands.apply(request, views).await).await,
         Ok(Command::Policy { service }) => line(views, commands.policy(service).await).await,
         Ok(Command::Workers { service }) => line(views, commands.workers(service).await).await,
         Ok(Command::Baseline { service }) => line(views, commands.baseline(service).await).await,

@@ -294,6 +294,9 @@ pub(crate) struct OverrideArgs {
     /// Apply to all hosts of all regions
     #[arg(long)]
     pub(crate) fleet: bool,
+    /// Also apply to all names below the service
+    #[arg(long)]
+    pub(crate) recursive: bool,
 }
 
 /// A deploy.
@@ -324,6 +327,9 @@ pub(crate) struct Done {
     /// Apply to all hosts of all regions
     #[arg(long)]
     pub(crate) fleet: bool,
+    /// Also apply to all names below the service
+    #[arg(long)]
+    pub(crate) recursive: bool,
 }
 
 /// Returns a shell's completion script.
@@ -380,6 +386,15 @@ impl Verb {
             _ => false,
         };
         if cluster || self.is_for_fleet() { Reach::Cluster } else { Reach::Host }
+    }
+
+    /// Whether it also applies to the names below the service.
+    pub(crate) fn is_recursive(&self) -> bool {
+        match self {
+            Self::ForceOpen(held) | Self::Disable(held) | Self::MetricsOnly(held) => held.recursive,
+            Self::ForceClose(done) | Self::Reset(done) => done.recursive,
+            _ => false,
+        }
     }
 
     /// Whether it is to be done in the other pools too.

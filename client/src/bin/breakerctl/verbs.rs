@@ -285,8 +285,15 @@ async fn apply(client: &Client, verb: &Verb, operation: Operation) -> Result<App
     };
     let Operation { service, action, lasting, reason } = operation.clone();
     let for_ms = lasting.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
-    match client.command(&commands::Command::Override(Override { service, action, scope, for_ms, reason })).await {
+    let recursive = verb.is_recursive();
+    let request = Override { service, action, scope, for_ms, reason, recursive };
+    match client.command(&commands::Command::Override(request)).await {
         Ok(Some(applied)) => Ok(applied),
+        Ok(None) if recursive => {
+            let text = "the agent is too old for --recursive: upgrade it, or override each endpoint".to_owned();
+            Err(AskError::Failed(Failure { code: FailureCode::InvalidArgument, text }))
+        }
+        Err(error) if recursive => Err(error),
         // The agent is older, or has no room for a second connection.
         Ok(None) | Err(AskError::AgentFull) if verb.is_for_fleet() => client.apply_to_fleet(operation).await,
         Ok(None) | Err(AskError::AgentFull) => client.apply(operation, verb.reach()).await,
@@ -325,11 +332,15 @@ async fn operate(client: &Client, verb: &Verb, output: &Output) -> Result<Exit, 
     let text = |screen: Screen| {
         let forwarded = "Gateways forward it to the other regions. Check them with `breakerctl status --cluster`.";
         let forwarded = if verb.is_for_fleet() { screen.sentence(forwarded) } else { String::new() };
-        view::operated(&operation, verb.reach(), &applied, enforced_ppm, screen) + &forwarded
+        view::operated(&operation, verb.reach(), verb.is_recursive(), &applied, enforced_ppm, screen) + &forwarded
     };
     output.answer(
         text,
-        &OverrideDocument { in_pool: AppliedDocument { operated, applied: &applied }, delayed: delayed.as_deref() },
+        &OverrideDocument {
+            in_pool: AppliedDocument { operated, applied: &applied },
+            recursive: verb.is_recursive(),
+            delayed: delayed.as_deref(),
+        },
     )?;
     if let Some(why) = &applied.isolated {
         let lacks = if applied.hosts == 1 { "has no peers" } else { "may not know all hosts" };

@@ -62,6 +62,7 @@ pub(crate) const FULLY_ENFORCED_PPM: u32 = 1_000_000;
 pub(crate) fn operated(
     operation: &Operation,
     reach: Reach,
+    is_recursive: bool,
     applied: &Applied,
     enforced_ppm: u32,
     screen: Screen,
@@ -75,12 +76,16 @@ pub(crate) fn operated(
         Action::Reset => format!("The breaker of {service} is reset"),
         Action::Deploy => format!("Deploy of {service} announced"),
     };
+    let what = if is_recursive { format!("{what}, with all names below it,") } else { what };
+    let allows_all = applied.rejecting.as_ref().is_some_and(Vec::is_empty);
     let effect = match operation.action {
         Action::ForceOpen if enforced_ppm == 0 => ", but shadow mode rejects no calls",
         Action::ForceOpen if enforced_ppm < FULLY_ENFORCED_PPM => ", but only a share of the calls is rejected",
         Action::ForceOpen => ": all calls are rejected",
-        Action::Disable => ": all calls are allowed and none is recorded",
-        Action::MetricsOnly => ": all calls are allowed and recorded",
+        Action::Disable if allows_all => ": all calls are allowed and none is recorded",
+        Action::Disable => ": this breaker neither rejects nor records calls",
+        Action::MetricsOnly if allows_all => ": all calls are allowed and recorded",
+        Action::MetricsOnly => ": this breaker records calls and rejects none",
         Action::ForceClose => "; any override is removed",
         Action::Reset => "; any override and backoff are removed",
         Action::Deploy => "",
@@ -90,12 +95,18 @@ pub(crate) fn operated(
         None if operation.action.holds() => " with no expiry".to_owned(),
         None => String::new(),
     };
-    match reach {
+    let done = match reach {
         Reach::Host => screen.sentence(&format!("{what} on this host{until}{effect}.")),
         Reach::Cluster => {
             screen.sentence(&format!("{what} cluster-wide{until}{effect}.")) + &screen.sentence(&confirmations(applied))
         }
-    }
+    };
+    let rejects_all = operation.action == Action::ForceOpen && enforced_ppm == FULLY_ENFORCED_PPM;
+    let Some(names) = applied.rejecting.as_ref().filter(|_| !allows_all && !rejects_all) else { return done };
+    let has_endpoints = names.iter().any(|name| name.starts_with(&format!("{}/", operation.service)));
+    let can_extend = has_endpoints && !is_recursive && operation.action != Action::ForceOpen;
+    let advice = if can_extend { " Add --recursive to include the endpoints." } else { "" };
+    done + &screen.sentence(&format!("Calls are still rejected by {}.{advice}", first_few(names, REJECTING_MAX)))
 }
 
 /// On how many hosts an action is applied, and which have not confirmed it.
@@ -104,9 +115,13 @@ fn confirmations(Applied { hosts, applied, unconfirmed, .. }: &Applied) -> Strin
     if unconfirmed.is_empty() {
         return counted + ".";
     }
-    let mut names: Vec<String> = unconfirmed.iter().take(NAMED_MAX).map(|name| visible(name).to_string()).collect();
-    names.extend((unconfirmed.len() > NAMED_MAX).then(|| format!("{} more", unconfirmed.len() - NAMED_MAX)));
-    format!("{counted}; not confirmed by {}.", names.join(", "))
+    format!("{counted}; not confirmed by {}.", first_few(unconfirmed, NAMED_MAX))
+}
+
+fn first_few(all: &[String], most: usize) -> String {
+    let mut names: Vec<String> = all.iter().take(most).map(|name| visible(name).to_string()).collect();
+    names.extend((all.len() > most).then(|| format!("{} more", all.len() - most)));
+    names.join(", ")
 }
 
 pub(crate) fn operated_document<'a>(
@@ -203,6 +218,9 @@ pub(crate) fn deploy(deploy: &Deploy, user: &str) -> String {
 
 /// Most hosts named in one line.
 const NAMED_MAX: usize = 5;
+
+/// Most rejecting endpoints named in the text.
+const REJECTING_MAX: usize = 20;
 
 #[cfg(test)]
 mod tests;

@@ -19,6 +19,8 @@ pub struct ClusterOverride {
     /// The user who issued it.
     pub uid: u32,
     pub command: Command,
+    /// Whether it also applies to all names below the service.
+    pub is_recursive: bool,
     pub reason: Option<Arc<str>>,
     /// How long ago it was issued.
     pub age: Duration,
@@ -102,9 +104,10 @@ impl ClusterOverride {
         self.host.as_str().strip_prefix(FLEET_PREFIX)
     }
 
-    /// The higher stamp wins. The other fields only break ties, in the same way on all hosts.
-    pub(super) fn rank(&self) -> (u64, &HostId, Command, Option<Duration>) {
-        (self.number, &self.host, self.command, self.lasting)
+    /// The higher stamp wins. The other fields only break ties, in the same way on all hosts. Agents up to 0.2.1 relay a
+    /// recursive override as a plain one, which must lose.
+    pub(super) fn rank(&self) -> (u64, &HostId, Command, Option<Duration>, bool) {
+        (self.number, &self.host, self.command, self.lasting, self.is_recursive)
     }
 
     /// Whether all hosts agree that it has no effect any more.

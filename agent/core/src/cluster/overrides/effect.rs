@@ -24,12 +24,13 @@ impl Effect {
             Self::Keep => return None,
             Self::Lift(ended) => ended.as_ref(),
         };
-        let breaker = &services.view(subject.service.as_str())?.breaker;
+        let service = services.view(subject.service.as_str())?;
+        let breaker = &service.breaker;
         if subject.is_deploy {
             let end = |deploy: &LocalOverride| Action::Deploy(LocalOverride { until: Some(now), ..deploy.clone() });
             return breaker.deployed(now).map(end);
         }
-        let current = breaker.state().local_override()?;
+        let current = breaker.state().local_override().filter(|_| !service.inherits_override())?;
         Some(match ended {
             Some(release) if !release.command.is_lasting() => release.action(now),
             _ => {

@@ -166,6 +166,7 @@ impl Shard {
             names
                 .with(&cluster_override.number.to_le_bytes())
                 .with(&[cluster_override.command as u8, cluster_override.is_expired.into()])
+                .with(if cluster_override.is_recursive { &[1] } else { &[] })
                 .mixed()
         };
         let checksum = self.entries.values().map(hash).fold(self.horizon, u64::wrapping_add);

@@ -25,6 +25,7 @@ fn cluster_override(service: &str, host: &str, command: Command, lasting: Option
         is_expired: false,
         issued_ms: None,
         is_estimated: false,
+        is_recursive: false,
     }
 }
 

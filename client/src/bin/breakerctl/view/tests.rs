@@ -111,6 +111,7 @@ fn an_action_says_what_it_did_and_for_how_long() {
         operated(
             &Operation { service: "a".into(), action, lasting, reason: None },
             Reach::Host,
+            false,
             &Applied::new(&[], &[], &[]),
             FULLY_ENFORCED_PPM,
             PLAIN,
@@ -127,7 +128,7 @@ fn an_action_says_what_it_did_and_for_how_long() {
 #[test]
 fn force_open_does_not_claim_rejections_that_the_policy_does_not_enforce() {
     let operation = Operation { service: "a".into(), action: Action::ForceOpen, lasting: None, reason: None };
-    let of = |enforced_ppm| operated(&operation, Reach::Host, &Applied::new(&[], &[], &[]), enforced_ppm, PLAIN);
+    let of = |enforced_ppm| operated(&operation, Reach::Host, false, &Applied::new(&[], &[], &[]), enforced_ppm, PLAIN);
     assert!(of(0).contains("shadow mode rejects no calls"), "{}", of(0));
     assert!(of(250_000).contains("only a share"), "{}", of(250_000));
 }
