@@ -80,8 +80,14 @@ fn agents_of_older_release_2753efd7_trip_and_recover_with_current_ones() {
 
 #[test]
 #[ignore = "needs the agent of release 0ac7a7f3"]
-fn agents_of_0ac7a7f3_trip_and_recover_with_current_ones() {
+fn agents_of_older_release_0ac7a7f3_trip_and_recover_with_current_ones() {
     trip_and_recover_together("0ac7a7f3", "4 of 4 hosts");
+}
+
+#[test]
+#[ignore = "needs the agent of release b1b8f11b"]
+fn agents_of_b1b8f11b_trip_and_recover_with_current_ones() {
+    trip_and_recover_together("b1b8f11b", "4 of 4 hosts");
 }
 
 #[test]
@@ -161,8 +167,14 @@ fn overrides_pass_between_agents_of_older_release_2753efd7_and_current_ones() {
 
 #[test]
 #[ignore = "needs the agent of release 0ac7a7f3"]
-fn overrides_pass_between_agents_of_0ac7a7f3_and_current_ones() {
+fn overrides_pass_between_agents_of_older_release_0ac7a7f3_and_current_ones() {
     exchange_overrides("0ac7a7f3");
+}
+
+#[test]
+#[ignore = "needs the agent of release b1b8f11b"]
+fn overrides_pass_between_agents_of_b1b8f11b_and_current_ones() {
+    exchange_overrides("b1b8f11b");
 }
 
 #[test]
@@ -185,6 +197,27 @@ fn an_agent_of_older_release_bae63d9_carries_namespaces_apart_from_its_own_servi
     new.kill();
     let late = member("late", None, &[old.gossip_address()], "").start();
     wait_for("the override to arrive", || (late.service("test*pay").state == State::ForcedOpen).then_some(()));
+}
+
+#[test]
+#[ignore = "needs the agent of release b1b8f11b"]
+fn an_agent_of_b1b8f11b_applies_a_recursive_override_to_the_service_alone() {
+    let old = member("old", None, &[], "").run_by(&released("b1b8f11b")).start();
+    let new = member("new", None, &[old.gossip_address()], "").start();
+    wait_for("both to see each other", || (old.members().len() == 2 && new.members().len() == 2).then_some(()));
+    let refused = old.ctl(&["disable", "pay", "--recursive"]);
+    assert!(refused.code != 0 && refused.err.contains("too old for --recursive"), "{refused:?}");
+    let reaches = |agent: &Agent, name: &str, state| {
+        agent.report(&[name], &CallReport::success(), 1);
+        wait_for("it to follow", || (agent.service(name).state == state).then_some(()));
+    };
+    let answer = new.ctl(&["--format", "json", "disable", "pay", "--recursive", "--cluster"]).well().json();
+    assert_eq!(answer["unconfirmed"][0], "old", "{answer}");
+    reaches(&old, "pay", State::Disabled);
+    let late = member("late", None, &[old.gossip_address()], "").start();
+    [&new, &late].into_iter().for_each(|agent| reaches(agent, "pay/card", State::Disabled));
+    old.ctl(&["force-close", "pay", "--cluster"]).well();
+    [&new, &late].into_iter().for_each(|agent| reaches(agent, "pay/card", State::Closed));
 }
 
 fn exchange_overrides(commit: &str) {

@@ -25,6 +25,7 @@ const ACDFAE3: Release = Release { commit: "acdfae3", saved_at: 1_798_229_880 };
 const BAE63D9: Release = Release { commit: "bae63d9", saved_at: 1_798_372_876 };
 const V0_1_1: Release = Release { commit: "2753efd7", saved_at: 1_798_585_438 };
 const V0_2_0: Release = Release { commit: "0ac7a7f3", saved_at: 1_798_709_108 };
+const V0_2_1: Release = Release { commit: "b1b8f11b", saved_at: 1_798_795_551 };
 
 impl Release {
     fn fixture(&self, name: &str) -> PathBuf {
@@ -107,6 +108,11 @@ fn overrides_keys_and_records_of_0ac7a7f3_are_kept() {
 }
 
 #[test]
+fn overrides_keys_and_records_of_b1b8f11b_are_kept() {
+    assert_eq!(assert_kept(&V0_2_1).service("staging*pay").state, State::ForcedOpen);
+}
+
+#[test]
 fn saved_peers_and_gateways_are_read() {
     for (file, cluster, address) in
         [("agent.peers", "breakerd", "127.0.0.1:27376"), ("agent.gateways", "breakerd-fleet", "127.0.0.1:27378")]
@@ -116,7 +122,7 @@ fn saved_peers_and_gateways_are_read() {
             seeds: [address.to_owned()].into(),
             addresses: [address.parse().unwrap()].into(),
         };
-        for release in [V0_1_1, V0_2_0] {
+        for release in [V0_1_1, V0_2_0, V0_2_1] {
             assert_eq!(SavedPeers::read(release.read(file).as_bytes()).as_ref(), Some(&expected), "{}", release.commit);
         }
     }
@@ -164,6 +170,13 @@ fn at_the_time_of_the_files_every_answer_is_that_of_2753efd7() {
 fn at_the_time_of_the_files_every_answer_is_that_of_0ac7a7f3() {
     let agent = assert_same_answers(&V0_2_0);
     assert_same_answer(&agent, &V0_2_0, "explain ledger --at 2026-12-31T09:24:00.138Z");
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn at_the_time_of_the_files_every_answer_is_that_of_b1b8f11b() {
+    let agent = assert_same_answers(&V0_2_1);
+    assert_same_answer(&agent, &V0_2_1, "explain ledger --at 2027-01-01T09:24:40.363Z");
 }
 
 fn assert_same_answers(release: &Release) -> Agent {
