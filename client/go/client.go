@@ -57,6 +57,7 @@ type agent interface {
 	// A call whose context has already ended is decided too, unless it would have to wait.
 	acquire(p *permitState, wait time.Duration) error
 	state(ctx context.Context, service *Service) State
+	instancesOf(service *Service) *instanceTable
 	events() *listeners
 	openRedirects() *redirects
 	// spendRetry takes a retry from the service's budget, if its breaker allows retries.

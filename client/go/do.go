@@ -24,7 +24,7 @@ import (
 // unless the context has ended.
 func Do[T any](ctx context.Context, service *Service, call func(context.Context) (T, error)) (T, error) {
 	var outcome ended
-	return guard(ctx, service, call, &outcome)
+	return guard(ctx, service, nil, call, &outcome)
 }
 
 // DoWithFallback is like [Do], but returns the result of fallback if the call is rejected, fails, or is cancelled by its
@@ -39,20 +39,22 @@ func DoWithFallback[T any](
 	var outcome ended
 	setOnce(&service.agent.fallbacks(service).hasFunction)
 	began := now()
-	result, err := guard(ctx, service, call, &outcome)
+	result, err := guard(ctx, service, nil, call, &outcome)
 	if err == nil || !needsFallback(ctx, err, outcome, began) {
 		return result, err
 	}
 	return fallBack(service, err, fallback)
 }
 
-// guard implements [Do], and stores the call's outcome.
-func guard[T any](ctx context.Context, service *Service, call func(context.Context) (T, error), outcome *ended) (result T, err error) {
+// guard implements [Do], and stores the call's outcome. The choice may be nil.
+func guard[T any](
+	ctx context.Context, service *Service, choice *choice, call func(context.Context) (T, error), outcome *ended,
+) (result T, err error) {
 	var permit *permitState
-	plain := service.beginPlain(ctx)
+	plain := service.beginPlain(ctx, choice)
 	if plain != nil {
 		ctx = plain
-	} else if permit, err = service.admit(ctx); err != nil {
+	} else if permit, err = service.admit(ctx, choice); err != nil {
 		outcome.Outcome = OutcomeOfError(err)
 		return result, err
 	} else if ctx = permit.context(); permit.terms.timeout > 0 && !endsWithin(ctx, permit.terms.timeout) {

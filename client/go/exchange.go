@@ -166,6 +166,7 @@ func (e *exchange) receive(response *http.Response) {
 	}
 	switch {
 	case isStream && !isComplete:
+		e.permit.nearestChoice().rest(false)
 		e.stream, e.hasEnded = e.permit.watchStream(e.request.Context()), true
 	case isStream:
 		e.permit.established()

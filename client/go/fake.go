@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -87,6 +88,7 @@ type fakeBreaker struct {
 	announced                       State
 	budget                          retryBudget
 	fallback                        fallbackStore
+	instances                       instanceTable
 }
 
 func (a *fakeAgent) with(service string, use func(*fakeBreaker)) {
@@ -94,11 +96,16 @@ func (a *fakeAgent) with(service string, use func(*fakeBreaker)) {
 	defer a.mutex.Unlock()
 	if a.breakers[service] == nil {
 		a.breakers[service] = &fakeBreaker{agent: a, announced: a.stateOf(service)}
+		a.breakers[service].instances = instanceTable{service: service, source: a.breakers[service]}
 	}
 	use(a.breakers[service])
 }
 
-func (a *fakeAgent) acquire(p *permitState, _ time.Duration) (err error) {
+func (a *fakeAgent) acquire(p *permitState, _ time.Duration) error {
+	return p.tryInstances(p.parent, func() error { return a.decide(p) })
+}
+
+func (a *fakeAgent) decide(p *permitState) (err error) {
 	service, into := p.service, &p.own
 	if err := checkName(service.name); err != nil {
 		return WithOutcome(err, Outcome{Result: Cancelled}) // No fallback may hide it.
@@ -178,11 +185,35 @@ func (a *fakeAgent) fallbacks(service *Service) (store *fallbackStore) {
 	return store
 }
 
+func (a *fakeAgent) instancesOf(service *Service) (table *instanceTable) {
+	a.with(service.name, func(b *fakeBreaker) { table = &b.instances })
+	return table
+}
+
 func (a *fakeAgent) events() *listeners                { return &a.listeners }
 func (*fakeAgent) fellBack(string, fallbackKind, bool) {}
 func (*fakeAgent) flush() bool                         { return true }
 func (*fakeAgent) close()                              {}
 func (*fakeAgent) counters() Counters                  { return Counters{} }
+
+// requestWeights guards the instances whose breakers the test controls. Calls to the others count for the service.
+func (b *fakeBreaker) requestWeights(time.Duration, int) bool {
+	b.agent.mutex.Lock()
+	defer b.agent.mutex.Unlock()
+	instances := map[string]guidance{}
+	for name, endpoint := range b.agent.breakers {
+		if name, isEndpoint := strings.CutPrefix(name, b.instances.service+"/"); isEndpoint && endpoint.isOpen {
+			instances[name] = guidance{isGuarded: true}
+		} else if isEndpoint && endpoint.threshold > 0 {
+			instances[name] = guidance{weight: 1, isGuarded: true}
+		}
+	}
+	b.instances.follow(&weights{instances: instances, isLocal: true})
+	return true
+}
+
+func (*fakeBreaker) awaitWeights(context.Context, int) {}
+func (*fakeBreaker) sendReports(bool)                  {}
 
 func (b *fakeBreaker) isCurrent(g *grant) bool {
 	b.agent.mutex.Lock()

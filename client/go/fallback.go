@@ -57,7 +57,7 @@ func DoWithPolicy[T any](
 	var outcome ended
 	began := now()
 	inner := &innerCalls{service: service, related: Outcome{Result: Success}}
-	value, err := guard(ctx, service, func(ctx context.Context) (T, error) {
+	value, err := guard(ctx, service, nil, func(ctx context.Context) (T, error) {
 		inner.attach(ctx)
 		return call(ctx)
 	}, &outcome)

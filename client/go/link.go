@@ -3,6 +3,7 @@ package breakerd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -72,6 +73,17 @@ func newLink(options Options) *link {
 }
 
 func (l *link) acquire(p *permitState, wait time.Duration) error {
+	err := p.tryInstances(p.parent, func() error { return l.acquireUnqueued(p, wait) })
+	if err == errNeedsQueue {
+		return l.tallyOf(p.service).acquireWithin(p, wait)
+	}
+	return err
+}
+
+var errNeedsQueue = errors.New("the call must pass the queue of waiting calls")
+
+// acquireUnqueued decides a call that is honoured or has no wait.
+func (l *link) acquireUnqueued(p *permitState, wait time.Duration) error {
 	ctx, t, into := p.parent, l.tallyOf(p.service), &p.own
 	if into.honour.applies() {
 		// Unlike an acquire, this updates the copy without counting a rejection.
@@ -86,7 +98,7 @@ func (l *link) acquire(p *permitState, wait time.Duration) error {
 		}
 	}
 	if wait > 0 {
-		return t.acquireWithin(p, wait)
+		return errNeedsQueue
 	}
 	if err := into.worker.take(ctx, t); err != nil {
 		return err
@@ -305,6 +317,14 @@ func (l *link) receive(line fields) {
 		if t != nil {
 			t.fallback.follow(line.fallback())
 		}
+	case "weight":
+		if t != nil {
+			t.receiveWeight(line)
+		}
+	case "weights":
+		if t != nil {
+			t.receiveWeights(line)
+		}
 	case "limits":
 		if t != nil {
 			l.pool.change(func() {
@@ -355,6 +375,7 @@ func (l *link) lose(problem string) {
 	l.revision.Store(0)
 	for _, t := range l.tallies {
 		t.follow(nil)
+		t.loseWeights()
 		t.updateReport(func(r *poolReport) { r.sent = 0 })
 		t.eachQueue(func(q *waitQueue) { q.report.sent = 0 })
 	}
@@ -392,10 +413,12 @@ func (l *link) tally(name string) *tally {
 				break
 			}
 			t.decision.Store(nil)
+			t.loseWeights()
 			delete(l.tallies, other)
 			l.pool.removeName(other)
 		}
 		l.tallies[name] = &tally{link: l, name: name, status: status{lastUsed: now()}}
+		l.tallies[name].instances = instanceTable{service: name, source: l.tallies[name]}
 		l.pool.addName(name, &l.tallies[name].use)
 		if settings := l.options.LocalBreaker; settings != nil {
 			l.tallies[name].status.circuit = newCircuit(*settings)

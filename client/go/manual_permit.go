@@ -28,7 +28,7 @@ func (s *Service) Acquire(ctx context.Context) (*Permit, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	state, err := s.acquire(ctx)
+	state, err := s.acquire(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -86,6 +86,7 @@ func (p *Permit) ExpectStreamOf(method string) {
 // Responded records that a successful response has begun. If the service is recovering and the call is still open after
 // a second, it counts as a success. It no longer counts as in flight.
 func (p *Permit) Responded() {
+	p.state.nearestChoice().rest(false)
 	p.state.responded()
 }
 

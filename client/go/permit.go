@@ -13,9 +13,10 @@ import (
 type permitState struct {
 	parent    context.Context
 	service   *Service
-	enclosing *permitState // The nearest permit around this one, of any service.
-	outer     *permitState // The nearest related one.
-	observer  *innerCalls  // Nil outside of [DoWithPolicy].
+	enclosing *permitState           // The nearest permit around this one, of any service.
+	outer     *permitState           // The nearest related one.
+	observer  *innerCalls            // Nil outside of [DoWithPolicy].
+	choice    atomic.Pointer[choice] // Nil unless the call goes to a chosen instance.
 	own       grant
 	honour    honour
 	terms     *terms
@@ -85,15 +86,16 @@ func (e ended) since(began time.Duration) ended {
 	return e
 }
 
-func (s *Service) acquire(ctx context.Context) (*permitState, error) {
+func (s *Service) acquire(ctx context.Context, choice *choice) (*permitState, error) {
 	s.agent.openRedirects().settleBefore(ctx, s.name)
 	p := &permitState{parent: ctx, service: s}
+	p.choice.Store(choice)
 	p.enclosing, _ = ctx.Value(permitKey{}).(*permitState)
 	if p.enclosing != nil {
 		p.observer = p.enclosing.observer
 	}
 	p.borrow()
-	if g := p.grant; g != nil && g.covers(p.service.name, p.pending) {
+	if g := p.grant; g != nil && !choice.needsOwnPermit() && g.covers(p.service.name, p.pending) {
 		if p.pending != nil {
 			g.setResting(false)
 		}
@@ -135,11 +137,11 @@ func (s *Service) acquire(ctx context.Context) (*permitState, error) {
 }
 
 // admit is like Acquire, but also allows a call whose context has ended, so that it behaves as without the guard.
-func (s *Service) admit(ctx context.Context) (*permitState, error) {
+func (s *Service) admit(ctx context.Context, choice *choice) (*permitState, error) {
 	if ctx.Err() == nil {
-		return s.acquire(ctx)
+		return s.acquire(ctx, choice)
 	}
-	p, err := s.acquire(ctx)
+	p, err := s.acquire(ctx, choice)
 	if err != nil {
 		return nil, ctx.Err()
 	}
@@ -200,6 +202,9 @@ func (p *permitState) end(call ended) {
 	p.slot.end()
 	p.hasEnded, p.slot = true, nil
 	p.mutex.Unlock()
+	if !hasEnded {
+		p.reportToInstance(p.own.excuse(call))
+	}
 	if hasEnded || p.outer != nil && p.outer.takeBack(p.borrows, own, call, hasInnerFailure) {
 		return
 	}
@@ -294,13 +299,18 @@ func (g *grant) settle(call *ended) {
 		reported = &terms{}
 	}
 	if call != nil {
-		counted = *call
-	}
-	if counted.Result == Timeout && g.shortDeadline != 0 && now() >= g.shortDeadline {
-		counted = ended{Outcome: Outcome{Result: Abandoned}, took: counted.took}
+		counted = g.excuse(*call)
 	}
 	g.honour.record(reported, counted)
 	g.worker.end(g.ledger.report(reported, counted))
+}
+
+// excuse turns a timeout into an abandoned call if a wait has used part of its time.
+func (g *grant) excuse(call ended) ended {
+	if call.Result == Timeout && g.shortDeadline != 0 && now() >= g.shortDeadline {
+		return ended{Outcome: Outcome{Result: Abandoned}, took: call.took}
+	}
+	return call
 }
 
 // send starts an allowed call, and times it if the pool needs its duration.

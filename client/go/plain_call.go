@@ -12,6 +12,7 @@ type plainCall struct {
 	context.Context
 	service  *Service
 	decision *decision
+	choice   *choice
 	began    time.Duration
 	permit   atomic.Pointer[permitState]
 }
@@ -20,9 +21,9 @@ type plainCall struct {
 var endedPermit = &permitState{service: &Service{}, hasEnded: true}
 
 // beginPlain returns nil if the call needs a permitState.
-func (s *Service) beginPlain(ctx context.Context) *plainCall {
+func (s *Service) beginPlain(ctx context.Context, choice *choice) *plainCall {
 	t := s.tally.Load()
-	if t == nil || s.wait > 0 {
+	if t == nil || s.wait > 0 || choice.needsOwnPermit() {
 		return nil
 	}
 	d := t.decision.Load()
@@ -32,7 +33,7 @@ func (s *Service) beginPlain(ctx context.Context) *plainCall {
 	if !t.use.takePlain() {
 		return nil
 	}
-	return &plainCall{Context: ctx, service: s, decision: d, began: t.allow(d.timesAll)}
+	return &plainCall{Context: ctx, service: s, decision: d, choice: choice, began: t.allow(d.timesAll)}
 }
 
 func (c *plainCall) Value(key any) any {
@@ -42,6 +43,7 @@ func (c *plainCall) Value(key any) any {
 	if c.permit.Load() == nil {
 		p := &permitState{parent: c.Context, service: c.service, terms: &c.decision.terms, began: c.began}
 		p.grant = &grant{service: c.service.name, terms: p.terms, ledger: c.decision.tally, began: c.began, worker: c.worker()}
+		p.choice.Store(c.choice)
 		c.permit.CompareAndSwap(nil, p)
 	}
 	return c.permit.Load()
@@ -54,7 +56,12 @@ func (c *plainCall) worker() worker {
 func (c *plainCall) report(call *ended) {
 	if p := c.permit.Swap(endedPermit); p != nil {
 		p.end(call.since(c.began))
-	} else if c.began == 0 && call.Result == Success {
+		return
+	}
+	if c.choice != nil {
+		c.choice.end(*call)
+	}
+	if c.began == 0 && call.Result == Success {
 		c.decision.tally.countSuccess(c.decision)
 		c.decision.tally.use.releasePlain()
 	} else {

@@ -32,7 +32,7 @@ func (p testPool) add(name string) {
 }
 
 func (p testPool) call(ctx context.Context, name string) (*permitState, error) {
-	return (&Service{agent: p.link, name: name}).admit(ctx)
+	return (&Service{agent: p.link, name: name}).admit(ctx, nil)
 }
 
 func (p testPool) hold(ctx context.Context, name string, calls int) (last *permitState) {
@@ -102,7 +102,7 @@ func TestJobWithoutDecisionOutwaitsShortSilence(t *testing.T) {
 	p, result := newTestPool(t), make(chan error, 1)
 	p.setProblem(notResponding)
 	go func() {
-		_, err := (&Service{agent: p.link, name: "new", wait: time.Minute}).admit(context.Background())
+		_, err := (&Service{agent: p.link, name: "new", wait: time.Minute}).admit(context.Background(), nil)
 		result <- err
 	}()
 	for ; p.pool.permitWaiters.Load() == 0; time.Sleep(time.Millisecond) {
@@ -252,17 +252,17 @@ func TestWaitCoversTheReserve(t *testing.T) {
 	var log bytes.Buffer
 	p.logger = slog.New(slog.NewTextHandler(&log, nil))
 	last, pay := p.hold(ctx, "pay", 3), &Service{agent: p.link, name: "pay"}
-	_, err := pay.WithWait(20 * time.Millisecond).admit(ctx)
+	_, err := pay.WithWait(20*time.Millisecond).admit(ctx, nil)
 	if rejected, ok := err.(*RejectedError); !ok || rejected.Code != "pool_full" || p.tally("pay").use.report.rejected != 1 {
 		t.Fatal(err)
 	}
 	p.pool.permitWaiters.Add(waitersMax)
-	if _, err := pay.WithWait(time.Hour).admit(ctx); !isRejection(err) {
+	if _, err := pay.WithWait(time.Hour).admit(ctx, nil); !isRejection(err) {
 		t.Fatal(err)
 	}
 	p.pool.permitWaiters.Add(-waitersMax)
 	time.AfterFunc(20*time.Millisecond, func() { last.report(Outcome{Result: Cancelled}) })
-	if _, err := pay.WithWait(time.Minute).admit(ctx); err != nil || strings.Count(log.String(), "hold 4 of 4 workers") != 1 {
+	if _, err := pay.WithWait(time.Minute).admit(ctx, nil); err != nil || strings.Count(log.String(), "hold 4 of 4 workers") != 1 {
 		t.Fatal(err, log.String())
 	}
 	p.expectUse(3, 0)

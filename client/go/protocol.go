@@ -67,6 +67,10 @@ func (f fields) duration(index int) time.Duration {
 	return time.Duration(f.number(index)) * time.Microsecond
 }
 
+func (f fields) share(index int) float64 {
+	return float64(max(f.number(index), 0)) / allCalls
+}
+
 // terms reads the fields that "decision" and "granted" share.
 func (f fields) terms() terms {
 	return terms{ticket: f.text(2), share: f.number(3), timeout: f.duration(4), mayRetry: f.text(5) == "1"}
@@ -148,6 +152,11 @@ func acquireLine(service string, sampled int64, wait time.Duration, slotTicket s
 }
 
 func reportLine(service, ticket string, call ended, revision int64) string {
+	return "report\t" + service + "\t" + ticket + "\t" + callFields(call, revision) + "\n"
+}
+
+// callFields formats the fields that "report" and "chosen" share.
+func callFields(call ended, revision int64) string {
 	origin := "service"
 	if call.OwnFault {
 		origin = "host"
@@ -161,7 +170,7 @@ func reportLine(service, ticket string, call ended, revision int64) string {
 	if call.Result == Failure && call.Kind == "" {
 		call.Kind, _, _ = strings.Cut(call.classes, ",")
 	}
-	return fmt.Sprintf("report\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", service, ticket, call.Result, micros(call.took),
+	return fmt.Sprintf("%s\t%s\t%s\t%s\t%s\t%s", call.Result, micros(call.took),
 		wireText(call.Kind, 64), origin, micros(call.RetryAfter), wireText(call.classes, 1024))
 }
 

@@ -35,7 +35,11 @@ func (r Retries) Allows(ctx context.Context, err error) bool {
 func (r Retries) Wait(retry int, err error) time.Duration {
 	first := cmp.Or(max(r.FirstWait, 0), 100*time.Millisecond)
 	backoff := min(math.Ldexp(float64(first), min(max(retry, 1), 64)-1), float64(r.longestWait()))
-	return max(time.Duration(backoff*(1+rand.Float64())/2), OutcomeOfError(err).RetryAfter)
+	wait := max(time.Duration(backoff*(1+rand.Float64())/2), OutcomeOfError(err).RetryAfter)
+	if r.Service != nil {
+		r.Service.agent.instancesOf(r.Service).expectRetry(wait)
+	}
+	return wait
 }
 
 func (r Retries) longestWait() time.Duration {

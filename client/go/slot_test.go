@@ -27,17 +27,17 @@ func withOneSlot(t *testing.T) *Service {
 
 func TestOuterGuardKeepsItsSlotBetweenInnerCalls(t *testing.T) {
 	db := withOneSlot(t)
-	outer, _ := db.acquire(context.Background())
+	outer, _ := db.acquire(context.Background(), nil)
 	for _, result := range []Result{Success, Failure, Success} {
-		inner, err := db.acquire(outer.context())
+		inner, err := db.acquire(outer.context(), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := db.acquire(outer.context()); err == nil {
+		if _, err := db.acquire(outer.context(), nil); err == nil {
 			t.Fatal("a parallel call has exceeded the limit")
 		}
 		inner.report(Outcome{Result: result})
-		if _, err := db.acquire(context.Background()); err == nil {
+		if _, err := db.acquire(context.Background(), nil); err == nil {
 			t.Fatal("another call has taken the slot after a", result)
 		}
 	}

@@ -118,6 +118,9 @@ func (t *tally) undecidedTerms() (allowed *terms, err error) {
 }
 
 func (t *tally) recordLocally(terms *terms, call ended) {
+	if call.isFailure() && t.instances.takeConfined() {
+		call.Result = Cancelled
+	}
 	t.changeStatus(func() {
 		c := t.status.circuit
 		wasOpen := c.state == StateOpen

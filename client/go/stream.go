@@ -22,6 +22,9 @@ func (p *permitState) expectStream(method string) {
 	t := p.grant.tally()
 	p.mutex.Unlock()
 	mayBeQuiet := t == nil || !t.streams.isPrompt(method)
+	if mayBeQuiet {
+		p.nearestChoice().rest(true)
+	}
 	p.watch(&provisional{p.soFar(Outcome{Result: Cancelled}, 0), now(), method, mayBeQuiet})
 }
 
@@ -30,6 +33,7 @@ func (p *permitState) responded() {
 }
 
 func (p *permitState) established() {
+	p.nearestChoice().rest(false)
 	call := p.soFar(Outcome{Result: Success}, 0)
 	p.mutex.Lock()
 	p.noteResponse()

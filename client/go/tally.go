@@ -43,6 +43,9 @@ type tally struct {
 	status   status
 	fallback fallbackStore
 
+	instances    instanceTable
+	subscription subscription
+
 	mutex                           sync.Mutex
 	isListed                        bool // Whether it is in the next batch.
 	hasEndedPermit                  bool // The decision may not show the result of a probe yet.
@@ -295,6 +298,7 @@ func (t *tally) drain(batch []byte) ([]byte, int64) {
 	batch = fmt.Appendf(batch, "used\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\n", t.name, allowed, t.rejected, max(t.inFlight, 0),
 		t.fallbacks, t.answered, usesPolicy, t.policyFallbacks, t.policyAnswered)
 	t.policyFallbacks, t.policyAnswered = 0, 0
+	batch = t.instances.drain(batch)
 	for _, each := range t.lines {
 		batch, calls = append(batch, each.text...), calls+each.calls
 	}

@@ -67,7 +67,7 @@ func (t *Transport) admit(request *http.Request) (*permitState, context.Context,
 	if permit := service.agent.openRedirects().resume(request.Response, service.name); permit != nil {
 		return permit, context.WithValue(request.Context(), permitKey{}, permit), nil
 	}
-	permit, err := service.admit(request.Context())
+	permit, err := service.admit(request.Context(), nil)
 	if rejection, ok := err.(*RejectedError); ok {
 		refused := *rejection // A listener may still use the original.
 		refused.cause = &net.OpError{Op: "dial", Net: "tcp", Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}

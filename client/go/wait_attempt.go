@@ -23,12 +23,29 @@ const (
 )
 
 // attempt fills in the call's grant, or returns a refusal or the context's error.
-func (c *waitingCall) attempt(ctx context.Context) (*refusal, error) {
-	t, into := c.queue.tally, &c.permit.own
-	if !c.takeWorker() {
+func (c *waitingCall) attempt(ctx context.Context) (refused *refusal, err error) {
+	err = c.permit.tryInstances(ctx, func() (err error) {
+		t := c.queue.tally
+		if c.permit.choice.Load().needsOwnPermit() {
+			t = t.link.tallyOf(c.permit.service)
+		}
+		if refused, err = c.attemptAt(ctx, t); refused != nil {
+			return refused.rejection
+		}
+		return err
+	})
+	if refused != nil {
+		return refused, nil
+	}
+	return nil, err
+}
+
+func (c *waitingCall) attemptAt(ctx context.Context, t *tally) (*refusal, error) {
+	into := &c.permit.own
+	if !c.takeWorker(&t.use) {
 		return &refusal{t.poolRejection(), now(), inPoolLine}, nil
 	}
-	refused, err := c.decide(ctx)
+	refused, err := c.decide(ctx, t)
 	if refused != nil || err != nil {
 		into.worker.end(ended{})
 	} else if (into.worker.send() || c.place != nil) && into.began == 0 {
@@ -37,8 +54,8 @@ func (c *waitingCall) attempt(ctx context.Context) (*refusal, error) {
 	return refused, err
 }
 
-func (c *waitingCall) takeWorker() (hasRoom bool) {
-	u, w, queued := &c.queue.tally.use, &c.permit.own.worker, int64(0)
+func (c *waitingCall) takeWorker(u *poolUse) (hasRoom bool) {
+	w, queued := &c.permit.own.worker, int64(0)
 	if c.place != nil {
 		queued = 1
 	}
@@ -51,8 +68,8 @@ func (c *waitingCall) takeWorker() (hasRoom bool) {
 	return hasRoom
 }
 
-func (c *waitingCall) decide(ctx context.Context) (*refusal, error) {
-	t, into := c.queue.tally, &c.permit.own
+func (c *waitingCall) decide(ctx context.Context, t *tally) (*refusal, error) {
+	into := &c.permit.own
 	if d := t.decision.Load(); d.allowsAll() && !t.needsConfirmation() {
 		into.terms, into.ledger, into.began = &d.terms, t, t.allow(d.timesAll)
 		return nil, nil
@@ -71,7 +88,7 @@ func (c *waitingCall) decide(ctx context.Context) (*refusal, error) {
 		return nil, ctx.Err()
 	case answer.text(0) == "rejected":
 		return t.link.refusalIn(answer), nil
-	case answer == nil && wasOpen && !c.mayGoUnguarded():
+	case answer == nil && wasOpen && !c.mayGoUnguarded(t):
 		return &refusal{t.localRejection("unconfirmed", notGranted), now(), inUsedLine}, nil
 	}
 	rejection, isRefused := t.link.decideLocally(t, answer, into).(*RejectedError)
@@ -87,8 +104,7 @@ func (c *waitingCall) decide(ctx context.Context) (*refusal, error) {
 }
 
 // mayGoUnguarded follows an unanswered attempt. A job that knows nothing about its service outwaits a short silence.
-func (c *waitingCall) mayGoUnguarded() bool {
-	t := c.queue.tally
+func (c *waitingCall) mayGoUnguarded(t *tally) bool {
 	isGone := t.link.isLost.Load() || t.link.isAway.Load() && (!isJob(c.wait) || t.decision.Load() != nil)
 	return isGone && t.link.open.Err() == nil && !c.queue.isAheadOf(c)
 }

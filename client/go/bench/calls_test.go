@@ -26,6 +26,27 @@ func BenchmarkBreakerd(b *testing.B) {
 	}
 }
 
+func BenchmarkChoose(b *testing.B) {
+	for _, length := range []int{12, 1000} {
+		b.Run(fmt.Sprint(length), func(b *testing.B) {
+			client := breakerd.New(breakerd.Options{})
+			defer client.Close()
+			service, ctx, instances := client.Service(fmt.Sprint("bench-", length)), context.Background(), make([]string, length)
+			for index := range instances {
+				instances[index] = fmt.Sprintf("10.0.%d.%d:8080", index/256, index%256)
+			}
+			b.RunParallel(func(calls *testing.PB) {
+				for calls.Next() {
+					_, _ = breakerd.Choose(ctx, service, instances, func(context.Context, string) (int, error) { return 1, nil })
+				}
+			})
+			if !client.Flush() || client.Counters() != (breakerd.Counters{}) {
+				b.Fatal("the agent did not count every call:", client.Counters())
+			}
+		})
+	}
+}
+
 func BenchmarkGobreaker(b *testing.B) {
 	breaker := gobreaker.NewCircuitBreaker[int](gobreaker.Settings{})
 	b.RunParallel(func(calls *testing.PB) {

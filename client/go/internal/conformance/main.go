@@ -45,6 +45,8 @@ func (a *application) run(words []string) (answer any) {
 		for range number {
 			answer = describe("ok", a.call(context.Background(), strings.Split(words[1], ","), words[2], true))
 		}
+	case "choose":
+		answer = a.choose(words[1], strings.Split(words[2], ","), strings.Split(words[3], ","), words[4], number)
 	case "burst":
 		answer = a.burst(words[1], number)
 	case "queue":

@@ -28,6 +28,10 @@ type Policy struct {
 	Slots int
 	// Revision is that of the protocol. It is fixed when the client connects.
 	Revision int
+	// Weights are the lines that answer "choosing", with spaces for tabs.
+	Weights string
+	// ForcedOpen has the endpoints that reject calls.
+	ForcedOpen []string
 }
 
 // Report is one call, as the agent has received it.
@@ -163,7 +167,12 @@ func (a *Agent) answer(fields []string) string {
 	defer a.mutex.Unlock()
 	a.lines = append(a.lines, fields)
 	switch fields[0] {
+	case "choosing":
+		return a.weights()
 	case "acquire":
+		if slices.Contains(a.policy.ForcedOpen, fields[1]) {
+			return "rejected\t\t" + fields[1] + "\tforced_open\n"
+		}
 		if a.service = fields[1]; a.policy.State == "forced_open" {
 			return "rejected\t\t" + a.service + "\tforced_open\n"
 		}
@@ -177,7 +186,7 @@ func (a *Agent) answer(fields []string) string {
 		a.permits++
 		return a.decision() + "granted\t\tpermit\t" + a.terms() + "\n"
 	case "sync":
-		return a.decision() + "synced\n"
+		return a.decision() + a.weights() + "synced\n"
 	case "used":
 		a.inFlight = Must(strconv.Atoi(fields[4]))
 	case "succeeded":
@@ -192,6 +201,10 @@ func (a *Agent) answer(fields []string) string {
 		a.reports = append(a.reports, Report{fields[3], fields[5], strings.Join(fields[8:], "\t"), took})
 	}
 	return ""
+}
+
+func (a *Agent) weights() string {
+	return strings.ReplaceAll(a.policy.Weights, " ", "\t")
 }
 
 func (a *Agent) terms() string {

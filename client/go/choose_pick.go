@@ -1,0 +1,165 @@
+package breakerd
+
+// The rule that picks an instance. All functions but pick need the table's mutex.
+
+import (
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+// candidate is an entry of a choice's list.
+type candidate struct {
+	instance *instance
+	index    int
+	guidance
+	isTrial bool // Of an instance that this process has found to be failing.
+}
+
+// filter says which instances a pick may take.
+type filter struct {
+	at               time.Duration
+	skipped          map[string]bool // The names that have rejected this call.
+	avoided          []string        // The names that a retry leaves out.
+	allowsRejecting  bool
+	hasServicePermit bool // It does not cover a guarded instance.
+}
+
+// pick counts the call as in flight to an instance. It returns false, and changes nothing, if none is usable.
+func (c *choice) pick(f filter) bool {
+	c.table.mutex.Lock()
+	defer c.table.mutex.Unlock()
+	return c.pickLocked(f)
+}
+
+func (c *choice) pickLocked(f filter) bool {
+	c.table.forgetIdle(f.at)
+	c.weights = c.table.currentWeights()
+	var picked candidate
+	if c.isOrdered {
+		picked = c.firstUsable(&f)
+	} else {
+		c.avoidFailed(&f)
+		picked = c.betterOfTwo(&f)
+	}
+	if picked.instance == nil {
+		return false
+	}
+	c.withdrawLocked()
+	c.candidate, c.isInFlight = picked, true
+	if c.instance.inFlight++; c.isTrial {
+		c.instance.nextTrial = f.at + trialInterval
+	}
+	return true
+}
+
+// consider returns an entry, whose weight is zero if the filter excludes it.
+func (c *choice) consider(index int, f *filter) candidate {
+	entry := c.weigh(c.table.instance(c.offered[index], f.at), f.at)
+	entry.index = index
+	if name := entry.instance.name; f.skipped[name] || slices.Contains(f.avoided, name) || f.hasServicePermit && entry.isGuarded {
+		entry.weight = 0
+	} else if f.allowsRejecting {
+		entry.weight = max(entry.weight, lastResort)
+	}
+	return entry
+}
+
+func (c *choice) weigh(i *instance, at time.Duration) candidate {
+	entry := candidate{instance: i, guidance: c.weights.of(i.name)}
+	entry.isGuarded = entry.isGuarded && i.hasEndpointOf(c.service)
+	if entry.isGuarded && i.isKnownOpen(at) {
+		entry.weight = 0
+	}
+	if c.weights.isLocal && i.failures >= failingAfter {
+		if entry.isTrial = at >= i.nextTrial; !entry.isTrial {
+			entry.weight, entry.isFailing = min(entry.weight, lastResort), true
+		}
+	}
+	return entry
+}
+
+func (c *choice) firstUsable(f *filter) (firstFailing candidate) {
+	for index := range c.offered {
+		switch entry := c.consider(index, f); {
+		case entry.weight == 0:
+		case !entry.isFailing || entry.instance.inFlight == 0 && happens(entry.weight):
+			return entry
+		case firstFailing.instance == nil:
+			firstFailing = entry
+		}
+	}
+	return firstFailing
+}
+
+// betterOfTwo visits the list in random order, accepts entries by their weights, and takes the less busy of the first two.
+func (c *choice) betterOfTwo(f *filter) candidate {
+	var accepted, drawn candidate
+	total, ignoresWeights := 0.0, happens(c.weights.spread)
+	defer c.table.order.restore()
+	for range c.offered {
+		switch entry := c.consider(c.table.order.next(len(c.offered)), f); {
+		case entry.weight == 0:
+		case ignoresWeights:
+			return entry
+		case !happens(entry.weight):
+			if total += entry.weight; happens(entry.weight / total) {
+				drawn = entry
+			}
+		case accepted.instance == nil:
+			accepted = entry
+		case entry.instance.inFlight < accepted.instance.inFlight:
+			return entry
+		default:
+			return accepted
+		}
+	}
+	if accepted.instance == nil {
+		return drawn
+	}
+	return accepted
+}
+
+// avoidFailed leaves out each instance whose call this one may repeat, if another has at least a quarter of its weight.
+func (c *choice) avoidFailed(f *filter) {
+	for _, failed := range c.table.failures.toAvoid(c.caller, f.at) {
+		least := c.weigh(failed, f.at).weight / 4
+		for index := range c.offered {
+			if other := c.consider(index, f); other.instance.name != failed.name && other.weight > 0 && other.weight >= least {
+				f.avoided = append(f.avoided, failed.name)
+				break
+			}
+		}
+	}
+}
+
+func happens(probability float64) bool {
+	return probability >= 1 || probability > 0 && rand.Float64() < probability
+}
+
+// shuffle is a Fisher-Yates shuffle whose cost depends only on how many indexes are drawn.
+type shuffle struct {
+	indexes []int
+	drawn   int
+}
+
+func (s *shuffle) next(length int) int {
+	for len(s.indexes) < length {
+		s.indexes = append(s.indexes, len(s.indexes))
+	}
+	rest := s.indexes[s.drawn:length]
+	other := rand.IntN(len(rest))
+	rest[0], rest[other] = rest[other], rest[0]
+	s.drawn++
+	return rest[0]
+}
+
+// restore puts each index back into its own place.
+func (s *shuffle) restore() {
+	for place, index := range s.indexes[:s.drawn] {
+		if s.indexes[place] = place; index >= s.drawn {
+			s.indexes[index] = index
+		}
+	}
+	s.drawn = 0
+}

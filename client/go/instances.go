@@ -1,0 +1,122 @@
+package breakerd
+
+import (
+	"cmp"
+	"maps"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unicode"
+)
+
+const (
+	instancesMax      = 10_000 // Of one service. Further ones are chosen without state.
+	instanceNameMax   = 128
+	cachedTextMax     = 2048
+	instanceIdleMax   = 2 * time.Minute
+	instanceSweepTime = 30 * time.Second
+
+	// The rule of a process that judges alone.
+	failingAfter  = 5
+	trialInterval = 5 * time.Second
+	lastResort    = 1e-30 // A weight that counts only if no instance has a real one.
+)
+
+// instanceTable is what a client knows about the instances of one service. Its mutex may be taken with any other held.
+type instanceTable struct {
+	service string
+	source  weightSource
+	weights atomic.Pointer[weights] // Nil without a copy.
+
+	mutex          sync.Mutex
+	byText, byName map[string]*instance
+	nextSweep      time.Duration
+	order          shuffle
+	failures       recentFailures
+	instanceReports
+}
+
+// instance is shared by the entries of a list that have the same name.
+type instance struct {
+	name               string
+	endpoint           *Service // Nil until it is needed, and if its name is invalid.
+	isChecked, isKept  bool
+	inFlight, failures int
+	seen, nextTrial    time.Duration
+	// The unsent successes that were on time.
+	successes int
+	longest   time.Duration
+}
+
+func (t *instanceTable) currentWeights() *weights {
+	return cmp.Or(t.weights.Load(), withoutAgent)
+}
+
+// instance needs the mutex, as do the methods below.
+func (t *instanceTable) instance(text string, at time.Duration) *instance {
+	i := t.byText[text]
+	if i == nil {
+		if t.byName == nil {
+			t.byText, t.byName = map[string]*instance{}, map[string]*instance{}
+		}
+		name := instanceName(text)
+		if i = t.byName[name]; i == nil {
+			if i = (&instance{name: strings.Clone(name), isKept: len(t.byName) < instancesMax}); i.isKept {
+				t.byName[i.name] = i
+			}
+		}
+		if i.isKept && len(t.byText) < instancesMax && len(text) <= cachedTextMax {
+			t.byText[strings.Clone(text)] = i
+		}
+	}
+	i.seen = at
+	return i
+}
+
+func (t *instanceTable) forgetIdle(at time.Duration) {
+	if at >= t.nextSweep {
+		t.nextSweep = at + instanceSweepTime
+		clear(t.byText)
+		maps.DeleteFunc(t.byName, func(_ string, i *instance) bool { return i.inFlight == 0 && at-i.seen >= instanceIdleMax })
+		t.failures.forgetOld(at)
+	}
+}
+
+// hasEndpointOf returns whether the instance can have a breaker of its own.
+func (i *instance) hasEndpointOf(service *Service) bool {
+	if !i.isChecked {
+		i.isChecked = true
+		if name := service.name + "/" + i.name; checkName(name) == nil {
+			i.endpoint = &Service{agent: service.agent, name: name}
+		}
+	}
+	return i.endpoint != nil
+}
+
+// isKnownOpen returns whether the copy of its endpoint's decision rejects all calls. Trying it would count a rejection.
+func (i *instance) isKnownOpen(at time.Duration) bool {
+	t := i.endpoint.tally.Load()
+	if t == nil {
+		return false
+	}
+	d := t.decision.Load()
+	return d != nil && d.share == 0 && d.rejection.Service == t.name && (d.isForcedOpen() || at-d.received < d.rejection.RetryAfter)
+}
+
+// instanceName returns the name under which an entry of a list is reported.
+func instanceName(text string) string {
+	if _, rest, hasScheme := strings.Cut(text, "://"); hasScheme {
+		text = rest
+	}
+	if end := strings.IndexAny(text, "?#"); end >= 0 {
+		text = text[:end]
+	}
+	name := strings.Map(func(letter rune) rune {
+		if letter == '/' || letter == '*' || unicode.IsSpace(letter) || unicode.IsControl(letter) {
+			return '_'
+		}
+		return letter
+	}, strings.Trim(text[strings.LastIndex(text, "@")+1:], "/"))
+	return cmp.Or(strings.ToValidUTF8(name[:min(len(name), instanceNameMax)], ""), "_")
+}
