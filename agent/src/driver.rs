@@ -62,6 +62,7 @@ use crate::core::guards::Guards;
 use crate::core::name::{HostId, ServiceName};
 use crate::core::proxy::Proxies;
 use crate::core::registry::{PERMITS_MAX, Registry, Settings};
+use crate::core::services::permits::PermitId;
 use crate::core::services::{OpenEnds, SERVICES_MAX};
 use crate::core::time::MonoTime;
 use crate::core::warnings::Warnings;
@@ -206,6 +207,8 @@ struct Asker<'a> {
     class: WaitClass,
     /// Whether its application has lifted the trips for this call.
     is_lifted: bool,
+    /// The permit of an outer guard, whose slot this call may borrow.
+    held: Option<PermitId>,
 }
 
 struct Connection {

@@ -68,9 +68,9 @@ pub const MAGIC: [u8; 4] = *b"BRKD";
 /// From version 14, overrides and key changes are answered once they are on disk, and an order may be answered with the
 /// members that have not confirmed it. From version 15, a kind may be followed by class names ([`CLASS_SEPARATOR`]),
 /// and from version 16 by a wait ([`CallReport::retry_after`]). From version 17, it may mark an entry as late.
-/// Version 18 adds the frames of [`workers`], and version 19 extends them.
+/// Version 18 adds the frames of [`workers`], and version 19 extends them. Version 20 adds held slots.
 #[doc(hidden)]
-pub const VERSIONS: VersionRange = VersionRange { min: 6, max: 19 };
+pub const VERSIONS: VersionRange = VersionRange { min: 6, max: 20 };
 
 /// Largest frame body in bytes: enough for a page of status, small enough that a thousand hostile connections holding
 /// one unfinished frame each stay within the agent's memory target.

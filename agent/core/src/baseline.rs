@@ -213,7 +213,7 @@ impl Baseline {
             self.held_for += now.since(sample.began).min(LASTING / 3);
             // The first calls may have met a service or a caller that was still warming up. But if such fast answers
             // were already common, they are cache hits or fallbacks, and the other calls may hang.
-            let is_new = Some(slower) < self.learned.quantile(50);
+            let is_new = self.learned.quantile(50).is_some_and(|p5| slower < p5);
             let has_warmed_up = is_fast && is_new && !is_troubled && now.since(self.first_call) < LASTING;
             if has_warmed_up || self.held_for >= LASTING {
                 self.learned = if has_warmed_up { sample.answers } else { take(&mut self.held) };

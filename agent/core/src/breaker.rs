@@ -22,6 +22,7 @@ mod in_ramp;
 mod latest_failures;
 pub mod notice;
 mod partial;
+mod probe_spacing;
 mod read;
 mod retry_after;
 pub mod snapshot;
@@ -54,6 +55,7 @@ pub use early_probes::REFUSALS as REFUSALS_PER_PROBE;
 use latest_failures::LatestFailures;
 use notice::Notice;
 use partial::PartialFailure;
+pub use probe_spacing::ProbeSpacing;
 use state::{LocalOverride, Pace, State, StateKind};
 use traffic::Traffic;
 
@@ -78,6 +80,7 @@ pub struct Breaker {
     pub deploy: Option<Box<LocalOverride>>,
     backoff: Backoff,
     early: EarlyProbes,
+    pub spacing: ProbeSpacing,
     /// The latest probes of this host since it left Closed.
     probed: ProbeHistory,
     traffic: Traffic,
@@ -207,6 +210,7 @@ impl Breaker {
             deploy: None,
             backoff: Backoff::default(),
             early: EarlyProbes::default(),
+            spacing: ProbeSpacing::default(),
             probed: ProbeHistory::default(),
             failure_rate: None,
             failures: LatestFailures::default(),

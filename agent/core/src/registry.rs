@@ -11,7 +11,9 @@ mod admin;
 mod changes;
 mod from_peers;
 mod health_checks;
+mod held_slots;
 mod in_flight;
+mod inheritance;
 mod probe_rounds;
 mod report;
 mod unused;
@@ -29,6 +31,7 @@ use super::digest::{Alert, FailureDigest};
 use super::name::ServiceName;
 use super::reason::Reason;
 use super::services::SlotId;
+use super::services::inheritance::Inheritance;
 use super::services::permits::{Holder, PermitId, Permits};
 use super::services::users::Caller;
 use super::services::{Context, OpenEnds, Rejected, Services, Unserved};
@@ -39,7 +42,9 @@ pub struct Registry {
     services: Services,
     permits: Permits,
     permits_max: usize,
+    held_slots: held_slots::HeldSlots,
     cluster: Cluster,
+    inheritance: Inheritance,
     open_ends: OpenEnds,
     untracked: u64,
     unisolated: u64,
@@ -87,6 +92,13 @@ pub struct Ask<'a> {
     /// Whether the client has already selected this call by the published share.
     pub is_picked: bool,
     pub source: CallSource,
+}
+
+impl Ask<'_> {
+    /// Whether a rejection would reach the caller: the call cannot wait, and no proxy has already sent it.
+    fn needs_answer_now(&self) -> bool {
+        !self.source.wait.is_attempt() && (self.holder.is_connected() || !self.is_picked)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -139,8 +151,10 @@ impl Registry {
         Self {
             services: Services::new(settings.services_max, settings.index_seed),
             cluster: Cluster::new(settings.cluster),
+            inheritance: Inheritance::default(),
             permits: Permits::default(),
             permits_max: settings.permits_max,
+            held_slots: held_slots::HeldSlots::default(),
             open_ends: settings.open_ends,
             untracked: 0,
             unisolated: 0,
@@ -245,6 +259,7 @@ impl Registry {
             // Existing peer reports may open it at once.
             let path = self.services.path(slot);
             for slot in path.slots() {
+                self.inherit_at_creation(context, *slot);
                 self.consider(context, *slot);
                 self.review_limits(context, *slot);
             }

@@ -49,6 +49,7 @@ impl Driver {
             };
             self.end_call(now, asker, permit, &Call::of(outcome)).ok();
         }
+        self.engine.registry.release_slots(Holder::Connection(connection.0));
         self.connections.remove(&connection);
     }
 }

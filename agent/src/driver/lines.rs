@@ -20,6 +20,7 @@ use crate::core::breaker::state::StateKind;
 use crate::core::name::ServiceName;
 use crate::core::outcome::{Call, Outcome};
 use crate::core::policy::Rate;
+use crate::core::services::permits::{Holder, PermitId};
 use crate::core::services::{Located, Outlook};
 use crate::core::time::MonoTime;
 use crate::encoding;
@@ -34,6 +35,17 @@ struct Turn {
     connection: ConnectionId,
     asker: Asker<'static>,
     issuer: u64,
+}
+
+impl Turn {
+    fn holder(self) -> Holder {
+        Holder::Connection(self.connection.0)
+    }
+
+    /// The permit that a ticket stands for, if it was issued on this connection.
+    fn permit(self, ticket: Option<Ticket>) -> Option<PermitId> {
+        ticket.filter(|of| of.is_permit && of.issuer == self.issuer).map(|of| PermitId::from_u64(of.number))
+    }
 }
 
 impl Driver {
@@ -87,10 +99,12 @@ impl Driver {
         }
         match request {
             LineRequest::Watch { .. } => {}
-            LineRequest::Acquire { service, sampled_ppm, wait_us, is_lifted } => {
-                let asker = Asker { is_lifted, ..turn.asker.waiting(wait_us) };
+            LineRequest::Acquire { service, sampled_ppm, wait_us, is_lifted, held } => {
+                let asker = Asker { is_lifted, held: turn.permit(held), ..turn.asker.waiting(wait_us) };
                 return Some(self.acquire_line(Turn { asker, ..turn }, service, sampled_ppm));
             }
+            LineRequest::Hold(ticket) => self.engine.registry.hold_slot(turn.holder(), turn.permit(ticket)?),
+            LineRequest::Release(ticket) => self.engine.registry.release_slot(turn.holder(), turn.permit(ticket)?),
             LineRequest::OwnBreaker { service, is_rejecting, rejected } => {
                 self.own_breaker_line(turn, &service, is_rejecting, rejected);
             }

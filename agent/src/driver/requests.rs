@@ -132,7 +132,8 @@ impl Driver {
         let (is_picked, source) =
             (pick == Pick::Client, connection.map(|_| self.call_source(now, asker, service)).unwrap_or_default());
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
-        let answer = registry.acquire(&mut context, Ask { service, holder, timeout, is_picked, source });
+        let ask = Ask { service, holder, timeout, is_picked, source };
+        let answer = registry.acquire_inside(&mut context, ask, asker.held);
         let response = match answer {
             Ok(Answer::Granted(granted)) => {
                 self.engine.counters.calls_granted.one();

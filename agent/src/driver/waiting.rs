@@ -8,20 +8,24 @@ use super::rejections::RejectedBy;
 use super::{Asker, Driver};
 use crate::core::backlog::CallSource;
 use crate::core::calls::wait::WaitClass;
+use crate::core::services::permits::{Holder, PermitId};
 use crate::core::time::MonoTime;
 use crate::mail::ConnectionId;
 use crate::workers::RefusedBy;
 
 impl Driver {
     pub(super) fn serve_waiting(&mut self, now: MonoTime, connection: ConnectionId, message: WaitMessage) {
-        match message {
-            WaitMessage::Attempt { wait_us, frame } => {
-                self.engine.counters.requests.one();
-                let answer = self.answer(now, self.asker(connection).waiting(wait_us), frame);
-                self.send(connection, answer.into_iter().collect());
-            }
-            WaitMessage::Report(report) => self.take_queue(now, connection, &report),
-        }
+        let (registry, holder) = (&mut self.engine.registry, Holder::Connection(connection.0));
+        let (held, wait_us, frame) = match message {
+            WaitMessage::Attempt { wait_us, frame } => (None, wait_us, frame),
+            WaitMessage::Inner { held, wait_us, frame } => (Some(PermitId::from_u64(held)), wait_us, frame),
+            WaitMessage::Report(report) => return self.take_queue(now, connection, &report),
+            WaitMessage::Hold { permit } => return registry.hold_slot(holder, PermitId::from_u64(permit)),
+            WaitMessage::Release { permit } => return registry.release_slot(holder, PermitId::from_u64(permit)),
+        };
+        self.engine.counters.requests.one();
+        let answer = self.answer(now, Asker { held, ..self.asker(connection).waiting(wait_us) }, frame);
+        self.send(connection, answer.into_iter().collect());
     }
 
     pub(super) fn take_queue(&mut self, now: MonoTime, connection: ConnectionId, report: &WaitReport) {

@@ -30,7 +30,12 @@ pub enum LineRequest {
         sampled_ppm: u32,
         wait_us: u64,
         is_lifted: bool,
+        /// The permit of an outer guard, whose slot the call may borrow.
+        held: Option<Ticket>,
     },
+    /// Keeps a permit's slot taken after its report, until it is released.
+    Hold(Option<Ticket>),
+    Release(Option<Ticket>),
     Waiting(WaitReport),
     /// Subscribes without a call.
     Watch {

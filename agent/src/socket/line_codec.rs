@@ -29,7 +29,10 @@ pub fn parse(line: &str) -> Option<LineRequest> {
             sampled_ppm: fields.count()?,
             wait_us: fields.wait(),
             is_lifted: fields.text() == "1",
+            held: fields.ticket(),
         },
+        "hold" => LineRequest::Hold(fields.ticket()),
+        "release" => LineRequest::Release(fields.ticket()),
         "waiting" => LineRequest::Waiting(WaitReport {
             service,
             wait_us: fields.wait(),
@@ -233,7 +236,7 @@ fn word(variant: impl Serialize) -> String {
 }
 
 /// Tells clients which verbs they may send.
-const REVISION: u32 = 4;
+const REVISION: u32 = 5;
 
 /// The most durations of one run of successes.
 const DURATIONS_MAX: usize = 32;
@@ -311,7 +314,7 @@ mod tests {
         }
 
         #[test]
-        fn no_line_panics(line in "(acquire|watch|report|succeeded|used|pool|claim|own|waiting)(\t(failure|server|[0-9]{0,22}|.{0,9})){0,10}") {
+        fn no_line_panics(line in "(acquire|watch|report|succeeded|used|pool|claim|own|waiting|hold|release)(\t(failure|server|[0-9]{0,22}|.{0,9})){0,10}") {
             parse(&line);
         }
     }

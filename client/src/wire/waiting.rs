@@ -1,4 +1,4 @@
-//! The frames for calls that can wait for their permit. Since version 19 of the protocol.
+//! The frames for calls that can wait for their permit, and for the slots of nested guards.
 
 use std::time::Duration;
 
@@ -14,6 +14,12 @@ pub enum WaitMessage {
     Attempt { wait_us: u64, frame: RequestFrame },
     /// It gets no reply.
     Report(WaitReport),
+    /// Keeps this permit's slot of `max_concurrent` taken after its report. It gets no reply.
+    Hold { permit: u64 },
+    /// Ends a hold. It gets no reply.
+    Release { permit: u64 },
+    /// An `Acquire` that may borrow a held slot. It is an attempt, unless its wait is zero.
+    Inner { held: u64, wait_us: u64, frame: RequestFrame },
 }
 
 /// One queue of a client.
@@ -49,6 +55,9 @@ pub fn encode(message: &WaitMessage, buffer: &mut BytesMut) -> Result<(), WireEr
 
 /// The protocol version that added these frames.
 pub const SINCE: u16 = 19;
+
+/// The protocol version that added held slots.
+pub const HOLDS_SINCE: u16 = 20;
 
 /// The most waiting calls of one client.
 pub const WAITING_MAX: u32 = 100_000;

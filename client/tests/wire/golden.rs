@@ -151,10 +151,14 @@ fn frames_of_waiting_calls_keep_their_bytes() {
     let request =
         Request::Acquire { service: "pay".into(), timeout_us: None, hold: Hold::Connection, pick: Pick::Agent };
     let messages = [
-        WaitMessage::Attempt { wait_us: 300, frame: RequestFrame { id: 7, request } },
+        WaitMessage::Attempt { wait_us: 300, frame: RequestFrame { id: 7, request: request.clone() } },
         WaitMessage::Report(WaitReport { service: "pay".into(), wait_us: 300, calls: 5, rejected: 2 }),
+        WaitMessage::Hold { permit: 9 },
+        WaitMessage::Release { permit: 9 },
+        WaitMessage::Inner { held: 9, wait_us: 300, frame: RequestFrame { id: 7, request } },
     ];
-    for (message, golden) in messages.into_iter().zip(bytes_of(include_str!("../golden/waiting.txt"))) {
+    let goldens = bytes_of(concat!(include_str!("../golden/waiting.txt"), include_str!("../golden/holds.txt")));
+    for (message, golden) in messages.into_iter().zip(goldens) {
         let mut bytes = BytesMut::new();
         waiting::encode(&message, &mut bytes).unwrap();
         assert_eq!(bytes[..], golden[..]);

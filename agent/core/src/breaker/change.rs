@@ -12,7 +12,7 @@ use super::conditions::{self, Subset};
 use super::early_probes::EarlyProbes;
 use super::notice::{Notice, Transition};
 use super::state::{Action, Blame, LocalOverride, Pace, State, StateKind};
-use super::{ANSWERS_DECIDE_AFTER, Breaker};
+use super::{ANSWERS_DECIDE_AFTER, Breaker, ProbeSpacing};
 use crate::calls::counts::Tally;
 use crate::calls::window::Window;
 use crate::policy::{AfterMaxWait, Recovery, Verdict};
@@ -183,6 +183,7 @@ impl Breaker {
     /// Ends the wait in Open, or between early probes, so that the next call probes. A wait that the service
     /// asked for stays.
     pub fn end_wait(&mut self, now: MonoTime) {
+        self.spacing = ProbeSpacing::default();
         let earliest = self.retry_at(now).unwrap_or(now);
         if let State::Open { until }
         | State::HalfOpen { pace: Pace::Paused(until), .. }
@@ -382,7 +383,7 @@ impl Breaker {
             return None;
         }
         self.generation = self.generation.wrapping_add(1);
-        self.since = now;
+        (self.since, self.spacing) = (now, ProbeSpacing::default());
         self.sustained.clear();
         self.reason = Some(reason.clone());
         let retry_after = self.state.refuses_until().map(|until| until.since(now));

@@ -63,7 +63,7 @@ impl AnswerTimes {
     }
 
     /// Whether an error belongs to a burst, as when the service gives up on all requests that wait for one of its own
-    /// dependencies. Slow errors that continue are none.
+    /// dependencies. Slow errors that continue are not a burst.
     pub fn is_error_burst(&self, now: MonoTime, waited: Duration) -> bool {
         now.since(self.late_errors_since(now)) < ERROR_BURST && self.is_late_error(now, waited)
     }

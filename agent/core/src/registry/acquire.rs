@@ -12,7 +12,7 @@ use crate::policy::{PolicyResolver, Rate, Recovery};
 use crate::reason::Reason;
 use crate::recovery::ramp::{CallLimits, Ramp};
 use crate::services::SlotId;
-use crate::services::permits::Permit;
+use crate::services::permits::{Permit, PermitId};
 use crate::services::users::Caller;
 use crate::services::{Context, Located, Path, Rejected, Unserved};
 use crate::time::MonoTime;
@@ -20,6 +20,16 @@ use crate::time::MonoTime;
 impl Registry {
     /// May this call go ahead?
     pub fn acquire(&mut self, context: &mut Context<'_>, ask: Ask<'_>) -> Result<Answer, Unserved> {
+        self.acquire_inside(context, ask, None)
+    }
+
+    /// As [`Self::acquire`], for a call that may borrow the slot that is `held` for its outer guard.
+    pub fn acquire_inside(
+        &mut self,
+        context: &mut Context<'_>,
+        ask: Ask<'_>,
+        held: Option<PermitId>,
+    ) -> Result<Answer, Unserved> {
         self.advance(context);
         self.reclaim(context.now, HAND_STEPS);
         let (slot, has_room) = match self.resolve(context, ask.service)? {
@@ -27,12 +37,19 @@ impl Registry {
             // A service that is not tracked is still refused if an ancestor is.
             None => (self.services.nearest(ask.service, context.policies)?, false),
         };
-        let answer = slot.map_or(Answer::Untracked, |slot| self.admit(context, slot, ask, has_room));
+        let answer = slot.map_or(Answer::Untracked, |slot| self.admit(context, slot, ask, held, has_room));
         self.untracked += u64::from(answer == Answer::Untracked);
         Ok(answer)
     }
 
-    fn admit(&mut self, context: &mut Context<'_>, slot: SlotId, ask: Ask<'_>, has_room: bool) -> Answer {
+    fn admit(
+        &mut self,
+        context: &mut Context<'_>,
+        slot: SlotId,
+        ask: Ask<'_>,
+        held: Option<PermitId>,
+        has_room: bool,
+    ) -> Answer {
         let path = self.services.path(slot);
         self.register_user(context, path);
         if let Some(wait) = self.backlog_wait(context, path, ask.source) {
@@ -43,8 +60,14 @@ impl Registry {
             self.record_waiting(context, slot, wait.class, 0);
         }
         self.review_pace(context, slot, None);
-        self.note_asked(context, path, ask);
-        let answer = match self.admission_along(context, path, ask, has_room) {
+        let unheld = held.and_then(|held| self.levels_below_hold(path, (ask.holder, held)));
+        let (lender, unheld) = (unheld.and(held), unheld.unwrap_or(path));
+        self.note_asked(context, path, unheld, ask);
+        let admitted = self.admission_along(context, path, ask, has_room).and_then(|how| {
+            let rejected = unheld.saturation(&self.services);
+            rejected.or_else(|| self.turn_rejection(context.now, path, unheld, wait)).map_or(Ok(how), Err)
+        });
+        let answer = match admitted {
             Err(rejected) if wait.is_attempt() => {
                 self.record_refused_attempt(context, path, wait, &rejected);
                 self.update_backlogs(context.now, path, context.caller, |backlog, _, _| {
@@ -61,7 +84,13 @@ impl Registry {
                 });
                 Answer::Rejected(rejected)
             }
-            Ok(how) if has_room => Answer::Granted(self.grant_along(context, path, how, ask)),
+            Ok(how) if has_room => {
+                let granted = self.grant_along(context, path, unheld, how, ask);
+                if let Some(lender) = lender {
+                    self.lend_slot((ask.holder, lender), granted.permit);
+                }
+                Answer::Granted(granted)
+            }
             Ok(_) => Answer::Untracked,
         };
         path.slots().iter().for_each(|slot| self.publish_probe_wait(context, *slot));
@@ -69,12 +98,12 @@ impl Registry {
         answer
     }
 
-    /// Records demand on every level of the path.
-    fn note_asked(&mut self, context: &mut Context<'_>, path: Path, ask: Ask<'_>) {
+    /// Records demand on every level of the path. The call competes for a slot only on the `unheld` ones.
+    fn note_asked(&mut self, context: &mut Context<'_>, path: Path, unheld: Path, ask: Ask<'_>) {
         for (level, slot) in path.slots().iter().enumerate() {
             let service = self.services.at_mut(*slot);
             service.last_asked = Some(context.now);
-            let waiters = service.waiters.as_mut();
+            let waiters = service.waiters.as_mut().filter(|_| level < unheld.slots().len());
             let priority =
                 waiters.and_then(|waiters| waiters.asked(context.now, ask.source.wait, service.in_flight_total));
             if service.state() != StateKind::Closed {
@@ -102,13 +131,19 @@ impl Registry {
         &mut self,
         context: &Context<'_>,
         path: Path,
-        Ask { is_picked, source, .. }: Ask<'_>,
+        ask @ Ask { is_picked, source, .. }: Ask<'_>,
         has_room: bool,
     ) -> Result<[Admission; SEGMENTS_MAX], Rejected> {
         let mut how = [Admission::Allowed; SEGMENTS_MAX];
         for (level, slot) in path.slots().iter().enumerate().rev() {
-            if let Err(refusal) = self.admission(*slot, context.now, context.caller, has_room) {
-                self.services.at_mut(*slot).round.note_limited();
+            let mut admission = self.admission(*slot, context.now, context.caller, has_room);
+            if ask.needs_answer_now() {
+                admission = admission.and_then(|()| self.probe_spacing(*slot, context.now, context.caller));
+            }
+            if let Err(refusal) = admission {
+                let service = self.services.at_mut(*slot);
+                service.round.note_limited();
+                service.breaker.spacing.rejected(ask.needs_answer_now().into());
                 let is_lifted = source.is_lifted && refusal.state != StateKind::ForcedOpen;
                 if let Some(by) = path.enforced_by(&self.services, level).filter(|_| !is_lifted) {
                     let breaker = &mut self.services.at_mut(by).breaker;
@@ -128,8 +163,7 @@ impl Registry {
         {
             return Err(rejected);
         }
-        let rejected = path.saturation(&self.services).or_else(|| self.turn_rejection(context.now, path, source.wait));
-        rejected.map_or(Ok(how), Err)
+        Ok(how)
     }
 
     /// Returns a level's rejection. A permit is possible only once the waits of the levels below it are over too.
@@ -153,7 +187,8 @@ impl Registry {
         let has_room = self.permits.has_room(self.permits_max);
         let (path, mut how) = (self.services.path(slot), Admission::Allowed);
         for (level, slot) in path.slots().iter().enumerate().rev() {
-            let Err(refusal) = self.admission(*slot, now, caller, has_room) else { continue };
+            let admission = self.admission(*slot, now, caller, has_room);
+            let Err(refusal) = admission.and_then(|()| self.probe_spacing(*slot, now, caller)) else { continue };
             if path.enforced_by(&self.services, level).is_some_and(|by| self.services.at(by).breaker.would_enforce()) {
                 return Ok(Err(self.rejection(now, caller, path, level, refusal)));
             }
@@ -201,6 +236,7 @@ impl Registry {
             service.last_asked = Some(context.now);
             if service.state() != StateKind::Closed {
                 service.breaker.demand.asked(context.now, granted.saturating_add(rejected).min(WANTED_MAX));
+                service.breaker.spacing.rejected(rejected);
                 if rejected > 0 && service.state() == StateKind::HalfOpen && service.probe_wait.is_none() {
                     service.round.note_missed_turn();
                 }
@@ -270,10 +306,21 @@ impl Registry {
         if lacks_permit { refused(Reason::PermitsOut, None) } else { Ok(()) }
     }
 
+    /// Rejects a probe that is due, if too few calls were rejected since the last one.
+    #[inline]
+    fn probe_spacing(&self, slot: SlotId, now: MonoTime, caller: Caller) -> Result<(), Refusal> {
+        let service = self.services.at(slot);
+        if service.breaker.spaces_probes(now) && !service.exempts(caller) {
+            return Err(Refusal { state: service.state(), reason: Reason::ProbeFailed, retry_after: None });
+        }
+        Ok(())
+    }
+
     fn grant_along(
         &mut self,
         context: &mut Context<'_>,
         path: Path,
+        unheld: Path,
         how: [Admission; SEGMENTS_MAX],
         ask: Ask<'_>,
     ) -> Granted {
@@ -308,7 +355,7 @@ impl Registry {
         }
         let slot = path.slots()[0];
         let refused = how.contains(&Admission::WouldRefuse) && !ask.source.is_lifted
-            || path.is_saturated_in_shadow(&self.services)
+            || unheld.is_saturated_in_shadow(&self.services)
             || self.backlog_rejection(context.now, path, context.caller, ask.source).is_some();
         self.update_backlogs(context.now, path, context.caller, |backlog, child, _| {
             backlog.record_source(context.now, ask.source);
@@ -338,7 +385,7 @@ impl Registry {
             class: ask.source.wait.class,
         });
         if is_probe {
-            self.begin_probe(context.now, permit, path, &grants);
+            self.begin_probe(context.now, permit, path, &grants, ask);
         }
         let how = if refused { Admission::WouldRefuse } else { Admission::Allowed };
         Granted {

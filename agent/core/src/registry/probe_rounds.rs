@@ -1,8 +1,8 @@
 //! Tells the [probe rounds](crate::recovery::probe_round) and ramps of a path which calls end without a verdict.
 
-use super::Registry;
-use crate::breaker::Grant;
+use super::{Ask, Registry};
 use crate::breaker::state::StateKind;
+use crate::breaker::{Grant, ProbeSpacing};
 use crate::calls::counts::{Classified, Sample};
 use crate::outcome::Call;
 use crate::reason::Reason;
@@ -16,11 +16,14 @@ use crate::time::MonoTime;
 impl Registry {
     /// Adds a granted probe to its rounds.
     #[cold]
-    pub(super) fn begin_probe(&mut self, now: MonoTime, id: PermitId, path: Path, grants: &[Grant]) {
+    pub(super) fn begin_probe(&mut self, now: MonoTime, id: PermitId, path: Path, grants: &[Grant], ask: Ask<'_>) {
         let patience = self.services.at(path.slots()[0]).answer_times.patience();
         for (slot, _) in path.slots().iter().zip(grants).filter(|(_, grant)| **grant != Grant::Unenforced) {
             if self.services.at(*slot).state() == StateKind::HalfOpen {
                 self.services.at_mut(*slot).round.begin(now, id.as_u64(), patience);
+                if ask.needs_answer_now() {
+                    self.services.at_mut(*slot).breaker.spacing.began();
+                }
                 if self.admission(*slot, now, Caller::Nobody, true).is_err() {
                     self.services.at_mut(*slot).round.note_limited();
                 }
@@ -39,7 +42,14 @@ impl Registry {
         }
         for slot in self.services.path(permit.service).slots() {
             let service = self.services.at_mut(*slot);
-            match if is_excused { Classified::Nowhere } else { Sample::judge(service.breaker.policy(), call) } {
+            let judged = if is_excused { Classified::Nowhere } else { Sample::judge(service.breaker.policy(), call) };
+            match judged {
+                _ if now.since(service.breaker.since()) < took => {}
+                Classified::Counts(sample) if sample.is_failure() => service.breaker.spacing.failed(now),
+                Classified::Counts(_) | Classified::Answered => service.breaker.spacing = ProbeSpacing::default(),
+                Classified::Nowhere | Classified::Vanished(_) => service.breaker.spacing.withdrawn(),
+            }
+            match judged {
                 Classified::Answered => service.round.succeeded(probe),
                 Classified::Counts(sample) if is_good_probe(service.breaker.policy(), sample) => {
                     service.round.succeeded(probe);
@@ -65,6 +75,7 @@ impl Registry {
             let service = self.services.at_mut(*slot);
             service.evidence.record_unjudged(now, sample, 1);
             service.round.excused(probe);
+            service.breaker.spacing.withdrawn();
         }
         true
     }

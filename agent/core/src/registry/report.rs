@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::held_slots::Borrower;
 use super::{Registry, ReportFate, Reported, UnknownPermit};
 use crate::breaker::notice::Notice;
 use crate::breaker::state::{State, StateKind};
@@ -62,7 +63,7 @@ impl Registry {
         }
         let is_outdated = self.is_outdated(context.now, permit.caller, path, &call, permit.since);
         let result = if is_excused || is_outdated { CallResult::Withheld } else { CallResult::Reported(&call) };
-        let fate = self.settle_permit(context, &permit, result);
+        let fate = self.settle_permit(context, id, &permit, result);
         if permit.is_probe {
             path.slots().iter().for_each(|slot| self.close_if_unrefuted(context, *slot));
         }
@@ -172,17 +173,18 @@ impl Registry {
     }
 
     /// Keeps a call that a drill delays out of the limits on calls in flight. Its outcome still counts.
-    pub fn exclude_from_limits(&mut self, now: MonoTime, permit: PermitId) {
-        if let Some(permit) = self.permits.leave_flight(permit) {
-            self.release_in_flight(&permit);
+    pub fn exclude_from_limits(&mut self, now: MonoTime, id: PermitId) {
+        if let Some(permit) = self.permits.leave_flight(id) {
+            self.release_in_flight(id, &permit);
             self.end_permitted(now, &permit, None);
         }
     }
 
     #[inline]
-    fn release_in_flight(&mut self, permit: &Permit) {
+    fn release_in_flight(&mut self, id: PermitId, permit: &Permit) {
         if permit.is_in_flight {
             self.services.path(permit.service).call_ended(&mut self.services, permit.class);
+            self.return_slot(Borrower::Permit(id));
         }
     }
 
@@ -204,7 +206,7 @@ impl Registry {
                 self.permits.take(id);
                 self.end_permitted(context.now, &permit, None);
                 context.caller = Caller::User(uid);
-                self.settle_permit(context, &permit, CallResult::Vanished);
+                self.settle_permit(context, id, &permit, CallResult::Vanished);
             }
         }
     }
@@ -212,12 +214,12 @@ impl Registry {
     /// Sweeps the next `slots` cells of the permit table, and releases expired permits without recording an outcome.
     pub fn reclaim(&mut self, now: MonoTime, slots: usize) {
         for _ in 0..slots {
-            if let Some(permit) = self.permits.take_stale(now, self.permits_max) {
+            if let Some((id, permit)) = self.permits.take_stale(now, self.permits_max) {
                 let path = self.services.path(permit.service);
                 for (grant, slot) in permit.grants.iter().zip(path.slots()) {
                     self.services.at_mut(*slot).breaker.release_overdue(*grant);
                 }
-                self.release_in_flight(&permit);
+                self.release_in_flight(id, &permit);
                 self.end_permitted(now, &permit, None);
                 self.services.touch(permit.service);
             }
@@ -280,9 +282,15 @@ impl Registry {
         is_unenforced
     }
 
-    fn settle_permit(&mut self, context: &mut Context<'_>, permit: &Permit, result: CallResult<'_>) -> ReportFate {
+    fn settle_permit(
+        &mut self,
+        context: &mut Context<'_>,
+        id: PermitId,
+        permit: &Permit,
+        result: CallResult<'_>,
+    ) -> ReportFate {
         let path = self.services.path(permit.service);
-        self.release_in_flight(permit);
+        self.release_in_flight(id, permit);
         let fate = self.settle_along(context, path, CompletedCalls { permit: Some(permit), calls: 1, result });
         path.slots().iter().for_each(|slot| self.publish_probe_wait(context, *slot));
         self.services.touch(permit.service);

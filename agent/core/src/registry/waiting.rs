@@ -38,16 +38,17 @@ impl Registry {
         }
     }
 
-    /// Returns the refusal of a call that leaves its permit to others.
+    /// Returns the refusal of a call that leaves its permit to others. It needs a slot only on the `unheld` levels.
     #[inline]
-    pub(super) fn turn_rejection(&self, now: MonoTime, path: Path, wait: Wait) -> Option<Rejected> {
+    pub(super) fn turn_rejection(&self, now: MonoTime, path: Path, unheld: Path, wait: Wait) -> Option<Rejected> {
         path.slots().iter().enumerate().find_map(|(level, slot)| {
             let service = self.services.at(*slot);
             let (waiters, state) = (service.waiters.as_ref()?, service.state());
             let is_enforced = path.enforced_share(&self.services, level)? > Rate::percent(0);
             let is_paced = level == 0 && wait.class == WaitClass::Job && service.paces_jobs();
             let yields = is_paced && !waiters.pace.allows(now) && !waiters.is_owed(now, wait)
-                || waiters.yields(now, wait, service.in_flight_total, service.breaker.policy().max_concurrent);
+                || level < unheld.slots().len()
+                    && waiters.yields(now, wait, service.in_flight_total, service.breaker.policy().max_concurrent);
             let refusal = Refusal { state, reason: Reason::WaitingTurn, retry_after: None };
             (yields && is_enforced && matches!(state, StateKind::Closed | StateKind::Ramping))
                 .then(|| Rejected { service: service.name.clone(), refusal })

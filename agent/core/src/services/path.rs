@@ -38,6 +38,11 @@ impl Path {
         &self.slots[..self.len]
     }
 
+    /// The levels below one of its own, which may be none.
+    pub fn below(self, level: SlotId) -> Option<Self> {
+        Some(Self { len: self.slots().iter().position(|slot| *slot == level)?, ..self })
+    }
+
     /// Returns the slot whose `enforce` share applies to a refusal at `level`: the smallest share from the called
     /// service up to that level. Returns `None` if an override on a lower level lets all calls through. A forced-open
     /// level ignores the levels below it.
@@ -213,12 +218,20 @@ impl Path {
     /// Counts an issued permit on every level.
     pub fn call_began(self, services: &mut Services, now: MonoTime, wait: Wait) {
         let called = services.at_mut(self.slots()[0]);
-        called.in_flight += 1;
         called.waiters.iter_mut().for_each(|waiters| waiters.pace.granted(now, wait.class == WaitClass::Job));
+        for slot in self.slots() {
+            services.at_mut(*slot).waiters.iter_mut().for_each(|waiters| waiters.granted(now, wait));
+        }
+        self.take_slot(services, wait.class);
+    }
+
+    /// Counts a call as in flight on every level.
+    pub fn take_slot(self, services: &mut Services, class: WaitClass) {
+        services.at_mut(self.slots()[0]).in_flight += 1;
         for slot in self.slots() {
             let service = services.at_mut(*slot);
             service.in_flight_total += 1;
-            service.waiters.iter_mut().for_each(|waiters| waiters.granted(now, wait));
+            service.waiters.iter_mut().for_each(|waiters| waiters.began(class));
         }
     }
 

@@ -180,12 +180,13 @@ impl Permits {
 
     /// Advances the hand by one cell, and consumes the plain permit there if it has expired. A connected holder keeps
     /// it unless `limit` permits are outstanding.
-    pub fn take_stale(&mut self, now: MonoTime, limit: usize) -> Option<Permit> {
+    pub fn take_stale(&mut self, now: MonoTime, limit: usize) -> Option<(PermitId, Permit)> {
         self.hand = if self.hand + 1 < self.cells.len() { self.hand + 1 } else { 0 };
         let permit = self.cells.get(self.hand)?.permit.as_ref()?;
         let is_kept = permit.holder.is_connected() && self.has_room(limit);
         if !permit.is_probe && permit.until <= now && !is_kept {
-            self.take_from(u32::try_from(self.hand).ok()?)
+            let id = PermitId::new(u32::try_from(self.hand).ok()?, self.cells[self.hand].serial);
+            Some((id, self.take_from(id.index())?))
         } else {
             None
         }

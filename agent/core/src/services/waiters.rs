@@ -100,10 +100,14 @@ impl Waiters {
             later.passed_by = later.passed_by.saturating_add(1);
         }
         let class = &mut self.classes[own];
-        (class.in_flight, class.passed_by) = (class.in_flight + u64::from(wait.is_attempt()), 0);
+        class.passed_by = 0;
         if wait.since <= class.oldest.0 {
             class.oldest = Default::default();
         }
+    }
+
+    pub fn began(&mut self, class: WaitClass) {
+        self.classes[class as usize].in_flight += u64::from(class != WaitClass::Immediate);
     }
 
     pub fn ended(&mut self, class: WaitClass) {

@@ -74,3 +74,17 @@ fn a_script_that_fails_ten_times_and_succeeds_later_needs_no_ramp() {
     stand.calls(S, Failure, 10).wait_ms(30_000).calls(S, Success, 3);
     assert_eq!(stand.state(S), Closed);
 }
+
+#[test]
+fn failed_probes_take_a_third_of_a_slow_callers_calls() {
+    for gap_ms in [300, 500, 1_000] {
+        let mut stand = Stand::new(Policy::default());
+        allowed(&mut stand, Success, 30, gap_ms);
+        while stand.state(S) == Closed {
+            allowed(&mut stand, Failure, 1, gap_ms);
+        }
+        allowed(&mut stand, Failure, 5_000 / gap_ms + 1, gap_ms);
+        assert_eq!(allowed(&mut stand, Failure, 60, gap_ms), 20, "a call every {gap_ms} ms");
+        assert!(allowed(&mut stand, Success, 10, gap_ms) >= 8);
+    }
+}

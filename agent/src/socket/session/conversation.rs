@@ -179,11 +179,12 @@ impl<S: Stream> Conversation<S> {
 
     fn waiting_mail(&mut self, mut message: WaitMessage) -> Mail {
         match &mut message {
-            WaitMessage::Attempt { frame, .. } => {
+            WaitMessage::Attempt { frame, .. } | WaitMessage::Inner { frame, .. } => {
                 names::resolve_request(&self.naming, &mut frame.request);
                 (self.in_flight, self.last_frame) = (1, Instant::now());
             }
             WaitMessage::Report(report) => self.naming.resolve(&mut report.service),
+            WaitMessage::Hold { .. } | WaitMessage::Release { .. } => {}
         }
         Mail::Waiting { connection: self.connection, message }
     }

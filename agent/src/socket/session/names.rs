@@ -58,7 +58,7 @@ pub(super) fn resolve_line(naming: &Naming, request: &mut LineRequest) {
         | LineRequest::Used { service, .. } => naming.resolve(service),
         LineRequest::Pool(report) => naming.resolve(&mut report.service),
         LineRequest::Waiting(report) => naming.resolve(&mut report.service),
-        LineRequest::Sync => {}
+        LineRequest::Hold(_) | LineRequest::Release(_) | LineRequest::Sync => {}
     }
 }
 

@@ -111,7 +111,7 @@ proptest! {
                 }
                 Step::Stale => {
                     let is_full = out.len() >= LIMIT;
-                    let taken = permits.take_stale(now, LIMIT);
+                    let taken = permits.take_stale(now, LIMIT).map(|(_, permit)| permit);
                     prop_assert!(taken.is_none_or(|permit| !permit.is_probe && permit.until <= now));
                     prop_assert!(taken.is_none_or(|permit| is_full || !permit.holder.is_connected()));
                     taken
