@@ -21,6 +21,8 @@ type filter struct {
 	at               time.Duration
 	skipped          map[string]bool // The names that have rejected this call.
 	avoided          []string        // The names that a retry leaves out.
+	previous         *instance       // That of the call's previous attempt, or nil.
+	permitted        string          // A name whose breaker has allowed the call.
 	allowsRejecting  bool
 	hasServicePermit bool // It does not cover a guarded instance.
 }
@@ -59,7 +61,7 @@ func (c *choice) consider(index int, f *filter) candidate {
 	entry.index = index
 	if name := entry.instance.name; f.skipped[name] || slices.Contains(f.avoided, name) || f.hasServicePermit && entry.isGuarded {
 		entry.weight = 0
-	} else if f.allowsRejecting {
+	} else if f.allowsRejecting || name == f.permitted {
 		entry.weight = max(entry.weight, lastResort)
 	}
 	return entry
@@ -122,7 +124,11 @@ func (c *choice) betterOfTwo(f *filter) candidate {
 
 // avoidFailed leaves out each instance whose call this one may repeat, if another has at least a quarter of its weight.
 func (c *choice) avoidFailed(f *filter) {
-	for _, failed := range c.table.failures.toAvoid(c.caller, f.at) {
+	instances := c.table.failures.toAvoid(c.caller, f.at)
+	if f.previous != nil {
+		instances = slices.Insert(instances, 0, f.previous)
+	}
+	for _, failed := range instances {
 		least := c.weigh(failed, f.at).weight / 4
 		for index := range c.offered {
 			if other := c.consider(index, f); other.instance.name != failed.name && other.weight > 0 && other.weight >= least {

@@ -1,4 +1,5 @@
-// Package breakerdgrpc has client interceptors that guard gRPC calls with breakerd.
+// Package breakerdgrpc has client interceptors that guard gRPC calls with breakerd, and the load balancing policy
+// [BalancerName], which routes them around sick servers.
 package breakerdgrpc
 
 import (
@@ -37,10 +38,11 @@ func (i Interceptors) Unary(
 	if i.Client == nil {
 		return errNoClient
 	}
-	isInvoked := false
-	_, err := breakerd.Do(ctx, i.service(connection, method), func(ctx context.Context) (struct{}, error) {
+	service := i.service(connection, method)
+	route, isInvoked := service.Route(ctx), false
+	_, err := breakerd.Do(ctx, service, func(ctx context.Context) (struct{}, error) {
 		isInvoked = true
-		return struct{}{}, invoke(ctx, method, request, reply, connection, options...)
+		return struct{}{}, invoke(withRoute(ctx, method, route), method, request, reply, connection, options...)
 	})
 	if isInvoked {
 		return err
@@ -58,7 +60,8 @@ func (i Interceptors) Stream(
 	if i.Client == nil {
 		return nil, errNoClient
 	}
-	permit, err := i.service(connection, method).Acquire(ctx)
+	service := i.service(connection, method)
+	permit, err := service.Acquire(ctx)
 	if err != nil {
 		return nil, withStatus(err)
 	}
@@ -71,7 +74,8 @@ func (i Interceptors) Stream(
 			call.end(err)
 		}
 	}()
-	if call.ClientStream, err = open(permit.Context(), description, connection, method, options...); err != nil {
+	ctx = withRoute(permit.Context(), method, service.StreamRoute(permit))
+	if call.ClientStream, err = open(ctx, description, connection, method, options...); err != nil {
 		return nil, err
 	}
 	call.locked(func() { call.isUploading = description.ClientStreams })
