@@ -1,6 +1,7 @@
 //! The reserve of the application's worker pool. Of eight workers a service gets six, and no trial calls.
 
 use std::process::Stdio;
+use std::time::{Duration, Instant};
 
 use breaker_client::State;
 use breaker_tests::harness::{Agent, Folder, policy, wait_for};
@@ -54,7 +55,12 @@ pub(crate) fn a_pool_that_a_drill_has_filled_rejects_in_its_name(language: Langu
     let (agent, mut application) = start(language, "drills: on", "8", &["pay"]);
     let mut drill =
         agent.ctl_command(&["drill", "pay", "--delay", "2s", "--for", "1m"]).stderr(Stdio::null()).spawn().unwrap();
-    wait_for("the drill", || agent.ctl(&["drills"]).well().out.contains("pay").then_some(()));
+    // The pool learns no latency from a cancelled call.
+    wait_for("the drill to delay a call", || {
+        let began = Instant::now();
+        application.call("pay", "cancelled");
+        (began.elapsed() >= Duration::from_millis(1_900)).then_some(())
+    });
     assert_eq!(application.ask("burst pay 6"), "6");
     let answer = application.call("pay", "ok");
     drill.kill().unwrap();
