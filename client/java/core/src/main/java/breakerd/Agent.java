@@ -2,6 +2,7 @@ package breakerd;
 
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Function;
 
 /** The source of decisions: the link to the real agent, or a fake. */
 interface Agent {
@@ -26,8 +27,23 @@ interface Agent {
 
   /** Completes the result of a call that may wait, now or later. It never blocks, and may throw a rejection at once. */
   default void admit(Waiter waiter) {
-    waiter.result.complete(acquire(waiter.service, 0, waiter.enclosing, null));
+    Service service = waiter.service;
+    Function<Service, Grant> request = target -> acquire(target, 0, waiter.enclosing, null);
+    waiter.result.complete(service.choice == null ? request.apply(service) : ChoiceAdmission.acquire(service, request));
   }
+
+  Balancer balancer(Service service);
+
+  /** Keeps the weights subscribed for a list of this length. The result completes once they have arrived, or will not. */
+  default CompletableFuture<Void> requestWeights(WeightFeed feed, int offered) {
+    return feed.answered;
+  }
+
+  /** Returns what an instance's own breaker shows, for a service without weights. */
+  Weight weightByBreaker(String endpoint);
+
+  /** Notes that a chosen call is guarded under its instance's name. It still uses the service's retries and fallback. */
+  default void noteEndpointCall(Service service) {}
 
   /** Notes a permit that the application may drop. */
   default void handOut(Permit permit) {}

@@ -133,6 +133,20 @@ public final class FakeBreakerClient extends BreakerClient {
     }
 
     @Override
+    public Balancer balancer(Service service) {
+      return breaker(service.name).balancer;
+    }
+
+    @Override
+    public Weight weightByBreaker(String endpoint) {
+      FakeBreaker breaker = isAvailable ? breakers.get(endpoint) : null;
+      if (breaker == null) {
+        return Weight.FULL;
+      }
+      return breaker.isOpen ? Weight.REJECTING : breaker.threshold > 0 ? Weight.GUARDED : Weight.FULL;
+    }
+
+    @Override
     public boolean isAvailable() {
       return isAvailable;
     }
@@ -191,6 +205,7 @@ public final class FakeBreakerClient extends BreakerClient {
     private final FallbackStore fallback = new FallbackStore();
     private final RetryBudget budget = new RetryBudget();
     private final FakeAgent agent;
+    private final Balancer balancer;
     private State announced;
     private volatile boolean isOpen;
     private volatile int threshold;
@@ -198,6 +213,7 @@ public final class FakeBreakerClient extends BreakerClient {
     FakeBreaker(String name, FakeAgent agent) {
       this.name = ServiceNames.require(name);
       this.agent = agent;
+      balancer = new Balancer(name, new Outbox());
       announced = agent.stateWithAgent(name);
     }
 

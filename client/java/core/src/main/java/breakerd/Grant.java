@@ -26,6 +26,9 @@ final class Grant {
   /** Set before the caller gets the grant. Null for most calls to a service without {@code max_concurrent}. */
   SlotUse slot;
 
+  /** Whether its failure is that of one instance among usable ones. */
+  boolean isConfined;
+
   private volatile int state;
 
   /** Receives the outcomes of one service. */
@@ -124,7 +127,7 @@ final class Grant {
     if (before != USED) {
       boolean isHedged = call.outcome().result() == Outcome.Result.ABANDONED && ledger.isHedged(call.tookNanos());
       Outcome outcome = isHedged ? Outcome.CANCELLED : call.outcome();
-      ledger.report(terms, outcome, call.tookNanos());
+      ledger.report(terms, isConfined && terms.isLocal() ? Outcome.CANCELLED : outcome, call.tookNanos());
       leave(outcome.result(), call.tookNanos());
     }
   }

@@ -109,7 +109,13 @@ final class Link implements Agent, Connection.Listener {
   }
 
   private CompletableFuture<Attempt> attempt(Waiter waiter) {
-    PoolShare use = queues.shareOf(waiter);
+    Service service = waiter.service;
+    return service.choice == null ? attempt(waiter, service)
+        : ChoiceAdmission.attempt(service, target -> attempt(waiter, target));
+  }
+
+  private CompletableFuture<Attempt> attempt(Waiter waiter, Service target) {
+    PoolShare use = tallies.of(target).shareOf(waiter.pool);
     reports.noteCall(use);
     Worker worker = use.pool.enter(use, waiter.enclosing, true, waiter);
     HeldSlot offered = waiter.permit.offeredSlot();
@@ -163,6 +169,48 @@ final class Link implements Agent, Connection.Listener {
       waiter.isCounted = known >= 0 && known < Protocol.WAIT_REVISION;
       return new Refused(rejected, waiter.isCounted ? Source.OLDER_AGENT : Source.AGENT);
     }
+  }
+
+  @Override
+  public Balancer balancer(Service service) {
+    return tallies.of(service).balancer();
+  }
+
+  @Override
+  public CompletableFuture<Void> requestWeights(WeightFeed feed, int offered) {
+    // The revision arrives before the first answer.
+    return revision < 0 && tallies.problem == null ? sync().thenCompose(answer -> subscribe(feed, offered))
+        : subscribe(feed, offered);
+  }
+
+  private CompletableFuture<Void> subscribe(WeightFeed feed, int offered) {
+    CompletableFuture<Void> begun = feed.offer(offered, System.nanoTime());
+    if (begun != null) {
+      sync().thenRun(() -> begun.complete(null));
+    }
+    return feed.answered;
+  }
+
+  private CompletableFuture<Line> sync() {
+    Question question = ask(null, "sync\n");
+    question.startTimer();
+    return question.answer;
+  }
+
+  @Override
+  public Weight weightByBreaker(String endpoint) {
+    Tally tally = tallies.find(endpoint);
+    Decision decision = tally == null ? null : tally.decision;
+    if (decision == null) {
+      return tallies.problem == null ? Weight.GUARDED : Weight.FULL;
+    }
+    return decision.terms().share() == 0 ? Weight.REJECTING : Weight.GUARDED;
+  }
+
+  @Override
+  public void noteEndpointCall(Service service) {
+    tallies.of(service).earnRetry();
+    knownState(service);
   }
 
   @Override
@@ -424,6 +472,7 @@ final class Link implements Agent, Connection.Listener {
       case "decision" -> tally.ifPresent(found -> found.follow(line.decision()));
       case "fallback" -> tally.ifPresent(found -> found.fallback.follow(line.fallback()));
       case "limits" -> tally.ifPresent(found -> found.followLimits(line.limits(), line.learned()));
+      case "weight", "weights" -> tally.ifPresent(found -> found.balancer().receive(line));
       case "forget" -> tally.ifPresent(Tally::forget);
       case "granted", "rejected", "error", "synced" -> {
         Question question = nextQuestion();

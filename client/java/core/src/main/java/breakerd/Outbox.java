@@ -13,7 +13,12 @@ final class Outbox {
   /** Wakes the thread that sends. */
   volatile Runnable wake = () -> {};
 
-  private List<Tally> listed = new ArrayList<>();
+  /** Identifies the connection, if its agent takes the lines of choices. Otherwise it is zero. */
+  volatile long choiceSession;
+
+  private long connections = 1;
+  private List<String> choices = new ArrayList<>();
+  private List<Source> listed = new ArrayList<>();
   private List<Entry> entries = new ArrayList<>();
 
   /** For each service with a failure in the batch, how many entries precede its latest success. */
@@ -25,6 +30,12 @@ final class Outbox {
   private long lost;
   private long began;
   private boolean isUrgent;
+
+  /** Holds back counts until the batch is sent. */
+  interface Source {
+    /** Appends its remaining outcomes, and returns any line that must precede all outcomes. */
+    String drain();
+  }
 
   /** The line that reports some calls. */
   record Entry(String service, Outcome outcome, long calls, String line) {
@@ -41,8 +52,8 @@ final class Outbox {
     ALL
   }
 
-  synchronized void enlist(Tally tally) {
-    listed.add(tally);
+  synchronized void enlist(Source source) {
+    listed.add(source);
     if (listed.size() == 1) {
       began = System.nanoTime();
       wake.run();
@@ -61,6 +72,22 @@ final class Outbox {
     entries.add(entry);
     if (entry.mayTrip()) {
       recoveries.putIfAbsent(entry.service(), 0);
+    }
+  }
+
+  /** Appends a line about an instance. Returns the session that gets it, or zero if it is dropped. */
+  synchronized long appendChoice(String line) {
+    if (choiceSession == 0 || choices.size() >= LINES_MAX) {
+      return 0;
+    }
+    choices.add(line);
+    return choiceSession;
+  }
+
+  synchronized void subscribeToWeights(String line) {
+    if (choiceSession != 0) {
+      choices.add(line);
+      sendNow();
     }
   }
 
@@ -104,6 +131,7 @@ final class Outbox {
 
   synchronized void noteHeartbeat(long revision) {
     agentHoldsSlots = revision >= Protocol.HOLD_REVISION;
+    choiceSession = revision >= Protocol.CHOICE_REVISION ? connections : 0;
   }
 
   /** Drops the lines that are valid only on the lost connection. */
@@ -111,24 +139,29 @@ final class Outbox {
     questions.setLength(0);
     holds.setLength(0);
     agentHoldsSlots = false;
+    choices.clear();
+    choiceSession = 0;
+    connections++;
   }
 
-  /** Takes all unsent lines. Holds come before outcomes, and those before questions, which may depend on them. */
+  /** Takes all unsent lines. Holds and choices come before outcomes, and those before questions, which may depend on them. */
   String take(Discard discard) {
-    final List<Tally> tallies;
+    final List<Source> sources;
     final StringBuilder asked;
     synchronized (this) {
-      tallies = listed;
+      sources = listed;
       asked = questions;
       listed = new ArrayList<>();
       questions = new StringBuilder();
       isUrgent = false;
     }
     StringBuilder batch = new StringBuilder();
-    tallies.forEach(tally -> batch.append(tally.drain()));
+    sources.forEach(source -> batch.append(source.drain()));
     synchronized (this) {
       batch.append(holds);
       holds = new StringBuilder();
+      choices.forEach(batch::append);
+      choices = new ArrayList<>();
       for (int index = 0; index < entries.size(); index++) {
         Entry entry = entries.get(index);
         if (discard == Discard.ALL || discard == Discard.OUTDATED && entry.mayTrip() && index < recoveries.get(entry.service())) {

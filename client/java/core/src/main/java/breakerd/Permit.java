@@ -10,6 +10,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Function;
 
 /**
  * Allows one call. Report its outcome, on every path. Otherwise it counts as cancelled once it is garbage-collected.
@@ -93,7 +94,7 @@ public final class Permit {
     enclosing = EnclosingGuards.innermost();
     observer = enclosing == null ? null : enclosing.observer;
     final boolean mayBeHonoured = borrow();
-    if (grant != null && grant.covers(this.service.name, pending)) {
+    if (grant != null && grant.covers(this.service.name, pending) && !needsOwnGrant()) {
       began = grant.began == 0 ? 0 : System.nanoTime();
       terms = grant.terms;
       if (pending != null) {
@@ -111,6 +112,10 @@ public final class Permit {
     }
   }
 
+  private boolean needsOwnGrant() {
+    return service.choice != null && !(service.choice.weights().isDone() && service.choice.target(service) == service);
+  }
+
   /** Lets the outer permit cover this call, unless a parallel call uses its slot. */
   private void honour() {
     HeldSlot slot = offeredSlot();
@@ -126,8 +131,10 @@ public final class Permit {
   }
 
   private HeldSlot borrowSlot() {
-    HeldSlot slot = loan == null ? offeredSlot() : null;
-    return slot != null && slot.lend(false) ? slot : loan;
+    HeldSlot lent = loan;
+    loan = null;
+    HeldSlot slot = lent == null ? offeredSlot() : null;
+    return slot != null && slot.lend(false) ? slot : lent;
   }
 
   static Permit acquire(Service service) {
@@ -167,12 +174,18 @@ public final class Permit {
       System.getLogger("breakerd").log(Level.WARNING, "breakerd ignores `wait` for blocking calls on an event loop, such as this"
           + " one to \"" + service.name + "\"; use callAsync or acquireAsync");
     }
-    return service.agent.acquire(service, sampled, enclosingCall(), borrowSlot());
+    return service.choice == null ? acquireFor(service) : ChoiceAdmission.acquire(service, this::acquireFor);
+  }
+
+  private Grant acquireFor(Service target) {
+    return service.agent.acquire(target, sampled, enclosingCall(), borrowSlot());
   }
 
   private CompletableFuture<Grant> requestGrant(CompletableFuture<?> caller) {
     if (service.maxWaitNanos == 0) {
-      return service.agent.acquireAsync(service, sampled, enclosingCall(), borrowSlot(), caller);
+      Function<Service, CompletableFuture<Grant>> request =
+          target -> service.agent.acquireAsync(target, sampled, enclosingCall(), borrowSlot(), caller);
+      return service.choice == null ? request.apply(service) : ChoiceAdmission.acquireAsync(service, request);
     }
     Waiter waiter = new Waiter(service, this, enclosingCall(), false);
     service.agent.admit(waiter);
@@ -344,10 +357,27 @@ public final class Permit {
     if (outcome.result() != Outcome.Result.SUCCESS) {
       tellObserver(outcome);
     }
+    if (service.choice != null || call.outcome().isFailure()) {
+      tellChoice(call.outcome(), held);
+    }
     if ((outer == null || !outer.takeBack(this, held, call)) && held != null) {
       held.settle(call);
     }
     detach();
+  }
+
+  /** Reports the instance of this call, or of the nearest related one around it. That must precede the service's report. */
+  private void tellChoice(Outcome outcome, Grant held) {
+    Permit chooser = this;
+    while (chooser != null && chooser.service.choice == null) {
+      chooser = chooser.outer;
+    }
+    if (chooser != null && chooser.service.choice.record(outcome) && held != null) {
+      held.isConfined = true;
+    }
+    if (chooser == this) {
+      service.choice.end();
+    }
   }
 
   /** A status that a policy may count must not be hidden by the success of an inner call. */
@@ -500,6 +530,7 @@ public final class Permit {
   }
 
   private Permit adopt(Grant granted) {
+    service = service.choice == null ? service : service.choice.target(service);
     hold(granted, null, 0);
     tellObserver(Outcome.SUCCESS);
     terms = grant.terms;

@@ -32,6 +32,9 @@ final class Protocol {
   /** An agent of an earlier revision does not know the verbs {@code hold} and {@code release}. */
   static final long HOLD_REVISION = 5;
 
+  /** An agent of an earlier revision has no weights. */
+  static final long CHOICE_REVISION = 5;
+
   private static final long POOL_WAIT_MICROS = 50_000;
 
   private Protocol() {}
@@ -112,6 +115,10 @@ final class Protocol {
       return text(index).isEmpty() ? 0 : Long.parseLong(text(index));
     }
 
+    double share(int index) {
+      return (double) number(index) / ALL_CALLS;
+    }
+
     /** Reads the fields that {@code decision} and {@code granted} share. */
     Terms terms() {
       return new Terms(text(2), number(3), 1000 * number(4), number(5) == 1, text(0).equals("granted"));
@@ -182,11 +189,19 @@ final class Protocol {
   }
 
   static String report(String service, String ticket, Outcome outcome, long tookNanos) {
+    return withOutcome("report\t" + service + "\t" + ticket, outcome, tookNanos);
+  }
+
+  static String chosen(String service, String instance, int calls, boolean wasOverdue, Outcome outcome, long tookNanos) {
+    return withOutcome("chosen\t" + service + "\t" + instance + "\t" + calls + (wasOverdue ? "\t1" : "\t0"), outcome, tookNanos);
+  }
+
+  private static String withOutcome(String start, Outcome outcome, long tookNanos) {
     long waitMicros = TimeUnit.MICROSECONDS.convert(outcome.retryAfter());
     // A policy may count an ignored exception or status, but not a call that the application itself has ignored.
     boolean hasOwnKind = outcome.result() != Outcome.Result.IGNORED || !outcome.classes().isEmpty();
     String kind = hasOwnKind ? outcome.kind() : IgnoredStatuses.kindOf(outcome);
-    return line("report", service, ticket, outcome.result().name().toLowerCase(Locale.ROOT),
+    return line(start, outcome.result().name().toLowerCase(Locale.ROOT),
         tookNanos > 0 ? tookNanos / 1000 : "", text(kind, 256), outcome.ownFault() ? "host" : "service",
         waitMicros > 0 ? waitMicros : "", text(String.join(",", outcome.classes()), 1024));
   }

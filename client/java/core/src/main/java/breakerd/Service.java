@@ -2,6 +2,7 @@ package breakerd;
 
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
@@ -32,6 +33,9 @@ public final class Service {
   /** How long a call may wait for its permit. */
   final long maxWaitNanos;
 
+  /** Null unless this handle makes one call that chooses its instance. */
+  final Choice choice;
+
   /** Null without {@link #classify}. */
   private final OutcomeClassifier classifier;
 
@@ -39,14 +43,16 @@ public final class Service {
   volatile Tally tally;
 
   Service(Agent agent, String name, long maxWaitNanos) {
-    this(agent, name, false, Gate.BREAKER, null, maxWaitNanos);
+    this(agent, name, false, Gate.BREAKER, null, maxWaitNanos, null);
   }
 
-  private Service(Agent agent, String name, boolean isAsynchronous, Gate gate, OutcomeClassifier classifier, long maxWaitNanos) {
+  private Service(Agent agent, String name, boolean isAsynchronous, Gate gate, OutcomeClassifier classifier, long maxWaitNanos,
+      Choice choice) {
     this.agent = agent;
     this.name = name;
     this.isAsynchronous = isAsynchronous;
     this.gate = gate;
+    this.choice = choice;
     this.classifier = classifier;
     this.maxWaitNanos = gate.passesTrips() ? 0 : maxWaitNanos;
   }
@@ -58,7 +64,7 @@ public final class Service {
    * or the HTTP interceptor has counted.
    */
   public Service classify(OutcomeClassifier rule) {
-    return new Service(agent, name, isAsynchronous, gate, Objects.requireNonNull(rule), maxWaitNanos);
+    return new Service(agent, name, isAsynchronous, gate, Objects.requireNonNull(rule), maxWaitNanos, choice);
   }
 
   /**
@@ -66,7 +72,7 @@ public final class Service {
    * overdue calls, they are rejected, unless the number of workers is set.
    */
   public Service asynchronous() {
-    return new Service(agent, name, true, gate, classifier, maxWaitNanos);
+    return new Service(agent, name, true, gate, classifier, maxWaitNanos, choice);
   }
 
   /**
@@ -86,7 +92,7 @@ public final class Service {
   }
 
   Service through(Gate other) {
-    return new Service(agent, name, isAsynchronous, other, classifier, maxWaitNanos);
+    return new Service(agent, name, isAsynchronous, other, classifier, maxWaitNanos, choice);
   }
 
   boolean usesBreaker() {
@@ -112,7 +118,7 @@ public final class Service {
    * @throws IllegalArgumentException if the wait is negative
    */
   public Service withWait(Duration wait) {
-    return new Service(agent, name, isAsynchronous, gate, classifier, Waiter.nanosOf(wait));
+    return new Service(agent, name, isAsynchronous, gate, classifier, Waiter.nanosOf(wait), choice);
   }
 
   boolean isJob() {
@@ -120,7 +126,7 @@ public final class Service {
   }
 
   Service renamed(String other) {
-    return name.equals(other) ? this : new Service(agent, other, isAsynchronous, gate, classifier, maxWaitNanos);
+    return name.equals(other) ? this : new Service(agent, other, isAsynchronous, gate, classifier, maxWaitNanos, choice);
   }
 
   /** Makes a call and reports its outcome, or throws {@link RejectedException}. */
@@ -285,6 +291,85 @@ public final class Service {
         Futures.passBack(guarded, value, error);
       }
     });
+    return result;
+  }
+
+  /**
+   * Like {@link #execute(Action)}, but passes the call one of the instances. It prefers healthy ones, and those with fewer of
+   * this process's calls in flight. The call runs at most once, and is rejected only if the service or every instance rejects it.
+   * After a failure, the next choice of this thread and that of the process prefer another instance.
+   *
+   * <p>The list may differ between calls. Unless it is a {@code CopyOnWriteArrayList}, it must not change during this method.
+   *
+   * @throws IllegalArgumentException if the list is empty
+   */
+  public <T, E extends Throwable> T choose(List<String> instances, InstanceCall<T, E> call) throws E {
+    return executeChosen(new Choice(this, instances, false), call);
+  }
+
+  /** Like {@link #choose(List, InstanceCall)}, with a fallback. */
+  public <T, E extends Throwable> T choose(
+      List<String> instances, InstanceCall<T, E> call, Function<Throwable, ? extends T> fallback) throws E {
+    Choice chosen = new Choice(this, instances, false);
+    return with(chosen).execute(() -> call.run(chosen.begin()), fallback);
+  }
+
+  /**
+   * Combines {@link #choose(List, InstanceCall)} and {@link #callAsync(Supplier)}. It never blocks an {@linkplain EventLoops
+   * event loop}: a call there that needs the agent's answer starts on a thread of the library.
+   */
+  public <T> CompletableFuture<T> chooseAsync(List<String> instances, Function<String, ? extends CompletionStage<T>> call) {
+    return startChosen(new Choice(this, instances, false), call);
+  }
+
+  /** Like {@link #chooseAsync(List, Function)}, with a fallback. */
+  public <T> CompletableFuture<T> chooseAsync(List<String> instances, Function<String, ? extends CompletionStage<T>> call,
+      Function<Throwable, ? extends CompletionStage<T>> fallback) {
+    return recoverAsync(chooseAsync(instances, call), error -> fallback.apply(RejectedException.unwrap(error)));
+  }
+
+  /**
+   * Like {@link #choose(List, InstanceCall)}, for a primary with backups. It takes the first instance that neither rejects the
+   * call nor clearly fails. Load, latency and a single failure do not matter.
+   */
+  public <T, E extends Throwable> T chooseInOrder(List<String> instances, InstanceCall<T, E> call) throws E {
+    return executeChosen(new Choice(this, instances, true), call);
+  }
+
+  /** Like {@link #chooseInOrder(List, InstanceCall)}, with a fallback. */
+  public <T, E extends Throwable> T chooseInOrder(
+      List<String> instances, InstanceCall<T, E> call, Function<Throwable, ? extends T> fallback) throws E {
+    Choice chosen = new Choice(this, instances, true);
+    return with(chosen).execute(() -> call.run(chosen.begin()), fallback);
+  }
+
+  /** Like {@link #chooseAsync(List, Function)}, by the rule of {@link #chooseInOrder(List, InstanceCall)}. */
+  public <T> CompletableFuture<T> chooseInOrderAsync(
+      List<String> instances, Function<String, ? extends CompletionStage<T>> call) {
+    return startChosen(new Choice(this, instances, true), call);
+  }
+
+  /** Like {@link #chooseInOrderAsync(List, Function)}, with a fallback. */
+  public <T> CompletableFuture<T> chooseInOrderAsync(List<String> instances, Function<String, ? extends CompletionStage<T>> call,
+      Function<Throwable, ? extends CompletionStage<T>> fallback) {
+    return recoverAsync(chooseInOrderAsync(instances, call), error -> fallback.apply(RejectedException.unwrap(error)));
+  }
+
+  private Service with(Choice chosen) {
+    Service choosing = new Service(agent, name, isAsynchronous, gate, classifier, maxWaitNanos, chosen);
+    choosing.tally = tally;
+    return choosing;
+  }
+
+  private <T, E extends Throwable> T executeChosen(Choice chosen, InstanceCall<T, E> call) throws E {
+    return with(chosen).execute(() -> call.run(chosen.begin()));
+  }
+
+  private <T> CompletableFuture<T> startChosen(Choice chosen, Function<String, ? extends CompletionStage<T>> call) {
+    Supplier<CompletionStage<T>> start = () -> call.apply(chosen.begin());
+    CompletableFuture<T> result =
+        EventLoops.isCurrentThread() ? with(chosen).asynchronous().startAfterWait(start) : with(chosen).callAsync(start);
+    chosen.releaseList();
     return result;
   }
 

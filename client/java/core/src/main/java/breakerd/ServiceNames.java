@@ -26,11 +26,15 @@ final class ServiceNames {
 
   /** Returns the name, or throws {@link IllegalArgumentException} if the agent would not guard it. */
   static String require(String name) {
-    if (name.getBytes(StandardCharsets.UTF_8).length > BYTES_MAX || !PATH.matcher(name).matches() || hasInvisible(name)) {
+    if (!isValid(name)) {
       throw new IllegalArgumentException("the agent would not guard \"" + name + "\": a service name has at most " + BYTES_MAX
           + " bytes in 1 to 4 non-empty segments separated by '/', without '*', whitespace or invisible characters");
     }
     return name;
+  }
+
+  static boolean isValid(String name) {
+    return name.getBytes(StandardCharsets.UTF_8).length <= BYTES_MAX && PATH.matcher(name).matches() && !hasInvisible(name);
   }
 
   private static boolean hasInvisible(String name) {

@@ -14,7 +14,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
 
 /** The decision for one service, and what has happened since the last batch. */
-final class Tally implements Grant.Ledger {
+final class Tally implements Grant.Ledger, Outbox.Source {
   /** Calls of a batch that are timed, and durations in one line. */
   private static final int TIMED_MAX = 32;
 
@@ -59,6 +59,9 @@ final class Tally implements Grant.Ledger {
 
   /** One for each pool that has called the service. */
   volatile PoolShare[] shares = {};
+
+  /** Null until the first choice. */
+  private volatile Balancer balancer;
 
   private final String name;
   private final Outbox outbox;
@@ -224,6 +227,15 @@ final class Tally implements Grant.Ledger {
     }
   }
 
+  Balancer balancer() {
+    if (balancer == null) {
+      synchronized (this) {
+        balancer = balancer == null ? new Balancer(name, outbox) : balancer;
+      }
+    }
+    return balancer;
+  }
+
   PoolShare shareOf(Pool pool) {
     PoolShare[] known = shares;
     for (PoolShare share : known) {
@@ -332,6 +344,10 @@ final class Tally implements Grant.Ledger {
 
   private State state() {
     return isDecidedLocally() ? circuit.state(System.nanoTime()) : decision == null ? State.UNKNOWN : decision.state();
+  }
+
+  synchronized void earnRetry() {
+    earlierCalls++;
   }
 
   synchronized boolean spendRetry() {
@@ -478,7 +494,8 @@ final class Tally implements Grant.Ledger {
   }
 
   /** Ends the batch, and returns the line with its counts. */
-  synchronized String drain() {
+  @Override
+  public synchronized String drain() {
     collectSuccesses();
     endRun();
     long calls = allowed.getAndSet(0);

@@ -27,6 +27,12 @@ final class ScriptedAgent {
   /** The pattern of the lines that the test answers itself. */
   volatile String unanswered = "";
 
+  /** The pattern of the names whose own breakers refuse calls. */
+  volatile String openEndpoints = "";
+
+  /** The reply to {@code choosing}. */
+  volatile String weights = "";
+
   private final Queue<String> received = new ConcurrentLinkedQueue<>();
   private volatile SocketChannel channel;
   private int permits;
@@ -54,13 +60,21 @@ final class ScriptedAgent {
         continue;
       }
       switch (line.split("\t")[0]) {
-        case "acquire" -> send(!isOpen && slots.tryAcquire() ? nextPermit() : refusal);
+        case "acquire" -> send(decide(line.split("\t")[1]));
+        case "choosing" -> send(weights);
         case "report" -> slots.release();
         case "sync" -> send("synced");
         default -> {}
       }
     }
     return null;
+  }
+
+  private String decide(String service) {
+    if (service.matches(openEndpoints)) {
+      return refusal.replace("pay", service);
+    }
+    return !isOpen && slots.tryAcquire() ? nextPermit() : refusal;
   }
 
   private String nextPermit() {

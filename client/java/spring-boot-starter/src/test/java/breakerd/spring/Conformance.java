@@ -4,8 +4,10 @@ import breakerd.Answer;
 import breakerd.BreakerClient;
 import breakerd.BreakerEvent;
 import breakerd.FakeBreakerClient;
+import breakerd.InstanceCall;
 import breakerd.LocalBreaker;
 import breakerd.RejectedException;
+import breakerd.Service;
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.net.ConnectException;
@@ -56,6 +58,7 @@ public final class Conformance {
           answer = describe(() -> call(List.of(words[1].split(",")), words[2], true));
         }
       }
+      case "choose" -> answer = choose(words);
       case "burst" -> answer = burst(words[1], Integer.parseInt(words[2]));
       case "queue" -> queue(words[1], Integer.parseInt(words[2]), Duration.ofMillis(Long.parseLong(words[3])));
       case "queued" -> answer = queued.isEmpty() ? "-" : String.join(" ", queued);
@@ -118,6 +121,23 @@ public final class Conformance {
         throw new RuntimeException("the lookup failed", error);
       }
     });
+  }
+
+  private String choose(String[] words) throws InterruptedException {
+    Service service = client.service(words[1]);
+    List<String> instances = List.of(words[2].split(","));
+    List<String> chosen = new ArrayList<>();
+    InstanceCall<Object, Exception> call = instance -> {
+      chosen.set(chosen.size() - 1, instance);
+      act(List.of(words[3].split(",")).contains(instance) ? "fail" : "ok");
+      return instance;
+    };
+    while (chosen.size() < Integer.parseInt(words[5])) {
+      chosen.add("rejected");
+      describe(() -> words[4].equals("ordered") ? service.chooseInOrder(instances, call) : service.choose(instances, call));
+      Thread.sleep(2);
+    }
+    return String.join(" ", chosen);
   }
 
   private String transaction(String name, int failures) {

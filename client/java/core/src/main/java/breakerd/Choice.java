@@ -1,0 +1,167 @@
+package breakerd;
+
+import breakerd.Offer.Pick;
+import java.util.ArrayList;
+import java.util.HashSet;
+import java.util.List;
+import java.util.RandomAccess;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.ThreadLocalRandom;
+
+/** The instance of one call, from its first pick to its outcome. Its {@link Permit} drives it. */
+final class Choice {
+  /** A call that took longer to get its permit picks again. */
+  private static final long FRESH_NANOS = 1_000_000;
+
+  /** These rejections name the endpoint, but its siblings share the pool. */
+  private static final Set<String> POOL_CODES = Set.of("pool_full", "calls_overdue");
+
+  private final Service service;
+  private final Balancer balancer;
+  private final Balancer.LastFailure ofCaller;
+  private final boolean isOrdered;
+  private final int offered;
+
+  private List<String> entries;
+  private Set<String> rejecting = Set.of();
+  private Instance failedForCaller;
+  private Instance failedForProcess;
+  private Pick pick;
+
+  /** Null until the function starts. */
+  private InstanceReports.Call call;
+
+  private Instance alternative;
+  private boolean isRecorded;
+  private boolean hasEnded;
+
+  Choice(Service service, List<String> instances, boolean isOrdered) {
+    // The copy of a concurrent list shares its array.
+    entries = instances instanceof CopyOnWriteArrayList ? new CopyOnWriteArrayList<>(instances)
+        : instances instanceof RandomAccess ? instances : new ArrayList<>(instances);
+    offered = entries.size();
+    if (offered == 0) {
+      throw new IllegalArgumentException("the list of instances of \"" + service.name + "\" is empty");
+    }
+    this.service = service;
+    this.isOrdered = isOrdered;
+    balancer = service.agent.balancer(service);
+    ofCaller = balancer.ofThread.get();
+  }
+
+  /** Lets the caller change its list, although the function may start later. */
+  void releaseList() {
+    synchronized (balancer) {
+      if (call == null && !hasEnded) {
+        entries = new ArrayList<>(entries);
+      }
+    }
+  }
+
+  /** Completes when the call may pick, which is at once with a valid copy of the weights. */
+  CompletableFuture<Void> weights() {
+    return service.agent.requestWeights(balancer.feed, offered);
+  }
+
+  /** Picks an instance unless it has one, and returns the given service or that instance's endpoint. */
+  Service target(Service called) {
+    synchronized (balancer) {
+      if (pick == null) {
+        long now = System.nanoTime();
+        pick = pickNext(now, false);
+        if (pick == null) {
+          // The instance's breaker provides the rejection.
+          pick = offer(now).at(isOrdered ? 0 : ThreadLocalRandom.current().nextInt(offered));
+        }
+      }
+      return pick.isGuarded() ? called.renamed(pick.instance().endpoint) : called;
+    }
+  }
+
+  /** Returns whether another instance may avoid the rejection. If not, a later attempt starts afresh. */
+  boolean skip(RejectedException rejected) {
+    synchronized (balancer) {
+      Instance refused = pick.instance();
+      boolean isOwn = pick.isGuarded() && rejected.service().equals(refused.endpoint) && !POOL_CODES.contains(rejected.code());
+      pick = null;
+      if (isOwn && !hasEnded) {
+        rejecting = rejecting.isEmpty() ? new HashSet<>() : rejecting;
+        rejecting.add(refused.name);
+        pick = pickNext(System.nanoTime(), false);
+      }
+      rejecting = pick == null ? Set.of() : rejecting;
+      return pick != null;
+    }
+  }
+
+  /** Starts the call, and returns its entry of the list. */
+  String begin() {
+    synchronized (balancer) {
+      long now = System.nanoTime();
+      Pick fresh = pick.isGuarded() || now - pick.time() < FRESH_NANOS ? null : pickNext(now, true);
+      pick = fresh == null ? pick : fresh;
+      alternative = balancer.feed.copy() == null ? offer(now).alternativeTo(pick.instance()) : null;
+      call = new InstanceReports.Call(pick.instance(), now);
+      call.instance.begin(now);
+      balancer.reports.watch(call);
+    }
+    if (pick.isGuarded()) {
+      service.agent.noteEndpointCall(service);
+    }
+    return pick.entry();
+  }
+
+  /** Records the call's first outcome. Returns whether this is a failure that the local breaker must not count. */
+  boolean record(Outcome outcome) {
+    synchronized (balancer) {
+      if (call != null && !isRecorded) {
+        isRecorded = true;
+        balancer.reports.unwatch(call);
+        if (outcome.result() != Outcome.Result.CANCELLED && outcome.result() != Outcome.Result.ABANDONED) {
+          count(outcome, System.nanoTime());
+        }
+      }
+      return outcome.isFailure() && alternative != null && !alternative.hasJustFailed(System.nanoTime());
+    }
+  }
+
+  void end() {
+    synchronized (balancer) {
+      hasEnded = true;
+      if (call != null) {
+        call.instance.inFlight--;
+      }
+    }
+  }
+
+  private void count(Outcome outcome, long now) {
+    call.instance.record(outcome.isFailure(), now);
+    if (service.usesBreaker()) {
+      balancer.reports.report(call, outcome, now);
+    }
+    if (outcome.isFailure()) {
+      ofCaller.set(call.instance, now);
+      balancer.ofProcess.set(call.instance, now);
+    }
+  }
+
+  private Offer offer(long now) {
+    return new Offer(service.agent, balancer, entries, rejecting, now);
+  }
+
+  private Pick pickNext(long now, boolean hasPermit) {
+    Offer offer = offer(now);
+    if (hasPermit) {
+      offer.excludeGuarded();
+    }
+    if (!isOrdered) {
+      failedForCaller = ofCaller.take(now, failedForCaller);
+      failedForProcess = balancer.ofProcess.take(now, failedForProcess);
+      offer.avoid(failedForCaller);
+      offer.avoid(failedForProcess);
+    }
+    return offer.pick(isOrdered);
+  }
+}

@@ -1,0 +1,101 @@
+package breakerd;
+
+import java.util.HashSet;
+import java.util.List;
+import java.util.Set;
+
+/** A caller's list with the weights of one moment. It is used under the lock of its {@link Balancer}. */
+final class Offer implements Picker.Candidates {
+  private final Agent agent;
+  private final Balancer balancer;
+  private final List<String> entries;
+  private final long now;
+
+  /** Null if the process judges alone. */
+  private final WeightFeed.Copy copy;
+
+  private Set<String> excluded;
+  private boolean excludesGuarded;
+
+  record Pick(String entry, Instance instance, boolean isGuarded, long time) {}
+
+  Offer(Agent agent, Balancer balancer, List<String> entries, Set<String> excluded, long now) {
+    this.agent = agent;
+    this.balancer = balancer;
+    this.entries = entries;
+    this.excluded = excluded;
+    this.now = now;
+    copy = balancer.feed.copy();
+  }
+
+  void excludeGuarded() {
+    excludesGuarded = true;
+  }
+
+  /** Leaves out an instance, unless every other has under a quarter of its weight. Null is no instance. */
+  void avoid(Instance failed) {
+    double own = failed == null ? 0 : weightOf(failed).value();
+    for (int index = 0; own > 0 && index < size(); index++) {
+      if (!instance(index).name.equals(failed.name) && 4 * weight(index).value() >= own) {
+        excluded = new HashSet<>(excluded);
+        excluded.add(failed.name);
+        return;
+      }
+    }
+  }
+
+  /** Returns null if no instance is usable. */
+  Pick pick(boolean isOrdered) {
+    int index = isOrdered ? Picker.inOrder(this) : balancer.picker.any(this, copy == null ? 0 : copy.spread());
+    return index == Picker.NONE ? null : at(index);
+  }
+
+  Pick at(int index) {
+    Instance instance = instance(index);
+    return new Pick(entries.get(index), instance, isGuarded(instance, weightOf(instance)), now);
+  }
+
+  /** Returns another instance that has not just failed, or null. */
+  Instance alternativeTo(Instance chosen) {
+    for (int index = 0; index < size(); index++) {
+      Instance other = instance(index);
+      if (!other.name.equals(chosen.name) && !other.hasJustFailed(now)) {
+        return other;
+      }
+    }
+    return null;
+  }
+
+  @Override
+  public int size() {
+    return entries.size();
+  }
+
+  @Override
+  public Weight weight(int index) {
+    return weightOf(instance(index));
+  }
+
+  @Override
+  public int inFlight(int index) {
+    return instance(index).inFlight;
+  }
+
+  private Instance instance(int index) {
+    return balancer.instances.of(entries.get(index), now);
+  }
+
+  private boolean isGuarded(Instance instance, Weight weight) {
+    return instance.endpoint != null && (weight.isGuarded() || weight.value() == 0 || copy != null && copy.guardsAll());
+  }
+
+  private Weight weightOf(Instance instance) {
+    Weight weight = copy == null ? ownWeightOf(instance) : copy.weights().getOrDefault(instance.name, Weight.FULL);
+    return excluded.contains(instance.name) || excludesGuarded && isGuarded(instance, weight) ? Weight.REJECTING : weight;
+  }
+
+  private Weight ownWeightOf(Instance instance) {
+    Weight weight = instance.endpoint == null ? Weight.FULL : agent.weightByBreaker(instance.endpoint);
+    return instance.isFailing(now) ? weight.asLastResort() : weight;
+  }
+}
