@@ -11,6 +11,8 @@ export interface Batch {
   isBacklog: boolean;
   /** They precede the reports. */
   holds: string;
+  /** The lines about instances, which also precede the reports. */
+  choices: string[];
   /** They follow the reports, and include releases. */
   questions: string;
   began: number;
@@ -23,6 +25,7 @@ export function emptyBatch(): Batch {
     lastSuccesses: new Map(),
     isBacklog: false,
     holds: "",
+    choices: [],
     questions: "",
     began: Infinity,
   };

@@ -26,6 +26,8 @@ export class Grant {
   /** The caller's signals, if a wait has used part of their time. */
   waitedSignals: readonly AbortSignal[] | undefined = undefined;
   honour: Honour | undefined = undefined;
+  /** Whether its failure is that of one instance among usable ones. */
+  isConfined = false;
   private isResting = false;
 
   constructor(
@@ -69,11 +71,15 @@ export class Grant {
     if (!this.isUsed) this.report(call?.outcome ?? CANCELLED, call?.tookMs ?? 0);
   }
 
+  /** A deadline that ran during the wait is not the service's timeout. */
+  judge(outcome: Outcome): Outcome {
+    return outcome.result === "timeout" && this.waitedSignals?.some(({ aborted }) => aborted) ? ABANDONED : outcome;
+  }
+
   /** Reports a call that is in flight. */
   report(outcome: Outcome, tookMs: number): void {
     this.isUsed = true;
-    if (this.waitedSignals?.some(({ aborted }) => aborted) && outcome.result === "timeout") outcome = ABANDONED;
-    const counted = this.ledger.report(this.terms, outcome, tookMs);
+    const counted = this.ledger.report(this.terms, this.judge(outcome), tookMs);
     this.worker?.end(counted, tookMs);
     this.honour?.record(this.terms, counted);
   }

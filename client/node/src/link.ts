@@ -4,6 +4,9 @@ import { performance } from "node:perf_hooks";
 
 import { pause } from "./abort";
 import { type Batch, emptyBatch } from "./batch";
+import { Balancer, type Endpoints } from "./choose/balancer";
+import type { ChoiceChannel } from "./choose/feed";
+import { FULL, GUARDED, REJECTING, type Weight } from "./choose/pick";
 import { Connection, type Listener, NOT_RESPONDING } from "./connection";
 import { Events, type State } from "./events";
 import { PolicyFallback } from "./fallback";
@@ -51,17 +54,21 @@ const POOL_REVISION = 2;
 const WAIT_REVISION = 4;
 /** The first revision with `hold` and `release`, which also counts ignored statuses. */
 const SLOT_REVISION = 5;
+/** The first revision with weights. */
+const CHOICE_REVISION = 5;
 const NOT_GRANTED = "the agent did not grant a permit in time";
 const POOL_WAIT_MS = 50;
 const UNCONFIRMED_FAILURES_MAX = 10;
 
-export class Link implements Agent, Decider, Listener, Outbox, SlotHolder {
+export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener, Outbox, SlotHolder {
   readonly counters = { unguarded: 0, outcomesLost: 0 };
   readonly events: Events;
   private readonly pool: Pool;
   private readonly local: LocalBreakers | undefined;
   /** Of the protocol, from the heartbeat. An agent disconnects a client for a verb that it does not know. */
   private revision = 0;
+  private hasHeartbeat = false;
+  private connections = 1;
   private readonly connection: Connection;
   private readonly tallies = new Map<string, Tally>();
   private batch = emptyBatch();
@@ -97,8 +104,54 @@ export class Link implements Agent, Decider, Listener, Outbox, SlotHolder {
 
   acquire(service: string, sampled: number, caller: Caller): Grant | Promise<Grant> {
     const turn = this.dueTurn();
-    if (turn) return turn.then(() => this.admit(this.tally(service), sampled, caller));
-    return this.admit(this.tally(service), sampled, caller);
+    if (turn) return turn.then(() => this.route(service, sampled, caller));
+    return this.route(service, sampled, caller);
+  }
+
+  private route(service: string, sampled: number, caller: Caller): Grant | Promise<Grant> {
+    // A call with a wait joins the service's queue, and chooses in each attempt.
+    if (!caller.choice || (caller.waitMs > 0 && !caller.isHonoured))
+      return this.admit(this.tally(service), sampled, caller);
+    return caller.choice.admit((name) => this.admit(this.tally(name), sampled, caller));
+  }
+
+  balancer(service: string): Balancer {
+    return (this.tally(service).balancer ??= new Balancer(service, this, this));
+  }
+
+  get isConnecting(): boolean {
+    return !this.hasHeartbeat && !this.problem;
+  }
+
+  get choiceSession(): number {
+    return this.revision >= CHOICE_REVISION ? this.connections : 0;
+  }
+
+  subscribeToWeights(line: string): void {
+    this.batch.choices.push(line);
+    this.schedule();
+  }
+
+  appendChoice(line: string): number {
+    if (!this.choiceSession || this.batch.choices.length >= LINES_MAX) return 0;
+    this.batch.choices.push(line);
+    return this.choiceSession;
+  }
+
+  noteChange(service: string): void {
+    this.tally(service).changing();
+  }
+
+  weightByBreaker(endpoint: string): Weight {
+    const decision = this.tallies.get(endpoint)?.decision;
+    if (!decision) return this.problem ? FULL : GUARDED;
+    return decision.terms.share === 0 ? REJECTING : GUARDED;
+  }
+
+  noteEndpointCall(service: string): void {
+    const { history, decision } = this.tally(service);
+    history.earnRetry();
+    if (!decision && this.revision >= 1) void this.state(service);
   }
 
   allowPlain(service: string): Grant | undefined {
@@ -317,10 +370,13 @@ export class Link implements Agent, Decider, Listener, Outbox, SlotHolder {
       [tally.use.mode, tally.use.maxConcurrent] = [line[2], Number(line[3] ?? 0)];
       tally.use.service.reserve.adopt([Number(line[4] ?? 0), Number(line[5] ?? 0), Number(line[6] ?? 0)]);
       this.pool.wake();
+    } else if (verb === "weight" || verb === "weights") {
+      tally?.balancer?.receive(line);
     } else if (verb === "forget" && tally) {
       tally.decision = undefined;
     } else if (verb === "heartbeat") {
       for (const each of this.tallies.values()) each.confirmInFlight();
+      this.hasHeartbeat = true;
       this.revision = Number(line[1] ?? 0);
       if (this.revision >= 1 && this.events.hasListeners) this.resubscribe();
       this.pool.hasOlderAgent = this.revision < POOL_REVISION;
@@ -370,6 +426,8 @@ export class Link implements Agent, Decider, Listener, Outbox, SlotHolder {
 
   restart(): void {
     [this.revision, this.batch.holds, this.batch.questions] = [0, "", this.questions.restart()];
+    [this.hasHeartbeat, this.batch.choices] = [false, []];
+    this.connections++;
     for (const tally of this.tallies.values()) {
       tally.decision = undefined;
       tally.lastState = "unknown";
@@ -391,7 +449,7 @@ export class Link implements Agent, Decider, Listener, Outbox, SlotHolder {
     this.batch.isBacklog = true;
   }
 
-  private tally(name: string): Tally {
+  tally(name: string): Tally {
     let tally = this.tallies.get(name);
     if (!tally) {
       if (this.tallies.size >= SERVICES_MAX) {
@@ -440,8 +498,8 @@ export class Link implements Agent, Decider, Listener, Outbox, SlotHolder {
   /** Writes the batch. Outcomes come before questions, which may depend on them. */
   send(): void {
     if (!this.connection.isWritable) return;
-    const { counts, reports, lastSuccesses, isBacklog, holds, questions } = this.takeBatch();
-    let lines = holds + counts;
+    const { counts, reports, lastSuccesses, isBacklog, holds, choices, questions } = this.takeBatch();
+    let lines = holds + counts + choices.join("");
     for (const [index, { service, outcome, line, isPermit }] of reports.entries()) {
       // Failures from the agent's absence would trip a service that has recovered since.
       const isOutdated = isBacklog && !isPermit && index < (lastSuccesses.get(service) ?? 0);

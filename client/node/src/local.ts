@@ -4,7 +4,7 @@ import { performance } from "node:perf_hooks";
 
 import type { Events, State } from "./events";
 import { Grant, type Ledger } from "./grant";
-import type { Outcome } from "./outcome";
+import { CANCELLED, type Outcome } from "./outcome";
 import { SERVICES_MAX, unguardedTerms } from "./protocol";
 import { RejectedError } from "./rejected";
 import type { Tally } from "./tally";
@@ -56,14 +56,15 @@ export class LocalBreakers {
       report: (_, outcome, tookMs) => {
         const counted = tally.report(grant.terms, outcome, tookMs);
         for (const { breaker } of current()) {
-          breaker.record(performance.now(), outcome, tookMs);
+          breaker.record(performance.now(), admitted.isConfined ? CANCELLED : outcome, tookMs);
           this.events.observe(breaker.name, breaker.state);
           if (breaker.state === "open") this.refresh(breaker);
         }
         return counted;
       },
     };
-    return new Grant(ledger, { ...grant.terms, isPermit: isProbe, mayRetry: !isProbe }, grant.began);
+    const admitted = new Grant(ledger, { ...grant.terms, isPermit: isProbe, mayRetry: !isProbe }, grant.began);
+    return admitted;
   }
 
   state({ name, wasOpen }: Tally): State {

@@ -30,6 +30,10 @@ export function checkName(name: string): void {
   if (problem) throw new RangeError(`the agent would not guard ${JSON.stringify(name)}: a service name ${problem}`);
 }
 
+export function isValidName(name: string): boolean {
+  return !problemOf(name);
+}
+
 function problemOf(name: string): string | undefined {
   const segments = name.split("/");
   if (!name) return "cannot be empty";

@@ -3,6 +3,8 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { performance } from "node:perf_hooks";
 
+import type { Balancer } from "./choose/balancer";
+import type { Choice } from "./choose/choice";
 import type { Events, State } from "./events";
 import type { PolicyFallback } from "./fallback";
 import type { Ended, Grant } from "./grant";
@@ -33,6 +35,7 @@ export interface Agent {
   allowPlain?(service: string): Grant | undefined;
   /** Keeps the slot of a guard whose inner call begins. */
   keepSlot?(grant: Grant): Slot | undefined;
+  balancer(service: string): Balancer;
   fellBack(service: string, by: "policy" | "function", answered: boolean): void;
   /** Returns the policy's fallback for a call with this fallback function, and counts that as its use. */
   usePolicy(service: string, fallback: unknown): PolicyFallback;
@@ -121,6 +124,7 @@ export class Permit implements Caller {
   onRejection: (() => void) | undefined;
   onLeave: (() => void) | undefined;
   innerCalls: InnerCalls | undefined;
+  choice: Choice | undefined;
   /** Ends the call. Once that runs, it includes the policy's timeout. */
   signal: AbortSignal | undefined;
   private waitedSignals: Grant["waitedSignals"];
@@ -176,9 +180,13 @@ export class Permit implements Caller {
     const called = this.service;
     this.borrow();
     if (this.outer) this.findLenders(this.outer);
-    const { grant, pending } = this;
+    const { grant, pending, choice } = this;
+    if (choice) choice.guard = this.service;
     this.grant = this.pending = undefined;
-    if (grant?.covers(this.service, pending)) {
+    if (
+      grant?.covers(this.service, pending) &&
+      (!choice || (!choice.awaitWeights() && choice.target() === this.service))
+    ) {
       if (pending) grant.setResting(false);
       this.begin(grant, grant.isTimed ? performance.now() : grant.began);
       return undefined;
@@ -364,12 +372,20 @@ export class Permit implements Caller {
       if (this.isLent) grant = undefined;
       else call = this.pending ?? (this.hasInnerFailure ? { outcome: CANCELLED, tookMs: 0 } : call);
     }
+    if (this.choice || isFailure(call.outcome)) this.tellChoice(call.outcome, grant);
+    this.choice?.end();
     this.slot?.end();
     // Otherwise each call that schedules the next one would keep all earlier ones in memory.
     this.enclosing = this.outer = this.onRejection = this.onLeave = this.signal = this.slot = undefined;
     this.lenders = NO_SLOTS;
     this.hasEnded = true;
     if (!outer?.takeBack(this, grant, call)) grant?.settle(call);
+  }
+
+  /** Reports the instance of this call, or of the nearest related one around it. That must precede the service's report. */
+  private tellChoice(outcome: Outcome, grant: Grant | undefined): void {
+    if (!this.choice) this.outer?.tellChoice(outcome, grant);
+    else if (this.choice.record(grant?.judge(outcome) ?? outcome) && grant) grant.isConfined = true;
   }
 
   /** Tells the enclosing calls with a policy's fallback that this one has begun, or has not succeeded. */
@@ -440,6 +456,7 @@ export class Permit implements Caller {
   }
 
   private accept(grant: Grant): void {
+    if (this.choice) this.service = grant.ledger.name;
     grant.waitedSignals = this.waitedSignals;
     grant.honour = this.honour;
     if (this.honour) this.honour.isInUse = grant.terms.isHonoured === true;

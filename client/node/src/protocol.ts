@@ -132,6 +132,11 @@ export function helloIn(namespace: string): Buffer {
 }
 
 export function reportLine(service: string, ticket: string, outcome: Outcome, tookMs: number): string {
+  return `report\t${service}\t${ticket}\t${outcomeFields(outcome, tookMs)}\n`;
+}
+
+/** Formats the fields that `report` and `chosen` share. */
+export function outcomeFields(outcome: Outcome, tookMs: number): string {
   const { result, kind, ownFault, retryAfterMs, classes } = outcome;
   const details = [
     wireText(kind ?? ""),
@@ -139,7 +144,7 @@ export function reportLine(service: string, ticket: string, outcome: Outcome, to
     micros(retryAfterMs ?? 0),
     wireText(classes?.join() ?? "", 1024),
   ];
-  return `report\t${service}\t${ticket}\t${result}\t${micros(tookMs)}\t${details.join("\t")}\n`;
+  return `${result}\t${micros(tookMs)}\t${details.join("\t")}`;
 }
 
 /** Formats a duration, which is absent if it is zero. */

@@ -4,6 +4,7 @@ import { performance } from "node:perf_hooks";
 import { Readable } from "node:stream";
 
 import { untilAborted } from "./abort";
+import { Choice } from "./choose/choice";
 import { outcomeOfError, rejectionOf } from "./errors";
 import type { State } from "./events";
 import type { Answer, Key } from "./fallback";
@@ -98,13 +99,57 @@ export class Service {
     }
   }
 
+  /**
+   * Like `guard`, but passes `call` one of the instances. It prefers healthy ones, and those with fewer of this process's
+   * calls in flight. The call runs at most once, and is rejected only if the service or every instance rejects it. The
+   * list may change between calls. An empty one fails with a `TypeError`.
+   *
+   * After a failure, the next choice of the code that awaited it and that of the process prefer another instance. A retry
+   * library counts as that code if your attempt calls this before its first `await`.
+   */
+  choose<T, F = never>(
+    instances: readonly string[],
+    call: (instance: string, call: Call) => T | PromiseLike<T>,
+    options?: GuardOptions<F>,
+  ): Promise<T | F> {
+    return this.guardChosen(instances, false, call, options);
+  }
+
+  /**
+   * Like `choose`, for a primary with backups. It takes the first instance that neither rejects the call nor clearly
+   * fails. Load, latency and a single failure do not matter.
+   */
+  chooseInOrder<T, F = never>(
+    instances: readonly string[],
+    call: (instance: string, call: Call) => T | PromiseLike<T>,
+    options?: GuardOptions<F>,
+  ): Promise<T | F> {
+    return this.guardChosen(instances, true, call, options);
+  }
+
+  private guardChosen<T, F>(
+    instances: readonly string[],
+    isOrdered: boolean,
+    call: (instance: string, call: Call) => T | PromiseLike<T>,
+    options?: GuardOptions<F>,
+  ): Promise<T | F> {
+    if (!Array.isArray(instances) || typeof instances[0] !== "string")
+      return Promise.reject(new TypeError(`the instances of ${this.name} must be a non-empty array of strings`));
+    const choice = new Choice(this.agent.balancer(this.name), instances, isOrdered);
+    const result = this.guardWithPermit((running) => call(choice.begin(), running), options, undefined, choice);
+    choice.releaseList();
+    return result;
+  }
+
   private guardWithPermit<T, F>(
     call: (call: Call) => T | PromiseLike<T>,
     options?: GuardOptions<F>,
     innerCalls?: InnerCalls,
+    choice?: Choice,
   ): Promise<T | F> {
     const permit = this.permit();
     permit.innerCalls = innerCalls;
+    permit.choice = choice;
     const signal = options?.signal;
     const fail = (error: unknown): Promise<F> => this.fail(permit, error, options ?? {});
     try {

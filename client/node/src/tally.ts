@@ -2,6 +2,7 @@
 
 import { performance } from "node:perf_hooks";
 
+import type { Balancer } from "./choose/balancer";
 import type { State } from "./events";
 import type { PolicyFallback } from "./fallback";
 import { Grant, type Ledger } from "./grant";
@@ -62,6 +63,7 @@ export class Tally implements Ledger {
   /** The failures and timeouts in a row since a call last asked the agent. */
   unconfirmedFailures = 0;
   policy: PolicyFallback | undefined;
+  balancer: Balancer | undefined;
   shortWaits: WaitQueue | undefined;
   jobs: WaitQueue | undefined;
   usedAt = performance.now();
@@ -183,6 +185,7 @@ export class Tally implements Ledger {
     this.usedAt = performance.now();
     if (allowed + rejected > 0) this.use.noteCalls();
     this.endRun();
+    this.balancer?.reports?.appendSuccesses();
     this.counts = new Counts();
     this.isListed = false;
     return `used\t${this.name}\t${allowed}\t${rejected}\t${this.inFlight}\t${fallbacks}\t${answered}${policy}\n`;

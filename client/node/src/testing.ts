@@ -2,6 +2,8 @@
 
 import { performance } from "node:perf_hooks";
 
+import { Balancer } from "./choose/balancer";
+import { FULL, GUARDED, REJECTING, type Weight } from "./choose/pick";
 import { Client } from "./client";
 import { Events, type State } from "./events";
 import { NO_RULE, PolicyFallback } from "./fallback";
@@ -112,7 +114,18 @@ class FakeAgent implements Agent {
     return [...this.breakers.values()].find(({ isOpen, name }) => isOpen && isBelow(service, name));
   }
 
-  acquire(service: string, _: number, { isHonoured }: Caller): Grant {
+  balancer(service: string): Balancer {
+    return (this.breaker(service).balancer ??= new Balancer(service, this));
+  }
+
+  weightByBreaker(endpoint: string): Weight {
+    const breaker = this.breakers.get(endpoint);
+    if (breaker?.isOpen) return REJECTING;
+    return breaker && breaker.threshold < Infinity ? GUARDED : FULL;
+  }
+
+  acquire(called: string, _: number, { isHonoured, choice }: Caller): Grant {
+    const service = choice?.target() ?? called;
     const open = this.rejecting(service);
     if (!open) return new Grant(this.breaker(service), unguardedTerms(0), performance.now());
     if (isHonoured && !open.isForced) return new Grant(this.breaker(service), honouredTerms(0), performance.now());
@@ -135,6 +148,7 @@ class FakeBreaker implements Ledger {
   threshold = Infinity;
   failures = 0;
   rejections = 0;
+  balancer: Balancer | undefined;
   readonly outcomes: Outcome[] = [];
   readonly history = new History();
   readonly policy: PolicyFallback;

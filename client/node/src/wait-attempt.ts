@@ -20,6 +20,7 @@ export interface Decider {
   readonly isLost: boolean;
   /** Aborted when the client begins to close. */
   readonly closing: AbortSignal;
+  tally(name: string): Tally;
   unconfirmedRejection(tally: Tally): Rejection;
   dueTurn(): Promise<void> | undefined;
   needsConfirmation(tally: Tally): boolean;
@@ -48,7 +49,20 @@ export type Verdict = Allowed | Refusal;
 
 /** `queued` is 1 for a call that is in its queue. Returns a promise only if it needs the agent. */
 export function attempt(link: Decider, queue: WaitQueue, caller: Caller, queued: 0 | 1): Verdict | Promise<Verdict> {
-  const { tally } = queue;
+  if (!caller.choice) return attemptAt(queue.tally, link, queue, caller, queued);
+  return caller.choice.admit<Verdict>(
+    (name) => attemptAt(link.tally(name), link, queue, caller, queued),
+    (verdict) => (verdict instanceof Refusal ? verdict.rejection : undefined),
+  );
+}
+
+function attemptAt(
+  tally: Tally,
+  link: Decider,
+  queue: WaitQueue,
+  caller: Caller,
+  queued: 0 | 1,
+): Verdict | Promise<Verdict> {
   const worker = new Worker(tally.use);
   if (!worker.tryTake(caller, queued)) return new Refusal(link.poolRejection(tally), "pool");
   const { decision } = tally;

@@ -1,5 +1,6 @@
 // One call's place in a pool.
 
+import type { Choice } from "./choose/choice";
 import { CANCELLED, type Outcome } from "./outcome";
 import type { PoolUse, Waiter } from "./pool";
 import type { Slot } from "./slot";
@@ -11,6 +12,7 @@ export interface Caller {
   /** The slot of the nearest related guard that still runs. */
   readonly lender: Slot | undefined;
   readonly waitMs: number;
+  readonly choice: Choice | undefined;
   /** Whether an outer permit of the same service allows the call. */
   readonly isHonoured: boolean;
   /** Precedes a wait for a permit, and returns the function that follows it. */

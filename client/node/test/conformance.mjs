@@ -78,6 +78,18 @@ const commands = {
     for (let made = 0; made < times; made++) answer = await call(names.split(","), action).catch(describe);
     return answer;
   },
+  async choose(name, instances, bad, order, times) {
+    const [service, method] = [client.service(name), order === "ordered" ? "chooseInOrder" : "choose"];
+    const chosen = Array(Number(times)).fill("rejected");
+    for (const number of chosen.keys()) {
+      await service[method](instances.split(","), (instance) => {
+        chosen[number] = instance;
+        return act(bad.split(",").includes(instance) ? "fail" : "ok");
+      }).catch(describe);
+      await sleep(2);
+    }
+    return chosen.join(" ");
+  },
   async burst(name, calls) {
     const start = () =>
       new Promise((decide) => {

@@ -51,7 +51,7 @@ export async function startAgent(
   const terms = `1000000\t${timeoutMs * 1000}\t${mayRetry}`;
   const heartbeat = revision ? `heartbeat\t${revision}` : "heartbeat";
   const forced = "pay\tforced_open\toverride\toperator\t\tforced";
-  const [reports, warnings] = [[], []];
+  const [reports, warnings, received] = [[], [], []];
   let [held, inFlight, isForced, send, connection] = [0, 0, false, undefined, undefined];
   const verbs = {
     acquire() {
@@ -76,7 +76,10 @@ export async function startAgent(
     send = (line) => socket.writable && socket.write(`${line}\n`);
     setInterval(send, 250, heartbeat).unref();
     const lines = createInterface({ input: socket }).on("error", () => socket.destroy());
-    lines.on("line", (line) => verbs[line.split("\t")[0]]?.(...line.split("\t").slice(2)));
+    lines.on("line", (line) => {
+      received.push(line);
+      verbs[line.split("\t")[0]]?.(...line.split("\t").slice(2));
+    });
   });
   const listen = () => once(server.listen(`${folder}/agent`), "listening");
   if (!isAway) await listen();
@@ -97,6 +100,7 @@ export async function startAgent(
     client,
     pay: client.service("pay"),
     warnings,
+    received,
     listen,
     verbs,
     send: (line) => send(line),

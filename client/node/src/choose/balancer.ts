@@ -1,0 +1,57 @@
+// What the choices of one service share.
+
+import type { Fields } from "../protocol";
+import { type ChoiceChannel, WeightFeed } from "./feed";
+import { type Instance, InstanceTable } from "./instances";
+import { LastFailure } from "./last-failure";
+import { FULL, type Weight } from "./pick";
+import { InstanceReports } from "./reports";
+
+/** So small a weight that an instance gets calls only if no other is usable. */
+const LAST_RESORT = 1e-15;
+
+/** The breakers of instances. */
+export interface Endpoints {
+  /** Returns what an instance's own breaker shows, for a service without weights. */
+  weightByBreaker(endpoint: string): Weight;
+  /** Notes that a call is guarded under its instance's name. It still uses the service's retries and fallback. */
+  noteEndpointCall?(service: string): void;
+}
+
+export class Balancer {
+  readonly instances: InstanceTable;
+  readonly lastFailure = new LastFailure(1);
+  // A test double has neither.
+  readonly feed: WeightFeed | undefined;
+  readonly reports: InstanceReports | undefined;
+
+  constructor(
+    readonly service: string,
+    readonly endpoints: Endpoints,
+    channel?: ChoiceChannel,
+  ) {
+    this.instances = new InstanceTable(service);
+    if (!channel) return;
+    this.feed = new WeightFeed(service, channel);
+    this.reports = new InstanceReports(service, channel, this.feed);
+  }
+
+  receive(line: Fields): void {
+    this.feed?.receive(line);
+    this.reports?.scheduleCheck();
+  }
+
+  /** Without the agent's weights, the process judges alone. */
+  weightOf(instance: Instance, now: number): Weight {
+    const weights = this.feed?.weights;
+    if (weights) return weights.byName.get(instance.name) ?? FULL;
+    const weight = instance.endpoint ? this.endpoints.weightByBreaker(instance.endpoint) : FULL;
+    return instance.isFailing(now) ? { ...weight, value: weight.value * LAST_RESORT, isFailing: true } : weight;
+  }
+
+  /** Returns the instance's own name if its calls are guarded under it. */
+  guardOf(instance: Instance, now: number): string | undefined {
+    const { isGuarded, value } = this.weightOf(instance, now);
+    return isGuarded || value === 0 || this.feed?.weights?.guardsAll ? instance.endpoint : undefined;
+  }
+}

@@ -1,0 +1,156 @@
+// The instance of one call, from its first pick to its outcome. Its permit drives it.
+
+import { performance } from "node:perf_hooks";
+
+import { isFailure, type Outcome } from "../outcome";
+import { RejectedError, type Rejection } from "../rejected";
+import type { Balancer } from "./balancer";
+import type { Instance } from "./instances";
+import { followCaller } from "./last-failure";
+import { Offer, type Picked } from "./offer";
+import { pickAny, pickInOrder } from "./pick";
+import type { InstanceCall } from "./reports";
+
+/** A call that took longer to get its permit picks again. */
+const FRESH_MS = 1;
+/** These rejections name the endpoint, but its siblings share the pool. */
+const POOL_CODES = ["pool_full", "calls_overdue"];
+
+export class Choice {
+  /** The name of the guard, unless the instance needs its own. An outer guard can make it deeper than the service's. */
+  guard: string;
+  private readonly caller: ReturnType<typeof followCaller> | undefined;
+  private failedForProcess: Instance | undefined;
+  private rejecting: Set<string> | undefined;
+  private picked: Picked | undefined;
+  private call: InstanceCall | undefined;
+  private alternative: Instance | undefined;
+  private isRecorded = false;
+  private hasEnded = false;
+
+  constructor(
+    private readonly balancer: Balancer,
+    private entries: readonly string[],
+    private readonly isOrdered: boolean,
+  ) {
+    this.guard = balancer.service;
+    this.caller = isOrdered ? undefined : followCaller(balancer.service, performance.now());
+  }
+
+  /** Lets the caller change its list, although the function may start later. */
+  releaseList(): void {
+    if (!this.call && !this.hasEnded) this.entries = [...this.entries];
+  }
+
+  /** Returns a promise if the call must await the weights before it picks. */
+  awaitWeights(): Promise<void> | undefined {
+    return this.balancer.feed?.request(this.entries.length);
+  }
+
+  /** Picks an instance unless it has one, and returns the name under which the call is guarded. */
+  target(): string {
+    return this.current().endpoint ?? this.guard;
+  }
+
+  /**
+   * Requests a grant, and skips the instances that reject it. `request` throws a rejection, or returns a result in which
+   * `refusalIn` finds one.
+   */
+  admit<T>(
+    request: (name: string) => T | Promise<T>,
+    refusalIn?: (result: T) => Rejection | undefined,
+  ): T | Promise<T> {
+    // The promise keeps the stack shallow, however many instances reject.
+    const next = (): Promise<T> => Promise.resolve().then(() => this.admit(request, refusalIn));
+    const onResult = (result: T): T | Promise<T> => {
+      const refusal = refusalIn?.(result);
+      return refusal && this.skip(refusal) ? next() : result;
+    };
+    const onError = (error: unknown): Promise<T> => {
+      if (error instanceof RejectedError && this.skip(error)) return next();
+      throw error;
+    };
+    const ask = (): T | Promise<T> => {
+      try {
+        const result = request(this.target());
+        return result instanceof Promise ? result.then(onResult, onError) : onResult(result);
+      } catch (error) {
+        return onError(error);
+      }
+    };
+    return this.awaitWeights()?.then(ask) ?? ask();
+  }
+
+  /** Starts the call, and returns its entry of the list. */
+  begin(): string {
+    const { balancer } = this;
+    const first = this.current();
+    if (this.hasEnded) return first.entry;
+    const now = performance.now();
+    const { entry, instance } = first.endpoint || now - first.at < FRESH_MS ? first : (this.pick(now, true) ?? first);
+    if (!balancer.feed?.weights)
+      this.alternative = new Offer(balancer, this.entries, now).findOther(
+        instance,
+        (other) => !other.hasJustFailed(now),
+      );
+    this.call = { instance, began: now, overdueIn: 0 };
+    instance.begin(now);
+    balancer.reports?.watch(this.call);
+    if (first.endpoint) balancer.endpoints.noteEndpointCall?.(balancer.service);
+    return entry;
+  }
+
+  /** Records the call's first outcome. Returns whether this is a failure that the local breaker must not count. */
+  record(outcome: Outcome): boolean {
+    const now = performance.now();
+    if (this.call && !this.isRecorded) {
+      this.isRecorded = true;
+      this.balancer.reports?.unwatch(this.call);
+      if (outcome.result !== "cancelled" && outcome.result !== "abandoned") this.count(this.call, outcome, now);
+    }
+    return isFailure(outcome) && this.alternative?.hasJustFailed(now) === false;
+  }
+
+  end(): void {
+    this.hasEnded = true;
+    if (this.call) this.call.instance.inFlight--;
+  }
+
+  private count(call: InstanceCall, outcome: Outcome, now: number): void {
+    call.instance.record(isFailure(outcome), now);
+    this.balancer.reports?.report(call, outcome, now);
+    if (!isFailure(outcome)) return;
+    this.caller?.next.set(call.instance, now);
+    this.balancer.lastFailure.set(call.instance, now);
+  }
+
+  private current(): Picked {
+    if (this.picked) return this.picked;
+    const now = performance.now();
+    // If none is usable, the breaker of any instance provides the rejection.
+    const any = this.isOrdered ? 0 : Math.floor(Math.random() * this.entries.length);
+    return (this.picked = this.pick(now) ?? new Offer(this.balancer, this.entries, now).at(any));
+  }
+
+  /** Returns whether another instance may avoid the rejection. If not, a later attempt starts afresh. */
+  private skip({ service, code }: Rejection): boolean {
+    const refused = this.picked;
+    this.picked = undefined;
+    if (refused?.endpoint === service && !POOL_CODES.includes(code) && !this.hasEnded) {
+      (this.rejecting ??= new Set()).add(refused.instance.name);
+      this.picked = this.pick(performance.now());
+    }
+    if (!this.picked) this.rejecting = undefined;
+    return this.picked !== undefined;
+  }
+
+  private pick(now: number, hasPermit = false): Picked | undefined {
+    const { balancer, caller } = this;
+    const offer = new Offer(balancer, this.entries, now, this.rejecting, hasPermit);
+    if (!this.isOrdered) this.failedForProcess = balancer.lastFailure.take(now) ?? this.failedForProcess;
+    if (caller?.failed) offer.avoid(caller.failed);
+    if (this.failedForProcess) offer.avoid(this.failedForProcess);
+    const index = this.isOrdered ? pickInOrder(offer) : pickAny(offer, balancer.feed?.weights?.spread ?? 0);
+    return index === undefined ? undefined : offer.at(index);
+  }
+}

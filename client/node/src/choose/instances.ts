@@ -1,0 +1,92 @@
+// What this process knows about the instances of one service.
+
+import { isValidName } from "../name";
+
+export const INSTANCES_MAX = 10_000;
+const NAME_BYTES_MAX = 128;
+const CACHED_LENGTH_MAX = 2048;
+const FAILURES_MAX = 5;
+const TRIAL_MS = 5000;
+const IDLE_MS = 120_000;
+const SWEEP_MS = 10_000;
+
+/** Returns the reported name of a list's entry, which omits the credentials of a URL. */
+function nameOf(entry: string): string {
+  const [address = ""] = entry.replace(/^.*?:\/\//s, "").split(/[?#]/, 1);
+  const name = address
+    .slice(address.lastIndexOf("@") + 1)
+    .replace(/^\/+|(?<!\/)\/+$/g, "")
+    .replace(/[/*\p{White_Space}\p{Cc}\p{Cs}]/gu, "_");
+  return name.slice(0, new TextEncoder().encodeInto(name, new Uint8Array(NAME_BYTES_MAX)).read) || "_";
+}
+
+export class Instance {
+  /** The name of its own breaker, if that is valid. */
+  readonly endpoint: string | undefined;
+  inFlight = 0;
+  usedAt = 0;
+  private failures = 0;
+  private triedAt = 0;
+
+  constructor(
+    service: string,
+    readonly name: string,
+  ) {
+    const path = `${service}/${name}`;
+    this.endpoint = isValidName(path) ? path : undefined;
+  }
+
+  hasJustFailed(now: number): boolean {
+    return this.failures > 0 && now - this.triedAt < TRIAL_MS;
+  }
+
+  /** Whether the process's own calls show it failing, and no trial call is due. */
+  isFailing(now: number): boolean {
+    return this.failures >= FAILURES_MAX && this.hasJustFailed(now);
+  }
+
+  begin(now: number): void {
+    this.inFlight++;
+    this.triedAt = now;
+  }
+
+  record(hasFailed: boolean, now: number): void {
+    this.failures = hasFailed ? this.failures + 1 : 0;
+    this.triedAt = this.usedAt = now;
+  }
+}
+
+export class InstanceTable {
+  private readonly byName = new Map<string, Instance>();
+  private readonly byEntry = new Map<unknown, Instance>();
+  private sweptAt = 0;
+
+  constructor(private readonly service: string) {}
+
+  /** Returns the instance of a list's entry. A full table does not keep a new one. */
+  of(entry: unknown, now: number): Instance {
+    if (now - this.sweptAt >= SWEEP_MS) this.sweep(now);
+    const instance = this.byEntry.get(entry) ?? this.add(String(entry));
+    instance.usedAt = now;
+    return instance;
+  }
+
+  private add(entry: string): Instance {
+    const name = nameOf(entry);
+    const known = this.byName.get(name);
+    const instance = known ?? new Instance(this.service, name);
+    if (!known && this.byName.size >= INSTANCES_MAX) return instance;
+    this.byName.set(name, instance);
+    // Many entries can have one name, as signed URLs do.
+    if (this.byEntry.size >= INSTANCES_MAX) this.byEntry.clear();
+    if (entry.length <= CACHED_LENGTH_MAX) this.byEntry.set(entry, instance);
+    return instance;
+  }
+
+  private sweep(now: number): void {
+    this.sweptAt = now;
+    for (const { name, inFlight, usedAt } of this.byName.values())
+      if (inFlight === 0 && now - usedAt >= IDLE_MS) this.byName.delete(name);
+    for (const [entry, { name }] of this.byEntry) if (!this.byName.has(name)) this.byEntry.delete(entry);
+  }
+}

@@ -1,0 +1,89 @@
+// Tells the agent how the calls to one service's instances end, and which are overdue.
+
+import { performance } from "node:perf_hooks";
+
+import { type Outcome, SUCCESS, withStatusKind } from "../outcome";
+import { outcomeFields } from "../protocol";
+import { setTimeout } from "../timers";
+import type { ChoiceChannel, WeightFeed } from "./feed";
+import { type Instance, INSTANCES_MAX } from "./instances";
+
+const CHECK_MS = 25;
+const WATCHED_MAX = 100_000;
+
+export interface InstanceCall {
+  readonly instance: Instance;
+  readonly began: number;
+  /** The session that was told that the call is overdue, or zero. */
+  overdueIn: number;
+}
+
+export class InstanceReports {
+  /** The calls in flight that are not overdue yet, in the order of their start. */
+  private readonly watched = new Set<InstanceCall>();
+  private readonly successes = new Map<string, { calls: number; longestMs: number }>();
+  private timer: NodeJS.Timeout | undefined;
+
+  constructor(
+    private readonly service: string,
+    private readonly channel: ChoiceChannel,
+    private readonly feed: WeightFeed,
+  ) {}
+
+  watch(call: InstanceCall): void {
+    if (this.watched.size < WATCHED_MAX) this.watched.add(call);
+    this.scheduleCheck();
+  }
+
+  unwatch(call: InstanceCall): void {
+    this.watched.delete(call);
+  }
+
+  report({ instance: { name }, began, overdueIn }: InstanceCall, outcome: Outcome, now: number): void {
+    if (!this.channel.choiceSession) return;
+    const tookMs = now - began;
+    const wasOverdue = overdueIn === this.channel.choiceSession;
+    // A merged line has its longest duration, so one late call would make the others look late.
+    const isLate = wasOverdue || tookMs >= this.slowMs;
+    if (outcome.result === "success" && !isLate && this.successes.size < INSTANCES_MAX) {
+      const run = this.successes.get(name) ?? { calls: 0, longestMs: 0 };
+      if (run.calls++ === 0) this.successes.set(name, run);
+      run.longestMs = Math.max(run.longestMs, tookMs);
+    } else {
+      this.appendSuccesses();
+      this.append(name, 1, wasOverdue, withStatusKind(outcome), tookMs);
+    }
+    this.channel.noteChange(this.service);
+  }
+
+  appendSuccesses(): void {
+    for (const [name, { calls, longestMs }] of this.successes) this.append(name, calls, false, SUCCESS, longestMs);
+    this.successes.clear();
+  }
+
+  scheduleCheck(): void {
+    if (!this.timer && this.watched.size > 0 && this.slowMs < Infinity)
+      this.timer = setTimeout(this.check.bind(this), CHECK_MS).unref();
+  }
+
+  private get slowMs(): number {
+    return this.feed.weights?.slowMs ?? Infinity;
+  }
+
+  private check(): void {
+    const now = performance.now();
+    for (const call of this.watched) {
+      if (now - call.began < this.slowMs) break;
+      this.watched.delete(call);
+      call.overdueIn = this.channel.appendChoice(`overdue\t${this.service}\t${call.instance.name}\t1\n`);
+      this.channel.noteChange(this.service);
+    }
+    this.timer = undefined;
+    this.scheduleCheck();
+  }
+
+  private append(name: string, calls: number, wasOverdue: boolean, outcome: Outcome, tookMs: number): void {
+    const end = outcomeFields(outcome, tookMs);
+    this.channel.appendChoice(`chosen\t${this.service}\t${name}\t${calls}\t${Number(wasOverdue)}\t${end}\n`);
+  }
+}
