@@ -116,9 +116,10 @@ impl Driver {
         self.drills.current().is_some_and(|drill| drill.holds_workers(now, service))
     }
 
+    /// A client keeps this mode without an agent, so `force-open` must not turn it off.
     fn reserve_mode(&self, slot: SlotId) -> ReserveMode {
         match self.engine.services().at(slot) {
-            service if !service.may_limit() => ReserveMode::Off,
+            service if service.never_refuses() || !service.breaker.policy().adaptive_concurrency => ReserveMode::Off,
             service if service.is_shadowed() => ReserveMode::Shadow,
             _ => ReserveMode::Enforce,
         }
