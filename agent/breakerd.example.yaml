@@ -206,6 +206,10 @@ defaults:
     # overloaded service, both without a trip. It needs no timeout or pool size.
     adaptive_concurrency: on
 
+    # Sends fewer calls to an instance that fails, hangs or is slower than its
+    # siblings. It applies where a library or a proxy chooses the instance.
+    instance_weights: on
+
     # The share of rejections that is enforced. The other calls are allowed and
     # counted as "would have rejected". 0% is shadow mode: it tests a policy
     # without affecting calls, and applies to a path regardless of its

@@ -12,6 +12,7 @@
 
 mod acknowledgements;
 mod checks;
+mod choosers;
 mod claims;
 mod cluster;
 pub mod convert;
@@ -25,6 +26,7 @@ mod fallbacks;
 mod fleet;
 mod history;
 mod in_flight;
+mod instances;
 mod keys;
 mod limits;
 mod lines;
@@ -59,6 +61,7 @@ use crate::core::calls::wait::WaitClass;
 use crate::core::cluster::overrides::{OverrideRegister, Replicator};
 use crate::core::drill::{Drill, Drills, WeeklySchedule};
 use crate::core::guards::Guards;
+use crate::core::instances::Instances;
 use crate::core::name::{HostId, ServiceName};
 use crate::core::proxy::Proxies;
 use crate::core::registry::{PERMITS_MAX, Registry, Settings};
@@ -155,6 +158,8 @@ pub struct Driver {
     started_with: Arc<Config>,
     connections: BTreeMap<ConnectionId, Connection>,
     subscriptions: Subscriptions,
+    instances: Instances,
+    choosers: choosers::Choosers,
     in_flight: InFlight,
     waiting: WaitingCalls,
     workers: WorkerPools,
@@ -276,6 +281,8 @@ impl Driver {
         let mut driver = Self {
             connections: BTreeMap::new(),
             subscriptions: Subscriptions::default(),
+            instances: Instances::default(),
+            choosers: choosers::Choosers::default(),
             in_flight: InFlight::default(),
             waiting: WaitingCalls::default(),
             workers: WorkerPools::default(),
@@ -406,6 +413,7 @@ impl Driver {
             Mail::Config { answer } => drop(answer.send(Arc::clone(&self.engine.config))),
             Mail::Lines { connection, exchange } => self.serve_lines(now, connection, exchange),
             Mail::Waiting { connection, message } => self.serve_waiting(now, connection, message),
+            Mail::Choosing { connection, weights } => drop(self.choosers.connections.insert(connection, weights)),
             Mail::Worker { connection, note } => self.workers.shared.note(connection, note),
             Mail::Pool { connection, report, answer } => drop(answer.send(self.take_pool(now, connection, report))),
             Mail::Reading => self.reload_in_progress.append(&mut self.reload_requested),
@@ -440,6 +448,7 @@ impl Driver {
             self.health_checks.checks.deadline(),
             self.drills.current().and_then(Drill::deadline),
             self.proxies.deadline(),
+            self.instances.deadline(),
             beat,
             rollout,
             self.acknowledgements.deadline(),
@@ -463,6 +472,7 @@ impl Driver {
     fn carry_out(&mut self, now: MonoTime) {
         self.continue_rollout(now);
         self.settle_proxied(now);
+        self.review_instances(now);
         self.health_checks.ping_due(&mut self.engine, now);
         self.flush_effects(now);
         if let Some(page) = &mut self.engine.outlets.page {

@@ -3,6 +3,7 @@
 //! Server and gossip never import each other; both import this. The mailbox is bounded: a session that finds it full
 //! answers its clients `busy`, and waits before it reads on.
 
+mod instances;
 mod lines;
 mod proxies;
 mod reports;
@@ -27,6 +28,7 @@ use crate::core::cluster::peers::Channel;
 use crate::core::digest::{Alert, FailureDigest, HostStatus, PeerReport};
 use crate::core::drill::DrillStatus;
 use crate::core::fleet::{Outages, RegionReport};
+use crate::core::instances::Evidence;
 use crate::core::members::{AgentInfo, MemberView};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::proxy::ProxyId;
@@ -38,6 +40,7 @@ use crate::history::metrics::MeasuresPage;
 use crate::seal::keyring::{KeyId, KeyringStatus, Ring};
 use crate::storage::saved::Saved;
 
+pub use self::instances::{Choices, InstanceCalls, PendingWeights};
 pub use self::lines::{AgentRole, LineExchange, LineReply, LineRequest, Terms, Ticket, UsedCounts};
 pub use self::proxies::{PermittedCall, ProxiedCalls, ProxyMail};
 pub use self::reports::{ReportFields, ReportedCalls};
@@ -69,6 +72,8 @@ pub enum Mail {
     Pool { connection: ConnectionId, report: workers::PoolReport, answer: oneshot::Sender<Option<workers::Limits>> },
     /// An attempt or a report of calls that can wait, in the binary protocol.
     Waiting { connection: ConnectionId, message: waiting::WaitMessage },
+    /// Says where the weights for a connection of the binary protocol go. It precedes the first choice.
+    Choosing { connection: ConnectionId, weights: PendingWeights },
     /// A note on the requests of a shared pool.
     Worker { connection: ConnectionId, note: workers::WorkerNote },
     /// A connection ended. This is its last mail. Its unfinished calls count as abandoned, unless the agent's shutdown,
@@ -135,11 +140,12 @@ pub enum Mail {
 }
 
 /// What the driver sends to peers on the query plane.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum ToPeers {
     Replication { to: Vec<SocketAddr>, message: Box<Replication> },
     Report { to: ReportPeer, message: Box<ReportMessage> },
     Copies { to: SocketAddr, message: CopyMessage },
+    Instances { to: Vec<SocketAddr>, host: HostId, service: ServiceName, evidence: Evidence },
     Pool { to: Vec<SocketAddr>, report: Box<RegionReport> },
     Outages { to: Vec<SocketAddr>, outages: Outages },
 }
@@ -184,7 +190,7 @@ pub struct SavedPage {
 }
 
 /// What gossip tells the driver.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum GossipNews {
     /// Gossip has started, restarted or died, or is off.
     Health {
@@ -216,6 +222,8 @@ pub enum GossipNews {
     HostReport { from: ReportPeer, message: Box<ReportMessage> },
     /// A peer offers or confirms copies of incidents.
     Copies { from: SocketAddr, message: CopyMessage },
+    /// A peer's calls to the instances of a service.
+    Instances { host: HostId, service: ServiceName, evidence: Evidence },
     /// Another gateway's summary of its pool.
     Pool(Box<RegionReport>),
     /// The outages of global services in other pools, from a gateway of this one.

@@ -170,7 +170,7 @@ impl Cluster {
     }
 
     /// Whether this host is excluded because it fails where others do not.
-    fn is_outlier(&self) -> bool {
+    pub fn is_outlier(&self) -> bool {
         self.settings.guards.sick_host && self.health.is_outlier()
     }
 }

@@ -13,7 +13,7 @@
 //! 5. `cluster` pools the reports of peers, and decides when a service enters or leaves an opening.
 //! 6. `registry` is the entry point: it routes calls, reports, gossip and time to all of the above.
 //! 7. The features build on these: `proxy`, `checks` (health checks), `warnings` (unusual latency or failures), `drill`
-//!    (injected faults), `outage` (incidents and their cost) and `keys` (key rotation).
+//!    (injected faults), `outage` (incidents and their cost), `instances` (their weights) and `keys` (key rotation).
 //!
 //! **Invariant:** nothing here imports anything but the standard library, `rand_core` and `thiserror`: no async, no clock,
 //! no entropy, no logging, no I/O, no hash map that anything iterates. A test in `tests/` reads the files to make sure.
@@ -29,6 +29,7 @@ pub mod drill;
 pub mod fleet;
 pub mod fnv;
 pub mod guards;
+pub mod instances;
 pub mod judgement;
 pub mod keys;
 pub mod latency;

@@ -42,6 +42,8 @@ pub struct Policy {
     pub max_concurrent: Option<u64>,
     /// Whether overdue calls and overload limit calls without a trip.
     pub adaptive_concurrency: bool,
+    /// Whether sick instances get fewer calls than their siblings.
+    pub instance_weights: bool,
     /// The share of refusals that is enforced.
     pub enforce: Rate,
     /// Whether all pools of a fleet call the same service, so that its trip in one is evidence in the others.
@@ -385,6 +387,7 @@ impl Default for Policy {
             timeout: None,
             max_concurrent: None,
             adaptive_concurrency: true,
+            instance_weights: true,
             enforce: Rate::ALL,
             is_global: false,
             authority: None,

@@ -14,6 +14,7 @@ mod health_checks;
 mod held_slots;
 mod in_flight;
 mod inheritance;
+mod instance_failures;
 mod probe_rounds;
 mod report;
 mod unused;

@@ -24,6 +24,8 @@ fn check(reply: &str) -> Option<&str> {
         ("decision", 17) | ("granted", 6) => Some(fields[2]),
         ("rejected", 8)
         | ("fallback", 7)
+        | ("weight", 6)
+        | ("weights", 5)
         | ("limits", 4 | 7)
         | ("forget" | "error" | "heartbeat", 2)
         | ("synced", 1) => None,

@@ -104,6 +104,7 @@ impl Driver {
         }
         decided.sort_unstable();
         decided.dedup();
+        self.push_decided_weights(now, &decided);
         for slot in decided {
             let is_restricted = self.engine.services().is_restricted(slot);
             if let Some(page) = &mut self.engine.outlets.page {

@@ -15,6 +15,7 @@ impl Driver {
     pub(super) fn disconnect(&mut self, now: MonoTime, connection: ConnectionId, by_shutdown: bool) {
         let asker = self.asker(connection);
         self.subscriptions.disconnect(connection);
+        self.choosers.connections.remove(&connection);
         self.claims.disconnect(connection);
         self.workers.disconnect(now, connection);
         let (registry, mut context) = self.engine.context_for(now, asker.caller());

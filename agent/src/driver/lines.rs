@@ -25,7 +25,8 @@ use crate::core::services::{Located, Outlook};
 use crate::core::time::MonoTime;
 use crate::encoding;
 use crate::mail::{
-    AgentRole, ConnectionId, LineExchange, LineReply, LineRequest, ReportedCalls, Terms, Ticket, UsedCounts,
+    AgentRole, ConnectionId, LineExchange, LineReply, LineRequest, PendingWeights, ReportedCalls, Terms, Ticket,
+    UsedCounts,
 };
 
 /// The connection and the time of an exchange.
@@ -54,6 +55,9 @@ impl Driver {
         let LineExchange { requests, is_heartbeat_due, changed, replies: reply_to } = exchange;
         let asker = self.asker(connection);
         let turn = Turn { now, connection, asker, issuer: u64::from(self.tenant(0)) << 40 ^ connection.0 };
+        if requests.iter().any(|request| matches!(request, LineRequest::Choices(_))) {
+            self.choosers.connections.entry(connection).or_insert_with(|| PendingWeights::waking(Arc::clone(&changed)));
+        }
         self.subscriptions.connect(connection, changed);
         self.engine.counters.requests.add(requests.len() as u64);
         let mut replies = self.fallback_lines(turn, &requests);
@@ -66,7 +70,8 @@ impl Driver {
         for service in self.subscriptions.take_changed(connection) {
             replies.push(self.decision_line(turn, &service).unwrap_or_else(|| self.forget(turn, service)));
         }
-        replies.extend(answers);
+        let weights = self.choosers.connections.get(&connection).into_iter().flat_map(PendingWeights::take);
+        replies.extend(weights.map(LineReply::Weights).chain(answers));
         // Without the session, its permits end with the connection.
         reply_to.send(replies).ok();
     }
@@ -108,6 +113,7 @@ impl Driver {
             LineRequest::OwnBreaker { service, is_rejecting, rejected } => {
                 self.own_breaker_line(turn, &service, is_rejecting, rejected);
             }
+            LineRequest::Choices(choices) => self.take_choices(turn.now, turn.connection, choices),
             LineRequest::Waiting(report) => self.take_queue(turn.now, turn.connection, &report),
             LineRequest::Pool(report) => {
                 return self.take_pool(turn.now, turn.connection, report).map(LineReply::Limits);

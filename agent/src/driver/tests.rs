@@ -20,6 +20,7 @@ mod evidence;
 mod failures;
 mod gateway;
 mod incidents;
+mod instances;
 mod keys;
 mod latency;
 mod ledger;

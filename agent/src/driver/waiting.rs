@@ -20,6 +20,7 @@ impl Driver {
             WaitMessage::Attempt { wait_us, frame } => (None, wait_us, frame),
             WaitMessage::Inner { held, wait_us, frame } => (Some(PermitId::from_u64(held)), wait_us, frame),
             WaitMessage::Report(report) => return self.take_queue(now, connection, &report),
+            WaitMessage::Choice(report) => return self.take_choices(now, connection, report.into()),
             WaitMessage::Hold { permit } => return registry.hold_slot(holder, PermitId::from_u64(permit)),
             WaitMessage::Release { permit } => return registry.release_slot(holder, PermitId::from_u64(permit)),
         };

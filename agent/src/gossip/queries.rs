@@ -1,5 +1,5 @@
-//! The query plane: direct messages that replicate overrides and incidents, and carry the reports of cluster views and
-//! the urgent news of a fleet.
+//! The query plane: direct messages that replicate overrides and incidents, and carry the reports of cluster views,
+//! evidence on instances, and the urgent news of a fleet.
 //!
 //! It keeps no state. The driver repeats replication messages that get lost, and views repeat their questions.
 //!
@@ -20,6 +20,7 @@ use super::socket::Inbound;
 use super::wire::copies;
 use super::wire::digest::{decode, encode};
 use super::wire::fleet::{WireOutages, WirePool};
+use super::wire::instances::WireInstances;
 use super::wire::overrides::WireReplication;
 use super::wire::report_names;
 use super::wire::reports::{from_tagged, to_tagged};
@@ -52,6 +53,7 @@ enum QueryMessage {
     Outages(WireOutages),
     TaggedReport(Vec<u8>),
     Copies(Vec<u8>),
+    Instances(WireInstances),
 }
 
 impl QueryTask {
@@ -72,6 +74,9 @@ impl QueryTask {
                     ToPeers::Pool { to, report } => self.send(&to, &QueryMessage::Pool(WirePool::of(&report))).await,
                     ToPeers::Outages { to, outages } => {
                         self.send(&to, &QueryMessage::Outages(WireOutages::of(&outages))).await;
+                    }
+                    ToPeers::Instances { to, host, service, evidence } => {
+                        self.send(&to, &QueryMessage::Instances(WireInstances::of(&host, &service, &evidence))).await;
                     }
                     ToPeers::Copies { to, message } => {
                         self.send(&[to], &QueryMessage::Copies(copies::to_bytes(message))).await;
@@ -156,6 +161,7 @@ impl QueryMessage {
             Self::Replication(message) => {
                 GossipNews::Replication { from, message: message.into_message().ok()?.into() }
             }
+            Self::Instances(instances) => instances.into_news()?,
             Self::Pool(pool) => GossipNews::Pool(pool.into_report().ok()?.into()),
             Self::Outages(outages) => GossipNews::Outages { from, outages: outages.into_outages().ok()? },
         })

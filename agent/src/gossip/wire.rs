@@ -10,6 +10,7 @@ pub(super) mod fleet;
 pub(super) mod heartbeat;
 pub(super) mod host_status;
 mod incidents;
+pub(super) mod instances;
 pub(super) mod keys;
 pub(super) mod overrides;
 pub(super) mod pings;

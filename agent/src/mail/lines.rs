@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use breaker_client::wire::instances::Weights;
 use breaker_client::wire::waiting::WaitReport;
 use breaker_client::wire::workers::{Limits, PoolReport};
 use breaker_client::wire::{Failure, FallbackRule, Purpose, Rejection, Retry};
 use tokio::sync::{Notify, oneshot};
 
+use super::Choices;
 use crate::core::outcome::Call;
 
 /// One turn of a connection. The replies include every decision that has changed since the last turn.
@@ -58,6 +60,7 @@ pub enum LineRequest {
         counts: UsedCounts,
     },
     Pool(PoolReport),
+    Choices(Choices),
     /// The application has a breaker of its own under this name.
     Claim {
         service: String,
@@ -114,6 +117,7 @@ pub enum LineReply {
     },
     Error(Failure),
     Limits(Limits),
+    Weights(Weights),
     Synced,
     Heartbeat,
 }

@@ -16,7 +16,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde::de::value::{Error, StrDeserializer};
 
-use crate::mail::{LineReply, LineRequest, ReportFields, Terms, Ticket, UsedCounts};
+use crate::core::outcome::Call;
+use crate::mail::{Choices, InstanceCalls, LineReply, LineRequest, ReportFields, Terms, Ticket, UsedCounts};
 
 /// Reads a line without its line feed. Returns `None` if it is malformed. Fields after the known ones are ignored.
 pub fn parse(line: &str) -> Option<LineRequest> {
@@ -40,7 +41,14 @@ pub fn parse(line: &str) -> Option<LineRequest> {
             rejected: fields.count()?,
         }),
         "watch" => LineRequest::Watch { service },
-        "report" => fields.report(service)?,
+        "report" => LineRequest::Report { service, ticket: fields.ticket(), call: fields.call()? },
+        "choosing" => LineRequest::Choices(Choices { service, offered: fields.count()?, calls: Vec::new() }),
+        "chosen" | "overdue" => {
+            let (instance, calls, was_overdue) = (fields.text().to_owned(), fields.count()?, fields.text() == "1");
+            let end = if verb == "chosen" { Some(fields.call()?) } else { None };
+            let calls = vec![InstanceCalls { instance, calls, was_overdue, end }];
+            LineRequest::Choices(Choices { service, offered: 0, calls })
+        }
         "succeeded" => {
             let (ticket, calls) = (fields.ticket(), fields.count()?);
             let durations = fields.text().split_terminator(',').take(DURATIONS_MAX);
@@ -117,8 +125,7 @@ impl<'l> Fields<'l> {
         Some(Ticket { issuer: issuer?, is_permit: kind == "p", number: number? })
     }
 
-    fn report(&mut self, service: String) -> Option<LineRequest> {
-        let ticket = self.ticket();
+    fn call(&mut self) -> Option<Call> {
         let outcome: Outcome = self.word()?;
         let (duration_us, kind) = (self.optional().ok()?, Some(self.text().replace(char::is_control, "")));
         let origin = if self.text() == "host" { Origin::Host } else { Origin::Service };
@@ -127,7 +134,7 @@ impl<'l> Fields<'l> {
         let CallReport { duration_us, kind, .. } = CallReport { outcome, duration_us, kind, origin }.fitting();
         let kind = kind.or_else(|| (!classes.is_empty()).then(|| word(outcome)));
         let fields = ReportFields { outcome, duration_us, kind: kind.as_deref(), classes, origin, retry_after };
-        Some(LineRequest::Report { service, ticket, call: fields.validate().ok()? })
+        fields.validate().ok()
     }
 }
 
@@ -162,6 +169,14 @@ pub fn write(reply: &LineReply, out: &mut String) {
                 Some(of) => line.field(of.samples).field(of.latency_us).field(of.shortage_ppm),
                 None => &mut line,
             }
+        }
+        LineReply::Weights(weights) => {
+            for of in &weights.instances {
+                line.verb("weight").field(&weights.service).field(&of.instance).field(of.weight_ppm);
+                line.field(u8::from(of.is_failing)).field(u8::from(of.is_guarded)).0.push('\n');
+            }
+            line.verb("weights").field(&weights.service).field(u8::from(weights.guards_all));
+            line.field(weights.slow_after_us).field(weights.spread_ppm)
         }
         LineReply::Synced => line.verb("synced"),
         LineReply::Heartbeat => line.verb("heartbeat").field(REVISION),
@@ -314,7 +329,7 @@ mod tests {
         }
 
         #[test]
-        fn no_line_panics(line in "(acquire|watch|report|succeeded|used|pool|claim|own|waiting|hold|release)(\t(failure|server|[0-9]{0,22}|.{0,9})){0,10}") {
+        fn no_line_panics(line in "(acquire|watch|report|succeeded|used|pool|claim|own|waiting|hold|release|choosing|chosen|overdue)(\t(failure|server|[0-9]{0,22}|.{0,9})){0,10}") {
             parse(&line);
         }
     }

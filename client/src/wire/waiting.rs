@@ -6,6 +6,7 @@ use bytes::BytesMut;
 use serde::{Deserialize, Serialize};
 use tokio_util::codec::Encoder;
 
+use super::instances::ChoiceReport;
 use super::{Codec, LENGTH_LEN, RequestFrame, WireError};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -20,6 +21,8 @@ pub enum WaitMessage {
     Release { permit: u64 },
     /// An `Acquire` that may borrow a held slot. It is an attempt, unless its wait is zero.
     Inner { held: u64, wait_us: u64, frame: RequestFrame },
+    /// Calls to instances. They share this marker, because no other byte is free.
+    Choice(ChoiceReport),
 }
 
 /// One queue of a client.
@@ -63,4 +66,4 @@ pub const HOLDS_SINCE: u16 = 20;
 pub const WAITING_MAX: u32 = 100_000;
 
 /// No request's id begins with this byte.
-const MARKER: u8 = 0xFD;
+pub(super) const MARKER: u8 = 0xFD;

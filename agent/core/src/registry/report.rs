@@ -62,7 +62,9 @@ impl Registry {
             self.return_to_ramps(context.now, &permit);
         }
         let is_outdated = self.is_outdated(context.now, permit.caller, path, &call, permit.since);
-        let result = if is_excused || is_outdated { CallResult::Withheld } else { CallResult::Reported(&call) };
+        let is_confined = self.take_instance_failures(context.now, permit.service, &call, 1) > 0;
+        let result =
+            if is_excused || is_outdated || is_confined { CallResult::Withheld } else { CallResult::Reported(&call) };
         let fate = self.settle_permit(context, id, &permit, result);
         if permit.is_probe {
             path.slots().iter().for_each(|slot| self.close_if_unrefuted(context, *slot));
@@ -92,6 +94,7 @@ impl Registry {
         let is_unenforced = self.note_unenforced(context.now, path, &call, calls);
         let began = context.now.before(call.duration.unwrap_or_default());
         let is_outdated = self.is_outdated(context.now, context.caller, path, &call, began);
+        let confined = self.take_instance_failures(context.now, slot, &call, calls);
         let service = self.services.at_mut(slot);
         service.totals.unasked += u64::from(calls);
         // Successes arrive by the million and are recorded in batches; other outcomes one by one.
@@ -101,7 +104,7 @@ impl Registry {
         } else if is_outdated {
             0
         } else {
-            calls.min(ONE_BY_ONE_MAX)
+            (calls - confined).min(ONE_BY_ONE_MAX)
         };
         if calls > taken {
             service.note_dropped(context.now, &call, calls - taken);

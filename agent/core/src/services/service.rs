@@ -89,6 +89,8 @@ pub struct Service {
     pub armed: Option<MonoTime>,
     /// Until when an application's own breaker is known to reject its calls.
     pub application_rejects_until: MonoTime,
+    /// The next failures that are confined to an instance, and until when they are expected.
+    pub instance_failures: (u32, MonoTime),
     pub totals: Totals,
     pub evidence: Box<OwnEvidence>,
 }
@@ -175,6 +177,7 @@ impl Service {
             probe_wait: None,
             armed: None,
             application_rejects_until: MonoTime::START,
+            instance_failures: Default::default(),
             totals: Totals::default(),
             evidence: Box::default(),
         }

@@ -12,6 +12,7 @@ mod early_probes;
 mod half_open;
 mod held_slots;
 mod inconclusive_probes;
+mod instances;
 mod jobs;
 mod listed_statuses;
 mod operators;

@@ -67,6 +67,7 @@ impl Effective {
         layer.timeout = unwritten(policy.timeout);
         layer.max_concurrent = unwritten(policy.max_concurrent.map(Count));
         layer.adaptive_concurrency = unwritten(policy.adaptive_concurrency);
+        layer.instance_weights = unwritten(policy.instance_weights);
         layer.enforce = unwritten(policy.enforce);
         layer.global = unwritten(policy.is_global);
         // `Naming` decides which services are shared.
@@ -113,6 +114,7 @@ fn policy(layer: &Layer) -> Policy {
         ignore: or(&layer.ignore, default.ignore),
         recovery,
         adaptive_concurrency: or(&layer.adaptive_concurrency, default.adaptive_concurrency),
+        instance_weights: or(&layer.instance_weights, default.instance_weights),
         degraded_mode: or(&layer.degraded_mode, recovery == Recovery::Adaptive && !layer.sets_a_threshold()),
         recovery_timeout,
         backoff: BackoffPlan {

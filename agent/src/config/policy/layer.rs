@@ -126,6 +126,7 @@ layer! {
     timeout: Option<Duration> = ["timeout"];
     max_concurrent: Option<Calls> = ["max_concurrent"];
     adaptive_concurrency: bool = ["adaptive_concurrency"];
+    instance_weights: bool = ["instance_weights"];
     enforce: Rate = ["enforce"];
     global: bool = ["global"];
     shared: bool = ["shared"];

@@ -126,7 +126,7 @@ fn every_key_of_a_policy_reaches_it() {
     let policy = policy_of(
         "{failure_threshold: off, recovery_timeout: 1m, exceptions: [timeout, connect, http_503], ignore: [validation],
           timeout: 2s, max_concurrent: 300, enforce: 12.5%, global: true, detection: {false_trip_every: 90d, deploy_failures: 1}, ramp: off,
-          latency: {warn: {p95: 500ms}, critical: {p99: 2s}}, adaptive_concurrency: off,
+          latency: {warn: {p95: 500ms}, critical: {p99: 2s}}, adaptive_concurrency: off, instance_weights: off,
           sliding_window: {type: time, size: 30s, buckets: 60, minimum_throughput: 7},
           failure_criteria: {error_rate: off, slow_call_rate: 0.1%, slow_call_duration: 250ms, timeout_rate: 33.3333%,
             failure_count: 9, average_response_time: 800ms, sustained: 256ms,
@@ -168,6 +168,7 @@ fn every_key_of_a_policy_reaches_it() {
         timeout: Some(SECONDS(2)),
         max_concurrent: Some(300),
         adaptive_concurrency: false,
+        instance_weights: false,
         enforce: Rate::from_ppm(125_000).unwrap(),
         is_global: true,
         authority: Some(Authority::Accelerate),

@@ -41,6 +41,7 @@ circuit_breaker:
   timeout: off                                  # default
   max_concurrent: off                           # default
   adaptive_concurrency: true                    # default
+  instance_weights: true                        # default
   enforce: 100%                                 # default
   global: false                                 # default
   shared: false                                 # default

@@ -9,7 +9,7 @@ use crate::socket::line_codec;
 
 impl Stand {
     /// Sends lines with spaces in place of tabs, and returns the fields of the replies.
-    fn lines(&mut self, client: &Client, lines: &[&str], is_heartbeat_due: bool) -> Vec<Vec<String>> {
+    pub(super) fn lines(&mut self, client: &Client, lines: &[&str], is_heartbeat_due: bool) -> Vec<Vec<String>> {
         let requests = lines.iter().map(|line| line_codec::parse(&line.replace(' ', "\t")).unwrap()).collect();
         let (replies, mut replied) = oneshot::channel();
         let exchange = LineExchange { requests, is_heartbeat_due, changed: Arc::default(), replies };

@@ -266,6 +266,7 @@ impl Seen {
             | GossipNews::Pool(_)
             | GossipNews::Outages { .. }
             | GossipNews::Copies { .. }
+            | GossipNews::Instances { .. }
             | GossipNews::Drill { .. } => {}
             GossipNews::Withdrawn { host, service } => drop(self.heard.remove(&(host.as_str().to_owned(), service))),
             GossipNews::Status { host, incarnation, status } => {

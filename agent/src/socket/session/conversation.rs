@@ -20,6 +20,7 @@ use breaker_client::wire::waiting::{self, WaitMessage};
 use breaker_client::wire::workers::{self, Limits, PoolReport};
 use breaker_client::wire::{
     AgentCodec, Failure, FailureCode, Greeting, HELLO_LEN, Request, RequestFrame, Response, ResponseFrame, WireError,
+    instances,
 };
 use bytes::BytesMut;
 use tokio::io::{self, AsyncReadExt, AsyncWriteExt};
@@ -31,7 +32,7 @@ use tokio_util::sync::WaitForCancellationFutureOwned;
 
 use super::{Links, names};
 use crate::config::Naming;
-use crate::mail::{ConnectionId, IN_FLIGHT_MAX, Mail};
+use crate::mail::{ConnectionId, IN_FLIGHT_MAX, Mail, PendingWeights};
 use crate::socket::listener::Stream;
 
 /// A connection that has said hello.
@@ -41,6 +42,8 @@ pub(super) struct Conversation<S> {
     naming: Naming,
     links: Links,
     outbox: mpsc::Receiver<Vec<ResponseFrame>>,
+    /// Set once the client chooses among instances.
+    weights: Option<PendingWeights>,
     /// Bytes read but not yet decoded.
     incoming: BytesMut,
     /// Bytes to write.
@@ -84,6 +87,7 @@ enum Marked {
 enum Wakeup {
     Shutdown,
     Answers(Option<Vec<ResponseFrame>>),
+    Weights,
     Room,
     Read(io::Result<usize>),
     Alarm,
@@ -110,6 +114,7 @@ impl<S: Stream> Conversation<S> {
             naming,
             links,
             outbox,
+            weights: None,
             incoming: BytesMut::new(),
             outgoing: BytesMut::from(&hello[handed_over.min(HELLO_LEN)..]),
             intake: Intake::Open,
@@ -144,7 +149,7 @@ impl<S: Stream> Conversation<S> {
             if has_marker(&self.incoming) {
                 match self.next_marked() {
                     Ok(Some(Marked::Pool(report))) => self.report_pool(report).await?,
-                    Ok(Some(Marked::Mail(mail))) => drop(self.links.mailbox.send(*mail).await),
+                    Ok(Some(Marked::Mail(mail))) => self.send_marked(*mail).await,
                     Ok(None) => break,
                     Err(_) => self.end_malformed(),
                 }
@@ -163,6 +168,14 @@ impl<S: Stream> Conversation<S> {
             }
         }
         ControlFlow::Continue(())
+    }
+
+    async fn send_marked(&mut self, mail: Mail) {
+        if self.weights.is_none() && matches!(mail, Mail::Waiting { message: WaitMessage::Choice(_), .. }) {
+            let weights = self.weights.get_or_insert_default().clone();
+            self.links.mailbox.send(Mail::Choosing { connection: self.connection, weights }).await.ok();
+        }
+        self.links.mailbox.send(mail).await.ok();
     }
 
     fn next_marked(&mut self) -> Result<Option<Marked>, WireError> {
@@ -184,6 +197,7 @@ impl<S: Stream> Conversation<S> {
                 (self.in_flight, self.last_frame) = (1, Instant::now());
             }
             WaitMessage::Report(report) => self.naming.resolve(&mut report.service),
+            WaitMessage::Choice(report) => self.naming.resolve(&mut report.service),
             WaitMessage::Hold { .. } | WaitMessage::Release { .. } => {}
         }
         Mail::Waiting { connection: self.connection, message }
@@ -281,6 +295,7 @@ impl<S: Stream> Conversation<S> {
         tokio::select! {
             biased;
             () = self.shutdown.as_mut(), if self.intake != Intake::Ended => Wakeup::Shutdown,
+            Some(()) = changed(self.weights.as_ref()) => Wakeup::Weights,
             batch = self.outbox.recv() => Wakeup::Answers(batch),
             _ = self.links.mailbox.reserve(), if self.intake == Intake::AwaitingRoom => Wakeup::Room,
             read = self.stream.read_buf(&mut self.incoming), if reads => Wakeup::Read(read),
@@ -296,6 +311,7 @@ impl<S: Stream> Conversation<S> {
             // A client may close its half and still wait for answers.
             Wakeup::Shutdown | Wakeup::Read(Ok(0)) => self.intake = Intake::Ended,
             Wakeup::Read(Ok(_)) => {}
+            Wakeup::Weights => self.take_weights(),
             Wakeup::Room => self.intake = Intake::Open,
             Wakeup::Alarm => return self.judge_idleness(),
         }
@@ -311,6 +327,13 @@ impl<S: Stream> Conversation<S> {
                 self.take_answer(&frame);
             }
             next = if self.outgoing.len() < WRITE_CHUNK { self.outbox.try_recv().ok() } else { None };
+        }
+    }
+
+    fn take_weights(&mut self) {
+        for mut weights in self.weights.iter().flat_map(PendingWeights::take) {
+            weights.service = self.naming.shorten(&weights.service).to_owned();
+            instances::encode(weights, &mut self.outgoing).expect("invariant: valid names fit in a frame");
         }
     }
 
@@ -350,6 +373,11 @@ impl<S: Stream> Conversation<S> {
         self.alarm.as_mut().reset(until);
         ControlFlow::Continue(())
     }
+}
+
+async fn changed(weights: Option<&PendingWeights>) -> Option<()> {
+    weights?.changed.notified().await;
+    Some(())
 }
 
 fn has_marker(incoming: &[u8]) -> bool {

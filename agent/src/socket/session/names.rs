@@ -4,6 +4,8 @@
 
 use breaker_client::commands::{Command, Override};
 use breaker_client::views::{HistoryQuery, ViewRequest};
+use breaker_client::wire::instances::Weights;
+use breaker_client::wire::workers::Limits;
 use breaker_client::wire::{Delayed, Rejection, Request, Response, Verdict};
 
 use crate::config::Naming;
@@ -57,6 +59,7 @@ pub(super) fn resolve_line(naming: &Naming, request: &mut LineRequest) {
         | LineRequest::Succeeded { service, .. }
         | LineRequest::Used { service, .. } => naming.resolve(service),
         LineRequest::Pool(report) => naming.resolve(&mut report.service),
+        LineRequest::Choices(choices) => naming.resolve(&mut choices.service),
         LineRequest::Waiting(report) => naming.resolve(&mut report.service),
         LineRequest::Hold(_) | LineRequest::Release(_) | LineRequest::Sync => {}
     }
@@ -104,8 +107,8 @@ pub(super) fn shorten_line(naming: &Naming, reply: &mut LineReply) {
     {
         *service = naming.shorten(service).into();
     }
-    if let LineReply::Limits(limits) = reply {
-        limits.service = naming.shorten(&limits.service).to_owned();
+    if let LineReply::Limits(Limits { service, .. }) | LineReply::Weights(Weights { service, .. }) = reply {
+        *service = naming.shorten(service).to_owned();
     }
     if let LineReply::Decision { rejection, .. } | LineReply::Rejected { rejection, .. } = reply {
         shorten_rejection(naming, rejection);

@@ -1,0 +1,104 @@
+//! Weighs the instances that balancers offer as alternatives. A weight moves calls, and rejects none.
+//!
+//! Each bad call beyond what an instance's siblings explain divides its weight by four (`weight`). There is no state and
+//! no probe: the evidence fades, so a trickle returns by itself, and renews the evidence if the fault remains. Hosts pool
+//! their evidence, so they share that trickle. Weights give way if the healthy instances cannot carry the load (`load`).
+//!
+//! Instances are not in the table of services. They need no breaker, and so cannot displace one.
+
+mod evidence;
+mod guidance;
+mod load;
+mod record;
+mod siblings;
+mod weight;
+
+use std::collections::BTreeMap;
+
+use crate::name::{HostId, ServiceName};
+use crate::time::MonoTime;
+pub use evidence::{Counts, Evidence, Instance, InstanceEvidence};
+pub use guidance::{ChoiceGuidance, InstanceGuidance, is_weighted, observation_of};
+pub use record::Observation;
+pub use siblings::{AUDIENCE_MAX, LISTED_MAX, Siblings};
+pub use weight::Weight;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Instances {
+    services: BTreeMap<ServiceName, Siblings>,
+    /// The instances of all services.
+    tracked: usize,
+    deadline: Option<MonoTime>,
+    /// When a limit last kept an instance from being weighed.
+    pub limited_at: Option<MonoTime>,
+}
+
+impl Instances {
+    pub fn of(&self, service: &str) -> Option<&Siblings> {
+        self.services.get(service)
+    }
+
+    /// Records how many instances a library chooses from.
+    pub fn offer(&mut self, now: MonoTime, service: &ServiceName, instances: u32) {
+        self.update(now, service, |siblings| siblings.offer(now, instances));
+    }
+
+    /// Records identical calls to an instance.
+    pub fn record(&mut self, now: MonoTime, service: &ServiceName, instance: &str, seen: Observation, calls: u32) {
+        let siblings = self.of(service.as_str());
+        let has_room = self.tracked < INSTANCES_MAX && siblings.is_none_or(|of| of.called().len() < SIBLINGS_MAX);
+        if has_room || siblings.is_some_and(|of| of.has_called(instance)) {
+            self.update(now, service, |siblings| siblings.record(now, instance, seen, calls));
+        } else {
+            self.limited_at = Some(now);
+        }
+    }
+
+    /// Takes a peer's evidence, if this host balances the service too.
+    pub fn receive(&mut self, now: MonoTime, host: HostId, service: &ServiceName, evidence: Evidence) {
+        if self.services.contains_key(service) {
+            self.update(now, service, |siblings| siblings.receive(host, evidence));
+        }
+    }
+
+    pub fn deadline(&self) -> Option<MonoTime> {
+        self.deadline
+    }
+
+    /// Updates the weights that are due. Returns their services, each with any evidence for peers.
+    pub fn review(&mut self, now: MonoTime) -> Vec<(ServiceName, Option<Evidence>)> {
+        if self.deadline.is_none_or(|at| now < at) {
+            return Vec::new();
+        }
+        let due = self.services.iter_mut().filter(|(_, siblings)| siblings.deadline() <= now);
+        let reviewed = due.map(|(service, siblings)| (service.clone(), siblings.review(now))).collect();
+        self.services.retain(|_, siblings| !siblings.is_forgotten(now));
+        self.tracked = self.services.values().map(|siblings| siblings.called().len()).sum();
+        self.deadline = self.services.values().map(Siblings::deadline).min();
+        reviewed
+    }
+
+    fn update(&mut self, now: MonoTime, service: &ServiceName, change: impl FnOnce(&mut Siblings)) {
+        if self.services.len() >= BALANCED_MAX && !self.services.contains_key(service) {
+            self.limited_at = Some(now);
+            return;
+        }
+        let siblings = self.services.entry(service.clone()).or_insert_with(|| Siblings::new(now));
+        let before = siblings.called().len();
+        change(siblings);
+        self.tracked += siblings.called().len() - before;
+        self.deadline = self.deadline.into_iter().chain([siblings.deadline()]).min();
+    }
+}
+
+/// Whether a text can name an instance.
+pub fn is_instance(text: &str) -> bool {
+    !text.contains('/') && ServiceName::parse_plain(text).is_ok()
+}
+
+/// Of one service: a rollout can replace 1,000 instances several times before the first are forgotten.
+pub const SIBLINGS_MAX: usize = 4_000;
+
+/// The instances of all services, at under a kilobyte each, and the services that have instances.
+pub const INSTANCES_MAX: usize = 20_000;
+pub const BALANCED_MAX: usize = 1_000;

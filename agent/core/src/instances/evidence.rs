@@ -1,0 +1,119 @@
+//! The recent calls to an instance, and how far they are worse than those to its siblings.
+
+use std::collections::BTreeMap;
+use std::iter::Sum;
+use std::ops::{Add, Sub};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The name of an instance within its service.
+pub type Instance = Arc<str>;
+
+/// Numbers of calls, which fade with their age. A *bad* call is a failed or a slow one.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Counts {
+    pub good: f64,
+    pub failed: f64,
+    pub slow: f64,
+}
+
+/// One host's calls to the instances of a service.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Evidence {
+    pub listed: BTreeMap<Instance, InstanceEvidence>,
+    /// The sum over its other instances.
+    pub rest: Counts,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct InstanceEvidence {
+    pub counts: Counts,
+    /// The calls that have failed or hung since its latest answer.
+    pub run: u32,
+}
+
+impl Counts {
+    pub fn bad(self) -> f64 {
+        self.failed + self.slow
+    }
+
+    pub fn calls(self) -> f64 {
+        self.good + self.bad()
+    }
+
+    pub(super) fn bad_rate(self) -> f64 {
+        if self.calls() > NEGLIGIBLE { self.bad() / self.calls() } else { 0.0 }
+    }
+
+    pub(super) fn times(self, factor: f64) -> Self {
+        Self { good: self.good * factor, failed: self.failed * factor, slow: self.slow * factor }
+    }
+
+    pub(super) fn aged(self, age: Duration) -> Self {
+        self.times((-age.div_duration_f64(HALF_LIFE)).exp2())
+    }
+
+    /// Keeps the rates, but no more than [`CALLS_MAX`] calls.
+    pub(super) fn bounded(self) -> Self {
+        self.times(CALLS_MAX / self.calls().max(CALLS_MAX))
+    }
+
+    /// The bad calls beyond those that the siblings' rate and chance explain. The margin applies to the odds, so that a
+    /// dead instance stands out even if most of its siblings are dead too.
+    pub(super) fn excess(self, siblings: Self) -> f64 {
+        let rate = siblings.bad_rate();
+        let tolerated = MARGIN * rate / (1.0 + (MARGIN - 1.0) * rate);
+        let chance = DEVIATIONS * (self.calls() * rate * (1.0 - rate)).max(0.0).sqrt();
+        self.bad() - self.calls() * tolerated.max(TOLERATED_MIN) - chance
+    }
+}
+
+impl Evidence {
+    pub(super) fn total(&self, is_counted: impl Fn(&str) -> bool) -> Counts {
+        self.listed.iter().filter(|(name, _)| is_counted(name)).map(|(_, of)| of.counts).sum::<Counts>() + self.rest
+    }
+
+    pub(super) fn age(&mut self, age: Duration) {
+        self.rest = self.rest.aged(age);
+        self.listed.values_mut().for_each(|of| of.counts = of.counts.aged(age));
+    }
+}
+
+impl Add for Counts {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self { good: self.good + other.good, failed: self.failed + other.failed, slow: self.slow + other.slow }
+    }
+}
+
+impl Sub for Counts {
+    type Output = Self;
+
+    fn sub(self, other: Self) -> Self {
+        let Self { good, failed, slow } = self + other.times(-1.0);
+        Self { good: good.max(0.0), failed: failed.max(0.0), slow: slow.max(0.0) }
+    }
+}
+
+impl Sum for Counts {
+    fn sum<I: Iterator<Item = Self>>(all: I) -> Self {
+        all.fold(Self::default(), Add::add)
+    }
+}
+
+/// A dead instance gets a few calls in each half-life, which replace the evidence that has faded.
+const HALF_LIFE: Duration = Duration::from_secs(10);
+
+/// Of one host and instance, so that neither a long healthy past nor one busy host hides a fault.
+const CALLS_MAX: f64 = 100.0;
+
+/// How many times its siblings' odds of a bad call an instance may have, and how many standard deviations more.
+const MARGIN: f64 = 1.5;
+const DEVIATIONS: f64 = 2.0;
+
+/// The rate of bad calls that is tolerated beside flawless siblings.
+const TOLERATED_MIN: f64 = 0.01;
+
+/// Fewer calls have faded away.
+pub(super) const NEGLIGIBLE: f64 = 0.05;

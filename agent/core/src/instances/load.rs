@@ -1,0 +1,84 @@
+//! The latency of a service's healthy instances: when a call is slow, and whether they can carry the calls of the others.
+//!
+//! If they cannot, avoiding a sick instance would make every call time out in their queues. So the instances that
+//! still answer get their weights back, and then a share of the calls ignores all weights. A proportional-integral
+//! controller finds the least relief that keeps the latency near its usual value.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Load {
+    /// The latest answers, the newest first.
+    latest: VecDeque<Duration>,
+    slow_after: Option<Duration>,
+    /// The latency that a tenth of the answers exceeded before any weight was reduced.
+    usual: Option<Duration>,
+    integral: f64,
+    /// The output: up to 1 it is the floor, and the rest is the spread.
+    relief: f64,
+    /// For how long all calls have been spread.
+    saturated_for: Duration,
+}
+
+impl Load {
+    pub(super) fn slow_after(&self) -> Option<Duration> {
+        self.slow_after
+    }
+
+    pub(super) fn spread(&self) -> f64 {
+        (self.relief - 1.0).max(0.0)
+    }
+
+    /// The lowest weight of an instance that still answers.
+    pub(super) fn floor(&self) -> f64 {
+        self.relief.min(1.0)
+    }
+
+    pub(super) fn record(&mut self, took: Duration) {
+        self.latest.truncate(KEPT - 1);
+        self.latest.push_front(took);
+    }
+
+    /// `slowest` has the slowest recent answer of each healthy instance.
+    pub(super) fn review(&mut self, elapsed: Duration, slowest: Vec<Duration>, is_shifted: bool) {
+        if self.latest.len() < JUDGED {
+            return;
+        }
+        self.slow_after = percentile(slowest, 50).map(|typical| typical * 2 + JITTER).or(self.slow_after);
+        let is_controlled = (is_shifted || self.relief > 0.0) && self.saturated_for < SATURATED_MAX;
+        let Some(usual) = self.usual.filter(|_| is_controlled) else {
+            self.usual = percentile(self.latest.iter().copied().collect(), 90);
+            (self.integral, self.relief, self.saturated_for) = Default::default();
+            return;
+        };
+        let present = percentile(self.latest.iter().take(JUDGED).copied().collect(), 50).unwrap_or_default();
+        let error = (present.div_duration_f64(usual.mul_f64(TARGET) + JITTER) - 1.0).min(1.0);
+        let time = if error > 0.0 { RISE_TIME } else { FALL_TIME };
+        self.integral = (self.integral + error * elapsed.div_duration_f64(time)).clamp(0.0, 2.0);
+        self.relief = (self.integral + 2.0 * error.max(0.0)).min(2.0);
+        self.saturated_for = if self.relief < 2.0 { Duration::ZERO } else { self.saturated_for + elapsed };
+    }
+}
+
+/// Of two values, the median is the lower one.
+fn percentile(mut values: Vec<Duration>, percent: usize) -> Option<Duration> {
+    let index = values.len().checked_sub(1)? * percent / 100;
+    Some(*values.select_nth_unstable(index).1)
+}
+
+const KEPT: usize = 128;
+const JUDGED: usize = 7;
+
+/// A busy caller adds this much to any call.
+const JITTER: Duration = Duration::from_millis(20);
+
+/// How far the present median may exceed the usual latency.
+const TARGET: f64 = 1.5;
+
+/// A queue builds much faster than it drains, so the relief falls more slowly than it rises.
+const RISE_TIME: Duration = Duration::from_secs(2);
+const FALL_TIME: Duration = Duration::from_secs(15);
+
+/// A latency that spreading all calls does not lower in this time has another cause, and becomes the usual one.
+const SATURATED_MAX: Duration = Duration::from_secs(20);

@@ -1,0 +1,74 @@
+//! What this host remembers of one instance, beside its counts.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use crate::time::MonoTime;
+
+/// What a balancer has seen of a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Observation {
+    /// It is slow, and still waits for its answer.
+    Overdue,
+    /// A call that `was_overdue` has already been counted.
+    Answered {
+        took: Option<Duration>,
+        was_overdue: bool,
+    },
+    Failed {
+        was_overdue: bool,
+    },
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Record {
+    pub(super) called_at: MonoTime,
+    /// When a call last failed, until enough answers have followed.
+    pub(super) failed_at: Option<MonoTime>,
+    answers_since: u32,
+    /// Since its latest answer: the failed calls, and the overdue ones with the time of the first.
+    failures: u32,
+    overdue: Option<(u32, MonoTime)>,
+    latencies: VecDeque<Duration>,
+}
+
+impl Record {
+    pub(super) fn add(&mut self, now: MonoTime, observation: Observation, calls: u32) {
+        self.called_at = now;
+        match observation {
+            Observation::Overdue => {
+                let (overdue, _) = self.overdue.get_or_insert((0, now));
+                *overdue = overdue.saturating_add(calls);
+            }
+            Observation::Failed { .. } => {
+                (self.failed_at, self.answers_since) = (Some(now), 0);
+                self.failures = self.failures.saturating_add(calls);
+            }
+            Observation::Answered { took, .. } => {
+                (self.failures, self.overdue, self.answers_since) = (0, None, self.answers_since.saturating_add(calls));
+                self.failed_at.take_if(|_| self.answers_since >= ANSWERS_TO_CLEAR);
+                if let Some(took) = took {
+                    self.latencies.truncate(LATENCIES - 1);
+                    self.latencies.push_front(took);
+                }
+            }
+        }
+    }
+
+    /// The calls that have failed or hung since its latest answer.
+    pub(super) fn run(&self, now: MonoTime, slow_after: Duration) -> u32 {
+        let hung = self.overdue.filter(|(_, since)| now.since(*since) >= slow_after.max(HUNG_AFTER));
+        self.failures.max(hung.map_or(0, |(calls, _)| calls))
+    }
+
+    /// The latency of its slowest recent answer, which allows for operations of different cost.
+    pub(super) fn slowest(&self) -> Option<Duration> {
+        self.latencies.iter().max().copied()
+    }
+}
+
+const LATENCIES: usize = 16;
+const ANSWERS_TO_CLEAR: u32 = 10;
+
+/// Overdue calls hang if the instance answers nothing for this long. A shorter silence may be a pause.
+const HUNG_AFTER: Duration = Duration::from_secs(2);

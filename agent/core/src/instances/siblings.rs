@@ -1,0 +1,225 @@
+//! The instances of one service: this host's evidence, that of its peers, and the weights that follow.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::evidence::{Counts, Evidence, Instance, NEGLIGIBLE};
+use super::load::Load;
+use super::record::{Observation, Record};
+use super::weight::{Comparison, EXCESS_MAX, Weight};
+use crate::name::HostId;
+use crate::time::MonoTime;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Siblings {
+    records: BTreeMap<Instance, Record>,
+    /// It lists the same instances as `records`.
+    own: Evidence,
+    peers: BTreeMap<HostId, Evidence>,
+    weights: BTreeMap<Instance, Weight>,
+    load: Load,
+    /// The most alternatives that a balancer has recently had, and when.
+    offered: (u32, MonoTime),
+    answered_at: MonoTime,
+    reviewed_at: MonoTime,
+    /// Whether bad calls or a peer's evidence have arrived since then.
+    has_news: bool,
+    /// The instances that were called since evidence was last shared, and whether any of those calls was bad.
+    unshared: BTreeMap<Instance, bool>,
+    shared_at: Option<MonoTime>,
+}
+
+impl Siblings {
+    pub fn new(now: MonoTime) -> Self {
+        Self { reviewed_at: now, offered: (0, now), ..Self::default() }
+    }
+
+    /// The instances that get less than their share.
+    pub fn weights(&self) -> &BTreeMap<Instance, Weight> {
+        &self.weights
+    }
+
+    /// The instances that this host has called in the last minutes.
+    pub fn called(&self) -> impl ExactSizeIterator<Item = &Instance> {
+        self.records.keys()
+    }
+
+    pub fn has_called(&self, instance: &str) -> bool {
+        self.records.contains_key(instance)
+    }
+
+    /// The number of instances in use: as a balancer has stated it, or else those that were recently called.
+    pub fn in_use(&self, now: MonoTime) -> usize {
+        let is_used =
+            |(name, of): &(&Instance, &Record)| now.since(of.called_at) < RECENT || self.weights.contains_key(*name);
+        if self.offered.0 > 0 { self.offered.0 as usize } else { self.records.iter().filter(is_used).count() }
+    }
+
+    /// From when a call is slow, once that is known.
+    pub fn slow_after(&self) -> Option<Duration> {
+        self.load.slow_after()
+    }
+
+    /// The share of calls that ignore the weights, because the healthy instances cannot carry them.
+    pub fn spread(&self) -> f64 {
+        self.load.spread()
+    }
+
+    /// Records how many instances a balancer has chosen from.
+    pub fn offer(&mut self, now: MonoTime, instances: u32) {
+        if instances >= self.offered.0 || now.since(self.offered.1) >= RECENT {
+            self.offered = (instances, now);
+        }
+    }
+
+    /// Records identical calls of this host.
+    pub fn record(&mut self, now: MonoTime, instance: &str, observation: Observation, calls: u32) {
+        let name =
+            self.records.get_key_value(instance).map_or_else(|| instance.into(), |(name, _)| Instance::clone(name));
+        let (none, number) = (Counts::default(), f64::from(calls));
+        let is_slow = |took: Option<Duration>| self.load.slow_after().is_some_and(|limit| took > Some(limit));
+        let counts = match observation {
+            Observation::Answered { was_overdue: true, .. } | Observation::Failed { was_overdue: true } => none,
+            Observation::Answered { took, .. } if !is_slow(took) => Counts { good: number, ..none },
+            Observation::Answered { .. } | Observation::Overdue => Counts { slow: number, ..none },
+            Observation::Failed { .. } => Counts { failed: number, ..none },
+        };
+        if let Observation::Answered { took, .. } = observation {
+            self.answered_at = now;
+            if let Some(took) = took.filter(|_| !self.weights.contains_key(instance)) {
+                self.load.record(took);
+            }
+        }
+        let own = &mut self.own.listed.entry(Instance::clone(&name)).or_default().counts;
+        *own = (*own + counts).bounded();
+        self.has_news |= counts.bad() > 0.0;
+        *self.unshared.entry(Instance::clone(&name)).or_default() |= counts.bad() > 0.0;
+        self.records.entry(name).or_default().add(now, observation, calls);
+    }
+
+    /// Replaces a peer's evidence.
+    pub fn receive(&mut self, host: HostId, mut evidence: Evidence) {
+        if self.peers.len() < 2 * AUDIENCE_MAX || self.peers.contains_key(&host) {
+            evidence.listed.values_mut().for_each(|of| of.counts = of.counts.bounded());
+            self.peers.insert(host, evidence);
+            self.has_news = true;
+        }
+    }
+
+    /// Whether only a few instances fail, and callers have another. Failures of more are an outage of the service.
+    pub fn confine_failures(&self, now: MonoTime) -> bool {
+        let failures = self.records.values().filter_map(|of| of.failed_at);
+        let failing = failures.filter(|at| now.since(*at) < RECENT || *at >= self.answered_at).take(FEW + 1).count();
+        failing <= FEW && failing < self.offered.0 as usize
+    }
+
+    /// Whether no balancer has used it for minutes.
+    pub fn is_forgotten(&self, now: MonoTime) -> bool {
+        self.records.is_empty() && now.since(self.offered.1) >= FORGOTTEN_AFTER
+    }
+
+    /// When [`Self::review`] is due. A review reads every instance, so many instances make it less frequent.
+    pub fn deadline(&self) -> MonoTime {
+        let pause = REVIEW_PAUSE * (1 + (self.records.len() / 100 + self.peers.len() / 4) as u32);
+        self.reviewed_at + if self.has_news { pause } else { REVIEW_EVERY }
+    }
+
+    /// Updates the weights. Returns this host's evidence if peers should get it.
+    pub fn review(&mut self, now: MonoTime) -> Option<Evidence> {
+        let elapsed = now.since(std::mem::replace(&mut self.reviewed_at, now));
+        self.age(now, elapsed);
+        if self.in_use(now) > 1 {
+            self.weigh();
+        } else {
+            (self.weights, self.unshared) = Default::default();
+        }
+        let healthy = self.records.iter().filter(|(name, _)| !self.weights.contains_key(*name));
+        self.load.review(elapsed, healthy.filter_map(|(_, of)| of.slowest()).collect(), !self.weights.is_empty());
+        for of in self.weights.values_mut().filter(|of| !of.is_failing || of.weight > UNCONFIRMED) {
+            of.weight = of.weight.max(self.load.floor());
+        }
+        self.has_news = false;
+        self.share(now)
+    }
+
+    fn age(&mut self, now: MonoTime, age: Duration) {
+        self.peers.values_mut().chain([&mut self.own]).for_each(|evidence| evidence.age(age));
+        self.peers.retain(|_, evidence| evidence.total(|_| true).calls() > NEGLIGIBLE);
+        self.records.retain(|_, of| now.since(of.called_at) < FORGOTTEN_AFTER);
+        let slow_after = self.load.slow_after().unwrap_or_default();
+        self.own
+            .listed
+            .retain(|name, of| self.records.get(name).map(|record| of.run = record.run(now, slow_after)).is_some());
+    }
+
+    fn weigh(&mut self) {
+        // Sick instances would excuse each other, so they are compared with the healthy ones while there are any.
+        let has_healthy =
+            self.own.listed.iter().any(|(name, of)| of.counts.calls() >= 1.0 && !self.weights.contains_key(name));
+        let is_reference = |name: &str| !(has_healthy && self.weights.contains_key(name));
+        let own_total = self.own.total(is_reference);
+        let peers: Vec<_> = self.peers.values().map(|evidence| (evidence, evidence.total(is_reference))).collect();
+        let listed = self.peers.values().chain([&self.own]).flat_map(|evidence| &evidence.listed);
+        let suspects: BTreeSet<_> =
+            listed.filter(|(_, of)| of.counts.bad() > NEGLIGIBLE).map(|(name, _)| name).collect();
+        let weigh = |name: &Instance| {
+            let peers: Vec<_> = peers
+                .iter()
+                .map(|(evidence, total)| Comparison::of_host(name, evidence, *total, is_reference(name)))
+                .collect();
+            let own = Comparison::of_host(name, &self.own, own_total, is_reference(name));
+            let pooled = own.with_peers(&peers);
+            let weight = Weight { is_failing: own.is_failing() || pooled.is_failing(), ..pooled.weight()? };
+            Some((Instance::clone(name), weight, pooled.excess()))
+        };
+        let weighed: Vec<_> = suspects.into_iter().filter_map(weigh).collect();
+        for (name, _, excess) in weighed.iter().filter(|(_, _, excess)| *excess > EXCESS_MAX) {
+            for of in
+                self.peers.values_mut().chain([&mut self.own]).filter_map(|evidence| evidence.listed.get_mut(name))
+            {
+                of.counts = of.counts.times(EXCESS_MAX / excess);
+            }
+        }
+        self.weights = weighed.into_iter().map(|(name, weight, _)| (name, weight)).collect();
+    }
+
+    /// A bad call that the siblings do not explain is shared at once. Other calls matter only for a reduced weight.
+    fn share(&mut self, now: MonoTime) -> Option<Evidence> {
+        let total = self.own.total(|name| !self.weights.contains_key(name));
+        let excess = |name: &str| Comparison::of_host(name, &self.own, total, true).excess();
+        self.unshared.retain(|name, is_bad| self.weights.contains_key(name) || *is_bad && excess(name) > SUSPECT);
+        let is_urgent = *self.unshared.values().max()?;
+        if self.shared_at.is_some_and(|at| now.since(at) < if is_urgent { SHARE_PAUSE } else { REVIEW_EVERY }) {
+            self.has_news = is_urgent;
+            return None;
+        }
+        let mut worst: Vec<_> = self.own.listed.iter().collect();
+        let rank = |name: &Instance| (self.unshared.contains_key(name), self.weights.contains_key(name));
+        worst.sort_by(|a, b| rank(b.0).cmp(&rank(a.0)).then(b.1.counts.bad().total_cmp(&a.1.counts.bad())));
+        let rest = worst.iter().skip(LISTED_MAX).map(|(_, of)| of.counts).sum();
+        let listed = worst.into_iter().take(LISTED_MAX).map(|(name, of)| (Instance::clone(name), *of)).collect();
+        (self.unshared, self.shared_at) = (BTreeMap::new(), Some(now));
+        Some(Evidence { listed, rest })
+    }
+}
+
+/// The peers that get a host's evidence. More would add traffic, and hardly any speed.
+pub const AUDIENCE_MAX: usize = 32;
+
+/// The instances that a host lists for its peers. With addresses as names, they fit in one datagram.
+pub const LISTED_MAX: usize = 32;
+
+/// A lone bad call exceeds this only on a host that has too few calls to judge by.
+const SUSPECT: f64 = 0.25;
+
+/// An instance that keeps failing stays below this weight, so one above it may have been repaired.
+const UNCONFIRMED: f64 = 0.002;
+
+/// As for the endpoints of a service.
+const FEW: usize = 4;
+const RECENT: Duration = Duration::from_secs(10);
+
+const REVIEW_PAUSE: Duration = Duration::from_millis(5);
+const REVIEW_EVERY: Duration = Duration::from_secs(1);
+const SHARE_PAUSE: Duration = Duration::from_millis(250);
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(120);

@@ -1,0 +1,59 @@
+//! Weights move calls from sick instances, and only where that helps.
+
+mod system;
+
+use breaker_core::instances::{Counts, Evidence, InstanceEvidence, Observation, Siblings};
+use breaker_core::name::HostId;
+use breaker_core::time::MonoTime;
+use system::Balancer::{Apart, Joined, Random};
+use system::Fault::{Errors, Hangs, Slower};
+use system::System;
+
+const HALF_BUSY: System =
+    System { hosts: 10, instances: 3, rate: 60.0, utilization: 0.5, cache_hits: 0.0, balancer: Joined, seed: 1 };
+
+#[test]
+#[ignore = "needs an optimized build"]
+fn joined_hosts_have_half_the_bad_calls_of_separate_ones_and_restore_the_share() {
+    for fault in [Errors(1.0), Errors(0.25), Hangs(1.0), Hangs(0.2), Slower(8.0)] {
+        let run = |balancer| System { balancer, ..HALF_BUSY }.run(|instance, _, _| (instance == 0).then_some(fault));
+        let (joined, apart) = (run(Joined), run(Apart));
+        assert!(joined.bad < apart.bad / 2.0 && joined.restored_after < 30, "{fault:?}: {joined:?}, {apart:?}");
+    }
+}
+
+#[test]
+#[ignore = "needs an optimized build"]
+fn calls_stay_spread_if_all_instances_fail_or_the_healthy_ones_are_too_few() {
+    for (sick, fault) in [(3, Errors(0.3)), (2, Errors(0.2)), (1, Errors(0.25)), (1, Errors(1.0)), (1, Hangs(1.0))] {
+        let busy = System { rate: 100.0, utilization: 0.85, ..HALF_BUSY };
+        let run = |balancer| System { balancer, ..busy }.run(|instance, _, _| (instance < sick).then_some(fault)).bad;
+        assert!(run(Joined) < 1.2 * run(Random), "{sick} with {fault:?}");
+    }
+}
+
+#[test]
+fn a_bad_link_moves_only_its_own_hosts_calls() {
+    let lowest = HALF_BUSY.run(|instance, host, _| (instance + host == 0).then_some(Errors(1.0))).lowest;
+    assert!(lowest[0] < 0.1 && lowest[1..].iter().all(|weight| *weight == 1.0), "{lowest:?}");
+}
+
+#[test]
+fn healthy_instances_cause_no_message_even_beside_cache_hits() {
+    for cache_hits in [0.0, 0.3] {
+        assert_eq!(System { cache_hits, utilization: 0.2, ..HALF_BUSY }.run(|_, _, _| None).messages, 0);
+    }
+}
+
+#[test]
+fn one_peer_can_neither_accuse_an_instance_nor_clear_one() {
+    let (now, none) = (MonoTime::START, Counts::default());
+    let mut siblings = Siblings::new(now);
+    siblings.record(now, "healthy", Observation::Answered { took: None, was_overdue: false }, 10);
+    siblings.record(now, "dead", Observation::Failed { was_overdue: false }, 10);
+    let lies = [("healthy", Counts { failed: 1e7, ..none }, 99), ("dead", Counts { good: 1e7, ..none }, 0)];
+    let listed = lies.map(|(name, counts, run)| (name.into(), InstanceEvidence { counts, run })).into();
+    siblings.receive(HostId::new("liar"), Evidence { listed, rest: none });
+    siblings.review(now);
+    assert!(siblings.weights().len() == 1 && siblings.weights()["dead"].is_failing);
+}

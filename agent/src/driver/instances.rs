@@ -1,0 +1,124 @@
+//! Connects the weights of instances to the libraries that choose, and to the peers.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use breaker_client::wire::instances::{InstanceWeight, Weights};
+
+use super::Driver;
+use crate::core::breaker::state::StateKind;
+use crate::core::cluster::Authority;
+use crate::core::digest::Liveness;
+use crate::core::instances::{AUDIENCE_MAX, Evidence, Observation, is_instance, is_weighted, observation_of};
+use crate::core::name::{HostId, ServiceName};
+use crate::core::services::SlotId;
+use crate::core::time::MonoTime;
+use crate::encoding;
+use crate::mail::{Choices, ConnectionId, InstanceCalls, ToPeers};
+
+impl Driver {
+    pub(super) fn take_choices(&mut self, now: MonoTime, connection: ConnectionId, choices: Choices) {
+        let Ok(service) = ServiceName::parse(&choices.service) else { return };
+        if choices.offered > 0 {
+            self.take_offer(now, connection, &service, choices.offered);
+        }
+        let policy = self.engine.config.policy_of(&service);
+        for InstanceCalls { instance, calls, was_overdue, end } in choices.calls {
+            let seen = end.map_or(Some(Observation::Overdue), |call| observation_of(&policy, &call, was_overdue));
+            let Some(seen) = seen.filter(|_| calls > 0 && is_instance(&instance)) else { continue };
+            self.instances.record(now, &service, &instance, seen, calls);
+            if matches!(seen, Observation::Failed { .. })
+                && is_weighted(&service, self.engine.services(), &*self.engine.config)
+                && self.instances.of(service.as_str()).is_some_and(|of| of.confine_failures(now))
+            {
+                self.engine.registry.expect_instance_failures(now, service.as_str(), calls);
+            }
+        }
+    }
+
+    fn take_offer(&mut self, now: MonoTime, connection: ConnectionId, service: &ServiceName, offered: u32) {
+        let endpoints = self.engine.services().views_from(service.as_str()).skip(1);
+        let forced_open = endpoints.filter(|endpoint| endpoint.state() == StateKind::ForcedOpen).count();
+        self.instances.offer(now, service, offered.saturating_sub(forced_open as u32).max(1));
+        let weights = if self.instances.of(service.as_str()).is_some() {
+            self.choosers.follow(now, connection, service);
+            self.push_weights(now, service)
+        } else {
+            // No change would reach the client, so its calls must ask the breakers of their instances.
+            Arc::new(Weights { service: service.to_string(), guards_all: true, ..Weights::default() })
+        };
+        self.choosers.send(connection, &weights);
+    }
+
+    pub(super) fn receive_instances(&mut self, now: MonoTime, host: HostId, service: &ServiceName, evidence: Evidence) {
+        let authority =
+            self.engine.config.policy_of(service).authority.unwrap_or(self.engine.config.cluster.authority.value);
+        if authority != Authority::Advisory && self.engine.registry.peers().is_member(&host) {
+            self.instances.receive(now, host, service, evidence);
+        }
+    }
+
+    pub(super) fn review_instances(&mut self, now: MonoTime) {
+        for (service, evidence) in self.instances.review(now) {
+            if self.choosers.is_followed(&service) {
+                self.push_weights(now, &service);
+            }
+            let is_shared = self.engine.config.policy_of(&service).instance_weights;
+            if let Some(evidence) = evidence.filter(|_| is_shared && !self.engine.registry.cluster().is_outlier()) {
+                let (to, host) = (self.audience(now, &service), self.engine.me());
+                // Lost evidence is replaced by the next.
+                self.engine.outlets.questions.try_send(ToPeers::Instances { to, host, service, evidence }).ok();
+            }
+        }
+    }
+
+    /// Sends the weights that depend on these breakers.
+    pub(super) fn push_decided_weights(&mut self, now: MonoTime, decided: &[SlotId]) {
+        let services = self.engine.services();
+        let slots = decided.iter().filter_map(|slot| Some([Some(*slot), services.get(*slot)?.parent]));
+        let names = slots.flatten().flatten().map(|slot| services.name_at(slot));
+        let followed: BTreeSet<_> = names.filter(|name| self.choosers.is_followed(name)).cloned().collect();
+        for service in followed {
+            self.push_weights(now, &service);
+        }
+    }
+
+    fn push_weights(&mut self, now: MonoTime, service: &ServiceName) -> Arc<Weights> {
+        let guidance = self.instances.guidance(now, service, self.engine.services(), &*self.engine.config);
+        let instances = guidance.instances.iter().map(|(instance, of)| InstanceWeight {
+            instance: instance.to_string(),
+            weight_ppm: ppm(of.weight),
+            is_failing: of.is_failing,
+            is_guarded: of.is_guarded,
+        });
+        let weights = Arc::new(Weights {
+            service: service.to_string(),
+            guards_all: guidance.guards_all,
+            slow_after_us: rounded(guidance.slow_after.map_or(0, encoding::micros)),
+            spread_ppm: ppm(guidance.spread),
+            instances: instances.collect(),
+            has_more: false,
+        });
+        self.choosers.update(now, service, &weights);
+        weights
+    }
+
+    /// The live peers that follow this host in the order of ids, the known callers first. Each then hears as many.
+    fn audience(&self, now: MonoTime, service: &ServiceName) -> Vec<SocketAddr> {
+        let callers: BTreeSet<_> = self.engine.registry.peers().callers(now, service).map(|of| of.host).collect();
+        let mut live: Vec<_> = self.engine.members.peers().iter().filter(|of| of.liveness == Liveness::Live).collect();
+        let me = self.engine.me();
+        live.sort_by_cached_key(|of| (!callers.contains(&of.node), of.node < me));
+        live.into_iter().take(AUDIENCE_MAX).map(|of| of.address).collect()
+    }
+}
+
+fn ppm(share: f64) -> u32 {
+    rounded((share * 1e6).ceil() as u64).min(1_000_000) as u32
+}
+
+/// Rounds up by at most an eighth, so that small changes wake no client.
+fn rounded(number: u64) -> u64 {
+    number.next_multiple_of(1 << number.max(8).ilog2() >> 3)
+}

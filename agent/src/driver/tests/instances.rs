@@ -1,0 +1,69 @@
+//! The weights that a choosing client gets, and what its instances' failures do to their service.
+
+use super::*;
+use crate::core::breaker::state::StateKind;
+use crate::core::instances::SIBLINGS_MAX;
+
+impl Stand {
+    fn chosen(&mut self, client: &Client, instance: &str, outcome: &str, calls: usize) {
+        let lines = [format!("chosen {S} {instance} 1 0 {outcome} 1000"), format!("report {S}  {outcome} 1000")];
+        for _ in 0..calls {
+            self.lines(client, &[&lines[0], &lines[1]], false);
+        }
+    }
+
+    /// Offers two instances, and returns those that the reply lists.
+    fn weights(&mut self, client: &Client) -> BTreeMap<String, u32> {
+        self.pass(SECOND);
+        let lines = self.lines(client, &["choosing payments 2"], false).into_iter();
+        lines.filter(|line| line[0] == "weight").map(|line| (line[2].clone(), line[3].parse().unwrap())).collect()
+    }
+
+    fn with_dead_instance(policy: &str) -> (Self, Client) {
+        let mut stand = Self::with(&format!("circuit_breaker: {{{policy}}}"));
+        let client = stand.connect(Some(USER));
+        assert!(stand.weights(&client).is_empty());
+        stand.chosen(&client, "a", "success", 10);
+        stand.chosen(&client, "b", "failure", 50);
+        (stand, client)
+    }
+}
+
+#[test]
+fn a_dead_instance_loses_its_weight_and_only_all_instances_trip_the_service() {
+    for policy in ["", "failure_threshold: 3"] {
+        let (mut stand, client) = Stand::with_dead_instance(policy);
+        let weights = stand.weights(&client);
+        assert!(weights.len() == 1 && (1..1_000).contains(&weights["b"]), "{weights:?}");
+        let state = |stand: &Stand| stand.driver.engine.services().view(S).unwrap().state();
+        assert_eq!(state(&stand), StateKind::Closed);
+        stand.chosen(&client, "a", "failure", 10);
+        assert_eq!(state(&stand), StateKind::Open);
+    }
+}
+
+#[test]
+fn weights_stay_equal_in_shadow_mode_when_turned_off_and_under_disable() {
+    for policy in ["enforce: 0%", "instance_weights: off", ""] {
+        let (mut stand, client) = Stand::with_dead_instance(policy);
+        let mut operator = stand.connect(Some(OPERATOR));
+        if policy.is_empty() {
+            stand.ask(&mut operator, operate(S, WireAction::Disable));
+        }
+        assert!(stand.weights(&client).is_empty(), "{policy}");
+        stand.ask(&mut operator, operate("payments/a", WireAction::ForceOpen));
+        let pushed = stand.lines(&client, &[], false);
+        assert_eq!(pushed[0], ["weight", S, "a", "0", "0", "1"], "{policy}");
+    }
+}
+
+#[test]
+fn instances_are_limited_and_forgotten_and_take_no_place_of_a_service() {
+    let mut stand = Stand::new();
+    let client = stand.connect(Some(USER));
+    (0..=SIBLINGS_MAX).for_each(|pod| stand.chosen(&client, &format!("pod-{pod}"), "success", 1));
+    assert_eq!(stand.driver.instances.of(S).unwrap().called().len(), SIBLINGS_MAX);
+    assert_eq!(stand.driver.engine.services().tracked(), 1);
+    stand.pass(121 * SECOND);
+    assert!(stand.driver.instances.of(S).is_none());
+}

@@ -1,0 +1,77 @@
+//! The frames for choosing among instances. A client's are a [`WaitMessage`](super::waiting::WaitMessage), and the
+//! agent's begin with the same marker.
+
+use bytes::BytesMut;
+use serde::{Deserialize, Serialize};
+use tokio_util::codec::Encoder;
+
+use super::waiting::MARKER;
+use super::{CallReport, Codec, WireError};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChoiceReport {
+    pub service: String,
+    /// The length of the longest recent list. Unless it is zero, the agent sends [`Weights`]: at once, and after each
+    /// change for a minute.
+    pub offered: u32,
+    pub calls: Vec<ChosenCalls>,
+}
+
+/// Identical calls to one instance.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChosenCalls {
+    pub instance: String,
+    pub calls: u32,
+    /// Whether they were already reported as overdue.
+    pub was_overdue: bool,
+    /// `None` for calls that have become overdue, and are still in flight.
+    pub end: Option<CallReport>,
+}
+
+/// Replaces the client's copy, together with the preceding frames that had `has_more`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Weights {
+    pub service: String,
+    /// Whether every call is guarded under the name of its instance.
+    pub guards_all: bool,
+    /// When a call in flight is overdue. Zero means never.
+    pub slow_after_us: u64,
+    /// The share of calls that go to a random instance whose weight is not zero.
+    pub spread_ppm: u32,
+    /// Any other instance has the full weight.
+    pub instances: Vec<InstanceWeight>,
+    pub has_more: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InstanceWeight {
+    pub instance: String,
+    /// Zero if its own breaker rejects all calls.
+    pub weight_ppm: u32,
+    /// Whether an ordered list leaves it.
+    pub is_failing: bool,
+    /// Whether its calls are guarded under its own name.
+    pub is_guarded: bool,
+}
+
+/// Appends as many frames as the weights need. [`super::workers::decode`] reads one.
+///
+/// # Errors
+/// If a name is too long.
+pub fn encode(mut weights: Weights, buffer: &mut BytesMut) -> Result<(), WireError> {
+    loop {
+        let rest = weights.instances.split_off(weights.instances.len().min(INSTANCES_PER_FRAME));
+        weights.has_more = !rest.is_empty();
+        Codec::<(), (u8, &Weights)>::default().encode(&(MARKER, &weights), buffer)?;
+        if rest.is_empty() {
+            return Ok(());
+        }
+        weights.instances = rest;
+    }
+}
+
+/// The protocol version that added these frames.
+pub const SINCE: u16 = 20;
+
+/// So many fit with the longest names.
+const INSTANCES_PER_FRAME: usize = 256;
