@@ -2,7 +2,10 @@ package breakerd
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"io"
+	"os"
 	"slices"
 	"strconv"
 	"testing"
@@ -86,5 +89,20 @@ func TestWeightsAreRenewedAndExpire(t *testing.T) {
 			t.Errorf("%v: %q, %v", step, batch, hasCopy)
 		}
 		l.receive(fields{"weights", "pay"})
+	}
+}
+
+func TestInstancesAreNamedAsTheTableSays(t *testing.T) {
+	var table struct {
+		Cases []struct{ Given, Name string }
+	}
+	text, err := os.ReadFile("../../tests/data/instance_names.json")
+	if err = errors.Join(err, json.Unmarshal(text, &table)); err != nil || len(table.Cases) == 0 {
+		t.Fatal(err)
+	}
+	for _, row := range table.Cases {
+		if got := instanceName(row.Given); got != row.Name {
+			t.Errorf("%q is named %q, want %q", row.Given, got, row.Name)
+		}
 	}
 }
