@@ -8,6 +8,7 @@ from time import monotonic
 
 from .local_calls import LocalCalls
 from .names import SERVICES_MAX
+from .permit import covers
 from .pool import Account, ServiceUse, lock
 from .sizes import Size
 from .wire import ENDED_NOTE, ENFORCE, LOCAL_CALLS_SINCE, OFF, POOL_DETAILS_SINCE, POOL_MARKER, POOLS_SINCE, pack
@@ -100,6 +101,18 @@ class Accounts:
             for evicted in accounts.values():
                 self._close(evicted)
         return account
+
+    def reached_limit(self, path: str, *, is_instance: bool) -> int:
+        """Returns the `max_concurrent` that the calls in flight have reached, or 0. This needs `lock`.
+
+        An instance that no agent has described shares the limit of its service.
+        """
+        limited = path.rpartition("/")[0] if is_instance and path not in self._limits else path
+        _, most = self.limits(limited)
+        if not most:
+            return 0
+        paths = [path] if limited == path else [other for other in self._by_path if covers(limited, other)]
+        return most if sum(map(self.in_flight, paths)) >= most else 0
 
     def in_flight(self, path: str) -> int:
         """Returns the number of a service's allowed calls in all pools. This needs `lock`."""

@@ -11,6 +11,7 @@ from typing import Protocol
 from . import loops, nesting, origins, sizes, slots
 from .accounts import Accounts
 from .alarms import AsyncioAlarm, ThreadAlarm
+from .instances import Instances
 from .page import PagePermit
 from .permit import Permit
 from .pool import Account, Worker, lock
@@ -32,6 +33,7 @@ class Owner(Protocol):
     """The part of `Client` that an admission needs."""
 
     _accounts: Accounts
+    _instances: dict[str, Instances]
 
     def _count(self, **calls: int) -> None: ...
     def _wake_reporter(self) -> None: ...
@@ -203,9 +205,11 @@ class Admission:
     def _send_within_limit(self, worker: Worker) -> None:
         """Applies the last `max_concurrent`, where the agent cannot. Raises `Rejected`."""
         path = self._service.path
-        _, most = self._accounts.limits(path)
+        # A borrowed slot already counts for the service.
+        is_instance = worker.slot is None and path.rpartition("/")[0] in self._client._instances
         with lock[0]:
-            if not most or worker.has_slot() or self._accounts.in_flight(path) < most:
+            most = self._accounts.reached_limit(path, is_instance=is_instance)
+            if not most or worker.has_slot():
                 worker.send()
         if not worker.is_sent:
             raise self._rejection("max_concurrent", f"{most} call{'s' * (most > 1)} in flight (max_concurrent)")

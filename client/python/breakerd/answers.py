@@ -310,6 +310,8 @@ class _StandIn(Proxy):
             permit._fail(error)
             raise
         entered, self._took_us = self._entered, permit._took_us()
+        if hasattr(permit, "_observer"):
+            permit._observer.set_resting(True)
         status, outcome = status_of(entered), of_answer(entered)
         if status is None or not is_stream(status, attribute(entered, "headers")):
             permit._watch(outcome, self._took_us)

@@ -62,4 +62,6 @@ class Attempt(Admission):
                 return
             held = worker.account.pool.held
         self.refuser = "reserve"
-        raise self._pool_full(held, worker.account.pool.workers)
+        rejected = self._pool_full(held, worker.account.pool.workers)
+        rejected._would_wait = admission != REJECT
+        raise rejected

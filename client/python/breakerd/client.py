@@ -13,7 +13,7 @@ import sys
 import threading
 import time
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from time import monotonic, monotonic_ns
@@ -24,8 +24,10 @@ from .accounts import Accounts
 from .admission import Undecided
 from .attempt import Attempt
 from .backlog import Backlog
+from .choice import Choice
 from .events import Events, Listener
 from .fallback import Rule
+from .instances import Instances
 from .local import LocalBreaker, LocalBreakers
 from .names import SERVICES_MAX, is_well_formed
 from .page import SHARE, TRACKING, Slot, Tally, purpose_of
@@ -34,12 +36,13 @@ from .queues import Queues
 from .rejected import EVIDENCE, STATES, Rejected
 from .results import SUCCESS
 from .retries import Budgets
-from .service import Service
+from .service import Function, Service
 from .session import DEADLINE_MAX, GRACE, PATIENCE, TROUBLE, Session
 from .slots import Ticket
 from .states import States
 from .strikes import Strikes
 from .waiting import WaitingService, checked_wait
+from .weights import BALANCED_MAX, Subscription, Weights
 from .wire import (
     BUSY,
     DELAYED,
@@ -187,6 +190,7 @@ class Client:
         self._states: States | None = None
         self._local = LocalBreakers(self._local_settings) if self._local_settings else None
         self._budgets = Budgets()
+        self._instances: dict[str, Instances] = {}
         self._strikes = Strikes()
         self._queues = Queues()
         self._accounts.reset()
@@ -302,7 +306,7 @@ class Client:
         if kind == REJECTED and code == "pool_wait":
             if not attempt:
                 raise Undecided(TimeoutError(reason), pick, rejected.retry_after or PAUSE_MIN)
-            rejected.code = "pool_full"
+            rejected.code, rejected._would_wait = "pool_full", True
         if kind == REJECTED:
             if not attempt:
                 self._count(rejected=1)
@@ -360,6 +364,38 @@ class Client:
                 request = pack("nt", FALLBACK, path)
                 self._converse(lambda session: session.request(request, self._patience(session, is_awaited), take))
         return rule
+
+    def _choice(self, service: Service, instances: Collection[str], *, is_ordered: bool) -> Function:
+        """Returns the function that makes one call to a chosen instance."""
+        forks.check()
+        return Choice(self, service, instances, is_ordered=is_ordered).run
+
+    def _instances_of(self, path: str) -> Instances:
+        instances = self._instances.get(path)
+        if instances is None:
+            with self._counting:
+                instances = self._instances.setdefault(path, Instances())
+                if len(self._instances) > BALANCED_MAX:
+                    del self._instances[next(iter(self._instances))]
+        instances.forget_idle()
+        return instances
+
+    def _weights(self, path: str, offered: int) -> tuple[Weights, Subscription | None]:
+        """Returns the weights of a service's instances, and where to report their calls.
+
+        Without weights, an agent or the local breakers decide each instance under its own name.
+        """
+        subscription, has_breakers = None, True
+        try:
+            _, subscription = self._converse(
+                lambda session: session.follow_weights(path, offered, self._patience(session, True))
+            )
+        except TROUBLE as trouble:
+            has_breakers = self._local is not None or (isinstance(trouble, TimeoutError) and not self._is_silent)
+            # The call itself will only learn that the next attempt to connect is not due.
+            self._warn_of_outage(trouble)
+        weights = subscription.weights if subscription else None
+        return weights or Weights({}, guards_all=has_breakers, is_local=True), subscription
 
     def _known_state(self, path: str) -> tuple[str, bool]:
         """Returns the state, and whether calls may be retried. Never waits."""
@@ -565,10 +601,13 @@ class Client:
                 setattr(self._counters, name, getattr(self._counters, name) + more)
 
     def _go_unguarded(self, service: Service, trouble: Exception) -> None:
-        """Counts the call and warns once per outage: at once if an agent is expected, otherwise after several calls."""
         _log.debug("a call to %s is allowed unguarded: %s", service.path, trouble)
         self._count(unguarded=1, late=isinstance(trouble, TimeoutError))
         self._unguarded_in_a_row += 1
+        self._warn_of_outage(trouble)
+
+    def _warn_of_outage(self, trouble: Exception) -> None:
+        """Warns once per outage: at once if an agent is expected, otherwise after several calls."""
         is_barred = isinstance(trouble, PermissionError)
         is_full = isinstance(trouble, AgentFullError)
         is_missed = is_full or isinstance(trouble, NamespaceError) or (self._is_named and isinstance(trouble, ConnectionError))

@@ -7,8 +7,10 @@ import re
 from .wire import NAME_MAX
 
 SERVICES_MAX = 16_384  # Services about which a client remembers anything: as many as a page has.
+INSTANCE_MAX = 128  # Bytes.
 
-SEGMENT = r"[^/*\s\0-\x1f\x7f-\x9f\ud800-\udfff]+"
+RESERVED = r"/*\s\0-\x1f\x7f-\x9f\ud800-\udfff"
+SEGMENT = f"[^{RESERVED}]+"
 NAME = re.compile(rf"{SEGMENT}(/{SEGMENT}){{0,3}}")
 
 INVISIBLE = (
@@ -31,6 +33,12 @@ RENDERED = (
 def is_well_formed(path: object) -> bool:
     """Whether the value has the form of a service name."""
     return isinstance(path, str) and bool(NAME.fullmatch(path)) and len(path.encode()) <= NAME_MAX
+
+
+def instance_name(given: str) -> str:
+    """Returns the name under which an instance is reported: one segment, without a URL's scheme, credentials and query."""
+    address = re.split("[?#]", given.split("://", 1)[-1], maxsplit=1)[0].rpartition("@")[2].strip("/")
+    return re.sub(f"[{RESERVED}]", "_", address).encode()[:INSTANCE_MAX].decode(errors="ignore") or "_"
 
 
 def check_form(path: str) -> None:

@@ -21,7 +21,7 @@ from typing import Protocol, cast
 from . import forks
 from .holding import holder_of
 from .outcomes import FAILURES, is_ignored_status
-from .permit import NO_PERMIT, UNUSED, Call, Permit, Scope, covers, enclosing, held, is_related, set_enclosing
+from .permit import NO_PERMIT, UNUSED, Call, Observer, Permit, Scope, covers, enclosing, held, is_related, set_enclosing
 from .pool import Worker, lock
 from .results import ABANDONED, CANCELLED, IGNORED, TIMEOUT
 from .slots import HeldSlot
@@ -198,7 +198,7 @@ def _share(permit: Permit) -> SharedPermit | None:
             grant = permit._detach()
             if permit._follows_wait():
                 grant._note_wait()
-            scope.shared = SharedPermit(grant, scope.outer, is_guard=scope.is_guard)
+            scope.shared = SharedPermit(grant, scope.outer, getattr(permit, "_observer", None), is_guard=scope.is_guard)
         return cast("SharedPermit | None", scope.shared)
 
 
@@ -207,7 +207,8 @@ class SharedPermit:
 
     slot: HeldSlot | None = None
 
-    def __init__(self, permit: Permit, outer: Permit | None, *, is_guard: bool) -> None:
+    def __init__(self, permit: Permit, outer: Permit | None, observer: Observer | None, *, is_guard: bool) -> None:
+        self._observer = observer
         self._service = cast(Nestable, permit._service())
         self._outer = outer
         self._permit: Permit | None = permit  # None once it is used up or returned.
@@ -343,6 +344,8 @@ class SharedPermit:
             raise
 
     def _take_back(self, call: Call) -> None:
+        if self._observer:
+            self._observer.inner_ended(call)
         with lock[0]:
             self._is_lent = False
             self._has_inner_failure |= call[0] in FAILURES
@@ -356,6 +359,8 @@ class SharedPermit:
         _settle(permit, pending)
 
     def _end_separate(self, permit: Permit, call: Call) -> None:
+        if self._observer:
+            self._observer.inner_ended(call)
         with lock[0]:
             self._separate_calls -= 1
             self._has_inner_failure |= call[0] in FAILURES

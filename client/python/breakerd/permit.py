@@ -55,6 +55,14 @@ class Target(Protocol):
     def report_without_permit(self, call: Call) -> None: ...
 
 
+class Observer(Protocol):
+    """Learns how a call goes, before the agent does."""
+
+    def set_resting(self, is_resting: bool) -> None: ...
+    def inner_ended(self, call: Call) -> None: ...
+    def ended(self, call: Call) -> None: ...
+
+
 class Permit:
     """Allows one call and reports its outcome. Only the first report counts.
 
@@ -80,6 +88,7 @@ class Permit:
         "_lender",
         "_may_retry",
         "_moment",
+        "_observer",
         "_probe",
         "_scope",
         "_target",
@@ -92,6 +101,7 @@ class Permit:
     )
     _classifier: Classifier  # Set only for a guard with `classify`.
     _is_honoured: bool  # Set only if the call is allowed for the sake of an outer guard.
+    _observer: Observer  # Set only for a call to a chosen instance.
     _unless_success: Callable[[int, str | None], None]  # Set only inside a call with a fallback.
 
     def __init__(
@@ -324,6 +334,8 @@ class Permit:
                 if was_callers:
                     outcome = NOT_MADE
                 elif not (self._scope and self._scope.shared):
+                    if hasattr(self, "_observer"):
+                        self._observer.inner_ended((outcome[0], took_us, fitting(outcome[1]), outcome[2], ()))
                     outcome = NOT_MADE
                     if thread == threading.get_ident():
                         service.note_inner_guard()
@@ -353,6 +365,8 @@ class Permit:
             if hasattr(self, "_unless_success"):
                 self._unless_success(outcome, kind)
         call = (outcome, self._took_us() if took_us is None else took_us, fitting(kind), origin, classes)
+        if hasattr(self, "_observer"):
+            self._observer.ended(call)
         worker, self._worker = self._worker, None
         if worker is not None:
             worker.end(outcome, call[1])
@@ -412,6 +426,8 @@ class Permit:
         """Sets whether the call is open without waiting for the service. The agent would take it for a hang."""
         if self._moment is None:
             return
+        if hasattr(self, "_observer"):
+            self._observer.set_resting(is_resting)
         if worker := self._worker:
             worker.set_resting(is_resting)
         elif self._scope is not None and self._scope.shared is not None:

@@ -25,6 +25,7 @@ class Refusal:
     def __init__(self, rejected: Rejected, by: Refuser) -> None:
         self.by = by
         self.code = rejected.code
+        self.service, self.would_wait = rejected.service, rejected._would_wait
         self.retry_after = rejected.retry_after
         self._at = monotonic()
         self._fields = (rejected.service, rejected.state, rejected.reason, rejected.evidence)

@@ -7,6 +7,7 @@ class Rejected(Exception):
     """The call was rejected."""
 
     _is_by_close = False  # Whether `Client.close` has ended its wait.
+    _would_wait = False  # Whether it refuses only an attempt, where an ordinary call would wait for a worker.
 
     def __init__(
         self, service: str, state: str, reason: str, evidence: str, retry_after: float | None, *, code: str | None = None

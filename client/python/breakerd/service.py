@@ -1,4 +1,4 @@
-"""One service, and the two ways to guard a call to it."""
+"""One service, and the ways to guard a call to it."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import inspect
 import math
 import threading
 from collections import deque
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Collection, Coroutine
 from contextlib import AbstractAsyncContextManager, suppress
 from time import monotonic_ns
 from types import FunctionType
@@ -70,6 +70,7 @@ class AgentClient(Owner, RuleSource, Source, Protocol):
     def _without_answer(self, service: Service, trouble: Exception, *, counts_rejection: bool) -> Permit: ...
     def _honour(self, service: Service) -> Permit: ...
     def _report_without_permit(self, path: str, call: Call) -> None: ...
+    def _choice(self, service: Service, instances: Collection[str], *, is_ordered: bool) -> Function: ...
     def _earn_retry(self, path: str) -> None: ...
     def _spend_retry(self, path: str) -> bool: ...
 
@@ -276,6 +277,42 @@ class Service:
             return await run(function, fallback, args, kwargs, classify and Classifier(classify))
 
         return _disguised(function, call, call_async)
+
+    def choose(
+        self,
+        instances: Collection[str],
+        function: Callable[[str], T],
+        *,
+        fallback: Callable[[], Any] | None = None,
+        on_failure: bool = False,
+        classify: Classify | None = None,
+    ) -> T:
+        """Guards one call of the function, and passes it one of the instances. Await the result of an async function.
+
+        Instances get fewer calls if they are sick, or have more of this process's calls in flight. One that rejects is
+        skipped. After a failure, the next choice prefers another instance. The list may change with each call, and an empty
+        one raises `ValueError`. The agent does not get a URL's scheme, credentials or query.
+
+        Without an agent's weights, five failures in a row leave an instance only one trial call every 5 seconds.
+
+        The options are those of `guard`, but `fallback` gets no arguments. For the policy's fallback, call this inside a
+        function with `policy_fallback`. `wait` and `on_failure` need an `async def`, not a lambda that returns a coroutine.
+        """
+        answer: T = self._client._choice(self, instances, is_ordered=False)(function, fallback, on_failure, classify)
+        return answer
+
+    def choose_in_order(
+        self,
+        instances: Collection[str],
+        function: Callable[[str], T],
+        *,
+        fallback: Callable[[], Any] | None = None,
+        on_failure: bool = False,
+        classify: Classify | None = None,
+    ) -> T:
+        """Like `choose`, for a primary with backups. It takes the first instance that neither rejects nor clearly fails."""
+        answer: T = self._client._choice(self, instances, is_ordered=True)(function, fallback, on_failure, classify)
+        return answer
 
     def policy_fallback(
         self,

@@ -43,6 +43,7 @@ from .queues import Queues
 from .results import ABANDONED, CANCELLED, TIMEOUT
 from .service import Service
 from .slots import Ticket, borrowed
+from .weights import REVIEW_MAX, Subscription, WeightFeed
 from .wire import (
     ACQUIRE,
     ATTEMPT,
@@ -80,6 +81,8 @@ from .wire import (
     UNDER_WAY_MAX,
     VERDICT,
     WAITS_SINCE,
+    WEIGHTS_MARKER,
+    WEIGHTS_SINCE,
     Answer,
     decode,
     decode_limits,
@@ -146,6 +149,8 @@ class Session:
         self._fallbacks: list[tuple[str, int, bool]] = []
         # `SimpleQueue.put` is the only reentrant way to wake a thread, which finalizers need.
         self._wake: queue.SimpleQueue[None] = queue.SimpleQueue()
+        self._feed = WeightFeed()
+        self._read_at = 0.0
         self._version = 0
         self._next_id = 0
         self._owed: dict[int, Callable[[Answer], None]] = {}
@@ -208,6 +213,34 @@ class Session:
                 self._send(unsent.pop(), hear)
 
         self._converse(wait, lambda: bool(answers), send)
+
+    def follow_weights(self, path: str, offered: int, wait: float) -> Subscription | None:
+        """Returns a service's subscription, or None if the agent is too old. Only a new one waits for its weights."""
+        if monotonic() - self._read_at > TELLING_MIN:
+            self.poll()
+
+        def is_answered() -> bool:
+            found = self._feed.current(path)
+            return not found.is_awaited if found else 0 < self._version < WEIGHTS_SINCE
+
+        def send() -> None:
+            if self._feed.current(path) is None:
+                self._feed.subscribe(path, offered)
+                self._tell_choices()
+                # Silence is timed only while an answer is owed.
+                self._send(pack("nn", TELL_USED, 0), lambda _: None)
+                self.wake()
+
+        if self.is_over or not is_answered():
+            try:
+                self._converse(wait, is_answered, send)
+            except TimeoutError:
+                if (late := self._feed.current(path)) is None:
+                    raise
+                late.is_awaited = False
+        if subscription := self._feed.current(path):
+            subscription.offer(offered)
+        return subscription
 
     def poll(self) -> None:
         """Reads without waiting. Nothing else reads an idle connection, so the agent may have closed it unnoticed."""
@@ -438,6 +471,7 @@ class Session:
     def _hear(self, wait: float) -> None:
         """Sends queued requests and reads once. Raises `TimeoutError` if the agent has been silent for `wait` seconds."""
         self._push()
+        self._read_at = monotonic()
         silence = 0 if self._silent_since is None else monotonic() - self._silent_since
         try:
             self._line.settimeout(max(wait - silence, 0))
@@ -494,6 +528,9 @@ class Session:
             del self._heard[:end]
             if body.startswith(POOL_MARKER):
                 self._accounts.set_limits(*decode_limits(body))
+                continue
+            if body.startswith(WEIGHTS_MARKER):
+                self._feed.receive(body)
                 continue
             question, answer = decode(body)
             if question not in self._owed:
@@ -559,6 +596,8 @@ class Session:
                 ):
                     has_pools = self._version >= POOLS_SINCE and self._accounts.active
                     pause = TELLING_MAX if has_pools or self._queues.active else None
+                if self._feed.subscriptions:
+                    pause = min(pause or REVIEW_MAX, REVIEW_MAX)
         with self._lock:
             for then in self._owed.values():
                 then((FAILED, None, "the connection was closed"))
@@ -583,6 +622,11 @@ class Session:
         for report in reports:
             self._send_frame(report)
         return bool(reports)
+
+    def _tell_choices(self) -> None:
+        if self._feed.subscriptions or self._feed.unsent:
+            for frame in self._feed.frames(self._fields):
+                self._send_frame(frame)
 
     def _tell_news(self, paths: Iterable[str]) -> bool:
         """Queues reports of the page's decisions and of outcomes. Returns whether there were any."""
@@ -613,6 +657,8 @@ class Session:
                 for of_paths in (self._tallies, self._under_way, self._waiting):
                     of_paths.pop(path, None)
         reports = taken(self._reports)
+        # Collected last and sent first, so that an instance's failure always precedes the service's report of it.
+        self._tell_choices()
         for note in taken(self._slot_notes):
             self._send_frame(note)
         for permit, call in reports:

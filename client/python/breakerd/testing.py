@@ -11,6 +11,7 @@ from time import monotonic_ns
 from typing import NamedTuple
 
 from .accounts import Accounts
+from .attempt import Attempt
 from .client import Client
 from .fallback import Rule
 from .honouring import honoured_permit
@@ -21,6 +22,7 @@ from .rejected import Rejected
 from .results import CANCELLED, FAILURE, RESULTS, SUCCESS, TIMEOUT
 from .service import Service
 from .waiting import checked_wait
+from .weights import Standing, Weights
 
 
 class Outcome(NamedTuple):
@@ -96,17 +98,26 @@ class FakeClient(Client):
         """Returns how many calls to a service were rejected."""
         return self._breakers[checked(service)].rejections
 
-    def ask(self, service: Service, pick: int) -> Permit:  # noqa: ARG002 - it overrides Client.ask
+    def _ask(self, service: Service, _pick: int, attempt: Attempt | None) -> Permit:
         """Decides a call, as the agent would."""
         with self._breakers_lock:
             called = self._breakers[service.path]
             for name, breaker in list(self._breakers.items()):
                 if breaker.is_open and covers(name, service.path):
                     called.rejections += 1
-                    self._count(rejected=1)
+                    self._count(rejected=attempt is None)
                     raise Rejected(name, "open", "opened by the test", "own", 30.0, code="test")
         self._count(granted=1)
         return Permit(functools.partial(self._record, called), monotonic_ns(), target=service)
+
+    def _weights(self, path: str, _offered: int) -> tuple[Weights, None]:
+        """A chosen call is recorded under its service, unless the test controls the breaker of its instance."""
+        standings = {
+            name.removeprefix(f"{path}/"): Standing(0.0 if breaker.is_open else 1.0, is_guarded=True)
+            for name, breaker in self._breakers.copy().items()
+            if name.startswith(f"{path}/") and (breaker.is_open or breaker.threshold)
+        }
+        return Weights(standings, is_local=True), None
 
     def _honour(self, service: Service) -> Permit:
         is_open = self._known_state(service.path)[0] == "open"

@@ -59,7 +59,7 @@ class Waiter:
         self._service._announce(self.permit)
 
     def _steps(self) -> Generator[float, None, None]:
-        if not self._attempt():
+        if not self._attempt(self._service):
             with nesting.without_permits(self._service.path, self._is_guard), self._holding_worker() as account:
                 while not (yield from self._wait_in_queue(account)):
                     # The caller's deadline ends this sleep, unless it is extended.
@@ -89,7 +89,7 @@ class Waiter:
                 if now < due:
                     yield min(min(due, self._until, too_late) - now, SLEEP_MAX)
                     continue
-                is_allowed = self._attempt()
+                is_allowed = self._attempt(self._service)
                 with lock[0]:
                     if is_allowed:
                         lane.note_grant(is_guarded=self.permit.guarded)
@@ -103,20 +103,24 @@ class Waiter:
     def _is_closed(self) -> bool:
         return self._closings != self._client._accounts.closings
 
-    def _attempt(self) -> bool:
+    def _attempt(self, service: Service) -> bool:
         """Returns whether the call has borrowed a permit or got its own."""
         forks.check()
         try:
-            self.permit = nesting.acquire(self._service, self._is_guard, self._own_permit)
+            self.permit = nesting.acquire(service, self._is_guard, self._own_permit)
         except _RefusedError:
             return False
         return True
 
+    def _queue_for(self, service: Service) -> Service:
+        """Returns in whose queue the call waits for a permit of this service."""
+        return service
+
     def _own_permit(self, target: nesting.Nestable) -> Permit:
         service = cast(Service, target)
         if not self._is_queued:
-            self._target = service
-            lane = arrive(self._client, service.path, self._wait_us)
+            self._target = self._queue_for(service)
+            lane = arrive(self._client, self._target.path, self._wait_us)
             if lane.calls:
                 self._refusal = lane.refusal
                 raise _RefusedError

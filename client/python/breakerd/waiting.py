@@ -55,8 +55,8 @@ class WaitingService(Service):
             alarm = alarms.of_task()
             if alarm is None:
                 self._client._warn_once("calls to %s do not wait: the event loop is neither asyncio nor Trio", self.path)
-                return await self._plain.acquire_for_async_guard()
-            waiter = Waiter(self._client, self._plain, self._wait, alarm, is_guard=True)
+                return await self._acquire_without_wait_async()
+            waiter = self._waiter(alarm, is_guard=True)
             with waiter.sleeps() as sleeps:
                 for seconds in sleeps:
                     await alarm.sleep(seconds)
@@ -73,15 +73,24 @@ class WaitingService(Service):
         if not loops.may_block():
             message = "synchronous calls to %s do not wait in an event loop; guard an `async def`, or use `acquire_async`"
             self._client._warn_once(message, self.path)
-            return self._plain._acquire(is_guard)
+            return self._acquire_without_wait(is_guard)
         if permit := self._acquire_at_once():
             return permit
         alarm = alarms.ThreadAlarm()
-        waiter = Waiter(self._client, self._plain, self._wait, alarm, is_guard=is_guard)
+        waiter = self._waiter(alarm, is_guard=is_guard)
         with waiter.sleeps() as sleeps:
             for seconds in sleeps:
                 alarm.sleep(seconds)
         return waiter.permit
+
+    def _waiter(self, alarm: alarms.Alarm, *, is_guard: bool) -> Waiter:
+        return Waiter(self._client, self._plain, self._wait, alarm, is_guard=is_guard)
+
+    def _acquire_without_wait(self, is_guard: bool) -> Permit:
+        return self._plain._acquire(is_guard)
+
+    async def _acquire_without_wait_async(self) -> Permit:
+        return await self._plain.acquire_for_async_guard()
 
     def _acquire_at_once(self) -> Permit | None:
         self._prepare()
@@ -99,7 +108,7 @@ class WaitingService(Service):
         async def start(*_args: Any, **_kwargs: Any) -> Any:
             return generator
 
-        return _deferred(lambda: self._run_async(start, fallback, args, kwargs, classifier))
+        return deferred(lambda: self._run_async(start, fallback, args, kwargs, classifier))
 
     def _run(self, function: Function, fallback: Function | None, args: Any, kwargs: Any, _classifier: None = None) -> Any:
         return self._run_otherwise(function, fallback, args, kwargs)
@@ -122,7 +131,7 @@ class WaitingService(Service):
         return self._wait_us > JOB_WAIT_US or super()._spend_retry()
 
 
-async def _deferred(start: Callable[[], Awaitable[Any]]) -> AsyncGenerator[Any, Any]:
+async def deferred(start: Callable[[], Awaitable[Any]]) -> AsyncGenerator[Any, Any]:
     """Delegates to the generator that `start` returns at the first read, or to a fallback's async iterable."""
     source = await start()
     generator = source if isinstance(source, AsyncGenerator) else (item async for item in source)

@@ -52,6 +52,17 @@ def decode_limits(body: bytes) -> tuple[str, int, int, tuple[int, ...]]:
     return path, mode, max_concurrent, learned
 
 
+def decode_weights(body: bytes) -> Answer:
+    """Returns the fields of a frame of weights. Raises like `decode`."""
+    rest = io.BytesIO(body.removeprefix(WEIGHTS_MARKER))
+    *fields, count = (_unpack_one(field, rest) for field in "tnnnn")
+    instances = [[_unpack_one(field, rest) for field in "tnnn"] for _ in range(count)]
+    has_more = _unpack_one("n", rest)
+    if rest.read(1):
+        raise ValueError("bytes after the end of the weights")
+    return (*fields, instances, has_more)
+
+
 def _unpack_one(kind: str, rest: io.BytesIO) -> Any:
     if kind.isupper():
         return _unpack_one(kind.lower(), rest) if _unpack_one("n", rest) else None
@@ -129,6 +140,7 @@ POOL_DETAILS_SINCE = 19
 LOCAL_CALLS_SINCE = 20  # A shared pool's report has the workers that calls without a permit hold.
 WAITS_SINCE, ATTEMPT, QUEUE_REPORT = 19, b"\xfd\0", b"\xfd\1"  # The marker and the variant of a message on waiting calls.
 SLOTS_SINCE, HOLD, RELEASE, BORROW = 20, b"\xfd\2", b"\xfd\3", b"\xfd\4"  # Likewise, on the slot of an outer guard.
+WEIGHTS_SINCE, CHOICE, WEIGHTS_MARKER = 20, b"\xfd\5", b"\xfd"  # A report on instances, and the agent's weights.
 CALLS_NOTE, ENDED_NOTE = b"\xfe\0", b"\xfe\1"  # The marker and the variant of a note on a request.
 OFF, SHADOW, ENFORCE = range(3)  # Modes of a pool's reserve.
 MAGIC, HELLO_LEN = b"BRKD", 8

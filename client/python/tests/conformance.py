@@ -82,6 +82,23 @@ class Application:
         self.services.update((name, self.client.service(name)) for name in names.split(","))
         return [describe(lambda: call(self.client, names.split(","), action)) for _ in range(int(times))][-1]
 
+    def choose(self, name: str, instances: str, bad: str, order: str, times: str) -> str:
+        service, chosen = self.client.service(name), []
+        choose = service.choose_in_order if order == "ordered" else service.choose
+
+        def work(instance: str) -> None:
+            chosen.append(instance)
+            act("fail" if instance in bad.split(",") else "ok")
+
+        for _ in range(int(times)):
+            try:
+                with suppress(ConnectionRefusedError):
+                    choose(instances.split(","), work)
+            except breakerd.Rejected:
+                chosen.append("rejected")
+            time.sleep(0.002)
+        return " ".join(chosen)
+
     def burst(self, name, calls):
         service, decisions = self.client.service(name), queue.Queue()
 
