@@ -19,6 +19,7 @@
 //! # }
 //! ```
 
+mod choose;
 #[cfg(feature = "fallback")]
 mod fallback;
 
@@ -42,6 +43,7 @@ use crate::client::FLUSH_TIMEOUT;
 use crate::connection::transport::Connector;
 use crate::error::as_error::AsError;
 use crate::error::{AskError, CallError, Rejected};
+use crate::instances::ChosenCall;
 use crate::listener::BreakerEvent;
 use crate::local_breaker::LocalBreaker;
 use crate::options::{AcquireOptions, Options};
@@ -76,6 +78,20 @@ struct Thread {
 impl Thread {
     fn is_of_another_process(&self) -> bool {
         std::process::id() != self.process
+    }
+
+    /// Waits for a permit, and does not tell the listener.
+    #[inline]
+    fn complete<'s>(&self, service: &'s crate::Service, acquire: Acquire<'s>) -> Result<Permit<'s>, Rejected> {
+        match acquire.at_once() {
+            Ok(Ok(permit)) => Ok(permit),
+            // After a fork no thread would notice that the page is stale.
+            Ok(Err(_)) if self.is_of_another_process() => Ok(service.acquire().unguarded(FORKED)),
+            Ok(refused) => refused,
+            // After a fork no thread would end the wait.
+            Err(acquire) if self.is_of_another_process() => Ok(acquire.unguarded(FORKED)),
+            Err(acquire) => self.runtime.block_on(acquire.without_event()),
+        }
     }
 
     /// Runs a future. Returns `None` after a fork, when no thread would end a wait.
@@ -215,15 +231,7 @@ impl Service {
     fn wait_for<'s>(&'s self, acquire: Acquire<'s>) -> Result<Permit<'s>, Rejected> {
         // The listener runs outside the runtime, so that it can use this client.
         let notify = |rejected: &Rejected| self.service.client().notify_rejected(self.service.entry(), rejected);
-        match acquire.at_once() {
-            Ok(Ok(permit)) => Ok(permit),
-            // After a fork no thread would notice that the page is stale.
-            Ok(Err(_)) if self.thread.is_of_another_process() => Ok(self.service.acquire().unguarded(FORKED)),
-            Ok(refused) => refused.inspect_err(notify),
-            // After a fork no thread would end the wait.
-            Err(acquire) if self.thread.is_of_another_process() => Ok(acquire.unguarded(FORKED)),
-            Err(acquire) => self.thread.runtime.block_on(acquire.without_event()).inspect_err(notify),
-        }
+        self.thread.complete(&self.service, acquire).inspect_err(notify)
     }
 
     /// Acquires a permit, runs `call`, and reports the result of `classify` with the latency. A blocking call cannot be
@@ -237,7 +245,7 @@ impl Service {
         classify: impl FnOnce(&Result<T, E>) -> CallReport,
     ) -> Result<T, CallError<E>> {
         let permit = self.wait_for(self.service.acquire().for_guard()).map_err(CallError::Rejected)?;
-        Self::run_permitted(permit, call, classify).map_err(CallError::Failed)
+        Self::run_permitted(permit, None, call, classify).map_err(CallError::Failed)
     }
 
     /// Like [`Self::call`] with [`CallReport::of_result`], but returns the call's own result unchanged. See
@@ -247,7 +255,7 @@ impl Service {
     /// The outer error is a rejection.
     pub fn run<T, E: AsError<How>, How>(&self, call: impl FnOnce() -> Result<T, E>) -> Result<Result<T, E>, Rejected> {
         let permit = self.wait_for(self.service.acquire().for_guard())?;
-        Ok(Self::run_permitted(permit, call, CallReport::of_result))
+        Ok(Self::run_permitted(permit, None, call, CallReport::of_result))
     }
 
     /// See [`crate::Service::call_with_retry`]. A good answer that comes after the policy's timeout is not retried.
@@ -260,10 +268,18 @@ impl Service {
         mut call: impl FnMut() -> Result<T, E>,
         classify: impl Fn(&Result<T, E>) -> CallReport,
     ) -> Result<T, CallError<E>> {
+        self.repeat(policy, || self.attempt(&mut call, &classify))
+    }
+
+    fn repeat<T, E>(
+        &self,
+        policy: RetryPolicy,
+        mut make_attempt: impl FnMut() -> Attempt<T, E>,
+    ) -> Result<T, CallError<E>> {
         self.service.entry().budget().earn();
         let mut retries = 0;
         loop {
-            let attempt = self.attempt(&mut call, &classify);
+            let attempt = make_attempt();
             let Some(pause) = self.service.pause_before_retry(policy, retries, &attempt) else { return attempt.result };
             thread::sleep(pause);
             retries += 1;
@@ -287,28 +303,43 @@ impl Service {
         call: impl FnOnce() -> Result<T, E>,
         classify: impl Fn(&Result<T, E>) -> CallReport,
     ) -> Attempt<T, E> {
-        let permit = match self.wait_for(self.service.acquire().for_guard()) {
-            Ok(permit) => permit,
-            Err(rejected) => return Attempt::not_made(CallError::Rejected(rejected)),
-        };
+        match self.wait_for(self.service.acquire().for_guard()) {
+            Ok(permit) => Self::attempt_permitted(permit, None, call, classify),
+            Err(rejected) => Attempt::not_made(CallError::Rejected(rejected)),
+        }
+    }
+
+    fn attempt_permitted<T, E>(
+        permit: Permit<'_>,
+        chosen: Option<&ChosenCall>,
+        call: impl FnOnce() -> Result<T, E>,
+        classify: impl Fn(&Result<T, E>) -> CallReport,
+    ) -> Attempt<T, E> {
         let (may_retry, mut report) = (permit.may_retry(), None);
-        let result = Self::run_permitted(permit, call, |result| report.insert(classify(result)).clone());
+        let result = Self::run_permitted(permit, chosen, call, |result| report.insert(classify(result)).clone());
         let report = report.or_else(|| Some(classify(&result)));
         Attempt { result: result.map_err(CallError::Failed), report, may_retry }
     }
 
     #[inline]
-    fn run_permitted<T>(permit: Permit<'_>, call: impl FnOnce() -> T, classify: impl FnOnce(&T) -> CallReport) -> T {
+    fn run_permitted<T>(
+        permit: Permit<'_>,
+        chosen: Option<&ChosenCall>,
+        call: impl FnOnce() -> T,
+        classify: impl FnOnce(&T) -> CallReport,
+    ) -> T {
         let limit = permit.call_timeout();
         let began = limit.map(|_| Instant::now());
-        let mut scope = Scope::new(permit.into_held());
+        let mut scope = Scope::of_choice(permit.into_held(), chosen);
         let ended = scope.enclose(call);
         let permit = scope.into_permit();
         let took = began.map(|began| began.elapsed());
-        match (limit, took) {
-            (Some(limit), Some(took)) if took > limit => permit.report(CallReport::of(Outcome::Timeout).took(took)),
-            _ => permit.report(classify(&ended)),
-        }
+        let report = match (limit, took) {
+            (Some(limit), Some(took)) if took > limit => CallReport::of(Outcome::Timeout).took(took),
+            _ => classify(&ended),
+        };
+        chosen.inspect(|chosen| chosen.end(&report));
+        permit.report(report);
         ended
     }
 

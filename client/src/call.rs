@@ -3,6 +3,7 @@
 pub(crate) mod acquire;
 pub(crate) mod attempt;
 pub(crate) mod bulkhead;
+pub(crate) mod choose;
 mod events;
 #[cfg(feature = "fallback")]
 pub mod fallback;

@@ -33,6 +33,7 @@ use crate::fast_path::liveness::Liveness;
 use crate::fast_path::owner::WeakClient;
 use crate::fast_path::page::MappedPage;
 use crate::fast_path::table::ServiceTable;
+use crate::instances::Balancers;
 use crate::listener::ListenerSlot;
 use crate::local_breaker::LocalBreaker;
 use crate::options::{DEADLINE_MAX, MeasuredBy, Options};
@@ -56,6 +57,7 @@ struct ClientInner {
     liveness: Arc<Liveness>,
     names: ServiceTable,
     pool: Arc<Pool>,
+    balancers: Arc<Balancers>,
     on_agent_loss: OnAgentLoss,
     local_breaker: OnceLock<LocalBreaker>,
     alarm: Arc<LossAlarm>,
@@ -114,6 +116,7 @@ impl Client {
             liveness,
             names: ServiceTable::new(),
             pool: Arc::clone(link.pool()),
+            balancers: Arc::clone(link.balancers()),
             on_agent_loss: options.on_agent_loss,
             local_breaker: OnceLock::new(),
             alarm,
@@ -245,6 +248,10 @@ impl Client {
 
     pub(crate) fn pool(&self) -> &Arc<Pool> {
         &self.shared.pool
+    }
+
+    pub(crate) fn balancers(&self) -> &Balancers {
+        &self.shared.balancers
     }
 
     pub(crate) fn liveness(&self) -> &Liveness {

@@ -2,6 +2,7 @@
 //! `session` speaks the protocol on one connection, and `transport` opens the stream.
 
 pub(crate) mod backlog;
+mod incoming;
 pub(crate) mod queue;
 pub(crate) mod reconnect;
 pub(crate) mod session;

@@ -54,6 +54,8 @@ mod error;
 mod fast_path;
 #[cfg(feature = "_internal")]
 mod history;
+#[doc(hidden)]
+pub mod instances;
 mod listener;
 mod local_breaker;
 mod name;

@@ -33,6 +33,8 @@ use crate::{Client, Connector, Options, blocking};
 ///
 /// Like the agent, it does not guard a service with an invalid name: the permit is [`crate::Standing::Unguarded`], and
 /// says why. Its own methods panic on such a name.
+///
+/// A call that chooses an instance is guarded and recorded under the name `service/instance`.
 #[derive(Clone, Debug, Default)]
 pub struct FakeAgent(Arc<Mutex<Breakers>>);
 

@@ -55,6 +55,7 @@ pub(crate) fn rows(socket: &Path) -> Vec<Row> {
         ("by name", on(|client, times| Box::pin(by_name(client, times)))),
         ("the caller says how long", on(|client, times| Box::pin(told(client, times)))),
         ("the library measures it", on(|client, times| Box::pin(closed(client, "timed", times)))),
+        ("choosing among 12 instances", on(|client, times| Box::pin(chosen(client, times)))),
         ("2 threads, each", two_threads(&runtime, &client)),
         ("refused", on(|client, times| Box::pin(refused(client, times)))),
         ("layer of tower, added", layered(&runtime, &client)),
@@ -125,6 +126,17 @@ async fn by_name(client: Client, times: u64) -> Duration {
     let began = Instant::now();
     for _ in 0..times {
         client.acquire("payments").await.expect("it is closed").success();
+    }
+    began.elapsed()
+}
+
+async fn chosen(client: Client, times: u64) -> Duration {
+    let service = client.service("payments");
+    let instances: Vec<_> = (1..=12).map(|host| format!("10.0.0.{host}:8080")).collect();
+    let began = Instant::now();
+    for _ in 0..times {
+        let call = service.choose(&instances, |_| ready(Ok::<(), Infallible>(())), |_| CallReport::success());
+        call.await.expect("it is closed");
     }
     began.elapsed()
 }

@@ -83,7 +83,7 @@ impl Middleware for BreakerMiddleware {
         let stream = body::accepts_stream(headers).then(|| body::stream_key(headers, request.url().path()));
         let (held, stream) = ExpectedStream::begin(held, stream);
         let own = held.call_timeout();
-        let ran = run_within(held, own, async { next.run(request, extensions).await }).await;
+        let ran = run_within(held, None, own, async { next.run(request, extensions).await }).await;
         let (held, ended) = ran.map_err(|limit| ours(CallError::Timeout(limit)))?;
         let report = classify(&ended);
         if let Some(stream) = stream {

@@ -78,7 +78,7 @@ pub(crate) enum Holder {
 }
 
 impl Holder {
-    fn own() -> Self {
+    pub(crate) fn own() -> Self {
         task::try_id().map_or_else(|| Self::Thread(thread::current().id()), Self::Task)
     }
 

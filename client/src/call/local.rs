@@ -8,7 +8,7 @@ use crate::client::Client;
 use crate::error::Rejected;
 use crate::fast_path::entry::ServiceEntry;
 use crate::local_breaker::{LocalCall, LocalState};
-use crate::wire::{CallReport, State, Word};
+use crate::wire::{CallReport, Outcome, State, Word};
 
 impl Client {
     /// Decides a call that no agent has answered. Returns `Ok(None)` if the local breaker is off.
@@ -21,6 +21,9 @@ impl Client {
 
     pub(crate) fn report_locally(&self, entry: &ServiceEntry, call: LocalCall, report: &CallReport) {
         let Some(settings) = self.local_breaker() else { return };
+        let balancer = entry.balancer.get().filter(|_| report.is_unserved());
+        let is_confined = balancer.is_some_and(|of| of.update(|table| table.take_confined_failure(Instant::now())));
+        let report = if is_confined { &CallReport::of(Outcome::Cancelled) } else { report };
         let is_changed = self.current_local(entry).report(Instant::now(), settings, call, report);
         if is_changed {
             self.observe(entry, || self.local_state(entry));

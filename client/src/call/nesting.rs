@@ -17,6 +17,7 @@ pub(crate) use self::shared::{SharedPermit, Step};
 use super::permit::HeldPermit;
 use crate::client::Client;
 use crate::fast_path::entry::ServiceEntry;
+use crate::instances::{ChosenCall, Flight};
 use crate::pool::WorkerId;
 
 /// The permit of a guard whose call may contain other guards.
@@ -31,6 +32,8 @@ struct Frame {
     permit: HeldPermit,
     /// Set once an inner guard has appeared. `permit` then reports to it.
     shared: Option<Arc<SharedPermit>>,
+    /// The call to the instance that the guard has chosen, until `shared` takes it.
+    flight: Option<Arc<Flight>>,
 }
 
 thread_local! {
@@ -40,9 +43,16 @@ thread_local! {
 }
 
 impl Scope {
+    #[cfg(feature = "tower")]
     #[inline]
     pub(crate) fn new(permit: HeldPermit) -> Self {
-        Self { frame: Some(Frame { permit, shared: None }) }
+        Self::of_choice(permit, None)
+    }
+
+    /// The failures of inner guards also count for the chosen instance.
+    #[inline]
+    pub(crate) fn of_choice(permit: HeldPermit, chosen: Option<&ChosenCall>) -> Self {
+        Self { frame: Some(Frame { permit, shared: None, flight: chosen.map(ChosenCall::share) }) }
     }
 
     /// Runs a part of the guarded call.
@@ -126,11 +136,11 @@ fn share_at(stack: &mut Vec<Frame>, client: &Client, index: usize) -> Option<Arc
         return Some(Arc::clone(shared));
     }
     let inner_frames = stack.split_off(index + 1);
-    let permit = stack.pop()?.permit;
+    let Frame { permit, flight, .. } = stack.pop()?;
     let client = &permit.entry().client().unwrap_or_else(|| client.clone());
     let outer = share(stack, client, permit.entry().path());
-    let (shared, permit) = SharedPermit::new(client, permit.into_permit(client), outer);
-    stack.push(Frame { permit: permit.into(), shared: Some(Arc::clone(&shared)) });
+    let (shared, permit) = SharedPermit::new(client, permit.into_permit(client), outer, flight);
+    stack.push(Frame { permit: permit.into(), shared: Some(Arc::clone(&shared)), flight: None });
     stack.extend(inner_frames);
     Some(shared)
 }

@@ -24,6 +24,7 @@ use crate::fast_path::entry::PageDecision;
 use crate::fast_path::entry::ServiceEntry;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 use crate::fast_path::page_call::PageCall;
+use crate::instances::ChosenCall;
 use crate::options::AcquireOptions;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 use crate::options::MeasuredBy;
@@ -132,7 +133,7 @@ impl Service {
         classify: impl FnOnce(&Result<T, E>) -> CallReport,
     ) -> Result<T, CallError<E>> {
         let own = given.map(|given| given.saturating_sub(permit.waited())).or(permit.call_timeout());
-        let (permit, ended) = run_within(permit.into_held(), own, future).await.map_err(CallError::Timeout)?;
+        let (permit, ended) = run_within(permit.into_held(), None, own, future).await.map_err(CallError::Timeout)?;
         permit.report(classify(&ended));
         ended.map_err(CallError::Failed)
     }
@@ -152,10 +153,11 @@ impl Service {
 /// The time limit, if the call exceeded its `own` timeout or the task's deadline. The call is then already reported.
 pub(crate) async fn run_within<T>(
     permit: HeldPermit,
+    chosen: Option<&ChosenCall>,
     own: Option<Duration>,
     future: impl Future<Output = T>,
 ) -> Result<(HeldPermit, T), Duration> {
-    let (mut scope, mut future) = (Scope::new(permit), pin!(future));
+    let (mut scope, mut future) = (Scope::of_choice(permit, chosen), pin!(future));
     let call = poll_fn(|context| scope.enclose(|| future.as_mut().poll(context)));
     let ended = match deadline::limit(own) {
         None => Ok(call.await),
@@ -166,6 +168,7 @@ pub(crate) async fn run_within<T>(
         Ok(ended) => Ok((permit, ended)),
         Err(limit) => {
             let call = deadline::cut_off(limit, own, permit.slow_after());
+            chosen.inspect(|chosen| chosen.end(&call));
             permit.report(call);
             Err(limit)
         }

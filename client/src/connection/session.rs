@@ -25,22 +25,22 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::codec::{Encoder, FramedRead};
 
 use super::backlog::Backlog;
+use super::incoming::{Incoming, IncomingDecoder};
 use super::queue::{AgentReply, ConnectionNumber, QueueReceiver, QueuedRequest, ReplyTo, WaitNote};
 use super::transport::AgentStream;
 use crate::counters::LiveCounters;
 use crate::error::{AskError, reasons};
 use crate::fast_path::liveness::Liveness;
 use crate::fast_path::report_batcher::ReportBatcher;
+use crate::instances::{Balancers, CHOICE_INTERVAL, Link};
 use crate::pool::{Due, Pool, REPORT_INTERVAL};
 use crate::wire::waiting::{self, WaitMessage};
-use crate::wire::workers::{self, Limits, Mixed, MixedDecoder};
-use crate::wire::{
-    BatchEntry, ClientCodec, FRAME_MAX, Request, RequestFrame, Response, ResponseFrame, Verdict, WireError,
-};
+use crate::wire::workers;
+use crate::wire::{BatchEntry, ClientCodec, FRAME_MAX, Request, RequestFrame, Response, Verdict, WireError};
 
 /// A connection after the handshake.
 pub(crate) struct Session {
-    answers: FramedRead<ReadHalf<AgentStream>, MixedDecoder<ResponseFrame, Limits>>,
+    answers: FramedRead<ReadHalf<AgentStream>, IncomingDecoder>,
     writer: WriteHalf<AgentStream>,
     /// The version of the protocol that both sides speak.
     version: u16,
@@ -61,6 +61,9 @@ pub(crate) struct Session {
     pool: Arc<Pool>,
     /// Whether the pool has services to report on. An idle process never wakes up.
     is_pool_in_use: bool,
+    balancers: Arc<Balancers>,
+    /// Whether chosen calls may end or become overdue soon.
+    is_choosing: bool,
 }
 
 /// The parts of a client that outlast a connection.
@@ -70,6 +73,7 @@ pub(crate) struct SharedState {
     pub(crate) backlog: Arc<Backlog>,
     pub(crate) tally: Arc<LiveCounters>,
     pub(crate) pool: Arc<Pool>,
+    pub(crate) balancers: Arc<Balancers>,
 }
 
 impl Session {
@@ -78,11 +82,11 @@ impl Session {
         version: u16,
         number: ConnectionNumber,
         silence_timeout: Duration,
-        SharedState { liveness, backlog, tally, pool }: SharedState,
+        SharedState { liveness, backlog, tally, pool, balancers }: SharedState,
     ) -> Self {
         let (reader, writer) = tokio::io::split(line);
         Self {
-            answers: FramedRead::new(reader, MixedDecoder::default()),
+            answers: FramedRead::new(reader, IncomingDecoder::default()),
             writer,
             version,
             out: BytesMut::new(),
@@ -99,6 +103,8 @@ impl Session {
             tally,
             pool,
             is_pool_in_use: false,
+            balancers,
+            is_choosing: false,
         }
     }
 
@@ -116,6 +122,7 @@ impl Session {
     pub(crate) async fn run(&mut self, first: QueuedRequest, queue: &mut QueueReceiver) -> Result<(), AskError> {
         self.pool.ledger().connected(self.version);
         self.report_pool(Due::All);
+        self.balancers.set_link(Link::of_version(self.version));
         self.take(first);
         let cut_off = FlushOnDrop { session: self, queue };
         let ended = cut_off.session.serve(cut_off.queue).await;
@@ -129,6 +136,9 @@ impl Session {
         let pool = Arc::clone(&self.pool);
         let mut urgent_report = std::pin::pin!(pool.urgent_report());
         let mut regular_report = std::pin::pin!(sleep(REPORT_INTERVAL));
+        let balancers = Arc::clone(&self.balancers);
+        let mut urgent_choices = std::pin::pin!(balancers.urgent_report());
+        let mut regular_choices = std::pin::pin!(sleep(CHOICE_INTERVAL));
         let mut excused = None;
         loop {
             let has_room = self.pending.len() < PENDING_MAX && self.out.len() < OUT_MAX;
@@ -174,6 +184,14 @@ impl Session {
                     regular_report.set(sleep(REPORT_INTERVAL));
                     self.report_pool(Due::All);
                 }
+                () = &mut urgent_choices, if has_room => {
+                    urgent_choices.set(balancers.urgent_report());
+                    self.report_urgent_choices();
+                }
+                () = &mut regular_choices, if has_room && self.is_choosing => {
+                    regular_choices.set(sleep(CHOICE_INTERVAL));
+                    self.report_choices();
+                }
                 () = &mut look, if has_room && self.gather.pause().is_some() => {
                     let now = Instant::now();
                     let requests = self.gather.look(now, self.liveness.page().beat());
@@ -189,6 +207,7 @@ impl Session {
     pub(crate) fn end(mut self, why: &AskError) {
         self.liveness.disconnected();
         self.pool.ledger().is_connected = false;
+        self.balancers.set_link(Link::Down);
         self.tally.reports_lost.add(self.gather.end());
         for reply in self.pending.into_values() {
             match reply {
@@ -222,6 +241,18 @@ impl Session {
             report.details.take_if(|_| self.version < workers::DETAILS_SINCE);
             workers::encode(&report, &mut self.out).expect("invariant: a valid name fits in a frame");
         }
+    }
+
+    fn report_urgent_choices(&mut self) {
+        if self.balancers.is_urgent() {
+            self.report_choices();
+        }
+    }
+
+    fn report_choices(&mut self) {
+        self.is_choosing = self.balancers.report(Instant::now(), |report| {
+            waiting::encode(&WaitMessage::Choice(report), &mut self.out).expect("invariant: a report fits in a frame");
+        });
     }
 
     /// Sends batched reports.
@@ -284,12 +315,15 @@ impl Session {
 
     fn send_all_reports(&mut self) {
         self.report_pool(Due::Rejections);
+        self.report_choices();
         self.batch_backlog();
         let requests = self.gather.requests(Instant::now());
         self.send_reports(requests);
     }
 
     fn send(&mut self, queued: QueuedRequest) {
+        // An instance's failure must precede that of its service.
+        self.report_urgent_choices();
         while self.pending.contains_key(&self.next_id) {
             self.next_id = self.next_id.wrapping_add(1);
         }
@@ -339,10 +373,14 @@ impl Session {
         self.next_id = id.wrapping_add(1);
     }
 
-    fn receive(&mut self, answer: Option<Result<Mixed<ResponseFrame, Limits>, WireError>>) -> Result<(), AskError> {
+    fn receive(&mut self, answer: Option<Result<Incoming, WireError>>) -> Result<(), AskError> {
         let frame = match answer {
-            Some(Ok(Mixed::Frame(frame))) => frame,
-            Some(Ok(Mixed::Workers(limits))) => {
+            Some(Ok(Incoming::Response(frame))) => frame,
+            Some(Ok(Incoming::Weights(weights))) => {
+                self.balancers.receive(weights);
+                return Ok(());
+            }
+            Some(Ok(Incoming::Limits(limits))) => {
                 self.pool.ledger().set_limits(limits);
                 return Ok(());
             }
@@ -426,6 +464,7 @@ impl Drop for FlushOnDrop<'_> {
             session.take(queued);
         }
         session.send_all_reports();
+        session.balancers.set_link(Link::Down);
         let mut context = Context::from_waker(Waker::noop());
         while !session.out.is_empty() {
             match Pin::new(&mut session.writer).poll_write(&mut context, &session.out) {

@@ -20,6 +20,7 @@ use crate::agent_loss::LossAlarm;
 use crate::counters::LiveCounters;
 use crate::error::AskError;
 use crate::fast_path::liveness::Liveness;
+use crate::instances::Balancers;
 use crate::options::Options;
 use crate::pool::{Pool, Size};
 
@@ -57,6 +58,7 @@ impl ConnectionTask {
                 backlog: Arc::clone(backlog),
                 tally: Arc::clone(tally),
                 pool,
+                balancers: Arc::default(),
             },
             alarm: Arc::clone(alarm),
         }
@@ -64,6 +66,10 @@ impl ConnectionTask {
 
     pub(crate) fn pool(&self) -> &Arc<Pool> {
         &self.shared.pool
+    }
+
+    pub(crate) fn balancers(&self) -> &Arc<Balancers> {
+        &self.shared.balancers
     }
 
     pub(crate) async fn run(mut self) {

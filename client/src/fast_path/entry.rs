@@ -12,7 +12,7 @@
 //! the sum past a whole number.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -32,6 +32,7 @@ use super::ticks;
 use super::wait_queue::WaitQueue;
 use crate::agent_loss::LastRejection;
 use crate::error::Rejected;
+use crate::instances::Balancer;
 use crate::listener::SeenState;
 use crate::local_breaker::LocalState;
 use crate::options::MeasuredBy;
@@ -94,6 +95,8 @@ pub(crate) struct ServiceEntry {
     fallbacks: Mutex<Vec<FallbackUse>>,
     /// The calls that wait briefly, and those of jobs.
     wait_queues: OnceLock<Box<[WaitQueue; 2]>>,
+    /// Set by the first choice among its instances.
+    pub(crate) balancer: OnceLock<Arc<Balancer>>,
     path: Box<str>,
     lineage: Lineage,
     /// Whether the entry is in the service table. If not, every call asks the agent.
@@ -159,6 +162,7 @@ impl ServiceEntry {
             seen: Mutex::default(),
             fallbacks: Mutex::default(),
             wait_queues: OnceLock::new(),
+            balancer: OnceLock::new(),
             path: path.into(),
             lineage: Lineage::of(path),
             is_known: true,

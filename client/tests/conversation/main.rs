@@ -5,6 +5,7 @@
 //! paused time, where a wait costs nothing and ends exactly when it is due.
 
 mod breakerctl;
+mod choosing;
 mod fake;
 mod library;
 mod losses;

@@ -166,3 +166,33 @@ fn frames_of_waiting_calls_keep_their_bytes() {
         assert_eq!(workers::decode(&mut bytes).unwrap(), Some(message));
     }
 }
+
+#[test]
+fn frames_of_instances_keep_their_bytes() {
+    use breaker_client::CallReport;
+    use breaker_client::wire::instances::{self, ChoiceReport, ChosenCalls, InstanceWeight, Weights};
+    use breaker_client::wire::waiting::{self, WaitMessage};
+
+    let end = Some(CallReport { duration_us: Some(300), ..CallReport::failure("io") });
+    let calls = vec![
+        ChosenCalls { instance: "a".into(), calls: 2, was_overdue: false, end: None },
+        ChosenCalls { instance: "b".into(), calls: 1, was_overdue: true, end },
+    ];
+    let choice = WaitMessage::Choice(ChoiceReport { service: "pay".into(), offered: 12, calls });
+    let instances = vec![InstanceWeight { instance: "a".into(), weight_ppm: 7, is_failing: true, is_guarded: false }];
+    let weights = Weights {
+        service: "pay".into(),
+        guards_all: true,
+        slow_after_us: 300,
+        spread_ppm: 9,
+        instances,
+        has_more: false,
+    };
+    let (mut sent, mut pushed) = (BytesMut::new(), BytesMut::new());
+    waiting::encode(&choice, &mut sent).unwrap();
+    instances::encode(weights.clone(), &mut pushed).unwrap();
+    assert_eq!(line("choice", &sent) + &line("weights", &pushed), include_str!("../golden/instances.txt"));
+    assert_eq!(workers::decode(&mut sent).unwrap(), Some(choice));
+    assert_eq!(workers::decode(&mut pushed).unwrap(), Some(weights));
+    assert!(!bytes_of(RESPONSES).iter().any(|frame| waiting::is_next(frame)));
+}

@@ -54,7 +54,7 @@ fn inherit(stack: &mut Vec<Frame>, index: usize) -> Option<Scope> {
     let shared = share_at(stack, &client, index)?;
     let HeldPermit::Boxed(lender) = &stack[index].permit else { return None };
     let permit = lender.delegated(&client, Box::new(Silent)).into();
-    Some(Scope { frame: Some(Frame { permit, shared: Some(shared) }) })
+    Some(Scope { frame: Some(Frame { permit, shared: Some(shared), flight: None }) })
 }
 
 fn enclose<T>(scopes: &mut [Scope], run: impl FnOnce() -> T) -> T {

@@ -22,6 +22,7 @@ use crate::call::permit::{Delegate, Permit};
 use crate::call::slot::HeldSlot;
 use crate::client::Client;
 use crate::fast_path::entry::ServiceEntry;
+use crate::instances::Flight;
 use crate::wire::{CallReport, Outcome};
 
 /// The permit of a guard that has inner guards.
@@ -33,6 +34,8 @@ pub(crate) struct SharedPermit {
     /// The next related guard further out.
     pub(crate) outer: Option<Arc<SharedPermit>>,
     pub(super) slot: Weak<HeldSlot>,
+    /// The call to the instance that the outer guard has chosen.
+    flight: Option<Arc<Flight>>,
     /// The inner calls that wait or run.
     loans: AtomicUsize,
     sharing: Mutex<Sharing>,
@@ -102,6 +105,7 @@ impl SharedPermit {
         client: &Client,
         permit: Permit<'static>,
         outer: Option<Arc<Self>>,
+        flight: Option<Arc<Flight>>,
     ) -> (Arc<Self>, Permit<'static>) {
         let entry = Arc::clone(permit.entry());
         let slot = HeldSlot::new(client, &entry, &permit.slot_source(), permit.worker_id());
@@ -110,6 +114,7 @@ impl SharedPermit {
             entry,
             outer,
             slot: Arc::downgrade(&slot),
+            flight,
             loans: 0.into(),
             sharing: Mutex::default(),
         });
@@ -265,6 +270,7 @@ impl Delegate for Loan {
 
     fn report(mut self: Box<Self>, call: CallReport) {
         if is_failure(&call) {
+            self.shared.flight.iter().for_each(|flight| flight.record(&call));
             self.shared.note_inner_failure();
         }
         match std::mem::replace(&mut self.role, Role::Reported) {

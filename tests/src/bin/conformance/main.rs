@@ -73,6 +73,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
             ["queue", name, calls, ms] => {
                 queue(client.service(name), calls.parse()?, ms.parse()?, &queued).await;
             }
+            ["choose", name, instances, bad, order, times] => {
+                answer = choose(&client.service(name), instances, bad, order, times.parse()?).await;
+            }
             ["queued"] => {
                 answer = Some(queued.borrow().join(" ")).filter(|all| !all.is_empty()).unwrap_or("-".to_owned());
             }
@@ -157,6 +160,22 @@ async fn queue(service: Service, calls: u32, wait_ms: u64, results: &watch::Send
         });
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
+}
+
+async fn choose(service: &Service, instances: &str, bad: &str, order: &str, times: usize) -> String {
+    let (instances, mut words) = (instances.split(',').collect::<Vec<_>>(), vec!["rejected".to_owned(); times]);
+    for word in &mut words {
+        let make = |instance: &&str| {
+            (*instance).clone_into(word);
+            act(if bad.split(',').any(|bad| bad == *instance) { "fail" } else { "ok" })
+        };
+        match order {
+            "ordered" => service.choose_in_order(&instances, make, classify).await.ok(),
+            _ => service.choose(&instances, make, classify).await.ok(),
+        };
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+    words.join(" ")
 }
 
 async fn transaction(client: &Client, name: &str, failures: u32) -> String {

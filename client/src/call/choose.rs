@@ -1,0 +1,123 @@
+//! Guarded calls that choose among the instances of their service.
+
+mod admission;
+
+use std::hash::BuildHasher;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use foldhash::fast::FixedState;
+use tokio::time::sleep;
+
+pub(crate) use self::admission::{Admission, Blocker};
+use super::attempt::Attempt;
+use super::holder::Holder;
+use super::permit::Permit;
+use super::retry::RetryPolicy;
+use super::service::{Service, run_within};
+use crate::deadline;
+use crate::error::{CallError, Rejected};
+use crate::instances::{ChosenCall, Offer, Order};
+use crate::options::AcquireOptions;
+use crate::wire::CallReport;
+
+impl Service {
+    /// Like [`Self::call`], but passes `make` one of `instances`, such as addresses or URLs. It prefers those that are
+    /// healthy in the whole cluster's experience, and those with fewer of this client's calls in flight.
+    ///
+    /// `make` runs at most once. After a failure, the task's next choice prefers another instance. The list may change
+    /// with each call.
+    ///
+    /// # Errors
+    /// As for [`Self::call`]. The call is rejected only if the service or every instance rejects it, or with the code
+    /// `no_instances` if the list is empty.
+    pub async fn choose<'i, S: AsRef<str>, T, E, F: Future<Output = Result<T, E>>>(
+        &self,
+        instances: &'i [S],
+        make: impl FnOnce(&'i S) -> F,
+        classify: impl FnOnce(&Result<T, E>) -> CallReport,
+    ) -> Result<T, CallError<E>> {
+        self.attempt_among(&Offer::of_task(instances, Order::Any), make, classify).await.result
+    }
+
+    /// Like [`Self::choose`], for a primary with backups. It passes over an entry only if that rejects or clearly fails.
+    ///
+    /// # Errors
+    /// As for [`Self::choose`].
+    pub async fn choose_in_order<'i, S: AsRef<str>, T, E, F: Future<Output = Result<T, E>>>(
+        &self,
+        instances: &'i [S],
+        make: impl FnOnce(&'i S) -> F,
+        classify: impl FnOnce(&Result<T, E>) -> CallReport,
+    ) -> Result<T, CallError<E>> {
+        self.attempt_among(&Offer::of_task(instances, Order::Preference), make, classify).await.result
+    }
+
+    /// Like [`Self::choose`], with the retries of [`Self::call_with_retry`]. Each prefers another instance.
+    ///
+    /// # Errors
+    /// [`CallError`] of the last attempt.
+    pub async fn choose_with_retry<'i, S: AsRef<str>, T, E, F: Future<Output = Result<T, E>>>(
+        &self,
+        policy: RetryPolicy,
+        instances: &'i [S],
+        mut make: impl FnMut(&'i S) -> F,
+        classify: impl Fn(&Result<T, E>) -> CallReport,
+    ) -> Result<T, CallError<E>> {
+        // One task may run many such calls at once.
+        static CALLERS: AtomicU64 = AtomicU64::new(0);
+        let offer = Offer { instances, order: Order::Any, caller: CALLERS.fetch_add(1, Ordering::Relaxed) };
+        self.entry().budget().earn();
+        let mut retries = 0;
+        loop {
+            let attempt = self.attempt_among(&offer, &mut make, &classify).await;
+            let Some(pause) = self.pause_before_retry(policy, retries, &attempt) else { return attempt.result };
+            sleep(pause).await;
+            retries += 1;
+        }
+    }
+
+    /// Chooses an instance and acquires its permit, for the simulator.
+    #[doc(hidden)]
+    pub async fn acquire_among<S: AsRef<str>>(
+        &self,
+        offer: &Offer<'_, S>,
+        options: AcquireOptions,
+    ) -> Result<(Permit<'_>, ChosenCall), Rejected> {
+        Admission { service: self, options, blocker: None }.admit(offer).await
+    }
+
+    async fn attempt_among<'i, S: AsRef<str>, T, E, F: Future<Output = Result<T, E>>>(
+        &self,
+        offer: &Offer<'i, S>,
+        make: impl FnOnce(&'i S) -> F,
+        classify: impl FnOnce(&Result<T, E>) -> CallReport,
+    ) -> Attempt<T, E> {
+        if deadline::is_over() {
+            return Attempt::not_made(CallError::Timeout(Duration::ZERO));
+        }
+        let (permit, chosen) = match self.acquire_among(offer, AcquireOptions::default()).await {
+            Ok(admitted) => admitted,
+            Err(rejected) => return Attempt::not_made(CallError::Rejected(rejected)),
+        };
+        let (may_retry, timeout, instance) =
+            (permit.may_retry(), permit.call_timeout(), &offer.instances[chosen.index()]);
+        // `make` runs inside the guard too, because a tower service acquires when its future is created.
+        match run_within(permit.into_held(), Some(&chosen), timeout, async { make(instance).await }).await {
+            Ok((permit, result)) => {
+                let report = classify(&result);
+                chosen.end(&report);
+                permit.report(report.clone());
+                Attempt { result: result.map_err(CallError::Failed), report: Some(report), may_retry }
+            }
+            Err(limit) => Attempt { result: Err(CallError::Timeout(limit)), report: None, may_retry },
+        }
+    }
+}
+
+impl<'i, S> Offer<'i, S> {
+    /// The caller is the running task, or else the thread.
+    pub(crate) fn of_task(instances: &'i [S], order: Order) -> Self {
+        Self { instances, order, caller: FixedState::default().hash_one(Holder::own()) }
+    }
+}
