@@ -35,6 +35,7 @@ mod proxies;
 mod publish;
 mod queries;
 mod recording;
+mod reductions;
 mod rejections;
 mod reload;
 mod replication;
@@ -71,6 +72,7 @@ use crate::core::time::MonoTime;
 use crate::core::warnings::Warnings;
 use crate::counters::Counters;
 use crate::datagram::Datagrams;
+use crate::history::reductions::Reductions;
 use crate::mail::{ConnectionId, HistoryRequest, Mail, PingRequest, Published, RaisedAlert, ToPeers};
 use crate::notices::Notices;
 use crate::observe::Observer;
@@ -159,6 +161,7 @@ pub struct Driver {
     connections: BTreeMap<ConnectionId, Connection>,
     subscriptions: Subscriptions,
     instances: Instances,
+    reductions: Reductions,
     choosers: choosers::Choosers,
     in_flight: InFlight,
     waiting: WaitingCalls,
@@ -282,6 +285,7 @@ impl Driver {
             connections: BTreeMap::new(),
             subscriptions: Subscriptions::default(),
             instances: Instances::default(),
+            reductions: Reductions::default(),
             choosers: choosers::Choosers::default(),
             in_flight: InFlight::default(),
             waiting: WaitingCalls::default(),

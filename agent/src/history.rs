@@ -7,5 +7,6 @@ pub mod host_report;
 pub mod impact;
 pub mod incidents;
 pub mod metrics;
+pub mod reductions;
 pub mod rejections;
 pub mod series;

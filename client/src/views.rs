@@ -5,6 +5,7 @@
 
 mod calls;
 mod history;
+mod instances;
 mod pools;
 mod rejections;
 mod services;
@@ -19,6 +20,7 @@ pub use history::{
     Avoided, HistoryQuery, HistoryView, Impact, IncidentSummary, Outage, Period, ServiceImpact, ServiceTotals,
     ShadowCalls, Step,
 };
+pub use instances::{BadCalls, ReducedInstance};
 pub use pools::{PoolService, PoolSummary};
 pub use rejections::{GoverningSetting, RecordGap, RejectionCause, RejectionPeriod, Rejections};
 pub use services::{

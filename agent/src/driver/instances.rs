@@ -61,6 +61,7 @@ impl Driver {
 
     pub(super) fn review_instances(&mut self, now: MonoTime) {
         for (service, evidence) in self.instances.review(now) {
+            self.update_reductions(now, &service);
             if self.choosers.is_followed(&service) {
                 self.push_weights(now, &service);
             }

@@ -40,6 +40,8 @@ enum Gauge {
     Counter(fn(&Driver) -> u64),
     /// A table is full.
     Full(fn(&Driver) -> bool),
+    /// A table says when it last had no room.
+    Time(fn(&Driver) -> Option<MonoTime>),
 }
 
 impl Driver {
@@ -48,13 +50,12 @@ impl Driver {
         let mut samples = self.limits.samples;
         let mut notices = Vec::new();
         for (limit, sample) in LIMITS.iter().zip(&mut samples) {
-            let is_reached = match limit.gauge {
-                Gauge::Counter(read) => has_risen(&mut sample.count, read(self)),
-                Gauge::Full(is_full) => is_full(self),
+            let reached_at = match limit.gauge {
+                Gauge::Counter(read) => has_risen(&mut sample.count, read(self)).then_some(now),
+                Gauge::Full(is_full) => is_full(self).then_some(now),
+                Gauge::Time(read) => read(self),
             };
-            if is_reached {
-                sample.reached_at = Some(now);
-            }
+            sample.reached_at = reached_at.or(sample.reached_at);
             if sample.reached_at.is_some_and(|at| now.since(at) < SHOWN_FOR) {
                 notices.push(notice(limit.code, limit.text.to_owned()));
             }
@@ -91,7 +92,7 @@ const PROXIES: [ProxyKind; 3] = [ProxyKind::HaProxy, ProxyKind::Envoy, ProxyKind
 const SHOWN_FOR: Duration = Duration::from_secs(60);
 
 /// Limits that leave calls unprotected come first.
-const LIMITS: [Limit; 20] = [
+const LIMITS: [Limit; 21] = [
     Limit {
         code: "limit_untracked_calls",
         gauge: Gauge::Counter(|driver| driver.engine.registry.untracked()),
@@ -177,6 +178,12 @@ const LIMITS: [Limit; 20] = [
         code: "limit_calls_in_flight",
         gauge: Gauge::Full(|driver| driver.in_flight.is_full() || driver.waiting.is_full()),
         text: "clients report more calls in flight than the agent tracks, so the counts are too low",
+    },
+    Limit {
+        code: "limit_instances",
+        gauge: Gauge::Time(|driver| driver.instances.limited_at),
+        text: "balancers use more instances than the agent tracks, so some keep their full weight when they fail; \
+               check for instance names that contain request ids",
     },
     Limit {
         code: "limit_health_checks",

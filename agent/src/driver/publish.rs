@@ -24,6 +24,7 @@ impl Driver {
         self.review_records(now);
         self.copy_incidents(now);
         self.end_warnings(now);
+        self.end_reductions(now);
         self.workers.sweep(now);
         self.maintain_overrides(now);
         self.flush_effects(now);

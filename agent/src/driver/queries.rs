@@ -1,6 +1,7 @@
 //! Answers to questions that change nothing. They see the driver's state through shared references only.
 
 mod details;
+mod instances;
 mod mesh;
 mod metrics;
 pub(super) mod status;
@@ -12,8 +13,10 @@ use super::checks::HealthChecks;
 use super::engine::Engine;
 use super::in_flight::InFlight;
 use super::{Connection, Driver};
+use crate::core::instances::Instances;
 use crate::core::warnings::Warnings;
 use crate::datagram::Datagrams;
+use crate::history::reductions::Reductions;
 use crate::mail::ConnectionId;
 use crate::recorder::Recorder;
 use crate::workers::WorkerPools;
@@ -30,13 +33,28 @@ pub(super) struct Queries<'a> {
     connections: usize,
     clients: &'a BTreeMap<ConnectionId, Connection>,
     workers: &'a WorkerPools,
+    instances: &'a Instances,
+    reductions: &'a Reductions,
 }
 
 impl Driver {
     pub(super) fn queries(&self) -> Queries<'_> {
         let Self { engine, in_flight, recorder, warnings, health_checks, workers, connections: clients, .. } = self;
+        let Self { instances, reductions, .. } = self;
         let datagrams = self.datagrams.as_deref();
         let connections = self.connections.values().filter(|connection| connection.outbox.is_some()).count();
-        Queries { engine, in_flight, recorder, warnings, health_checks, datagrams, connections, clients, workers }
+        Queries {
+            engine,
+            in_flight,
+            recorder,
+            warnings,
+            health_checks,
+            datagrams,
+            connections,
+            clients,
+            workers,
+            instances,
+            reductions,
+        }
     }
 }

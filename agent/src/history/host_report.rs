@@ -6,7 +6,7 @@
 use std::net::SocketAddr;
 
 use breaker_client::views::{
-    Impact, Period, PoolSummary, RejectionPeriod, ServiceImpact, ServiceTotals, StateChange, WorkerUse,
+    Impact, Period, PoolSummary, ReducedInstance, RejectionPeriod, ServiceImpact, ServiceTotals, StateChange, WorkerUse,
 };
 use breaker_client::wire::{Event, Operator, ProxyKind, ProxyState, Recovery, State, Stretch};
 use serde::{Deserialize, Serialize};
@@ -104,6 +104,9 @@ pub struct ReportPage {
     /// How many more there are.
     #[serde(skip)]
     pub unapplied_omitted: u64,
+    /// The instances with a reduced weight, each after the start of that.
+    #[serde(skip)]
+    pub reduced: Vec<(Timestamp, ReducedInstance)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -143,6 +146,17 @@ pub struct ServiceReport {
     /// Whether it is an instance that has retired. Failure digests and earlier releases do not say.
     #[serde(skip)]
     pub is_retired: Option<bool>,
+    #[serde(skip)]
+    pub balance: Option<Balance>,
+}
+
+/// The instances from which a host's balancers choose.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Balance {
+    pub in_use: u64,
+    pub reduced: u64,
+    /// Whether only the reduced ones fail or hang, and callers can turn to others.
+    pub is_confined: bool,
 }
 
 /// Figures for each bucket, the current one first. Trailing zeros are left out.

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use breaker_client::views::WorkerUse;
+use breaker_client::views::{ReducedInstance, WorkerUse};
 use breaker_client::wire::{Quantiles, WarningStatus};
 
 use crate::config::Monitoring;
@@ -50,6 +50,8 @@ pub struct Measures {
     pub first_cause: Option<String>,
     /// Calls in flight.
     pub in_flight: u64,
+    pub has_endpoints: bool,
+    pub reduced_instances: Vec<ReducedInstance>,
     pub totals: Totals,
     pub outage_stats: OutageStats,
     /// Which of its metrics may be exported.
@@ -57,9 +59,10 @@ pub struct Measures {
 }
 
 impl Measures {
-    /// Whether anything has happened to it.
+    /// Whether anything has happened to it, or is happening. The calls in flight of a parent may be its endpoints'.
     pub fn is_used(&self) -> bool {
-        self.totals != Totals::default() || self.outage_stats != OutageStats::default()
+        let has_calls = self.waiting > 0 || self.in_flight > 0 && !self.has_endpoints;
+        has_calls || self.totals != Totals::default() || self.outage_stats != OutageStats::default()
     }
 }
 

@@ -3,7 +3,7 @@
 //! Services are fetched from the driver page by page. Encoding ten thousand takes tens of milliseconds, so another
 //! thread does it and streams the text in chunks. No call waits for it, and it is never all in memory.
 //!
-//! A service without calls or problems has no series. Labels hold only service names and fixed strings.
+//! A service without calls or problems has no series. Labels hold only the names of services and instances, and fixed strings.
 
 mod format;
 
@@ -16,6 +16,7 @@ use axum::extract::{Extension, State};
 use axum::http::HeaderMap;
 use axum::http::header::{CONTENT_TYPE, VARY};
 use axum::response::{IntoResponse, Response as Answer};
+use breaker_client::views::ReducedInstance;
 use breaker_client::wire::{GossipHealth, HostProxy, Member, Presence, ProxyState, Quantiles, StatusPage, WithPeers};
 use futures_util::stream;
 use prometheus_client::collector::Collector;
@@ -188,6 +189,7 @@ impl Scrape {
         self.encode_latency(to)?;
         self.encode_limits(to)?;
         self.encode_causes(to)?;
+        self.encode_instances(to)?;
         self.encode_gauges(to, "calls_in_flight", "Calls in flight.", |service| Some(service.in_flight as f64))?;
         let help = "1 if the service's policy disables alerts; absent otherwise.";
         self.encode_gauges(to, "alerts_muted", help, |service| (!service.monitoring.alerts_enabled).then_some(1.0))?;
@@ -245,6 +247,26 @@ impl Scrape {
             limited.encode_family(&service_labels(name, Some(("reason", reason))))?.encode_gauge(&1.0)?;
         }
         Ok(())
+    }
+
+    /// The label `instance` is avoided, because Prometheus gives it to each target.
+    fn encode_instances(&self, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let mut encode = |name: &str, help: &str, value: fn(&ReducedInstance) -> f64| -> fmt::Result {
+            let mut encoder = to.encode_descriptor(name, help, None, MetricType::Gauge)?;
+            let services = self.services.iter().filter(|service| service.monitoring.metrics_enabled);
+            for reduced in services.flat_map(|service| &service.reduced_instances) {
+                let mut labels = service_labels(&reduced.service, Some(("service_instance", &reduced.instance)));
+                labels.push(("reason", if reduced.is_slow() { "slow" } else { "failed" }));
+                encoder.encode_family(&labels)?.encode_gauge(&value(reduced))?;
+            }
+            Ok(())
+        };
+        let help = "The reduced weight of an instance, from 0 to 1, also where it is not applied; absent otherwise.";
+        encode("instance_weight", help, |of| ratio(of.weight_ppm))?;
+        let help = "Share of the service's recent calls that went to an instance with a reduced weight.";
+        encode("instance_share", help, |of| ratio(of.share_ppm))?;
+        let help = "1 if an instance with a reduced weight keeps calls because its siblings cannot carry the load.";
+        encode("instance_needed", help, |of| truth(of.is_needed))
     }
 
     fn encode_causes(&self, to: &mut DescriptorEncoder<'_>) -> fmt::Result {

@@ -23,6 +23,7 @@ pub(super) fn view(reports: &HostReports<'_>, name: &str) -> ServiceView {
     let (mut rows, timeline) = (rows(reports), reports.timeline());
     let own = rows.iter().position(|row| row.summary.service == name);
     let mut own = own.map_or_else(|| Row::of(name, Vec::new(), &[]), |index| rows.remove(index));
+    rows.retain(|row| !row.on_hosts.is_empty());
     let overrides =
         unapplied(reports).into_iter().filter(|entry| entry.service == name).map(|entry| entry.text.clone());
     own.summary.progress =

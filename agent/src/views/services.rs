@@ -15,7 +15,7 @@ pub(super) fn view(reports: &HostReports<'_>, filter: &str, limit: usize) -> Ser
     let matches = |row: &&Row<'_>| {
         if filter.is_empty() { row.is_listed } else { row.summary.service.to_lowercase().contains(&filter) }
     };
-    let matching: Vec<&Row<'_>> = rows.iter().filter(matches).collect();
+    let matching: Vec<&Row<'_>> = rows.iter().filter(|row| !row.on_hosts.is_empty()).filter(matches).collect();
     ServicesView {
         coverage: reports.coverage(),
         notices: [hosts::cluster_notices(reports), overrides::notices(reports)].concat(),

@@ -1,6 +1,7 @@
 //! Summarizes each service. All views use this, so they agree.
 //!
 //! An instance is listed only while it is not healthy, has not retired, and does not merely repeat an open ancestor.
+//! One that has a reduced weight but no breaker has a row without hosts, which only its own view shows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
@@ -8,12 +9,14 @@ use std::time::{Duration, SystemTime};
 use breaker_client::text::{brief, plural, time_ago};
 use breaker_client::views::{ServiceSummary, Verdict};
 
+use super::reductions::{self, Reduction};
 use super::reports::{HostReports, ServiceOnHost, Timeline, first_few};
 use super::verdict::{Judgement, judge};
 use super::{start, traffic, wording};
 use crate::core::name::namespace_of;
 use crate::history::copies::{IncidentCopy, distinct};
-use crate::history::host_report::{Buckets, Timestamp};
+use crate::history::host_report::{Balance, Buckets, Timestamp};
+use crate::history::reductions::REDUCED_LISTED;
 
 /// A service with its verdict.
 pub(super) struct Row<'a> {
@@ -45,10 +48,24 @@ pub(super) fn rows<'a>(reports: &HostReports<'a>) -> Vec<Row<'a>> {
     for copy in distinct(reports.copies()).into_values().flatten() {
         copies.entry(copy.service().to_owned()).or_default().push(copy);
     }
+    let services = reports.by_service();
+    let reductions = reductions::by_name(reports, &services);
+    // For each service, its reduced instances, and whether each has a breaker.
+    let mut reduced: BTreeMap<&str, Vec<(&Reduction<'a>, bool)>> = BTreeMap::new();
+    for (name, reduction) in &reductions {
+        let has_breaker = services.contains_key(name.as_str());
+        reduced.entry(&reduction.instance.service).or_default().push((reduction, has_breaker));
+        if !has_breaker {
+            let mut row = Row { is_listed: false, ..Row::of(name, Vec::new(), &[]) };
+            row.add_own_reduction(reduction);
+            rows.push(row);
+        }
+    }
     // In reverse order of name, a service comes after its instances.
-    for (name, on_hosts) in reports.by_service().into_iter().rev() {
+    for (name, on_hosts) in services.into_iter().rev() {
         let mut row = Row::of(name, on_hosts, &copies.remove(name).unwrap_or_default());
-        if let Some(instances) = instances.remove(name) {
+        if let Some(mut instances) = instances.remove(name) {
+            instances.in_use = instances.in_use.max(row.most(|balance| balance.in_use));
             let select = |indices: &[usize]| indices.iter().map(|index| &rows[*index]).collect::<Vec<_>>();
             row.add_instances(instances.in_use, &select(&instances.down));
             let is_partial = instances.down.is_empty() && (instances.degraded.len() as u64) * 2 <= instances.in_use;
@@ -56,6 +73,10 @@ pub(super) fn rows<'a>(reports: &HostReports<'a>) -> Vec<Row<'a>> {
                 row.add_instances(instances.in_use, &select(&instances.degraded));
             }
             row.add_recovered(&select(&instances.recovered));
+        }
+        row.add_reductions(reduced.remove(name).unwrap_or_default());
+        if let Some(reduction) = reductions.get(name) {
+            row.add_own_reduction(reduction);
         }
         if let Some((parent, _)) = name.rsplit_once('/') {
             let is_retired = row.summary.is_retired || row.judgement.is_abandoned();
@@ -116,6 +137,43 @@ impl<'a> Row<'a> {
             mean_latency_us: traffic::mean_us(&self.on_hosts, &traffic::RECENT),
             traffic: traffic::series(&self.on_hosts, timeline, buckets),
             ..self.summary.clone()
+        }
+    }
+
+    /// The highest of a figure of the hosts' balancers.
+    fn most(&self, figure: fn(Balance) -> u64) -> u64 {
+        self.on_hosts.iter().filter_map(|of| of.report.balance).map(figure).max().unwrap_or(0)
+    }
+
+    fn add_own_reduction(&mut self, reduction: &Reduction<'a>) {
+        self.summary.reduced_instances.insert(0, reduction.instance.clone());
+        self.degrade(&[reduction], reduction.instance.effect());
+    }
+
+    /// Instances with a breaker have already affected the verdict, as endpoints.
+    fn add_reductions(&mut self, mut all: Vec<(&Reduction<'a>, bool)>) {
+        all.sort_by_key(|(of, _)| of.instance.weight_ppm);
+        self.summary.reduced_instances = all.iter().take(REDUCED_LISTED).map(|(of, _)| of.instance.clone()).collect();
+        let others: Vec<_> = all.iter().filter(|(_, has_breaker)| !has_breaker).map(|(of, _)| *of).collect();
+        if let Some(worst) = others.first() {
+            let reduced = self.most(|balance| balance.reduced).max(all.len() as u64);
+            self.degrade(&others, reductions::progress(&worst.instance, reduced, self.most(|balance| balance.in_use)));
+        }
+    }
+
+    /// Makes it degraded, unless it has another verdict. The first reduction is the cause.
+    fn degrade(&mut self, causes: &[&Reduction<'a>], note: String) {
+        let summary = &mut self.summary;
+        if summary.verdict == Verdict::Healthy && !summary.is_retired {
+            (summary.verdict, summary.progress) = (Verdict::Degraded, None);
+            summary.cause = causes.first().map(|of| reductions::cause(&of.instance).to_owned());
+            summary.is_shadow = self.on_hosts.iter().any(|of| of.report.enforced_ppm == 0);
+            self.since = causes.iter().map(|of| of.since).min();
+        }
+        if summary.verdict == Verdict::Degraded {
+            self.affected.extend(causes.iter().flat_map(|of| &of.nodes));
+            summary.hosts = summary.hosts.max(self.affected.len() as u64);
+            summary.progress = Some(summary.progress.take().into_iter().chain([note]).collect::<Vec<_>>().join("; "));
         }
     }
 

@@ -5,7 +5,9 @@ use breaker_client::wire::{Operator, Recovery, State};
 
 use super::*;
 use crate::core::name::HostId;
-use crate::history::host_report::{Buckets, Condition, Recovered, ReportPage, ServiceReport, Timestamp, Trouble};
+use crate::history::host_report::{
+    Balance, Buckets, Condition, Recovered, ReportPage, ServiceReport, Timestamp, Trouble,
+};
 use crate::history::incidents::Origin;
 use crate::mail::RosterHost;
 
@@ -27,6 +29,7 @@ fn healthy(service: &str) -> ServiceReport {
         trouble: None,
         recovered: None,
         is_retired: None,
+        balance: None,
     }
 }
 
@@ -302,5 +305,16 @@ fn a_limit_without_a_trip_is_a_degradation() {
         assert_eq!((summary.verdict, summary.cause.as_deref()), (Verdict::Degraded, Some(cause)));
         assert!(summary.progress.unwrap().starts_with("calls are limited"));
         assert!(merged(vec![ServiceReport { enforced_ppm: 0, ..report }]).progress.unwrap().starts_with("shadow mode"));
+    }
+}
+
+#[test]
+fn calls_that_hang_or_fail_on_one_instance_do_not_make_its_service_down() {
+    let hanging = ServiceReport { window: (0, 0), ..troubled("pay", State::Closed, Condition::Hanging(9), 40_000) };
+    for report in [hanging, failing((20, 20))] {
+        for (is_confined, verdict) in [(true, Verdict::Degraded), (false, Verdict::Down)] {
+            let balance = Some(Balance { in_use: 2, reduced: 1, is_confined });
+            assert_eq!(merged(vec![ServiceReport { balance, ..report.clone() }]).verdict, verdict);
+        }
     }
 }

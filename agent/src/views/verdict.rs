@@ -3,6 +3,7 @@
 //! - Down: the breaker is open or half-open on more hosts than still have successful calls, or all calls fail or hang.
 //!   `summary` adds the case in which all instances are down.
 //! - Degraded: the service has a symptom (`core/src/outage/ledger/findings.rs`), or is down for only some hosts.
+//!   `summary` adds an instance with a reduced weight, and its service.
 //! - Recovering: traffic is ramping up.
 //! - Overridden: an override or a drill applies, and no host has a symptom. Failures under `disable` or `metrics-only`
 //!   are a symptom. An expired `force-open` counts as an override until its probes have decided.
@@ -103,6 +104,7 @@ fn of_failing(on_hosts: &[ServiceOnHost<'_>], failing: &[Affected<'_>]) -> Verdi
     let blocked = sum(suffering().filter(|host| host.is_open()).map(|host| recent(&host.on_host)));
     let is_recovering = is_recovering && blocked <= sum(on_hosts.iter().map(recent)) / 2;
     let fails_untripped = serving == 0
+        && !failing.iter().all(Affected::is_confined)
         && (is_hanging
             || is_significant((calls, failed)) && failed >= calls && !failing.iter().all(Affected::is_read_only));
     if fails_untripped || failing.iter().filter(|of| of.is_open()).filter(counts).count() > serving {
@@ -159,6 +161,10 @@ impl Affected<'_> {
 
     pub(super) fn is_overloaded(&self) -> bool {
         self.trouble.limit().is_some_and(Origin::is_overload) && !self.is_ramping()
+    }
+
+    fn is_confined(&self) -> bool {
+        self.on_host.report.balance.is_some_and(|balance| balance.is_confined)
     }
 
     fn is_read_only(&self) -> bool {

@@ -51,11 +51,18 @@ impl Summary<'_> {
         let headline = headline.map(|headline| format!("{}: {headline}.", service.service));
         let on_cluster = cluster.filter(|view| view.summary.hosts > 0).map(|view| cluster_headline(&view.summary));
         let (first, on_host) = if on_cluster.is_some() { (on_cluster, headline) } else { (headline, None) };
-        let Outlook { until, action } = Outlook::of(self, refusal, ancestor.is_some());
+        let reduced = cluster.map_or(self.reduced_instances(), |view| &view.summary.reduced_instances);
+        let Outlook { until, action } = Outlook::of(self, refusal, ancestor.is_some(), reduced.first());
+        // While the breaker restricts nothing, the worst instance is the reason.
+        let is_reason =
+            !reduced.is_empty() && service.state == State::Closed && service.operator.is_none() && !self.is_limited();
+        let mut instances = reduced.iter().map(|instance| format!("{instance}."));
+        let of_breaker = why(self, events);
+        let (reason, of_breaker) = if is_reason { (instances.next(), of_breaker) } else { (of_breaker, None) };
         let answer = [
             first,
             Some(ancestor.map_or_else(|| calls(self, refusal), |refusal| rejected_by_parent(service, refusal))),
-            why(self, events),
+            reason,
             next(service).or(until),
             action.map(|action| format!("What to do: {action}.")),
         ];
@@ -68,6 +75,7 @@ impl Summary<'_> {
                 )
             }),
             on_host,
+            of_breaker,
             self.progress().filter(|_| is_untripped).map(|progress| format!("Now: {progress}.")),
             self.drill.map(|drill| drill_notice(drill, self.passwd)),
             enforcement(self),
@@ -82,6 +90,7 @@ impl Summary<'_> {
         answer
             .into_iter()
             .flatten()
+            .chain(instances)
             .chain(of_cluster.unwrap_or_default())
             .chain(details.into_iter().flatten())
             .collect()
@@ -112,10 +121,8 @@ fn calls(summary: &Summary<'_>, refusal: Option<&Rejection>) -> String {
     match (state, recovery) {
         (State::ForcedOpen, _) if summary.is_shadow() => format!("{name} is forced open, but its calls are allowed."),
         (State::ForcedOpen, _) => format!("{name} is forced open: all calls are rejected."),
-        (State::Disabled, _) => {
-            format!("The breaker of {name} is disabled: all calls are allowed and none is recorded.")
-        }
-        (State::MetricsOnly, _) => format!("{name} is in metrics-only mode: all calls are allowed and recorded."),
+        (State::Disabled, _) => format!("The breaker of {name} is disabled: it neither rejects nor records calls."),
+        (State::MetricsOnly, _) => format!("{name} is in metrics-only mode: its breaker rejects no calls."),
         (State::Closed, _) if summary.drill.is_some() => {
             format!("Calls to {name} are allowed, except those that a drill rejects.")
         }
@@ -208,9 +215,16 @@ fn why(summary: &Summary<'_>, events: &[RecordedEvent]) -> Option<String> {
         let reason = operator.reason.as_ref().map_or("; no reason given".to_owned(), |reason| format!(": {reason}"));
         return Some(format!("Set by {} {} ago{reason}.", user(summary.passwd, operator.uid), brief(service.since_ms)));
     }
+    if let Some(parent) = summary.counted_under() {
+        return Some(format!("It is an instance, whose calls are counted under {parent}."));
+    }
     let window = &service.window;
     let recent = match window.total {
         0 => "No call has completed recently".to_owned(),
+        // The window omits failures that are confined to an instance.
+        calls if !summary.reduced_instances().is_empty() => {
+            format!("The breaker's window has {} in {}", plural(window.failed, "failure"), plural(calls, "call"))
+        }
         calls => format!("{} of the last {} failed", window.failed, plural(calls, "call")),
     };
     let reason = service.reason.as_ref().map(|reason| format!("Reason: {}.", plain(reason)));

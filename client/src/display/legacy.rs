@@ -30,7 +30,7 @@ pub(crate) fn judge(summary: &Summary<'_>, incident_ms: Option<u64>) -> Option<H
     let enforcement = summary.enforcement().filter(|_| summary.is_restricting());
     let progress = enforcement.into_iter().chain(progress).reduce(|first, second| format!("{first}; {second}"));
     let cause = last.map(|last| kind(&last.kind));
-    Some(HostVerdict { service: status.service.clone(), verdict, lasted_ms, cause, progress, is_retired: false })
+    Some(HostVerdict { service: status.service.clone(), verdict, lasted_ms, cause, progress, ..HostVerdict::default() })
 }
 
 fn recovery(summary: &Summary<'_>) -> Option<String> {

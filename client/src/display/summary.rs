@@ -2,10 +2,10 @@
 
 use super::accounts::user;
 use crate::text::{brief, percent, plural};
-use crate::views::{HostVerdict, Verdict};
+use crate::views::{HostVerdict, ReducedInstance, Verdict};
 use crate::wire::{
-    DrillReport, DrillState, Evidence, Faults, KindCount, OpeningStatus, PeerDigest, Phase, Recovery, ServiceDetails,
-    ServiceStatus, State,
+    DrillReport, DrillState, Evidence, Faults, KindCount, Known, OpeningStatus, PeerDigest, Phase, Recovery,
+    ServiceDetails, ServiceStatus, State,
 };
 
 /// A service's status with the facts that accompany it.
@@ -34,6 +34,21 @@ impl<'a> Summary<'a> {
     #[must_use]
     pub fn is_retired(&self) -> bool {
         self.health.as_ref().is_some_and(|health| health.is_retired)
+    }
+
+    /// Its instances with a reduced weight on this host, or itself if it is one.
+    #[must_use]
+    pub fn reduced_instances(&self) -> &[ReducedInstance] {
+        self.health.as_ref().map_or(&[], |health| &health.reduced_instances)
+    }
+
+    /// Its service, if it is an instance that is called without a breaker of its own.
+    #[must_use]
+    pub fn counted_under(&self) -> Option<&'a str> {
+        let ServiceStatus { service, state, since_ms, granted, in_flight, window, .. } = self.status;
+        let is_untracked = *state == State::Closed && [*since_ms, *granted, *in_flight, window.total] == [0; 4];
+        let (parent, _) = service.rsplit_once('/')?;
+        (is_untracked && self.details?.known == Known::Called).then_some(parent)
     }
 
     /// The verdict with its duration, extent and cause, as in `down for 19s on 3 hosts (HTTP 503)`.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Coverage, PoolSummary, some_of};
+use super::{Coverage, PoolSummary, ReducedInstance, some_of};
 use crate::text::{brief, plural};
 use crate::wire::{HostProxy, Presence, Quantiles, State};
 
@@ -32,7 +32,7 @@ pub struct ServicesView {
 pub enum Verdict {
     /// The breaker is open on most of the hosts that call it, or no call succeeds.
     Down,
-    /// Many calls fail or are slow, or it is down for only some hosts or endpoints.
+    /// Many calls fail or are slow, an instance has a reduced weight, or it is down for only some hosts or endpoints.
     Degraded,
     /// Traffic is ramping up.
     Recovering,
@@ -94,6 +94,9 @@ pub struct ServiceSummary {
     pub mean_latency_us: Option<u64>,
     /// Its traffic over time.
     pub traffic: Traffic,
+    /// Its instances with a reduced weight, the lowest first and at most 32. Such an instance lists itself.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reduced_instances: Vec<ReducedInstance>,
 }
 
 /// A service's condition by the calls of this host alone.
@@ -113,11 +116,16 @@ pub struct HostVerdict {
     /// Whether it is an endpoint that had trouble, and that is no longer called.
     #[serde(default)]
     pub is_retired: bool,
+    /// Its instances with a reduced weight, the lowest first and at most 32. Such an instance lists itself.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reduced_instances: Vec<ReducedInstance>,
 }
 
 impl From<ServiceSummary> for HostVerdict {
-    fn from(ServiceSummary { service, verdict, lasted_ms, cause, progress, is_retired, .. }: ServiceSummary) -> Self {
-        Self { service, verdict, lasted_ms, cause, progress, is_retired }
+    fn from(summary: ServiceSummary) -> Self {
+        let ServiceSummary { service, verdict, lasted_ms, cause, progress, is_retired, reduced_instances, .. } =
+            summary;
+        Self { service, verdict, lasted_ms, cause, progress, is_retired, reduced_instances }
     }
 }
 

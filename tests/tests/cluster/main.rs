@@ -14,6 +14,7 @@ mod overrides;
 mod recording;
 mod recovery;
 mod recursive_overrides;
+mod reduced_instances;
 mod rejections;
 mod replacement;
 mod totals;

@@ -18,6 +18,7 @@ pub struct Siblings {
     peers: BTreeMap<HostId, Evidence>,
     weights: BTreeMap<Instance, Weight>,
     load: Load,
+    calls: u64,
     /// The most alternatives that a balancer has recently had, and when.
     offered: (u32, MonoTime),
     answered_at: MonoTime,
@@ -65,6 +66,16 @@ impl Siblings {
         self.load.spread()
     }
 
+    /// The weight that instances keep for the same reason, while they still answer.
+    pub fn floor(&self) -> f64 {
+        self.load.floor()
+    }
+
+    /// This host's calls to an instance, and to all of them. These numbers do not fade.
+    pub fn calls(&self, instance: &str) -> [u64; 2] {
+        [self.records.get(instance).map_or(0, |of| of.calls), self.calls]
+    }
+
     /// Records how many instances a balancer has chosen from.
     pub fn offer(&mut self, now: MonoTime, instances: u32) {
         if instances >= self.offered.0 || now.since(self.offered.1) >= RECENT {
@@ -94,7 +105,9 @@ impl Siblings {
         *own = (*own + counts).bounded();
         self.has_news |= counts.bad() > 0.0;
         *self.unshared.entry(Instance::clone(&name)).or_default() |= counts.bad() > 0.0;
-        self.records.entry(name).or_default().add(now, observation, calls);
+        let (record, added) = (self.records.entry(name).or_default(), counts.calls() as u64);
+        (record.calls, self.calls) = (record.calls.saturating_add(added), self.calls.saturating_add(added));
+        record.add(now, observation, calls);
     }
 
     /// Replaces a peer's evidence.
@@ -111,6 +124,12 @@ impl Siblings {
         let failures = self.records.values().filter_map(|of| of.failed_at);
         let failing = failures.filter(|at| now.since(*at) < RECENT || *at >= self.answered_at).take(FEW + 1).count();
         failing <= FEW && failing < self.offered.0 as usize
+    }
+
+    /// Whether callers have an instance with the full weight, and the latest call to none of those has failed or hung.
+    pub fn has_alternative(&self) -> bool {
+        self.weights.len() < self.offered.0 as usize
+            && self.own.listed.iter().all(|(name, of)| of.run == 0 || self.weights.contains_key(name))
     }
 
     /// Whether no balancer has used it for minutes.
@@ -157,6 +176,8 @@ impl Siblings {
         let has_healthy =
             self.own.listed.iter().any(|(name, of)| of.counts.calls() >= 1.0 && !self.weights.contains_key(name));
         let is_reference = |name: &str| !(has_healthy && self.weights.contains_key(name));
+        let tried = self.own.listed.values().filter(|of| of.counts.calls() > NEGLIGIBLE).count();
+        let has_untried = tried < self.offered.0 as usize;
         let own_total = self.own.total(is_reference);
         let peers: Vec<_> = self.peers.values().map(|evidence| (evidence, evidence.total(is_reference))).collect();
         let listed = self.peers.values().chain([&self.own]).flat_map(|evidence| &evidence.listed);
@@ -168,6 +189,8 @@ impl Siblings {
                 .map(|(evidence, total)| Comparison::of_host(name, evidence, *total, is_reference(name)))
                 .collect();
             let own = Comparison::of_host(name, &self.own, own_total, is_reference(name));
+            // A dead backup must not excuse its primary while the list has a further entry.
+            let own = if has_untried && own.is_failing() { own.without_siblings() } else { own };
             let pooled = own.with_peers(&peers);
             let weight = Weight { is_failing: own.is_failing() || pooled.is_failing(), ..pooled.weight()? };
             Some((Instance::clone(name), weight, pooled.excess()))

@@ -24,6 +24,7 @@ use breaker_agent::http::Doors;
 use breaker_agent::page::Page;
 use breaker_agent::socket::listener::{Access, UnixSocket};
 use breaker_agent::socket::path::ListenPath;
+use breaker_client::views::{ServiceView, ViewRequest};
 use breaker_client::wire::{Event, State};
 use breaker_client::{Client, Connector, Options, Watch};
 use futures_util::StreamExt;
@@ -31,7 +32,7 @@ use rand::TryRng;
 use rand::rngs::SysRng;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use callers::CallTally;
@@ -58,6 +59,7 @@ async fn play(folder: &Path, lasting: Duration, dashboard: Option<SocketAddr>) -
     print(&format!("Dashboard: http://{}/\n", doors.local_addr()?))?;
     print(&format!("Socket:    {}\n\n", folder.join("host-1.sock").display()))?;
     print("On three hosts, shop calls payments, catalog and search, ten times a second each, without a timeout.\n")?;
+    print("It calls stock as often, and chooses among its three instances.\n")?;
     let flaky = Flaky::start().await?;
     let stop = CancellationToken::new();
     let (mut agents, mut clients, mut readers, mut seeds) = (JoinSet::new(), Vec::new(), Vec::new(), Vec::new());
@@ -82,6 +84,7 @@ async fn play(folder: &Path, lasting: Duration, dashboard: Option<SocketAddr>) -
     for (number, reader) in (1..).zip(&readers) {
         stories.spawn(follow(began, format!("host-{number}"), reader.watch().await?));
     }
+    stories.spawn(follow_instances(began, readers[0].clone()));
     for (at, condition, what) in SCRIPT {
         if at >= lasting {
             break;
@@ -171,6 +174,23 @@ async fn follow(began: Instant, host: String, mut watch: Watch) {
     }
 }
 
+/// Prints when an instance of stock loses its weight, and when it has that back.
+async fn follow_instances(began: Instant, reader: Client) {
+    let (request, mut reduced) = (ViewRequest::Service { service: "stock".to_owned() }, None);
+    while let Ok(Some(ServiceView { summary, .. })) = reader.view(&request).await {
+        let worst = summary.reduced_instances.first();
+        let before = std::mem::replace(&mut reduced, worst.map(|instance| instance.instance.clone()));
+        if before != reduced {
+            let news = worst.map_or("all instances of stock have their full weight".to_owned(), ToString::to_string);
+            // Standard output is closed.
+            if print(&format!("{}  {news}\n", time(began.elapsed()))).is_err() {
+                return;
+            }
+        }
+        sleep(INSTANCES_EVERY).await;
+    }
+}
+
 /// Binds the dashboard to the requested address, else to the default port, else to any port.
 async fn open(asked: Option<SocketAddr>) -> std::io::Result<TcpListener> {
     match asked {
@@ -196,11 +216,13 @@ const HOSTS: usize = 3;
 
 const WATCH_DEADLINE: Duration = Duration::from_secs(5);
 
+const INSTANCES_EVERY: Duration = Duration::from_secs(2);
+
 /// The dashboard's default port.
 const PORT: u16 = 7_374;
 
 /// What happens to the service, and when.
-const SCRIPT: [(Duration, Condition, &str); 7] = [
+const SCRIPT: [(Duration, Condition, &str); 9] = [
     (
         Duration::from_secs(6),
         Condition::CatalogHangs,
@@ -209,6 +231,8 @@ const SCRIPT: [(Duration, Condition, &str); 7] = [
     (Duration::from_secs(13), Condition::Well, "catalog answers again."),
     (Duration::from_secs(16), Condition::PaymentsFail, "payments returns 503 to all hosts."),
     (Duration::from_secs(26), Condition::Well, "payments has recovered."),
+    (Duration::from_secs(29), Condition::InstanceFails, "stock-2, one of three instances, returns 503."),
+    (Duration::from_secs(34), Condition::Well, "stock-2 has recovered."),
     (Duration::from_secs(35), Condition::CutOff, "host-3 cannot reach catalog; the others can."),
     (Duration::from_secs(44), Condition::Well, "host-3 can reach catalog again."),
     (Duration::from_secs(52), Condition::HalfFail, "search returns 503 for half of the calls."),

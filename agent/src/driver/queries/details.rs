@@ -60,7 +60,7 @@ impl Queries<'_> {
     fn known(&self, name: &ServiceName) -> Known {
         // A call to a descendant counts as a call to this service.
         let called = self.engine.services().views_from(name.as_str()).any(|view| view.was_called());
-        if called || self.in_flight.of(name) > 0 {
+        if called || self.in_flight.of(name) > 0 || self.is_instance(name) {
             Known::Called
         } else if self.engine.config.lists(name) {
             Known::Configured

@@ -75,6 +75,7 @@ fn report(clock: ReportClock, made: Moment, digest: &FailureDigest) -> ServiceRe
         trouble: condition.map(trouble).map(Box::new),
         recovered: None,
         is_retired: None,
+        balance: None,
     }
 }
 

@@ -1,6 +1,6 @@
 //! Builds the pages of this host's report. Each takes a bounded amount of work, so calls are answered in between.
 
-use breaker_client::views::StateChange;
+use breaker_client::views::{ReducedInstance, StateChange};
 use breaker_client::wire::{Event, State};
 
 use super::ReportClock;
@@ -11,7 +11,7 @@ use crate::driver::Driver;
 use crate::encoding::{encoded_len, micros, millis, page, state};
 use crate::history::host_report::{
     BUCKET_MS, BUCKETS, Buckets, Condition, Cursor, HostFacts, LISTED_BUCKETS, PAGE_BYTES, Question, ReportPage, Scope,
-    ServiceDetail, ServiceReport, Trouble,
+    ServiceDetail, ServiceReport, Timestamp, Trouble,
 };
 
 impl Driver {
@@ -20,7 +20,9 @@ impl Driver {
         let clock = self.clock(now);
         let mut page = match scope {
             Scope::Services => self.services_page(clock, cursor),
-            Scope::Service(service) => self.service_page(clock, service),
+            Scope::Service(service) => {
+                ReportPage { reduced: self.reduced_at(clock, service), ..self.service_page(clock, service) }
+            }
             Scope::History { service, period, itemized } => {
                 let copies = self.departed_copies(now, service.as_deref());
                 let service = service.as_deref().map(ServiceName::from_peer).transpose().ok();
@@ -51,11 +53,15 @@ impl Driver {
         for (scanned, (is_second_pass, slot)) in current.chain(second.into_iter().flatten()).enumerate() {
             let view = services.at(slot);
             let trouble = self.trouble(clock, slot);
-            let is_urgent = has_own_trouble(trouble.as_ref()) || self.engine.registry.peers().report_on(&view.name);
+            let reduced = self.reduced_below(clock, &view.name);
+            let is_urgent = !reduced.is_empty()
+                || has_own_trouble(trouble.as_ref())
+                || self.engine.registry.peers().report_on(&view.name);
             if is_urgent != is_second_pass {
                 let report = self.service_report(clock, slot, trouble, LISTED_BUCKETS);
-                if is_listed(view, &report) {
-                    bytes += encoded_len(&report);
+                if is_listed(view, &report) || !reduced.is_empty() {
+                    bytes += encoded_len(&report) + reduced.iter().map(encoded_len).sum::<usize>();
+                    page.reduced.extend(reduced);
                     page.services.push(report);
                 }
             }
@@ -85,6 +91,20 @@ impl Driver {
         }
     }
 
+    fn reduced_below(&self, clock: ReportClock, service: &ServiceName) -> Vec<(Timestamp, ReducedInstance)> {
+        let reduced = self.queries().reduced_instances(service).into_iter();
+        reduced.map(|(since, instance)| (clock.stamp_of(since), instance)).collect()
+    }
+
+    /// The reduced instances of a name, and the name itself if it is one.
+    fn reduced_at(&self, clock: ReportClock, name: &str) -> Vec<(Timestamp, ReducedInstance)> {
+        let itself = name.rsplit_once('/').and_then(|(service, instance)| {
+            self.queries().reduced_instance(&ServiceName::parse(service).ok()?, instance)
+        });
+        let below = ServiceName::parse(name).into_iter().flat_map(|name| self.reduced_below(clock, &name));
+        below.chain(itself.map(|(since, instance)| (clock.stamp_of(since), instance))).collect()
+    }
+
     fn service_report(
         &self,
         clock: ReportClock,
@@ -107,6 +127,7 @@ impl Driver {
             recovered: self.recovered(clock, view).map(Box::new),
             trouble: trouble.map(Box::new),
             is_retired: Some(self.recorder.ledger().is_retired(view)),
+            balance: self.queries().balance(clock.now, &view.name),
         }
     }
 

@@ -7,6 +7,7 @@ use prost::Message;
 
 use super::copies::WireCopy;
 use super::digest::{decode, encode};
+use super::reductions::{WireBalance, WireReduction};
 use super::rejections::WirePeriod;
 use crate::history::host_report::{Question, ReportMessage, ReportPage, Scope, UnappliedOverride};
 use crate::history::impact;
@@ -46,6 +47,11 @@ struct TaggedReport {
     /// By the index of their incident in the history.
     #[prost(btree_map = "uint64, message", tag = "20")]
     shadow: std::collections::BTreeMap<u64, TaggedShadow>,
+    #[prost(message, repeated, tag = "21")]
+    reduced: Vec<WireReduction>,
+    /// By the index of their service.
+    #[prost(btree_map = "uint64, message", tag = "22")]
+    balances: std::collections::BTreeMap<u64, WireBalance>,
 }
 
 #[derive(PartialEq, Message)]
@@ -107,6 +113,9 @@ pub(crate) fn to_tagged(message: ReportMessage) -> Vec<u8> {
         ReportMessage::Answer { mut page, .. } => {
             tagged.undetected_ms = undetected(&mut page).map(|ms| *ms).collect();
             tagged.retired_services = page.services.iter().map(|report| report.is_retired == Some(true)).collect();
+            let services = (0..).zip(&page.services);
+            tagged.balances = services.filter_map(|(index, of)| Some((index, WireBalance::of(of.balance?)))).collect();
+            tagged.reduced = page.reduced.into_iter().map(WireReduction::of).collect();
             tagged.copies = page.copies.into_iter().map(WireCopy::of).collect();
             for UnappliedOverride { service, is_replaced_in_pool, text } in page.unapplied {
                 tagged.unapplied.push(TaggedOverride { service, is_replaced_in_pool, text });
@@ -156,6 +165,10 @@ pub(crate) fn from_tagged(bytes: &[u8]) -> Option<ReportMessage> {
             for (report, is_retired) in page.services.iter_mut().zip(tagged.retired_services) {
                 report.is_retired = Some(is_retired);
             }
+            for (index, report) in (0..).zip(&mut page.services) {
+                report.balance = tagged.balances.get(&index).map(WireBalance::to_balance);
+            }
+            page.reduced = tagged.reduced.into_iter().map(WireReduction::into_reduction).collect();
             page.copies = tagged.copies.into_iter().filter_map(WireCopy::into_copy).collect();
             for TaggedOverride { service, is_replaced_in_pool, text } in tagged.unapplied {
                 page.unapplied.push(UnappliedOverride { service, is_replaced_in_pool, text });

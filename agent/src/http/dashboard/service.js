@@ -1,11 +1,11 @@
 // The page of one service.
 
-/** @import { Lane, Refresh, ServiceView } from "./views" */
+/** @import { BadCalls, Lane, ReducedInstance, Refresh, ServiceView } from "./views" */
 /** @import { Child } from "./dom.js" */
 
 import { get, message } from "./api.js";
 import { chart, lane } from "./charts.js";
-import { byId, element, fill, fillTable, serviceLink, serviceName, timeOf } from "./dom.js";
+import { byId, element, figure, fill, fillTable, serviceLink, serviceName, timeOf } from "./dom.js";
 import { covered, duration, latency, number, percent, plural, someOf } from "./format.js";
 import { offerOverrides } from "./override.js";
 import { drawPools } from "./pools.js";
@@ -52,6 +52,9 @@ function draw(view) {
   fill("title", ...serviceName(summary.service), " ", ...badges(summary));
   fill("facts", ...facts(view).map(([title, ...value]) => element("div", element("dt", title), element("dd", ...value))));
   drawPools("service-pools", view.pools);
+  const { reduced_instances: reduced = [] } = summary;
+  byId("reduced-section").hidden = reduced.length === 0;
+  fillTable("reduced", ["Instance", "Recent calls", "Hosts", "Weight", "Share of calls"], reduced.map(reducedRow));
   const percentiles = Object.entries(quantiles ?? {}).map(([name, us]) => `${name.slice(0, 3)} ${latency(us)}`);
   fill("quantiles", quantiles && `last 1–2 minutes: ${percentiles.join(", ")}`);
   const period = element("span.period", element("span", "5 minutes ago"), element("span", "now"));
@@ -85,7 +88,8 @@ function facts({ summary, totals, trip_reason, hosts: lanes }) {
     cause !== null && ["Cause", cause, trip_reason && element("small", trip_reason)],
     progress !== null && ["Now", progress],
     affected > 0 ? ["Affected", `${affected} of ${plural(hosts, "host")}`, names] : ["Called by", plural(hosts, "host")],
-    ["Last 5 minutes", calls, wouldReject],
+    // The calls of an instance without a breaker are counted under its service.
+    (lanes.length > 0 || !summary.reduced_instances) && ["Last 5 minutes", calls, wouldReject],
     waitingCalls(lanes),
     fullestPool(lanes),
     service.includes("/") && ["Part of", serviceLink(service.slice(0, service.lastIndexOf("/")))],
@@ -114,6 +118,21 @@ function fullestPool(lanes) {
   const { node, caller, held, workers, source } = fullest;
   const where = `${caller ?? "a caller"} on ${node}, ${SIZE_SOURCES[source]}`;
   return ["Fullest worker pool", `holds ${number(held)} of ${plural(workers, "worker")}`, element("small", where)];
+}
+
+/** @param {ReducedInstance} reduced */
+function reducedRow({ service, instance, weight_ppm, share_ppm, hosts, is_applied, is_needed, is_failing, calls, siblings, evidence_hosts }) {
+  const rates = (/** @type {BadCalls} */ { failed_ppm, slow_ppm }) => `${percent(failed_ppm, 1e6)} failed, ${percent(slow_ppm, 1e6)} slow`;
+  const evidence = `siblings: ${siblings ? rates(siblings) : "no calls"}; evidence of ${plural(evidence_hosts, "host")}`;
+  const spread = is_needed && element("small", "calls stay spread, because the healthy instances cannot carry the load");
+  return element(
+    "tr",
+    element("td.name", serviceLink(`${service}/${instance}`)),
+    element("td.cause", rates(calls), is_failing && "; none succeeds now", element("small", evidence), spread),
+    figure(hosts === 1 ? "host" : "hosts", number(hosts)),
+    figure("weight", (is_applied ? "" : "would be ") + percent(weight_ppm, 1e6)),
+    figure("of calls", percent(share_ppm, 1e6)),
+  );
 }
 
 /**

@@ -23,7 +23,27 @@ export interface Traffic extends Calls<number[]> {
   until_ms: number;
 }
 
+export interface BadCalls {
+  failed_ppm: number;
+  slow_ppm: number;
+}
+
+export interface ReducedInstance {
+  service: string;
+  instance: string;
+  weight_ppm: number;
+  share_ppm: number;
+  hosts: number;
+  is_applied: boolean;
+  is_needed: boolean;
+  is_failing: boolean;
+  calls: BadCalls;
+  siblings: BadCalls | null;
+  evidence_hosts: number;
+}
+
 export interface Summary {
+  reduced_instances?: ReducedInstance[];
   service: string;
   verdict: Verdict;
   since: string | null;

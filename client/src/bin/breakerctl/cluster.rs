@@ -53,6 +53,13 @@ pub(crate) fn all(view: &ServicesView, screen: Screen, lines: usize) -> String {
         hidden = hidden.saturating_sub(1);
     }
     text.extend((hidden > 0).then(|| format!("and {hidden} more\n")));
+    for service in services {
+        for instance in service.reduced_instances.iter().filter(|instance| instance.service == service.service) {
+            let sentence = screen.sentence(&instance.to_string());
+            used += sentence.lines().count();
+            text.extend((used < lines).then_some(sentence));
+        }
+    }
     text
 }
 
@@ -74,10 +81,12 @@ fn one(view: &ServiceView, screen: Screen) -> String {
     let facts = [
         ("covers", Some(coverage.describe())),
         ("tripped", view.trip_reason.clone()),
-        ("calls", Some(calls)),
+        // The calls of an instance without a breaker are counted under its service.
+        ("calls", (!view.hosts.is_empty() || summary.reduced_instances.is_empty()).then_some(calls)),
         ("latency", latency),
         ("callers", (!callers.is_empty()).then(|| callers.join(", "))),
     ];
+    text.extend(summary.reduced_instances.iter().map(|instance| screen.fact("instance", &instance.to_string())));
     text.extend(facts.into_iter().filter_map(|(title, fact)| Some(screen.fact(title, &fact?))));
     text += &super::pools::lines(&view.pools, "Its breaker is", screen);
     if !view.hosts.is_empty() {

@@ -31,6 +31,11 @@ pub(crate) fn render(seen: &StatusView, peers: WithPeers, screen: Screen) -> Str
     if retired > 0 && peers == WithPeers::No {
         text.push_str(&screen.sentence(&format!("Not listed: {}.", plural(retired as u64, "retired endpoint"))));
     }
+    for service in &listed {
+        let summary = seen.summary(service);
+        let reduced = summary.reduced_instances().iter().filter(|instance| instance.service == service.service);
+        text.extend(reduced.map(|instance| screen.sentence(&instance.to_string())));
+    }
     let busy = seen.status.workers.iter().filter(|pool| pool.held_percent() >= 50 || pool.waiting > 0);
     text.extend(busy.map(|pool| screen.sentence(&pool.to_string())));
     text.extend(seen.unseen().iter().map(|sentence| screen.inked(sentence, Ink::Warning)));

@@ -41,12 +41,13 @@ pub(crate) fn render(seen: &StatusView, service: &ServiceStatus, peers: WithPeer
     for (title, content) in unknown
         .into_iter()
         .chain(enforcement)
+        .chain(summary.reduced_instances().iter().map(|instance| ("instance", instance.to_string())))
         .chain(breaker(&summary))
         .chain(rejected)
         .chain(warning)
         .chain(evidence::facts(&summary))
         .chain(window(&service.window))
-        .chain([totals(service)])
+        .chain(summary.counted_under().is_none().then(|| totals(service)))
         .chain(seen.status.workers.iter().map(|pool| ("workers", pool.to_string())))
         .chain(latency)
         .chain(baseline)
@@ -66,7 +67,9 @@ pub(crate) fn render(seen: &StatusView, service: &ServiceStatus, peers: WithPeer
 fn headline(summary: &Summary<'_>) -> String {
     let service = summary.status;
     let verdict = summary.headline().unwrap_or_else(|| {
-        if details::is_untracked(service) {
+        if let Some(parent) = summary.counted_under() {
+            format!("an instance, whose calls are counted under {parent}")
+        } else if details::is_untracked(service) {
             "no calls from this host".to_owned()
         } else {
             format!("closed for {}", brief(service.since_ms))
@@ -79,7 +82,7 @@ fn headline(summary: &Summary<'_>) -> String {
 /// The breaker's state, unless the headline has it, and the reason or the override.
 fn breaker(summary: &Summary<'_>) -> impl Iterator<Item = (&'static str, String)> {
     let service = summary.status;
-    let is_told = summary.health.is_some();
+    let is_told = summary.health.is_some() && summary.counted_under().is_none();
     let source = if summary.is_hearsay() { ", on peer reports alone" } else { "" };
     let state =
         is_told.then(|| ("breaker", format!("{} for {}{source}", state(service.state), brief(service.since_ms))));

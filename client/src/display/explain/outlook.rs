@@ -1,7 +1,7 @@
 //! Says how long a service's trouble affects its calls, and what an operator can do.
 
 use crate::display::summary::Summary;
-use crate::views::Verdict;
+use crate::views::{ReducedInstance, Verdict};
 use crate::wire::{Rejection, State};
 
 pub(super) struct Outlook {
@@ -11,7 +11,12 @@ pub(super) struct Outlook {
 }
 
 impl Outlook {
-    pub(super) fn of(summary: &Summary<'_>, refusal: Option<&Rejection>, is_by_parent: bool) -> Self {
+    pub(super) fn of(
+        summary: &Summary<'_>,
+        refusal: Option<&Rejection>,
+        is_by_parent: bool,
+        reduced: Option<&ReducedInstance>,
+    ) -> Self {
         let name = quoted(&summary.status.service);
         let allow_all = format!("`breakerctl metrics-only {name} --for 10m` allows all calls");
         let is_troubled = matches!(summary.verdict(), Some(Verdict::Down | Verdict::Degraded));
@@ -43,10 +48,17 @@ impl Outlook {
             _ if is_saturated(summary, refusal) => {
                 (Some("fewer calls are in flight"), "raise max_concurrent, or let the callers `wait`".to_owned())
             }
-            _ if is_troubled => {
+            _ if is_troubled && reduced.is_none() => {
                 (None, format!("check the service; `breakerctl status {name}` lists its errors and latency"))
             }
-            _ => return Self { until: None, action: None },
+            _ => {
+                let Some(instance) = reduced else { return Self { until: None, action: None } };
+                let remedy = if instance.is_needed { ", or add capacity" } else { "; its weight returns by itself" };
+                (
+                    Some("the instance answers like its siblings"),
+                    format!("repair or replace {}{remedy}", instance.name()),
+                )
+            }
         };
         Self { until: until.map(|until| format!("This lasts until {until}.")), action: Some(action) }
     }

@@ -45,7 +45,7 @@ impl fmt::Display for CallTally {
 pub(super) fn start(clients: &[Client], to: SocketAddr, tally: &Arc<CallTally>) -> JoinSet<()> {
     let mut callers = JoinSet::new();
     for (host, client) in clients.iter().enumerate() {
-        for service in ["payments", "catalog", "search"] {
+        for service in ["payments", "catalog", "search", "stock"] {
             callers.spawn(keep_calling(client.clone(), host, service, to, tally.clone()));
         }
     }
@@ -63,7 +63,7 @@ async fn keep_calling(client: Client, host: usize, service: &'static str, to: So
                 let is_cut_off = host == 2 && service == "catalog" && tally.cut_off.load(Ordering::Relaxed);
                 // Nothing listens on port 1, so the connection is refused.
                 let to = if is_cut_off { SocketAddr::new(to.ip(), 1) } else { to };
-                calls.push(client.call(service, get(to, service), call_report));
+                calls.push(call(&client, service, to));
                 continue;
             }
             Some(ended) = calls.next() => ended,
@@ -90,6 +90,15 @@ async fn keep_calling(client: Client, host: usize, service: &'static str, to: So
         if print(&format!("{}  host-{} {news}\n", time(began.elapsed()), host + 1)).is_err() {
             return;
         }
+    }
+}
+
+async fn call(client: &Client, service: &str, to: SocketAddr) -> Result<(), CallError<String>> {
+    if service == "stock" {
+        let instances = ["stock-1", "stock-2", "stock-3"].map(str::to_owned);
+        client.service(service).choose(&instances, |instance| get(to, instance), call_report).await
+    } else {
+        client.call(service, get(to, service), call_report).await
     }
 }
 

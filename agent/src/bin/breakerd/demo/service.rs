@@ -22,6 +22,8 @@ pub(super) enum Condition {
     CutOff,
     /// Every other call to search fails.
     HalfFail,
+    /// Calls to one instance of stock fail.
+    InstanceFails,
 }
 
 pub(super) struct Flaky {
@@ -38,9 +40,9 @@ impl Flaky {
             let odd = calls.fetch_add(1, Ordering::Relaxed) % 2 == 1;
             let condition = seen.wait_for(|now| *now != Condition::CatalogHangs || service != "catalog").await;
             match (condition.as_deref(), service.as_str(), odd) {
-                (Ok(Condition::PaymentsFail), "payments", _) | (Ok(Condition::HalfFail), "search", true) => {
-                    StatusCode::SERVICE_UNAVAILABLE
-                }
+                (Ok(Condition::PaymentsFail), "payments", _)
+                | (Ok(Condition::InstanceFails), "stock-2", _)
+                | (Ok(Condition::HalfFail), "search", true) => StatusCode::SERVICE_UNAVAILABLE,
                 _ => StatusCode::OK,
             }
         };

@@ -1,0 +1,100 @@
+//! The tagged form of what a report says about instances.
+
+use breaker_client::views::{BadCalls, ReducedInstance};
+use prost::Message;
+
+use crate::history::host_report::{Balance, Timestamp};
+
+#[derive(PartialEq, Message)]
+pub(super) struct WireBalance {
+    #[prost(uint64, tag = "1")]
+    in_use: u64,
+    #[prost(uint64, tag = "2")]
+    reduced: u64,
+    #[prost(bool, tag = "3")]
+    is_confined: bool,
+}
+
+#[derive(Message)]
+pub(super) struct WireReduction {
+    #[prost(string, tag = "1")]
+    service: String,
+    #[prost(string, tag = "2")]
+    instance: String,
+    #[prost(uint64, tag = "3")]
+    unix_ms: u64,
+    #[prost(uint64, tag = "4")]
+    ago_ms: u64,
+    #[prost(uint32, tag = "5")]
+    weight_ppm: u32,
+    #[prost(uint32, tag = "6")]
+    share_ppm: u32,
+    #[prost(bool, tag = "7")]
+    is_applied: bool,
+    #[prost(bool, tag = "8")]
+    is_needed: bool,
+    #[prost(message, optional, tag = "9")]
+    calls: Option<WireBadCalls>,
+    #[prost(message, optional, tag = "10")]
+    siblings: Option<WireBadCalls>,
+    #[prost(uint32, tag = "11")]
+    evidence_hosts: u32,
+    #[prost(bool, tag = "12")]
+    is_failing: bool,
+}
+
+#[derive(Message)]
+struct WireBadCalls {
+    #[prost(uint32, tag = "1")]
+    failed_ppm: u32,
+    #[prost(uint32, tag = "2")]
+    slow_ppm: u32,
+}
+
+impl WireBalance {
+    pub(super) fn of(Balance { in_use, reduced, is_confined }: Balance) -> Self {
+        Self { in_use, reduced, is_confined }
+    }
+
+    pub(super) fn to_balance(&self) -> Balance {
+        Balance { in_use: self.in_use, reduced: self.reduced, is_confined: self.is_confined }
+    }
+}
+
+impl WireReduction {
+    pub(super) fn of((Timestamp { unix_ms, ago_ms }, of): (Timestamp, ReducedInstance)) -> Self {
+        let rates = |BadCalls { failed_ppm, slow_ppm }| WireBadCalls { failed_ppm, slow_ppm };
+        Self {
+            service: of.service,
+            instance: of.instance,
+            unix_ms,
+            ago_ms,
+            weight_ppm: of.weight_ppm,
+            share_ppm: of.share_ppm,
+            is_applied: of.is_applied,
+            is_needed: of.is_needed,
+            is_failing: of.is_failing,
+            calls: Some(rates(of.calls)),
+            siblings: of.siblings.map(rates),
+            evidence_hosts: of.evidence_hosts,
+        }
+    }
+
+    pub(super) fn into_reduction(self) -> (Timestamp, ReducedInstance) {
+        let rates = |WireBadCalls { failed_ppm, slow_ppm }| BadCalls { failed_ppm, slow_ppm };
+        let instance = ReducedInstance {
+            service: self.service,
+            instance: self.instance,
+            weight_ppm: self.weight_ppm,
+            share_ppm: self.share_ppm,
+            hosts: 1,
+            is_applied: self.is_applied,
+            is_needed: self.is_needed,
+            is_failing: self.is_failing,
+            calls: self.calls.map(rates).unwrap_or_default(),
+            siblings: self.siblings.map(rates),
+            evidence_hosts: self.evidence_hosts,
+        };
+        (Timestamp { unix_ms: self.unix_ms, ago_ms: self.ago_ms }, instance)
+    }
+}

@@ -1,0 +1,155 @@
+//! Follows the instances whose weight is clearly reduced: since when, and what share of the calls they still get.
+//!
+//! The share is measured, because it need not follow the weight: an ordered list keeps a slow primary, and Envoy can only
+//! eject.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use breaker_client::views::{BadCalls, ReducedInstance};
+
+use crate::core::instances::{Counts, Instance, Siblings};
+use crate::core::name::ServiceName;
+use crate::core::time::MonoTime;
+
+#[derive(Debug, Default)]
+pub struct Reductions {
+    services: BTreeMap<ServiceName, BTreeMap<Instance, Reduction>>,
+}
+
+#[derive(Debug)]
+struct Reduction {
+    since: MonoTime,
+    /// When its weight was last below the full one.
+    last: MonoTime,
+    /// [`Siblings::calls`] at that time.
+    counted: [u64; 2],
+    /// The same calls since it began, which fade with their age.
+    recent: [f64; 2],
+}
+
+impl Reductions {
+    /// Takes a service's new weights, and returns the instances whose reduction begins.
+    pub fn update(&mut self, now: MonoTime, service: &ServiceName, siblings: &Siblings) -> Vec<Instance> {
+        let mut begun = Vec::new();
+        for (instance, of) in siblings.weights() {
+            let counted = siblings.calls(instance);
+            if let Some(reduction) = self.services.get_mut(service).and_then(|all| all.get_mut(instance)) {
+                reduction.extend(now, counted);
+            } else if of.weight < CLEAR || of.weight <= siblings.floor() {
+                // Its share of the evidence counts as one call, so it stands only until more are made.
+                let share = of.calls.calls() / (of.calls + of.siblings).calls();
+                let reduction = Reduction { since: now, last: now, counted, recent: [share, 1.0] };
+                self.services.entry(service.clone()).or_default().insert(Instance::clone(instance), reduction);
+                begun.push(Instance::clone(instance));
+            }
+        }
+        begun
+    }
+
+    /// Removes the reductions that are over, and returns how long each lasted.
+    pub fn end(&mut self, now: MonoTime) -> Vec<(ServiceName, Instance, Duration)> {
+        let mut ended = Vec::new();
+        self.services.retain(|service, all| {
+            let over = all.extract_if(.., |_, of| now.since(of.last) >= OVER_AFTER);
+            ended.extend(over.map(|(instance, of)| (service.clone(), instance, of.last.since(of.since))));
+            !all.is_empty()
+        });
+        ended
+    }
+
+    /// A service's instances whose weight is reduced now, the lowest first.
+    pub fn current<'a>(&self, service: &str, siblings: &'a Siblings) -> Vec<&'a Instance> {
+        let followed = self.services.get(service).into_iter().flat_map(BTreeMap::keys);
+        let mut current: Vec<_> = followed.filter_map(|instance| siblings.weights().get_key_value(instance)).collect();
+        current.sort_by(|(_, a), (_, b)| a.weight.total_cmp(&b.weight));
+        current.into_iter().map(|(instance, _)| instance).collect()
+    }
+
+    /// One of them, after the start of its reduction.
+    pub fn describe(
+        &self,
+        service: &str,
+        instance: &str,
+        siblings: &Siblings,
+        is_applied: bool,
+    ) -> Option<(MonoTime, ReducedInstance)> {
+        let Reduction { since, recent: [own, all], .. } = self.services.get(service)?.get(instance)?;
+        let of = siblings.weights().get(instance)?;
+        let described = ReducedInstance {
+            service: service.to_owned(),
+            instance: instance.to_owned(),
+            weight_ppm: ppm(of.weight),
+            share_ppm: ppm(own / all),
+            hosts: 1,
+            is_applied,
+            is_needed: is_applied && (siblings.spread() > 0.0 || siblings.floor() >= of.weight.max(FLOOR_SHOWN)),
+            is_failing: of.is_failing,
+            calls: rates(of.calls).unwrap_or_default(),
+            siblings: rates(of.siblings),
+            evidence_hosts: of.hosts,
+        };
+        Some((*since, described))
+    }
+}
+
+impl Reduction {
+    fn extend(&mut self, now: MonoTime, counted: [u64; 2]) {
+        let kept = (-now.since(self.last).div_duration_f64(HALF_LIFE)).exp2();
+        self.recent = [0, 1].map(|at| self.recent[at] * kept + counted[at].saturating_sub(self.counted[at]) as f64);
+        (self.last, self.counted) = (now, counted);
+    }
+}
+
+fn rates(counts: Counts) -> Option<BadCalls> {
+    let calls = counts.calls();
+    (calls >= CALLS_MIN)
+        .then(|| BadCalls { failed_ppm: ppm(counts.failed / calls), slow_ppm: ppm(counts.slow / calls) })
+}
+
+fn ppm(share: f64) -> u32 {
+    (share.clamp(0.0, 1.0) * 1e6).round() as u32
+}
+
+/// Most instances of one service in a view or a scrape.
+pub const REDUCED_LISTED: usize = 32;
+
+/// A higher weight may be chance.
+const CLEAR: f64 = 0.5;
+
+/// A lower floor returns hardly any calls.
+const FLOOR_SHOWN: f64 = 0.1;
+
+/// Fewer calls have faded away.
+const CALLS_MIN: f64 = 0.5;
+
+const HALF_LIFE: Duration = Duration::from_secs(5);
+
+/// With few calls, a sick instance regains its full weight now and then.
+const OVER_AFTER: Duration = Duration::from_secs(30);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::instances::Observation;
+
+    #[test]
+    fn a_weight_that_comes_and_goes_is_one_reduction() {
+        let (service, mut siblings) = (ServiceName::parse("pay").unwrap(), Siblings::new(MonoTime::START));
+        let (mut reductions, mut begun, mut ended, mut shown) = (Reductions::default(), 0, 0, Vec::new());
+        for second in 0..150 {
+            let now = MonoTime::from_millis(second * 1_000);
+            siblings.offer(now, 2);
+            siblings.record(now, "a", Observation::Answered { took: None, was_overdue: false }, 10);
+            if [1, 31, 61].contains(&second) {
+                siblings.record(now, "b", Observation::Failed { was_overdue: false }, 3);
+            }
+            siblings.review(now);
+            begun += reductions.update(now, &service, &siblings).len();
+            ended += reductions.end(now).len();
+            shown.push(reductions.current("pay", &siblings).len());
+        }
+        shown.dedup();
+        assert_eq!((begun, ended, shown), (1, 1, vec![0, 1, 0, 1, 0, 1, 0]));
+    }
+}

@@ -1,0 +1,88 @@
+//! The instances whose weight is reduced.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::text::{percent, plural};
+
+/// An instance whose weight has fallen under a half, and has not fully returned. Shares are in parts per million.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
+pub struct ReducedInstance {
+    /// Its service.
+    pub service: String,
+    /// Its name within that service.
+    pub instance: String,
+    /// Its weight, relative to a healthy sibling's.
+    pub weight_ppm: u32,
+    /// Its measured share of the service's recent calls, on the hosts that have reduced its weight.
+    pub share_ppm: u32,
+    /// The number of those hosts.
+    pub hosts: u32,
+    /// Whether balancers get the weight. They do not in shadow mode, or under `disable` or `metrics-only`.
+    pub is_applied: bool,
+    /// Whether it keeps calls because the healthy instances cannot carry the load.
+    pub is_needed: bool,
+    /// Whether its latest calls have all failed or hung.
+    pub is_failing: bool,
+    /// Its recent calls, which may include some from before the fault.
+    pub calls: BadCalls,
+    /// Those of its healthy siblings, if they had any.
+    pub siblings: Option<BadCalls>,
+    /// The hosts whose calls have decided the weight.
+    pub evidence_hosts: u32,
+}
+
+/// The shares of calls that count against an instance, in parts per million.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
+pub struct BadCalls {
+    /// Failed calls.
+    pub failed_ppm: u32,
+    /// Calls that hang, or take much longer than those of healthy instances.
+    pub slow_ppm: u32,
+}
+
+impl ReducedInstance {
+    /// Its name as an endpoint.
+    #[must_use]
+    pub fn name(&self) -> String {
+        format!("{}/{}", self.service, self.instance)
+    }
+
+    /// Whether its slow calls exceed its siblings' by more than its failed calls do.
+    #[must_use]
+    pub fn is_slow(&self) -> bool {
+        let (own, siblings) = (self.calls, self.siblings.unwrap_or_default());
+        own.slow_ppm.saturating_sub(siblings.slow_ppm) > own.failed_ppm.saturating_sub(siblings.failed_ppm)
+    }
+
+    /// Its share and its weight, as in `gets 2% of the calls (weight 4%)`.
+    #[must_use]
+    pub fn effect(&self) -> String {
+        let [share, weight] = [self.share_ppm, self.weight_ppm].map(Some).map(percent);
+        let hosts = if self.hosts > 1 { format!(" on {} hosts", self.hosts) } else { String::new() };
+        let would_be = if self.is_applied { "" } else { "would be " };
+        format!("gets {share} of the calls{hosts} (weight {would_be}{weight})")
+    }
+}
+
+impl fmt::Display for ReducedInstance {
+    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let rate = |calls: BadCalls| percent(Some(if self.is_slow() { calls.slow_ppm } else { calls.failed_ppm }));
+        let verb = if self.is_slow() { "were slow" } else { "failed" };
+        write!(to, "{} {}: {} of its recent calls {verb}", self.name(), self.effect(), rate(self.calls))?;
+        if let Some(siblings) = self.siblings {
+            write!(to, ", against {} for its siblings", rate(siblings))?;
+        }
+        write!(to, ", by the evidence of {}", plural(self.evidence_hosts.into(), "host"))?;
+        if self.is_failing {
+            write!(to, "; no call to it succeeds now")?;
+        }
+        if self.is_needed {
+            write!(to, "; calls stay spread, because the healthy instances cannot carry the load")?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,112 @@
+//! Every view names an instance with a reduced weight, and its service does not read down.
+
+use std::io::{BufRead, BufReader, Write};
+use std::os::unix::net::UnixStream;
+
+use breaker_client::views::{BadCalls, ServiceSummary, Verdict};
+use breaker_client::wire::CallReport;
+use breaker_tests::harness::{Agent, Cluster, policy, wait_for};
+
+/// Sends lines as a library that chooses between two instances of `pay`. Spaces stand for tabs.
+fn send(agent: &Agent, lines: &str) -> UnixStream {
+    let mut stream = UnixStream::connect(agent.socket()).unwrap();
+    let lines = format!("choosing pay 2\nwatch pay\n{lines}sync\n").replace(' ', "\t");
+    stream.write_all(&[b"BRKD\x02\x80\x02\x80", lines.as_bytes()].concat()).unwrap();
+    assert!(BufReader::new(&stream).split(b'\n').any(|line| line.unwrap().starts_with(b"synced")));
+    stream
+}
+
+fn calls(instance: &str, outcome: &str, calls: usize) -> String {
+    format!("chosen pay {instance} 1 0 {outcome} 1000\nreport pay  {outcome} 1000\n").repeat(calls)
+}
+
+fn reduced_on(agent: &Agent, hosts: u32) -> ServiceSummary {
+    wait_for("a reduced weight", || {
+        let mut services = agent.cluster_view().services.into_iter();
+        services.find(|of| of.service == "pay" && of.reduced_instances.iter().any(|reduced| reduced.hosts == hosts))
+    })
+}
+
+fn metrics(agent: &Agent) -> String {
+    agent.http_socket().get("/metrics").send().body
+}
+
+#[test]
+fn every_host_names_a_dead_instance_with_its_share_and_the_reason() {
+    let cluster = Cluster::start(3, "");
+    let [first, second, idle] = &cluster.agents[..] else { panic!("there are three") };
+    for agent in [first, second] {
+        send(agent, &(calls("a", "success", 20) + &calls("b", "failure", 20)));
+    }
+    let summary = reduced_on(idle, 2);
+    let [reduced] = &summary.reduced_instances[..] else { panic!("{summary:?}") };
+    assert_eq!((summary.verdict, summary.affected, reduced.instance.as_str()), (Verdict::Degraded, 2, "b"));
+    assert_eq!((reduced.calls.failed_ppm, reduced.siblings), (1_000_000, Some(BadCalls::default())));
+    assert!(
+        reduced.is_applied && reduced.is_failing && !reduced.is_needed && reduced.weight_ppm < 500_000,
+        "{reduced:?}"
+    );
+
+    let local = ["status", "status pay", "status pay/b", "explain pay/b"].map(|command| (first, command));
+    let remote = ["status --cluster", "status pay --cluster", "explain pay", "explain pay/b"];
+    for (agent, command) in local.into_iter().chain(remote.map(|command| (idle, command))) {
+        send(first, &calls("b", "failure", 5));
+        let shown = agent.ctl(&command.split(' ').collect::<Vec<_>>()).well();
+        for words in ["degraded", "pay/b gets ", "100% of its recent calls failed, against 0% for its siblings"] {
+            assert!(shown.out.contains(words) && shown.err.is_empty(), "{command}: {shown:?}");
+        }
+    }
+    let status = first.ctl(&["--format", "json", "status"]).well().json();
+    assert_eq!(status["services"][0]["health"]["reduced_instances"][0]["instance"], "b");
+    assert!(metrics(first).contains(r#"breakerd_instance_share{service="pay",service_instance="b",reason="failed"}"#));
+    assert_eq!(first.log().matches("outlier instance: pay/b gets ").count(), 1);
+    assert!(first.ctl(&["explain", "pay/a"]).well().out.contains("calls are counted under pay"));
+}
+
+#[test]
+fn a_dead_primary_is_not_down_until_its_backup_fails_too() {
+    let agent = Agent::alone("");
+    send(&agent, &calls("primary", "failure", 20));
+    let summary = reduced_on(&agent, 1);
+    assert_eq!((summary.verdict, summary.reduced_instances[0].siblings), (Verdict::Degraded, None));
+    send(&agent, &calls("backup", "failure", 20));
+    assert_eq!(agent.service_view("pay").summary.verdict, Verdict::Down);
+}
+
+#[test]
+fn shadow_mode_shows_the_real_share_and_what_the_weight_would_be() {
+    let agent = Agent::alone(&policy("enforce: 0%"));
+    let summary = wait_for("the measured share", || {
+        send(&agent, &(calls("a", "success", 10) + "overdue pay b 30\n"));
+        Some(reduced_on(&agent, 1)).filter(|of| (700_000..800_000).contains(&of.reduced_instances[0].share_ppm))
+    });
+    assert_eq!((summary.verdict, summary.cause.as_deref()), (Verdict::Degraded, Some("slow calls")));
+    assert!(summary.is_shadow && summary.progress.unwrap().contains("(weight would be "));
+}
+
+#[test]
+fn an_endpoint_with_a_reduced_weight_is_degraded_and_an_open_one_is_one_of_all_instances() {
+    let agent = Agent::alone(&policy("recovery_timeout: 10m"));
+    let verdicts = || ["pay", "pay/b"].map(|name| agent.service_view(name).summary.verdict);
+    agent.report(&["pay/b"], &CallReport::success(), 1);
+    send(&agent, &(calls("a", "success", 50) + "overdue pay b 10\n"));
+    reduced_on(&agent, 1);
+    assert_eq!(verdicts(), [Verdict::Degraded; 2]);
+    send(&agent, &("report pay/b  failure 1000\n".to_owned() + &calls("a", "success", 5)).repeat(20));
+    assert_eq!(verdicts(), [Verdict::Degraded, Verdict::Down]);
+}
+
+#[test]
+fn too_many_instances_raise_a_notice() {
+    let agent = Agent::alone("");
+    let lines: Vec<_> = (0..=4_000).map(|pod| format!("chosen pay pod-{pod} 1 0 success 1000\n")).collect();
+    send(&agent, &lines.concat());
+    wait_for("the notice", || agent.notices().into_iter().find(|notice| notice.code == "limit_instances"));
+}
+
+#[test]
+fn a_service_whose_calls_only_hang_has_metrics() {
+    let agent = Agent::alone("");
+    let _connection = send(&agent, "used pay 0 0 6 0 0\n");
+    wait_for("the calls in flight", || metrics(&agent).find(r#"breakerd_calls_in_flight{service="pay"} 6"#));
+}
