@@ -3,11 +3,14 @@
 //! A proxy obeys the same decisions as a client. Envoy asks before each call (`admission`), HAProxy polls for a share
 //! (`guidance`), and nginx reads shares from files (`gates`) and reports when a call starts (`watched`). All report
 //! calls that they have already made (`reports`), which an application may report too (`dedup`). HAProxy and Envoy also
-//! show the calls that still wait (`stalls`).
+//! show the calls that still wait (`stalls`), give evidence on instances (`attempts`), and follow their weights
+//! (`balancing`).
 //!
 //! A proxy acts as the user that runs it, so one user's logs cannot get another user's calls refused.
 
 mod admission;
+mod attempts;
+mod balancing;
 mod compliance;
 mod dedup;
 mod gates;
@@ -22,6 +25,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::breaker::Admission;
+use super::instances::Instances;
 use super::name::ServiceName;
 use super::outcome::Call;
 use super::policy::PolicyResolver;
@@ -29,6 +33,7 @@ use super::registry::Registry;
 use super::services::users::Caller;
 use super::services::{Rejected, Service, Services};
 use super::time::MonoTime;
+use balancing::InstanceChecks;
 use compliance::Compliance;
 use dedup::ServiceBalance;
 use gates::GateState;
@@ -39,7 +44,8 @@ use watched::WatchedCalls;
 pub use compliance::ProxyState;
 pub use dedup::reported_calls;
 pub use values::{
-    Gates, Guidance, ObservedCalls, ProxyId, ProxyKind, ProxyRefusal, ProxyVerdict, Target, WaitingCalls, WatchedCall,
+    Gates, Guidance, ObservedCalls, ProxyId, ProxyKind, ProxyRefusal, ProxyVerdict, Target, Timing, WaitingCalls,
+    WatchedCall,
 };
 
 /// What is known of the proxies and their calls.
@@ -53,6 +59,7 @@ pub struct Proxies {
     stalls: Stalls,
     /// When HAProxy last asked for each top-level service or one of its instances.
     checked: BTreeMap<ServiceName, MonoTime>,
+    instance_checks: InstanceChecks,
     gates: GateState,
     watched: WatchedCalls,
     compliance: BTreeMap<ProxyKind, Compliance>,
@@ -70,6 +77,10 @@ pub trait Breakers {
     fn registry(&self) -> &Registry;
 
     fn policies(&self) -> &dyn PolicyResolver;
+
+    fn instances(&self) -> &Instances;
+
+    fn instances_mut(&mut self) -> &mut Instances;
 
     /// Whether the configuration lists the service.
     fn is_configured(&self, service: &ServiceName) -> bool;

@@ -12,6 +12,7 @@ use super::rejections::RejectedBy;
 use super::{Asker, Driver};
 use crate::config::Naming;
 use crate::core::backlog::{CallSource, InFlightChange};
+use crate::core::instances::Instances;
 use crate::core::name::ServiceName;
 use crate::core::outage::Failures;
 use crate::core::outcome::Call;
@@ -36,7 +37,7 @@ impl Driver {
         let all = |calls: Vec<ProxiedCalls>| calls.into_iter().filter_map(observed).collect();
         self.with_proxies(|handler| match mail {
             ProxyMail::Guide { service, answer } => {
-                drop(answer.send(naming.service(service).and_then(|service| handler.guide(now, proxy, &service))));
+                drop(answer.send(naming.service(service).and_then(|service| handler.check(now, proxy, &service))));
             }
             ProxyMail::Admit { service, is_logged, answer } => {
                 let verdict = naming.service(service).map(|service| handler.admit(now, proxy, &service, is_logged));
@@ -57,6 +58,11 @@ impl Driver {
             ProxyMail::Waiting(services) => {
                 for (service, calls) in resolved(naming, services) {
                     handler.take_waiting(now, proxy, &service, calls);
+                }
+            }
+            ProxyMail::Delayed(instances) => {
+                for (instance, calls) in resolved(naming, instances) {
+                    handler.take_delayed(now, &instance, calls);
                 }
             }
             ProxyMail::Started(call) => {
@@ -108,6 +114,14 @@ impl Breakers for Driver {
 
     fn policies(&self) -> &dyn PolicyResolver {
         &*self.engine.config
+    }
+
+    fn instances(&self) -> &Instances {
+        &self.instances
+    }
+
+    fn instances_mut(&mut self) -> &mut Instances {
+        &mut self.instances
     }
 
     fn is_configured(&self, service: &ServiceName) -> bool {
@@ -196,9 +210,10 @@ fn local(naming: &Naming, gates: &Gates) -> Gates {
 
 /// Returns `None` for a report that a client could not send either.
 fn observed(naming: &Naming, proxied: ProxiedCalls) -> Option<ObservedCalls> {
-    let ProxiedCalls { target, call, calls, sequence, is_stream, is_unsent } = proxied;
+    let ProxiedCalls { target, call, calls, sequence, timing, is_stream, is_unsent } = proxied;
     let service = naming.service(target.service)?;
     let instance = target.instance.and_then(|instance| naming.service(instance));
     let target = Target { instance: instance.filter(|instance| service.is_above(instance)), service };
-    Some(ObservedCalls { target, call: Call { sequence, is_unsent, ..answers::call(&call).ok()? }, calls, is_stream })
+    let call = Call { sequence, is_unsent, ..answers::call(&call).ok()? };
+    Some(ObservedCalls { target, call, calls, timing, is_stream })
 }

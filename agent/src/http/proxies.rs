@@ -63,7 +63,7 @@ pub(super) async fn ask(
     admit(&context, asker, proxy, &headers, OutcomeReporting::Unknown).await
 }
 
-/// Answers Envoy's health check of an instance. Only the instance's own state counts, because its parents refuse calls
+/// Answers Envoy's health check of an instance. Only its own state and weight count, because its parents refuse calls
 /// before Envoy picks one. During probing and the ramp the answer is healthy, not degraded: Envoy sends a degraded
 /// instance nothing while most others are healthy, so it would never be probed.
 pub(super) async fn health(
@@ -78,11 +78,15 @@ pub(super) async fn health(
     let target = Target::new(&service, instance);
     // Asking for guidance counts as demand. Without it nobody would probe an instance that gets no calls.
     let guidance = context.driver().guide(proxy, target.name()).await.ok().flatten();
-    let is_open = guidance.is_some_and(|guidance| {
-        guidance.refusal.is_some() && matches!(guidance.own_state, StateKind::Open | StateKind::ForcedOpen)
-    });
     let is_meant = instance.is_some() == target.instance.is_some();
-    if is_open && is_meant { Err(unserved("calls to this instance are rejected")) } else { Ok(HEALTHY) }
+    let Some(guidance) = guidance.filter(|_| is_meant) else { return Ok(HEALTHY) };
+    if guidance.refusal.is_some() && matches!(guidance.own_state, StateKind::Open | StateKind::ForcedOpen) {
+        Err(unserved("calls to this instance are rejected"))
+    } else if guidance.weight.ppm() == 0 {
+        Err(unserved("this instance is ejected as an outlier"))
+    } else {
+        Ok(HEALTHY)
+    }
 }
 
 /// Receives Envoy's access log.

@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 
 use crate::core::name::ServiceName;
 use crate::core::outcome::Sequence;
-use crate::core::proxy::{Gates, Guidance, ProxyVerdict, Target, WaitingCalls, WatchedCall};
+use crate::core::proxy::{Gates, Guidance, ProxyVerdict, Target, Timing, WaitingCalls, WatchedCall};
 
 /// A question or a report of a proxy.
 #[derive(Debug)]
@@ -26,6 +26,8 @@ pub enum ProxyMail {
     Refused(BTreeMap<ServiceName, u32>),
     /// The changes in the calls that wait for a response.
     Waiting(BTreeMap<ServiceName, WaitingCalls>),
+    /// How many more attempts have waited a second for each instance.
+    Delayed(BTreeMap<ServiceName, u32>),
     /// A call with a permit has ended.
     Permitted(PermittedCall),
     /// nginx is forwarding a stream, or a call to a restricted service.
@@ -43,6 +45,7 @@ pub struct ProxiedCalls {
     pub call: CallReport,
     pub calls: u32,
     pub sequence: Sequence,
+    pub timing: Timing,
     /// Whether they asked for a stream, or lasted well beyond their response header.
     pub is_stream: bool,
     /// Whether the proxy had no instance left to send them to.
@@ -52,7 +55,8 @@ pub struct ProxiedCalls {
 impl ProxiedCalls {
     /// One ordinary call from a log.
     pub fn one(target: Target, call: CallReport) -> Self {
-        Self { target, call, calls: 1, sequence: Sequence::Known, is_stream: false, is_unsent: false }
+        let timing = Timing::default();
+        Self { target, call, calls: 1, sequence: Sequence::Known, timing, is_stream: false, is_unsent: false }
     }
 }
 

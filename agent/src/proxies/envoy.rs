@@ -7,9 +7,9 @@
 //!   ms late, because the log is batched.
 //! - The filter comes last so that logins come first. It has a name of its own, so that a site's per-route `ext_authz`
 //!   settings skip it. Routes without a cluster are unaffected.
-//! - The health check ejects an open instance within half a second, until it is half-open. It passes for every other
-//!   instance, even one that is gone or that Envoy has ejected. So the cluster needs `ignore_health_on_host_removal`,
-//!   and its outlier detection must not end ejections on a successful check.
+//! - The health check ejects an open instance within half a second, until it is half-open, and also an outlier. It
+//!   passes for every other instance, even one that is gone or that Envoy has ejected. So the cluster needs
+//!   `ignore_health_on_host_removal`, and its outlier detection must not end ejections on a successful check.
 //!
 //! While a service is half-open, ramping or limited, calls carry `x-breaker-permit`, and only the final response
 //! counts, against the service. Otherwise each attempt counts against its instance.

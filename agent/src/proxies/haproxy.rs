@@ -2,7 +2,8 @@
 //!
 //! `checks` accepts the connections, `weights` decides the share of calls, and `line` formats the reply. `statistics`
 //! reads HAProxy's counters once a second, `counters` derives the calls between two readings, and `interleave`
-//! puts them in sequence. `sessions` tells uploads from calls that wait for the server.
+//! puts them in sequence. `sessions` tells uploads from calls that wait for the server, and `latency` derives recent
+//! response times.
 //!
 //! **Invariant:** the agent never says `ready`, `drain` or `maint`. Those words set what an operator sets at HAProxy's own
 //! socket, and each check would undo it.
@@ -22,6 +23,7 @@
 mod checks;
 mod counters;
 mod interleave;
+mod latency;
 mod line;
 mod sessions;
 mod statistics;

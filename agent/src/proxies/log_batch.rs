@@ -47,6 +47,8 @@ pub enum LogEntry {
     Gated(Option<ServiceName>),
     /// An attempt without a permit has waited a second or more for its response.
     Waiting(ServiceName, WaitingCalls),
+    /// Such an attempt has just waited its first second for this instance.
+    Delayed(ServiceName),
     Started(WatchedCall),
     Ended(WatchedCall, Vec<ProxiedCalls>),
 }
@@ -92,6 +94,7 @@ impl ProxyLog {
                 }
                 LogEntry::Gated(service) => self.batch(uid).await.add_gated(service),
                 LogEntry::Waiting(service, calls) => self.batch(uid).await.add_waiting(service, calls),
+                LogEntry::Delayed(instance) => count(&mut self.batch(uid).await.delayed, instance),
                 LogEntry::Permitted(call) => self.send(uid, ProxyMail::Permitted(call)).await,
                 LogEntry::Started(call) => self.send(uid, ProxyMail::Started(call)).await,
                 LogEntry::Ended(call, attempts) => self.send(uid, ProxyMail::Ended(call, attempts)).await,
@@ -125,7 +128,7 @@ impl ProxyLog {
 
     /// Sends all batches. A user is forgotten after an empty one.
     pub async fn flush(&mut self) {
-        for (uid, Gathered { calls, gated, waiting, .. }) in std::mem::take(&mut self.batches) {
+        for (uid, Gathered { calls, gated, waiting, delayed, .. }) in std::mem::take(&mut self.batches) {
             if !calls.is_empty() {
                 self.batches.insert(uid, Gathered::default());
             }
@@ -134,6 +137,9 @@ impl ProxyLog {
             }
             if !waiting.is_empty() {
                 self.send(uid, ProxyMail::Waiting(waiting)).await;
+            }
+            if !delayed.is_empty() {
+                self.send(uid, ProxyMail::Delayed(delayed)).await;
             }
             self.send(uid, ProxyMail::Calls(calls)).await;
         }
@@ -151,6 +157,7 @@ struct Gathered {
     /// Refused calls by service; `None` unless the proxy reads the gates.
     gated: Option<BTreeMap<ServiceName, u32>>,
     waiting: BTreeMap<ServiceName, WaitingCalls>,
+    delayed: BTreeMap<ServiceName, u32>,
 }
 
 impl Gathered {
@@ -159,7 +166,11 @@ impl Gathered {
         new.call.duration_us = new.call.duration_us.map(rounded);
         let is_failure = !matches!(new.call.outcome, Outcome::Success | Outcome::Ignored | Outcome::Cancelled);
         let is_alike = |one: &&mut ProxiedCalls| {
-            !is_failure && one.call == new.call && one.target == new.target && one.is_stream == new.is_stream
+            !is_failure
+                && one.call == new.call
+                && one.target == new.target
+                && one.is_stream == new.is_stream
+                && one.timing == new.timing
         };
         if let Some(alike) = self.calls[self.since_failure..].iter_mut().find(is_alike) {
             alike.calls = alike.calls.saturating_add(1);
@@ -182,10 +193,16 @@ impl Gathered {
 
     fn add_gated(&mut self, refused: Option<ServiceName>) {
         let gated = self.gated.get_or_insert_default();
-        if let Some(service) = refused.filter(|service| gated.len() < DIFFERENT_MAX || gated.contains_key(service)) {
-            let calls = gated.entry(service).or_default();
-            *calls = calls.saturating_add(1);
+        if let Some(service) = refused {
+            count(gated, service);
         }
+    }
+}
+
+fn count(counts: &mut BTreeMap<ServiceName, u32>, name: ServiceName) {
+    if counts.len() < DIFFERENT_MAX || counts.contains_key(&name) {
+        let calls = counts.entry(name).or_default();
+        *calls = calls.saturating_add(1);
     }
 }
 

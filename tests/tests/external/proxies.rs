@@ -15,3 +15,4 @@ mod replay;
 mod sites;
 mod streams;
 mod unguarded;
+mod weights;

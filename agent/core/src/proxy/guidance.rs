@@ -62,6 +62,7 @@ impl ProxyHandler<'_> {
             state: outlook.state,
             own_state: view.state(),
             share,
+            weight: Rate::ALL,
             enforced: outlook.enforced,
             is_limited,
             refusal,

@@ -28,6 +28,7 @@ impl ProxyHandler<'_> {
             let top = top(calls.target.service.clone());
             if self.is_guarded(now, proxy, &top) {
                 self.note_instance_called(now, proxy, &calls);
+                self.weigh_attempts(now, proxy, &calls);
                 self.observe_calls(now, proxy, &calls);
                 by_top.entry(top).or_default().extend(self.proxies.streams.unless_deferred(now, proxy, calls));
             }
@@ -88,6 +89,7 @@ impl ProxyHandler<'_> {
             return false;
         }
         self.note_instance_called(now, proxy, calls);
+        self.weigh_attempts(now, proxy, calls);
         self.proxies.streams.note(self.breakers.services(), now, calls);
         self.end_stall_if_answered(now, proxy, calls);
         self.as_proxy(&top(service.clone()), |handler| {

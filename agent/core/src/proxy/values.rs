@@ -49,6 +49,8 @@ pub struct Guidance {
     pub own_state: StateKind,
     /// The share of the calls that may go. In HalfOpen a few are enough, whatever this says.
     pub share: Rate,
+    /// An instance's weight beside its siblings, which refuses no call. Zero ejects it.
+    pub weight: Rate,
     /// The part of the refusals that is enforced: the other calls go, whatever the state.
     pub enforced: Rate,
     /// Whether overdue calls or an overload limit this proxy's calls without a trip.
@@ -86,12 +88,27 @@ impl Target {
     }
 }
 
+/// Splits the path of an instance into its service and its own name.
+pub(super) fn split_instance(path: &ServiceName) -> Option<(ServiceName, &str)> {
+    path.parent().zip(path.as_str().rsplit('/').next())
+}
+
+/// What a proxy shows of the latency of calls, beside a duration. Only the weights of instances use it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Timing {
+    /// For successes without a duration: the mean of their instance's latest responses.
+    pub mean: Option<Duration>,
+    /// Whether they were already reported as waiting for their instance.
+    pub was_delayed: bool,
+}
+
 /// Identical calls that a proxy has made.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObservedCalls {
     pub target: Target,
     pub call: Call,
     pub calls: u32,
+    pub timing: Timing,
     /// Whether they asked for a stream, or lasted well beyond their response header.
     pub is_stream: bool,
 }

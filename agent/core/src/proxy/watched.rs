@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::values::{ObservedCalls, ProxyId, ProxyVerdict, Target, WatchedCall};
+use super::values::{ObservedCalls, ProxyId, ProxyVerdict, Target, Timing, WatchedCall};
 use super::{ProxyHandler, ShareApplied, top};
 use crate::breaker::state::StateKind;
 use crate::name::ServiceName;
@@ -132,7 +132,7 @@ impl ProxyHandler<'_> {
     pub(super) fn settle_watched(&mut self, now: MonoTime) {
         while let Some(((proxy, _, service), watched)) = self.proxies.watched.take_due(now) {
             let (target, call) = (Target::new(&service, None), Call::of(Outcome::Success));
-            let call = ObservedCalls { target, call, calls: 1, is_stream: true };
+            let call = ObservedCalls { target, call, calls: 1, timing: Timing::default(), is_stream: true };
             match watched.permit {
                 Some(permit) if watched.is_stream => {
                     self.take_once(now, proxy, permit, call);

@@ -1,5 +1,7 @@
 //! Calls that pass a proxy count once, open a service, and bring it back.
 
+mod weights;
+
 use breaker_client::wire::{Outcome, ProxyState, Used};
 use tokio::sync::oneshot;
 

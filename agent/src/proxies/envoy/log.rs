@@ -23,7 +23,7 @@ use tokio::task::yield_now;
 use super::otlp;
 use super::progress::UploadProgress;
 use crate::core::name::ServiceName;
-use crate::core::proxy::{ProxyKind, Target, WaitingCalls};
+use crate::core::proxy::{ProxyKind, Target, Timing, WaitingCalls};
 use crate::counters::Counters;
 use crate::mail::{Mail, PermittedCall, ProxiedCalls};
 use crate::proxies::attempt::Attempt;
@@ -63,6 +63,7 @@ struct Record<'a> {
     retry_after: &'a str,
     sending: Sending<'a>,
     is_upload_cancelled: bool,
+    timing: Timing,
 }
 
 /// Forwards Envoy's log records to the driver, as calls of the user that sent them.
@@ -101,6 +102,9 @@ impl LineReader {
         let sending = Sending::parse(wanted).unwrap_or_default();
         let sent_ms = sending.sent_ms.unwrap_or(0);
         let is_upload_cancelled = sending.is_uploading && header_ms == "-" && self.is_cancelled(&sending, flags);
+        // Only a request that was sent at once has waited a second at its first periodic line.
+        let shows_delay = permit == "-" && host != "-" && !sending.is_uploading && sent_ms < PERIOD_MS / 10;
+        let was_delayed = shows_delay && number::<u64>(header_ms)?.or(number(total_ms)?) >= Some(PERIOD_MS);
         let record = Record {
             cluster,
             permit,
@@ -113,6 +117,7 @@ impl LineReader {
             retry_after,
             sending,
             is_upload_cancelled,
+            timing: Timing { mean: None, was_delayed },
         };
         let (header_ms, total_ms): (Option<u64>, u64) = (number(header_ms)?, number(total_ms)?.unwrap_or_default());
         let header_ms = header_ms.filter(|ms| *ms < PERIODIC_UNTIL_MS);
@@ -141,7 +146,11 @@ impl LineReader {
         };
         let mut entries = Vec::new();
         if let Some(calls) = waiting.filter(|_| !has_permit) {
-            entries.push(LogEntry::Waiting(ServiceName::fitted(cluster)?, calls));
+            let service = ServiceName::fitted(cluster)?;
+            if shows_delay && calls.began > 0 {
+                entries.extend(Target::new(&service, Some(host)).instance.map(LogEntry::Delayed));
+            }
+            entries.push(LogEntry::Waiting(service, calls));
         }
         if counts {
             let wants_stream = ["websocket", "text/event-stream"].iter().any(|name| wanted.contains(name));
@@ -220,7 +229,8 @@ impl Record<'_> {
         };
         let took = took.map(Duration::from_millis);
         let call = report(attempt, took, Some(self.retry_after).filter(|value| *value != "-"));
-        let call = ProxiedCalls { is_stream, ..ProxiedCalls::one(Target::new(&service, host), call) };
+        let call =
+            ProxiedCalls { is_stream, timing: self.timing, ..ProxiedCalls::one(Target::new(&service, host), call) };
         // While Envoy does not ask, a caller can send the permit's header with any value.
         Some(match self.permit.parse() {
             Ok(permit) => vec![LogEntry::Permitted(PermittedCall { permit, call, is_repeat })],

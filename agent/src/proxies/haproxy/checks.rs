@@ -15,9 +15,10 @@ use tokio::task::{AbortHandle, JoinError, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::line::line;
-use super::weights::Weights;
+use super::weights::{Weights, percent};
 use crate::core::breaker::state::StateKind;
 use crate::core::name::{NAME_MAX, NameError, ServiceName};
+use crate::core::policy::Rate;
 use crate::core::proxy::ProxyId;
 use crate::proxies::driver_handle::{DriverHandle, Stopped};
 
@@ -107,10 +108,12 @@ impl Responder {
     async fn line(&self, service: &ServiceName, mode: CheckMode) -> Result<String, Stopped> {
         let is_soft = mode == CheckMode::Soft;
         let guidance = self.driver.guide(self.proxy, service).await?;
+        // `Weights` must not see this one, or it would cap the service.
+        let balanced = percent(guidance.as_ref().map_or(Rate::ALL, |guidance| guidance.weight));
         let guidance = guidance.filter(|guidance| !is_soft || guidance.own_state != StateKind::Closed);
         let mut weights = self.weights.lock().unwrap_or_else(PoisonError::into_inner);
         let next = if is_soft { Weights::next_soft } else { Weights::next };
-        let weight = next(&mut weights, Instant::now(), service.as_str(), guidance.as_ref());
+        let weight = next(&mut weights, Instant::now(), service.as_str(), guidance.as_ref()).min(balanced);
         let is_forced = guidance.as_ref().is_some_and(|guidance| guidance.own_state == StateKind::ForcedOpen);
         Ok(line(weight.max(u32::from(is_soft && !is_forced)), guidance.as_ref()))
     }

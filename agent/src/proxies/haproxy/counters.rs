@@ -20,6 +20,7 @@
 
 use std::time::Duration;
 
+use super::latency::Average;
 use super::sessions::SessionCounts;
 use crate::core::proxy::WaitingCalls;
 use crate::proxies::uploads::RequestSizes;
@@ -167,6 +168,11 @@ impl ServerCounters {
         };
         let good = uncounted.saturating_sub(now.scur - now.open.counted + unconnected);
         Passed { good, unconnected, ..Passed::default() }
+    }
+
+    /// Returns `None` for a server that speaks only TCP.
+    pub(super) fn average(self) -> Option<Average> {
+        Some(Average { responses: self.answers?.total(), ms: self.rtime.min(LATENCY_MAX.as_secs() * 1_000) })
     }
 
     fn is_anew_after(self, before: Self) -> bool {

@@ -32,6 +32,13 @@ pub struct SessionCounts {
     pub(super) ended_silent: u64,
 }
 
+/// The change in the calls that have waited for a server in two lists, and so for a second.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Delays {
+    pub(super) began: u32,
+    pub(super) ended: u32,
+}
+
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent fields of the list")]
 struct Session {
@@ -45,6 +52,8 @@ struct Session {
     has_unsent_bytes: bool,
     /// Whether the server has read nothing since the previous list.
     is_blocked: bool,
+    /// The consecutive lists in which it has waited for this server.
+    waits: u8,
     request_bytes: Option<u64>,
     /// The rest of `timeout server`, if under a minute.
     seconds_left: Option<u64>,
@@ -79,6 +88,9 @@ impl Sessions {
         for (id, session) in &mut now.0 {
             let is_unchanged = self.0.get(id).is_some_and(|before| before.request_bytes == session.request_bytes);
             session.is_blocked = session.has_unsent_bytes && is_unchanged;
+            let waits =
+                self.0.get(id).filter(|before| before.server == session.server).map_or(0, |before| before.waits);
+            session.waits = if session.is_uploading() { 0 } else { waits.saturating_add(1) };
             servers.entry(session.server.clone()).or_default().waiting += u64::from(!session.is_uploading());
         }
         for (_, session) in self.0.iter().filter(|(id, _)| !now.0.contains_key(id)) {
@@ -90,6 +102,18 @@ impl Sessions {
             } else {
                 counts.ended_waiting += 1;
             }
+        }
+        servers
+    }
+
+    /// Returns the delayed calls by `backend/server`, after [`Self::until`].
+    pub(super) fn delays<'a>(&'a self, now: &'a Self) -> BTreeMap<&'a str, Delays> {
+        let mut servers: BTreeMap<_, Delays> = BTreeMap::new();
+        for session in now.0.values().filter(|session| session.waits == 2) {
+            servers.entry(session.server.as_str()).or_default().began += 1;
+        }
+        for (_, session) in self.0.iter().filter(|(id, session)| session.waits >= 2 && !now.0.contains_key(id)) {
+            servers.entry(session.server.as_str()).or_default().ended += 1;
         }
         servers
     }

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
-use breaker_client::wire::BATCH_MAX;
+use breaker_client::wire::{BATCH_MAX, Outcome};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
@@ -19,6 +19,7 @@ use tokio_util::either::Either;
 
 use super::counters::{OpenSessions, Passed, ResponseCounts, ServerCounters};
 use super::interleave;
+use super::latency::Average;
 use super::sessions::{SESSIONS_MAX, Sessions};
 use crate::config::ProxyDoor;
 use crate::core::name::ServiceName;
@@ -52,6 +53,9 @@ pub(crate) async fn learn(door: ProxyDoor, proxy: ProxyId, driver: DriverHandle)
                 }
                 let calls = before.as_ref().map(|before| before.until(&mut now)).unwrap_or_default();
                 waiting = before.as_ref().map(|before| before.waiting_until(&now));
+                if !now.delayed.is_empty() {
+                    driver.send(proxy, ProxyMail::Delayed(std::mem::take(&mut now.delayed))).await;
+                }
                 if now.has_applied_replies {
                     driver.send(proxy, ProxyMail::Applied).await;
                 }
@@ -89,6 +93,10 @@ pub struct StatsSnapshot {
     with_standby: BTreeSet<String>,
     /// The 5xx responses since the last reading that came from no server, by service.
     own_errors: BTreeMap<ServiceName, u32>,
+    /// The calls that have completed a second of waiting since the last reading, by instance.
+    delayed: BTreeMap<ServiceName, u32>,
+    /// The reading up to which each server's response times have been reported.
+    averages: BTreeMap<String, Average>,
 }
 
 /// Why there are no statistics.
@@ -145,7 +153,35 @@ impl StatsSnapshot {
         for (target, passed) in reported.filter_map(|(server, passed)| Some((target(server)?, passed))) {
             services.entry(target.service.clone()).or_default().push((target, passed));
         }
-        services.values().flat_map(|servers| interleave::reports(servers)).collect()
+        let mut calls: Vec<_> = services.values().flat_map(|servers| interleave::reports(servers)).collect();
+        self.add_timing(now, &mut calls);
+        calls
+    }
+
+    /// Adds each instance's recent mean to its first successes. Counters do not show how a delayed call has ended, so
+    /// it is taken to be one of the failures, or the slow call of that mean.
+    fn add_timing(&self, now: &mut Self, calls: &mut [ProxiedCalls]) {
+        let delays = self.sessions.delays(&now.sessions);
+        let mut instances = BTreeMap::new();
+        for (server, counters) in now.servers.iter().filter(|(server, _)| !server.ends_with(BACKEND)) {
+            let last = self.averages.get(server).copied().or_else(|| self.servers.get(server)?.average());
+            let Some((mut last, average)) = last.zip(counters.average()) else { continue };
+            let (mean, delays) = (last.advance(average), delays.get(server.as_str()).copied().unwrap_or_default());
+            now.averages.insert(server.clone(), last);
+            if (mean.is_some() || delays.began + delays.ended > 0)
+                && let Some(instance) = target(server).and_then(|target| target.instance)
+            {
+                now.delayed.extend((delays.began > 0).then(|| (instance.clone(), delays.began)));
+                instances.insert(instance, (mean, delays.ended));
+            }
+        }
+        for ProxiedCalls { target, call, timing, .. } in calls {
+            let Some((mean, delayed)) = instances.get_mut(target.name()) else { continue };
+            let has_failed = matches!(call.outcome, Outcome::Failure | Outcome::Timeout);
+            timing.mean = mean.take_if(|_| call.outcome == Outcome::Success);
+            timing.was_delayed = *delayed > 0 && (has_failed || timing.mean.is_some());
+            *delayed -= u32::from(has_failed && timing.was_delayed);
+        }
     }
 
     /// Returns the unanswered sessions of `now`. HAProxy is asked only if there are any, and its list is short enough.
@@ -224,6 +260,8 @@ pub async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<Stat
         checked,
         with_standby,
         own_errors: BTreeMap::new(),
+        delayed: BTreeMap::new(),
+        averages: BTreeMap::new(),
     })
 }
 

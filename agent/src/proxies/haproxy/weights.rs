@@ -111,7 +111,7 @@ fn by_itself(now: Instant, guidance: &Guidance, last: Option<WeightStep>) -> (u3
 }
 
 /// Converts to whole percent. A nonzero rate gives at least 1.
-fn percent(rate: Rate) -> u32 {
+pub(super) fn percent(rate: Rate) -> u32 {
     (rate.ppm() / Rate::percent(1).ppm()).max(u32::from(rate.ppm() > 0))
 }
 

@@ -2,8 +2,8 @@
 
 use super::*;
 
-/// Describes what some lines count. Their fields are separated by spaces, and the cluster and the host are left out.
-fn counted(lines: &[&str]) -> Vec<String> {
+/// Reads some lines. Their fields are separated by spaces, and the cluster and the host are left out.
+fn entries(lines: &[&str]) -> Vec<LogEntry> {
     let mut reader = LineReader::default();
     let entries = lines.iter().flat_map(|line| {
         let mut fields: Vec<&str> = line.split(' ').collect();
@@ -12,7 +12,12 @@ fn counted(lines: &[&str]) -> Vec<String> {
         fields.resize(12, "-*/*");
         reader.read(&fields.join("\n")).unwrap()
     });
-    entries.map(describe).collect()
+    entries.collect()
+}
+
+/// Describes what some lines count for the breakers.
+fn counted(lines: &[&str]) -> Vec<String> {
+    entries(lines).into_iter().filter(|entry| !matches!(entry, LogEntry::Delayed(_))).map(describe).collect()
 }
 
 fn describe(entry: LogEntry) -> String {
@@ -42,6 +47,18 @@ fn a_timeout_counts_once_whichever_limit_expired() {
     ];
     assert_eq!(counted(&left), ["+1 -0", "+0 -1", "Abandoned"]);
     assert_eq!(counted(&["UpstreamPeriodic - 0 -- - - - 1999 -", "UpstreamPeriodic 47 0 -- - - - 1000 -"]), ["+0 -0"]);
+}
+
+#[test]
+fn an_attempt_is_delayed_once_unless_it_was_still_being_sent() {
+    for (sent_ms, is_delayed) in [(3, true), (900, false)] {
+        let lines = ["Periodic - 0 -- - - - 1000", "Periodic - 0 -- - - - 2000", "End - 200 -- - - 2100 2100"];
+        let lines = lines.map(|line| format!("Upstream{line} - --\t{sent_ms}\t300\t7.aa\t-"));
+        let entries = entries(&lines.each_ref().map(String::as_str));
+        let delayed = entries.iter().filter(|entry| matches!(entry, LogEntry::Delayed(_)));
+        assert_eq!(delayed.count(), usize::from(is_delayed));
+        assert!(matches!(entries.last(), Some(LogEntry::Passed(one)) if one.timing.was_delayed == is_delayed));
+    }
 }
 
 #[test]

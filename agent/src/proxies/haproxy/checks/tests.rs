@@ -30,6 +30,7 @@ async fn port() -> std::net::SocketAddr {
                 state,
                 own_state,
                 share,
+                weight: if service.as_str() == "checkout/slow" { Rate::percent(3) } else { Rate::ALL },
                 enforced: Rate::ALL,
                 is_limited: false,
                 refusal,
@@ -78,6 +79,8 @@ async fn one_port_answers_for_all_services_and_instances() {
     for (question, answer) in [
         (&b"checkout\n"[..], "up 100%\n"),
         (b"checkout\r\n", "up 100%\n"),
+        (b"checkout/slow soft\n", "up 3%\n"),
+        (b"checkout/slow\n", "up 3%\n"),
         (b"checkout", "up 100%\n"),
         (b"payments\n", "down #open: a probe failed\n"),
         (b"payments/10.0.0.5:8080\n", "down #open: a probe failed\n"),

@@ -58,3 +58,17 @@ async fn a_denied_or_overlong_list_is_unknown() {
         assert!(listed(answer).await.is_none());
     }
 }
+
+#[tokio::test]
+async fn a_call_is_delayed_once_and_an_upload_never() {
+    for (state, calls) in [("MSG_DONE", 1), ("MSG_DATA", 0)] {
+        let (text, mut before) = (SILENT.replace("MSG_DATA", state), Sessions::default());
+        for (list, expected) in [(&*text, (0, 0)), (&*text, (calls, 0)), (&*text, (0, 0)), ("", (0, calls))] {
+            let mut now = listed(list).await.unwrap_or_default();
+            before.until(&mut now, Duration::from_secs(1));
+            let Delays { began, ended } = before.delays(&now).remove("pay/a").unwrap_or_default();
+            assert_eq!((began, ended), expected, "{state}");
+            before = now;
+        }
+    }
+}

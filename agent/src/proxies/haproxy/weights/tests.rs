@@ -25,6 +25,7 @@ fn goes(state: StateKind, percent: u32) -> Guidance {
         state,
         own_state: state,
         share: Rate::percent(percent),
+        weight: Rate::ALL,
         enforced: Rate::ALL,
         is_limited: false,
         refusal: None,

@@ -16,7 +16,7 @@ fn summary(line: &str) -> Vec<String> {
         LogEntry::Permitted(PermittedCall { permit, call, .. }) => Some(format!("permit {permit}: {}", attempt(&call))),
         LogEntry::Gated(service) => Some(format!("{} refused", service?)),
         LogEntry::Started(call) => Some(format!("{} started, stream: {}", call.service, call.is_stream)),
-        LogEntry::Waiting(..) => panic!("nginx does not log waiting calls"),
+        LogEntry::Waiting(..) | LogEntry::Delayed(_) => panic!("nginx does not log waiting calls"),
         LogEntry::Ended(call, attempts) => Some(format!("{} ended after {}", call.request, attempts.len())),
     };
     entries(line).unwrap().into_iter().filter_map(describe).collect()

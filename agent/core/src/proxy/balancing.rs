@@ -1,0 +1,126 @@
+//! Applies the weights of instances to the checks of HAProxy and Envoy.
+//!
+//! HAProxy gets a weight, which is never zero because it would outlast the agent. Envoy can only eject, and gives a
+//! returning instance its full share. So it ejects only a clear outlier, until most of the evidence has faded.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::ProxyHandler;
+use super::values::{Guidance, ProxyId, ProxyKind, split_instance};
+use crate::breaker::state::StateKind;
+use crate::instances::{INSTANCES_MAX, Instance, Weight, is_weighted};
+use crate::name::ServiceName;
+use crate::policy::Rate;
+use crate::time::MonoTime;
+
+/// The latest check of each instance that is in use or open. A standby is neither.
+#[derive(Clone, Debug, Default)]
+pub(super) struct InstanceChecks {
+    latest: BTreeMap<Key, Check>,
+    swept_at: MonoTime,
+}
+
+type Key = (ProxyId, ServiceName, Instance);
+
+#[derive(Clone, Copy, Debug)]
+struct Check {
+    at: MonoTime,
+    /// Whether its own breaker allows at most probes.
+    is_open: bool,
+    weight: f64,
+    ejected_at: Option<MonoTime>,
+}
+
+impl ProxyHandler<'_> {
+    /// Answers a periodic check: like [`Self::guide`], with the weight of an instance.
+    pub fn check(&mut self, now: MonoTime, proxy: ProxyId, name: &ServiceName) -> Option<Guidance> {
+        let guidance = self.guide(now, proxy, name)?;
+        Some(Guidance { weight: self.weight(now, proxy, name, guidance.own_state).unwrap_or(Rate::ALL), ..guidance })
+    }
+
+    /// Returns `None` for the full weight.
+    fn weight(&mut self, now: MonoTime, proxy: ProxyId, path: &ServiceName, state: StateKind) -> Option<Rate> {
+        let (service, instance) = split_instance(path)?;
+        let (breakers, checks) = (&*self.breakers, &mut self.proxies.instance_checks);
+        let siblings = breakers.instances().of(service.as_str())?;
+        let applies = |name: &ServiceName| is_weighted(name, breakers.services(), breakers.policies());
+        let reduced = siblings.weights().get(instance).filter(|_| applies(&service) && applies(path));
+        let is_open = matches!(state, StateKind::Open | StateKind::HalfOpen | StateKind::ForcedOpen);
+        let key = (proxy, service, Instance::from(instance));
+        let last = checks.remove(now, &key);
+        if !(is_open || reduced.is_some() || siblings.has_called(instance)) || checks.latest.len() >= INSTANCES_MAX {
+            return None;
+        }
+        let mut check = Check { at: now, is_open, weight: reduced.map_or(1.0, |of| of.weight), ejected_at: None };
+        let weight = reduced.and_then(|reduced| {
+            let others = checks.others(now, &key, last);
+            if proxy.kind == ProxyKind::HaProxy {
+                return relative(reduced.weight, siblings.spread(), others);
+            }
+            // An instance that is recovering from a trip needs calls.
+            let may_eject = state == StateKind::Closed && siblings.spread() <= 0.0;
+            check.ejected_at = ejection(now, reduced, last).filter(|_| may_eject && are_majority(now, others));
+            check.is_ejected(now).then_some(Rate::percent(0))
+        });
+        checks.latest.insert(key, check);
+        weight
+    }
+}
+
+impl InstanceChecks {
+    fn remove(&mut self, now: MonoTime, key: &Key) -> Option<Check> {
+        if now.since(self.swept_at) >= FORGOTTEN_AFTER {
+            self.latest.retain(|_, check| now.since(check.at) < FORGOTTEN_AFTER);
+            self.swept_at = now;
+        }
+        self.latest.remove(key)
+    }
+
+    /// The service's instances that the proxy still has: it has checked them since about the `last` check of this one.
+    fn others(&self, now: MonoTime, key: &Key, last: Option<Check>) -> impl Iterator<Item = Check> {
+        let age_max = last.map_or(Duration::ZERO, |last| now.since(last.at)) + CHECK_JITTER;
+        let following = self.latest.range((key.0, key.1.clone(), Instance::from(""))..);
+        let all = following.take_while(move |(other, _)| other.0 == key.0 && other.1 == key.1);
+        all.map(|(_, check)| *check).filter(move |check| now.since(check.at) <= age_max)
+    }
+}
+
+impl Check {
+    fn is_ejected(&self, now: MonoTime) -> bool {
+        self.ejected_at.is_some_and(|at| now.since(at) < EJECTION_MAX)
+    }
+}
+
+/// The best instance in service gets the full weight. Otherwise an open one, which keeps 1 %, could equal it.
+fn relative(weight: f64, spread: f64, others: impl Iterator<Item = Check>) -> Option<Rate> {
+    let best = others.filter(|other| !other.is_open).map(|other| other.weight).fold(weight, f64::max);
+    Rate::of((((weight / best).max(spread) * 100.0).ceil() as u64).max(1), 100)
+}
+
+/// Returns the start of the ejection that the evidence supports, also during the trial that follows it.
+fn ejection(now: MonoTime, of: &Weight, last: Option<Check>) -> Option<MonoTime> {
+    match last.and_then(|last| last.ejected_at) {
+        Some(at) if now.since(at) < EJECTION_MAX + TRIAL => (of.weight < RETURN_WEIGHT).then_some(at),
+        _ => (of.weight < OUTLIER_WEIGHT && of.calls.bad() >= OUTLIER_RATE * of.calls.calls()).then_some(now),
+    }
+}
+
+/// Whether over half of all instances are in service without this one. With fewer, Envoy calls even the open ones.
+fn are_majority(now: MonoTime, others: impl Iterator<Item = Check>) -> bool {
+    others.map(|other| if other.is_open || other.is_ejected(now) { -1 } else { 1 }).sum::<i32>() > 1
+}
+
+/// A clear outlier is below this weight, with at least this rate of bad calls.
+const OUTLIER_WEIGHT: f64 = 0.1;
+const OUTLIER_RATE: f64 = 0.1;
+
+/// Without new evidence, the lowest weight reaches this in 20 s.
+const RETURN_WEIGHT: f64 = 0.25;
+
+/// Envoy's own default ejection time. If peers keep renewing the evidence, this host then tries the instance itself.
+const EJECTION_MAX: Duration = Duration::from_secs(30);
+const TRIAL: Duration = Duration::from_secs(1);
+
+const CHECK_JITTER: Duration = Duration::from_secs(3);
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(120);

@@ -1,0 +1,132 @@
+//! HAProxy and Envoy give evidence on instances, and follow their weights.
+
+use super::*;
+use crate::core::proxy::Timing;
+
+const ENVOY: ProxyId = ProxyId { kind: ProxyKind::Envoy, ..HAPROXY };
+
+/// A proxy before `N` instances, which have numbers as names.
+struct Balancer<const N: usize> {
+    stand: Stand,
+    proxy: ProxyId,
+}
+
+fn attempts(instance: usize, outcome: Outcome, ms: u64, calls: u32) -> ProxiedCalls {
+    let call = CallReport::of(outcome).took(Duration::from_millis(ms));
+    ProxiedCalls { call, calls, ..call_to(&format!("{S}/{instance}"), outcome) }
+}
+
+impl<const N: usize> Balancer<N> {
+    fn healthy(proxy: ProxyId, policy: &str) -> Self {
+        let mut balancer = Self { stand: Stand::with(&format!("circuit_breaker: {{{policy}}}")), proxy };
+        for _ in 0..5 {
+            assert_eq!(balancer.after_answers([5; N]), [100; N]);
+        }
+        balancer
+    }
+
+    /// Returns the weights in percent, a second after a report.
+    fn after(&mut self, mail: ProxyMail) -> [u32; N] {
+        self.stand.mail_from(self.proxy, mail);
+        self.stand.pass(SECOND);
+        std::array::from_fn(|instance| {
+            let (answer, mut guidance) = oneshot::channel();
+            let service = ServiceName::parse(&format!("{S}/{instance}")).unwrap();
+            self.stand.mail_from(self.proxy, ProxyMail::Guide { service, answer });
+            guidance.try_recv().unwrap().unwrap().weight.ppm() / 10_000
+        })
+    }
+
+    /// Each instance answers ten calls in so many milliseconds, or gets none for 0.
+    fn after_answers(&mut self, ms: [u64; N]) -> [u32; N] {
+        let called = ms.into_iter().enumerate().filter(|(_, ms)| *ms > 0);
+        self.after(ProxyMail::Calls(
+            called.map(|(instance, ms)| attempts(instance, Outcome::Success, ms, 10)).collect(),
+        ))
+    }
+
+    fn operate(&mut self, name: &str, action: WireAction) {
+        let mut operator = self.stand.connect(Some(OPERATOR));
+        self.stand.ask(&mut operator, operate(name, action));
+    }
+}
+
+#[test]
+fn an_instance_with_errors_loses_its_share_and_regains_it_without_calls() {
+    for (proxy, least) in [(HAPROXY, 1), (ENVOY, 0), (NGINX, 100)] {
+        let mut balancer = Balancer::healthy(proxy, "");
+        assert_eq!(balancer.after(ProxyMail::Calls(vec![attempts(0, Outcome::Failure, 1, 8)])), [least, 100, 100]);
+        let service = balancer.stand.guide(S).unwrap();
+        assert_eq!((service.share, service.weight, service.refusal), (Rate::ALL, Rate::ALL, None));
+        assert!((0..31).any(|_| balancer.after_answers([0, 5, 5]) == [100; 3]), "{proxy:?}");
+    }
+}
+
+#[test]
+fn weights_stay_equal_in_shadow_mode_when_turned_off_and_under_disable() {
+    for proxy in [HAPROXY, ENVOY] {
+        for (policy, disabled) in
+            [("enforce: 0%", None), ("instance_weights: off", None), ("", Some(S)), ("", Some("payments/0"))]
+        {
+            let mut balancer = Balancer::healthy(proxy, policy);
+            if let Some(name) = disabled {
+                balancer.operate(name, WireAction::Disable);
+            }
+            assert_eq!(balancer.after_answers([325, 5, 5]), [100; 3], "{policy} {disabled:?}");
+        }
+    }
+}
+
+#[test]
+fn only_a_mean_that_stays_slow_lowers_a_weight() {
+    let mut balancer = Balancer::<3>::healthy(HAPROXY, "");
+    let timing = Timing { mean: Some(Duration::from_millis(325)), was_delayed: false };
+    let slow = ProxiedCalls { calls: 50, timing, ..call_to("payments/0", Outcome::Success) };
+    let weights = [(); 7].map(|()| balancer.after(ProxyMail::Calls(vec![slow.clone()]))[0]);
+    assert_eq!((weights[0], weights[6]), (100, 1), "{weights:?}");
+}
+
+#[test]
+fn a_call_that_hangs_counts_once_and_before_it_ends() {
+    for outcome in [Outcome::Success, Outcome::Timeout, Outcome::Abandoned] {
+        let mut balancer = Balancer::<3>::healthy(HAPROXY, "");
+        let waiting = balancer.after(ProxyMail::Delayed([(ServiceName::parse("payments/0").unwrap(), 3)].into()))[0];
+        let ended = ProxiedCalls { timing: Timing { mean: None, was_delayed: true }, ..attempts(0, outcome, 2_000, 3) };
+        assert!((2..50).contains(&waiting), "{waiting}");
+        assert!(balancer.after(ProxyMail::Calls(vec![ended]))[0] >= waiting, "{outcome:?}");
+    }
+}
+
+#[test]
+fn haproxys_last_instance_in_service_has_the_full_weight() {
+    let mut balancer = Balancer::healthy(HAPROXY, "");
+    assert_eq!(balancer.after_answers([5, 325]), [100, 1]);
+    balancer.operate("payments/0", WireAction::ForceOpen);
+    assert_eq!(balancer.after_answers([0, 325])[1], 100);
+}
+
+#[test]
+fn envoy_keeps_over_half_of_the_instances_in_service() {
+    assert_eq!(Balancer::healthy(ENVOY, "").after_answers([5, 325]), [100; 2]);
+    assert_eq!(Balancer::healthy(ENVOY, "").after_answers([5, 5, 325, 325]), [100, 100, 0, 100]);
+    let mut balancer = Balancer::healthy(ENVOY, "");
+    assert_eq!(balancer.after_answers([5, 5, 5, 325]), [100, 100, 100, 0]);
+    balancer.operate("payments/0", WireAction::ForceOpen);
+    assert_eq!(balancer.after_answers([0, 5, 5, 0])[3], 100);
+}
+
+#[test]
+fn an_ejection_ends_even_if_the_evidence_is_renewed() {
+    let mut balancer = Balancer::healthy(ENVOY, "");
+    let in_service: Vec<_> = (0..40).filter(|_| balancer.after_answers([325, 5, 5])[0] > 0).collect();
+    assert_eq!(in_service, [30]);
+}
+
+#[test]
+fn an_instance_returns_if_its_siblings_cannot_carry_the_load() {
+    for proxy in [HAPROXY, ENVOY] {
+        let mut balancer = Balancer::healthy(proxy, "");
+        assert!(balancer.after(ProxyMail::Calls(vec![attempts(0, Outcome::Failure, 1, 8)]))[0] <= 1);
+        assert!((0..5).any(|_| balancer.after_answers([0, 200, 200]) == [100; 3]), "{proxy:?}");
+    }
+}

@@ -1,0 +1,91 @@
+//! One of three instances becomes 65 times slower. It loses its share and regains it, and no call is rejected.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::{SocketAddr, TcpListener};
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread::{scope, sleep, spawn};
+use std::time::Duration;
+
+use breaker_tests::harness::{free_address, wait_until};
+
+use super::envoy::envoy_with;
+use super::ground::{Ground, ProxyAddresses, between, changed, exchange, printed, status_of};
+use super::haproxy::haproxy_with;
+
+#[test]
+#[ignore = "needs HAProxy"]
+fn haproxy_lowers_the_weight_of_a_slow_instance() {
+    check(haproxy_with, |third| {
+        let page = printed("haproxy.md");
+        let server = between(&page, "    server 10.0.0.5", "    server 10.0.0.6");
+        changed(&page, server, &(server.replace("10.0.0.5:8080", &third.to_string()) + server))
+    });
+}
+
+#[test]
+#[ignore = "needs Envoy"]
+fn envoy_ejects_a_slow_instance() {
+    check(envoy_with, |third| {
+        let address = format!("{{socket_address: {{address: {}, port_value: {}}}}}", third.ip(), third.port());
+        let endpoint = format!("        - endpoint: {{health_check_config: *agent, address: {address}}}\n");
+        changed(&printed("envoy.md"), "    health_checks:", &(endpoint + "    health_checks:"))
+    });
+}
+
+fn check(proxy: fn(&ProxyAddresses, &str) -> Command, config_with: fn(SocketAddr) -> String) {
+    let [first, second, third] = [(); 3].map(|()| Instance::start());
+    let (instances, config) = ([first.address, second.address], config_with(third.address));
+    let ground = Ground::start(|places| proxy(&ProxyAddresses { instances, ..places.clone() }, &config));
+    let share = || third.calls_of_sixty(ground.address);
+    let minute = Duration::from_secs(60);
+    wait_until("enough calls for HAProxy's average to lag", minute, || {
+        (share() >= 18 && third.calls.load(Ordering::SeqCst) > 600).then_some(())
+    });
+    third.latency_ms.store(65 * USUAL_MS, Ordering::SeqCst);
+    wait_until("the instance to lose its share", minute, || (0..3).all(|_| share() <= 2).then_some(()));
+    third.latency_ms.store(USUAL_MS, Ordering::SeqCst);
+    wait_until("the instance to regain its share", minute, || (share() >= 18).then_some(()));
+}
+
+struct Instance {
+    address: SocketAddr,
+    latency_ms: AtomicU64,
+    calls: AtomicU64,
+}
+
+impl Instance {
+    fn start() -> Arc<Self> {
+        let instance = Arc::new(Self { address: free_address(), latency_ms: USUAL_MS.into(), calls: 0.into() });
+        let (listener, shared) =
+            (TcpListener::bind(instance.address).expect("the address is free"), Arc::clone(&instance));
+        spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                let instance = Arc::clone(&shared);
+                spawn(move || {
+                    if BufReader::new(&stream).lines().map_while(Result::ok).any(|line| line.is_empty()) {
+                        instance.calls.fetch_add(1, Ordering::SeqCst);
+                        sleep(Duration::from_millis(instance.latency_ms.load(Ordering::SeqCst)));
+                        stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n").ok();
+                    }
+                });
+            }
+        });
+        instance
+    }
+
+    /// Makes 60 calls at 200 a second, and returns how many of them this instance got.
+    fn calls_of_sixty(&self, proxy: SocketAddr) -> u64 {
+        let before = self.calls.load(Ordering::SeqCst);
+        scope(|callers| {
+            for _ in 0..60 {
+                callers.spawn(move || assert_eq!(status_of(&exchange(proxy, "GET /", &[], "")), Some(200)));
+                sleep(Duration::from_millis(5));
+            }
+        });
+        self.calls.load(Ordering::SeqCst) - before
+    }
+}
+
+const USUAL_MS: u64 = 5;
