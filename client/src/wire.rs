@@ -74,6 +74,9 @@ pub const MAGIC: [u8; 4] = *b"BRKD";
 #[doc(hidden)]
 pub const VERSIONS: VersionRange = VersionRange { min: 6, max: 20 };
 
+/// Begins the frames of `waiting` and `instances`. No id of a request or response begins with this byte.
+const CALLS_MARKER: u8 = 0xFD;
+
 /// Largest frame body in bytes: enough for a page of status, small enough that a thousand hostile connections holding
 /// one unfinished frame each stay within the agent's memory target.
 #[doc(hidden)]

@@ -16,8 +16,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde::de::value::{Error, StrDeserializer};
 
-use crate::core::outcome::Call;
-use crate::mail::{Choices, InstanceCalls, LineReply, LineRequest, ReportFields, Terms, Ticket, UsedCounts};
+use crate::mail::{Call, Choices, InstanceCalls, LineReply, LineRequest, ReportFields, Terms, Ticket, UsedCounts};
 
 /// Reads a line without its line feed. Returns `None` if it is malformed. Fields after the known ones are ignored.
 pub fn parse(line: &str) -> Option<LineRequest> {

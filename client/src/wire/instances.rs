@@ -1,12 +1,11 @@
-//! The frames for choosing among instances. A client's are a [`WaitMessage`](super::waiting::WaitMessage), and the
+//! The frames for choosing among instances. A client's are a `WaitMessage`, and the
 //! agent's begin with the same marker.
 
 use bytes::BytesMut;
 use serde::{Deserialize, Serialize};
 use tokio_util::codec::Encoder;
 
-use super::waiting::MARKER;
-use super::{CallReport, Codec, WireError};
+use super::{CALLS_MARKER, CallReport, Codec, WireError};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChoiceReport {
@@ -62,7 +61,7 @@ pub fn encode(mut weights: Weights, buffer: &mut BytesMut) -> Result<(), WireErr
     loop {
         let rest = weights.instances.split_off(weights.instances.len().min(INSTANCES_PER_FRAME));
         weights.has_more = !rest.is_empty();
-        Codec::<(), (u8, &Weights)>::default().encode(&(MARKER, &weights), buffer)?;
+        Codec::<(), (u8, &Weights)>::default().encode(&(CALLS_MARKER, &weights), buffer)?;
         if rest.is_empty() {
             return Ok(());
         }

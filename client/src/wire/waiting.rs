@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use tokio_util::codec::Encoder;
 
 use super::instances::ChoiceReport;
-use super::{Codec, LENGTH_LEN, RequestFrame, WireError};
+use super::{CALLS_MARKER, Codec, LENGTH_LEN, RequestFrame, WireError};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum WaitMessage {
@@ -45,7 +45,7 @@ pub fn is_job(wait: Duration) -> bool {
 /// Whether the buffer begins with such a frame. [`super::workers::decode`] reads it.
 #[must_use]
 pub fn is_next(buffer: &[u8]) -> bool {
-    buffer.get(LENGTH_LEN) == Some(&MARKER)
+    buffer.get(LENGTH_LEN) == Some(&CALLS_MARKER)
 }
 
 /// Appends such a frame.
@@ -53,7 +53,7 @@ pub fn is_next(buffer: &[u8]) -> bool {
 /// # Errors
 /// If it is too large.
 pub fn encode(message: &WaitMessage, buffer: &mut BytesMut) -> Result<(), WireError> {
-    Codec::<(), (u8, &WaitMessage)>::default().encode(&(MARKER, message), buffer)
+    Codec::<(), (u8, &WaitMessage)>::default().encode(&(CALLS_MARKER, message), buffer)
 }
 
 /// The protocol version that added these frames.
@@ -64,6 +64,3 @@ pub const HOLDS_SINCE: u16 = 20;
 
 /// The most waiting calls of one client.
 pub const WAITING_MAX: u32 = 100_000;
-
-/// No request's id begins with this byte.
-pub(super) const MARKER: u8 = 0xFD;

@@ -7,6 +7,7 @@
 mod agent_loss;
 mod application;
 mod calls;
+mod choosing;
 mod closing;
 mod events;
 mod fallbacks;
@@ -48,6 +49,10 @@ macro_rules! suite {
                 calls::a_tight_loop_of_failures_is_stopped_within_ten_calls,
                 calls::a_drill_rejects_calls,
                 calls::the_test_double_needs_no_agent,
+                choosing::a_dead_instance_is_avoided_and_trips_nothing,
+                choosing::a_forced_open_instance_is_never_chosen,
+                choosing::an_ordered_list_leaves_only_a_failing_primary,
+                choosing::without_an_agent_a_process_avoids_a_dead_instance,
                 events::the_state_and_its_changes_need_no_call,
                 events::an_idle_breaker_reads_half_open_once_a_probe_is_due,
                 events::an_older_release_of_the_agent_gives_states_and_events,

@@ -41,7 +41,11 @@ impl Record {
                 let (overdue, _) = self.overdue.get_or_insert((0, now));
                 *overdue = overdue.saturating_add(calls);
             }
-            Observation::Failed { .. } => {
+            Observation::Failed { was_overdue } => {
+                self.overdue.take_if(|(overdue, _)| {
+                    *overdue = overdue.saturating_sub(if was_overdue { calls } else { 0 });
+                    *overdue == 0
+                });
                 (self.failed_at, self.answers_since) = (Some(now), 0);
                 self.failures = self.failures.saturating_add(calls);
             }
@@ -58,8 +62,18 @@ impl Record {
 
     /// The calls that have failed or hung since its latest answer.
     pub(super) fn run(&self, now: MonoTime, slow_after: Duration) -> u32 {
-        let hung = self.overdue.filter(|(_, since)| now.since(*since) >= slow_after.max(HUNG_AFTER));
-        self.failures.max(hung.map_or(0, |(calls, _)| calls))
+        self.failures.saturating_add(self.hung(now, slow_after).map_or(0, |(calls, _)| calls))
+    }
+
+    /// The fewest slow calls that its silence stands for. A balancer avoids an instance at which its calls hang, so no
+    /// new evidence would show that it is still frozen.
+    pub(super) fn silence(&self, until: MonoTime, slow_after: Duration) -> Option<f64> {
+        let (calls, since) = self.hung(until, slow_after)?;
+        Some((f64::from(calls) * until.since(since).div_duration_f64(2 * slow_after.max(HUNG_AFTER))).min(SILENCE_MAX))
+    }
+
+    fn hung(&self, now: MonoTime, slow_after: Duration) -> Option<(u32, MonoTime)> {
+        self.overdue.filter(|(_, since)| now.since(*since) >= slow_after.max(HUNG_AFTER))
     }
 
     /// The latency of its slowest recent answer, which allows for operations of different cost.
@@ -73,3 +87,6 @@ const ANSWERS_TO_CLEAR: u32 = 10;
 
 /// Overdue calls hang if the instance answers nothing for this long. A shorter silence may be a pause.
 const HUNG_AFTER: Duration = Duration::from_secs(2);
+
+/// This leaves a quarter of the weight, because the calls may have been abandoned.
+const SILENCE_MAX: f64 = 2.0;

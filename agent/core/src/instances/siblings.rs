@@ -166,9 +166,13 @@ impl Siblings {
         self.peers.retain(|_, evidence| evidence.total(|_| true).calls() > NEGLIGIBLE);
         self.records.retain(|_, of| now.since(of.called_at) < FORGOTTEN_AFTER);
         let slow_after = self.load.slow_after().unwrap_or_default();
-        self.own
-            .listed
-            .retain(|name, of| self.records.get(name).map(|record| of.run = record.run(now, slow_after)).is_some());
+        self.own.listed.retain(|name, _| self.records.contains_key(name));
+        for (of, record) in self.own.listed.values_mut().zip(self.records.values()) {
+            of.run = record.run(now, slow_after);
+            if let Some(slow) = record.silence(self.answered_at, slow_after) {
+                (of.counts.good, of.counts.slow) = (0.0, of.counts.slow.max(slow));
+            }
+        }
     }
 
     fn weigh(&mut self) {

@@ -48,6 +48,10 @@ impl Comparison {
         pooled.filter(|pooled| pooled.excess() >= self.excess()).unwrap_or(self)
     }
 
+    pub(super) fn without_siblings(self) -> Self {
+        Self { siblings: Counts::default(), ..self }
+    }
+
     pub(super) fn excess(&self) -> f64 {
         self.calls.excess(self.siblings)
     }

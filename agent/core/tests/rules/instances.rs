@@ -57,3 +57,30 @@ fn one_peer_can_neither_accuse_an_instance_nor_clear_one() {
     siblings.review(now);
     assert!(siblings.weights().len() == 1 && siblings.weights()["dead"].is_failing);
 }
+
+#[test]
+fn a_dead_primary_and_a_dead_backup_both_fail_while_a_third_is_untried() {
+    let mut siblings = Siblings::new(MonoTime::START);
+    siblings.offer(MonoTime::START, 3);
+    for instance in ["primary", "backup"] {
+        siblings.record(MonoTime::START, instance, Observation::Failed { was_overdue: false }, 5);
+        siblings.review(MonoTime::START);
+    }
+    assert_eq!(siblings.weights().values().filter(|of| of.is_failing).count(), 2);
+}
+
+#[test]
+fn one_call_that_keeps_hanging_reduces_the_weight_until_an_answer() {
+    let answer = Observation::Answered { took: None, was_overdue: false };
+    let mut siblings = Siblings::new(MonoTime::START);
+    siblings.offer(MonoTime::START, 2);
+    siblings.record(MonoTime::START, "frozen", answer, 100);
+    siblings.record(MonoTime::START, "frozen", Observation::Overdue, 1);
+    for second in 1..80 {
+        let now = MonoTime::from_millis(second * 1_000);
+        siblings.record(now, if second == 60 { "frozen" } else { "healthy" }, answer, 10);
+        siblings.review(now);
+        let is_reduced = siblings.weights().get("frozen").is_some_and(|of| of.weight < 0.5);
+        assert!(second % 60 < 8 || is_reduced == (second < 60), "second {second}");
+    }
+}

@@ -16,6 +16,7 @@
 //! | `impatient URL MILLISECONDS` | starts a request, and gives it up after that time | `ok` |
 //! | `fallback NAME KEY ACTION VALUE OWN` | a call that returns `VALUE`, with the policy's fallback, and with a function if `OWN` is `own` | `fresh VALUE`, `cached VALUE AGE_MS`, `default VALUE`, `own`, or as for `call` |
 //! | `retry URL ATTEMPTS` | `get` with retries, a backoff of at most 10 ms, and a longest wait of 3 s | as for `get` |
+//! | `choose NAME INSTANCES BAD ORDER TIMES` | chooses among comma-separated instances, of which `BAD` fail; `ORDER` is `ordered` or `any` | for each call, its instance or `rejected` |
 //! | `state NAME` | reads the state | its name in the protocol, or `unknown` |
 //! | `listen`, `unlisten` | sets or removes a listener that records each event, calls the library, and throws | `ok` |
 //! | `events` | takes the recorded events | `SERVICE:FROM>TO` and `SERVICE:rejected`, separated by spaces, or `none` |
