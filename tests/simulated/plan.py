@@ -20,6 +20,7 @@ SWEEPS = {
     "partition": 2,
     "two-hosts": 3,
     "lone-host": 2,
+    "instance-errors": 2,
 }
 
 # The first seed of these runs twice, and must give the same result.

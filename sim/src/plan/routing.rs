@@ -2,11 +2,17 @@
 
 use std::time::Duration;
 
+use breaker_client::instances::Order;
+
 /// The default is one service, whose calls are retried at once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Routing {
     /// The other instances behind the same balancer.
     pub other_instances: Vec<String>,
+    /// The index of the stream's own instance among all of them.
+    pub position: usize,
+    /// Set if the library chooses the instance.
+    pub choice: Option<Order>,
     /// The services to try next, in order, each as its instances.
     pub failover: Vec<Vec<String>>,
     pub backoff: Option<Backoff>,

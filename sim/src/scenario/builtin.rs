@@ -85,7 +85,9 @@ pub const BUILT_IN: &[BuiltIn] = files! {
     "key-rotation" "retry-after" "regional-outage" "global-outage" "cut-link"
     "fan-out" "nested-guards" "quiet-streams" "host-quota" "busy-hosts-fail" "hang-impatient" "cascade"
     "climbing-errors" "lasting-overload" "usual-errors" "thin-errors" "two-speeds" "slow-leaf"
-    "tier-errors" "tier-recovery" "job-outage" "job-quota" "fan-out-overload";
+    "tier-errors" "tier-recovery" "job-outage" "job-quota" "fan-out-overload"
+    "instance-errors" "instance-slow" "instance-dead" "instance-all-bad" "instance-bad-link" "instance-partition"
+    "instance-liar";
     "outage" "hang" "blip" "brownout" "cold" "mild-overload" "errors-35"
     "errors-60" "hang-30" "quota" "slower-after" "cache-hits" "long-calls"
     "one-host-glitch" "one-caller-blip" "lone-blip" "lone-brownout" "busy-errors-40"

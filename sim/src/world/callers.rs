@@ -9,6 +9,7 @@
 
 mod arrivals;
 pub(super) mod batches;
+mod choice;
 mod guard;
 mod pool;
 mod request;

@@ -118,6 +118,12 @@ impl World {
         Asked { host, service, at, levels }
     }
 
+    /// Attributes a question about a service to one of its instances.
+    pub(crate) fn attribute(&self, asked: Asked, instance: PathId) -> Asked {
+        self.lock().facts.ledger.asked(asked.at, asked.host, instance);
+        Asked { service: instance, ..asked }
+    }
+
     pub(crate) fn refused(&self, asked: &Asked) {
         let (at, Asked { host, service, .. }) = (self.now(), asked);
         let state = &mut *self.lock();

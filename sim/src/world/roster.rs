@@ -179,6 +179,11 @@ impl Roster {
         self.at(path).lines.iter().map(of).max().unwrap_or_default()
     }
 
+    /// Returns the service of an instance, if a library chooses among its instances.
+    pub(crate) fn chosen_from(&self, instance: PathId) -> Option<PathId> {
+        self.find(self.at(instance).lines.iter().find(|line| line.routing.choice.is_some())?.named_service())
+    }
+
     /// Returns whether only applications call a service.
     pub(crate) fn is_internal(&self, service: PathId) -> bool {
         self.at(service).lines.iter().all(|line| line.uses_workers)

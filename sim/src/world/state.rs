@@ -72,8 +72,15 @@ impl State {
         let roster = Roster::of(run);
         let hosts = roster.hosts();
         let queue = if roster.has_fixed_requests { ServiceQueue::for_fixed_requests } else { ServiceQueue::new };
+        // A chosen call may go to another instance than its twin, and must meet the same random errors there.
+        let mut shared_seeds = BTreeMap::new();
+        let mut seed_of = |path: PathId| {
+            let own: u64 = rng.random();
+            let chosen_from = roster.chosen_from(path).filter(|_| roster.has_fixed_requests);
+            chosen_from.map_or(own, |service| *shared_seeds.entry(service).or_insert(own))
+        };
         Self {
-            queues: roster.services().map(|(path, service)| (path, queue(service, rng.random()))).collect(),
+            queues: roster.services().map(|(path, service)| (path, queue(service, seed_of(path)))).collect(),
             balancers: roster
                 .services()
                 .filter_map(|(path, _)| roster.application(path).map(|_| (path, Balancer::default())))

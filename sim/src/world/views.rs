@@ -69,7 +69,9 @@ impl World {
         let mut rows: BTreeMap<_, _> =
             roster.paths().filter(|path| roster.is_top(*path)).map(|path| (path, Row::default())).collect();
         rows.extend(
-            view.services.iter().filter_map(|row| Some((roster.find(&row.service)?, Row::of(row, context.at)))),
+            view.services
+                .iter()
+                .filter_map(|row| Some((roster.find(&row.service)?, Row::of(row, &state.facts, window.to)))),
         );
         state.views.clusters.entry(cluster_of(&state.facts, host)).or_default().services.push((context, rows));
     }

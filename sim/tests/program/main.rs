@@ -4,6 +4,7 @@ mod accounts;
 mod cascade;
 mod command_line;
 mod fabrics;
+mod instances;
 mod many_runs;
 mod operators;
 mod own_system;

@@ -3,6 +3,7 @@
 use breaker_agent::config::yaml::error::Findings;
 use breaker_agent::config::yaml::section::{Found, Section};
 use breaker_agent::config::yaml::tree::quoted;
+use breaker_client::instances::Order;
 
 use super::hosts::{Endpoints, items};
 use super::scalar::{plain_duration, text, unknown, word};
@@ -10,7 +11,7 @@ use crate::plan::pattern::Pattern;
 use crate::plan::routing::{Backoff, Routing};
 use crate::plan::{Callers, Scenario};
 
-pub(super) const KEYS: [&str; 2] = ["backoff", "failover"];
+pub(super) const KEYS: [&str; 3] = ["backoff", "choose", "failover"];
 
 /// `retries` is the caller's, or `None` if that is invalid.
 pub(super) fn read(
@@ -21,7 +22,17 @@ pub(super) fn read(
 ) -> Option<Routing> {
     let backoff = section.found("backoff").map_or(Some(None), |found| backoff(&found, retries, findings).map(Some));
     let failover = section.found("failover").map_or(Some(Vec::new()), |found| failover(&found, endpoints, findings));
-    Some(Routing { other_instances: Vec::new(), failover: failover?, backoff: backoff? })
+    let choice = section.found("choose").map_or(Some(None), |found| choice(&found, findings));
+    Some(Routing { choice: choice?, failover: failover?, backoff: backoff?, ..Routing::default() })
+}
+
+fn choice(found: &Found<'_>, findings: &mut Findings) -> Option<Option<Order>> {
+    word(found, findings, "on, in_order or off", |scalar| match scalar.text.as_str() {
+        "on" => Some(Some(Order::Any)),
+        "in_order" => Some(Some(Order::Preference)),
+        "off" => Some(None),
+        _ => None,
+    })
 }
 
 fn backoff(found: &Found<'_>, retries: Option<usize>, findings: &mut Findings) -> Option<Backoff> {
@@ -67,17 +78,21 @@ pub(super) fn balanced(
         found.complain(findings, format!("expected another service than {} as the failover", quoted(service)));
         return None;
     }
-    let of = |instance: &String| {
+    if call.routing.choice.is_some() && instances.len() == 1 {
+        found.complain(findings, format!("expected instances of {} to choose from", quoted(service)));
+        return None;
+    }
+    let of = |(position, instance): (usize, &String)| {
         let other_instances = instances.iter().filter(|other| *other != instance).cloned().collect();
         Callers {
             service: instance.clone(),
             rate: call.rate / instances.len() as f64,
             pattern: Pattern { workers: call.pattern.workers.map(|all| all.div_ceil(instances.len())), ..call.pattern },
-            routing: Routing { other_instances, ..call.routing.clone() },
+            routing: Routing { other_instances, position, ..call.routing.clone() },
             ..call.clone()
         }
     };
-    Some(instances.iter().map(of).collect())
+    Some(instances.iter().enumerate().map(of).collect())
 }
 
 /// Adds a stream without a rate for each failover, so that its hosts count as callers of that service.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{MutexGuard, PoisonError};
 
+use breaker_client::instances::ChosenCall;
 use breaker_client::wire::{CallReport, Outcome};
 use breaker_client::{AcquireOptions, Permit, Rejected};
 use rand::rngs::StdRng;
@@ -17,7 +18,7 @@ use crate::world::roster::PathId;
 
 /// The permission for one call, by who gave it.
 pub(super) enum Pass<'c> {
-    Agent(Permit<'c>),
+    Agent(Permit<'c>, Option<ChosenCall>),
     Batched(BatchedCall<'c>),
     Rival(Ticket),
     Oracle,
@@ -29,7 +30,7 @@ impl Pass<'_> {
     }
 
     pub(super) fn permit(&self) -> Option<&Permit<'_>> {
-        if let Self::Agent(permit) = self { Some(permit) } else { None }
+        if let Self::Agent(permit, _) = self { Some(permit) } else { None }
     }
 }
 
@@ -41,25 +42,18 @@ impl Applications {
         to: Destination<'_>,
         rng: &mut StdRng,
     ) -> Option<Pass<'_>> {
-        let (Request { callers, wait, .. }, service) = (request, &to.service);
+        let (callers, service) = (request.callers, &to.service);
         let batches = self.batches.as_ref().filter(|_| callers.pattern.wait.is_zero());
         if let Some(call) = batches.and_then(|batches| batches.allow(to.name)) {
             return Some(Pass::Batched(call));
         }
         if let Some(client) = &self.client {
-            // A declared timeout would replace a shorter one of the policy.
-            let is_shortest = self.world.policy_timeout(to.service).is_none_or(|policy| callers.timeout <= policy);
-            let timeout =
-                (callers.declares_timeout && is_shortest && *wait != Wait::QuietStream).then_some(callers.timeout);
-            let options = AcquireOptions { timeout, ..AcquireOptions::default() };
             let client = client.clone().with_wait(callers.pattern.wait);
-            let acquired = client.acquire_with(to.name, options).await.map(Permit::into_owned);
-            if let Some(rejection) = acquired.as_ref().err().and_then(Rejected::rejection)
-                && rejection.reason.code == "calls_overdue"
-            {
-                self.world.limited(self.host, *service, &rejection.reason.text);
-            }
-            return acquired.ok().map(Pass::Agent);
+            let acquired = client.acquire_with(to.name, self.options(request, to)).await.map(Permit::into_owned);
+            return acquired
+                .inspect_err(|rejected| self.record_limit(to, rejected))
+                .ok()
+                .map(|permit| Pass::Agent(permit, None));
         }
         match self.world.mode() {
             Mode::Oracle => self.world.oracle_admits(self.host, *service).then_some(Pass::Oracle),
@@ -68,6 +62,20 @@ impl Applications {
                 let rival = rivals.entry(*service).or_insert_with(|| Rival::of(mode));
                 rival.acquire(now, callers.timeout, rng).map(Pass::Rival)
             }
+        }
+    }
+
+    pub(super) fn options(&self, Request { callers, wait, .. }: &Request<'_>, to: Destination<'_>) -> AcquireOptions {
+        // A declared timeout would replace a shorter one of the policy.
+        let is_shortest = self.world.policy_timeout(to.service).is_none_or(|policy| callers.timeout <= policy);
+        let timeout =
+            (callers.declares_timeout && is_shortest && *wait != Wait::QuietStream).then_some(callers.timeout);
+        AcquireOptions { timeout, ..AcquireOptions::default() }
+    }
+
+    pub(super) fn record_limit(&self, to: Destination<'_>, rejected: &Rejected) {
+        if let Some(rejection) = rejected.rejection().filter(|rejection| rejection.reason.code == "calls_overdue") {
+            self.world.limited(self.host, to.service, &rejection.reason.text);
         }
     }
 
@@ -96,7 +104,12 @@ impl Applications {
                     None => rival.cancel(ticket),
                 });
             }
-            Pass::Agent(permit) => report_to_agent(permit, came, |usual| self.world.failure_kind(service, usual)),
+            Pass::Agent(permit, chosen) => {
+                if let Some(report) = report_of(came, |usual| self.world.failure_kind(service, usual)) {
+                    chosen.inspect(|chosen| chosen.end(&report));
+                    permit.report(report);
+                }
+            }
         }
     }
 
@@ -105,16 +118,16 @@ impl Applications {
     }
 }
 
-fn report_to_agent(permit: Permit<'_>, came: CallResult, kind: impl FnOnce(&str) -> String) {
-    match came {
-        CallResult::Well => permit.success(),
-        CallResult::Failed(usual) | CallResult::Made(usual) => permit.failure(&kind(usual)),
+fn report_of(came: CallResult, kind: impl FnOnce(&str) -> String) -> Option<CallReport> {
+    Some(match came {
+        CallResult::Well => CallReport::success(),
+        CallResult::Failed(usual) | CallResult::Made(usual) => CallReport::failure(kind(usual)),
         CallResult::Throttled(wait) => {
-            permit.report(wait.into_iter().fold(CallReport::of(Outcome::Throttled), CallReport::retry_after));
+            wait.into_iter().fold(CallReport::of(Outcome::Throttled), CallReport::retry_after)
         }
-        CallResult::Late => permit.timeout(),
-        CallResult::Refused | CallResult::Quiet { .. } => permit.cancel(),
-        // The library decides whether it is cancelled or abandoned.
-        CallResult::Left { .. } => drop(permit),
-    }
+        CallResult::Late => CallReport::of(Outcome::Timeout),
+        CallResult::Refused | CallResult::Quiet { .. } => CallReport::of(Outcome::Cancelled),
+        // The library decides whether a dropped permit is cancelled or abandoned.
+        CallResult::Left { .. } => return None,
+    })
 }

@@ -10,6 +10,7 @@ use std::io;
 use std::time::Duration;
 
 use breaker_client::Permit;
+use breaker_client::instances::Order;
 use breaker_client::wire::waiting::is_job;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -19,9 +20,11 @@ use rand::{RngExt, SeedableRng};
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep};
 
+use super::choice::Choice;
+use super::guard::Pass;
 use super::{Applications, CallResult, Destination, Request, Reserves, Wait};
 use crate::plan::{Callers, Mode};
-use crate::world::calls::{AttemptOutcome, Close, Demand};
+use crate::world::calls::{Asked, AttemptOutcome, Close, Demand};
 use crate::world::requests::Route;
 
 impl Applications {
@@ -80,7 +83,7 @@ impl Applications {
         Ok(result)
     }
 
-    fn destination<'a>(&self, name: &'a str) -> io::Result<Destination<'a>> {
+    pub(super) fn destination<'a>(&self, name: &'a str) -> io::Result<Destination<'a>> {
         let service = self.world.lock().facts.roster.find(name).ok_or(io::ErrorKind::NotFound)?;
         Ok(Destination { service, name })
     }
@@ -89,15 +92,20 @@ impl Applications {
     async fn demand(&self, request: &Request<'_>, rng: &mut StdRng) -> io::Result<CallResult> {
         let (demand, routing) = (self.world.demand(self.host, request.first.service), &request.callers.routing);
         let mut instances: Vec<&str> = routing.other_instances.iter().map(String::as_str).collect();
-        instances.shuffle(rng);
-        instances.insert(0, request.first.name);
+        let is_ordered = routing.choice == Some(Order::Preference);
+        if !is_ordered {
+            instances.shuffle(rng);
+        }
+        instances.insert(if is_ordered { routing.position } else { 0 }, request.first.name);
         let mut came = self.with_retries(request, &mut instances, rng).await?;
         for failover in &routing.failover {
             if !(came.is_retriable() || came == CallResult::Refused) || request.cancelled.initialized() {
                 break;
             }
             instances = failover.iter().map(String::as_str).collect();
-            instances.shuffle(rng);
+            if !is_ordered {
+                instances.shuffle(rng);
+            }
             came = self.with_retries(request, &mut instances, rng).await?;
         }
         self.close(request, demand, came);
@@ -110,7 +118,8 @@ impl Applications {
         instances: &mut [&str],
         rng: &mut StdRng,
     ) -> io::Result<CallResult> {
-        let (mut came, mut may_retry) = self.balance(request, instances, rng).await?;
+        let choice = self.choice(request, instances, rng);
+        let (mut came, mut may_retry) = self.balance(request, choice.as_ref(), instances, rng).await?;
         for retries in 0..request.callers.retries {
             if !may_retry || !came.is_retriable() {
                 break;
@@ -120,18 +129,22 @@ impl Applications {
             if request.cancelled.initialized() {
                 break;
             }
-            (came, may_retry) = self.balance(request, instances, rng).await?;
+            (came, may_retry) = self.balance(request, choice.as_ref(), instances, rng).await?;
         }
         Ok(came)
     }
 
-    /// Calls the first instance that is allowed, and moves it to the end of the list.
+    /// Without a choice, calls the first instance that is allowed, and moves it to the end of the list.
     async fn balance(
         &self,
         request: &Request<'_>,
+        choice: Option<&Choice>,
         instances: &mut [&str],
         rng: &mut StdRng,
     ) -> io::Result<(CallResult, bool)> {
+        if let Some(choice) = choice {
+            return Box::pin(self.choose(request, choice, instances, rng)).await;
+        }
         for _ in 0..instances.len() {
             let to = self.destination(instances[0])?;
             instances.rotate_left(1);
@@ -149,11 +162,7 @@ impl Applications {
         to: Destination<'_>,
         rng: &mut StdRng,
     ) -> io::Result<Option<(CallResult, bool)>> {
-        if let Some(reserves) = request.reserves
-            && !reserves.take(to.name).await
-        {
-            self.world.limited(self.host, to.service, "the pool is full");
-            self.world.refused(&self.world.ask(self.host, to.service));
+        if !self.take_worker(request, to.name, to).await {
             return Ok(None);
         }
         let asked = self.world.ask(self.host, to.service);
@@ -162,14 +171,39 @@ impl Applications {
             self.world.refused(&asked);
             return Ok(None);
         };
+        self.send(request, to.name, to, &asked, pass, rng).await.map(Some)
+    }
+
+    /// Returns whether the pool has room for a call that is guarded under this name.
+    pub(super) async fn take_worker(&self, request: &Request<'_>, guarded: &str, to: Destination<'_>) -> bool {
+        if let Some(reserves) = request.reserves
+            && !reserves.take(guarded).await
+        {
+            self.world.limited(self.host, to.service, "the pool is full");
+            self.world.refused(&self.world.ask(self.host, to.service));
+            return false;
+        }
+        true
+    }
+
+    /// Makes and reports an allowed call.
+    pub(super) async fn send(
+        &self,
+        request: &Request<'_>,
+        guarded: &str,
+        to: Destination<'_>,
+        asked: &Asked,
+        pass: Pass<'_>,
+        rng: &mut StdRng,
+    ) -> io::Result<(CallResult, bool)> {
         let (may_retry, own_timeout) =
             (pass.may_retry() || is_job(request.callers.pattern.wait), request.callers.timeout);
         let policy_timeout = self.world.policy_timeout(to.service).filter(|timeout| *timeout < own_timeout);
         let limit = policy_timeout.and(pass.permit().and_then(Permit::call_timeout)).unwrap_or(own_timeout);
-        let (mut attempt, began) = (self.world.grant(&asked, pass.permit().map(Permit::standing)), Instant::now());
-        request.reserves.inspect(|reserves| reserves.record_sent(to.name));
+        let (mut attempt, began) = (self.world.grant(asked, pass.permit().map(Permit::standing)), Instant::now());
+        request.reserves.inspect(|reserves| reserves.record_sent(guarded));
         let came = self.call(request, to, if request.callers.is_blocking { own_timeout } else { limit }, rng).await?;
-        request.reserves.inspect(|reserves| reserves.release(to.name, came, began));
+        request.reserves.inspect(|reserves| reserves.release(guarded, came, began));
         if let Some(outcome) = came.outcome() {
             attempt.is_ended_by_caller = matches!(came, CallResult::Quiet { .. } | CallResult::Left { .. });
             self.world.settle(attempt, outcome);
@@ -177,7 +211,7 @@ impl Applications {
         // A blocking caller gets a late response, but reports a timeout.
         let is_late = request.callers.is_blocking && came == CallResult::Well && began.elapsed() > limit;
         self.report(to.service, pass, if is_late { CallResult::Late } else { came }, rng);
-        Ok(Some((came, may_retry)))
+        Ok((came, may_retry))
     }
 
     fn close(&self, request: &Request<'_>, demand: Demand, came: CallResult) {

@@ -1,10 +1,14 @@
 //! Checks a service's row in successive views: its verdict, its start and its trend.
 
+use std::time::Duration;
+
 use breaker_client::views::{ServiceSummary, Verdict};
 
 use super::course::{Course, Trend};
 use super::score::{Edge, Score, Severity, TOLERANCE};
 use super::{Context, Subject, seconds};
+use crate::world::facts::Facts;
+use crate::world::truth::Window;
 
 /// What a view says of a service.
 #[derive(Default)]
@@ -14,6 +18,8 @@ pub(super) struct Row {
     since: Option<f64>,
     /// The cause and the progress.
     why: String,
+    /// Whether it names instances with a reduced weight, and each has really had a fault.
+    names_sick_instances: bool,
 }
 
 pub(super) struct RowCheck<'a> {
@@ -25,12 +31,15 @@ pub(super) struct RowCheck<'a> {
 }
 
 impl Row {
-    pub(super) fn of(summary: &ServiceSummary, at: f64) -> Self {
+    pub(super) fn of(summary: &ServiceSummary, facts: &Facts, now: Duration) -> Self {
+        let (at, reduced) = (now.as_secs_f64(), &summary.reduced_instances);
         let why: Vec<_> = summary.cause.iter().chain(&summary.progress).map(String::as_str).collect();
         Self {
             verdict: summary.verdict,
             since: summary.lasted_ms.filter(|_| !summary.is_since_estimated).map(|lasted| at - seconds(lasted)),
             why: why.join("; "),
+            names_sick_instances: !reduced.is_empty()
+                && reduced.iter().all(|of| had_fault(facts, &format!("{}/{}", of.service, of.instance), now)),
         }
     }
 
@@ -66,9 +75,13 @@ impl<'a> RowCheck<'a> {
     fn check_verdict(&mut self, context: &Context, row: &Row, side: Option<&Course>, score: &mut Score) {
         let (at, course) = (context.at, side.unwrap_or(self.subject.course));
         let earlier = self.wrong.take();
-        let Some(right) = course.verdicts(at) else { return };
+        let Some(mut right) = course.verdicts(at) else { return };
         if row.verdict == Verdict::Overridden && self.subject.is_operated(at) {
             return;
+        }
+        // Callers that avoid a sick instance suffer nothing, but it is still sick.
+        if row.names_sick_instances && right.contains(&Verdict::Healthy) {
+            right.insert(Verdict::Degraded);
         }
         // Digests can tell a host about peers that do not answer.
         let is_right = right.contains(&row.verdict)
@@ -111,6 +124,15 @@ impl<'a> RowCheck<'a> {
         }
     }
 }
+
+fn had_fault(Facts { truth, roster, .. }: &Facts, instance: &str, now: Duration) -> bool {
+    let window = Window::before(now, REPAIR_NOTICED_WITHIN);
+    truth.in_force(window).any(|what| what.service().is_some_and(|faulty| faulty == instance))
+        || (0..roster.hosts()).any(|host| truth.blocks_calls(host, instance, window))
+}
+
+/// Only a trickle of calls can show that an instance is repaired.
+const REPAIR_NOTICED_WITHIN: Duration = Duration::from_secs(30);
 
 /// Where views are rare, two wrong ones in a row can be chance.
 const WRONG_VIEWS_MIN: usize = 3;

@@ -23,6 +23,8 @@ fn an_invalid_route_has_one_error_that_says_what_to_write() {
         ("instances: [a]", "", "expected 2 to 64 instances"),
         ("instances: [a, a]", "", "'a' is listed twice"),
         ("instances: [a, b/c]", "", "expected a name without '/'"),
+        ("", "choose: on", "expected instances of 'main' to choose from"),
+        ("instances: 2", "choose: best", "expected on, in_order or off"),
         ("", "failover: main", "expected another service than 'main'"),
         ("", "failover: spar", "there is no service 'spar'"),
         ("", "backoff: 1s", "expected retries of 1 or more"),

@@ -1,0 +1,66 @@
+//! Callers whose library chooses the instance. They run the Rust client's own code.
+
+use std::io;
+
+use breaker_client::Service;
+use breaker_client::instances::{Offer, Order};
+use rand::RngExt;
+use rand::rngs::StdRng;
+use tokio::time::Instant;
+
+use super::guard::Pass;
+use super::{Applications, CallResult, Request};
+
+/// The choice of one call and its retries.
+pub(super) struct Choice {
+    service: Service,
+    order: Order,
+    caller: u64,
+}
+
+impl Applications {
+    /// Returns `None` for a caller that does not choose, has nothing to choose from, or has no agent in this mode.
+    pub(super) fn choice(&self, request: &Request<'_>, instances: &[&str], rng: &mut StdRng) -> Option<Choice> {
+        let order = request.callers.routing.choice.filter(|_| instances.len() > 1)?;
+        // A twin draws it too, so that its later numbers are the same.
+        let caller = rng.random();
+        let (name, _) = instances[0].rsplit_once('/')?;
+        Some(Choice {
+            service: self.client.as_ref()?.service(name).with_wait(request.callers.pattern.wait),
+            order,
+            caller,
+        })
+    }
+
+    /// Makes one attempt, and returns whether it may be retried. A rejection counts for the first instance.
+    pub(super) async fn choose(
+        &self,
+        request: &Request<'_>,
+        choice: &Choice,
+        instances: &[&str],
+        rng: &mut StdRng,
+    ) -> io::Result<(CallResult, bool)> {
+        let (guarded, first) = (self.destination(choice.service.path())?, self.destination(instances[0])?);
+        if !self.take_worker(request, guarded.name, first).await {
+            return Ok((CallResult::Refused, false));
+        }
+        let names: Vec<_> = instances.iter().map(|path| &path[guarded.name.len() + 1..]).collect();
+        let offer = Offer { instances: &names, order: choice.order, caller: choice.caller };
+        let asked = self.world.ask(self.host, guarded.service);
+        match choice.service.acquire_among(&offer, self.options(request, guarded)).await {
+            Ok((permit, chosen)) => {
+                let to = self.destination(instances[chosen.index()])?;
+                let asked = self.world.attribute(asked, to.service);
+                self.send(request, guarded.name, to, &asked, Pass::Agent(permit, Some(chosen)), rng).await
+            }
+            Err(rejected) => {
+                self.record_limit(first, &rejected);
+                request
+                    .reserves
+                    .inspect(|reserves| reserves.release(guarded.name, CallResult::Refused, Instant::now()));
+                self.world.refused(&self.world.attribute(asked, first.service));
+                Ok((CallResult::Refused, false))
+            }
+        }
+    }
+}
