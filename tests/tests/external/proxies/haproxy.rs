@@ -255,7 +255,7 @@ fn a_server_that_an_operator_of_haproxy_drains_stays_drained() {
 #[ignore = "needs HAProxy"]
 fn each_call_counts_once_whatever_it_met() {
     let counts_only = "failure_threshold: 1000, sliding_window: {size: 10m, minimum_throughput: 1000}";
-    let mut stage = Stage::start(&policy(counts_only));
+    let mut stage = Stage::start(&policy(&format!("{counts_only}, instance_weights: off")));
     let worker = |stage: &Stage| {
         let answer = stage.ask("stats.sock", "show info");
         answer.lines().find(|line| line.starts_with("Pid:")).expect("HAProxy knows its number").to_owned()
