@@ -21,7 +21,7 @@ mod streams;
 mod values;
 mod watched;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::breaker::Admission;
@@ -60,6 +60,8 @@ pub struct Proxies {
     /// When HAProxy last asked for each top-level service or one of its instances.
     checked: BTreeMap<ServiceName, MonoTime>,
     instance_checks: InstanceChecks,
+    /// The services in which only the weight zero keeps HAProxy from an idle server.
+    pub drainable: BTreeSet<ServiceName>,
     gates: GateState,
     watched: WatchedCalls,
     compliance: BTreeMap<ProxyKind, Compliance>,

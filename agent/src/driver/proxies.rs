@@ -65,6 +65,9 @@ impl Driver {
                     handler.take_delayed(now, &instance, calls);
                 }
             }
+            ProxyMail::Drainable(services) => {
+                handler.proxies.drainable = services.into_iter().filter_map(|name| naming.service(name)).collect();
+            }
             ProxyMail::Started(call) => {
                 if let Some(call) = watched(call) {
                     handler.start_watched(now, proxy, call);

@@ -1,6 +1,6 @@
 //! Messages about this host's proxies: the guidance they get, and the calls they report.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use breaker_client::wire::CallReport;
 use tokio::sync::oneshot;
@@ -28,6 +28,8 @@ pub enum ProxyMail {
     Waiting(BTreeMap<ServiceName, WaitingCalls>),
     /// How many more attempts have waited a second for each instance.
     Delayed(BTreeMap<ServiceName, u32>),
+    /// The services that HAProxy balances by `leastconn`, over several servers. Sent when they change.
+    Drainable(BTreeSet<ServiceName>),
     /// A call with a permit has ended.
     Permitted(PermittedCall),
     /// nginx is forwarding a stream, or a call to a restricted service.

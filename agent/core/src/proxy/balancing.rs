@@ -1,7 +1,8 @@
 //! Applies the weights of instances to the checks of HAProxy and Envoy.
 //!
-//! HAProxy gets a weight, which is never zero because it would outlast the agent. Envoy can only eject, and gives a
-//! returning instance its full share. So it ejects only a clear outlier, until most of the evidence has faded.
+//! HAProxy gets a weight. Envoy can only eject, and gives a returning instance its full share. So it ejects only a clear
+//! outlier, until most of the evidence has faded. HAProxy does the same under `leastconn`, which ignores the weight of
+//! an idle server.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -54,14 +55,14 @@ impl ProxyHandler<'_> {
         }
         let mut check = Check { at: now, is_open, weight: reduced.map_or(1.0, |of| of.weight), ejected_at: None };
         let weight = reduced.and_then(|reduced| {
-            let others = checks.others(now, &key, last);
-            if proxy.kind == ProxyKind::HaProxy {
-                return relative(reduced.weight, siblings.spread(), others);
-            }
-            // An instance that is recovering from a trip needs calls.
-            let may_eject = state == StateKind::Closed && siblings.spread() <= 0.0;
-            check.ejected_at = ejection(now, reduced, last).filter(|_| may_eject && are_majority(now, others));
-            check.is_ejected(now).then_some(Rate::percent(0))
+            let (others, is_haproxy) = (|| checks.others(now, &key, last), proxy.kind == ProxyKind::HaProxy);
+            // Envoy already ejects an open instance, and one that is recovering needs calls.
+            let may_eject =
+                if is_haproxy { self.proxies.drainable.contains(&key.1) } else { state == StateKind::Closed };
+            let may_eject = may_eject && siblings.spread() <= 0.0;
+            check.ejected_at = ejection(now, reduced, last).filter(|_| may_eject && are_majority(now, others()));
+            let ejected = check.is_ejected(now).then_some(Rate::percent(0));
+            ejected.or_else(|| relative(reduced.weight, siblings.spread(), others()).filter(|_| is_haproxy))
         });
         checks.latest.insert(key, check);
         weight

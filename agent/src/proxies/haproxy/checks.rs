@@ -113,9 +113,11 @@ impl Responder {
         let guidance = guidance.filter(|guidance| !is_soft || guidance.own_state != StateKind::Closed);
         let mut weights = self.weights.lock().unwrap_or_else(PoisonError::into_inner);
         let next = if is_soft { Weights::next_soft } else { Weights::next };
-        let weight = next(&mut weights, Instant::now(), service.as_str(), guidance.as_ref()).min(balanced);
+        let weight = next(&mut weights, Instant::now(), service.as_str(), guidance.as_ref());
         let is_forced = guidance.as_ref().is_some_and(|guidance| guidance.own_state == StateKind::ForcedOpen);
-        Ok(line(weight.max(u32::from(is_soft && !is_forced)), guidance.as_ref()))
+        let weight = weight.max(u32::from(is_soft && !is_forced));
+        // Only a refusal marks the server down. With the weight zero, it keeps its sticky sessions.
+        Ok(line(weight.min(balanced), guidance.as_ref().filter(|_| weight == 0)))
     }
 
     /// Closes a connection that is still open after [`GRACE`], so that silent clients cannot starve HAProxy.

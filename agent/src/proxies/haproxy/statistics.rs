@@ -56,6 +56,9 @@ pub(crate) async fn learn(door: ProxyDoor, proxy: ProxyId, driver: DriverHandle)
                 if !now.delayed.is_empty() {
                     driver.send(proxy, ProxyMail::Delayed(std::mem::take(&mut now.delayed))).await;
                 }
+                if before.as_ref().map_or(!now.drainable.is_empty(), |before| before.drainable != now.drainable) {
+                    driver.send(proxy, ProxyMail::Drainable(now.drainable.clone())).await;
+                }
                 if now.has_applied_replies {
                     driver.send(proxy, ProxyMail::Applied).await;
                 }
@@ -91,6 +94,7 @@ pub struct StatsSnapshot {
     checked: BTreeSet<String>,
     /// The backends with a backup server that is up.
     with_standby: BTreeSet<String>,
+    drainable: BTreeSet<ServiceName>,
     /// The 5xx responses since the last reading that came from no server, by service.
     own_errors: BTreeMap<ServiceName, u32>,
     /// The calls that have completed a second of waiting since the last reading, by instance.
@@ -237,7 +241,7 @@ pub async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<Stat
     let columns =
         StatsColumns::find(&line).ok_or_else(|| StatsError::Strange(line.chars().take(SHOWN_MAX).collect()))?;
     let (mut servers, mut has_applied_replies) = (BTreeMap::new(), false);
-    let (mut checked, mut with_standby) = (BTreeSet::new(), BTreeSet::new());
+    let (mut checked, mut with_standby, mut drainable) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     while servers.len() < SERVICES_MAX && next_line(&mut lines, &mut line).await? {
         let cells = cells(&line);
         has_applied_replies |= columns.has_applied_reply(&cells);
@@ -249,6 +253,9 @@ pub async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<Stat
                 (status, "0") if status != NO_CHECK => drop(checked.insert(server.clone())),
                 _ => {}
             }
+            if columns.is_drainable(&cells) {
+                drainable.extend(ServiceName::fitted(backend_of(&server)));
+            }
             servers.insert(server, counters);
         }
     }
@@ -259,6 +266,7 @@ pub async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<Stat
         has_applied_replies,
         checked,
         with_standby,
+        drainable,
         own_errors: BTreeMap::new(),
         delayed: BTreeMap::new(),
         averages: BTreeMap::new(),
@@ -283,7 +291,11 @@ fn cells(line: &str) -> Vec<&str> {
 }
 
 /// The column index of each counter. Releases of HAProxy add columns.
-struct StatsColumns([usize; NAMES.len()]);
+struct StatsColumns {
+    required: [usize; NAMES.len()],
+    /// A backend's algorithm, and the number of its servers that take new calls.
+    balancing: [Option<usize>; 2],
+}
 
 impl StatsColumns {
     /// Finds them in the first line of an answer.
@@ -293,13 +305,14 @@ impl StatsColumns {
         for (index, name) in places.iter_mut().zip(NAMES) {
             *index = head.iter().position(|title| *title == name)?;
         }
-        Some(Self(places))
+        let balancing = ["algo", "act"].map(|name| head.iter().position(|title| *title == name));
+        Some(Self { required: places, balancing })
     }
 
     /// The server of a line, and its counters.
     fn read(&self, cells: &[&str]) -> Option<(String, ServerCounters)> {
         let [_agent_status, _status, _is_backup, backend, server, counts @ ..] =
-            self.0.map(|index| cells.get(index).copied().unwrap_or_default());
+            self.required.map(|index| cells.get(index).copied().unwrap_or_default());
         if server.is_empty() {
             return None;
         }
@@ -331,12 +344,18 @@ impl StatsColumns {
 
     /// Returns the server's `status`, and `1` if it is a backup.
     fn health<'a>(&self, cells: &[&'a str]) -> (&'a str, &'a str) {
-        [1, 2].map(|name| cells.get(self.0[name]).copied().unwrap_or_default()).into()
+        [1, 2].map(|name| cells.get(self.required[name]).copied().unwrap_or_default()).into()
+    }
+
+    /// Whether the line is that of a backend with `leastconn`, in which several servers take new calls.
+    fn is_drainable(&self, cells: &[&str]) -> bool {
+        let [algorithm, active] = self.balancing.map(|index| cells.get(index?).copied());
+        algorithm == Some("leastconn") && active.and_then(|active| active.parse::<u32>().ok()) > Some(1)
     }
 
     /// `agent_status` is `L7OK` after a reply of `up`, and `L7STS` after `down`.
     fn has_applied_reply(&self, cells: &[&str]) -> bool {
-        cells.get(self.0[0]).is_some_and(|status| status.ends_with("L7OK") || status.ends_with("L7STS"))
+        cells.get(self.required[0]).is_some_and(|status| status.ends_with("L7OK") || status.ends_with("L7STS"))
     }
 }
 

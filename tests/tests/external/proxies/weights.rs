@@ -17,24 +17,34 @@ use super::haproxy::haproxy_with;
 #[test]
 #[ignore = "needs HAProxy"]
 fn haproxy_lowers_the_weight_of_a_slow_instance() {
-    check(haproxy_with, |third| {
-        let page = printed("haproxy.md");
-        let server = between(&page, "    server 10.0.0.5", "    server 10.0.0.6");
-        changed(&page, server, &(server.replace("10.0.0.5:8080", &third.to_string()) + server))
-    });
+    check(haproxy_with, |third| haproxy_config(third, "roundrobin"), 2);
+}
+
+#[test]
+#[ignore = "needs HAProxy"]
+fn haproxy_drains_a_slow_instance_under_leastconn() {
+    check(haproxy_with, |third| haproxy_config(third, "leastconn"), 0);
+}
+
+fn haproxy_config(third: SocketAddr, algorithm: &str) -> String {
+    let page = printed("haproxy.md");
+    let server = between(&page, "    server 10.0.0.5", "    server 10.0.0.6");
+    let third = server.replace("10.0.0.5:8080", &third.to_string());
+    changed(&page, server, &format!("    balance {algorithm}\n{third}{server}"))
 }
 
 #[test]
 #[ignore = "needs Envoy"]
 fn envoy_ejects_a_slow_instance() {
-    check(envoy_with, |third| {
+    let config = |third: SocketAddr| {
         let address = format!("{{socket_address: {{address: {}, port_value: {}}}}}", third.ip(), third.port());
         let endpoint = format!("        - endpoint: {{health_check_config: *agent, address: {address}}}\n");
         changed(&printed("envoy.md"), "    health_checks:", &(endpoint + "    health_checks:"))
-    });
+    };
+    check(envoy_with, config, 2);
 }
 
-fn check(proxy: fn(&ProxyAddresses, &str) -> Command, config_with: fn(SocketAddr) -> String) {
+fn check(proxy: fn(&ProxyAddresses, &str) -> Command, config_with: fn(SocketAddr) -> String, trickle: u64) {
     let [first, second, third] = [(); 3].map(|()| Instance::start());
     let (instances, config) = ([first.address, second.address], config_with(third.address));
     let ground = Ground::start(|places| proxy(&ProxyAddresses { instances, ..places.clone() }, &config));
@@ -44,7 +54,7 @@ fn check(proxy: fn(&ProxyAddresses, &str) -> Command, config_with: fn(SocketAddr
         (share() >= 18 && third.calls.load(Ordering::SeqCst) > 600).then_some(())
     });
     third.latency_ms.store(65 * USUAL_MS, Ordering::SeqCst);
-    wait_until("the instance to lose its share", minute, || (0..3).all(|_| share() <= 2).then_some(()));
+    wait_until("the instance to lose its share", minute, || (0..3).all(|_| share() <= trickle).then_some(()));
     third.latency_ms.store(USUAL_MS, Ordering::SeqCst);
     wait_until("the instance to regain its share", minute, || (share() >= 18).then_some(()));
 }
