@@ -1,5 +1,7 @@
 //! An override names the endpoints that still reject calls, and `--recursive` includes them.
 
+#![allow(clippy::unwrap_used, reason = "helpers of tests fail like the tests themselves")]
+
 use breaker_client::wire::{CallReport, State};
 use breaker_tests::harness::{Agent, Cluster, member, policy, wait_for};
 use serde_json::{Value, json};

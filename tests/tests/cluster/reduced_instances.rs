@@ -1,5 +1,7 @@
 //! Every view names an instance with a reduced weight, and its service does not read down.
 
+#![allow(clippy::unwrap_used, reason = "helpers of tests fail like the tests themselves")]
+
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
 

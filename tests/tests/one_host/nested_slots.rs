@@ -1,5 +1,7 @@
 //! A guard keeps its slot of `max_concurrent`, and lends it to its inner calls.
 
+#![allow(clippy::unwrap_used, reason = "helpers of tests fail like the tests themselves")]
+
 use std::future::{pending, ready};
 use std::sync::Arc;
 use std::time::Duration;
@@ -127,7 +129,7 @@ async fn a_cancelled_guard_leaves_its_slot_to_a_running_borrower() {
         let transaction = async {
             client.acquire("db").await.unwrap().failure("connect");
             sender.send(client.acquire("db").await.unwrap()).unwrap();
-            pending().await
+            pending::<()>().await;
         };
         let borrower = tokio::select! {
             () = within(&client, &["db"], transaction) => unreachable!("it never ends"),

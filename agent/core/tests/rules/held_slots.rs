@@ -15,7 +15,7 @@ fn limited(most: u64) -> Stand {
 
 fn inner(stand: &mut Stand, service: &str, holder: Holder, held: PermitId) -> Option<PermitId> {
     let ask = Ask { service, holder, timeout: None, is_picked: false, source: CallSource::default() };
-    match stand.context(|registry, context| registry.acquire_inside(context, ask, Some(held))).unwrap() {
+    match stand.context(|registry, context| registry.acquire_inside(context, ask, Some(held))).expect("it is served") {
         Answer::Granted(granted) => Some(granted.permit),
         Answer::Rejected(_) | Answer::Untracked => None,
     }

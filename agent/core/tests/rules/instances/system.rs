@@ -141,7 +141,7 @@ fn weight(siblings: &Siblings, instance: &str) -> f64 {
 
 /// Queues a call for the next free worker. Returns when it is answered, or times out.
 fn serve(free_at: &mut [u64], ms: u64, cost: f64) -> Result<u64, u64> {
-    let worker = free_at.iter_mut().min().unwrap();
+    let worker = free_at.iter_mut().min().expect("an instance has workers");
     if *worker < ms + TIMEOUT_MS {
         *worker = ms.max(*worker) + cost as u64;
     }
