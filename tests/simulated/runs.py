@@ -49,7 +49,7 @@ def simulate(program: str, run: Run, is_repeated: bool) -> Result:
         failures["same_requests"] = str(twin)
     if is_repeated and subprocess.run(command, capture_output=True, text=True).stdout != ended.stdout:
         failures["determinism"] = "a second run has another result"
-    return Result(failures, outcome["metrics"])
+    return Result(failures, outcome["metrics"] | ({"points_behind": -twin["difference_points"]} if twin else {}))
 
 
 def hunt_mutants(program: str, seed: int) -> Result:

@@ -12,8 +12,10 @@ RUNS = seeds("systems", 3)
 
 class KnownFailures(unittest.TestCase):
     def test_failures_must_match_the_list_exactly(self):
-        listed = known.parse("# Comment\nsystems --seed 1: T5\n\nsystems  --seed 2: T2 T5  # slow\r\n", RUNS)
-        results = dict.fromkeys(RUNS, Result({"T5": "too few"}))
+        listed = known.parse(
+            "# Comment\nsystems --seed 1: T5 a <= 2\n\nsystems  --seed 2: T2 a >= 1, T5 a <= 2  # slow\r\n", RUNS
+        )
+        results = dict.fromkeys(RUNS, Result({"T5": "too few"}, {"a": 2}))
         self.assertEqual(
             list(known.differences(results, listed)),
             [
@@ -22,10 +24,23 @@ class KnownFailures(unittest.TestCase):
             ],
         )
 
-    def test_an_entry_needs_a_planned_run_and_a_check(self):
-        for line in ["systems --seed 4: T5", "systems --seed 2", "systems --seed 2:", "systems --seed 1: V1"]:
-            with self.subTest(line), self.assertRaisesRegex(ValueError, "line 2"):
-                known.parse(f"systems --seed 1: T5\n{line}", RUNS)
+    def test_a_known_failure_must_stay_within_its_bound(self):
+        for relation, value, holds in [
+            ("<=", 5.5, True),
+            ("<=", 5.6, False),
+            (">=", 5.6, True),
+            (">=", 5.4, False),
+            ("<=", None, False),
+        ]:
+            listed = known.parse(f"systems --seed 1: T5 a {relation} 5.5", RUNS)
+            found = list(known.differences({RUNS[0]: Result({"T5": "too few"}, {"a": value})}, listed))
+            problem = f"systems --seed 1: T5 is known to fail with a {relation} 5.5, but the run gives {value}"
+            self.assertEqual(found, [] if holds else [problem])
+
+    def test_an_entry_needs_a_planned_run_a_check_and_a_bound(self):
+        for rest in ["4: T5 a <= 1", "2", "2:", "1: V1 a <= 1", "2: T5", "2: T5 a <= inf", "2: T5 a <= 1, T5 a <= 2"]:
+            with self.subTest(rest), self.assertRaisesRegex(ValueError, "line 2"):
+                known.parse(f"systems --seed 1: T5 a <= 1\nsystems --seed {rest}", RUNS)
 
 
 class Figures(unittest.TestCase):
