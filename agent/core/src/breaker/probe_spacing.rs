@@ -3,6 +3,8 @@
 //! Early and cluster-wide probes are due on a timer. A host that calls less often would send every call as a probe, so
 //! that no fallback ever ran. Each failed probe is therefore followed by two rejections. A busy host has made those
 //! long before its next probe is due.
+//!
+//! A call that returns at its retry hint has waited, and may probe. If that was chance, later calls make up for it.
 
 use std::time::Duration;
 
@@ -16,25 +18,30 @@ pub struct ProbeSpacing {
     owed: u32,
     /// When one of them failed.
     failed_at: Option<MonoTime>,
+    /// Whether a rejection has given a retry hint since then.
+    is_hinted: bool,
 }
 
 impl ProbeSpacing {
     pub fn began(&mut self) {
-        let earlier = if self.failed_at.take().is_some() { 0 } else { self.owed };
-        self.owed = earlier.saturating_add(REJECTIONS_PER_PROBE);
+        if self.failed_at.take().is_some() {
+            self.owed = if self.is_hinted { self.owed.min(REJECTIONS_PER_PROBE) } else { 0 };
+        }
+        self.owed = self.owed.saturating_add(REJECTIONS_PER_PROBE);
     }
 
     pub fn rejected(&mut self, calls: u32) {
         self.owed = self.owed.saturating_sub(calls);
+        self.is_hinted |= calls > 0;
     }
 
     /// Records a probe that has ended without a verdict, or whose failure is excused.
     pub fn withdrawn(&mut self) {
-        self.rejected(REJECTIONS_PER_PROBE);
+        self.owed = self.owed.saturating_sub(REJECTIONS_PER_PROBE);
     }
 
     pub fn failed(&mut self, now: MonoTime) {
-        self.failed_at = Some(now);
+        (self.failed_at, self.is_hinted) = (Some(now), false);
     }
 }
 
@@ -43,18 +50,28 @@ impl Breaker {
     #[inline]
     pub fn spaces_probes(&self, now: MonoTime) -> bool {
         let is_early = match self.state {
-            State::HalfOpen { pace: Pace::Paused(_), .. } => self.early.applies(),
+            State::HalfOpen { pace: Pace::Paused(until), .. } => {
+                self.early.applies() && !(self.spacing.is_hinted && now.since(until) < PUNCTUAL)
+            }
             State::ClusterOpening { open_until: None } => true,
             _ => false,
         };
+        // A failure in a short outage says nothing about a much later call.
+        let is_current = |at: MonoTime| {
+            now.since(at) < self.policy.recovery_timeout
+                && (now.since(at) < SHORT_OUTAGE || at.since(self.tripped_at()) >= SHORT_OUTAGE)
+        };
         is_early
             && self.spacing.owed > 0
-            && self.spacing.failed_at.is_some_and(|at| now.since(at) < self.policy.recovery_timeout)
+            && self.spacing.failed_at.is_some_and(is_current)
             && now.since(self.tripped_at()) >= SHORT_OUTAGE
     }
 }
 
 const REJECTIONS_PER_PROBE: u32 = 2;
+
+/// How far a sleep may exceed its hint.
+const PUNCTUAL: Duration = Duration::from_millis(50);
 
 /// A restart is often over within this time, so every call may find out.
 const SHORT_OUTAGE: Duration = Duration::from_secs(5);

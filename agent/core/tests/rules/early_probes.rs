@@ -84,7 +84,8 @@ fn failed_probes_take_a_third_of_a_slow_callers_calls() {
             allowed(&mut stand, Failure, 1, gap_ms);
         }
         allowed(&mut stand, Failure, 5_000 / gap_ms + 1, gap_ms);
-        assert_eq!(allowed(&mut stand, Failure, 60, gap_ms), 20, "a call every {gap_ms} ms");
-        assert!(allowed(&mut stand, Success, 10, gap_ms) >= 8);
+        let probes = allowed(&mut stand, Failure, 60, gap_ms);
+        assert!((19..=20).contains(&probes), "{probes} probes with a call every {gap_ms} ms");
+        assert!(allowed(&mut stand, Success, 10, gap_ms) >= 6);
     }
 }

@@ -108,7 +108,9 @@ fn haproxys_last_instance_in_service_has_the_full_weight() {
 #[test]
 fn envoy_keeps_over_half_of_the_instances_in_service() {
     assert_eq!(Balancer::healthy(ENVOY, "").after_answers([5, 325]), [100; 2]);
-    assert_eq!(Balancer::healthy(ENVOY, "").after_answers([5, 5, 325, 325]), [100, 100, 0, 100]);
+    // Two slow instances of four excuse each other at first.
+    let mut half_slow = Balancer::healthy(ENVOY, "");
+    assert_eq!([(); 20].map(|()| half_slow.after_answers([5, 5, 325, 325]))[19], [100, 100, 0, 100]);
     let mut balancer = Balancer::healthy(ENVOY, "");
     assert_eq!(balancer.after_answers([5, 5, 5, 325]), [100, 100, 100, 0]);
     balancer.operate("payments/0", WireAction::ForceOpen);

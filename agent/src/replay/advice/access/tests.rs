@@ -73,7 +73,8 @@ fn every_case_of_the_shared_table_counts_as_it_does_live() {
     for (case, line) in statuses.chain(endings) {
         let report = only_call(&read(&line)).3.report();
         assert_eq!(serde_json::to_value(report.outcome).unwrap(), case["outcome"], "{line}");
-        assert_eq!(report.kind.as_deref(), case["kind"].as_str(), "{line}");
+        let number = case["status"].as_u64().filter(|_| case["outcome"] == "ignored").map(|of| format!("http_{of}"));
+        assert_eq!(report.kind.as_deref(), case["kind"].as_str().or(number.as_deref()), "{line}");
     }
 }
 
