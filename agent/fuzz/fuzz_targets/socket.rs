@@ -20,7 +20,8 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
         from_bytes::<ResponseFrame>(&to_bytes(&response).unwrap()).unwrap();
     }
     let bodies = pieces(input);
-    if bodies.iter().all(|body| from_bytes::<RequestFrame>(body).is_ok()) {
+    // The frames of pools, waiting calls and instances begin with a marker instead of an id.
+    if bodies.iter().all(|body| matches!(body, [253..=255, ..]) || from_bytes::<RequestFrame>(body).is_ok()) {
         let frames = bodies.iter().flat_map(|body| [&(body.len() as u32).to_le_bytes(), *body].concat());
         let frames: Vec<u8> = frames.collect();
         block_on(async {
