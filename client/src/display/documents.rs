@@ -64,7 +64,7 @@ pub struct ServiceDocument<'a> {
     /// The deploy in progress, if any.
     deploy: Option<&'a Deploy>,
     /// The worker pools of its callers. In a list, only the fullest with a call in flight.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     workers: Vec<&'a WorkerUse>,
     /// The running drill that affects the service, if any.
     drill: Option<&'a DrillReport>,
