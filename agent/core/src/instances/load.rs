@@ -35,6 +35,11 @@ impl Load {
         self.relief.min(1.0)
     }
 
+    /// Whether an answer may have waited in a queue.
+    pub(super) fn is_delayed(&self, took: Duration) -> bool {
+        self.usual.is_some_and(|usual| took > usual + JITTER)
+    }
+
     pub(super) fn record(&mut self, took: Duration) {
         self.latest.truncate(KEPT - 1);
         self.latest.push_front(took);
@@ -42,7 +47,7 @@ impl Load {
 
     /// `slowest` has the slowest recent answer of each healthy instance.
     pub(super) fn review(&mut self, elapsed: Duration, slowest: Vec<Duration>, is_shifted: bool) {
-        if self.latest.len() < JUDGED {
+        if self.latest.len() < KNOWN {
             return;
         }
         self.slow_after = percentile(slowest, 50).map(|typical| typical * 2 + JITTER).or(self.slow_after);
@@ -52,8 +57,8 @@ impl Load {
             (self.integral, self.relief, self.saturated_for) = Default::default();
             return;
         };
-        let present = percentile(self.latest.iter().take(JUDGED).copied().collect(), 50).unwrap_or_default();
-        let error = (present.div_duration_f64(usual.mul_f64(TARGET) + JITTER) - 1.0).min(1.0);
+        let present = self.latest.iter().take(JUDGED).min().copied().unwrap_or_default();
+        let error = (present.div_duration_f64(usual + JITTER) - 1.0).min(1.0);
         let time = if error > 0.0 { RISE_TIME } else { FALL_TIME };
         self.integral = (self.integral + error * elapsed.div_duration_f64(time)).clamp(0.0, 2.0);
         self.relief = (self.integral + 2.0 * error.max(0.0)).min(2.0);
@@ -68,17 +73,17 @@ fn percentile(mut values: Vec<Duration>, percent: usize) -> Option<Duration> {
 }
 
 const KEPT: usize = 128;
-const JUDGED: usize = 7;
+const KNOWN: usize = 7;
+
+/// A queue delays even the fastest of this many answers. By chance, all exceed the usual latency once in 1,000 times.
+const JUDGED: usize = 3;
 
 /// A busy caller adds this much to any call.
 const JITTER: Duration = Duration::from_millis(20);
 
-/// How far the present median may exceed the usual latency.
-const TARGET: f64 = 1.5;
-
 /// A queue builds much faster than it drains, so the relief falls more slowly than it rises.
-const RISE_TIME: Duration = Duration::from_secs(2);
-const FALL_TIME: Duration = Duration::from_secs(15);
+const RISE_TIME: Duration = Duration::from_secs(1);
+const FALL_TIME: Duration = Duration::from_secs(20);
 
 /// A latency that spreading all calls does not lower in this time has another cause, and becomes the usual one.
 const SATURATED_MAX: Duration = Duration::from_secs(20);

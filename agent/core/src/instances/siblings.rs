@@ -23,7 +23,7 @@ pub struct Siblings {
     offered: (u32, MonoTime),
     answered_at: MonoTime,
     reviewed_at: MonoTime,
-    /// Whether bad calls or a peer's evidence have arrived since then.
+    /// Whether bad or delayed calls, or a peer's evidence, have arrived since then.
     has_news: bool,
     /// The instances that were called since evidence was last shared, and whether any of those calls was bad.
     unshared: BTreeMap<Instance, bool>,
@@ -99,6 +99,7 @@ impl Siblings {
             self.answered_at = now;
             if let Some(took) = took.filter(|_| !self.weights.contains_key(instance)) {
                 self.load.record(took);
+                self.has_news |= !self.weights.is_empty() && self.load.is_delayed(took);
             }
         }
         let own = &mut self.own.listed.entry(Instance::clone(&name)).or_default().counts;

@@ -25,7 +25,8 @@ fn joined_hosts_have_half_the_bad_calls_of_separate_ones_and_restore_the_share()
 #[test]
 #[ignore = "needs an optimized build"]
 fn calls_stay_spread_if_all_instances_fail_or_the_healthy_ones_are_too_few() {
-    for (sick, fault) in [(3, Errors(0.3)), (2, Errors(0.2)), (1, Errors(0.25)), (1, Errors(1.0)), (1, Hangs(1.0))] {
+    let of_one = [Errors(0.25), Errors(0.4), Errors(1.0), Hangs(0.2), Hangs(1.0), Slower(8.0)].map(|fault| (1, fault));
+    for (sick, fault) in of_one.into_iter().chain([(2, Errors(0.2)), (2, Errors(1.0)), (3, Errors(0.3))]) {
         let busy = System { rate: 100.0, utilization: 0.85, ..HALF_BUSY };
         let run = |balancer| System { balancer, ..busy }.run(|instance, _, _| (instance < sick).then_some(fault)).bad;
         assert!(run(Joined) < 1.2 * run(Random), "{sick} with {fault:?}");
