@@ -1,79 +1,86 @@
 package breakerd
 
 import (
+	"cmp"
+	"encoding/json"
+	"os"
+	"reflect"
 	"testing"
 	"time"
 )
 
-// testReserve is one service alone in a pool of 32. Its times are milliseconds.
-type testReserve struct {
-	*testing.T
-	reserve
+// reserveStep is a step of tests/data/reserve_vectors.json, which explains the fields.
+type reserveStep struct {
+	Op, Name                                string
+	At, Took, Times                         int64
+	Workers, Own, Others, Siblings, Waiting int64
+	OwnWaiting                              int64 `json:"own_waiting"`
+	Known                                   [3]int64
+	Expect                                  any
 }
 
-func waitUntil(at time.Duration) admission {
-	return admission(at * time.Millisecond)
+func (s reserveStep) run(t *testing.T, r *reserve, e *endpoint) any {
+	at := time.Duration(s.At) * time.Millisecond
+	u := usage{cmp.Or(s.Workers, 32), s.Own + s.Others, s.Own, s.Own - s.Siblings, s.Waiting, s.OwnWaiting}
+	switch s.Op {
+	case "admit":
+		return describeAdmission(r.admit(e, at, u))
+	case "await":
+		if r.awaitsAgent(at, u) {
+			return describeAdmission(admission(r.agentDue))
+		}
+		return "allow"
+	case "adopt":
+		r.adopt(learned{s.Known[0], time.Duration(s.Known[1]) * time.Microsecond, s.Known[2]})
+	case "sent":
+		r.recordSent(e, at)
+	case "answer", "error":
+		r.recordEnd(e, at, u, s.Op == "answer", time.Duration(s.Took)*time.Millisecond)
+	default:
+		t.Fatal("unknown op", s.Op)
+	}
+	known := r.learned()
+	return []any{float64(known.samples), float64(known.latency.Microseconds()), float64(known.shortagePPM)}
 }
 
-func (r *testReserve) expect(e *endpoint, at time.Duration, own, ofName int64, want admission) {
-	r.Helper()
-	if got := r.admit(e, at*time.Millisecond, usage{32, own, own, ofName, 0, 0}); got != want {
-		r.Errorf("%d with %d calls at %d, want %d", got, own, at, want)
+func describeAdmission(a admission) any {
+	switch a {
+	case allowCall:
+		return "allow"
+	case rejectCall:
+		return "reject"
+	default:
+		return float64(a) / float64(time.Millisecond)
 	}
 }
 
-func (r *testReserve) end(e *endpoint, at time.Duration, own int64, isAnswer bool, took time.Duration) {
-	r.recordEnd(e, at*time.Millisecond, usage{32, own, own, own, 0, 0}, isAnswer, took*time.Millisecond)
-}
-
-func TestReserveWaitsRejectsAndTriesAgain(t *testing.T) {
-	r, e := testReserve{T: t}, &endpoint{}
-	r.expect(e, 1, 31, 31, allowCall)
-	r.end(e, 1, 0, true, 10)
-	r.expect(e, 1, 23, 23, allowCall)
-	r.expect(e, 1, 24, 24, waitUntil(751))
-	r.expect(e, 751, 24, 24, rejectCall)
-	r.expect(e, 1501, 24, 24, allowCall)
-	r.recordSent(e, 1501*time.Millisecond)
-	r.expect(e, 1501, 25, 25, rejectCall)
-	r.end(e, 1510, 24, true, 10)
-	r.expect(e, 2000, 27, 27, allowCall)
-	r.expect(e, 2000, 28, 28, waitUntil(2750))
-
-	r, e = testReserve{T: t}, &endpoint{}
-	r.end(e, 1, 31, true, 10)
-	r.expect(e, 1, 31, 31, allowCall)
-	r.end(e, 1000, 31, false, 1000)
-	r.expect(e, 1000, 31, 31, waitUntil(1750))
-}
-
-func TestReserveLeavesAWorkerToAPromptName(t *testing.T) {
-	r, hanging, prompt := testReserve{T: t}, &endpoint{}, &endpoint{}
-	r.end(prompt, 1, 0, true, 10)
-	r.expect(hanging, 10, 23, 23, waitUntil(760))
-	r.expect(prompt, 20, 23, 0, allowCall)
-	r.end(prompt, 30, 23, true, 10)
-	r.expect(hanging, 760, 23, 23, rejectCall)
-}
-
-func TestReserveAwaitsTheAgentOnce(t *testing.T) {
-	r, full := reserve{}, usage{workers: 4, total: 3, own: 3}
-	if r.awaitsAgent(1, usage{workers: 4}) || !r.awaitsAgent(1, full) || r.awaitsAgent(1+agentWait, full) {
-		t.Error("only a call without room waits, and for a limited time")
+func TestReserveFollowsTheVectors(t *testing.T) {
+	text, err := os.ReadFile("../../tests/data/reserve_vectors.json")
+	if err != nil {
+		t.Fatal(err)
 	}
-}
-
-func TestLongCallsAreUsualIfTheyBeganBesideTheFirstAnswers(t *testing.T) {
-	for began, want := range map[time.Duration]bool{900: true, 1100: false} {
-		r, e := testReserve{T: t}, &endpoint{}
-		for i := 0; i < firstSamples; i++ {
-			r.end(e, 1000, 0, true, 2)
+	var vectors struct {
+		Cases []struct {
+			Name  string
+			Steps []reserveStep
 		}
-		for i := 0; i < 20; i++ {
-			r.end(e, began+4000, 0, true, 4000)
-		}
-		if (r.slow() > 4*time.Second) != want {
-			t.Errorf("calls that began at %d: slow after %v", began, r.slow())
-		}
+	}
+	if err := json.Unmarshal(text, &vectors); err != nil || len(vectors.Cases) == 0 {
+		t.Fatal("no cases:", err)
+	}
+	for _, vector := range vectors.Cases {
+		t.Run(vector.Name, func(t *testing.T) {
+			r, endpoints := &reserve{}, map[string]*endpoint{}
+			for _, step := range vector.Steps {
+				endpoints[step.Name] = cmp.Or(endpoints[step.Name], &endpoint{})
+				var got any
+				for range cmp.Or(step.Times, 1) {
+					got = step.run(t, r, endpoints[step.Name])
+				}
+				if step.Expect != nil && !reflect.DeepEqual(got, step.Expect) {
+					t.Fatalf("%+v gives %v", step, got)
+				}
+			}
+		})
 	}
 }

@@ -2,6 +2,7 @@
 //!
 //! This header is the specification for all five libraries, so change their ports together with this file. The rule is
 //! pure: times are durations since any fixed moment. The agent uses it for pools of several processes.
+//! Every library checks its copy with `tests/data/reserve_vectors.json`.
 //!
 //! A *service* is the first segment of a name, and includes all names below it. A request with calls in flight holds
 //! one worker, and a background thread none. Where a library cannot tell, each call holds one. The *spare* workers are

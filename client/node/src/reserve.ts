@@ -61,7 +61,9 @@ export class Reserve {
   private promptAt: readonly [number, number] = [NEVER, NEVER];
 
   get learned(): Learned {
-    return [this.samples, Math.round(this.usual * 1000), Math.round(this.usualShortage * MILLION)];
+    // Whole nanoseconds come first, because 1.001 * 1000 is less than 1001.
+    const nanos = Math.round(this.usual * MILLION);
+    return [this.samples, Math.floor(nanos / 1000), Math.round(this.usualShortage * MILLION)];
   }
 
   adopt([samples, latencyMicros, shortagePpm]: Learned): void {

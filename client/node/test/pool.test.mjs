@@ -1,4 +1,4 @@
-// The reserve of workers: its rule, and how calls take and free a worker.
+// The reserve of workers: how calls take and free a worker.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -6,7 +6,6 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { Client } from "breakerd";
 
-import { Endpoint, Reserve } from "../dist/reserve.js";
 import { noTimerIsLeft, startAgent, until } from "./support.mjs";
 
 /** Starts a client with four workers, of which `pay` gets three. `running` has the functions that end its calls. */
@@ -16,36 +15,6 @@ async function startPool(context, options) {
   const hold = (options) => agent.pay.guard(() => new Promise((end) => running.push(end)), options);
   return { ...agent, running, hold, pool: agent.client.agent.pool };
 }
-
-const usage = (own, endpoint = own) => ({ workers: 32, total: own, own, endpoint, waiting: 0, ownWaiting: 0 });
-
-test("the reserve makes calls wait, rejects them, and tries again", () => {
-  let [reserve, endpoint] = [new Reserve(), new Endpoint()];
-  const admit = (now, own) => reserve.admit(endpoint, now, usage(own));
-  assert.equal(admit(0, 31), "allow");
-  reserve.recordEnd(endpoint, 0, usage(0), true, 10);
-  assert.deepEqual([admit(0, 23), admit(0, 24), admit(750, 24), admit(1500, 24)], ["allow", 750, "reject", "allow"]);
-  reserve.recordSent(endpoint, 1500);
-  assert.equal(admit(1500, 25), "reject");
-  reserve.recordEnd(endpoint, 1510, usage(24), true, 10);
-  assert.deepEqual([admit(2000, 27), admit(2000, 28)], ["allow", 2750]);
-
-  [reserve, endpoint] = [new Reserve(), new Endpoint()];
-  reserve.recordEnd(endpoint, 0, usage(31), true, 10);
-  assert.equal(admit(0, 31), "allow");
-  reserve.recordEnd(endpoint, 1000, usage(31), false, 1000);
-  assert.equal(admit(1000, 31), 1750);
-});
-
-test("long calls are usual if they began beside the first answers", () => {
-  const areUsual = [900, 1100].map((began) => {
-    const [reserve, endpoint] = [new Reserve(), new Endpoint()];
-    for (let call = 0; call < 20; call++) reserve.recordEnd(endpoint, 1000, usage(0), true, 2);
-    for (let call = 0; call < 20; call++) reserve.recordEnd(endpoint, began + 4000, usage(0), true, 4000);
-    return reserve.slow > 4000;
-  });
-  assert.deepEqual(areUsual, [true, false]);
-});
 
 test("the pool follows the last limits, and reports its rejections", async (context) => {
   const { client, hold, running, verbs, send, kill, pool } = await startPool(context);
@@ -80,14 +49,6 @@ test("an older agent turns the rule off", async (context) => {
   const { hold, running } = await startPool(context, { revision: 1 });
   for (let call = 0; call < 5; call++) hold();
   assert.equal(running.length, 5);
-});
-
-test("the reserve leaves a worker to a prompt name", () => {
-  const [reserve, hanging, prompt] = [new Reserve(), new Endpoint(), new Endpoint()];
-  reserve.recordEnd(prompt, 0, usage(0), true, 10);
-  assert.deepEqual([reserve.admit(hanging, 10, usage(23)), reserve.admit(prompt, 20, usage(23, 0))], [760, "allow"]);
-  reserve.recordEnd(prompt, 30, usage(23, 0), true, 10);
-  assert.equal(reserve.admit(hanging, 760, usage(23)), "reject");
 });
 
 test("waiting calls can leave, their names take turns, and an arrival releases a fan-out", async (context) => {

@@ -81,12 +81,13 @@ class Reserve:
 
     def learned(self) -> tuple[int, int, int]:
         """Returns the samples, the usual latency in microseconds, and the usual shortage in parts per million."""
-        return self.samples, self.usual // 1000, round(self.usual_shortage * MILLION)
+        return self.samples, self.usual // 1000, int(self.usual_shortage * MILLION + 0.5)
 
     def adopt(self, samples: int, latency_us: int, shortage_ppm: int) -> None:
         """Takes what the agent knows, if this is its first reply and it knows more."""
         if self.agent_due != 0 and samples > self.samples:
-            self.samples, self.usual, self.usual_shortage = samples, latency_us * 1000, shortage_ppm / MILLION
+            self.samples = min(samples, SAMPLES_MAX)
+            self.usual, self.usual_shortage = latency_us * 1000, shortage_ppm / MILLION
             self.first_until = 0
         self.agent_due = 0
 
