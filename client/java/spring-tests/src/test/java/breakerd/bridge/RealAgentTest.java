@@ -10,6 +10,7 @@ import breakerd.Service;
 import io.github.resilience4j.circuitbreaker.CircuitBreaker;
 import io.github.resilience4j.circuitbreaker.CircuitBreaker.State;
 import io.github.resilience4j.circuitbreaker.CircuitBreakerRegistry;
+import io.github.resilience4j.consumer.EventConsumerRegistry;
 import java.io.IOException;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -18,9 +19,12 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.locks.LockSupport;
+import java.util.concurrent.locks.StampedLock;
 import java.util.function.Supplier;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
+import org.assertj.core.util.Throwables;
 import org.awaitility.Awaitility;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.AfterEach;
@@ -30,6 +34,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
+import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.cloud.client.circuitbreaker.CircuitBreakerFactory;
 import org.springframework.context.ConfigurableApplicationContext;
 import reactor.blockhound.BlockHound;
@@ -92,7 +97,7 @@ class RealAgentTest {
 
   @AfterEach
   void nothingHasBlocked() {
-    assertThat(BLOCKED).isEmpty();
+    assertThat(BLOCKED).map(Throwables::getStackTrace).isEmpty();
   }
 
   @Test
@@ -133,6 +138,22 @@ class RealAgentTest {
     Mono<String> call = style.guard(shop, name, OK.delayElement(Duration.ofMillis(30)));
     await().pollInterval(Duration.ofMillis(200)).ignoreExceptions()
         .until(() -> Mono.zip(call, call, call, call).block() != null && breaker(name).getState() == State.CLOSED);
+  }
+
+  @Test
+  void contentionForResilience4jsEventBufferIsNotBlocking() {
+    Mono<String> call = Style.OPERATOR.guard(shop, "contended", OK);
+    Object buffer = shop.getBean("eventConsumerRegistry", EventConsumerRegistry.class).getEventConsumer("contended");
+    var lock = (StampedLock) new DirectFieldAccessor(buffer).getPropertyValue("eventCircularFifoBuffer.queue.stampedLock");
+    Thread loop = Mono.fromSupplier(Thread::currentThread).subscribeOn(Style.LOOP).block();
+    long stamp = lock.writeLock();
+    CompletableFuture<String> result = call.toFuture();
+    try {
+      await().until(() -> LockSupport.getBlocker(loop) == lock);
+    } finally {
+      lock.unlockWrite(stamp);
+    }
+    assertThat(result.join()).isEqualTo("ok");
   }
 
   @Test
