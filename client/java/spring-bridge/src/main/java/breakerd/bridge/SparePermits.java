@@ -7,6 +7,7 @@ import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicReference;
 
 /**
  * Decides a call on an event loop, where resilience4j's interface can neither wait for a permit nor defer the call.
@@ -22,7 +23,9 @@ final class SparePermits {
   private static final int SPARES_MAX = 16;
 
   private final Queue<Ticket> spares = new ConcurrentLinkedQueue<>();
-  private volatile Rejection last;
+
+  /** Closing the breaker replaces this reference, so that the late rejection of an earlier call limits no later one. */
+  private volatile AtomicReference<Rejection> last = new AtomicReference<>();
 
   /** The last call that started before its answer. */
   private volatile Ticket started = Ticket.NONE;
@@ -34,9 +37,10 @@ final class SparePermits {
     if (requested.permit().isPresent()) {
       return requested;
     }
-    Rejection recent = last;
+    AtomicReference<Rejection> sinceClosing = last;
+    Rejection recent = sinceClosing.get();
     requested.answer().exceptionally(rejected -> {
-      last = new Rejection(requested, System.nanoTime());
+      sinceClosing.set(new Rejection(requested, System.nanoTime()));
       return null;
     });
     if (requested.rejection().filter(rejected -> rejected.state().equals("forced_open")).isPresent()) {
@@ -62,7 +66,7 @@ final class SparePermits {
   }
 
   void forgetRejection() {
-    last = null;
+    last = new AtomicReference<>();
   }
 
   private void keep(Ticket ticket, Permit permit) {
