@@ -287,19 +287,13 @@ impl Breaker {
         }
     }
 
-    /// Whether the next refusal would be enforced. Changes nothing.
-    pub fn would_enforce(&self) -> bool {
-        self.enforce_debt + self.policy.enforce.ppm() >= Rate::ALL.ppm()
+    /// Whether any of its next `refusals` would be enforced. Of n refusals exactly floor(n x share) are.
+    pub fn would_enforce(&self, refusals: u8) -> bool {
+        self.enforce_debt + self.policy.enforce.ppm() * u32::from(refusals) >= Rate::ALL.ppm()
     }
 
-    /// Decides whether one refusal is enforced. Of n refusals exactly floor(n x share) are.
-    pub fn enforce(&mut self) -> bool {
-        let enforced = self.would_enforce();
-        self.enforce_debt += self.policy.enforce.ppm();
-        if enforced {
-            self.enforce_debt -= Rate::ALL.ppm();
-        }
-        enforced
+    pub fn count_refusal(&mut self) {
+        self.enforce_debt = (self.enforce_debt + self.policy.enforce.ppm()) % Rate::ALL.ppm();
     }
 
     /// Grants a call that [`Breaker::admission`] allowed. If Open has expired, this begins HalfOpen.

@@ -7,13 +7,11 @@
 
 mod backlogs;
 mod blame;
-mod caller_events;
 mod disuse;
 pub mod index;
 pub mod inheritance;
 mod job_pace;
 pub mod opening;
-mod outlook;
 pub mod own_probes;
 pub mod own_report;
 mod path;
@@ -39,9 +37,8 @@ use users::Caller;
 
 pub use disuse::Elsewhere;
 pub use opening::OpeningView;
-pub use outlook::{Located, Outlook};
 pub use path::Path;
-pub use service::{OpenEnds, PermitPurpose, ProbeWait, Service};
+pub use service::{Level, OpenEnds, PermitPurpose, ProbeWait, Service};
 pub use slot::SlotId;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -11,10 +11,11 @@ use breaker_client::wire::{
 use super::convert::{answers, evidence};
 use super::rejections::RejectedBy;
 use super::{Asker, Driver};
+use crate::core::admission::Outlook;
 use crate::core::breaker::state::StateKind;
 use crate::core::policy::Rate;
 use crate::core::services::users::Caller;
-use crate::core::services::{Outlook, PermitPurpose, SlotId};
+use crate::core::services::{PermitPurpose, SlotId};
 use crate::core::time::MonoTime;
 use crate::encoding;
 use crate::mail::ConnectionId;

@@ -4,6 +4,7 @@
 use breaker_client::wire::REPEAT_MAX;
 
 use super::Driver;
+use crate::core::admission::discount::Discount;
 use crate::core::name::ServiceName;
 use crate::core::outcome::{Call, Outcome};
 use crate::core::services::Services;
@@ -30,7 +31,10 @@ impl Driver {
         let is_by_agent = by_shutdown || now < self.stalled_until;
         let is_excused = |services: &Services, service: &ServiceName, began| {
             is_by_agent
-                || services.view(service.as_str()).is_some_and(|view| view.excuses_exit(now, began, succeeded_at))
+                || services
+                    .view(service.as_str())
+                    .and_then(|view| Discount::of_exit(view, now, began, succeeded_at))
+                    .is_some()
         };
         let mut left = REPEAT_MAX;
         for (service, waiting) in self.waiting.end(connection) {

@@ -16,12 +16,12 @@ use super::rejections::RejectedBy;
 use super::subscriptions::Subscription;
 use super::{Asker, Driver};
 use crate::config::{Config, Fallback};
+use crate::core::admission::{Located, Outlook};
 use crate::core::breaker::state::StateKind;
 use crate::core::name::ServiceName;
 use crate::core::outcome::{Call, Outcome};
 use crate::core::policy::Rate;
 use crate::core::services::permits::{Holder, PermitId};
-use crate::core::services::{Located, Outlook};
 use crate::core::time::MonoTime;
 use crate::encoding;
 use crate::mail::{

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
+use crate::core::admission::Located;
 use crate::core::breaker::state::StateKind;
-use crate::core::services::{Located, SlotId};
+use crate::core::services::SlotId;
 use crate::core::time::MonoTime;
 use crate::mail::{ConnectionId, UsedCounts};
 

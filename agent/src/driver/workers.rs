@@ -9,6 +9,7 @@ use breaker_client::wire::{Delayed, Rejection, Response};
 use super::convert::{answers, drills};
 use super::rejections::RejectedBy;
 use super::{Asker, Driver};
+use crate::core::admission::{concurrency, enforcement};
 use crate::core::backlog::{InFlightChange, PoolUpdate};
 use crate::core::breaker::Refusal;
 use crate::core::outcome::Outcome;
@@ -38,7 +39,8 @@ impl Driver {
         let usual = self.usual_for_new_pool(asker, &report.service).unwrap_or_default();
         let learned = self.workers.exchange_learned(now, connection, asker.uid, &report, usual);
         let (services, learned) = (self.engine.services(), report.details.map(|_| learned));
-        let max_concurrent = services.path(slot).max_concurrent(services).unwrap_or(0).try_into().unwrap_or(u32::MAX);
+        let max_concurrent =
+            concurrency::max_concurrent(services, services.path(slot)).unwrap_or(0).try_into().unwrap_or(u32::MAX);
         Some(Limits { service: report.service, mode: self.reserve_mode(slot), max_concurrent, learned })
     }
 
@@ -118,10 +120,11 @@ impl Driver {
 
     /// A client keeps this mode without an agent, so `force-open` must not turn it off.
     fn reserve_mode(&self, slot: SlotId) -> ReserveMode {
-        match self.engine.services().at(slot) {
-            service if service.never_refuses() || !service.breaker.policy().adaptive_concurrency => ReserveMode::Off,
-            service if service.is_shadowed() => ReserveMode::Shadow,
-            _ => ReserveMode::Enforce,
+        let services = self.engine.services();
+        match enforcement::RESERVE.share(services, services.path(slot), 0) {
+            None => ReserveMode::Off,
+            Some(share) if share.ppm() == 0 => ReserveMode::Shadow,
+            Some(_) => ReserveMode::Enforce,
         }
     }
 }

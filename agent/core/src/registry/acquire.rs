@@ -1,20 +1,20 @@
-//! Admission of a call along its service's path: every level grants it, or none does.
+//! Applies the [admission] of a call along its service's path: every level grants it, or none does.
 
 use std::time::Duration;
 
 use super::{Answer, Ask, Granted, Registry};
-use crate::backlog::CallSource;
+use crate::admission::enforcement::STATE;
+use crate::admission::{self, Host, Located, Request, overdue};
 use crate::breaker::state::StateKind;
-use crate::breaker::{Admission, Grant, Refusal};
+use crate::breaker::{Admission, Grant};
 use crate::name::SEGMENTS_MAX;
 use crate::outcome::{Call, Outcome};
 use crate::policy::{PolicyResolver, Rate, Recovery};
-use crate::reason::Reason;
 use crate::recovery::ramp::{CallLimits, Ramp};
 use crate::services::SlotId;
 use crate::services::permits::{Permit, PermitId};
 use crate::services::users::Caller;
-use crate::services::{Context, Located, Path, Rejected, Unserved};
+use crate::services::{Context, Rejected, Unserved};
 use crate::time::MonoTime;
 
 impl Registry {
@@ -52,22 +52,27 @@ impl Registry {
     ) -> Answer {
         let path = self.services.path(slot);
         self.register_user(context, path);
-        if let Some(wait) = self.backlog_wait(context, path, ask.source) {
+        let request = Request {
+            borrows_from: held.and_then(|held| self.level_of_hold(path, (ask.holder, held))),
+            source: ask.source,
+            is_picked: ask.is_picked,
+            needs_answer_now: ask.needs_answer_now(),
+            ..Request::plain(context.now, context.caller, path, has_room)
+        };
+        if let Some(wait) = overdue::wait(self.host(), &request) {
+            self.update_backlogs(context.now, path, context.caller, |backlog, _, _| backlog.record_wait(context.now));
             return Answer::Rejected(wait);
         }
         let wait = ask.source.wait;
         if wait.is_attempt() {
             self.record_waiting(context, slot, wait.class, 0);
         }
-        self.review_pace(context, slot, None);
-        let unheld = held.and_then(|held| self.levels_below_hold(path, (ask.holder, held)));
-        let (lender, unheld) = (unheld.and(held), unheld.unwrap_or(path));
-        self.note_asked(context, path, unheld, ask);
-        let admitted = self.admission_along(context, path, ask, has_room).and_then(|how| {
-            let rejected = unheld.saturation(&self.services);
-            rejected.or_else(|| self.turn_rejection(context.now, path, unheld, wait)).map_or(Ok(how), Err)
-        });
-        let answer = match admitted {
+        self.review_pace(context, slot);
+        self.note_asked(context, &request, ask);
+        let decision = admission::decide(self.host(), &request);
+        decision.record(&mut self.services, &request);
+        let refusing = decision.refusing_states();
+        let answer = match decision.answer {
             Err(rejected) if wait.is_attempt() => {
                 self.record_refused_attempt(context, path, wait, &rejected);
                 self.update_backlogs(context.now, path, context.caller, |backlog, _, _| {
@@ -85,8 +90,8 @@ impl Registry {
                 Answer::Rejected(rejected)
             }
             Ok(how) if has_room => {
-                let granted = self.grant_along(context, path, unheld, how, ask);
-                if let Some(lender) = lender {
+                let granted = self.grant_along(context, &request, how, refusing, ask);
+                if let Some(lender) = request.borrows_from.and(held) {
                     self.lend_slot((ask.holder, lender), granted.permit);
                 }
                 Answer::Granted(granted)
@@ -98,18 +103,22 @@ impl Registry {
         answer
     }
 
-    /// Records demand on every level of the path. The call competes for a slot only on the `unheld` ones.
-    fn note_asked(&mut self, context: &mut Context<'_>, path: Path, unheld: Path, ask: Ask<'_>) {
-        for (level, slot) in path.slots().iter().enumerate() {
+    fn host(&self) -> Host<'_> {
+        Host { services: &self.services, cluster: &self.cluster }
+    }
+
+    /// Records demand on every level of the path.
+    fn note_asked(&mut self, context: &mut Context<'_>, request: &Request, ask: Ask<'_>) {
+        for (level, slot) in request.path.slots().iter().enumerate() {
             let service = self.services.at_mut(*slot);
             service.last_asked = Some(context.now);
-            let waiters = service.waiters.as_mut().filter(|_| level < unheld.slots().len());
+            let waiters = service.waiters.as_mut().filter(|_| request.needs_slot(level));
             let priority =
                 waiters.and_then(|waiters| waiters.asked(context.now, ask.source.wait, service.in_flight_total));
             if service.state() != StateKind::Closed {
                 // A client picks every call in shadow mode, and so does a library in a fully enforced adaptive ramp.
                 let is_adaptive = ask.holder.is_connected() && service.breaker.ramp().is_some_and(Ramp::is_adaptive);
-                let enforced = path.enforced_share(&self.services, level);
+                let enforced = STATE.share(&self.services, request.path, level);
                 let picks_all = enforced == Some(Rate::percent(0)) || is_adaptive && enforced == Some(Rate::ALL);
                 self.services.at_mut(*slot).breaker.asked(context.now, ask.is_picked && !picks_all, priority);
                 self.earn_probe(context, *slot, 1);
@@ -126,55 +135,6 @@ impl Registry {
         }
     }
 
-    /// Checks each level from the top down, and stops at the first enforced refusal.
-    fn admission_along(
-        &mut self,
-        context: &Context<'_>,
-        path: Path,
-        ask @ Ask { is_picked, source, .. }: Ask<'_>,
-        has_room: bool,
-    ) -> Result<[Admission; SEGMENTS_MAX], Rejected> {
-        let mut how = [Admission::Allowed; SEGMENTS_MAX];
-        for (level, slot) in path.slots().iter().enumerate().rev() {
-            let mut admission = self.admission(*slot, context.now, context.caller, has_room);
-            if ask.needs_answer_now() {
-                admission = admission.and_then(|()| self.probe_spacing(*slot, context.now, context.caller));
-            }
-            if let Err(refusal) = admission {
-                let service = self.services.at_mut(*slot);
-                service.round.note_limited();
-                service.breaker.spacing.rejected(ask.needs_answer_now().into());
-                let is_lifted = source.is_lifted && refusal.state != StateKind::ForcedOpen;
-                if let Some(by) = path.enforced_by(&self.services, level).filter(|_| !is_lifted) {
-                    let breaker = &mut self.services.at_mut(by).breaker;
-                    // A client that picked the call has already applied the enforced share.
-                    let is_unenforced = is_picked && breaker.policy().enforce < Rate::ALL;
-                    if !is_unenforced && breaker.enforce() {
-                        return Err(self.rejection(context.now, context.caller, path, level, refusal));
-                    }
-                }
-                how[level] = Admission::WouldRefuse;
-            }
-        }
-        // No published share stands for this limit, so `enforce` applies to picked calls too.
-        if let Some((rejected, by)) = self.backlog_rejection(context.now, path, context.caller, source)
-            && (source.is_lifted || !how.contains(&Admission::WouldRefuse))
-            && self.services.at_mut(by).breaker.enforce()
-        {
-            return Err(rejected);
-        }
-        Ok(how)
-    }
-
-    /// Returns a level's rejection. A permit is possible only once the waits of the levels below it are over too.
-    fn rejection(&self, now: MonoTime, caller: Caller, path: Path, level: usize, refusal: Refusal) -> Rejected {
-        let enforced = (0..level).filter(|below| path.enforced_share(&self.services, *below) == Some(Rate::ALL));
-        let waits =
-            enforced.filter_map(|below| self.admission(path.slots()[below], now, caller, true).err()?.retry_after);
-        let refusal = Refusal { retry_after: refusal.retry_after.max(waits.max()), ..refusal };
-        Rejected { service: self.services.name_at(path.slots()[level]).clone(), refusal }
-    }
-
     /// Returns whether and how a call would be admitted. Changes nothing. An untracked service counts as Closed.
     pub fn query(
         &self,
@@ -184,25 +144,8 @@ impl Registry {
         policies: &dyn PolicyResolver,
     ) -> Result<Result<Admission, Rejected>, Unserved> {
         let Some(slot) = self.services.nearest(name, policies)? else { return Ok(Ok(Admission::Allowed)) };
-        let has_room = self.permits.has_room(self.permits_max);
-        let (path, mut how) = (self.services.path(slot), Admission::Allowed);
-        for (level, slot) in path.slots().iter().enumerate().rev() {
-            let admission = self.admission(*slot, now, caller, has_room);
-            let Err(refusal) = admission.and_then(|()| self.probe_spacing(*slot, now, caller)) else { continue };
-            if path.enforced_by(&self.services, level).is_some_and(|by| self.services.at(by).breaker.would_enforce()) {
-                return Ok(Err(self.rejection(now, caller, path, level, refusal)));
-            }
-            how = Admission::WouldRefuse;
-        }
-        if let Some((rejected, by)) = self.backlog_rejection(now, path, caller, CallSource::default())
-            && how == Admission::Allowed
-        {
-            if self.services.at(by).breaker.would_enforce() {
-                return Ok(Err(rejected));
-            }
-            how = Admission::WouldRefuse;
-        }
-        Ok(path.saturation(&self.services).map_or(Ok(how), Err))
+        let request = Request::plain(now, caller, self.services.path(slot), self.permits.has_room(self.permits_max));
+        Ok(admission::decide(self.host(), &request).answer)
     }
 
     /// Finds or creates a service. Returns `None` if there is no room, or if its path has different slow-call
@@ -275,55 +218,16 @@ impl Registry {
         }
     }
 
-    /// Checks the breaker and, in an opening, the probe order. When permits run out, only states that need none admit a
-    /// call.
-    pub(super) fn admission(&self, slot: SlotId, now: MonoTime, caller: Caller, has_room: bool) -> Result<(), Refusal> {
-        let service = self.services.at(slot);
-        if service.exempts(caller) {
-            return Ok(());
-        }
-        match service.breaker.admission(now) {
-            Err(Refusal { reason: Reason::ProbesOut { .. }, .. }) if service.round.has_room(now) => {}
-            admission => admission?,
-        }
-        let refused = |reason, until: Option<MonoTime>| {
-            Err(Refusal { state: service.state(), reason, retry_after: until.map(|until| until.since(now)) })
-        };
-        if let Some(opening) = service.opening() {
-            if let Some(at) = service.breaker.retry_at(now) {
-                return refused(Reason::RetryAfter, Some(at));
-            }
-            if !service.round.has_room(now) {
-                if self.cluster.waits_with_peers(now, service, opening) {
-                    return refused(Reason::RetryAfter, None);
-                }
-                if let Err(at) = self.cluster.probe_turn(now, service, opening) {
-                    return refused(Reason::NotOurProbe { number: opening.number() }, at);
-                }
-            }
-        }
-        let lacks_permit = !has_room && matches!(service.state(), StateKind::Open | StateKind::HalfOpen);
-        if lacks_permit { refused(Reason::PermitsOut, None) } else { Ok(()) }
-    }
-
-    /// Rejects a probe that is due, if too few calls were rejected since the last one.
-    #[inline]
-    fn probe_spacing(&self, slot: SlotId, now: MonoTime, caller: Caller) -> Result<(), Refusal> {
-        let service = self.services.at(slot);
-        if service.breaker.spaces_probes(now) && !service.exempts(caller) {
-            return Err(Refusal { state: service.state(), reason: Reason::ProbeFailed, retry_after: None });
-        }
-        Ok(())
-    }
-
+    /// Issues a permit. The `refusing` levels grant nothing, and will not count the outcome.
     fn grant_along(
         &mut self,
         context: &mut Context<'_>,
-        path: Path,
-        unheld: Path,
-        how: [Admission; SEGMENTS_MAX],
+        request: &Request,
+        how: Admission,
+        refusing: [bool; SEGMENTS_MAX],
         ask: Ask<'_>,
     ) -> Granted {
+        let path = request.path;
         let called = self.services.at(path.slots()[0]);
         let (policy, timeout) = (called.breaker.policy(), ask.timeout.or(called.call_timeout()));
         // A lease is never shorter than the call's timeout.
@@ -335,7 +239,7 @@ impl Registry {
         for (level, slot) in path.slots().iter().enumerate() {
             let service = self.services.at_mut(*slot);
             // An exempt user's calls bypass the state, and need no grant.
-            if how[level] == Admission::WouldRefuse || service.exempts(context.caller) {
+            if refusing[level] || service.exempts(context.caller) {
                 continue;
             }
             if service.opening().is_some() {
@@ -354,9 +258,7 @@ impl Registry {
             path.compare_with_siblings(&mut self.services, context.now);
         }
         let slot = path.slots()[0];
-        let refused = how.contains(&Admission::WouldRefuse) && !ask.source.is_lifted
-            || unheld.is_saturated_in_shadow(&self.services)
-            || self.backlog_rejection(context.now, path, context.caller, ask.source).is_some();
+        let refused = how == Admission::WouldRefuse;
         self.update_backlogs(context.now, path, context.caller, |backlog, child, _| {
             backlog.record_source(context.now, ask.source);
             backlog.begin(context.now, 1, child);
@@ -371,7 +273,7 @@ impl Registry {
             && service.breaker.policy().recovery == Recovery::Adaptive;
         let backlog = service.backlogs.get(context.caller, false).filter(|_| frees_slot);
         let until = context.now + backlog.map_or(lease, |backlog| backlog.hang_time().min(lease));
-        path.call_began(&mut self.services, context.now, ask.source.wait);
+        admission::granted(&mut self.services, request);
         let permit = self.permits.issue(Permit {
             holder: ask.holder,
             caller: context.caller,
@@ -387,7 +289,6 @@ impl Registry {
         if is_probe {
             self.begin_probe(context.now, permit, path, &grants, ask);
         }
-        let how = if refused { Admission::WouldRefuse } else { Admission::Allowed };
         Granted {
             permit,
             how,

@@ -4,6 +4,7 @@
 //! its ancestors, and its deadline is always current.
 
 use super::Registry;
+use crate::admission::state;
 use crate::breaker::notice::Notice;
 use crate::breaker::state::StateKind;
 use crate::cluster::{Participant, SideEffect};
@@ -101,7 +102,7 @@ impl Registry {
         if !service.is_located || service.state() != StateKind::HalfOpen {
             return None;
         }
-        let refusal = self.admission(slot, now, Caller::Nobody, true).err()?;
+        let refusal = state::admits(&self.cluster, service, now, Caller::Nobody, true).err()?;
         Some(ProbeWait { until: refusal.retry_after.map(|wait| now + wait) })
     }
 

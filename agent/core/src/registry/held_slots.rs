@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 
 use super::Registry;
+use crate::admission::concurrency::{free_slot, take_slot};
 use crate::calls::wait::WaitClass;
 use crate::services::permits::{Holder, PermitId};
 use crate::services::{Path, SlotId};
@@ -72,7 +73,7 @@ impl Registry {
             self.held_slots.lenders.remove(&borrower);
             self.held_slots.pass_on(Borrower::Hold(id), borrower);
         } else {
-            self.services.path(hold.service).call_ended(&mut self.services, hold.class);
+            free_slot(&mut self.services, hold.service, hold.class);
             self.return_slot(Borrower::Hold(id));
             self.services.touch(hold.service);
         }
@@ -86,14 +87,15 @@ impl Registry {
         }
     }
 
-    /// Returns the lower levels of a path, on which a call needs its own slot, if it can borrow one for the others.
-    pub(super) fn levels_below_hold(&self, path: Path, lender: HoldId) -> Option<Path> {
-        path.below(self.held_slots.holds.get(&lender).filter(|hold| hold.borrower.is_none())?.service)
+    /// Returns the lowest level of a path on which a call can borrow this slot.
+    pub(super) fn level_of_hold(&self, path: Path, lender: HoldId) -> Option<usize> {
+        let hold = self.held_slots.holds.get(&lender).filter(|hold| hold.borrower.is_none())?;
+        path.slots().iter().position(|slot| *slot == hold.service)
     }
 
     pub(super) fn lend_slot(&mut self, lender: HoldId, permit: PermitId) {
         let hold = self.held_slots.holds[&lender];
-        self.services.path(hold.service).call_ended(&mut self.services, hold.class);
+        free_slot(&mut self.services, hold.service, hold.class);
         self.held_slots.lend(lender, Borrower::Permit(permit));
     }
 
@@ -103,7 +105,7 @@ impl Registry {
         let HeldSlots { holds, lenders } = &mut self.held_slots;
         if let Some(hold) = lenders.remove(&borrower).and_then(|lender| holds.get_mut(&lender)) {
             hold.borrower = None;
-            self.services.path(hold.service).take_slot(&mut self.services, hold.class);
+            take_slot(&mut self.services, hold.service, hold.class);
         }
     }
 }

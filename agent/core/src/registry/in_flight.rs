@@ -10,16 +10,15 @@
 use std::time::Duration;
 
 use super::Registry;
-use crate::backlog::{Backlog, CallSource, Circumstances, InFlightChange, PoolUpdate};
-use crate::breaker::Refusal;
+use crate::backlog::{Backlog, Circumstances, InFlightChange, PoolUpdate};
 use crate::breaker::state::StateKind;
 use crate::digest::Urgency;
 use crate::outcome::Call;
 use crate::policy::Rate;
-use crate::reason::{Overload, Reason};
+use crate::reason::Overload;
 use crate::services::permits::Permit;
 use crate::services::users::Caller;
-use crate::services::{Context, Path, Rejected, SlotId};
+use crate::services::{Context, Path, SlotId};
 use crate::time::MonoTime;
 
 impl Registry {
@@ -113,43 +112,6 @@ impl Registry {
                 self.schedule_review(*slot, at);
             }
         }
-    }
-
-    /// Returns the rejection by the first limited level of a path, and the slot whose `enforce` applies to it.
-    #[inline]
-    pub(super) fn backlog_rejection(
-        &self,
-        now: MonoTime,
-        path: Path,
-        caller: Caller,
-        source: CallSource,
-    ) -> Option<(Rejected, SlotId)> {
-        let is_tripped = |slot: &SlotId| {
-            matches!(self.services.at(*slot).state(), StateKind::Open | StateKind::HalfOpen | StateKind::ForcedOpen)
-        };
-        let source = CallSource { can_wait: source.can_wait && !path.slots().iter().any(is_tripped), ..source };
-        path.slots().iter().enumerate().find_map(|(level, slot)| {
-            let service = self.services.at(*slot);
-            let (reason, next) = service.backlogs.get(caller, level > 0)?.admits(now, source).err()?;
-            if reason == Reason::PoolWait && path.enforced_share(&self.services, level)?.ppm() == 0 {
-                return None;
-            }
-            let by = path.enforced_by(&self.services, level).filter(|_| service.may_limit())?;
-            let retry_after = next.map(|at| at.since(now).min(RETRY_MAX));
-            let refusal = Refusal { state: service.state(), reason, retry_after };
-            Some((Rejected { service: service.name.clone(), refusal }, by))
-        })
-    }
-
-    /// Returns the answer to a call that must wait.
-    #[inline]
-    pub(super) fn backlog_wait(&mut self, context: &Context<'_>, path: Path, source: CallSource) -> Option<Rejected> {
-        let (rejected, _) = self.backlog_rejection(context.now, path, context.caller, source)?;
-        if rejected.refusal.reason != Reason::PoolWait {
-            return None;
-        }
-        self.update_backlogs(context.now, path, context.caller, |backlog, _, _| backlog.record_wait(context.now));
-        Some(rejected)
     }
 
     pub(super) fn schedule_review(&mut self, slot: SlotId, at: MonoTime) {
@@ -269,9 +231,6 @@ impl Registry {
         }
     }
 }
-
-/// The longest retry time while calls are overdue. The next trial may be minutes away, but they can end at any moment.
-const RETRY_MAX: Duration = Duration::from_secs(1);
 
 /// The time from a report to its review.
 pub(super) const REVIEW_AFTER: Duration = Duration::from_millis(10);

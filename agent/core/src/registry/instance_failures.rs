@@ -6,9 +6,6 @@
 use std::time::Duration;
 
 use super::Registry;
-use crate::breaker::state::StateKind;
-use crate::outcome::{Call, Outcome};
-use crate::services::SlotId;
 use crate::time::MonoTime;
 
 impl Registry {
@@ -17,22 +14,6 @@ impl Registry {
         let Some(slot) = self.services.find(service) else { return };
         let (expected, until) = &mut self.services.at_mut(slot).instance_failures;
         (*expected, *until) = (calls.saturating_add(if now < *until { *expected } else { 0 }), now + REPORTED_WITHIN);
-    }
-
-    /// Returns how many of these calls were announced.
-    #[inline]
-    pub(super) fn take_instance_failures(&mut self, now: MonoTime, slot: SlotId, call: &Call, calls: u32) -> u32 {
-        let service = self.services.at_mut(slot);
-        let (expected, until) = service.instance_failures;
-        let applies = now < until
-            && matches!(service.state(), StateKind::Closed | StateKind::Ramping)
-            && matches!(
-                service.breaker.policy().classify(call),
-                Outcome::Failure | Outcome::Timeout | Outcome::Throttled
-            );
-        let taken = if applies { calls.min(expected) } else { 0 };
-        service.instance_failures.0 -= taken;
-        taken
     }
 }
 

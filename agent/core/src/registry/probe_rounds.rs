@@ -1,6 +1,8 @@
 //! Tells the [probe rounds](crate::recovery::probe_round) and ramps of a path which calls end without a verdict.
 
 use super::{Ask, Registry};
+use crate::admission::discount::Discount;
+use crate::admission::state;
 use crate::breaker::state::StateKind;
 use crate::breaker::{Grant, ProbeSpacing};
 use crate::calls::counts::{Classified, Sample};
@@ -24,25 +26,26 @@ impl Registry {
                 if ask.needs_answer_now() {
                     self.services.at_mut(*slot).breaker.spacing.began();
                 }
-                if self.admission(*slot, now, Caller::Nobody, true).is_err() {
+                if state::admits(&self.cluster, self.services.at(*slot), now, Caller::Nobody, true).is_err() {
                     self.services.at_mut(*slot).round.note_limited();
                 }
             }
         }
     }
 
-    /// Ends a call in its rounds. Returns whether its failure is excused or may be a rejection, and so must not count.
+    /// Ends a call in its rounds. Returns why its failure must not count, if there is a reason.
     #[cold]
-    pub(super) fn end_probe(&mut self, now: MonoTime, id: PermitId, permit: &Permit, call: &Call) -> bool {
+    pub(super) fn end_probe(&mut self, now: MonoTime, id: PermitId, permit: &Permit, call: &Call) -> Option<Discount> {
         let (guards, probe) = (self.cluster.settings.guards, id.as_u64());
         let (took, patience) = (now.since(permit.since), self.services.at(permit.service).answer_times.patience());
-        let is_excused = guards.fresh_evidence && took < patience && self.may_be_rejection(now, probe, permit, call);
-        if !is_excused && self.pass_turn(now, probe, permit, call) {
-            return true;
+        let discount = Discount::of_recovery(&mut self.services, guards, now, probe, permit, call);
+        if discount == Some(Discount::Remnant) {
+            return discount;
         }
         for slot in self.services.path(permit.service).slots() {
             let service = self.services.at_mut(*slot);
-            let judged = if is_excused { Classified::Nowhere } else { Sample::judge(service.breaker.policy(), call) };
+            let judged =
+                if discount.is_some() { Classified::Nowhere } else { Sample::judge(service.breaker.policy(), call) };
             match judged {
                 _ if now.since(service.breaker.since()) < took => {}
                 Classified::Counts(sample) if sample.is_failure() => service.breaker.spacing.failed(now),
@@ -60,24 +63,7 @@ impl Registry {
                 Classified::Counts(_) | Classified::Nowhere | Classified::Vanished(_) => service.round.failed(probe),
             }
         }
-        is_excused
-    }
-
-    /// Lets the next call probe at once if a breaker of the path excuses this one's failure. Returns whether one does.
-    fn pass_turn(&mut self, now: MonoTime, probe: u64, permit: &Permit, call: &Call) -> bool {
-        let (path, policy) = (self.services.path(permit.service), self.services.at(permit.service).breaker.policy());
-        let Classified::Counts(sample) = Sample::judge(policy, call) else { return false };
-        let mut granted = path.slots().iter().zip(permit.grants).filter(|(_, grant)| *grant != Grant::Unenforced);
-        if !granted.any(|(slot, _)| self.services.at_mut(*slot).breaker.excuse(now, call, sample)) {
-            return false;
-        }
-        for slot in path.slots() {
-            let service = self.services.at_mut(*slot);
-            service.evidence.record_unjudged(now, sample, 1);
-            service.round.excused(probe);
-            service.breaker.spacing.withdrawn();
-        }
-        true
+        discount
     }
 
     /// Takes a permit that was returned unused out of its ramps.
@@ -88,23 +74,6 @@ impl Registry {
                 self.services.at_mut(*slot).breaker.return_to_ramp(now, grant);
             }
         }
-    }
-
-    /// Whether a call failed opaquely while a probe budget or a ramp was rejecting others.
-    fn may_be_rejection(&mut self, now: MonoTime, probe: u64, permit: &Permit, call: &Call) -> bool {
-        let path = self.services.path(permit.service);
-        let levels = || path.slots().iter().map(|slot| self.services.at(*slot));
-        let limits = levels().filter(|level| level.opaque.is_doubtful(now, call));
-        let was_limited = limits
-            .filter_map(|level| match level.breaker.ramp() {
-                Some(ramp) => ramp.has_limited_since(permit.since).then_some(true),
-                None => level.round.was_limited(probe),
-            })
-            .max();
-        if was_limited == Some(false) {
-            path.slots().iter().for_each(|slot| self.services.at_mut(*slot).opaque.confirm(now));
-        }
-        was_limited == Some(true)
     }
 
     /// Closes a service whose probes have ended without a verdict for `half_open.max_wait`.

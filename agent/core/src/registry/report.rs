@@ -4,10 +4,13 @@ use std::time::Duration;
 
 use super::held_slots::Borrower;
 use super::{Registry, ReportFate, Reported, UnknownPermit};
+use crate::admission::discount::{Discount, Effect, interpret};
+use crate::admission::{self, concurrency, state};
 use crate::breaker::notice::Notice;
 use crate::breaker::state::{State, StateKind};
 use crate::breaker::{Disposition, Grant, Settled};
 use crate::calls::counts::{Classified, Lineage, Sample};
+use crate::calls::spans::Span;
 use crate::outcome::{Call, Outcome, Sequence};
 use crate::policy::Policy;
 use crate::services::SlotId;
@@ -52,19 +55,19 @@ impl Registry {
         // An abandoned call may count as cancelled too, but it did wait for the service.
         let is_returned = call.outcome == Outcome::Cancelled;
         let (reported, out) = (call, context.now.since(permit.since));
-        let call = path.interpret(&self.services, context.now, reported, out);
+        let call = interpret(&self.services, context.now, path, reported, out);
         path.record_abandoned(&mut self.services, context.now, reported, out, 1);
         self.note_end(context, path, &call, 1);
         self.end_permitted(context.now, &permit, Some(&call));
         let is_closed = path.slots().iter().all(|slot| self.services.at(*slot).state() == StateKind::Closed);
-        let is_excused = !is_closed && self.end_probe(context.now, id, &permit, &call);
-        if is_excused || is_returned && !is_closed {
+        let of_recovery = if is_closed { None } else { self.end_probe(context.now, id, &permit, &call) };
+        let of_hang = Discount::of_hang(&self.services, context.now, permit.caller, path, &call, permit.since);
+        let of_instance = Discount::of_instance(self.services.at_mut(permit.service), context.now, &call, 1);
+        let effect = of_recovery.or(of_hang).or(of_instance.map(|(discount, _)| discount)).map(Discount::effect);
+        if effect == Some(Effect::Returned) || is_returned && !is_closed {
             self.return_to_ramps(context.now, &permit);
         }
-        let is_outdated = self.is_outdated(context.now, permit.caller, path, &call, permit.since);
-        let is_confined = self.take_instance_failures(context.now, permit.service, &call, 1) > 0;
-        let result =
-            if is_excused || is_outdated || is_confined { CallResult::Withheld } else { CallResult::Reported(&call) };
+        let result = effect.map_or(CallResult::Reported(&call), |_| CallResult::Withheld);
         let fate = self.settle_permit(context, id, &permit, result);
         if permit.is_probe {
             path.slots().iter().for_each(|slot| self.close_if_unrefuted(context, *slot));
@@ -86,26 +89,21 @@ impl Registry {
             return Ok(Reported::default());
         };
         let path = self.services.path(slot);
-        let (reported, call) = (call, path.interpret(&self.services, context.now, call, Duration::ZERO));
+        let (reported, call) = (call, interpret(&self.services, context.now, path, call, Duration::ZERO));
         path.record_abandoned(&mut self.services, context.now, reported, Duration::ZERO, calls);
         self.register_user(context, path);
         self.note_end(context, path, &call, calls);
         self.end_unpermitted(context, path, &call, calls);
         let is_unenforced = self.note_unenforced(context.now, path, &call, calls);
         let began = context.now.before(call.duration.unwrap_or_default());
-        let is_outdated = self.is_outdated(context.now, context.caller, path, &call, began);
-        let confined = self.take_instance_failures(context.now, slot, &call, calls);
+        let of_hang = Discount::of_hang(&self.services, context.now, context.caller, path, &call, began);
         let service = self.services.at_mut(slot);
+        let of_instance = Discount::of_instance(service, context.now, &call, calls);
+        let withheld = of_hang.map_or(of_instance.map_or(0, |(_, calls)| calls), |_| calls);
         service.totals.unasked += u64::from(calls);
         // Successes arrive by the million and are recorded in batches; other outcomes one by one.
         let is_good = call.outcome == Outcome::Success;
-        let taken = if is_good {
-            calls
-        } else if is_outdated {
-            0
-        } else {
-            (calls - confined).min(ONE_BY_ONE_MAX)
-        };
+        let taken = if is_good { calls } else { (calls - withheld).min(ONE_BY_ONE_MAX) };
         if calls > taken {
             service.note_dropped(context.now, &call, calls - taken);
         }
@@ -126,14 +124,6 @@ impl Registry {
         }
         self.services.touch(slot);
         Ok(Reported { counted: Some(counted), is_unenforced })
-    }
-
-    /// Whether a failure says nothing about the present. The stuck calls of a past hang end together, long after it.
-    #[inline]
-    fn is_outdated(&self, now: MonoTime, caller: Caller, path: Path, call: &Call, began: MonoTime) -> bool {
-        let level = path.slots().get(usize::from(call.is_balanced));
-        matches!(call.outcome, Outcome::Timeout | Outcome::Failure)
-            && level.is_some_and(|slot| self.services.at(*slot).is_of_past_hang(now, caller, began))
     }
 
     /// Records calls that the page allowed in an earlier state. They count in the totals, and no breaker learns of them.
@@ -186,7 +176,7 @@ impl Registry {
     #[inline]
     fn release_in_flight(&mut self, id: PermitId, permit: &Permit) {
         if permit.is_in_flight {
-            self.services.path(permit.service).call_ended(&mut self.services, permit.class);
+            concurrency::free_slot(&mut self.services, permit.service, permit.class);
             self.return_slot(Borrower::Permit(id));
         }
     }
@@ -252,7 +242,8 @@ impl Registry {
         if let (Outcome::Success | Outcome::Ignored, Some(took)) = (call.outcome, call.duration) {
             called.answer_times.note(took);
         }
-        self.review_pace(context, path.slots()[0], Some((call, calls)));
+        admission::ended(called, context.now, call, calls);
+        self.review_pace(context, path.slots()[0]);
         let has_failed = matches!(call.outcome, Outcome::Failure | Outcome::Timeout | Outcome::Throttled);
         if has_failed && call.is_balanced {
             self.services.compare_instance(context.now, path.slots()[0]);
@@ -278,7 +269,7 @@ impl Registry {
     /// them, so their report is the first that the agent knows of them.
     #[inline]
     fn note_unenforced(&mut self, now: MonoTime, path: Path, call: &Call, calls: u32) -> bool {
-        let is_unenforced = calls > 0 && path.is_unenforced(&self.services, now, call);
+        let is_unenforced = calls > 0 && state::was_unenforced(&self.services, path, now, call);
         if is_unenforced {
             self.services.at_mut(path.slots()[0]).totals.would_refuse += u64::from(calls);
         }
@@ -371,7 +362,7 @@ impl Registry {
         let opens = notice.as_ref().and_then(Notice::opening).is_some();
         let testified = match fate {
             Disposition::InWindow(sample) | Disposition::Probe(sample) => {
-                path.record_own(&mut self.services, context.now, level, sample)
+                self.record_evidence(context.now, path, level, sample)
             }
             Disposition::Answered | Disposition::Nowhere | Disposition::Dropped => None,
         };
@@ -383,6 +374,17 @@ impl Registry {
         }
         let fails = testified.is_some_and(|calls| calls.failed > 0);
         (fate, fails && self.judge_failure(context, slot) || opens)
+    }
+
+    /// Adds an outcome to the evidence that the cluster judges, unless it is discounted.
+    #[inline]
+    fn record_evidence(&mut self, now: MonoTime, path: Path, level: usize, sample: Sample) -> Option<Span> {
+        let service = self.services.at_mut(path.slots()[level]);
+        if sample.is_failure() && Discount::of_wait(service, now, sample.is_timeout(), sample.duration()).is_some() {
+            service.evidence.record_unjudged(now, sample, sample.calls());
+            return None;
+        }
+        path.record_own(&mut self.services, now, level, sample)
     }
 
     /// Judges the service and alerts peers after a local failure. Returns whether the service opened.

@@ -7,7 +7,6 @@ use super::users::{Caller, USERS_MAX};
 use crate::backlog::{Backlog, Circumstances, OverduePeers, PoolUse};
 use crate::baseline::{Baseline, Misses, UsualLatency};
 use crate::breaker::state::StateKind;
-use crate::calls::answer_times::AnswerTimes;
 use crate::calls::durations::Durations;
 use crate::outcome::{Call, Cause, Outcome};
 use crate::policy::{Rate, WindowShape};
@@ -170,22 +169,6 @@ impl Service {
     #[inline]
     pub fn backlog_reason(&self) -> Option<Reason> {
         self.backlogs.all().find_map(Backlog::limit).filter(|_| self.may_limit()).map(|(reason, _)| reason.clone())
-    }
-
-    /// Whether a call that began then got stuck in a hang from which the service has since recovered.
-    pub fn is_of_past_hang(&self, now: MonoTime, caller: Caller, began: MonoTime) -> bool {
-        self.may_limit()
-            && self.state() == StateKind::Closed
-            && self.backlogs.get(caller, false).is_some_and(|backlog| backlog.is_of_past_hang(now, began))
-    }
-
-    /// Whether a failure may belong to a hang that is not known to be over. Such calls end together, so they would look
-    /// like a new outage, both as consecutive failures and in the short spans that the cluster judges.
-    pub fn is_stale_failure(&self, now: MonoTime, is_timeout: bool, waited: Option<Duration>) -> bool {
-        let is_stale = if is_timeout { AnswerTimes::is_stale_timeout } else { AnswerTimes::is_error_burst };
-        self.may_limit()
-            && self.state() == StateKind::Closed
-            && waited.is_some_and(|waited| is_stale(&self.answer_times, now, waited))
     }
 
     /// Classifies a call. A tolerated error that may mean an overload counts as throttled, so that less traffic is tried.

@@ -1,16 +1,13 @@
 //! Read-only queries on services.
 
-use std::borrow::Cow;
 use std::time::Duration;
 
 use super::service::Service;
 use super::{OpeningView, Rejected, Services, SlotId, Unserved};
 use crate::baseline::UsualLatency;
-use crate::calls::answer_times::AnswerTimes;
 use crate::calls::durations::Durations;
 use crate::latency::Exceeded;
 use crate::name::{ServiceName, levels};
-use crate::outcome::{Call, Outcome};
 use crate::policy::PolicyResolver;
 use crate::time::MonoTime;
 
@@ -76,19 +73,6 @@ impl Services {
 
     pub fn name_at(&self, slot: SlotId) -> &ServiceName {
         &self.at(slot).name
-    }
-
-    /// As [`Path::interpret`](super::Path::interpret), by name. The service need not be tracked.
-    pub fn interpret<'c>(&self, now: MonoTime, name: &str, call: &'c Call, out: Duration) -> Cow<'c, Call> {
-        match self.find(name) {
-            Some(slot) => self.path(slot).interpret(self, now, call, out),
-            None if call.outcome == Outcome::Abandoned => {
-                let waited = call.duration.unwrap_or(out);
-                let outcome = AnswerTimes::default().given_up_alone_after(waited);
-                Cow::Owned(Call { outcome, duration: Some(waited), ..call.clone() })
-            }
-            None => Cow::Borrowed(call),
-        }
     }
 
     /// The opening that refuses or probes a service; `None` if this host or an operator decides alone.

@@ -1,6 +1,5 @@
 //! One tracked service: its breaker, its users and its counters.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,12 +25,11 @@ use crate::calls::spans::{SPANS, Span, Spans, index_of};
 use crate::calls::totals::Totals;
 use crate::latency::Latency;
 use crate::name::ServiceName;
-use crate::outcome::{Call, Outcome, Sequence};
+use crate::outcome::{Call, Outcome};
 use crate::policy::{DEFAULT_ERROR_RATE, Rate, ResolvedPolicy};
 use crate::reason::Reason;
 use crate::recovery::opaque_failures::OpaqueFailures;
 use crate::recovery::probe_round::ProbeRound;
-use crate::recovery::ramp::Ramp;
 use crate::time::MonoTime;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -274,57 +272,6 @@ impl Service {
         granted > 0 || rejected > 0 || unasked > 0
     }
 
-    /// What this service lets through, if `enforce` of its refusals are enforced.
-    pub fn level(&self, now: MonoTime, enforce: Rate) -> Level {
-        let (state, until) = (self.state(), self.breaker.state().refuses_until());
-        let (share, permit) = match state {
-            // Only the agent knows which users are exempt.
-            _ if self.goes_on_for_some() => (Rate::ALL, Some(PermitPurpose::Limit)),
-            StateKind::Closed if self.paces_jobs() => (Rate::ALL, Some(PermitPurpose::Tracking)),
-            StateKind::Closed | StateKind::Disabled | StateKind::MetricsOnly => (Rate::ALL, None),
-            StateKind::Open if until.is_none_or(|until| until <= now) => (Rate::ALL, Some(PermitPurpose::Probe)),
-            StateKind::Open | StateKind::ForcedOpen => (Rate::percent(0), None),
-            StateKind::HalfOpen => (Rate::ALL, Some(PermitPurpose::Probe)),
-            StateKind::Ramping => {
-                (self.breaker.ramp().map_or(Rate::ALL, |ramp| ramp.share()), Some(PermitPurpose::Limit))
-            }
-        };
-        let share = share.rest().times(enforce).rest();
-        // Under partial enforcement, the share on the page is all that refuses calls.
-        let permit = permit.map(|purpose| if enforce == Rate::ALL { purpose } else { PermitPurpose::Tracking });
-        // Only the agent knows how many calls the host has in flight.
-        let is_lifted = self.never_refuses() || enforce == Rate::percent(0);
-        let cap = if is_lifted { PermitPurpose::Tracking } else { PermitPurpose::Limit };
-        let is_capped =
-            self.breaker.policy().max_concurrent.is_some() || self.may_limit() && self.backlogs.is_limited_by_agent();
-        let permit = permit.max(is_capped.then_some(cap));
-        let until = until.filter(|until| *until > now).and(self.breaker.rejects_until(now));
-        Level {
-            state,
-            share,
-            needs_permit: permit.is_some(),
-            purpose: permit.unwrap_or_default(),
-            until,
-            may_retry: self.allows_retries(now, Caller::Nobody),
-        }
-    }
-
-    /// The level for clients that read the page: they also refuse calls between probes.
-    pub fn page_level(&self, now: MonoTime, enforce: Rate) -> Level {
-        let level = self.level(now, enforce);
-        match self.probe_wait.filter(|_| !self.goes_on_for_some()) {
-            Some(ProbeWait { until }) => Level { share: enforce.rest(), until, ..level },
-            None if level.purpose == PermitPurpose::Probe && self.round.must_all_ask() => {
-                Level { purpose: PermitPurpose::Limit, ..level }
-            }
-            // Only the agent can keep a request's calls together, and order the processes.
-            None if enforce == Rate::ALL && self.breaker.ramp().is_some_and(Ramp::is_adaptive) => {
-                Level { share: Rate::ALL, ..level }
-            }
-            None => level,
-        }
-    }
-
     /// Updates the report after a local transition. Returns whether the service's failures just opened the breaker.
     pub fn follow(&mut self, now: MonoTime, change: &Transition) -> bool {
         // Evidence from a completed ramp is still current.
@@ -420,25 +367,6 @@ impl Service {
         self.breaker.trip_for(context.now, reason, context.rng)
     }
 
-    /// Reclassifies a call. While the critical latency limit is exceeded, a success above it becomes a timeout.
-    #[inline]
-    pub fn interpret<'c>(&self, now: MonoTime, call: &'c Call) -> Cow<'c, Call> {
-        match call.outcome {
-            Outcome::Success if self.is_too_long(now, call.duration) => {
-                Cow::Owned(Call { outcome: Outcome::Timeout, ..call.clone() })
-            }
-            Outcome::Timeout if self.is_excused_pool_timeout(now, call) => {
-                Cow::Owned(Call { outcome: Outcome::Cancelled, ..call.clone() })
-            }
-            Outcome::Timeout | Outcome::Failure
-                if self.is_stale_failure(now, call.outcome == Outcome::Timeout, call.duration) =>
-            {
-                Cow::Owned(Call { sequence: Sequence::Unknown, ..call.clone() })
-            }
-            _ => Cow::Borrowed(call),
-        }
-    }
-
     /// Adds completed calls to the totals and the latency statistics.
     #[inline]
     pub fn note_end(&mut self, now: MonoTime, call: &Call, calls: u32) {
@@ -470,7 +398,9 @@ impl Service {
         }
     }
 
-    fn is_too_long(&self, now: MonoTime, took: Option<Duration>) -> bool {
+    /// Whether a success counts as a timeout, as it does while the critical latency limit is exceeded.
+    #[inline]
+    pub fn is_too_long(&self, now: MonoTime, took: Option<Duration>) -> bool {
         // In shadow mode, no client applies the timeout.
         if self.is_shadowed() && self.breaker.policy().timeout.is_some_and(|timeout| took > Some(timeout)) {
             return true;

@@ -3,11 +3,12 @@
 
 use std::collections::BTreeMap;
 
+use breaker_core::admission::Outlook;
 use breaker_core::breaker::Admission;
 use breaker_core::policy::Rate;
 use breaker_core::registry::Settings;
+use breaker_core::services::OpenEnds;
 use breaker_core::services::SlotId;
-use breaker_core::services::{OpenEnds, Outlook};
 use proptest::prelude::*;
 
 use crate::registry::{NAMES, Run, any_steps};

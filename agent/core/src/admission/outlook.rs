@@ -7,13 +7,14 @@
 
 use std::time::Duration;
 
-use super::Services;
-use super::SlotId;
-use super::service::{Level, PermitPurpose, Service};
-use super::users::Caller;
+use super::enforcement::STATE;
+use super::{LIMITS, state};
 use crate::breaker::state::StateKind;
 use crate::name::ServiceName;
 use crate::policy::Rate;
+use crate::recovery::ramp::Ramp;
+use crate::services::users::Caller;
+use crate::services::{Level, Path, PermitPurpose, ProbeWait, Service, Services, SlotId};
 use crate::time::MonoTime;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,7 +94,7 @@ impl Services {
         let (mut share, mut needs_permit, mut purpose) = (Rate::ALL, false, PermitPurpose::Tracking);
         let mut least =
             Level { state: leaf.state(), share: Rate::ALL, needs_permit, purpose, until: None, may_retry: true };
-        let enforce_at = |depth| path.enforced_by(self, depth).map(|by| self.at(by).breaker.policy().enforce);
+        let enforce_at = |depth| STATE.share(self, path, depth);
         let (mut enforced, mut by) = (enforce_at(0).unwrap_or_default(), &leaf.name);
         let mut until = None;
         // Top down, so that on a tie the highest level gives the reason.
@@ -123,6 +124,54 @@ impl Services {
             by: by.clone(),
             until: until.max(least.until),
             serial: leaf.serial,
+        })
+    }
+}
+
+impl Service {
+    /// What this service lets through, if `enforce` of its refusals are enforced.
+    fn level(&self, now: MonoTime, enforce: Rate) -> Level {
+        let (state, until) = (self.state(), self.breaker.state().refuses_until());
+        let share = state::share_and_permit(self, now).0.rest().times(enforce).rest();
+        let permit = LIMITS
+            .iter()
+            .filter_map(|limit| Some(limit.enforcement().purpose(self, enforce, limit.needs_permit(self, now)?)))
+            .max();
+        let until = until.filter(|until| *until > now).and(self.breaker.rejects_until(now));
+        Level {
+            state,
+            share,
+            needs_permit: permit.is_some(),
+            purpose: permit.unwrap_or_default(),
+            until,
+            may_retry: self.allows_retries(now, Caller::Nobody),
+        }
+    }
+
+    /// The level for clients that read the page: they also refuse calls between probes.
+    pub fn page_level(&self, now: MonoTime, enforce: Rate) -> Level {
+        let level = self.level(now, enforce);
+        match self.probe_wait.filter(|_| !self.goes_on_for_some()) {
+            Some(ProbeWait { until }) => Level { share: enforce.rest(), until, ..level },
+            None if level.purpose == PermitPurpose::Probe && self.round.must_all_ask() => {
+                Level { purpose: PermitPurpose::Limit, ..level }
+            }
+            // Only the agent can keep a request's calls together, and order the processes.
+            None if enforce == Rate::ALL && self.breaker.ramp().is_some_and(Ramp::is_adaptive) => {
+                Level { share: Rate::ALL, ..level }
+            }
+            None => level,
+        }
+    }
+}
+
+impl Path {
+    /// Whether a call may be retried. Every enforced level must admit all calls; otherwise there is no capacity for a
+    /// second attempt.
+    pub fn may_retry(self, services: &Services, now: MonoTime, caller: Caller) -> bool {
+        self.slots().iter().enumerate().all(|(level, slot)| {
+            let service = services.at(*slot);
+            service.exempts(caller) || service.allows_retries(now, caller) || !STATE.applies(services, self, level)
         })
     }
 }

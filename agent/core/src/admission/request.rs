@@ -1,0 +1,40 @@
+//! What a limit may read: the call, and the state of the host.
+
+use crate::backlog::CallSource;
+use crate::cluster::Cluster;
+use crate::services::users::Caller;
+use crate::services::{Path, Services};
+use crate::time::MonoTime;
+
+#[derive(Clone, Copy)]
+pub(crate) struct Host<'a> {
+    pub(crate) services: &'a Services,
+    pub(crate) cluster: &'a Cluster,
+}
+
+pub(crate) struct Request {
+    pub(crate) now: MonoTime,
+    pub(crate) caller: Caller,
+    pub(crate) path: Path,
+    /// The lowest level on which it borrows the slot of its outer guard.
+    pub(crate) borrows_from: Option<usize>,
+    pub(crate) source: CallSource,
+    /// Whether the client has already selected it by the published share.
+    pub(crate) is_picked: bool,
+    /// Whether a rejection would reach the caller.
+    pub(crate) needs_answer_now: bool,
+    /// Whether the permit table has room for it.
+    pub(crate) has_room: bool,
+}
+
+impl Request {
+    /// A call that cannot wait, and has no outer guard.
+    pub(crate) fn plain(now: MonoTime, caller: Caller, path: Path, has_room: bool) -> Self {
+        let source = CallSource::default();
+        Self { now, caller, path, borrows_from: None, source, is_picked: false, needs_answer_now: true, has_room }
+    }
+
+    pub(crate) fn needs_slot(&self, level: usize) -> bool {
+        self.borrows_from.is_none_or(|lowest| level < lowest)
+    }
+}
