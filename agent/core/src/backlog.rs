@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use super::baseline::Baseline;
 use super::calls::durations::Durations;
+use super::guards::Guards;
 use super::outcome::Outcome;
 use super::policy::Rate;
 use super::reason::{Overload, Reason};
@@ -81,6 +82,7 @@ pub struct Circumstances {
     /// The share of calls whose timeouts the breaker tolerates.
     pub tolerated: Rate,
     pub peers: Option<OverduePeers>,
+    pub guards: Guards,
 }
 
 /// A quorum of peers with overdue calls.
@@ -199,7 +201,11 @@ impl Backlog {
     ) {
         let held = now.since(began);
         let is_open_body = outcome == Outcome::Success && held.saturating_sub(took) >= STREAM_RELEASE.start;
-        if is_open_body && held > self.long.overdue_after() && self.record_unfinished_trial(now, began) {
+        if around.guards.unfinished_trials
+            && is_open_body
+            && held > self.long.overdue_after()
+            && self.record_unfinished_trial(now, began)
+        {
             return;
         }
         if STREAM_RELEASE.contains(&held) && (outcome == Outcome::Cancelled || is_open_body) {
@@ -266,7 +272,9 @@ impl Backlog {
                 return;
             }
         }
-        if let Some(misses) = self.baseline.misses().filter(|misses| took >= misses.hits.faster_than) {
+        if let Some(misses) =
+            self.baseline.misses().filter(|misses| around.guards.queues && took >= misses.hits.faster_than)
+        {
             Delay::record(&mut self.delay, now, took, misses.latency);
         }
         let is_queued = self.delay.as_ref().is_some_and(|delay| delay.queue_since.is_some());

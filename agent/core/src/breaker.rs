@@ -62,6 +62,7 @@ use traffic::Traffic;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Breaker {
     policy: Arc<Policy>,
+    pub guards: Guards,
     state: State,
     generation: u32,
     since: MonoTime,
@@ -158,7 +159,6 @@ pub struct RampInputs {
     pub are_probes_mixed: bool,
     /// Whether other pools recover too.
     pub is_shared: bool,
-    pub guards: Guards,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -197,6 +197,7 @@ pub enum Disposition {
 impl Breaker {
     pub fn new(policy: Arc<Policy>, now: MonoTime) -> Self {
         Self {
+            guards: Guards::ON,
             state: State::Closed,
             generation: 0,
             since: now,
@@ -251,7 +252,7 @@ impl Breaker {
 
     /// Returns a new Closed breaker with the same policy, which is not a parent.
     pub fn sibling(&self, now: MonoTime) -> Self {
-        Self::new(Arc::clone(&self.policy), now)
+        Self { guards: self.guards, ..Self::new(Arc::clone(&self.policy), now) }
     }
 
     /// As [`Breaker::sibling`], but keeps the counted calls if this breaker is Closed.

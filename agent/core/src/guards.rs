@@ -1,8 +1,7 @@
-//! Which protections of the cluster's judgement and of recovery are on.
+//! A switch for each internal rule.
 //!
-//! All are on in every real agent, and no configuration can change that. The simulator switches them off one by one and
-//! must then see the damage, which proves two things at once: that the guard is needed, and that the simulator would
-//! notice if it broke.
+//! All are on in every real agent, and no configuration can change that. A scenario or a test switches each one off, and
+//! must then see the damage. `agent/docs/rules.md` lists them.
 
 macro_rules! guards {
     ($($(#[$meaning:meta])* $name:ident,)*) => {
@@ -53,6 +52,76 @@ guards! {
     early_signal,
     /// A ramp limits the calls in flight in proportion to its level.
     outstanding,
+    /// A ramp accepts failures and delays that its cuts do not reduce.
+    experiment,
+    /// A ramp that stays near its target delay halves the traffic now and then, as a test.
+    scheduled_experiment,
+    /// A ramp accepts a latency that half of the peers have accepted.
+    peer_latency,
+    /// A ramp disregards quick errors that began without load.
+    unrelated_errors,
+    /// Throttling is tolerated if sending less does not reduce it.
+    quota_test,
+    /// A ramp's limits follow the completed calls, and not the demand.
+    reference,
+    /// In an overload, calls that begin together are decided together.
+    bursts,
+    /// An overload first empties the old queue.
+    drain,
+    /// A ramp does not take permits that are returned unused for a queue.
+    late_returns,
+    /// A ramp starts higher if its probes were as fast as usual.
+    warm_start,
+    /// A growing queue starts a ramp without a trip.
+    queues,
+    /// A host joins the overload ramp of its peers.
+    shared_overload,
+    /// A delay on all services of one host is attributed to the caller.
+    own_delay,
+    /// Overdue calls limit new ones, although the service answers others.
+    piles,
+    /// The share of the first calls that stay open is usual.
+    long_polls,
+    /// Calls wait before overdue ones reject them.
+    pool_wait,
+    /// A hang that returns is noticed sooner.
+    relapse,
+    /// A quorum of peers with overdue calls limits a host without answers.
+    overdue_peers,
+    /// A peer's recovery from a hang allows a trial at once.
+    early_trial,
+    /// A trial whose body stalls does not end a hang.
+    unfinished_trials,
+    /// A failed probe is followed by two rejections.
+    probe_spacing,
+    /// Failures of parallel calls earn an early probe.
+    parallel_probes,
+    /// Jobs slow down after failures, stops and throttling.
+    job_pace,
+    /// Waiting calls leave permits to users and to older queues.
+    turns,
+    /// A run of calls that are abandoned early shows a hang.
+    abandoned_runs,
+    /// So do calls that are abandoned at the usual latency, while none is answered.
+    abandoned_silence,
+    /// The calls of a process that exits for its own reasons do not count.
+    exits,
+    /// A call that is abandoned early does not count.
+    impatience,
+    /// A caller's exhausted pool does not count while the service answers.
+    pool_timeouts,
+    /// Slow failures that newer calls have overtaken do not count as consecutive.
+    overtaken,
+    /// An error that may wrap a rejection does not fail a probe.
+    wrapped_rejections,
+    /// A lost connection lets the next call probe at once.
+    dead_connections,
+    /// So does a quick error of a service that may work in part.
+    partial_probes,
+    /// The timeouts of a hang that is over do not count.
+    past_hangs,
+    /// Failures that are confined to an instance do not count.
+    instance_failures,
 }
 
 impl Default for Guards {

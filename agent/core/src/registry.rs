@@ -150,7 +150,7 @@ pub struct UnknownPermit;
 impl Registry {
     pub fn new(settings: Settings) -> Self {
         Self {
-            services: Services::new(settings.services_max, settings.index_seed),
+            services: Services::new(settings.services_max, settings.index_seed, settings.cluster.guards),
             cluster: Cluster::new(settings.cluster),
             inheritance: Inheritance::default(),
             permits: Permits::default(),

@@ -29,6 +29,7 @@ use rand_core::Rng;
 
 use super::breaker::Refusal;
 use super::breaker::state::StateKind;
+use super::guards::Guards;
 use super::name::{NameError, ServiceName};
 use super::policy::PolicyResolver;
 use super::time::MonoTime;
@@ -52,6 +53,7 @@ pub struct Services {
     uses: u64,
     deadlines: BTreeSet<(MonoTime, SlotId)>,
     limit: usize,
+    guards: Guards,
     serial: u32,
     /// Slots freed by eviction since the registry last drained this list.
     pub vacated: Vec<SlotId>,
@@ -82,8 +84,8 @@ pub enum Unserved {
 }
 
 impl Services {
-    pub fn new(limit: usize, index_seed: u64) -> Self {
-        Self { index: NameIndex::with_hasher(HashSeed(index_seed)), limit, ..Self::default() }
+    pub fn new(limit: usize, index_seed: u64, guards: Guards) -> Self {
+        Self { index: NameIndex::with_hasher(HashSeed(index_seed)), limit, guards, ..Self::default() }
     }
 
     pub fn tracked(&self) -> usize {
@@ -196,7 +198,8 @@ impl Services {
             return None;
         }
         self.serial = self.serial.wrapping_add(1).max(1);
-        let service = Service::new(now, name.clone(), policies.resolve_policy(name), self.serial, parent);
+        let mut service = Service::new(now, name.clone(), policies.resolve_policy(name), self.serial, parent);
+        service.breaker.guards = self.guards;
         Some(self.put(service))
     }
 

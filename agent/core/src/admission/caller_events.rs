@@ -12,7 +12,8 @@ impl Service {
     #[cold]
     pub(super) fn is_excused_pool_timeout(&self, now: MonoTime, call: &Call) -> bool {
         let waited = call.duration.unwrap_or_default().clamp(ANSWER_GAP_MIN, ANSWER_GAP_MAX);
-        call.kind.as_ref().is_some_and(Kind::is_pool_timeout)
+        self.breaker.guards.pool_timeouts
+            && call.kind.as_ref().is_some_and(Kind::is_pool_timeout)
             && self.answer_times.has_succeeded_within(now, waited + self.longest_usual_call())
     }
 
@@ -43,9 +44,11 @@ impl Path {
     #[cold]
     pub(super) fn abandoned_after(self, services: &Services, now: MonoTime, waited: Duration) -> Outcome {
         let (called, levels) = (services.at(self.slots()[0]), || self.slots().iter().map(|slot| services.at(*slot)));
-        let is_in_run = called.answer_times.is_unusual(waited)
+        let is_in_run = called.breaker.guards.abandoned_runs
+            && called.answer_times.is_unusual(waited)
             && levels().any(|level| level.answer_times.abandonments.show_hang(now, waited));
-        let is_in_silence = called.answer_times.exceeds_usual(waited)
+        let is_in_silence = called.breaker.guards.abandoned_silence
+            && called.answer_times.exceeds_usual(waited)
             && levels().any(|level| level.answer_times.silence.shows_hang(now.before(waited)));
         if levels().any(|level| level.answer_times.is_burst(now, waited)) {
             Outcome::Cancelled

@@ -9,7 +9,6 @@ use crate::breaker::Grant;
 use crate::breaker::state::StateKind;
 use crate::calls::answer_times::AnswerTimes;
 use crate::calls::counts::{Classified, Sample};
-use crate::guards::Guards;
 use crate::outcome::{Call, Outcome, Sequence};
 use crate::services::permits::Permit;
 use crate::services::users::Caller;
@@ -61,7 +60,7 @@ impl Discount {
 
     /// For a call that `began` on a connection that has closed, and whose caller last `succeeded` then.
     pub fn of_exit(service: &Service, now: MonoTime, began: MonoTime, succeeded: Option<MonoTime>) -> Option<Self> {
-        service.excuses_exit(now, began, succeeded).then_some(Self::Exit)
+        (service.breaker.guards.exits && service.excuses_exit(now, began, succeeded)).then_some(Self::Exit)
     }
 
     /// For a failure after this wait.
@@ -72,20 +71,24 @@ impl Discount {
         waited: Option<Duration>,
     ) -> Option<Self> {
         let is_overtaken = if is_timeout { AnswerTimes::is_stale_timeout } else { AnswerTimes::is_error_burst };
-        (is_closed_and_limited(service) && is_overtaken(&service.answer_times, now, waited?)).then_some(Self::Overtaken)
+        (service.breaker.guards.overtaken
+            && is_closed_and_limited(service)
+            && is_overtaken(&service.answer_times, now, waited?))
+        .then_some(Self::Overtaken)
     }
 
     /// For a call on a path that is not closed.
     pub(crate) fn of_recovery(
         services: &mut Services,
-        guards: Guards,
         now: MonoTime,
         probe: u64,
         permit: &Permit,
         call: &Call,
     ) -> Option<Self> {
-        let is_quick = now.since(permit.since) < services.at(permit.service).answer_times.patience();
-        if guards.fresh_evidence && is_quick && may_be_rejection(services, now, probe, permit, call) {
+        let called = services.at(permit.service);
+        let is_quick = now.since(permit.since) < called.answer_times.patience();
+        if called.breaker.guards.wrapped_rejections && is_quick && may_be_rejection(services, now, probe, permit, call)
+        {
             return Some(Self::WrappedRejection);
         }
         pass_turn(services, now, probe, permit, call).then_some(Self::Remnant)
@@ -103,8 +106,10 @@ impl Discount {
     ) -> Option<Self> {
         let has_failed = matches!(call.outcome, Outcome::Timeout | Outcome::Failure);
         let service = services.at(*path.slots().get(usize::from(call.is_balanced)).filter(|_| has_failed)?);
-        (is_closed_and_limited(service) && service.backlogs.get(caller, false)?.is_of_past_hang(now, began))
-            .then_some(Self::PastHang)
+        (service.breaker.guards.past_hangs
+            && is_closed_and_limited(service)
+            && service.backlogs.get(caller, false)?.is_of_past_hang(now, began))
+        .then_some(Self::PastHang)
     }
 
     /// For as many of these calls as were announced as failures of an instance.
@@ -112,6 +117,7 @@ impl Discount {
     pub(crate) fn of_instance(service: &mut Service, now: MonoTime, call: &Call, calls: u32) -> Option<(Self, u32)> {
         let (expected, until) = service.instance_failures;
         let applies = now < until
+            && service.breaker.guards.instance_failures
             && matches!(service.state(), StateKind::Closed | StateKind::Ramping)
             && matches!(
                 service.breaker.policy().classify(call),
@@ -156,7 +162,8 @@ pub(crate) fn interpret<'c>(
         Outcome::Abandoned => {
             call.to_mut().outcome = Outcome::Timeout;
             let waited = *call.to_mut().duration.get_or_insert(out);
-            (path.abandoned_after(services, now, waited) == Outcome::Cancelled).then_some(Discount::Impatience)
+            (called.breaker.guards.impatience && path.abandoned_after(services, now, waited) == Outcome::Cancelled)
+                .then_some(Discount::Impatience)
         }
         Outcome::Timeout if called.is_excused_pool_timeout(now, reported) => Some(Discount::PoolTimeout),
         Outcome::Timeout | Outcome::Failure => {

@@ -18,7 +18,7 @@ impl Limit for Turn {
 
     #[inline]
     fn check(&self, _host: Host<'_>, request: &Request, level: usize, service: &Service) -> Option<Refusal> {
-        let waiters = service.waiters.as_ref().filter(|_| request.needs_slot(level))?;
+        let waiters = service.waiters.as_ref().filter(|_| service.breaker.guards.turns && request.needs_slot(level))?;
         let most = service.breaker.policy().max_concurrent;
         waiting_turn(service)
             .filter(|_| waiters.yields(request.now, request.source.wait, service.in_flight_total, most))

@@ -210,7 +210,7 @@ impl Backlog {
         let own = self.piled_since(around).or(stall).filter(|_| is_assumed).filter(is_harmful).or(known).or(total);
         let own = own.map(|from| self.start_of_hang(from));
         if let Some(limit) = self.limit.as_ref().filter(|_| own.is_none() && self.holds_since.is_some()) {
-            self.remember_hang(now, limit.from);
+            self.remember_hang(now, limit.from, around);
         }
         self.holds_since = own.map(|_| self.holds_since.unwrap_or(now));
         let due = self.holds_since.map(|since| since + around.sustained);
@@ -285,7 +285,8 @@ impl Backlog {
             }
         }
         let unanswered = count(self.unanswered());
-        let is_usual = !around.is_suspect() && self.long.measure(now, self.ages.begun, unanswered);
+        let is_usual =
+            around.guards.long_polls && !around.is_suspect() && self.long.measure(now, self.ages.begun, unanswered);
         // Calls that stay stuck stop counting after a run of answers that their share cannot explain.
         let needed = (10 * CALL / u64::from(self.piling_share().ppm().max(1))).clamp(RUN_MIN, RUN_MAX);
         // A call that hangs is noticed only later, so the answers meanwhile prove nothing.
@@ -294,7 +295,7 @@ impl Backlog {
         let written_off = self.pile.take_if(|_| is_usual || is_prompt && self.answered_run >= needed);
         let is_large = |pile: &Pile| pile.excess / CALL >= PILE_MIN + self.long.unlikely_run(around.tolerated);
         if let Some(pile) = written_off.filter(|pile| !is_usual && is_large(pile)) {
-            self.remember_hang(now, pile.first.began);
+            self.remember_hang(now, pile.first.began, around);
         }
     }
 
@@ -318,7 +319,8 @@ impl Backlog {
     }
 
     fn piled_since(&self, around: &Circumstances) -> Option<MonoTime> {
-        let (pile, after) = (self.pile.filter(|_| self.children.is_none())?, self.long.overdue_after());
+        let (pile, after) =
+            (self.pile.filter(|_| around.guards.piles && self.children.is_none())?, self.long.overdue_after());
         let budget = self.assumed_share();
         let budget = if self.past_hang.is_some() { (budget / 2).max(PILE_MIN) } else { budget };
         let budget = budget + self.long.unlikely_run(around.tolerated);

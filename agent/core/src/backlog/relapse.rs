@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use super::Backlog;
 use super::ages::{Cohort, count, since};
 use super::limit::STALL_MIN;
+use super::{Backlog, Circumstances};
 use crate::time::MonoTime;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,8 +18,8 @@ pub(super) struct PastHang {
 
 impl Backlog {
     /// Records that the calls that are overdue since `from` no longer count, if the service answers in time again.
-    pub(super) fn remember_hang(&mut self, now: MonoTime, from: MonoTime) {
-        if self.answered_at == Some(self.answered_in_time_at) {
+    pub(super) fn remember_hang(&mut self, now: MonoTime, from: MonoTime, around: &Circumstances) {
+        if around.guards.relapse && self.answered_at == Some(self.answered_in_time_at) {
             self.past_hang = Some(PastHang { from: self.start_of_hang(from), ended: now });
         }
     }

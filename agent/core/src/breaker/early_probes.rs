@@ -90,7 +90,7 @@ impl Breaker {
 
     /// Records that a call has failed while others were in flight.
     pub fn note_parallel_failure(&mut self, now: MonoTime) {
-        self.early.parallel_at = Some(now);
+        self.early.parallel_at = self.guards.parallel_probes.then_some(now);
     }
 
     /// Whether calls have kept coming since the trip, as when a caller starts during an outage.
@@ -138,9 +138,11 @@ impl Breaker {
             self.early.answered_at.get_or_insert(now);
         }
         let is_back = self.early.answered_at.is_some_and(|at| at >= self.since && now.since(at) < SILENCE);
-        let is_partial = is_probe && is_back && self.may_work_in_part();
-        let is_flushed =
-            call.may_have_lost_connection() && self.traffic.is_steady() && self.early.flushed < FLUSHED_MAX;
+        let is_partial = self.guards.partial_probes && is_probe && is_back && self.may_work_in_part();
+        let is_flushed = self.guards.dead_connections
+            && call.may_have_lost_connection()
+            && self.traffic.is_steady()
+            && self.early.flushed < FLUSHED_MAX;
         self.early.flushed += u32::from(is_flushed);
         self.early.are_mixed |= is_partial;
         is_partial || is_flushed

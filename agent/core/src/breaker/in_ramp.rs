@@ -195,7 +195,7 @@ impl Breaker {
         if ramp.has_just_begun() && !failure.is_throttled() && !failure.is_unconnected() {
             self.note_failure_without_load(now);
         }
-        is_unlimited || self.fails_without_load(now)
+        self.guards.unrelated_errors && (is_unlimited || self.fails_without_load(now))
     }
 
     /// Returns the ramp's parameters, or `None` if no ramp is needed. The default share depends on the outage's length.
@@ -215,7 +215,9 @@ impl Breaker {
         let away = self.tripped_at.map_or(Duration::ZERO, |since| now.since(since));
         // A cold service is slower than before, even without load.
         let median = self.before.misses.latency.median;
-        let is_warm = !ramp_inputs.baseline.is_zero() && (median / 4..=median).contains(&ramp_inputs.baseline);
+        let is_warm = self.guards.warm_start
+            && !ramp_inputs.baseline.is_zero()
+            && (median / 4..=median).contains(&ramp_inputs.baseline);
         let cooled_for = if is_warm && !ramp_inputs.are_probes_mixed && !ramp_inputs.is_shared {
             away.min(WARM_OUTAGE)
         } else {
@@ -259,7 +261,7 @@ impl Breaker {
             harmless: RampStart::harmless_share(demand),
             dwell,
             credit,
-            guards: ramp_inputs.guards,
+            guards: self.guards,
         }
     }
 }

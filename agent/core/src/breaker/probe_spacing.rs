@@ -62,6 +62,7 @@ impl Breaker {
                 && (now.since(at) < SHORT_OUTAGE || at.since(self.tripped_at()) >= SHORT_OUTAGE)
         };
         is_early
+            && self.guards.probe_spacing
             && self.spacing.owed > 0
             && self.spacing.failed_at.is_some_and(is_current)
             && now.since(self.tripped_at()) >= SHORT_OUTAGE

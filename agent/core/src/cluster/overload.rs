@@ -56,7 +56,7 @@ impl Cluster {
             since: service.backlogs.peers.map_or(now, |peers| peers.since),
             is_binding: authority == Authority::Authoritative,
         };
-        (votes.hosts, votes.are_quorum().then_some(peers))
+        (votes.hosts, (self.settings.guards.overdue_peers && votes.are_quorum()).then_some(peers))
     }
 
     /// The successes a second of this host and of the peers that report failures, over the last four seconds.
@@ -80,7 +80,11 @@ impl Cluster {
             matches!(service.breaker.reason(), Some(Reason::RampOver | Reason::Degraded { .. } | Reason::Operator(_)))
                 && now.since(service.breaker.since()) < REJOIN_AFTER;
         let votes = self.votes(now, service, |digest, _| digest.flags.overloaded);
-        if authority == Authority::Advisory || has_just_left || votes.hosts == 0 {
+        if authority == Authority::Advisory
+            || has_just_left
+            || votes.hosts == 0
+            || !self.settings.guards.shared_overload
+        {
             return None;
         }
         // The first host to slow down relieves the others, and would bear a shared quota alone.

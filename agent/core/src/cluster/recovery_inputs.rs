@@ -130,7 +130,6 @@ impl Cluster {
             demand: demand.saturating_add(elsewhere),
             are_probes_mixed: false,
             is_shared: elsewhere > 0,
-            guards: self.settings.guards,
         }
     }
 

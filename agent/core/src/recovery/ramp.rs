@@ -237,6 +237,9 @@ impl Ramp {
 
     /// Records a call that was late for a reason other than a queue.
     fn disregard(&mut self, now: MonoTime, held: Duration) {
+        if !self.start.guards.late_returns {
+            return;
+        }
         let was_counted = self.out.late_returns.grace(now).is_zero();
         self.out.late_returns.record_return(now, held);
         self.is_climbing |= was_counted && !self.out.late_returns.grace(now).is_zero();

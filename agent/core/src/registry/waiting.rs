@@ -13,7 +13,9 @@ impl Registry {
         }
         let service = self.services.at_mut(slot);
         service.totals.rejected += u64::from(rejected);
-        if let Some(waiters) = service.waiters.as_mut().filter(|_| class == WaitClass::Job) {
+        if let Some(waiters) =
+            service.waiters.as_mut().filter(|_| class == WaitClass::Job && service.breaker.guards.job_pace)
+        {
             waiters.pace.note_job(context.now, &service.totals);
         }
     }

@@ -29,6 +29,7 @@ impl Pair {
         let mut settings = Settings { services_max: 1, permits_max: 10_000, open_ends, ..settings() };
         // The model is the state machine alone. `rules/inconclusive_probes.rs` covers the calls beyond its limit.
         settings.cluster.guards.fresh_evidence = false;
+        settings.cluster.guards.wrapped_rejections = false;
         Self { real: Stand::with(policy.clone(), settings), model: Model::new(policy, open_ends) }
     }
 

@@ -4,6 +4,7 @@
 #![allow(dead_code, reason = "each test crate uses its part")]
 
 pub(crate) mod dice;
+pub(crate) mod mutants;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -63,7 +64,8 @@ impl Stand {
         Self::with(policy, Settings { services_max: 10_000, permits_max: 10_000, ..settings() })
     }
 
-    pub(crate) fn with(policy: Policy, settings: Settings) -> Self {
+    pub(crate) fn with(policy: Policy, mut settings: Settings) -> Self {
+        mutants::mutate(&mut settings.cluster.guards);
         Self {
             registry: Registry::new(settings),
             notices: Vec::new(),

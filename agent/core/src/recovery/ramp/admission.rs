@@ -214,6 +214,7 @@ impl Ramp {
     /// Callers that keep asking arrive together by chance.
     fn keeps_bursts(&self) -> bool {
         self.start.reference.is_some_and(|reference| self.demand / BURST_MAX <= reference)
+            && self.start.guards.bursts
             && !self.is_climbing
             && !self.is_throttled()
     }

@@ -122,14 +122,16 @@ impl Ramp {
 
     /// Returns a latency that half of the peers have accepted. Without them, this host cannot complete an experiment.
     fn accepted_by(&self, peers: &[PeerRamp]) -> Option<LateCall> {
-        let LateCall::Answer(own) = self.belief.recent.typical()? else { return None };
+        let LateCall::Answer(own) = self.belief.recent.typical().filter(|_| self.start.guards.peer_latency)? else {
+            return None;
+        };
         let mut theirs: Vec<_> = peers.iter().map(|peer| peer.baseline.min(own)).collect();
         theirs.sort_unstable();
         theirs.get(theirs.len() / 2).filter(|time| **time > self.unloaded.time() * 2).copied().map(LateCall::Answer)
     }
 
     fn run_experiment(&mut self, now: MonoTime, fails: bool, delay: u32) -> Unimproved {
-        if !fails && delay < DELAY_TARGET {
+        if !fails && delay < DELAY_TARGET || !self.start.guards.experiment {
             self.belief.experiment = None;
             return Unimproved::default();
         }
@@ -159,7 +161,10 @@ impl Ramp {
         let age = peers.iter().map(|peer| peer.lasted).fold(now.since(self.began), Duration::max);
         let doublings = (age.min(PERIOD_MAX).as_secs() / PERIOD_FIRST.as_secs() + 1).next_power_of_two().ilog2();
         let period = u64::from(doublings) + age.as_secs() / PERIOD_MAX.as_secs();
-        if std::mem::replace(&mut self.belief.period, period) >= period || self.is_interrupted() {
+        if std::mem::replace(&mut self.belief.period, period) >= period
+            || self.is_interrupted()
+            || !self.start.guards.scheduled_experiment
+        {
             return;
         }
         let is_held = self.start.steps.is_none() && self.holds_back() && self.level < Level::UNLIMITED;

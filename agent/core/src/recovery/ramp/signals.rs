@@ -71,7 +71,7 @@ impl RampStart {
         let reference = completed.saturating_add(completed / 4).max(REFERENCE_MIN);
         let counted = Rate::of(reference.into(), demand.into()).unwrap_or(Rate::ALL);
         let harmless = Rate::of(self.harmless.ppm().into(), counted.ppm().into()).unwrap_or(Rate::ALL);
-        Self { reference: Some(reference), harmless, ..self }
+        Self { reference: self.guards.reference.then_some(reference), harmless, ..self }
     }
 
     /// Returns the first share after an outage of length `away`, for a total `demand` in calls per 1,000 s. It is 100 %
