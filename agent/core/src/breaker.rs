@@ -436,7 +436,12 @@ impl Breaker {
         if !self.is_parent && self.baseline.as_ref().is_some_and(|baseline| baseline.is_known()) {
             reason = unusual.or(reason.filter(|reason| !reason.is_of_failures()));
         }
-        reason = self.relax(now, reason);
+        let is_unusual = matches!(reason, Some(Reason::Unusual { .. }));
+        reason = self.relax(now, reason).map(|reason| self.with_deferral(now, reason));
+        // Tolerated failures are real, so the next close must not learn them as a false trip.
+        if let Some(baseline) = self.baseline.as_mut().filter(|_| is_unusual && reason.is_none()) {
+            baseline.confirm_trip();
+        }
         if let State::MetricsOnly { is_notified, .. } = &mut self.state {
             let was_notified = std::mem::replace(is_notified, reason.is_some());
             return reason.filter(|_| !was_notified).map(Notice::Exceeded);

@@ -321,9 +321,7 @@ impl Policy {
     /// Whether quick errors are tolerated without a first trip. Any thresholds but the default ones are exact.
     pub fn tolerates_before_trip(&self) -> bool {
         let thresholds = |of: &Conditions| (of.failure_threshold, of.error_rate, of.sustained);
-        self.degraded_mode
-            && self.detection.is_none()
-            && thresholds(&self.conditions) == thresholds(&Conditions::default())
+        self.degraded_mode && thresholds(&self.conditions) == thresholds(&Conditions::default())
     }
 
     /// Whether a duration is above the warning or the critical latency limit.

@@ -24,6 +24,9 @@ pub enum Reason {
     Count { kind: Option<Kind>, failures: u64, threshold: u64 },
     #[error("average response time {average:.1?} >= {threshold:.1?}")]
     AverageResponseTime { average: Duration, threshold: Duration },
+    /// One of the conditions above held, and another rule decided when it tripped. The code is the condition's.
+    #[error("{}", .by.describe(.condition))]
+    Deferred { condition: Box<Reason>, by: Deferral },
     #[error("recovery timeout expired, probing")]
     RecoveryTimeoutOver,
     #[error("calls are frequent, probing early")]
@@ -53,8 +56,10 @@ pub enum Reason {
     PoolFull { held: u32, workers: u32 },
     #[error("the call has to wait for a worker")]
     PoolWait,
-    #[error("calls that can wait are paced, and it is another call's turn")]
+    #[error("permits are scarce, and it is another call's turn")]
     WaitingTurn,
+    #[error("jobs are paced, because {0}")]
+    Paced(&'static str),
     #[error("an application's own breaker, such as resilience4j's, rejects that application's calls")]
     ApplicationBreaker,
     #[error("{0}")]
@@ -109,6 +114,34 @@ pub enum Reason {
     NotOurProbe { number: u64 },
 }
 
+/// What ended the wait for a trip.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Deferral {
+    /// Failures were tolerated, until no call had succeeded for this long.
+    Silence {
+        lasted: Duration,
+        limit: Duration,
+    },
+    /// The same, until they became slow or connections were refused.
+    Severity,
+    /// The same, until a run that chance cannot explain at this failure rate.
+    Run {
+        percent: u32,
+    },
+    Sustained(Duration),
+}
+
+impl Deferral {
+    fn describe(self, condition: &Reason) -> String {
+        match self {
+            Self::Silence { lasted, .. } => format!("no success for {}", rounded(&lasted)),
+            Self::Severity => format!("slow failures or refused connections, which are not tolerated: {condition}"),
+            Self::Run { percent } => format!("{condition}, too many for the tolerated failure rate of {percent} %"),
+            Self::Sustained(time) => format!("{condition}, sustained for {}", rounded(&time)),
+        }
+    }
+}
+
 /// The evidence for a ramp without a trip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Overload {
@@ -148,6 +181,7 @@ impl Reason {
             Self::Count { kind: None, .. } => "failure_count",
             Self::Count { kind: Some(_), .. } => "kind_count",
             Self::AverageResponseTime { .. } => "average_response_time",
+            Self::Deferred { condition, .. } => condition.code(),
             Self::RecoveryTimeoutOver => "recovery_timeout_over",
             Self::ProbingEarly => "probing_early",
             Self::ProbesSucceeded { .. } => "probes_succeeded",
@@ -161,7 +195,7 @@ impl Reason {
             Self::CallsOverdue { .. } | Self::OverdueOnPeers { .. } => "calls_overdue",
             Self::PoolFull { .. } => "pool_full",
             Self::PoolWait => "pool_wait",
-            Self::WaitingTurn => "waiting_turn",
+            Self::WaitingTurn | Self::Paced(_) => "waiting_turn",
             Self::ApplicationBreaker => "application_breaker",
             Self::Overloaded(_) => "overloaded",
             Self::ProbeLeaseOver => "probe_lease_over",
@@ -185,6 +219,11 @@ impl Reason {
         }
     }
 
+    /// The condition of a trip, whatever rule has deferred it.
+    pub fn condition(&self) -> &Self {
+        if let Self::Deferred { condition, .. } = self { condition } else { self }
+    }
+
     /// Whether it rejects calls in any state of the breaker.
     pub fn is_limit(&self) -> bool {
         matches!(
@@ -195,6 +234,7 @@ impl Reason {
                 | Self::PoolFull { .. }
                 | Self::PoolWait
                 | Self::WaitingTurn
+                | Self::Paced(_)
                 | Self::ApplicationBreaker
                 | Self::PermitsOut
         )
@@ -202,13 +242,16 @@ impl Reason {
 
     /// Whether calls compete for a limited number of permits.
     pub fn is_shortage(&self) -> bool {
-        matches!(self, Self::Ramping { .. } | Self::RampBusy { .. } | Self::Saturated { .. } | Self::WaitingTurn)
+        matches!(
+            self,
+            Self::Ramping { .. } | Self::RampBusy { .. } | Self::Saturated { .. } | Self::WaitingTurn | Self::Paced(_)
+        )
     }
 
     /// Whether it trips a breaker because calls have failed, and not for their latency or by a health check.
     pub fn follows_failure(&self) -> bool {
         !matches!(
-            self,
+            self.condition(),
             Self::Rate { of: RateOf::SlowCalls, .. }
                 | Self::AverageResponseTime { .. }
                 | Self::ChecksFail { .. }
@@ -217,9 +260,12 @@ impl Reason {
         )
     }
 
-    /// Whether it is the policy's limit on consecutive failures or on the overall failure rate.
+    /// Whether it is the policy's limit on consecutive failures or on the overall failure rate, or what replaces them.
     pub fn is_of_failures(&self) -> bool {
-        matches!(self, Self::ConsecutiveFailures { .. } | Self::Rate { of: RateOf::Failures, .. })
+        matches!(
+            self.condition(),
+            Self::ConsecutiveFailures { .. } | Self::Unusual { .. } | Self::Rate { of: RateOf::Failures, .. }
+        )
     }
 }
 

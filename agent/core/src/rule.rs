@@ -4,7 +4,7 @@ use crate::backlog::{QUEUE_RUN, THROTTLED_MIN};
 use crate::cluster::quorum::{QUORUM_MIN, quorum};
 use crate::judgement::Judgement;
 use crate::policy::Rate;
-use crate::reason::{Overload, RateOf, Reason, many, rate, rounded};
+use crate::reason::{Deferral, Overload, RateOf, Reason, many, rate, rounded};
 use crate::registry::PERMITS_MAX;
 use crate::services::Service;
 
@@ -21,6 +21,29 @@ impl Rule {
         Self { measured: Some(measured), limit: Some(limit), ..Self::of_keys(keys) }
     }
 
+    fn deferred(self, by: Deferral) -> Self {
+        let (measured, limit) = (self.measured.unwrap_or_default(), self.limit.unwrap_or_default());
+        let with = |key| self.keys.iter().map(String::as_str).chain([key]).collect::<Vec<_>>();
+        match by {
+            Deferral::Silence { lasted, limit } => Self::new(
+                format!("no success for {}, and {measured}", rounded(&lasted)),
+                format!("{} without a success", rounded(&limit)),
+                &[DEGRADED],
+            ),
+            Deferral::Severity => Self::new(
+                measured,
+                format!("{limit}, once failures are slow or connections are refused"),
+                &with(DEGRADED),
+            ),
+            Deferral::Run { percent } => {
+                Self::new(measured, format!("{limit}, at the tolerated failure rate of {percent} %"), &[DEGRADED])
+            }
+            Deferral::Sustained(time) => {
+                Self::new(measured, format!("{limit} for {}", rounded(&time)), &with("failure_criteria.sustained"))
+            }
+        }
+    }
+
     fn of_keys(keys: &[&str]) -> Self {
         Self { keys: keys.iter().map(|key| (*key).to_owned()).collect(), ..Self::default() }
     }
@@ -30,15 +53,7 @@ impl Reason {
     /// The rule by which this reason rejects calls to `service`. `judged` is the cluster's judgement, during an opening.
     pub fn rule(&self, service: &Service, judged: Option<&Judgement>) -> Rule {
         match self {
-            Self::ConsecutiveFailures { failures, threshold }
-                if failures > threshold && service.breaker.policy().degraded_mode =>
-            {
-                Rule::new(
-                    format!("{} in a row", many(failures, "failure")),
-                    format!("{threshold}, once the failures are no longer tolerated"),
-                    &["failure_threshold", "degraded_mode"],
-                )
-            }
+            Self::Deferred { condition, by } => condition.rule(service, judged).deferred(*by),
             Self::ConsecutiveFailures { failures, threshold } => Rule::new(
                 format!("{} in a row", many(failures, "failure")),
                 threshold.to_string(),
@@ -124,6 +139,7 @@ impl Reason {
                 &["ramp"],
             ),
             Self::WaitingTurn => Rule::of_keys(&[ADAPTIVE, "max_concurrent"]),
+            Self::Paced(_) => Rule::of_keys(&[ADAPTIVE]),
             Self::PermitsOut => Rule::new(format!("{PERMITS_MAX} permits"), PERMITS_MAX.to_string(), &[]),
             _ => Rule::default(),
         }
@@ -176,3 +192,4 @@ const ERROR_RATE: &str = "failure_criteria.error_rate";
 const WINDOW: &str = "sliding_window.size";
 const AUTHORITY: &str = "cluster.authority";
 const ADAPTIVE: &str = "adaptive_concurrency";
+const DEGRADED: &str = "degraded_mode";

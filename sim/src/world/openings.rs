@@ -59,7 +59,7 @@ pub(super) fn opened_by(changed: &Transition) -> Option<OpenedBy> {
     if changed.to != StateKind::Open || changed.from == StateKind::HalfOpen {
         return None;
     }
-    match changed.reason {
+    match changed.reason.condition() {
         Reason::ConsecutiveFailures { .. }
         | Reason::Rate { .. }
         | Reason::Count { .. }

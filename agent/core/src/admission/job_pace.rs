@@ -3,7 +3,7 @@
 use super::enforcement::{DELAY, Enforcement};
 use super::limit::Limit;
 use super::request::{Host, Request};
-use super::turn::waiting_turn;
+use super::turn::delay;
 use crate::breaker::Refusal;
 use crate::breaker::state::StateKind;
 use crate::calls::wait::WaitClass;
@@ -22,7 +22,7 @@ impl Limit for JobPace {
     fn check(&self, _host: Host<'_>, request: &Request, level: usize, service: &Service) -> Option<Refusal> {
         let (now, wait) = (request.now, request.source.wait);
         let waiters = service.waiters.as_ref().filter(|_| level == 0 && wait.class == WaitClass::Job)?;
-        waiting_turn(service).filter(|_| !waiters.pace.allows(now) && !waiters.is_owed(now, wait))
+        delay(service, waiters.pace.delay(now)?).filter(|_| !waiters.is_owed(now, wait))
     }
 
     fn needs_permit(&self, service: &Service, _now: MonoTime) -> Option<PermitPurpose> {

@@ -20,7 +20,7 @@ impl Limit for Turn {
     fn check(&self, _host: Host<'_>, request: &Request, level: usize, service: &Service) -> Option<Refusal> {
         let waiters = service.waiters.as_ref().filter(|_| service.breaker.guards.turns && request.needs_slot(level))?;
         let most = service.breaker.policy().max_concurrent;
-        waiting_turn(service)
+        delay(service, Reason::WaitingTurn)
             .filter(|_| waiters.yields(request.now, request.source.wait, service.in_flight_total, most))
     }
 
@@ -40,7 +40,7 @@ impl Limit for Turn {
 }
 
 /// The refusal of a call that is not due yet. A probe is never held back.
-pub(super) fn waiting_turn(service: &Service) -> Option<Refusal> {
+pub(super) fn delay(service: &Service, reason: Reason) -> Option<Refusal> {
     let state = Some(service.state()).filter(|state| matches!(state, StateKind::Closed | StateKind::Ramping))?;
-    Some(Refusal { state, reason: Reason::WaitingTurn, retry_after: None })
+    Some(Refusal { state, reason, retry_after: None })
 }

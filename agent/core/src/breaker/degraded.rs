@@ -14,7 +14,7 @@ use super::state::StateKind;
 use crate::calls::counts::Sample;
 use crate::calls::spans::Span;
 use crate::policy::Rate;
-use crate::reason::Reason;
+use crate::reason::{Deferral, Reason};
 use crate::time::MonoTime;
 
 /// The failure rate since a recovery or a withheld trip.
@@ -131,6 +131,23 @@ impl Breaker {
             return Some(Reason::ConsecutiveFailures { failures: run, threshold: tolerance.run });
         }
         reason.and_then(|reason| if reason.is_of_failures() { self.other_condition(now) } else { Some(reason) })
+    }
+
+    /// Adds the rule that has deferred a trip, if one has.
+    #[cold]
+    pub(super) fn with_deferral(&self, now: MonoTime, reason: Reason) -> Reason {
+        let tolerated = self.measured(now).and_then(FailureRate::tolerated);
+        let run = tolerated.map(|rate| Deferral::Run { percent: (rate.ppm() + 5_000) / 10_000 });
+        let by = match reason {
+            Reason::ConsecutiveFailures { failures, threshold } if failures == threshold => run,
+            _ if reason.is_of_failures() => self.end_of_tolerance(now).or(run),
+            _ => None,
+        };
+        let is_timed = |time: &Duration| !time.is_zero() && !matches!(reason, Reason::Unusual { .. });
+        match by.or(self.policy.conditions.sustained.filter(is_timed).map(Deferral::Sustained)) {
+            Some(by) => Reason::Deferred { condition: Box::new(reason), by },
+            None => reason,
+        }
     }
 
     fn measured(&self, now: MonoTime) -> Option<&FailureRate> {

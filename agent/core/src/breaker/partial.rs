@@ -11,7 +11,7 @@ use super::Breaker;
 use super::state::StateKind;
 use super::traffic::{SILENCE, Severity, Traffic};
 use crate::calls::counts::Sample;
-use crate::reason::Reason;
+use crate::reason::{Deferral, Reason};
 use crate::time::MonoTime;
 
 /// A period in which failures would have tripped this breaker or the cluster.
@@ -50,9 +50,16 @@ impl Breaker {
     /// Whether the successes outweigh this reason for a trip. The window may have many more calls than the latest ones.
     pub(super) fn outweighs(&self, now: MonoTime, reason: &Reason) -> bool {
         match reason {
-            Reason::ConsecutiveFailures { .. } => self.tolerates_failures(now),
+            Reason::ConsecutiveFailures { .. } | Reason::Unusual { .. } => self.tolerates_failures(now),
             _ => self.is_served(now) && !self.failures.are_slow() || self.blames_children(now),
         }
+    }
+
+    /// Why a trip that was withheld is now due, if one was.
+    pub(super) fn end_of_tolerance(&self, now: MonoTime) -> Option<Deferral> {
+        self.partial(now)?;
+        let is_severe = self.traffic.fails_severely() || self.failures.are_slow();
+        self.traffic.silence(now).or(is_severe.then_some(Deferral::Severity))
     }
 
     /// Whether quick failures say nothing about the load that a ramp allows.
@@ -107,9 +114,10 @@ impl Breaker {
         self.traffic.record_successes(now, 1);
     }
 
-    /// A threshold of the user's own trips first, even with `degraded_mode: on`.
+    /// A threshold of the user's own trips first, even with `degraded_mode: on`. So does `deploy_failures`.
     fn is_served(&self, now: MonoTime) -> bool {
-        let is_allowed = self.policy.tolerates_before_trip() || self.fails_without_load(now);
+        let is_deployed = self.policy.detection.is_some() && self.deployed(now).is_some();
+        let is_allowed = self.policy.tolerates_before_trip() && !is_deployed || self.fails_without_load(now);
         is_allowed && self.counts_calls() && self.traffic.is_served(now) && self.may_degrade()
     }
 

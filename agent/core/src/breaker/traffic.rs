@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use crate::reason::Deferral;
 use crate::time::MonoTime;
 
 /// The calls since the last pause of [`PAUSE_MAX`].
@@ -71,9 +72,14 @@ impl Traffic {
 
     /// Whether the successes were steady, and have not stopped.
     pub(super) fn is_served(&self, now: MonoTime) -> bool {
-        let silence = self.time_of(MISSED_SUCCESSES).unwrap_or_default().clamp(SILENCE, SILENCE_MAX);
-        let has_stopped = self.failing_since.is_some_and(|since| now.since(since) >= silence);
-        self.is_steady() && !has_stopped && now.since(self.called_at) <= PAUSE_MAX
+        self.is_steady() && self.silence(now).is_none() && now.since(self.called_at) <= PAUSE_MAX
+    }
+
+    /// Set once the successes have stopped.
+    pub(super) fn silence(&self, now: MonoTime) -> Option<Deferral> {
+        let limit = self.time_of(MISSED_SUCCESSES).unwrap_or_default().clamp(SILENCE, SILENCE_MAX);
+        let lasted = now.since(self.failing_since?);
+        (lasted >= limit).then_some(Deferral::Silence { lasted, limit })
     }
 
     /// Whether at least half of the failures among the latest calls were severe.

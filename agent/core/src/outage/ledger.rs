@@ -389,7 +389,7 @@ impl Account {
             StateKind::Open => {
                 self.outage_stats.trips += u64::from(self.tripped.is_none());
                 self.tripped.get_or_insert(Moment::before(change.at, Duration::ZERO));
-                match &change.reason {
+                match change.reason.condition() {
                     Reason::Rate { part, total, .. } => self.failed_ppm = share(*part, *total),
                     Reason::ConsecutiveFailures { .. } => self.failed_ppm = 1_000_000,
                     // The cluster's rate comes with its own notice, and a failed probe adds nothing.

@@ -12,6 +12,7 @@ use crate::calls::token_bucket::TokenBucket;
 use crate::calls::totals::Totals;
 use crate::outcome::Outcome;
 use crate::policy::Rate;
+use crate::reason::Reason;
 use crate::recovery::ramp::DWELL;
 use crate::time::MonoTime;
 
@@ -73,10 +74,14 @@ impl JobPace {
         self.limit.is_some() || self.failures >= FAILURES
     }
 
-    pub fn allows(&self, now: MonoTime) -> bool {
+    /// Why the next call of a job is not due yet.
+    pub fn delay(&self, now: MonoTime) -> Option<Reason> {
         let pause = (now.since(self.failing_since) / 4).clamp(PAUSE_MIN, STOP);
-        (self.failures < FAILURES || now >= self.last_sent + pause)
-            && self.limit.is_none_or(|limit| limit.bucket.allows(false))
+        if self.failures >= FAILURES && now < self.last_sent + pause {
+            return Some(Reason::Paced("calls keep failing"));
+        }
+        let limit = self.limit.filter(|limit| !limit.bucket.allows(false))?;
+        Some(Reason::Paced(if limit.quota.is_some() { "calls were throttled" } else { "they are resuming" }))
     }
 
     /// Records a job's refusal. `stopped_since` is set unless the cause is a lack of capacity.

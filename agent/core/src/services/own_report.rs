@@ -96,7 +96,7 @@ impl OwnEvidence {
     }
 
     fn stands(&self, now: MonoTime, breaker: &Breaker) -> bool {
-        let failures = match breaker.reason() {
+        let failures = match breaker.reason().map(Reason::condition) {
             Some(Reason::ConsecutiveFailures { .. } | Reason::Count { .. } | Reason::Unusual { .. }) => true,
             Some(Reason::Rate { of: RateOf::Failures | RateOf::Timeouts | RateOf::Kind(_), .. }) => true,
             Some(Reason::ClusterHastened { .. } | Reason::FleetHastened { is_opening: false, .. }) => true,

@@ -1,12 +1,15 @@
 //! A partial failure stays partial.
 
+use std::time::Duration;
+
+use breaker_core::breaker::state::Action;
 use breaker_core::breaker::state::StateKind::Closed;
 use breaker_core::outcome::Outcome::{Failure, Success};
-use breaker_core::policy::Policy;
+use breaker_core::policy::{Policy, Sensitivity};
 use breaker_core::reason::Reason;
 use breaker_core::registry::Answer;
 
-use crate::support::{S, Stand};
+use crate::support::{S, Stand, local_override};
 use crate::traffic::{Behaviour, DEAD, HEALTHY, Traffic};
 
 fn failing(errors: f64) -> Behaviour {
@@ -97,5 +100,54 @@ fn errors_that_begin_in_a_ramp_do_not_keep_it_going() {
             traffic.stand.state(S) == Closed && served.refused * 5 < served.good,
             "{errors} at {rate}/s: {served:?}"
         );
+    }
+}
+
+fn adaptive() -> Policy {
+    Policy { detection: Some(Sensitivity::default()), ..Policy::default() }
+}
+
+#[test]
+fn adaptive_detection_tolerates_quick_errors_and_trips_for_an_outage() {
+    for (errors, outage) in [(0.2, DEAD), (0.7, DEAD), (0.7, Behaviour { hangs: 1.0, ..HEALTHY })] {
+        let mut traffic = Traffic::new(adaptive(), 20.0, 1_000);
+        traffic.run(60, HEALTHY);
+        assert_eq!(traffic.run(120, failing(errors)).refused, 0, "{errors}");
+        assert_eq!(traffic.run(8, outage).trips, 1, "{errors}");
+    }
+}
+
+#[test]
+fn adaptive_detection_trips_first_beside_a_written_threshold_or_in_a_deploy() {
+    for is_deployed in [false, true] {
+        let mut policy = adaptive();
+        policy.conditions.failure_threshold = Some(if is_deployed { 10 } else { 5 });
+        let mut traffic = Traffic::new(policy, 20.0, 1_000);
+        traffic.run(60, HEALTHY);
+        if is_deployed {
+            traffic
+                .stand
+                .operate(S, Action::Deploy(local_override(Some(traffic.stand.now + Duration::from_secs(600)))));
+        }
+        assert!(traffic.run(2, failing(0.7)).trips >= 1, "{is_deployed}");
+        assert!(traffic.run(120, failing(0.7)).trips <= 3, "{is_deployed}");
+    }
+}
+
+#[test]
+fn a_trip_names_the_rule_that_decided_it() {
+    let mut sustained = Policy::default();
+    sustained.conditions.sustained = Some(Duration::from_secs(2));
+    for (policy, rate, errors, trouble, expected) in [
+        (Policy::default(), 20.0, 0.0, failing(1.0), "no success for 5."),
+        (Policy::default(), 5.0, 0.7, failing(1.0), "too many for the tolerated failure rate of"),
+        (Policy::default(), 20.0, 0.0, Behaviour { hangs: 1.0, ..HEALTHY }, "10 failures in a row (limit 10)"),
+        (sustained, 20.0, 0.0, failing(1.0), "(limit 10), sustained for 2.0s"),
+    ] {
+        let mut traffic = Traffic::new(policy, rate, 1_000);
+        traffic.run(60, failing(errors));
+        traffic.run(20, trouble);
+        let reason = &traffic.stand.changes()[0].reason;
+        assert!(reason.to_string().contains(expected) && reason.code() == "consecutive_failures", "{reason}");
     }
 }
