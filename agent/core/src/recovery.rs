@@ -5,4 +5,5 @@ pub mod probe_history;
 pub mod probe_order;
 pub mod probe_round;
 pub mod probes;
+pub mod quota_test;
 pub mod ramp;

@@ -17,6 +17,7 @@ pub mod own_report;
 mod path;
 pub mod permits;
 mod read;
+mod renewals;
 mod service;
 mod slot;
 mod snapshot;

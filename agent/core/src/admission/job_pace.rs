@@ -39,7 +39,7 @@ impl Limit for JobPace {
     #[inline]
     fn ended(&self, called: &mut Service, now: MonoTime, call: &Call, calls: u32) {
         if let Some(waiters) = &mut called.waiters {
-            waiters.pace.ended(now, called.breaker.policy().classify(call), calls);
+            waiters.pace.ended(now, called.breaker.policy().classify(call), call, calls);
         }
     }
 }

@@ -35,7 +35,6 @@ mod level;
 mod outstanding;
 mod overload;
 mod own_delays;
-mod quota_test;
 mod refusals;
 mod sample;
 mod signals;
@@ -43,6 +42,7 @@ mod unloaded;
 
 use std::time::Duration;
 
+use super::quota_test::{Finding, QuotaTest};
 use crate::baseline::{ANSWERS_MIN, Misses, UsualLatency};
 use crate::calls::trailing::Trailing;
 use crate::policy::Rate;
@@ -55,7 +55,6 @@ use experiment::LateCall;
 use level::Level;
 use outstanding::{Outstanding, tolerable_latency};
 use own_delays::OwnDelays;
-use quota_test::{Finding, QuotaTest};
 use refusals::Refusals;
 use sample::Sample;
 use signals::SHARE_COLD;
@@ -300,8 +299,8 @@ impl Ramp {
         let (all, peer_ramps) = if self.is_apart() { (own, &[][..]) } else { (all, peer_ramps) };
         let hosts = 1 + peer_ramps.iter().filter(|peer| peer.age < SPAN).count() as u64;
         if let Some(test) = &mut self.quota_test {
-            match test.check(now.since(self.began), Sample::of(all, hosts))? {
-                Finding::Unrelated => return Some(RampStep::Needless { failing: test.throttled }),
+            match test.check(now, 0, Sample::of(all, hosts).throttled())? {
+                Finding::Unrelated(failing) => return Some(RampStep::Needless { failing }),
                 Finding::DependsOnLoad => self.quota_test = None,
             }
         }

@@ -4,15 +4,18 @@
 //! - After ten failures in a row, jobs send only a trickle until a call is answered.
 //! - After a stop of half a second, for any cause, their rate climbs as in a ramp.
 //! - When calls are throttled, the host's rate falls below what the service has accepted, and then rises slowly. Other
-//!   calls use that rate up, but are never refused. If the cuts do not help, that share of throttling is tolerated.
+//!   calls use that rate up, but are never refused. A [`QuotaTest`] finds out whether the cuts help.
+//! - If a quota has [fixed windows](super::renewals), the calls between its renewals give the rate instead.
 
 use std::time::Duration;
 
+use super::renewals::{Renewals, WindowRate};
 use crate::calls::token_bucket::TokenBucket;
 use crate::calls::totals::Totals;
-use crate::outcome::Outcome;
+use crate::outcome::{Call, Outcome};
 use crate::policy::Rate;
 use crate::reason::Reason;
+use crate::recovery::quota_test::{CALL, Calls, Finding, QuotaTest};
 use crate::recovery::ramp::DWELL;
 use crate::time::MonoTime;
 
@@ -26,7 +29,8 @@ pub struct JobPace {
     last_sent: MonoTime,
     /// The start of the current sample, and the service's totals then.
     sample_began: MonoTime,
-    before_sample: Calls,
+    before_sample: Sample,
+    renewals: Renewals,
     /// The rate of the previous sample, without its throttled calls.
     accepted: u32,
     /// The share that is throttled at any rate, and until when that applies.
@@ -35,8 +39,10 @@ pub struct JobPace {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Calls {
+struct Sample {
     sent: u64,
+    /// The calls that have ended, apart from the throttled ones.
+    answered: u64,
     throttled: u64,
 }
 
@@ -52,19 +58,17 @@ struct RateLimit {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Quota {
-    /// The consecutive samples without a cut, and with one.
+    /// The consecutive samples without a cut.
     calm_samples: u32,
-    cuts: u32,
-    /// The cuts less the rises, in percent, and the calls since that was zero.
-    decline: u64,
-    calls: Calls,
+    test: Option<QuotaTest>,
+    windows: WindowRate,
 }
 
 impl JobPace {
     /// Records that a client makes calls for a job.
     pub fn note_job(&mut self, now: MonoTime, totals: &Totals) {
         if now >= self.has_jobs_until {
-            *self = Self { sample_began: now, before_sample: Calls::of(totals), ..Self::default() };
+            *self = Self { sample_began: now, before_sample: Sample::of(totals), ..Self::default() };
         }
         self.has_jobs_until = now + JOBS_FOR;
     }
@@ -105,7 +109,8 @@ impl JobPace {
         }
     }
 
-    pub fn ended(&mut self, now: MonoTime, outcome: Outcome, calls: u32) {
+    pub fn ended(&mut self, now: MonoTime, outcome: Outcome, call: &Call, calls: u32) {
+        self.renewals.record(now, outcome, call);
         match outcome {
             Outcome::Success | Outcome::Ignored => self.failures = 0,
             Outcome::Failure | Outcome::Timeout | Outcome::Throttled => {
@@ -122,17 +127,28 @@ impl JobPace {
             (self.limit, self.failures) = (None, 0);
             return;
         }
-        self.limit.take_if(|limit| now.since(limit.needed_at) > if limit.quota.is_some() { QUOTA_FOR } else { SAMPLE });
-        self.end_sample_if_due(now, Calls::of(totals));
+        // A sample includes the wait for a renewal.
+        if self.renewals.is_exhausted(now) {
+            self.limit.iter_mut().filter(|limit| limit.quota.is_some()).for_each(|limit| limit.needed_at = now);
+        } else {
+            self.end_sample_if_due(now, Sample::of(totals));
+            let kept_for = |limit: &RateLimit| if limit.quota.is_some() { QUOTA_FOR } else { SAMPLE };
+            self.limit.take_if(|limit| now.since(limit.needed_at) > kept_for(limit));
+        }
         if let Some(limit) = &mut self.limit {
             limit.bucket.fill(now, limit.rate);
         }
     }
 
-    fn end_sample_if_due(&mut self, now: MonoTime, totals: Calls) {
+    fn end_sample_if_due(&mut self, now: MonoTime, totals: Sample) {
         let (sent, elapsed) = (totals.sent.saturating_sub(self.before_sample.sent), now.since(self.sample_began));
-        let calls = Calls { sent, throttled: totals.throttled.saturating_sub(self.before_sample.throttled) };
-        let excess = calls.beyond(if now < self.tolerated.1 { self.tolerated.0 } else { Rate::default() });
+        let calls = Sample {
+            sent,
+            answered: totals.answered.saturating_sub(self.before_sample.answered),
+            throttled: totals.throttled.saturating_sub(self.before_sample.throttled),
+        };
+        let tolerated = if now < self.tolerated.1 { self.tolerated.0 } else { Rate::default() };
+        let excess = calls.beyond(tolerated);
         let length = if self.limit.is_some_and(|limit| limit.quota.is_none()) { DWELL } else { SAMPLE };
         let is_due = match excess {
             0 => elapsed >= length,
@@ -142,60 +158,86 @@ impl JobPace {
         if !is_due {
             return;
         }
+        let is_renewed = self.renewals.is_renewed_since(self.sample_began) && excess > 0;
         // The first throttled call may be chance.
-        let accepted = sent.saturating_sub(calls.throttled.saturating_sub(1));
-        let accepted = clamped(accepted * 1_000_000 / elapsed.max(length).as_millis() as u64);
-        if excess > 0 {
-            self.cut(now, calls, accepted);
-        } else if let Some(limit) = self.limit.as_mut().filter(|limit| sent > 0 && limit.needed_at >= self.sample_began)
-        {
-            limit.raise(calls);
-        }
-        (self.sample_began, self.before_sample, self.accepted) = (now, totals, accepted);
-    }
-
-    fn cut(&mut self, now: MonoTime, calls: Calls, accepted: u32) {
-        let Some(RateLimit { rate, quota: Some(quota), .. }) = &mut self.limit else {
+        let accepted = sent.saturating_sub(calls.throttled.saturating_sub(1)).max(calls.answered);
+        let accepted = sent.min(accepted * 1_000_000 / u64::from(tolerated.rest().ppm()).max(1));
+        let accepted = rate_of(accepted, if is_renewed { length } else { elapsed.max(length) });
+        if let Some(limit) = self.limit.as_mut().filter(|limit| limit.quota.is_some() || excess == 0) {
+            if let Some(share) = limit.record(now, calls, elapsed, excess > 0) {
+                // The share is an estimate from few calls.
+                let error = share.times(share.rest()).ppm() / 2;
+                self.tolerated = (Rate::from_ppm(share.ppm() + error).unwrap_or(Rate::ALL), now + TOLERATED_FOR);
+            } else if excess > 0 {
+                limit.cut(accepted, is_renewed);
+            } else if sent > 0 && limit.needed_at >= self.sample_began {
+                limit.raise();
+            }
+        } else if excess > 0 {
             let rate = percent_of(accepted.max(self.accepted), CUT_TO).max(FIRST_QUOTA_MIN);
             self.limit =
                 Some(RateLimit { rate, needed_at: now, quota: Some(Quota::default()), ..RateLimit::default() });
-            return;
-        };
-        let before = std::mem::replace(rate, percent_of(accepted, CUT_TO).max(*rate / 4).max(RISE_MIN));
-        quota.record(calls, u64::from(*rate) * 100 / u64::from(before));
-        (quota.calm_samples, quota.cuts) = (0, quota.cuts + 1);
-        if quota.decline >= DECLINE_MAX || quota.cuts >= CUTS_MAX {
-            self.tolerated =
-                (Rate::of(quota.calls.throttled, quota.calls.sent).unwrap_or_default(), now + TOLERATED_FOR);
-            self.limit = self.limit.map(|limit| RateLimit { quota: None, ..limit });
         }
+        (self.sample_began, self.before_sample, self.accepted) = (now, totals, accepted);
     }
 }
 
 impl RateLimit {
-    fn raise(&mut self, calls: Calls) {
+    /// Adds a sample to the quota. Ends it, and returns the throttled share, if that does not depend on load.
+    fn record(&mut self, now: MonoTime, sample: Sample, elapsed: Duration, is_cut: bool) -> Option<Rate> {
+        let (quota, load) = (self.quota.as_mut()?, u64::from(self.rate));
+        quota.windows.record(sample.answered, elapsed);
+        let calls = Calls { all: (sample.answered + sample.throttled) * CALL, throttled: sample.throttled * CALL };
+        let Some(mut test) = quota.test.take().filter(|test| load < test.first_load && !test.is_outdated_by(calls))
+        else {
+            // After a calm sample, the accepted calls may include a burst that the quota had saved.
+            quota.test = (is_cut && quota.calm_samples == 0)
+                .then(|| QuotaTest::from_load(now, rate_of(sample.sent, elapsed).into(), calls).paced());
+            return None;
+        };
+        match test.check(now, load.max(rate_of(sample.sent.saturating_sub(1), elapsed).into()), calls) {
+            Some(Finding::Unrelated(share)) => {
+                (self.rate, self.quota) = (clamped(test.first_load), None);
+                return Some(share);
+            }
+            Some(Finding::DependsOnLoad) => {}
+            None => quota.test = Some(test),
+        }
+        None
+    }
+
+    fn cut(&mut self, accepted: u32, is_renewed: bool) {
+        let Some(quota) = &mut self.quota else { return };
+        let rate = match is_renewed {
+            true => percent_of(clamped(quota.windows.renew()), ABOVE_QUOTA),
+            false => percent_of(accepted, CUT_TO).max(self.rate / 4),
+        };
+        quota.calm_samples = 0;
+        if !quota.test.is_some_and(|test| test.is_low(self.rate.into())) {
+            self.rate = rate.max(RISE_MIN);
+        }
+    }
+
+    fn raise(&mut self) {
         let mut percent = CLIMB_TO;
         if let Some(quota) = &mut self.quota {
-            (quota.calm_samples, quota.cuts) = (quota.calm_samples.saturating_add(1), 0);
+            if quota.windows.is_untried() {
+                return;
+            }
+            quota.calm_samples = quota.calm_samples.saturating_add(1);
             percent = percent.min(100 + (RISE << quota.calm_samples.saturating_sub(CALM_SAMPLES).min(5)));
-            quota.record(calls, percent);
         }
         self.rate = percent_of(self.rate, percent).saturating_add(RISE_MIN);
     }
 }
 
-impl Quota {
-    /// Records a sample after which the rate changed to this `percent`. One large cut only corrects an estimate.
-    fn record(&mut self, calls: Calls, percent: u64) {
-        let earlier = if self.decline == 0 && self.cuts == 0 { Calls::default() } else { self.calls };
-        self.calls = Calls { sent: earlier.sent + calls.sent, throttled: earlier.throttled + calls.throttled };
-        self.decline = (self.decline + 100).saturating_sub(percent.max(80));
-    }
-}
-
-impl Calls {
+impl Sample {
     fn of(totals: &Totals) -> Self {
-        Self { sent: totals.granted, throttled: totals.ended.throttled }
+        Self {
+            sent: totals.granted,
+            answered: totals.ended.all() - totals.ended.throttled,
+            throttled: totals.ended.throttled,
+        }
     }
 
     /// The throttled calls beyond this share and two standard deviations.
@@ -203,6 +245,10 @@ impl Calls {
         let expected = self.sent.saturating_mul(share.ppm().into());
         self.throttled.saturating_sub((expected / 1_000 + 2 * expected.isqrt()).div_ceil(1_000))
     }
+}
+
+fn rate_of(calls: u64, time: Duration) -> u32 {
+    clamped(calls * 1_000_000 / (time.as_millis() as u64).max(1))
 }
 
 fn percent_of(rate: u32, percent: u64) -> u32 {
@@ -238,9 +284,9 @@ const CALM_SAMPLES: u32 = 10;
 /// A fixed part of each rise evens out the hosts that share a quota.
 const RISE_MIN: u32 = 50;
 
-/// Either shows that sending less does not help.
-const DECLINE_MAX: u64 = 75;
-const CUTS_MAX: u32 = 5;
+/// What is left of a quota at its renewal is lost, so the rate is a little higher.
+const ABOVE_QUOTA: u64 = 105;
+
 const TOLERATED_FOR: Duration = Duration::from_secs(120);
 
 /// How long a quota is kept while it delays no job.

@@ -138,16 +138,22 @@ fn adaptive_detection_trips_first_beside_a_written_threshold_or_in_a_deploy() {
 fn a_trip_names_the_rule_that_decided_it() {
     let mut sustained = Policy::default();
     sustained.conditions.sustained = Some(Duration::from_secs(2));
-    for (policy, rate, errors, trouble, expected) in [
-        (Policy::default(), 20.0, 0.0, failing(1.0), "no success for 5."),
-        (Policy::default(), 5.0, 0.7, failing(1.0), "too many for the tolerated failure rate of"),
-        (Policy::default(), 20.0, 0.0, Behaviour { hangs: 1.0, ..HEALTHY }, "10 failures in a row (limit 10)"),
-        (sustained, 20.0, 0.0, failing(1.0), "(limit 10), sustained for 2.0s"),
+    for (policy, trouble, expected) in [
+        (Policy::default(), failing(1.0), "no success for 5."),
+        (Policy::default(), Behaviour { hangs: 1.0, ..HEALTHY }, "10 failures in a row (limit 10)"),
+        (sustained, failing(1.0), "(limit 10), sustained for 2.0s"),
     ] {
-        let mut traffic = Traffic::new(policy, rate, 1_000);
-        traffic.run(60, failing(errors));
+        let mut traffic = Traffic::new(policy, 20.0, 1_000);
         traffic.run(20, trouble);
         let reason = &traffic.stand.changes()[0].reason;
         assert!(reason.to_string().contains(expected) && reason.code() == "consecutive_failures", "{reason}");
     }
+}
+
+#[test]
+fn a_trip_in_degraded_mode_names_the_tolerated_rate() {
+    let mut stand = degraded(40.0, 0.6).stand;
+    while stand.wait_ms(500).call(S, Failure) && stand.state(S) == Closed {}
+    let reason = stand.changes()[0].reason.to_string();
+    assert!(reason.contains("too many for the tolerated failure rate of"), "{reason}");
 }

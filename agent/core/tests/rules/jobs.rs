@@ -22,6 +22,8 @@ fn users_go_before_a_waiting_job() {
     }
 }
 
+crate::needs_rule!(turns, users_go_before_a_waiting_job);
+
 #[test]
 fn a_job_gets_a_tenth_although_users_need_everything() {
     let limited = Policy { max_concurrent: Some(4), ..Policy::default() };
@@ -41,6 +43,8 @@ fn asking_more_often_earns_nothing() {
     }
 }
 
+crate::needs_rule!(reference, asking_more_often_earns_nothing);
+
 #[test]
 fn a_waiting_job_sends_a_trickle_into_an_outage_and_returns_gradually() {
     for seconds in [2, 15] {
@@ -52,6 +56,8 @@ fn a_waiting_job_sends_a_trickle_into_an_outage_and_returns_gradually() {
         assert!(run.largest_burst(end) < 20);
     }
 }
+
+crate::needs_rule!(job_pace, a_waiting_job_sends_a_trickle_into_an_outage_and_returns_gradually);
 
 #[test]
 fn errors_that_do_not_depend_on_load_hardly_slow_a_job() {
@@ -69,4 +75,27 @@ fn no_process_starves() {
     let policy = Policy { max_concurrent: Some(2), ..Policy::default() };
     let run = System { policy, users: 0, processes: 6, workers: 1, ..System::default() }.run();
     assert!(run.longest_wait_ms <= 3_000 && run.items(10..90) >= 720, "{} ms", run.longest_wait_ms);
+}
+
+#[test]
+fn a_job_uses_a_quota_with_fixed_windows_and_leaves_users_their_part() {
+    for (calls, window, workers) in [(60, 5, 8), (60, 5, 40), (100, 2, 18), (200, 10, 18)] {
+        for users in [0, 2] {
+            let service = Service::Window(calls, window);
+            let run = System { service, workers, users, has_retry_after: true, ..System::default() }.run();
+            let used = run.served(10..90) * 100 / (80 / window * calls);
+            assert!(used >= 95, "{service:?}: {used} % of the quota");
+            assert!(users == 0 || run.users_percent(30..90) >= 90, "{service:?}: {} %", run.users_percent(30..90));
+        }
+    }
+}
+
+#[test]
+fn a_job_follows_a_quota_that_changes() {
+    for (first, second, has_retry_after) in [(40, 8, false), (40, 20, false), (40, 20, true), (10, 40, true)] {
+        let service = Service::ChangingQuota(first, second);
+        let run = System { service, has_retry_after, seconds: 120, ..System::default() }.run();
+        let (users, used) = (run.users_percent(60..120), run.served(60..120) * 100 / (60 * second));
+        assert!(users >= 90 && used >= 85, "{service:?}: {users} % of the users, {used} % of the quota");
+    }
 }

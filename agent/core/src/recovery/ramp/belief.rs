@@ -8,8 +8,7 @@
 //!
 //! - Errors are accepted if the experiment finds no improvement, or if they continue at a light share.
 //! - Timeouts are accepted likewise, but only while other calls are prompt and no old queue can remain.
-//! - Throttled calls are accepted if a quarter of the traffic is throttled as often. That needs a sample of successes
-//!   at each share, so it can take a minute or more.
+//! - Throttled calls are accepted only by a [`QuotaTest`].
 //!
 //! Time alone never leads to acceptance, so a long overload cannot become the norm.
 
@@ -22,11 +21,13 @@ use super::sample::{SAMPLE, Sample};
 use super::{Level, PeerRamp, Ramp, SHARE_LEAST, UNAFFECTED};
 use crate::baseline::UsualLatency;
 use crate::policy::Rate;
+use crate::recovery::quota_test::{Finding, QuotaTest};
 use crate::time::MonoTime;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Belief {
     experiment: Option<Experiment>,
+    quota_test: Option<QuotaTest>,
     /// The calls since the last decision, and the latest sample's worth before it.
     stage: Sample,
     recent: Measurement,
@@ -71,8 +72,11 @@ impl Ramp {
         self.schedule_experiment(now, peers);
         let mut result = match self.belief.scheduled_at {
             Some(began) => self.run_scheduled_experiment(now, began).unwrap_or_default(),
-            None => self.run_experiment(now, fails, delay),
+            None => self.run_experiment(now, fails && !self.may_be_quota(), delay),
         };
+        if self.may_be_quota() {
+            result.failing = self.test_quota(now, fails, stage);
+        }
         // The full traffic has failed before the ramp, so a low share needs no second sample.
         if !self.may_be_quota() && self.share() <= self.start.lightest() {
             result.failing = Some(recent.failure_rate());
@@ -109,10 +113,11 @@ impl Ramp {
             return self.level.changed_by(CUTS[confirmations.min(CUTS.len() - 1)]).max(floor);
         }
         self.belief.interrupted.take_if(|level| *level <= steered || self.is_failing || delay >= TOLERABLE);
-        match (self.belief.interrupted, floor) {
-            (Some(level), _) => level.min(self.start.above(self.level)),
-            (None, Some(floor)) if self.is_failing && self.may_be_quota() => {
-                steered.max(floor).max(Level::of(self.least_quota()).min(self.level))
+        match self.belief.interrupted {
+            Some(level) => level.min(self.start.above(self.level)),
+            None if self.is_failing && self.may_be_quota() => {
+                let is_low = self.belief.quota_test.is_some_and(|test| test.is_low(self.tested_load(&test)));
+                if is_low { self.level } else { steered.max(Level::of(self.least_quota()).min(self.level)) }
             }
             // The ramp must not fail before it has tested whether only a part of the service is slow.
             _ if self.belief.has_prompt_calls() => steered.max(Level::of(SHARE_LEAST).min(self.level)),
@@ -130,14 +135,39 @@ impl Ramp {
         theirs.get(theirs.len() / 2).filter(|time| **time > self.unloaded.time() * 2).copied().map(LateCall::Answer)
     }
 
+    /// Returns the throttled share, once it has proved not to depend on load.
+    fn test_quota(&mut self, now: MonoTime, fails: bool, stage: Sample) -> Option<Rate> {
+        let recent = self.belief.recent.pooled;
+        // A service that throttles every call shows nothing.
+        let is_needed = fails && self.start.guards.quota_test && recent.failure_rate() < Rate::ALL;
+        // A load that is measured from so few calls may be twice the real one. A clearly higher one is a better reference.
+        let new = QuotaTest::from_load(now, recent.load() / 2, recent.throttled());
+        let begun = self.belief.quota_test.take().filter(|test| new.first_load < test.first_load * 2);
+        let mut test = is_needed.then_some(begun.unwrap_or(new))?;
+        match test.check(now, self.tested_load(&test), stage.throttled()) {
+            Some(Finding::Unrelated(share)) => return Some(share),
+            Some(Finding::DependsOnLoad) => {}
+            None => self.belief.quota_test = Some(test),
+        }
+        None
+    }
+
+    /// The load of all hosts, because the others would absorb the cut of a single one. The lowest share counts as none
+    /// after a deep cut, or if most calls succeed there. Otherwise the quota may be even smaller.
+    fn tested_load(&self, test: &QuotaTest) -> u64 {
+        let recent = self.belief.recent.pooled;
+        let is_clear = recent.load() * 2 <= test.first_load || recent.failed * 2 <= recent.calls;
+        if self.share() <= self.least_quota() && is_clear { 0 } else { recent.load() }
+    }
+
     fn run_experiment(&mut self, now: MonoTime, fails: bool, delay: u32) -> Unimproved {
         if !fails && delay < DELAY_TARGET || !self.start.guards.experiment {
             self.belief.experiment = None;
             return Unimproved::default();
         }
-        let (level, is_throttled) = (if fails { Level::of(self.share()) } else { self.level }, self.may_be_quota());
+        let level = if fails { Level::of(self.share()) } else { self.level };
         let begin = || Experiment::begin(now, level.halved(), Measurement::default());
-        self.belief.experiment.get_or_insert_with(begin).advance(level, is_throttled).unwrap_or_default()
+        self.belief.experiment.get_or_insert_with(begin).advance(level).unwrap_or_default()
     }
 
     fn run_scheduled_experiment(&mut self, now: MonoTime, began: MonoTime) -> Option<Unimproved> {
@@ -147,10 +177,10 @@ impl Ramp {
         let is_moot = self.is_apart() || now.since(began) >= PERIOD_MAX;
         let Belief { experiment, recent, .. } = &mut self.belief;
         let running = experiment.as_mut()?;
-        let result = match running.complete_sample(false) {
+        let result = match running.complete_sample() {
             _ if is_moot || running.is_relieved_by(recent.pooled) => Unimproved::default(),
             Some(sample) if is_minimal => Unimproved { failing: None, delay: sample.typical() },
-            _ => running.advance(Level::of(share), false)?,
+            _ => running.advance(Level::of(share))?,
         };
         (self.belief.experiment, self.belief.scheduled_at) = (None, None);
         Some(result)

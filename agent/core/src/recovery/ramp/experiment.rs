@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::delays::DELAY_NONE;
 use super::level::Level;
-use super::sample::{SAMPLE, Sample};
+use super::sample::Sample;
 use super::unloaded::with_margin;
 use crate::policy::Rate;
 use crate::time::MonoTime;
@@ -71,19 +71,16 @@ impl Experiment {
     }
 
     /// Returns the current sample if it is complete.
-    pub(super) fn complete_sample(&self, is_throttled: bool) -> Option<&Measurement> {
-        let pooled = self.current.pooled;
-        // Under a small quota, only the successes tell the levels apart.
-        (pooled.is_complete() && (!is_throttled || pooled.calls >= pooled.failed + SAMPLE)).then_some(&self.current)
+    pub(super) fn complete_sample(&self) -> Option<&Measurement> {
+        self.current.pooled.is_complete().then_some(&self.current)
     }
 
     /// Ends the sample if it is complete, and continues at half of `level`. Returns the result once there are two.
-    /// A service that throttles says that load is the cause, so it takes twice that cut to doubt it.
-    pub(super) fn advance(&mut self, level: Level, is_throttled: bool) -> Option<Unimproved> {
-        self.complete_sample(is_throttled)?;
-        (self.level, self.sampled_from) = (if is_throttled { level.halved() } else { level }.halved(), None);
+    pub(super) fn advance(&mut self, level: Level) -> Option<Unimproved> {
+        self.complete_sample()?;
+        (self.level, self.sampled_from) = (level.halved(), None);
         let current = std::mem::take(&mut self.current);
-        let load = current.pooled.load() << u8::from(is_throttled);
+        let load = current.pooled.load();
         if self.previous.as_ref().is_some_and(|previous| !is_clearly_less(load, previous.pooled.load())) {
             return Some(Unimproved::default());
         }

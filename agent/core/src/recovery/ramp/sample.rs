@@ -2,6 +2,7 @@
 
 use super::delays::Delays;
 use crate::policy::Rate;
+use crate::recovery::quota_test::{CALL, Calls};
 
 /// Each sum is in thousandths.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,6 +36,11 @@ impl Sample {
 
     pub(super) fn failure_rate(self) -> Rate {
         Rate::of(self.failed, self.calls).unwrap_or_default()
+    }
+
+    /// For a ramp whose failures are throttled calls.
+    pub(super) fn throttled(self) -> Calls {
+        Calls { all: self.calls, throttled: self.failed }
     }
 
     /// In thousandths of the tolerable delay.
@@ -72,9 +78,6 @@ impl std::ops::Add for Sample {
         }
     }
 }
-
-/// One call, in thousandths.
-pub(super) const CALL: u64 = 1_000;
 
 /// The checks that see a call after its end.
 const CHECKS_PER_CALL: u64 = 5;

@@ -10,9 +10,10 @@
 use std::time::Duration;
 
 use super::RampStart;
-use super::sample::{CALL, Sample};
+use super::sample::Sample;
 use crate::baseline::UsualLatency;
 use crate::policy::Rate;
+use crate::recovery::quota_test::CALL;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Unloaded {

@@ -1,4 +1,4 @@
-//! Plays 90 s of one host, in steps of 2 ms. Calls take about 200 ms, and time out after 2 s. The job starts at 10 s.
+//! Plays one host, in steps of 2 ms. Calls take about 200 ms, and time out after 2 s. The job starts at 10 s.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -25,6 +25,9 @@ pub(super) struct System {
     pub(super) workers: usize,
     /// Set if the workers have no `wait`, and ask again after about this time.
     pub(super) pause_ms: Option<u64>,
+    /// Whether a throttled call has a `Retry-After`, for which its worker sleeps.
+    pub(super) has_retry_after: bool,
+    pub(super) seconds: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +35,10 @@ pub(super) enum Service {
     Healthy,
     /// Calls a second.
     Quota(u64),
+    /// The first quota, and the second from 40 s.
+    ChangingQuota(u64, u64),
+    /// So many calls in each fixed window of so many seconds.
+    Window(u64, u64),
     /// It works on so many calls at once, and queues the rest.
     Slots(usize),
     /// For so many seconds from 30 s.
@@ -76,6 +83,8 @@ impl Default for System {
             processes: 1,
             workers: 18,
             pause_ms: None,
+            has_retry_after: false,
+            seconds: 90,
         }
     }
 }
@@ -93,13 +102,17 @@ impl System {
         };
         let (queues, calls) = if self.pause_ms.is_some() { (self.workers, 1) } else { (self.processes, self.workers) };
         let mut queues = vec![Queue { calls, refused_since: None, next_attempt: JOB_MS }; queues];
-        for now in (0..90_000).step_by(2) {
+        let mut sleeping = Vec::new();
+        for now in (0..self.seconds * 1_000).step_by(2) {
             host.stand.at_ms(now);
             while let Some(first) = host.in_flight.first_entry().filter(|first| first.key().0 <= now) {
-                let ((_, permit), (call, queue)) = first.remove_entry();
+                let ((_, permit), (mut call, queue)) = first.remove_entry();
+                call.retry_after.take_if(|_| !self.has_retry_after);
                 host.stand.report_call(permit, &call).expect("the permit is out");
-                queue.into_iter().for_each(|queue| queues[queue].calls += 1);
+                sleeping
+                    .extend(queue.map(|queue| (now + call.retry_after.unwrap_or_default().as_millis() as u64, queue)));
             }
+            sleeping.extract_if(.., |(until, _)| *until <= now).for_each(|(_, queue)| queues[queue].calls += 1);
             if host.draw(500) < if now < JOB_MS { self.users.min(4) } else { self.users } {
                 host.run.arrived.push(now);
                 host.call(now, Wait::default(), None);
@@ -141,7 +154,9 @@ impl Host {
             (Outcome::Success, None) => self.run.users.push(now),
             _ => self.run.failed += 1,
         }
-        let call = Call { duration: Some(Duration::from_millis(took)), ..Call::of(outcome) };
+        let window = if let Service::Window(_, seconds) = self.service { seconds } else { 1 };
+        let retry_after = (outcome == Outcome::Throttled).then(|| Duration::from_secs(window - now / 1_000 % window));
+        let call = Call { duration: Some(Duration::from_millis(took)), retry_after, ..Call::of(outcome) };
         self.in_flight.insert((now + took, granted.permit), (call, queue));
         true
     }
@@ -150,7 +165,11 @@ impl Host {
         let (work, percent) = (160 + self.draw(81), if now < JOB_MS { 100 } else { self.draw(100) });
         self.free_at.sort_unstable();
         let free_at = self.free_at[0].max(now);
-        match self.service {
+        let service = match self.service {
+            Service::ChangingQuota(first, second) => Service::Quota(if now < 40_000 { first } else { second }),
+            service => service,
+        };
+        match service {
             Service::Outage(seconds) if (30..30 + seconds).contains(&(now / 1_000)) => (Outcome::Failure, 20),
             Service::Errors(share) if percent < share => (Outcome::Failure, 20),
             Service::Throttles(share) if percent < share => (Outcome::Throttled, 20),
@@ -158,6 +177,9 @@ impl Host {
             Service::Quota(rate) => {
                 self.free_at[0] = free_at + 1_000 / rate;
                 (Outcome::Success, work)
+            }
+            Service::Window(calls, seconds) if self.run.served(now / 1_000 / seconds * seconds..u64::MAX) >= calls => {
+                (Outcome::Throttled, 20)
             }
             Service::Slots(_) => {
                 self.free_at[0] = free_at + work;
@@ -194,7 +216,8 @@ impl Run {
 }
 
 fn count(times: &[u64], seconds: &Range<u64>) -> u64 {
-    times.iter().filter(|at| seconds.contains(&(**at / 1_000))).count() as u64
+    let before = |second| times.partition_point(|at| at / 1_000 < second) as u64;
+    before(seconds.end) - before(seconds.start)
 }
 
 const JOB_MS: u64 = 10_000;
