@@ -63,6 +63,8 @@ fn callers_who_usually_leave_just_before_the_answer_open_nothing() {
     assert_eq!((stand.changes().len(), stand.counts(S).timeouts), (0, 0));
 }
 
+crate::needs_rule!(impatience, callers_who_usually_leave_just_before_the_answer_open_nothing);
+
 #[test]
 fn a_service_that_answers_nobody_opens_by_those_who_gave_up() {
     let mut stand = Stand::new(Policy::default());
@@ -102,6 +104,8 @@ fn a_hang_opens_although_callers_wait_only_a_little_longer_than_usual() {
         }
     }
 }
+
+crate::needs_rule!(abandoned_silence, a_hang_opens_although_callers_wait_only_a_little_longer_than_usual);
 
 #[test]
 fn without_a_duration_a_call_was_out_since_its_permit_was_given() {

@@ -89,3 +89,5 @@ fn failed_probes_take_a_third_of_a_slow_callers_calls() {
         assert!(allowed(&mut stand, Success, 10, gap_ms) >= 6);
     }
 }
+
+crate::needs_rule!(probe_spacing, failed_probes_take_a_third_of_a_slow_callers_calls);

@@ -112,6 +112,8 @@ fn a_trial_whose_body_stalls_does_not_lift_the_limit() {
     assert!((1..=6).contains(&trials), "{trials}");
 }
 
+crate::needs_rule!(unfinished_trials, a_trial_whose_body_stalls_does_not_lift_the_limit);
+
 #[test]
 fn shadow_mode_only_counts_the_rejections() {
     let mut stand = warmed_up(Policy { enforce: Rate::percent(0), ..Policy::default() });

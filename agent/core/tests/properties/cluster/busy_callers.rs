@@ -31,6 +31,8 @@ fn delay_of_all_services_on_one_host_is_no_overload() {
     assert!(!starts_a_ramp(1, 3));
 }
 
+crate::needs_rule!(own_delay, delay_of_all_services_on_one_host_is_no_overload);
+
 #[test]
 fn delay_of_one_service_is_an_overload() {
     assert!(starts_a_ramp(1, 1));

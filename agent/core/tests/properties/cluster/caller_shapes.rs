@@ -46,6 +46,18 @@ fn every_shape_recovers_within_ten_seconds() {
     });
 }
 
+crate::needs_rule!(
+    wrapped_rejections,
+    #[ignore = "needs an optimized build"]
+    every_shape_recovers_within_ten_seconds
+);
+
+crate::needs_rule!(
+    late_returns,
+    #[ignore = "needs an optimized build"]
+    every_shape_recovers_within_ten_seconds
+);
+
 #[test]
 #[ignore = "needs an optimized build"]
 fn a_dead_service_stays_protected_from_every_shape() {

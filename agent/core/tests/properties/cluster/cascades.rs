@@ -33,6 +33,8 @@ fn a_hang_is_limited_before_any_call_fails_and_traffic_returns_at_once() {
     }
 }
 
+crate::needs_rule!(piles, a_hang_is_limited_before_any_call_fails_and_traffic_returns_at_once);
+
 #[test]
 fn a_known_pool_loses_no_call_to_a_pause_or_a_slowdown_and_is_limited_in_a_total_hang() {
     let usual = Load { threads: 1_000, knows_pool: true, ..HEALTHY };
@@ -120,6 +122,12 @@ fn repeated_hangs_whose_calls_stay_stuck_do_not_fill_the_pool() {
     }
 }
 
+crate::needs_rule!(
+    relapse,
+    #[ignore = "needs an optimized build"]
+    repeated_hangs_whose_calls_stay_stuck_do_not_fill_the_pool
+);
+
 #[test]
 fn a_partial_hang_from_the_start_is_limited_once_its_calls_time_out() {
     let (mut pools, partial) =
@@ -143,6 +151,8 @@ fn a_new_host_is_protected_by_a_quorum_of_peers() {
         assert_eq!(seen.threads <= 2, is_protected, "{peers} peers, {authority:?}: {seen:?}");
     }
 }
+
+crate::needs_rule!(overdue_peers, a_new_host_is_protected_by_a_quorum_of_peers);
 
 #[test]
 fn a_host_that_gets_answers_ignores_the_overdue_calls_of_its_peers() {
@@ -175,6 +185,8 @@ fn a_healthy_service_loses_no_call() {
         assert_eq!(during.rejected + pools.run(usual, 5_000).rejected, 0, "{changed:?}");
     }
 }
+
+crate::needs_rule!(long_polls, a_healthy_service_loses_no_call);
 
 #[test]
 fn bursts_of_several_hosts_that_meet_in_one_queue_are_no_overload() {
@@ -217,6 +229,18 @@ fn an_overload_settles_at_capacity_without_a_trip_and_never_becomes_the_baseline
     }
 }
 
+crate::needs_rule!(
+    queues,
+    #[ignore = "needs an optimized build"]
+    an_overload_settles_at_capacity_without_a_trip_and_never_becomes_the_baseline
+);
+
+crate::needs_rule!(
+    drain,
+    #[ignore = "needs an optimized build"]
+    an_overload_settles_at_capacity_without_a_trip_and_never_becomes_the_baseline
+);
+
 #[test]
 #[ignore = "needs an optimized build"]
 fn a_quota_is_a_capacity_however_small() {
@@ -251,6 +275,8 @@ fn a_service_that_gives_up_on_its_stuck_requests_does_not_trip() {
     }
 }
 
+crate::needs_rule!(overtaken, a_service_that_gives_up_on_its_stuck_requests_does_not_trip);
+
 #[test]
 fn slow_errors_trip_at_once_without_answers_and_otherwise_if_they_continue() {
     for (hanging, seconds) in [(1.0, 1), (0.8, 3)] {
@@ -262,5 +288,15 @@ fn slow_errors_trip_at_once_without_answers_and_otherwise_if_they_continue() {
         }
         pools.run(Load { hanging, ..usual }, 20);
         assert!(has_entered(&pools, StateKind::Open), "{hanging}");
+    }
+}
+
+#[test]
+fn throttling_that_begins_in_a_ramp_is_tested_too() {
+    for (hosts, throttled) in [(1, 0.35), (3, 0.35), (3, 0.7)] {
+        let (mut pools, random) = (warmed_up(hosts, HEALTHY), Load { throttled, ..HEALTHY });
+        pools.run(Load { quota: 20.0 * hosts as f64, ..HEALTHY }, 20_000);
+        assert!(pools.world.all_are(S, StateKind::Ramping));
+        assert!((0..12).any(|_| pools.run(random, 5_000).rejected == 0), "{throttled} on {hosts} hosts");
     }
 }

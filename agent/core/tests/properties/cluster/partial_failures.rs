@@ -56,6 +56,8 @@ fn a_route_that_a_restart_breaks_does_not_keep_the_service_shut() {
     }
 }
 
+crate::needs_rule!(partial_probes, a_route_that_a_restart_breaks_does_not_keep_the_service_shut);
+
 #[test]
 fn a_dead_service_trips_within_the_stated_time() {
     for (kind, hosts, within_ms) in [
@@ -141,6 +143,8 @@ fn errors_that_depend_on_load_are_relieved() {
     }
 }
 
+crate::needs_rule!(shared_overload, errors_that_depend_on_load_are_relieved);
+
 #[test]
 fn the_test_for_a_quota_costs_the_working_part_under_five_points() {
     for (kind, hosts, working) in [("http_429", 1, 20.0), ("http_429", 3, 8.0), ("http_503", 3, 20.0)] {
@@ -148,3 +152,5 @@ fn the_test_for_a_quota_costs_the_working_part_under_five_points() {
         assert!(counts[1].rejected > 0 && lost_percent(counts[0]) < 5.0, "{kind} on {hosts} hosts: {counts:?}");
     }
 }
+
+crate::needs_rule!(quota_test, the_test_for_a_quota_costs_the_working_part_under_five_points);

@@ -56,6 +56,8 @@ fn dead_pooled_connections_cost_at_most_two_seconds_of_calls() {
     }
 }
 
+crate::needs_rule!(dead_connections, dead_pooled_connections_cost_at_most_two_seconds_of_calls);
+
 #[test]
 fn only_lost_connections_earn_extra_probes_and_at_most_a_hundred() {
     let sent = |call: &Call| Load::steady(1, &[(S, 40.0)], 1).run(25, |_| call.clone())[0].failed;
@@ -99,3 +101,5 @@ fn workers_that_start_during_an_outage_get_a_short_hint() {
     let outage = load.run(2, |_| lasting(100, failure("http_503")))[0];
     assert!(outage.rejected > 0 && outage.longest_hint <= Duration::from_millis(3_100), "{outage:?}");
 }
+
+crate::needs_rule!(parallel_probes, workers_that_start_during_an_outage_get_a_short_hint);

@@ -33,6 +33,12 @@ fn a_delay_of_two_and_a_half_seconds_loses_no_call_without_a_size() {
     }
 }
 
+crate::needs_rule!(
+    pool_wait,
+    #[ignore = "needs an optimized build"]
+    a_delay_of_two_and_a_half_seconds_loses_no_call_without_a_size
+);
+
 #[test]
 fn a_hang_takes_as_few_threads_as_if_calls_could_not_wait() {
     for (hosts, rate, hanging, threads) in [(1, 50.0, 1.0, 50), (3, 8.0, 1.0, 15), (3, 50.0, 0.33, 90)] {
