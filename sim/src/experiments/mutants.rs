@@ -51,10 +51,10 @@ const BAITS: [(&str, &[Bait]); 13] = [
     ("quorum", &[("sick-host", &[]), ("liars", &[]), SWARM]),
     ("margin", &[("errors", A_QUARTER_FAILS), SWARM]),
     ("silence", &[("errors", FAULTY_QUARTER), SWARM]),
-    ("first_hand", &[("one-way", MOST_ARE_CUT_OFF), SWARM]),
-    ("sick_host", &[("sick-in-outage", &[]), SWARM]),
-    ("adoption", &[("quiet-caller", KNOWS_BY_OTHERS_ALONE)]),
-    ("reentry", &[("flapping", &[]), ("partition-during-recovery", &[]), SWARM]),
+    ("first_hand", &[("half-cut-off", &[])]),
+    ("sick_host", &[("two-sick-hosts", &[])]),
+    ("adoption", &[("join-in-hang", &[])]),
+    ("reentry", &[("override-slow-gossip", &[])]),
     ("alerts", &[("outage", &[]), SWARM]),
     ("probe_budget", &[("outage", A_MINUTE_LONG), SWARM]),
     ("fresh_evidence", &[("fan-out", &[]), ("nested-guards", &[]), SWARM]),
@@ -89,19 +89,6 @@ const FAULTY_QUARTER: &[(&str, &str)] = &[
     ("faults.1.sick_host", "25%"),
     ("faults.1.for", "15s"),
 ];
-
-/// More than enough for an opening. The others reach the service, and call it often enough to know at any time.
-const MOST_ARE_CUT_OFF: &[(&str, &str)] = &[
-    ("duration", "50s"),
-    ("callers.0.rate", "100/s"),
-    ("faults.0.one_way", "{from: 70%, to: [payments]}"),
-    ("expect", "{needless_rejections: 2000}"),
-];
-
-/// A host that rarely calls a service recovers late, unless it opened and probed along with the others. Early probes
-/// would hide that.
-const KNOWS_BY_OTHERS_ALONE: &[(&str, &str)] =
-    &[("agent.circuit_breaker.recovery_mode", "fixed"), ("expect", "{recovered_excess: 3s}")];
 
 /// Every host probes on its own, and each of these calls fails.
 const A_MINUTE_LONG: &[(&str, &str)] = &[("duration", "100s"), ("faults.0.for", "65s"), ("expect", "{probes: 1000}")];
