@@ -270,7 +270,7 @@ impl SavedService {
         };
         let [total, failed, slow, timeouts, host_faults, timed, duration_us] = self.window;
         let [granted, rejected, would_refuse, dropped, unasked, succeeded, failures, timed_out, throttled, ignored] =
-            self.calls;
+            self.calls.map(|calls| calls.min(CALLS_MAX));
         let ended = OutcomeCounts { succeeded, failed: failures, timed_out, throttled, ignored };
         let [known, took_us] = self.took;
         // Earlier releases saved only the mean. It counts as one call, so the first answers replace it.
@@ -285,7 +285,7 @@ impl SavedService {
             openings: self.openings,
             row: self.row,
             window: Counts { total, failed, slow, timeouts, host_faults, timed, duration_us },
-            totals: Totals { granted, rejected, would_refuse, dropped, unasked, ended, timed: known, took_us },
+            totals: Totals { granted, rejected, would_refuse, dropped, unasked, ended, timed: known.min(CALLS_MAX), took_us },
             baseline: self.usual.map(SavedBaseline::kept),
         };
         Some((kept, self.troubles.map(SavedOutageStats::restored)))
@@ -392,3 +392,6 @@ impl SavedClusterOverride {
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
+
+/// No host makes this many calls. A larger total is damaged, and would overflow a sum.
+const CALLS_MAX: u64 = 1 << 56;
