@@ -1,0 +1,24 @@
+//! Callers that give up are kept from a service that hangs, but not from one that is healthy.
+
+use breaker_core::outcome::{Call, Outcome};
+
+use super::load::{Load, failure, lasting, success};
+use crate::support::S;
+
+#[test]
+fn a_service_that_answers_one_call_in_ten_is_protected_from_callers_that_leave_early() {
+    let abandoned = lasting(300, Call::of(Outcome::Abandoned));
+    let mut load = Load::steady(1, &[(S, 5.0), (S, 45.0)], 1);
+    let sent = load.run(20, |call| if call.route == 0 { success() } else { abandoned.clone() })[1].failed;
+    assert!(sent < 450, "{sent} of about 900 hanging calls were sent");
+}
+crate::needs_rule!(abandoned_runs, a_service_that_answers_one_call_in_ten_is_protected_from_callers_that_leave_early);
+
+#[test]
+fn an_exhausted_connection_pool_does_not_cost_the_calls_that_get_a_connection() {
+    let exhausted = lasting(1_000, Call { outcome: Outcome::Timeout, ..failure("pool_timeout") });
+    let mut load = Load::steady(1, &[(S, 15.0), (S, 35.0)], 1);
+    let rejected = load.run(20, |call| if call.route == 0 { success() } else { exhausted.clone() })[0].rejected;
+    assert!(rejected < 30, "{rejected} of about 300 good calls");
+}
+crate::needs_rule!(pool_timeouts, an_exhausted_connection_pool_does_not_cost_the_calls_that_get_a_connection);
