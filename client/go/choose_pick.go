@@ -41,8 +41,12 @@ func (c *choice) pickLocked(f filter) bool {
 	if c.isOrdered {
 		picked = c.firstUsable(&f)
 	} else {
-		c.avoidFailed(&f)
-		picked = c.betterOfTwo(&f)
+		// Avoiding a failed instance would overload the healthy ones too.
+		isSpread := happens(c.weights.spread)
+		if !isSpread {
+			c.avoidFailed(&f)
+		}
+		picked = c.betterOfTwo(&f, isSpread)
 	}
 	if picked.instance == nil {
 		return false
@@ -95,9 +99,9 @@ func (c *choice) firstUsable(f *filter) (firstFailing candidate) {
 }
 
 // betterOfTwo visits the list in random order, accepts entries by their weights, and takes the less busy of the first two.
-func (c *choice) betterOfTwo(f *filter) candidate {
+func (c *choice) betterOfTwo(f *filter, ignoresWeights bool) candidate {
 	var accepted, drawn candidate
-	total, ignoresWeights := 0.0, happens(c.weights.spread)
+	total := 0.0
 	defer c.table.order.restore()
 	for range c.offered {
 		switch entry := c.consider(c.table.order.next(len(c.offered)), f); {

@@ -109,6 +109,13 @@ func TestRetryPrefersAnotherInstance(t *testing.T) {
 	expectText(t, anyOf(api, "as", "a", 2), "aa")
 }
 
+func TestSpreadCallsDoNotAvoidAFailedInstance(t *testing.T) {
+	_, _, api := weighted(t, "weights api 0 0 1000000\n")
+	if chosen := anyOf(api, "ab", "a", 200); !strings.Contains(chosen, "aa") {
+		t.Errorf("no failed call was followed by another to its instance: %s", chosen)
+	}
+}
+
 func TestInstanceIsReportedBeforeItsService(t *testing.T) {
 	agent, client, api := weighted(t, equalWeights)
 	duringCallTo(api, "https://user:secret@a/?token", func(context.Context) error { return io.EOF })

@@ -71,6 +71,12 @@ test("shares follow the weights from the first choice on", async (context) => {
   }
 });
 
+test("spread calls do not avoid a failed instance", async (context) => {
+  const { pay } = await withWeights(context, "weights pay 0 0 1000000");
+  const chosen = await repeat(50, () => pay.choose(["a", "b"], (entry) => pay.guard(() => refuse(entry), described)));
+  assert.match(chosen.join(""), /aa|bb/);
+});
+
 test("a failure names its instance before its report, also that of an inner guard", async (context) => {
   const { pay, lines } = await withWeights(context, EQUAL);
   const { cases } = JSON.parse(readFileSync(new URL("../../../tests/data/instance_names.json", import.meta.url)));

@@ -25,6 +25,9 @@ class Picker:
         """Returns an eligible instance whose weight is not zero, if there is one."""
         if self._is_ordered:
             return self._first(is_eligible)
+        # Avoiding a failed instance would overload the healthy ones too.
+        if _random.random() < self.weights.spread:
+            return next((instance for instance, _ in self._shuffled(is_eligible)), None)
         for instance in self._avoided:
             is_eligible = self._avoiding(instance, is_eligible)
         return self._better_of_two(is_eligible)
@@ -56,12 +59,9 @@ class Picker:
         return is_other if any(weight >= least for _, weight in self._shuffled(is_other)) else is_eligible
 
     def _better_of_two(self, is_eligible: Filter) -> Instance | None:
-        is_spread = _random.random() < self.weights.spread
         accepted: Instance | None = None
         drawn, total = None, 0.0  # A draw in proportion to the weights, in case none is accepted.
         for instance, weight in self._shuffled(is_eligible):
-            if is_spread:
-                return instance
             if _random.random() >= weight:
                 total += weight
                 if _random.random() * total <= weight:

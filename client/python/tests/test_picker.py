@@ -61,6 +61,13 @@ class Picks(unittest.TestCase):
         self.siblings.avoid_next(self.siblings.get("a"))
         self.assertEqual(self.pick("ab", b=1e-18), "a")
 
+    def test_spread_calls_do_not_avoid_a_failed_instance(self):
+        picks = set()
+        for _ in range(50):
+            self.siblings.avoid_next(self.siblings.get("a"))
+            picks.add(self.pick("ab", spread=1))
+        self.assertEqual(picks, {"a", "b"})
+
     def test_a_long_list_is_not_read_and_its_table_is_bounded(self):
         offered, table = list(map(str, range(10_000))), self.siblings._by_given
         busy = self.pick(offered)

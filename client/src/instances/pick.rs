@@ -32,14 +32,13 @@ pub(super) fn first_usable(candidates: impl Iterator<Item = Candidate>, rng: &mu
 }
 
 /// Visits the entries in random order, accepts each by its weight, and takes the less busy of the first two. If it accepts
-/// none, it draws one in proportion to the weights. The share `spread` of the picks ignores all weights but zero.
+/// none, it draws one in proportion to the weights. A weight of zero is never ignored.
 pub(super) fn better_of_two(
     order: &mut Shuffle,
-    spread: f64,
+    ignores_weights: bool,
     mut candidate_at: impl FnMut(usize) -> Candidate,
     rng: &mut impl Rng,
 ) -> Option<usize> {
-    let ignores_weights = happens(spread, rng);
     let (mut accepted, mut drawn, mut total) = (None, None, 0.0);
     while let Some(index) = order.draw(rng) {
         let Candidate { weight, in_flight, .. } = candidate_at(index);
@@ -57,7 +56,7 @@ pub(super) fn better_of_two(
     accepted.map(|(index, _)| index).or(drawn)
 }
 
-fn happens(probability: f64, rng: &mut impl Rng) -> bool {
+pub(super) fn happens(probability: f64, rng: &mut impl Rng) -> bool {
     probability >= 1.0 || probability > 0.0 && rng.random_bool(probability)
 }
 

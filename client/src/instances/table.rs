@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::CHOICE_INTERVAL;
 use super::failures::RecentFailures;
 use super::name::{Name, name_of};
-use super::pick::{Candidate, Order, Shuffle, better_of_two, first_usable};
+use super::pick::{Candidate, Order, Shuffle, better_of_two, first_usable, happens};
 use super::reports::Unsent;
 use super::weights::{Guidance, Link, WeightFeed};
 use crate::wire::instances::{ChoiceReport, Weights};
@@ -158,16 +158,17 @@ impl Table {
         if offer.order == Order::Preference {
             return first_usable((0..len).map(|index| at(index, &[])), rng);
         }
+        // Avoiding a failed instance would overload the healthy ones too.
+        let is_spread = happens(feed.current.as_ref().map_or(0.0, |current| current.spread), rng);
         let mut avoided = Vec::new();
         for failed in failures.to_avoid(now, offer.caller) {
             let least = (weigh(failed).weight / 4.0).max(LAST_RESORT);
             avoided.push(failed);
-            if (0..len).all(|index| at(index, &avoided).weight < least) {
+            if is_spread || (0..len).all(|index| at(index, &avoided).weight < least) {
                 avoided.pop();
             }
         }
-        let spread = feed.current.as_ref().map_or(0.0, |current| current.spread);
-        better_of_two(order.restart(len), spread, |index| at(index, &avoided), rng)
+        better_of_two(order.restart(len), is_spread, |index| at(index, &avoided), rng)
     }
 
     /// Counts a call as in flight, unless the table is full.

@@ -66,7 +66,7 @@ async fn calls_follow_the_weights_unless_they_must_stay_spread() {
     agent.weigh(&[("a", 1), ("b", 3), ("c", 0)]);
     assert_shares(&choices(&service, &THREE, "", 1_000).await, [25, 75, 0]);
     agent.weights.send_modify(|weights| weights.spread_ppm = 1_000_000);
-    assert_shares(&choices(&service, &THREE, "", 1_000).await, [50, 50, 0]);
+    assert_shares(&choices(&service, &THREE, "a", 1_000).await, [50, 50, 0]);
 }
 
 #[tokio::test(start_paused = true)]

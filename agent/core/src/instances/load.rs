@@ -14,6 +14,8 @@ pub(super) struct Load {
     slow_after: Option<Duration>,
     /// The latency that a tenth of the answers exceeded before any weight was reduced.
     usual: Option<Duration>,
+    /// The excess latency at the last review, as a part of the usual one.
+    error: f64,
     integral: f64,
     /// The output: up to 1 it is the floor, and the rest is the spread.
     relief: f64,
@@ -54,13 +56,15 @@ impl Load {
         let is_controlled = (is_shifted || self.relief > 0.0) && self.saturated_for < SATURATED_MAX;
         let Some(usual) = self.usual.filter(|_| is_controlled) else {
             self.usual = percentile(self.latest.iter().copied().collect(), 90);
-            (self.integral, self.relief, self.saturated_for) = Default::default();
+            (self.error, self.integral, self.relief, self.saturated_for) = Default::default();
             return;
         };
         let present = self.latest.iter().take(JUDGED).min().copied().unwrap_or_default();
         let error = (present.div_duration_f64(usual + JITTER) - 1.0).min(1.0);
         let time = if error > 0.0 { RISE_TIME } else { FALL_TIME };
-        self.integral = (self.integral + error * elapsed.div_duration_f64(time)).clamp(0.0, 2.0);
+        // One late batch of answers does not show that they were late all along.
+        let lasting = error.min(std::mem::replace(&mut self.error, error).max(0.0));
+        self.integral = (self.integral + lasting * elapsed.div_duration_f64(time)).clamp(0.0, 2.0);
         self.relief = (self.integral + 2.0 * error.max(0.0)).min(2.0);
         self.saturated_for = if self.relief < 2.0 { Duration::ZERO } else { self.saturated_for + elapsed };
     }
@@ -75,15 +79,15 @@ fn percentile(mut values: Vec<Duration>, percent: usize) -> Option<Duration> {
 const KEPT: usize = 128;
 const KNOWN: usize = 7;
 
-/// A queue delays even the fastest of this many answers. By chance, all exceed the usual latency once in 1,000 times.
-const JUDGED: usize = 3;
+/// A queue delays even the faster of two answers. By chance, both exceed the usual latency once in 100 times.
+const JUDGED: usize = 2;
 
 /// A busy caller adds this much to any call.
 const JITTER: Duration = Duration::from_millis(20);
 
 /// A queue builds much faster than it drains, so the relief falls more slowly than it rises.
-const RISE_TIME: Duration = Duration::from_secs(1);
-const FALL_TIME: Duration = Duration::from_secs(20);
+const RISE_TIME: Duration = Duration::from_millis(500);
+const FALL_TIME: Duration = Duration::from_secs(30);
 
 /// A latency that spreading all calls does not lower in this time has another cause, and becomes the usual one.
-const SATURATED_MAX: Duration = Duration::from_secs(20);
+const SATURATED_MAX: Duration = Duration::from_secs(60);

@@ -95,12 +95,17 @@ impl Siblings {
             Observation::Answered { .. } | Observation::Overdue => Counts { slow: number, ..none },
             Observation::Failed { .. } => Counts { failed: number, ..none },
         };
-        if let Observation::Answered { took, .. } = observation {
-            self.answered_at = now;
-            if let Some(took) = took.filter(|_| !self.weights.contains_key(instance)) {
-                self.load.record(took);
-                self.has_news |= !self.weights.is_empty() && self.load.is_delayed(took);
+        let took = match observation {
+            Observation::Answered { took, .. } => {
+                self.answered_at = now;
+                took
             }
+            Observation::Overdue => self.load.slow_after().filter(|_| !self.weights.is_empty()),
+            Observation::Failed { .. } => None,
+        };
+        if let Some(took) = took.filter(|_| !self.weights.contains_key(instance)) {
+            self.load.record(took);
+            self.has_news |= !self.weights.is_empty() && self.load.is_delayed(took);
         }
         let own = &mut self.own.listed.entry(Instance::clone(&name)).or_default().counts;
         *own = (*own + counts).bounded();

@@ -148,9 +148,11 @@ export class Choice {
     const { balancer, caller } = this;
     const offer = new Offer(balancer, this.entries, now, this.rejecting, hasPermit);
     if (!this.isOrdered) this.failedForProcess = balancer.lastFailure.take(now) ?? this.failedForProcess;
-    if (caller?.failed) offer.avoid(caller.failed);
-    if (this.failedForProcess) offer.avoid(this.failedForProcess);
-    const index = this.isOrdered ? pickInOrder(offer) : pickAny(offer, balancer.feed?.weights?.spread ?? 0);
+    // Avoiding a failed instance would overload the healthy ones too.
+    const isSpread = !this.isOrdered && Math.random() < (balancer.feed?.weights?.spread ?? 0);
+    if (caller?.failed && !isSpread) offer.avoid(caller.failed);
+    if (this.failedForProcess && !isSpread) offer.avoid(this.failedForProcess);
+    const index = this.isOrdered ? pickInOrder(offer) : pickAny(offer, isSpread);
     return index === undefined ? undefined : offer.at(index);
   }
 }

@@ -30,9 +30,8 @@ export function pickInOrder(list: Candidates): number | undefined {
   return firstFailing;
 }
 
-/** Accepts two random instances by their weights, and takes the less busy one. The share `spread` takes any. */
-export function pickAny(list: Candidates, spread: number): number | undefined {
-  const isSpread = Math.random() < spread;
+/** Accepts two random instances by their weights, and takes the less busy one. A spread call takes any. */
+export function pickAny(list: Candidates, isSpread: boolean): number | undefined {
   // The shuffle stores only the positions that it has changed.
   const moved = new Map<number, number>();
   let accepted: number | undefined;

@@ -58,14 +58,14 @@ impl System {
         let mut hosts = vec![(Siblings::new(MonoTime::START), vec![0; self.instances]); self.hosts];
         let mut events = BTreeMap::<u64, Vec<(usize, usize, Observation)>>::new();
         let mut figures = Figures { lowest: vec![1.0; self.hosts], ..Figures::default() };
-        let mut arrival = 0.0;
+        let (mut arrival, mut failed) = (0.0, vec![None; self.hosts]);
         for ms in (0..FAULT.end + 40_000).step_by(5) {
             let now = MonoTime::from_millis(ms);
             while arrival <= ms as f64 {
                 arrival -= chance().ln() * 1_000.0 / self.rate;
                 let host = (chance() * 1e6) as usize % self.hosts;
                 let (siblings, in_flight) = &mut hosts[host];
-                let chosen = self.choose(siblings, &names, in_flight, &mut chance);
+                let chosen = self.choose(siblings, &names, in_flight, failed[host].take(), &mut chance);
                 let cost = if chance() < self.cache_hits { 5.0 } else { 50.0 + 50.0 * (chance() + chance()) };
                 let answer = match FAULT.contains(&ms).then(|| fault(chosen, host, ms - FAULT.start)).flatten() {
                     Some(Fault::Errors(rate)) if chance() <= rate => Err(1),
@@ -89,6 +89,9 @@ impl System {
             }
             while let Some(due) = events.first_entry().filter(|first| *first.key() <= ms) {
                 for (host, instance, seen) in due.remove() {
+                    if matches!(seen, Observation::Failed { .. }) {
+                        failed[host] = Some(instance);
+                    }
                     hosts[host].0.record(now, &names[instance], seen, 1);
                     hosts[host].1[instance] -= u32::from(seen != Observation::Overdue);
                 }
@@ -123,6 +126,7 @@ impl System {
         siblings: &Siblings,
         names: &[String],
         in_flight: &[u32],
+        failed: Option<usize>,
         chance: &mut impl FnMut() -> f64,
     ) -> usize {
         let mut order: Vec<usize> = (0..self.instances).collect();
@@ -130,7 +134,12 @@ impl System {
         if self.balancer == Balancer::Random || chance() <= siblings.spread() {
             return order[0];
         }
-        let candidates = order.iter().copied().filter(|at| chance() <= weight(siblings, &names[*at]));
+        let weight_at = |at: usize| weight(siblings, &names[at]);
+        let has_other =
+            |failed: &usize| order.iter().any(|at| at != failed && weight_at(*at) * 4.0 >= weight_at(*failed));
+        let avoided = failed.filter(has_other);
+        order.retain(|at| Some(*at) != avoided);
+        let candidates = order.iter().copied().filter(|at| chance() <= weight_at(*at));
         candidates.take(2).min_by_key(|at| in_flight[*at]).unwrap_or(order[0])
     }
 }

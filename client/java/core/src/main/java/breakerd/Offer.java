@@ -14,6 +14,9 @@ final class Offer implements Picker.Candidates {
   /** Null if the process judges alone. */
   private final WeightFeed.Copy copy;
 
+  /** Whether the call ignores weights and recent failures, because the healthy instances are full. */
+  private final boolean isSpread;
+
   private Set<String> excluded;
   private boolean excludesGuarded;
 
@@ -26,6 +29,7 @@ final class Offer implements Picker.Candidates {
     this.excluded = excluded;
     this.now = now;
     copy = balancer.feed.copy();
+    isSpread = copy != null && Picker.happens(copy.spread());
   }
 
   void excludeGuarded() {
@@ -34,7 +38,7 @@ final class Offer implements Picker.Candidates {
 
   /** Leaves out an instance, unless every other has under a quarter of its weight. Null is no instance. */
   void avoid(Instance failed) {
-    double own = failed == null ? 0 : weightOf(failed).value();
+    double own = failed == null || isSpread ? 0 : weightOf(failed).value();
     for (int index = 0; own > 0 && index < size(); index++) {
       if (!instance(index).name.equals(failed.name) && 4 * weight(index).value() >= own) {
         excluded = new HashSet<>(excluded);
@@ -46,7 +50,7 @@ final class Offer implements Picker.Candidates {
 
   /** Returns null if no instance is usable. */
   Pick pick(boolean isOrdered) {
-    int index = isOrdered ? Picker.inOrder(this) : balancer.picker.any(this, copy == null ? 0 : copy.spread());
+    int index = isOrdered ? Picker.inOrder(this) : balancer.picker.any(this, isSpread);
     return index == Picker.NONE ? null : at(index);
   }
 

@@ -33,13 +33,12 @@ final class Picker {
     return firstFailing;
   }
 
-  /** Accepts two random instances by their weights, and takes the less busy one. The share {@code spread} takes any. */
-  int any(Candidates list, double spread) {
+  /** Accepts two random instances by their weights, and takes the less busy one. A spread call takes any. */
+  int any(Candidates list, boolean isSpread) {
     int size = list.size();
     if (order.length < size) {
       order = IntStream.range(0, Math.max(size, 2 * order.length)).toArray();
     }
-    boolean isSpread = happens(spread);
     int accepted = NONE;
     int drawn = NONE;
     double total = 0;
@@ -86,7 +85,7 @@ final class Picker {
     }
   }
 
-  private static boolean happens(double probability) {
+  static boolean happens(double probability) {
     return ThreadLocalRandom.current().nextDouble() < probability;
   }
 }

@@ -48,12 +48,12 @@ class PickerTest {
 
   @Test
   void sharesFollowWeightsLoadAndSpread() {
-    assertShares(() -> picker.any(new Weighed(0, 1, 0, 1, 1, 1), 0), 0.25, 0, 0.25, 0.25, 0.25);
-    assertShares(() -> picker.any(new Weighed(1, 1, 1, 1), 0), 0, 0.5, 0.5);
-    assertShares(() -> picker.any(new Weighed(0, 0.2, 1), 0), 0.1, 0.9);
-    assertShares(() -> picker.any(new Weighed(0, 0.001, 0.003), 0), 0.25, 0.75);
-    assertShares(() -> picker.any(new Weighed(1, 0.01, 0, 1), 1), 0.5, 0, 0.5);
-    assertEquals(Picker.NONE, picker.any(new Weighed(0, 0, 0), 1));
+    assertShares(() -> picker.any(new Weighed(0, 1, 0, 1, 1, 1), false), 0.25, 0, 0.25, 0.25, 0.25);
+    assertShares(() -> picker.any(new Weighed(1, 1, 1, 1), false), 0, 0.5, 0.5);
+    assertShares(() -> picker.any(new Weighed(0, 0.2, 1), false), 0.1, 0.9);
+    assertShares(() -> picker.any(new Weighed(0, 0.001, 0.003), false), 0.25, 0.75);
+    assertShares(() -> picker.any(new Weighed(1, 0.01, 0, 1), true), 0.5, 0, 0.5);
+    assertEquals(Picker.NONE, picker.any(new Weighed(0, 0, 0), true));
   }
 
   @Test
