@@ -52,8 +52,6 @@ guards! {
     early_signal,
     /// A ramp limits the calls in flight in proportion to its level.
     outstanding,
-    /// A ramp accepts failures and delays that its cuts do not reduce.
-    experiment,
     /// A ramp that stays near its target delay halves the traffic now and then, as a test.
     scheduled_experiment,
     /// A ramp accepts a latency that half of the peers have accepted.

@@ -342,7 +342,7 @@ impl Ramp {
             return None;
         }
         let unloaded = self.unloaded.time();
-        let is_refuted = self.test_belief(now, all.delay(), peer_ramps);
+        let is_refuted = self.test_belief(now, peer_ramps);
         // Delays are relative to the unloaded latency.
         let all = if self.unloaded.time() == unloaded { all } else { Delays::default() };
         let fails = self.is_failing;

@@ -1,7 +1,6 @@
 //! When a ramp runs an [`Experiment`], and what it does with the result.
 //!
-//! Failures and long delays cut the level anyway, so an experiment accompanies those cuts. A level that stays near the
-//! target delay is cut on a schedule instead, until the delay halves, and then restored.
+//! A level that stays near the target delay is cut on a schedule, until the delay halves, and then restored.
 //!
 //! If the failures stop after a cut, they depend on load, and the share stays a little above that point. Otherwise the
 //! ramp accepts them and climbs again:
@@ -33,9 +32,7 @@ pub(super) struct Belief {
     recent: Measurement,
     /// The number of the current period of the schedule.
     period: u64,
-    /// When the running experiment began, if it is a scheduled one.
-    scheduled_at: Option<MonoTime>,
-    /// The level to return to after it.
+    /// The level to return to after an experiment.
     interrupted: Option<Level>,
 }
 
@@ -60,8 +57,8 @@ impl Belief {
 }
 
 impl Ramp {
-    /// Judges a stage with this `delay`, and updates `is_failing`. Returns whether load has proved not to be the cause.
-    pub(super) fn test_belief(&mut self, now: MonoTime, delay: u32, peers: &[PeerRamp]) -> bool {
+    /// Judges a stage, and updates `is_failing`. Returns whether load has proved not to be the cause.
+    pub(super) fn test_belief(&mut self, now: MonoTime, peers: &[PeerRamp]) -> bool {
         let stage = std::mem::take(&mut self.belief.stage);
         // Without calls the sample fades, so that old failures do not hold an idle ramp.
         let kept = if stage.calls == 0 { self.belief.recent.pooled.calls * 75 / 100 } else { SAMPLE };
@@ -70,10 +67,7 @@ impl Ramp {
         let is_affected = self.successes < UNAFFECTED && !self.is_apart();
         let fails = is_affected && self.unloaded.is_exceeded_by(recent, self.is_failing);
         self.schedule_experiment(now, peers);
-        let mut result = match self.belief.scheduled_at {
-            Some(began) => self.run_scheduled_experiment(now, began).unwrap_or_default(),
-            None => self.run_experiment(now, fails && !self.may_be_quota(), delay),
-        };
+        let mut result = self.run_experiment(now).unwrap_or_default();
         if self.may_be_quota() {
             result.failing = self.test_quota(now, fails, stage);
         }
@@ -100,14 +94,14 @@ impl Ramp {
                 }
             }
         }
-        (self.recent, self.belief.recent, self.belief.experiment, self.belief.scheduled_at) = Default::default();
+        (self.recent, self.belief.recent, self.belief.experiment) = Default::default();
         true
     }
 
     /// Returns the next level: the `steered` one, unless an experiment needs another.
     pub(super) fn tested_level(&mut self, steered: Level, delay: u32) -> Level {
         let floor = self.belief.experiment.as_ref().map(|experiment| experiment.level.min(self.level));
-        if let Some(floor) = floor.filter(|_| self.belief.scheduled_at.is_some()) {
+        if let Some(floor) = floor {
             // A queue that grew without a trip counts as a first confirmation.
             let confirmations = self.belief.period.saturating_sub(self.overload.is_none().into()) as usize;
             return self.level.changed_by(CUTS[confirmations.min(CUTS.len() - 1)]).max(floor);
@@ -160,17 +154,8 @@ impl Ramp {
         if self.share() <= self.least_quota() && is_clear { 0 } else { recent.load() }
     }
 
-    fn run_experiment(&mut self, now: MonoTime, fails: bool, delay: u32) -> Unimproved {
-        if !fails && delay < DELAY_TARGET || !self.start.guards.experiment {
-            self.belief.experiment = None;
-            return Unimproved::default();
-        }
-        let level = if fails { Level::of(self.share()) } else { self.level };
-        let begin = || Experiment::begin(now, level.halved(), Measurement::default());
-        self.belief.experiment.get_or_insert_with(begin).advance(level).unwrap_or_default()
-    }
-
-    fn run_scheduled_experiment(&mut self, now: MonoTime, began: MonoTime) -> Option<Unimproved> {
+    fn run_experiment(&mut self, now: MonoTime) -> Option<Unimproved> {
+        let began = self.belief.experiment.as_ref()?.began;
         let share = self.load();
         // With one call in flight and a harmless rate, there is nothing left to cut.
         let is_minimal = share <= self.start.harmless && self.limit(self.demand) == Some(1);
@@ -182,7 +167,7 @@ impl Ramp {
             Some(sample) if is_minimal => Unimproved { failing: None, delay: sample.typical() },
             _ => running.advance(Level::of(share))?,
         };
-        (self.belief.experiment, self.belief.scheduled_at) = (None, None);
+        self.belief.experiment = None;
         Some(result)
     }
 
@@ -201,14 +186,14 @@ impl Ramp {
         let belief = &mut self.belief;
         // With a shorter delay, the level rises by itself.
         if is_held && belief.recent.pooled.mean_delay() >= DELAY_TARGET.into() && belief.recent.typical().is_some() {
-            (belief.scheduled_at, belief.interrupted) = (Some(now), Some(self.level));
+            belief.interrupted = Some(self.level);
             belief.experiment = Some(Experiment::begin(now, self.level, belief.recent.clone()));
         }
     }
 
     /// Whether a scheduled experiment holds the level down.
     pub(super) fn is_interrupted(&self) -> bool {
-        self.belief.scheduled_at.is_some()
+        self.belief.experiment.is_some()
     }
 
     /// The share for the next ramp to start at, if this one ends in a trip because the service throttles.

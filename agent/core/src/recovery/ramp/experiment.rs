@@ -14,6 +14,7 @@ use crate::time::MonoTime;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Experiment {
+    pub(super) began: MonoTime,
     /// The level at which the current sample is taken.
     pub(super) level: Level,
     /// Calls count if they end after this; `None` until the level is reached.
@@ -46,7 +47,7 @@ pub(super) struct Unimproved {
 impl Experiment {
     /// Completes the `first` sample, while the level may fall to `level`.
     pub(super) fn begin(now: MonoTime, level: Level, first: Measurement) -> Self {
-        Self { level, sampled_from: Some(now), current: first, previous: None }
+        Self { began: now, level, sampled_from: Some(now), current: first, previous: None }
     }
 
     pub(super) fn record_late_call(&mut self, now: MonoTime, call: LateCall) {
