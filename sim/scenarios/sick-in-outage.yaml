@@ -1,8 +1,7 @@
 # A service fails and comes back while one host is sick; the sick one must not hold the others back.
 #
 # The sick host calls more than all the others together, so that it would be the one to probe wherever it may. It goes on
-# failing on three more services, which is how it knows that it is sick. Did its probes count, the service would be refused
-# for up to a quarter of a minute more.
+# failing on three more services, which is how it knows that it is sick.
 name: sick-in-outage
 duration: 60s
 hosts: 4

@@ -4,10 +4,9 @@ import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-from plan import MUTANTS
 from runs import Result, Run
 
-FAILURE = re.compile(r"(\w+)(?: (\w+) (<=|>=) (\d+(?:\.\d+)?))?")
+FAILURE = re.compile(r"(\w+) (\w+) (<=|>=) (\d+(?:\.\d+)?)")
 
 
 @dataclass(frozen=True)
@@ -25,8 +24,8 @@ class Bound:
         return f"{self.metric} {self.relation} {self.limit:g}"
 
 
-# The checks that each run is known to fail. A mutant's survival has no size, and so no bound.
-Known = dict[Run, dict[str, Bound | None]]
+# The checks that each run is known to fail.
+Known = dict[Run, dict[str, Bound]]
 
 
 def parse(text: str, planned: Iterable[Run]) -> Known:
@@ -43,9 +42,9 @@ def parse(text: str, planned: Iterable[Run]) -> Known:
         known[run] = {}
         for failure in failures.split(","):
             parts = FAILURE.fullmatch(failure.strip())
-            if not parts or parts[1] in known[run] or not (parts[2] or run == MUTANTS):
+            if not parts or parts[1] in known[run]:
                 raise ValueError(f"line {number}: expected each check once with its bound, such as `T5 points_behind <= 2.5`")
-            known[run][parts[1]] = Bound(parts[2], parts[3], float(parts[4])) if parts[2] else None
+            known[run][parts[1]] = Bound(parts[2], parts[3], float(parts[4]))
     return known
 
 
@@ -57,5 +56,5 @@ def differences(results: dict[Run, Result], known: Known) -> Iterator[str]:
         for check, bound in listed.items():
             if check not in result.failures:
                 yield f"{run}: {check} no longer fails; remove it from the known failures"
-            elif bound and not bound.holds(value := result.metrics.get(bound.metric)):
+            elif not bound.holds(value := result.metrics.get(bound.metric)):
                 yield f"{run}: {check} is known to fail with {bound}, but the run gives {value}"

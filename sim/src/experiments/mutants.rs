@@ -1,7 +1,9 @@
 //! Each guard off in turn: does the simulator catch the damage?
 //!
-//! A guard that can be switched off unnoticed is useless or untested. Each has a list of scenarios that should expose
-//! it. Seeds are tried in order, each with every scenario, until a run breaks an invariant or bound that holds with the
+//! A guard that can be switched off unnoticed is useless or untested. Tests of the core cover some. Each other one has
+//! a list of scenarios that should expose it.
+//!
+//! Seeds are tried in order, each with every scenario, until a run breaks an invariant or bound that holds with the
 //! guard on. A run that also fails with the guard on proves nothing. A mutant with only such runs is unclear, which
 //! also counts as a failure.
 
@@ -47,7 +49,7 @@ enum MutantResult {
 type Bait = (&'static str, &'static [(&'static str, &'static str)]);
 
 /// The scenarios that expose each guard. The swarm comes last: it targets no guard, and finds unforeseen cases.
-const BAITS: [(&str, &[Bait]); 13] = [
+const BAITS: [(&str, &[Bait]); 15] = [
     ("quorum", &[("sick-host", &[]), ("liars", &[]), SWARM]),
     ("margin", &[("errors", A_QUARTER_FAILS), SWARM]),
     ("silence", &[("errors", FAULTY_QUARTER), SWARM]),
@@ -61,6 +63,8 @@ const BAITS: [(&str, &[Bait]); 13] = [
     ("own_probes", &[("busy-hosts-fail", &[NO_TOLERANCE]), SWARM]),
     ("early_signal", &[("recovery-hang", RAMP_ALONE)]),
     ("outstanding", &[("recovery-hang", RAMP_ALONE)]),
+    ("bursts", &[("fan-out-overload", &[("twin", "off")])]),
+    ("instance_failures", &[("instance-dead", FAN_OUT_TO_TWO)]),
 ];
 
 const SWARM: Bait = ("swarm", &[]);
@@ -92,6 +96,17 @@ const FAULTY_QUARTER: &[(&str, &str)] = &[
 
 /// Every host probes on its own, and each of these calls fails.
 const A_MINUTE_LONG: &[(&str, &str)] = &[("duration", "100s"), ("faults.0.for", "65s"), ("expect", "{probes: 1000}")];
+
+/// Ten calls fail together before the weights can move any.
+const FAN_OUT_TO_TWO: &[(&str, &str)] = &[
+    ("duration", "25s"),
+    ("faults.0.for", "10s"),
+    ("services.api.instances", "2"),
+    ("hosts", "2"),
+    ("callers.0.fan_out", "20"),
+    ("callers.0.rate", "5/s"),
+    ("twin", "off"),
+];
 
 impl Mutants {
     /// Tests every mutant.

@@ -15,9 +15,7 @@ fn is_mutant(request: &Request) -> bool {
 }
 
 #[test]
-fn every_guard_has_baits_that_are_good_requests() {
-    let guards: Vec<_> = BAITS.iter().map(|(guard, _)| *guard).collect();
-    assert_eq!(guards, Guards::NAMES);
+fn every_bait_is_a_good_request() {
     for (guard, baits) in BAITS {
         for bait in baits {
             let mut request = with(bait, 3);
