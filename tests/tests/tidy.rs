@@ -179,6 +179,27 @@ fn every_reason_code_has_an_entry_in_the_manual_and_every_entry_a_code() {
 }
 
 #[test]
+fn every_rule_is_in_the_manual_and_has_a_scenario_or_test_that_needs_it() {
+    let read = |path: &str| fs::read_to_string(root().join(path)).unwrap();
+    let (guards, manual) = (read("agent/core/src/guards.rs"), read("agent/docs/rules.md"));
+    let declared = guards.split_once("\nguards! {").unwrap().1.lines().filter(|line| !line.contains("//"));
+    let rules: BTreeSet<_> = declared.filter_map(|line| line.trim().strip_suffix(',')).collect();
+    let rows = manual.lines().filter_map(|line| Some(line.strip_prefix("| `")?.split_once('`')?.0));
+    assert_eq!(rows.collect::<BTreeSet<_>>(), rules);
+
+    let compact = |text: String| text.replace([' ', '\n'], "");
+    let baits = compact(read("sim/src/experiments/mutants.rs"));
+    let of_core = sources().into_iter().filter(|source| source.path.starts_with("agent/core/tests"));
+    let tests = compact(of_core.map(|source| source.text).collect());
+    for rule in rules {
+        assert!(
+            baits.contains(&format!("(\"{rule}\",&[")) || tests.contains(&format!("needs_rule!({rule},")),
+            "{rule}"
+        );
+    }
+}
+
+#[test]
 fn dependency_versions_are_named_only_in_the_workspace() {
     for package in ["agent", "agent/core", "client", "sim", "tests"] {
         let manifest = fs::read_to_string(root().join(package).join("Cargo.toml")).expect("a manifest can be read");

@@ -1,4 +1,4 @@
-//! A switch for each internal rule.
+//! The switches of the internal rules.
 //!
 //! All are on in every real agent, and no configuration can change that. A scenario or a test switches each one off, and
 //! must then see the damage. `agent/docs/rules.md` lists them.
