@@ -4,13 +4,16 @@
 //! still answer get their weights back, and then a share of the calls ignores all weights. A proportional-integral
 //! controller finds the least relief that keeps the latency near its usual value.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
+
+use super::evidence::Instance;
+use super::weight::Weight;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Load {
     /// The latest answers, the newest first.
-    latest: VecDeque<Duration>,
+    latest: VecDeque<(Instance, Duration)>,
     slow_after: Option<Duration>,
     /// The latency that a tenth of the answers exceeded before any weight was reduced.
     usual: Option<Duration>,
@@ -42,24 +45,26 @@ impl Load {
         self.usual.is_some_and(|usual| took > usual + JITTER)
     }
 
-    pub(super) fn record(&mut self, took: Duration) {
+    pub(super) fn record(&mut self, instance: &Instance, took: Duration) {
         self.latest.truncate(KEPT - 1);
-        self.latest.push_front(took);
+        self.latest.push_front((Instance::clone(instance), took));
     }
 
     /// `slowest` has the slowest recent answer of each healthy instance.
-    pub(super) fn review(&mut self, elapsed: Duration, slowest: Vec<Duration>, is_shifted: bool) {
+    pub(super) fn review(&mut self, elapsed: Duration, slowest: Vec<Duration>, reduced: &BTreeMap<Instance, Weight>) {
         if self.latest.len() < KNOWN {
             return;
         }
         self.slow_after = percentile(slowest, 50).map(|typical| typical * 2 + JITTER).or(self.slow_after);
-        let is_controlled = (is_shifted || self.relief > 0.0) && self.saturated_for < SATURATED_MAX;
+        let is_controlled = (!reduced.is_empty() || self.relief > 0.0) && self.saturated_for < SATURATED_MAX;
         let Some(usual) = self.usual.filter(|_| is_controlled) else {
-            self.usual = percentile(self.latest.iter().copied().collect(), 90);
+            self.usual = percentile(self.latest.iter().map(|(_, took)| *took).collect(), 90);
             (self.error, self.integral, self.relief, self.saturated_for) = Default::default();
             return;
         };
-        let present = self.latest.iter().take(JUDGED).min().copied().unwrap_or_default();
+        // The answers that have reduced a weight start no relief. Once there is a queue, it may reduce any weight.
+        let healthy = self.latest.iter().filter(|(instance, _)| self.relief > 0.0 || !reduced.contains_key(instance));
+        let present = healthy.take(JUDGED).map(|(_, took)| *took).min().unwrap_or_default();
         let error = (present.div_duration_f64(usual + JITTER) - 1.0).min(1.0);
         let time = if error > 0.0 { RISE_TIME } else { FALL_TIME };
         // One late batch of answers does not show that they were late all along.

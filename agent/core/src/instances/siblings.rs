@@ -104,7 +104,7 @@ impl Siblings {
             Observation::Failed { .. } => None,
         };
         if let Some(took) = took.filter(|_| !self.weights.contains_key(instance)) {
-            self.load.record(took);
+            self.load.record(&name, took);
             self.has_news |= !self.weights.is_empty() && self.load.is_delayed(took);
         }
         let own = &mut self.own.listed.entry(Instance::clone(&name)).or_default().counts;
@@ -159,7 +159,7 @@ impl Siblings {
             (self.weights, self.unshared) = Default::default();
         }
         let healthy = self.records.iter().filter(|(name, _)| !self.weights.contains_key(*name));
-        self.load.review(elapsed, healthy.filter_map(|(_, of)| of.slowest()).collect(), !self.weights.is_empty());
+        self.load.review(elapsed, healthy.filter_map(|(_, of)| of.slowest()).collect(), &self.weights);
         for of in self.weights.values_mut().filter(|of| !of.is_failing || of.weight > UNCONFIRMED) {
             of.weight = of.weight.max(self.load.floor());
         }
