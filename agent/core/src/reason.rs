@@ -72,10 +72,10 @@ pub enum Reason {
     Operator(Option<Operator>),
     #[error("the override expired")]
     OverrideExpired,
-    /// This host reached the judgement itself. If open breakers made the quorum, their failures may precede the span.
+    /// This host reached the judgement itself. If open breakers made the quorum, `failed` is zero.
     #[error(
         "failing on {failing_hosts} of {callers} hosts{} (cluster trip {number})",
-        if *.failed == 0 { String::new() } else { format!(": {} of {} calls failed within {:?}", .failed, .calls, .span) }
+        if *.failed == 0 { ", which tripped on their own calls".to_owned() } else { format!(": {} of {} calls failed within {:?}", .failed, .calls, .span) }
     )]
     ClusterOpened { number: u64, failed: u64, calls: u64, failing_hosts: u32, callers: u32, span: Duration },
     #[error("open on {hosts} of {callers} hosts (cluster trip {number})")]

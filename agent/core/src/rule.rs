@@ -76,7 +76,14 @@ impl Reason {
                 format!("{threshold:.1?}"),
                 &["failure_criteria.average_response_time", WINDOW],
             ),
-            Self::ClusterOpened { .. } | Self::ClusterAdopted { .. } => self.cluster_rule(service, judged),
+            Self::ClusterOpened { .. } | Self::ClusterAdopted { .. } => {
+                let (rule, sustained) =
+                    (self.cluster_rule(service, judged), service.breaker.policy().conditions.sustained);
+                match sustained.filter(|time| !time.is_zero() && matches!(self, Self::ClusterOpened { .. })) {
+                    Some(time) => rule.deferred(Deferral::Sustained(time)),
+                    None => rule,
+                }
+            }
             Self::ClusterHastened { .. } => Rule::new(
                 self.to_string(),
                 "a cluster-wide trip, and two failures at the threshold rate on this host".to_owned(),
@@ -148,9 +155,9 @@ impl Reason {
     fn cluster_rule(&self, service: &Service, judged: Option<&Judgement>) -> Rule {
         let threshold = if service.breaker.policy().detection.is_some() { "detection" } else { ERROR_RATE };
         match (self, judged) {
-            (Self::ClusterOpened { .. }, Some(judged)) if judged.failed < judged.failed_needed => Rule::new(
-                format!("{} of {} hosts tripped on their own calls", judged.failing_hosts, judged.callers),
-                many(&judged.hosts_needed, "host"),
+            (Self::ClusterOpened { failed: 0, failing_hosts, callers, .. }, _) => Rule::new(
+                format!("{failing_hosts} of {callers} hosts tripped on their own calls"),
+                many(&judged.map_or(quorum(*callers as usize) as u32, |judged| judged.hosts_needed), "host"),
                 &[AUTHORITY, "failure_threshold"],
             ),
             (Self::ClusterOpened { failed, calls, failing_hosts, callers, span, .. }, _) => Rule::new(

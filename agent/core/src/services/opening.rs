@@ -129,6 +129,8 @@ impl OpeningEntry {
                 Reason::FleetHastened { failed, calls, pools: self.tripped_pools, is_opening: true }
             }
             WayIn::Started | WayIn::Joined => {
+                // Too few failures did not decide: a quorum of hosts had tripped on their own.
+                let failed = if failed < self.judged.failed_needed { 0 } else { failed };
                 Reason::ClusterOpened { number: self.number, failed, calls, failing_hosts, callers, span }
             }
             WayIn::Adopted => Reason::ClusterAdopted { number: self.number, hosts: self.hosts, callers },
