@@ -11,8 +11,8 @@
 //! 4. `digest` is what hosts send each other, and `members` describes the peers. `services` stores all tracked services,
 //!    with their permits and openings.
 //! 5. `cluster` pools the reports of peers, and decides when a service enters or leaves an opening.
-//! 6. `admission` decides each call. `registry` is the entry point: it routes calls,
-//!    reports, gossip and time to all of the above.
+//! 6. `admission` decides each call. `registry` is the entry point: it routes calls, reports, gossip and time to all
+//!    of the above.
 //! 7. The features build on these: `proxy`, `checks` (health checks), `warnings` (unusual latency or failures), `drill`
 //!    (injected faults), `outage` (incidents and their cost), `instances` (their weights) and `keys` (key rotation).
 //!

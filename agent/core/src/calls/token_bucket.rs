@@ -10,6 +10,8 @@ pub struct TokenBucket {
     balance: i64,
     overdraft: i64,
     filled_at: MonoTime,
+    /// For how long unused tokens are kept, if that is more than usual.
+    pub saves_for: Duration,
 }
 
 impl TokenBucket {
@@ -18,7 +20,7 @@ impl TokenBucket {
         let earned = |time: Duration| i64::from(rate) * time.min(FILL_MAX).as_micros() as i64;
         let elapsed = now.since(std::mem::replace(&mut self.filled_at, now));
         self.overdraft = earned(OVERDRAFT).max(OVERDRAFT_MIN);
-        self.balance = (self.balance + earned(elapsed)).clamp(-2 * self.overdraft, earned(SAVED));
+        self.balance = (self.balance + earned(elapsed)).clamp(-2 * self.overdraft, earned(SAVED.max(self.saves_for)));
     }
 
     pub fn allows(&self, may_overdraw: bool) -> bool {

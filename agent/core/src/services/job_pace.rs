@@ -110,7 +110,7 @@ impl JobPace {
     }
 
     pub fn ended(&mut self, now: MonoTime, outcome: Outcome, call: &Call, calls: u32) {
-        self.renewals.record(now, outcome, call);
+        self.renewals.record(now, outcome, call, calls);
         match outcome {
             Outcome::Success | Outcome::Ignored => self.failures = 0,
             Outcome::Failure | Outcome::Timeout | Outcome::Throttled => {
@@ -136,6 +136,8 @@ impl JobPace {
             self.limit.take_if(|limit| now.since(limit.needed_at) > kept_for(limit));
         }
         if let Some(limit) = &mut self.limit {
+            let quota = limit.quota.as_ref().filter(|_| !self.renewals.is_exhausted(now));
+            limit.bucket.saves_for = quota.map_or(Duration::ZERO, |quota| quota.windows.slack());
             limit.bucket.fill(now, limit.rate);
         }
     }
@@ -195,7 +197,7 @@ impl RateLimit {
                 .then(|| QuotaTest::from_load(now, rate_of(sample.sent, elapsed).into(), calls).paced());
             return None;
         };
-        match test.check(now, load.max(rate_of(sample.sent.saturating_sub(1), elapsed).into()), calls) {
+        match test.check(now, load, calls) {
             Some(Finding::Unrelated(share)) => {
                 (self.rate, self.quota) = (clamped(test.first_load), None);
                 return Some(share);

@@ -13,6 +13,8 @@ pub(super) struct Renewals {
     exhausted_at: MonoTime,
     /// When it was to be renewed, until a later call succeeds.
     retry_at: Option<MonoTime>,
+    /// Since the latest renewal.
+    successes: u32,
     has_windows: bool,
 }
 
@@ -25,6 +27,8 @@ pub(super) struct WindowRate {
     since_renewal: Duration,
     /// The shortest time between two renewals.
     window: Option<Duration>,
+    /// The rate at the latest renewal.
+    known: u64,
 }
 
 impl WindowRate {
@@ -36,8 +40,18 @@ impl WindowRate {
 
     /// Records a renewal, and returns the rate in calls per 1,000 s.
     pub(super) fn renew(&mut self) -> u64 {
+        // If a whole window was not used up, the average understates the quota.
+        if self.window.is_some_and(|window| self.since_renewal > window * 3 / 2) {
+            self.answered = self.answered.max(self.known * self.period.as_millis() as u64 / 1_000);
+        }
         self.window = Some(std::mem::take(&mut self.since_renewal).min(self.window.unwrap_or(WINDOW_MAX)));
-        self.rate()
+        self.known = self.rate();
+        self.known
+    }
+
+    /// The pause that a job may make up for, because a window allows bursts.
+    pub(super) fn slack(&self) -> Duration {
+        self.window.unwrap_or_default().min(SLACK_MAX)
     }
 
     /// Whether that rate has not lasted for a window yet. A higher one would use up the quota before any call showed that.
@@ -51,7 +65,7 @@ impl WindowRate {
 }
 
 impl Renewals {
-    pub(super) fn record(&mut self, now: MonoTime, outcome: Outcome, call: &Call) {
+    pub(super) fn record(&mut self, now: MonoTime, outcome: Outcome, call: &Call, calls: u32) {
         let began = now.before(call.duration.unwrap_or(UNTIMED));
         match (outcome, call.retry_after) {
             (Outcome::Throttled, Some(wait)) if self.retry_at.is_none() => {
@@ -60,8 +74,10 @@ impl Renewals {
             }
             (Outcome::Success, _) if self.retry_at.is_some() && began > self.exhausted_at => {
                 self.has_windows |= began.since(self.exhausted_at) >= PAUSE_MIN;
-                self.retry_at = None;
+                self.has_windows &= self.successes >= CALLS_MIN;
+                (self.retry_at, self.successes) = (None, calls);
             }
+            (Outcome::Success, _) => self.successes = self.successes.saturating_add(calls),
             _ => {}
         }
     }
@@ -77,7 +93,11 @@ impl Renewals {
     }
 }
 
+/// With fewer calls in a window, the pause may be that of a lone worker which was throttled at random.
+const CALLS_MIN: u32 = 5;
+
 const PAUSE_MIN: Duration = Duration::from_millis(250);
+const SLACK_MAX: Duration = Duration::from_secs(2);
 const WINDOW_MAX: Duration = Duration::from_secs(60);
 
 /// The time for a worker to wake up, and for its call to end.

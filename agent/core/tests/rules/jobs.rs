@@ -79,10 +79,12 @@ fn no_process_starves() {
 
 #[test]
 fn a_job_uses_a_quota_with_fixed_windows_and_leaves_users_their_part() {
-    for (calls, window, workers) in [(60, 5, 8), (60, 5, 40), (100, 2, 18), (200, 10, 18)] {
+    for (calls, window, workers, stall_ms) in
+        [(60, 5, 8, 0), (60, 5, 40, 0), (100, 2, 18, 0), (200, 10, 18, 0), (200, 10, 18, 700)]
+    {
         for users in [0, 2] {
             let service = Service::Window(calls, window);
-            let run = System { service, workers, users, has_retry_after: true, ..System::default() }.run();
+            let run = System { service, workers, users, stall_ms, has_retry_after: true, ..System::default() }.run();
             let used = run.served(10..90) * 100 / (80 / window * calls);
             assert!(used >= 95, "{service:?}: {used} % of the quota");
             assert!(users == 0 || run.users_percent(30..90) >= 90, "{service:?}: {} %", run.users_percent(30..90));

@@ -28,6 +28,8 @@ pub(super) struct System {
     /// Whether a throttled call has a `Retry-After`, for which its worker sleeps.
     pub(super) has_retry_after: bool,
     pub(super) seconds: u64,
+    /// The job is descheduled for this long every three seconds.
+    pub(super) stall_ms: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -85,6 +87,7 @@ impl Default for System {
             pause_ms: None,
             has_retry_after: false,
             seconds: 90,
+            stall_ms: 0,
         }
     }
 }
@@ -117,7 +120,7 @@ impl System {
                 host.run.arrived.push(now);
                 host.call(now, Wait::default(), None);
             }
-            for (index, queue) in queues.iter_mut().enumerate() {
+            for (index, queue) in queues.iter_mut().enumerate().filter(|_| now % 3_000 >= self.stall_ms) {
                 host.serve(now, index, queue, self.pause_ms);
             }
         }
