@@ -67,10 +67,11 @@ impl QuotaTest {
         }
     }
 
-    /// For calls that are evenly spaced.
+    /// For one host's evenly spaced calls. Others may absorb its cuts, so tolerating a large share takes a deeper one.
     #[must_use]
     pub fn paced(self) -> Self {
-        Self { part: Rate::percent(30), ..self }
+        let accepted = if self.high.share() < Rate::percent(5) { self.accepted } else { self.accepted * 3 / 4 };
+        Self { accepted, part: Rate::percent(30), ..self }
     }
 
     /// Whether a load is at most two thirds of the accepted one, which leaves room for a burst in that estimate.

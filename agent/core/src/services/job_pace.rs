@@ -160,10 +160,13 @@ impl JobPace {
         if !is_due {
             return;
         }
+        // Other hosts may have absorbed the cuts of a test. A share that rises with the load refutes its finding.
+        if excess > 0 {
+            self.tolerated = Default::default();
+        }
         let is_renewed = self.renewals.is_renewed_since(self.sample_began) && excess > 0;
         // The first throttled call may be chance.
-        let accepted = sent.saturating_sub(calls.throttled.saturating_sub(1)).max(calls.answered);
-        let accepted = sent.min(accepted * 1_000_000 / u64::from(tolerated.rest().ppm()).max(1));
+        let accepted = sent.saturating_sub(calls.throttled.saturating_sub(1)).max(calls.answered).min(sent);
         let accepted = rate_of(accepted, if is_renewed { length } else { elapsed.max(length) });
         if let Some(limit) = self.limit.as_mut().filter(|limit| limit.quota.is_some() || excess == 0) {
             if let Some(share) = limit.record(now, calls, elapsed, excess > 0) {

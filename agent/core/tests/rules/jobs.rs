@@ -101,3 +101,13 @@ fn a_job_follows_a_quota_that_changes() {
         assert!(users >= 90 && used >= 85, "{service:?}: {users} % of the users, {used} % of the quota");
     }
 }
+
+#[test]
+fn jobs_that_share_a_quota_leave_users_their_part() {
+    for users in 6..=12 {
+        let run =
+            System { service: Service::Quota(24), names: 3, processes: 3, workers: 8, users, ..System::default() }
+                .run();
+        assert!(run.users_percent(30..90) >= 90, "{users} users a second: {} %", run.users_percent(30..90));
+    }
+}

@@ -13,7 +13,7 @@ use breaker_core::services::permits::PermitId;
 use breaker_core::time::MonoTime;
 use rand_core::Rng;
 
-use crate::support::{CLIENT, S, Stand};
+use crate::support::{CLIENT, Stand};
 
 pub(super) struct System {
     pub(super) service: Service,
@@ -21,6 +21,8 @@ pub(super) struct System {
     /// Calls a second; at most four before the job starts.
     pub(super) users: u64,
     pub(super) processes: usize,
+    /// The processes and users are divided among so many names, which are paced apart as on separate hosts.
+    pub(super) names: usize,
     /// In each process.
     pub(super) workers: usize,
     /// Set if the workers have no `wait`, and ask again after about this time.
@@ -69,6 +71,7 @@ struct Queue {
 
 struct Host {
     stand: Stand,
+    names: Vec<String>,
     service: Service,
     /// When each slot of the service is free.
     free_at: Vec<u64>,
@@ -83,6 +86,7 @@ impl Default for System {
             policy: Policy::default(),
             users: 4,
             processes: 1,
+            names: 1,
             workers: 18,
             pause_ms: None,
             has_retry_after: false,
@@ -98,6 +102,7 @@ impl System {
             (Stand::new(self.policy), if let Service::Slots(slots) = self.service { slots } else { 1 });
         let mut host = Host {
             stand,
+            names: (0..self.names).map(|number| format!("api-{number}")).collect(),
             service: self.service,
             free_at: vec![0; slots],
             in_flight: BTreeMap::new(),
@@ -146,7 +151,8 @@ impl Host {
     /// Returns whether the call is sent.
     fn call(&mut self, now: u64, wait: Wait, queue: Option<usize>) -> bool {
         let source = CallSource { can_wait: true, wait, ..CallSource::default() };
-        let ask = Ask { service: S, holder: CLIENT, timeout: None, is_picked: false, source };
+        let service = &self.names[queue.unwrap_or(self.run.arrived.len()) % self.names.len()];
+        let ask = Ask { service, holder: CLIENT, timeout: None, is_picked: false, source };
         let Ok(Answer::Granted(granted)) = self.stand.context(|registry, context| registry.acquire(context, ask))
         else {
             return false;
