@@ -173,7 +173,10 @@ fn a_service_that_dies_is_refused_within_one_check_and_comes_back_by_growing_wei
     stage.webs.iter().for_each(|web| web.be(WebHealth::Failing));
     // Nobody but HAProxy tells the agent.
     wait_for("both instances to open", || {
-        stage.call();
+        // Both need ten failures before the service's own trip stops the calls, however long `status` takes.
+        for _ in 0..30 {
+            stage.call();
+        }
         let services = stage.agent.status().services;
         let open = services.iter().filter(|service| service.state == State::Open);
         (open.filter(|service| service.service.starts_with("payments/")).count() == 2).then_some(())
