@@ -285,7 +285,16 @@ impl SavedService {
             openings: self.openings,
             row: self.row,
             window: Counts { total, failed, slow, timeouts, host_faults, timed, duration_us },
-            totals: Totals { granted, rejected, would_refuse, dropped, unasked, ended, timed: known.min(CALLS_MAX), took_us },
+            totals: Totals {
+                granted,
+                rejected,
+                would_refuse,
+                dropped,
+                unasked,
+                ended,
+                timed: known.min(CALLS_MAX),
+                took_us,
+            },
             baseline: self.usual.map(SavedBaseline::kept),
         };
         Some((kept, self.troubles.map(SavedOutageStats::restored)))
