@@ -136,8 +136,8 @@ impl JobPace {
             self.limit.take_if(|limit| now.since(limit.needed_at) > kept_for(limit));
         }
         if let Some(limit) = &mut self.limit {
-            let quota = limit.quota.as_ref().filter(|_| !self.renewals.is_exhausted(now));
-            limit.bucket.saves_for = quota.map_or(Duration::ZERO, |quota| quota.windows.slack());
+            let slack = |quota: &Quota| quota.windows.slack(self.renewals.is_exhausted(now));
+            limit.bucket.saves_for = limit.quota.as_ref().map_or(Duration::ZERO, slack);
             limit.bucket.fill(now, limit.rate);
         }
     }

@@ -50,8 +50,8 @@ impl WindowRate {
     }
 
     /// The pause that a job may make up for, because a window allows bursts.
-    pub(super) fn slack(&self) -> Duration {
-        self.window.unwrap_or_default().min(SLACK_MAX)
+    pub(super) fn slack(&self, is_exhausted: bool) -> Duration {
+        self.window.unwrap_or_default().min(if is_exhausted { OVERSLEPT } else { SLACK_MAX })
     }
 
     /// Whether that rate has not lasted for a window yet. A higher one would use up the quota before any call showed that.
@@ -99,6 +99,9 @@ const CALLS_MIN: u32 = 5;
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const SLACK_MAX: Duration = Duration::from_secs(2);
 const WINDOW_MAX: Duration = Duration::from_secs(60);
+
+/// `Retry-After` is rounded up to whole seconds, so workers miss this much of the next window on average.
+const OVERSLEPT: Duration = Duration::from_millis(500);
 
 /// The time for a worker to wake up, and for its call to end.
 const LATE_MAX: Duration = Duration::from_secs(10);
