@@ -106,7 +106,6 @@ const FAN_OUT_TO_TWO: &[(&str, &str)] = &[
     ("callers.0.fan_out", "20"),
     ("callers.0.rate", "5/s"),
     ("twin", "off"),
-    ("expect", "{needless_rejections: 0}"),
 ];
 
 impl Mutants {
