@@ -7,6 +7,7 @@ pub mod contribution;
 pub mod counts;
 pub mod demand;
 pub mod durations;
+pub mod progress;
 pub mod spans;
 pub mod token_bucket;
 pub mod totals;

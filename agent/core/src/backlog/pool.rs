@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use super::Backlog;
 use super::ages::count;
+use crate::calls::progress::Progress;
 use crate::calls::wait::Wait;
 use crate::reason::Reason;
 use crate::time::MonoTime;
@@ -35,6 +36,7 @@ pub struct CallSource {
     pub wait: Wait,
     /// Whether its application has closed its own breaker, so that trips do not apply to it.
     pub is_lifted: bool,
+    pub progress: Progress,
 }
 
 /// The workers that one service holds.
