@@ -24,6 +24,7 @@ pub mod notice;
 mod partial;
 mod probe_spacing;
 mod read;
+mod requests;
 mod retry_after;
 pub mod snapshot;
 pub mod state;
@@ -98,6 +99,8 @@ pub struct Breaker {
     retry_at: Option<MonoTime>,
     /// When it left Closed, by its own decision or the cluster's.
     tripped_at: Option<MonoTime>,
+    /// The time of its latest trip or failed probe.
+    failed_at: MonoTime,
     /// Inputs for the next ramp, collected while probing.
     pub ramp_inputs: RampInputs,
     pub before: BeforeTrip,
@@ -222,6 +225,7 @@ impl Breaker {
             is_balanced: false,
             retry_at: None,
             tripped_at: None,
+            failed_at: MonoTime::START,
             ramp_inputs: RampInputs::default(),
             before: BeforeTrip::default(),
             quota_share: None,

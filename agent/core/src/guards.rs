@@ -62,6 +62,8 @@ guards! {
     quota_test,
     /// A ramp's limits follow the completed calls, and not the demand.
     reference,
+    /// A request whose call has succeeded may make its later ones.
+    requests,
     /// In an overload, calls that begin together are decided together.
     bursts,
     /// An overload first empties the old queue.

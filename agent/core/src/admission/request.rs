@@ -1,9 +1,10 @@
 //! What a limit may read: the call, and the state of the host.
 
 use crate::backlog::CallSource;
+use crate::calls::progress::Progress;
 use crate::cluster::Cluster;
 use crate::services::users::Caller;
-use crate::services::{Path, Services};
+use crate::services::{Path, Service, Services};
 use crate::time::MonoTime;
 
 #[derive(Clone, Copy)]
@@ -32,6 +33,14 @@ impl Request {
     pub(crate) fn plain(now: MonoTime, caller: Caller, path: Path, has_room: bool) -> Self {
         let source = CallSource::default();
         Self { now, caller, path, borrows_from: None, source, is_picked: false, needs_answer_now: true, has_room }
+    }
+
+    /// Whether `service`, which is this level of the path, lets the call's request finish.
+    #[inline]
+    pub(crate) fn continues(&self, level: usize, service: &Service) -> bool {
+        let Progress { levels, ago } = self.source.progress;
+        let has_succeeded = self.path.slots().len() - level <= levels.into();
+        has_succeeded && self.has_room && service.breaker.lets_finish(self.now, self.now.before(ago))
     }
 
     pub(crate) fn needs_slot(&self, level: usize) -> bool {

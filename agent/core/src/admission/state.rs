@@ -29,7 +29,7 @@ impl Limit for State {
 
     #[inline]
     fn check(&self, host: Host<'_>, request: &Request, level: usize, service: &Service) -> Option<Refusal> {
-        if service.state() == StateKind::Closed {
+        if service.state() == StateKind::Closed || request.continues(level, service) {
             return None;
         }
         let (Host { services, cluster }, &Request { now, caller, path, has_room, .. }) = (host, request);

@@ -21,6 +21,7 @@ impl Limit for Turn {
         let waiters = service.waiters.as_ref().filter(|_| service.breaker.guards.turns && request.needs_slot(level))?;
         let most = service.breaker.policy().max_concurrent;
         delay(service, Reason::WaitingTurn)
+            .filter(|_| most.is_some() || !request.continues(level, service))
             .filter(|_| waiters.yields(request.now, request.source.wait, service.in_flight_total, most))
     }
 

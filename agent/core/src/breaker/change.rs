@@ -375,6 +375,9 @@ impl Breaker {
             (StateKind::Ramping, StateKind::Ramping) => {}
             _ => self.cause = Some(Box::new(reason.clone())),
         }
+        if matches!(to, StateKind::Open | StateKind::ForcedOpen) {
+            self.failed_at = now;
+        }
         self.state = state;
         if from == to {
             if self.state.local_override().is_some() {

@@ -110,6 +110,7 @@ impl Breaker {
     /// Records a probe, also one of an opening.
     pub fn note_probe(&mut self, now: MonoTime, sample: Sample) {
         if sample.is_failure() {
+            self.failed_at = now;
             self.failures.record(sample, self.is_slow(sample));
         } else {
             (self.early.answered_at, self.traffic.succeeded_at) = (Some(now), now);

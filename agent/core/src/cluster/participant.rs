@@ -205,15 +205,15 @@ impl Participant<'_> {
         self.decide_by_probes();
     }
 
-    /// Grants a probe: on a turn that this host has kept, or else by claiming the next one.
+    /// Grants a probe: an extra one, or else by claiming the next turn.
     #[cold]
-    pub fn grant_probe(&mut self) -> Grant {
+    pub fn grant_probe(&mut self, is_extra: bool) -> Grant {
         let Some(opening) = self.service.evidence.opening.as_mut() else { return Grant::Unenforced };
         self.cluster.probes = self.cluster.probes.wrapping_add(1);
         let serial = self.cluster.probes;
         opening.own.granted_at = Some(self.now);
         opening.own.awaited_since.get_or_insert(self.now);
-        if self.service.round.has_room(self.now) {
+        if is_extra {
             opening.probes.start_unclaimed(serial);
             self.changes.push(SideEffect::Step(ClusterNotice::ExtraProbe { number: opening.number() }));
             return Grant::Probe(serial);

@@ -115,7 +115,9 @@ impl Registry {
             let waiters = service.waiters.as_mut().filter(|_| request.needs_slot(level));
             let priority =
                 waiters.and_then(|waiters| waiters.asked(context.now, ask.source.wait, service.in_flight_total));
-            if service.state() != StateKind::Closed {
+            if request.continues(level, service) {
+                service.breaker.continued(context.now);
+            } else if service.state() != StateKind::Closed {
                 // A client picks every call in shadow mode, and so does a library in a fully enforced adaptive ramp.
                 let is_adaptive = ask.holder.is_connected() && service.breaker.ramp().is_some_and(Ramp::is_adaptive);
                 let enforced = STATE.share(&self.services, request.path, level);
@@ -244,7 +246,8 @@ impl Registry {
             }
             if service.opening().is_some() {
                 is_probe = true;
-                grants[level] = self.take_part(context, *slot, |part| part.grant_probe());
+                let is_extra = service.round.has_room(context.now) || request.continues(level, service);
+                grants[level] = self.take_part(context, *slot, |part| part.grant_probe(is_extra));
                 continue;
             }
             let (grant, notice) = service.breaker.grant(context.now, limits);

@@ -89,6 +89,11 @@ impl Ramp {
         self.admissions.verdict = Some((now, verdict));
     }
 
+    /// Credits a later call of a request. The share has applied to its first one.
+    pub fn continued(&mut self) {
+        self.admissions.credit += CALL;
+    }
+
     /// Returns the answer to the acquire that is being decided, if any.
     pub fn verdict_at(&self, now: MonoTime) -> Option<Result<(), Reason>> {
         self.admissions.verdict.clone().filter(|(at, _)| *at == now).map(|(_, verdict)| verdict)

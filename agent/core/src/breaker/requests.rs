@@ -1,0 +1,27 @@
+//! Lets a request finish once the service has answered it.
+//!
+//! Rejecting its next call would waste the work of the earlier ones. Such a call is a probe or a call of the ramp like any
+//! other, so it takes the place of a new request, and a failed probe ends the exception for all requests.
+
+use super::Breaker;
+use super::state::{State, StateKind};
+use crate::time::MonoTime;
+
+impl Breaker {
+    /// Whether the state makes an exception for a request whose call succeeded then.
+    pub fn lets_finish(&self, now: MonoTime, succeeded_at: MonoTime) -> bool {
+        let is_recovering = match self.state.kind() {
+            StateKind::HalfOpen => self.retry_at(now).is_none(),
+            state => state == StateKind::Ramping,
+        };
+        is_recovering && self.guards.requests && succeeded_at > self.failed_at
+    }
+
+    /// Counts the acquire of such a request.
+    pub fn continued(&mut self, now: MonoTime) {
+        self.demand.asked(now, 1);
+        if let State::Ramping(ramp) = &mut self.state {
+            ramp.continued();
+        }
+    }
+}
