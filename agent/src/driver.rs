@@ -58,6 +58,7 @@ use tokio::sync::{Notify, mpsc, watch};
 
 use crate::clock::Clock;
 use crate::config::Config;
+use crate::core::calls::progress::Progress;
 use crate::core::calls::wait::WaitClass;
 use crate::core::cluster::overrides::{OverrideRegister, Replicator};
 use crate::core::drill::{Drill, Drills, WeeklySchedule};
@@ -217,6 +218,7 @@ struct Asker<'a> {
     is_lifted: bool,
     /// The permit of an outer guard, whose slot this call may borrow.
     held: Option<PermitId>,
+    progress: Progress,
 }
 
 struct Connection {

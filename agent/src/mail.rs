@@ -45,6 +45,7 @@ pub use self::lines::{AgentRole, LineExchange, LineReply, LineRequest, Terms, Ti
 pub use self::proxies::{PermittedCall, ProxiedCalls, ProxyMail};
 pub use self::reports::{ReportFields, ReportedCalls};
 pub use self::views::{HistoryKind, HistoryRequest, Roster, RosterHost, ViewMail};
+pub use crate::core::calls::progress::Progress;
 pub use crate::core::outcome::Call;
 
 /// One connection of a client, numbered by the server in order of arrival, never used twice.

@@ -104,8 +104,8 @@ impl Driver {
         }
         match request {
             LineRequest::Watch { .. } => {}
-            LineRequest::Acquire { service, sampled_ppm, wait_us, is_lifted, held } => {
-                let asker = Asker { is_lifted, held: turn.permit(held), ..turn.asker.waiting(wait_us) };
+            LineRequest::Acquire { service, sampled_ppm, wait_us, is_lifted, held, progress } => {
+                let asker = Asker { is_lifted, held: turn.permit(held), progress, ..turn.asker.waiting(wait_us) };
                 return Some(self.acquire_line(Turn { asker, ..turn }, service, sampled_ppm));
             }
             LineRequest::Hold(ticket) => self.engine.registry.hold_slot(turn.holder(), turn.permit(ticket)?),

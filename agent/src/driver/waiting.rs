@@ -7,6 +7,7 @@ use breaker_client::wire::waiting::{WAITING_MAX, WaitMessage, WaitReport, is_job
 use super::rejections::RejectedBy;
 use super::{Asker, Driver};
 use crate::core::backlog::CallSource;
+use crate::core::calls::progress::Progress;
 use crate::core::calls::wait::WaitClass;
 use crate::core::services::permits::{Holder, PermitId};
 use crate::core::time::MonoTime;
@@ -16,16 +17,20 @@ use crate::workers::RefusedBy;
 impl Driver {
     pub(super) fn serve_waiting(&mut self, now: MonoTime, connection: ConnectionId, message: WaitMessage) {
         let (registry, holder) = (&mut self.engine.registry, Holder::Connection(connection.0));
-        let (held, wait_us, frame) = match message {
-            WaitMessage::Attempt { wait_us, frame } => (None, wait_us, frame),
-            WaitMessage::Inner { held, wait_us, frame } => (Some(PermitId::from_u64(held)), wait_us, frame),
+        let (progress, held, wait_us, frame) = match message {
+            WaitMessage::Attempt { wait_us, frame } => (Progress::default(), None, wait_us, frame),
+            WaitMessage::Inner { held, wait_us, frame } => (Progress::default(), Some(held), wait_us, frame),
+            WaitMessage::Continued { levels, ago_us, held, wait_us, frame } => {
+                (Progress { levels, ago: Duration::from_micros(ago_us) }, held, wait_us, frame)
+            }
             WaitMessage::Report(report) => return self.take_queue(now, connection, &report),
             WaitMessage::Choice(report) => return self.take_choices(now, connection, report.into()),
             WaitMessage::Hold { permit } => return registry.hold_slot(holder, PermitId::from_u64(permit)),
             WaitMessage::Release { permit } => return registry.release_slot(holder, PermitId::from_u64(permit)),
         };
         self.engine.counters.requests.one();
-        let answer = self.answer(now, Asker { held, ..self.asker(connection).waiting(wait_us) }, frame);
+        let held = held.map(PermitId::from_u64);
+        let answer = self.answer(now, Asker { held, progress, ..self.asker(connection).waiting(wait_us) }, frame);
         self.send(connection, answer.into_iter().collect());
     }
 
@@ -52,7 +57,12 @@ impl Driver {
     pub(super) fn call_source(&self, now: MonoTime, asker: Asker<'_>, service: &str) -> CallSource {
         let Some(connection) = asker.connection else { return CallSource::default() };
         let wait = self.workers.queues.wait(now, service, (connection, asker.class));
-        CallSource { wait, is_lifted: asker.is_lifted, ..self.workers.source(connection, service) }
+        CallSource {
+            wait,
+            is_lifted: asker.is_lifted,
+            progress: asker.progress,
+            ..self.workers.source(connection, service)
+        }
     }
 
     /// Records a refused acquire: as a rejection, unless the call waits.

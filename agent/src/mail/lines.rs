@@ -9,6 +9,7 @@ use breaker_client::wire::{Failure, FallbackRule, Purpose, Rejection, Retry};
 use tokio::sync::{Notify, oneshot};
 
 use super::Choices;
+use crate::core::calls::progress::Progress;
 use crate::core::outcome::Call;
 
 /// One turn of a connection. The replies include every decision that has changed since the last turn.
@@ -34,6 +35,7 @@ pub enum LineRequest {
         is_lifted: bool,
         /// The permit of an outer guard, whose slot the call may borrow.
         held: Option<Ticket>,
+        progress: Progress,
     },
     /// Keeps a permit's slot taken after its report, until it is released.
     Hold(Option<Ticket>),

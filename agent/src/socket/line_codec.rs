@@ -16,7 +16,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde::de::value::{Error, StrDeserializer};
 
-use crate::mail::{Call, Choices, InstanceCalls, LineReply, LineRequest, ReportFields, Terms, Ticket, UsedCounts};
+use crate::mail::{
+    Call, Choices, InstanceCalls, LineReply, LineRequest, Progress, ReportFields, Terms, Ticket, UsedCounts,
+};
 
 /// Reads a line without its line feed. Returns `None` if it is malformed. Fields after the known ones are ignored.
 pub fn parse(line: &str) -> Option<LineRequest> {
@@ -30,6 +32,7 @@ pub fn parse(line: &str) -> Option<LineRequest> {
             wait_us: fields.wait(),
             is_lifted: fields.text() == "1",
             held: fields.ticket(),
+            progress: fields.progress().unwrap_or_default(),
         },
         "hold" => LineRequest::Hold(fields.ticket()),
         "release" => LineRequest::Release(fields.ticket()),
@@ -109,6 +112,11 @@ impl<'l> Fields<'l> {
     /// Revision 3 allows any text in this field.
     fn wait(&mut self) -> u64 {
         self.text().parse().unwrap_or(0)
+    }
+
+    /// Revision 4 allows any text in these fields.
+    fn progress(&mut self) -> Option<Progress> {
+        Some(Progress { levels: self.text().parse().ok()?, ago: Duration::from_micros(self.text().parse().ok()?) })
     }
 
     fn learned(&mut self) -> Option<Learned> {

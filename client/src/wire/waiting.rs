@@ -23,6 +23,8 @@ pub enum WaitMessage {
     Inner { held: u64, wait_us: u64, frame: RequestFrame },
     /// Calls to instances. They share this marker, because no other byte is free.
     Choice(ChoiceReport),
+    /// Like `Inner`, for a call whose request had a success `ago_us` ago on the first `levels` segments of its name.
+    Continued { levels: u8, ago_us: u64, held: Option<u64>, wait_us: u64, frame: RequestFrame },
 }
 
 /// One queue of a client.
@@ -59,7 +61,7 @@ pub fn encode(message: &WaitMessage, buffer: &mut BytesMut) -> Result<(), WireEr
 /// The protocol version that added these frames.
 pub const SINCE: u16 = 19;
 
-/// The protocol version that added held slots.
+/// The protocol version that added held slots and continuing calls.
 pub const HOLDS_SINCE: u16 = 20;
 
 /// The most waiting calls of one client.

@@ -192,7 +192,9 @@ impl<S: Stream> Conversation<S> {
 
     fn waiting_mail(&mut self, mut message: WaitMessage) -> Mail {
         match &mut message {
-            WaitMessage::Attempt { frame, .. } | WaitMessage::Inner { frame, .. } => {
+            WaitMessage::Attempt { frame, .. }
+            | WaitMessage::Inner { frame, .. }
+            | WaitMessage::Continued { frame, .. } => {
                 names::resolve_request(&self.naming, &mut frame.request);
                 (self.in_flight, self.last_frame) = (1, Instant::now());
             }

@@ -86,7 +86,9 @@ impl WeighingAgent {
                     self.hear(format!("{} {} {}{late}", of.instance, of.calls, end.as_deref().unwrap_or("overdue")));
                 }
             }
-            WaitMessage::Attempt { frame, .. } | WaitMessage::Inner { frame, .. } => self.answer(frame, out),
+            WaitMessage::Attempt { frame, .. }
+            | WaitMessage::Inner { frame, .. }
+            | WaitMessage::Continued { frame, .. } => self.answer(frame, out),
             WaitMessage::Report(_) | WaitMessage::Hold { .. } | WaitMessage::Release { .. } => {}
         }
         Some(())
