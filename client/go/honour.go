@@ -76,7 +76,7 @@ func (l *link) askOnce(ctx context.Context, t *tally, into *grant) error {
 	if ctx.Err() != nil {
 		return nil
 	}
-	switch answer := l.sendAcquire(ctx, t, &into.worker, 0, 0); {
+	switch answer := l.sendAcquire(ctx, t, into, 0, 0); {
 	case answer.text(0) == "granted":
 		t.acceptPermit(answer, into)
 		t.waitForDrill(ctx, answer.duration(1))

@@ -113,7 +113,7 @@ func (l *link) acquireUnqueued(p *permitState, wait time.Duration) error {
 
 // decide gets the breaker's decision on a call that has a worker.
 func (l *link) decide(ctx context.Context, t *tally, sampled int64, into *grant) error {
-	if d := t.decision.Load(); d != nil && sampled == 0 {
+	if d := t.decision.Load(); d != nil && sampled == 0 && (d.allowsAll() || !t.continuesRequest(into)) {
 		isSelected, mustAsk := d.share == allCalls, d.share == 0 && d.claimRetry()
 		if !isSelected && !mustAsk {
 			isSelected, mustAsk = t.selects(d.share)
@@ -127,7 +127,7 @@ func (l *link) decide(ctx context.Context, t *tally, sampled int64, into *grant)
 		}
 		sampled = d.share
 	}
-	answer, err := l.askForPermit(ctx, t, &into.worker, sampled)
+	answer, err := l.askForPermit(ctx, t, into, sampled)
 	if err != nil {
 		return err
 	}
@@ -181,12 +181,12 @@ func (l *link) decideLocally(t *tally, answer fields, into *grant) error {
 }
 
 // askForPermit repeats its question while the agent holds the call. A call whose context has already ended asks once.
-func (l *link) askForPermit(ctx context.Context, t *tally, w *worker, sampled int64) (fields, error) {
+func (l *link) askForPermit(ctx context.Context, t *tally, g *grant, sampled int64) (fields, error) {
 	asking := ctx
 	if ctx.Err() != nil {
 		asking = context.WithoutCancel(ctx)
 	}
-	answer := l.sendAcquire(asking, t, w, sampled, 0)
+	answer := l.sendAcquire(asking, t, g, sampled, 0)
 	if answer == nil {
 		return nil, asking.Err()
 	} else if !answer.isPoolWait() {
@@ -197,7 +197,7 @@ func (l *link) askForPermit(ctx context.Context, t *tally, w *worker, sampled in
 	for answer.isPoolWait() {
 		held := answer
 		if sleep(waiting, cmp.Or(held.rejection(2).RetryAfter, poolWaitDefault)); waiting.Err() == nil {
-			answer = l.sendAcquire(waiting, t, w, sampled, 0)
+			answer = l.sendAcquire(waiting, t, g, sampled, 0)
 		}
 		if answer.text(0) != "granted" && waiting.Err() != nil {
 			if ctx.Err() != nil {
@@ -210,14 +210,18 @@ func (l *link) askForPermit(ctx context.Context, t *tally, w *worker, sampled in
 	return answer, nil
 }
 
-func (l *link) sendAcquire(ctx context.Context, t *tally, w *worker, sampled int64, wait time.Duration) fields {
+func (l *link) sendAcquire(ctx context.Context, t *tally, g *grant, sampled int64, wait time.Duration) fields {
 	t.notePoolUse(0)
 	t.unconfirmedFailures.Store(0)
 	ticket := ""
 	if l.revision.Load() >= slotRevision {
-		ticket = w.slotTicket()
+		ticket = g.worker.slotTicket()
 	}
-	return l.ask(ctx, t, acquireLine(t.name, sampled, wait, ticket))
+	progress := t.progressOf(g)
+	if progress.Levels > 0 {
+		sampled = 0
+	}
+	return l.ask(ctx, t, acquireLine(t.name, sampled, wait, ticket, progress))
 }
 
 // unanswered rejects a call that needs a permit while the copy of the decision is valid.

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"example.com/breakerd/internal/scope"
 )
 
 // permitState is one allowed call, of a guard or of a [Permit].
@@ -48,7 +50,8 @@ type grant struct {
 	began   time.Duration // Zero if the call is not timed.
 	state   atomic.Int32
 	worker  worker
-	honour  *honour // That of the outer permit, for a borrower of the same name.
+	request *scope.Call // Nil without a request scope.
+	honour  *honour     // That of the outer permit, for a borrower of the same name.
 	// The caller's deadline if a wait has used part of its time, and otherwise zero.
 	shortDeadline time.Duration
 }
@@ -95,6 +98,7 @@ func (s *Service) acquire(ctx context.Context, choice *choice) (*permitState, er
 		p.observer = p.enclosing.observer
 	}
 	p.borrow()
+	p.joinRequest()
 	if g := p.grant; g != nil && !choice.needsOwnPermit() && g.covers(p.service.name, p.pending) {
 		if p.pending != nil {
 			g.setResting(false)
@@ -202,13 +206,14 @@ func (p *permitState) end(call ended) {
 	p.slot.end()
 	p.hasEnded, p.slot = true, nil
 	p.mutex.Unlock()
-	if !hasEnded {
-		p.reportToInstance(p.own.excuse(call))
-	}
-	if hasEnded || p.outer != nil && p.outer.takeBack(p.borrows, own, call, hasInnerFailure) {
+	if hasEnded {
 		return
 	}
-	own.grant.settle(&call)
+	p.reportToInstance(p.own.excuse(call))
+	if p.outer == nil || !p.outer.takeBack(p.borrows, own, call, hasInnerFailure) {
+		own.grant.settle(&call)
+	}
+	noteProgress(p.own.request, p.service, call.Result)
 }
 
 // takeBack records the end of an inner call, and returns whether this permit will report it.

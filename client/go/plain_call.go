@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
+
+	"example.com/breakerd/internal/scope"
 )
 
 // plainCall is the context of the most common call: one that the copy of the decision allows, with no guard around it.
@@ -13,6 +15,7 @@ type plainCall struct {
 	service  *Service
 	decision *decision
 	choice   *choice
+	request  *scope.Call
 	began    time.Duration
 	permit   atomic.Pointer[permitState]
 }
@@ -33,7 +36,8 @@ func (s *Service) beginPlain(ctx context.Context, choice *choice) *plainCall {
 	if !t.use.takePlain() {
 		return nil
 	}
-	return &plainCall{Context: ctx, service: s, decision: d, choice: choice, began: t.allow(d.timesAll)}
+	request := scope.Begin(ctx, s.agent, s.name, nil)
+	return &plainCall{Context: ctx, service: s, decision: d, choice: choice, request: request, began: t.allow(d.timesAll)}
 }
 
 func (c *plainCall) Value(key any) any {
@@ -43,6 +47,7 @@ func (c *plainCall) Value(key any) any {
 	if c.permit.Load() == nil {
 		p := &permitState{parent: c.Context, service: c.service, terms: &c.decision.terms, began: c.began}
 		p.grant = &grant{service: c.service.name, terms: p.terms, ledger: c.decision.tally, began: c.began, worker: c.worker()}
+		p.own.request = c.request
 		p.choice.Store(c.choice)
 		c.permit.CompareAndSwap(nil, p)
 	}
@@ -68,4 +73,5 @@ func (c *plainCall) report(call *ended) {
 		w := c.worker()
 		w.end(c.decision.tally.report(&c.decision.terms, call.since(c.began)))
 	}
+	noteProgress(c.request, c.service, call.Result)
 }

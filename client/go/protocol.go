@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 	"unicode"
+
+	"example.com/breakerd/internal/scope"
 )
 
 const (
@@ -143,12 +145,16 @@ func checkGreeting(greeting [8]byte) error {
 	}
 }
 
-func acquireLine(service string, sampled int64, wait time.Duration, slotTicket string) string {
+func acquireLine(service string, sampled int64, wait time.Duration, slotTicket string, progress scope.Progress) string {
 	waitField := ""
 	if wait > 0 {
 		waitField = wireWait(wait)
 	}
-	return strings.TrimRight(fmt.Sprintf("acquire\t%s\t%d\t%s\t\t%s", service, sampled, waitField, slotTicket), "\t") + "\n"
+	text := fmt.Sprintf("acquire\t%s\t%d\t%s\t\t%s", service, sampled, waitField, slotTicket)
+	if progress.Levels > 0 {
+		text += fmt.Sprintf("\t%d\t%d", progress.Levels, progress.Ago.Microseconds())
+	}
+	return strings.TrimRight(text, "\t") + "\n"
 }
 
 func reportLine(service, ticket string, call ended, revision int64) string {

@@ -50,7 +50,7 @@ type waitingCall struct {
 func (t *tally) acquireWithin(p *permitState, wait time.Duration) (err error) {
 	c := waitingCall{permit: p, wait: wait, arrived: now()}
 	refused := t.arrive(&c)
-	if refused == nil {
+	if refused == nil || t.continuesRequest(&p.own) {
 		refused, err = c.attempt(p.parent)
 	}
 	if refused != nil {

@@ -78,7 +78,7 @@ func (c *waitingCall) decide(ctx context.Context, t *tally) (*refusal, error) {
 		return nil, err
 	}
 	wasOpen := t.link.open.Err() == nil
-	answer := t.link.sendAcquire(ctx, t, &into.worker, 0, c.wait)
+	answer := t.link.sendAcquire(ctx, t, into, 0, c.wait)
 	switch {
 	case answer.text(0) == "granted":
 		t.acceptPermit(answer, into)

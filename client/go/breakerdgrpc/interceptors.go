@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Interceptors guard the calls of a gRPC connection.
+// Interceptors guard the calls of a gRPC connection, and mark the requests of a server.
 //
 // A stream's latency is the time to its headers. A cancelled upload, and a message that is invalid or too large, do not
 // count against the service.

@@ -1,0 +1,37 @@
+package breakerd
+
+import (
+	"net/http"
+	"reflect"
+
+	"example.com/breakerd/internal/scope"
+)
+
+// Middleware gives each request its own scope, as [WithRequest] does. The scope lasts until next returns, even if the
+// client has left.
+func Middleware(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(response http.ResponseWriter, request *http.Request) {
+		// The copies that other middleware makes of a request share its header.
+		ctx, end := scope.Serve(request.Context(), reflect.ValueOf(request.Header).UnsafePointer())
+		defer end()
+		scoped := request.WithContext(ctx)
+		defer copyBack(request, scoped)
+		next.ServeHTTP(response, scoped)
+	})
+}
+
+// copyBack lets the server remove the files of an upload, and outer middleware see the route.
+func copyBack(original, served *http.Request) {
+	if original.MultipartForm != served.MultipartForm {
+		original.MultipartForm = served.MultipartForm
+	}
+	if hasPattern {
+		to := reflect.ValueOf(original).Elem().FieldByIndex(patternField.Index)
+		if from := reflect.ValueOf(served).Elem().FieldByIndex(patternField.Index); !to.Equal(from) {
+			to.Set(from)
+		}
+	}
+}
+
+// Go 1.22 lacks this field.
+var patternField, hasPattern = reflect.TypeFor[http.Request]().FieldByName("Pattern")

@@ -1,0 +1,47 @@
+package breakerd
+
+import (
+	"context"
+
+	"example.com/breakerd/internal/scope"
+)
+
+const requestRevision = 5 // The first that reads a request's progress.
+
+// WithRequest marks the calls with the returned context as one request. Once a service has answered one of them, a
+// recovery or an overload allows the later ones, and rejects new requests instead. That holds for 50 calls to each
+// service, within 30 s of its first answer. An open breaker, an override, max_concurrent and the pool still apply.
+//
+// The scope ends when ctx is done, also for work under [context.WithoutCancel]. If ctx is already in a scope that has not
+// ended, the calls join that one. A server uses [Middleware] instead.
+func WithRequest(ctx context.Context) context.Context {
+	return scope.Open(ctx)
+}
+
+// joinRequest follows borrow. A guard that borrows an unused grant makes the same call as its lender.
+func (p *permitState) joinRequest() {
+	var shared *scope.Call
+	if p.grant != nil && p.pending == nil {
+		shared = p.outer.own.request
+	}
+	p.own.request = scope.Begin(p.parent, p.service.agent, p.service.name, shared)
+}
+
+// noteProgress follows the report of a call, so that the agent receives it before the calls that continue from it.
+func noteProgress(request *scope.Call, service *Service, result Result) {
+	if request != nil && (result == Success || result == Ignored) {
+		request.Answered(service.name, now())
+	}
+}
+
+// progressOf is zero unless the call continues a request, and the agent can take that into account.
+func (t *tally) progressOf(g *grant) scope.Progress {
+	if g.request == nil || t.link.revision.Load() < requestRevision || t.link.isAway.Load() {
+		return scope.Progress{}
+	}
+	return g.request.Progress(t.name, now())
+}
+
+func (t *tally) continuesRequest(g *grant) bool {
+	return t.progressOf(g).Levels > 0
+}
