@@ -60,8 +60,8 @@ type agent interface {
 	instancesOf(service *Service) *instanceTable
 	events() *listeners
 	openRedirects() *redirects
-	// spendRetry takes a retry from the service's budget, if its breaker allows retries.
-	spendRetry(service *Service) bool
+	// spendRetry takes a retry from the service's budget, if its breaker allows retries, or else an earned one.
+	spendRetry(ctx context.Context, service *Service, failure Outcome) bool
 	fallbacks(service *Service) *fallbackStore
 	fellBack(service string, kind fallbackKind, answered bool)
 	log() *slog.Logger

@@ -173,7 +173,7 @@ func (a *fakeAgent) state(_ context.Context, service *Service) (state State) {
 	return state
 }
 
-func (a *fakeAgent) spendRetry(service *Service) (isAllowed bool) {
+func (a *fakeAgent) spendRetry(_ context.Context, service *Service, _ Outcome) (isAllowed bool) {
 	a.with(service.name, func(b *fakeBreaker) {
 		isAllowed = a.stateOf(service.name) == StateClosed && b.budget.spend(int64(len(b.outcomes)))
 	})

@@ -39,7 +39,7 @@ type link struct {
 	working     atomic.Int32 // The reader and the writer, while they do not wait for the socket.
 
 	linesReceived, unsentLines, unguarded, outcomesLost atomic.Int64
-	hasWarned                                           atomic.Bool
+	hasWarned, hasRetries                               atomic.Bool
 
 	mutex       sync.Mutex
 	tallies     map[string]*tally
@@ -421,7 +421,7 @@ func (l *link) tally(name string) *tally {
 			delete(l.tallies, other)
 			l.pool.removeName(other)
 		}
-		l.tallies[name] = &tally{link: l, name: name, status: status{lastUsed: now()}}
+		l.tallies[name] = &tally{link: l, name: name, earned: newEarnedRetries(), status: status{lastUsed: now()}}
 		l.tallies[name].instances = instanceTable{service: name, source: l.tallies[name]}
 		l.pool.addName(name, &l.tallies[name].use)
 		if settings := l.options.LocalBreaker; settings != nil {

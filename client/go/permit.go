@@ -19,6 +19,7 @@ type permitState struct {
 	outer     *permitState           // The nearest related one.
 	observer  *innerCalls            // Nil outside of [DoWithPolicy].
 	choice    atomic.Pointer[choice] // Nil unless the call goes to a chosen instance.
+	watched   *watchedCall           // Nil unless failures of its name are being retried.
 	own       grant
 	honour    honour
 	terms     *terms
@@ -91,7 +92,7 @@ func (e ended) since(began time.Duration) ended {
 
 func (s *Service) acquire(ctx context.Context, choice *choice) (*permitState, error) {
 	s.agent.openRedirects().settleBefore(ctx, s.name)
-	p := &permitState{parent: ctx, service: s}
+	p := &permitState{parent: ctx, service: s, watched: s.watchCall()}
 	p.choice.Store(choice)
 	p.enclosing, _ = ctx.Value(permitKey{}).(*permitState)
 	if p.enclosing != nil {
@@ -108,6 +109,7 @@ func (s *Service) acquire(ctx context.Context, choice *choice) (*permitState, er
 			p.began = now()
 		}
 		p.observer.note(p.service.name, Outcome{Result: Success})
+		p.startWatched()
 		return p, nil
 	} else if g != nil {
 		if p.pending == nil && g.terms.isPermit && g.state.Load() != grantUsed {
@@ -127,6 +129,7 @@ func (s *Service) acquire(ctx context.Context, choice *choice) (*permitState, er
 		return nil, err
 	}
 	p.observer.note(p.service.name, Outcome{Result: Success})
+	p.startWatched()
 	p.own.service = p.service.name
 	if p.own.honour != nil {
 		p.own.honour.isInUse.Store(p.own.terms.isHonoured)
@@ -209,6 +212,7 @@ func (p *permitState) end(call ended) {
 	if hasEnded {
 		return
 	}
+	p.watched.end(call.Outcome)
 	p.reportToInstance(p.own.excuse(call))
 	if p.outer == nil || !p.outer.takeBack(p.borrows, own, call, hasInnerFailure) {
 		own.grant.settle(&call)
@@ -220,6 +224,7 @@ func (p *permitState) end(call ended) {
 func (p *permitState) takeBack(wasLent bool, inner held, call ended, hasInnerFailure bool) bool {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
+	p.watched.noteInner(call.Outcome)
 	p.hasInnerFailure = p.hasInnerFailure || hasInnerFailure || call.isFailure()
 	if !wasLent || p.hasEnded {
 		return false

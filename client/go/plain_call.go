@@ -26,7 +26,7 @@ var endedPermit = &permitState{service: &Service{}, hasEnded: true}
 // beginPlain returns nil if the call needs a permitState.
 func (s *Service) beginPlain(ctx context.Context, choice *choice) *plainCall {
 	t := s.tally.Load()
-	if t == nil || s.wait > 0 || choice.needsOwnPermit() {
+	if t == nil || s.wait > 0 || choice.needsOwnPermit() || t.retries.Load() != nil {
 		return nil
 	}
 	d := t.decision.Load()

@@ -12,6 +12,9 @@ import (
 //
 // Each true result of Allows spends a retry, also after the last attempt. To pass on an HTTP status and its
 // Retry-After, wrap an error with [WithOutcome] and [OutcomeOfStatus].
+//
+// While retries of quick failures succeed and the breaker is closed, each success earns another retry. For that, run the
+// guard, Allows and Wait in one goroutine, and sleep for the whole wait. A [Fake] earns none.
 type Retries struct {
 	// Service is the service that is called. It is required.
 	Service *Service
@@ -28,7 +31,7 @@ func (r Retries) Allows(ctx context.Context, err error) bool {
 	outcome := OutcomeOfError(err)
 	hasTime := ctx.Err() == nil && outcome.RetryAfter <= r.longestWait() && !endsWithin(ctx, outcome.RetryAfter)
 	return isUnserved(outcome, err) && hasTime && !r.Service.wasHonoured(ctx) &&
-		(isJob(r.Service.wait) || r.Service.agent.spendRetry(r.Service))
+		(isJob(r.Service.wait) || r.Service.agent.spendRetry(ctx, r.Service, outcome))
 }
 
 // Wait returns the backoff with jitter, or the error's Retry-After if that is longer. The first retry is number 1.
@@ -38,6 +41,9 @@ func (r Retries) Wait(retry int, err error) time.Duration {
 	wait := max(time.Duration(backoff*(1+rand.Float64())/2), OutcomeOfError(err).RetryAfter)
 	if r.Service != nil {
 		r.Service.agent.instancesOf(r.Service).expectRetry(wait)
+		if w := r.Service.retryWatch(); w != nil {
+			w.pause(wait)
+		}
 	}
 	return wait
 }
@@ -65,15 +71,24 @@ func (b *retryBudget) spend(calls int64) bool {
 	return true
 }
 
-func (l *link) spendRetry(service *Service) bool {
+func (l *link) spendRetry(ctx context.Context, service *Service, failure Outcome) bool {
 	t := l.tallyOf(service)
+	return t.watchRetries().decide(ctx, failure, t.spendRetry)
+}
+
+func (t *tally) spendRetry(isQuick bool) bool {
 	t.mutex.Lock()
 	defer t.mutex.Unlock()
-	mayRetry := !t.wasLastPermitProbe || l.isAway.Load()
-	if d := t.decision.Load(); d != nil {
+	d, isAway := t.decision.Load(), t.link.isAway.Load()
+	mayRetry := !t.wasLastPermitProbe || isAway
+	if d != nil {
 		mayRetry = d.mayRetry && d.share > 0
 	} else if t.isDecidedLocally() {
 		mayRetry = t.state() == StateClosed
 	}
-	return mayRetry && t.budget.spend(t.earlierCalls+t.allowed.Load())
+	if mayRetry && t.budget.spend(t.earlierCalls+t.allowed.Load()) {
+		return true
+	}
+	isClosed := d != nil && !isAway && State(d.rejection.State) == StateClosed
+	return isQuick && isClosed && t.earned.spend(mayRetry)
 }

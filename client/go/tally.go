@@ -24,6 +24,7 @@ type tally struct {
 	link     *link
 	name     string
 	decision atomic.Pointer[decision]
+	retries  atomic.Pointer[retryWatch]
 	timeout  atomic.Int64 // The last known timeout, which still applies without an agent.
 
 	unconfirmedFailures atomic.Int64 // Failures and timeouts in a row since a call last asked the agent.
@@ -55,6 +56,7 @@ type tally struct {
 	lastTook, lastEnded             time.Duration // Of the last timed success.
 	policyFallbacks, policyAnswered int64
 	budget                          retryBudget
+	earned                          earnedRetries
 	earlierCalls                    int64 // Those of earlier batches, and those with a permit.
 	wasLastPermitProbe              bool
 	uncollected                     *decision // It has counted successes.
@@ -160,6 +162,7 @@ func (t *tally) collect(d *decision) {
 		calls := d.successes.Swap(0)
 		t.succeeded(d.ticket, calls, 0)
 		t.noteOutcome(Outcome{Result: Success})
+		t.earned.recordCalls(Outcome{Result: Success}, calls)
 		t.inFlight, t.outdated = t.inFlight-calls, len(t.lines)
 	}
 }
@@ -174,6 +177,7 @@ func (t *tally) report(terms *terms, call ended) ended {
 	t.mutex.Lock()
 	t.collectSuccesses()
 	t.noteOutcome(call.Outcome)
+	t.earned.recordCalls(call.Outcome, 1)
 	if terms.isPermit {
 		t.hasEndedPermit, t.wasLastPermitProbe = true, terms.isProbe()
 		if call.Result != Cancelled {
@@ -285,6 +289,7 @@ func (t *tally) drain(batch []byte) ([]byte, int64) {
 	t.inFlight += allowed
 	t.earlierCalls += allowed
 	t.noteUse()
+	t.endIdleRetryWatch()
 	if at := t.poolTimedOut.Load(); at != 0 && now()-time.Duration(at) > poolTimeoutMemory {
 		t.poolTimedOut.Store(0)
 	}

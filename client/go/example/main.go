@@ -33,7 +33,8 @@ func main() {
 		}
 		_, _ = io.WriteString(response, text)
 	})
-	log.Print(http.ListenAndServe(net.JoinHostPort(cmp.Or(os.Getenv("HOST"), "127.0.0.1"), cmp.Or(os.Getenv("PORT"), "8080")), nil))
+	address := net.JoinHostPort(cmp.Or(os.Getenv("HOST"), "127.0.0.1"), cmp.Or(os.Getenv("PORT"), "8080"))
+	log.Print(http.ListenAndServe(address, breakerd.Middleware(http.DefaultServeMux)))
 }
 
 func price(ctx context.Context, web *http.Client) (string, error) {

@@ -20,8 +20,10 @@ type Policy struct {
 	Timeout time.Duration
 	// Permits makes each call ask.
 	Permits bool
-	// State is "half_open" for probes, "forced_open" for rejections, or empty.
+	// State is "half_open" for probes, "forced_open" for rejections, "closed" for tolerated failures, or empty.
 	State string
+	// OnlyContinued gives the decision a share of zero, and rejects the calls that do not continue a request.
+	OnlyContinued bool
 	// Holds answers each question with "pool_wait".
 	Holds bool
 	// Slots limits the unreported permits, unless it is zero.
@@ -176,6 +178,9 @@ func (a *Agent) answer(fields []string) string {
 		if a.service = fields[1]; a.policy.State == "forced_open" {
 			return "rejected\t\t" + a.service + "\tforced_open\n"
 		}
+		if a.policy.OnlyContinued && len(fields) < 8 {
+			return "rejected\t\t" + a.service + "\thalf_open\n"
+		}
 		if a.policy.Holds {
 			a.waits++
 			return "rejected\t\t" + a.service + "\tclosed\tpool_wait\n"
@@ -212,7 +217,11 @@ func (a *Agent) terms() string {
 	if a.policy.State == "" {
 		mayRetry = 1
 	}
-	return fmt.Sprintf("1000000\t%d\t%d", a.policy.Timeout.Microseconds(), mayRetry)
+	share := 1_000_000
+	if a.policy.OnlyContinued {
+		share = 0
+	}
+	return fmt.Sprintf("%d\t%d\t%d", share, a.policy.Timeout.Microseconds(), mayRetry)
 }
 
 func (a *Agent) decision() string {

@@ -1,0 +1,54 @@
+package breakerdgrpc_test
+
+import (
+	"context"
+	"io"
+	"net"
+	"testing"
+
+	"example.com/breakerd"
+	"example.com/breakerd/breakerdgrpc"
+	"example.com/breakerd/internal/testkit"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	health "google.golang.org/grpc/health/grpc_health_v1"
+)
+
+// callingServer calls a service twice for each request.
+type callingServer struct {
+	health.UnimplementedHealthServer
+	service *breakerd.Service
+}
+
+func (s callingServer) Check(ctx context.Context, _ *health.HealthCheckRequest) (*health.HealthCheckResponse, error) {
+	for range 2 {
+		testkit.Must(s.service.Acquire(ctx)).Report(breakerd.Outcome{Result: breakerd.Success})
+	}
+	return &health.HealthCheckResponse{}, nil
+}
+
+func (s callingServer) Watch(request *health.HealthCheckRequest, stream health.Health_WatchServer) error {
+	_, err := s.Check(stream.Context(), request)
+	return err
+}
+
+func TestEachServedCallIsOneRequest(t *testing.T) {
+	agent, client := testkit.Connect(t, testkit.Policy{Revision: 5, Permits: true})
+	listener := testkit.Must(net.Listen("tcp", "127.0.0.1:0"))
+	grpcServer := grpc.NewServer(breakerdgrpc.Interceptors{Client: client}.ServerOptions()...)
+	health.RegisterHealthServer(grpcServer, callingServer{service: client.Service("pay")})
+	go func() { _ = grpcServer.Serve(listener) }()
+	t.Cleanup(grpcServer.Stop)
+	connection := testkit.Must(grpc.NewClient(listener.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials())))
+	t.Cleanup(func() { _ = connection.Close() })
+	caller := health.NewHealthClient(connection)
+	for range 2 {
+		testkit.Must(caller.Check(t.Context(), &health.HealthCheckRequest{}))
+		if _, err := testkit.Must(caller.Watch(t.Context(), &health.HealthCheckRequest{})).Recv(); err != io.EOF {
+			t.Fatal(err)
+		}
+	}
+	if len(agent.Lines("acquire")) != 8 || len(agent.Numbers("acquire", 6)) != 4 {
+		t.Error("only the second call of each request should have progress:", agent.Lines("acquire"))
+	}
+}
