@@ -75,6 +75,11 @@ interface Agent {
   /** Takes a retry from the service's budget, if its breaker allows retries. */
   boolean spendRetry(Service service);
 
+  /** Takes a retry that the service has earned, if the agent says that its breaker is closed. */
+  boolean spendEarnedRetry(Service service);
+
+  RetryWatches retryWatches();
+
   FallbackStore fallbacks(Service service);
 
   void fellBack(String service, Fallback kind, boolean answered);

@@ -2,11 +2,15 @@ package breakerd;
 
 import java.util.concurrent.Executor;
 
-/** The guards around the running code. Carry them to another thread, so that guards there share their permit. */
+/**
+ * The guards and the {@link RequestScope} around the running code. Carry them to another thread, so that guards there share
+ * their permit and their request.
+ */
 public final class EnclosingGuards {
   private static final ThreadLocal<Permit> INNERMOST = new ThreadLocal<>();
 
   private final Permit permit = innermost();
+  private final RequestHistory request = RequestScope.current(permit);
 
   private EnclosingGuards() {}
 
@@ -17,7 +21,10 @@ public final class EnclosingGuards {
 
   /** Runs code inside these guards. */
   public <T, E extends Throwable> T run(Action<T, E> code) throws E {
-    return within(permit, code);
+    RequestScope.Entry entry = RequestScope.switchTo(request);
+    try (entry) {
+      return within(permit, code);
+    }
   }
 
   /** Returns an executor whose tasks run inside these guards. */

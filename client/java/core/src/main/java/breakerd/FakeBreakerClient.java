@@ -84,11 +84,13 @@ public final class FakeBreakerClient extends BreakerClient {
     fake.breakers.values().forEach(breaker -> breaker.isOpen = false);
     fake.announce();
     fake.breakers.clear();
+    fake.retryWatches.clear();
   }
 
   private static final class FakeAgent implements Agent {
     private final Map<String, FakeBreaker> breakers = new ConcurrentHashMap<>();
     private final Listeners listeners = new Listeners(() -> Runnable::run);
+    private final RetryWatches retryWatches = new RetryWatches();
     private volatile boolean isAvailable = true;
 
     FakeBreaker breaker(String service) {
@@ -172,6 +174,16 @@ public final class FakeBreakerClient extends BreakerClient {
     public boolean spendRetry(Service service) {
       FakeBreaker breaker = breaker(service.name);
       return stateOf(service.name) != State.OPEN && breaker.budget.spend(breaker.outcomes.size());
+    }
+
+    @Override
+    public boolean spendEarnedRetry(Service service) {
+      return stateOf(service.name) == State.CLOSED && retryWatches.watch(service.name).spend(true);
+    }
+
+    @Override
+    public RetryWatches retryWatches() {
+      return retryWatches;
     }
 
     @Override

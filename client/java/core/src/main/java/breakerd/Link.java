@@ -5,6 +5,7 @@ import breakerd.Attempt.Refused;
 import breakerd.Attempt.Source;
 import breakerd.Protocol.Decision;
 import breakerd.Protocol.Line;
+import breakerd.Protocol.Progress;
 import java.lang.System.Logger.Level;
 import java.util.ArrayDeque;
 import java.util.Map;
@@ -37,6 +38,7 @@ final class Link implements Agent, Connection.Listener {
   private final OwnReports ownReports;
   private final WaitQueues queues;
   private final Connection connection;
+  private final RetryWatches retryWatches = new RetryWatches();
   private final Thread atExit = new Thread(null, this::flush, "breakerd-flush", 0, false);
   private final long deadlineNanos;
 
@@ -105,6 +107,7 @@ final class Link implements Agent, Connection.Listener {
 
   @Override
   public void admit(Waiter waiter) {
+    waiter.isContinuing = progressOf(waiter.service) != null;
     queues.admit(waiter);
   }
 
@@ -120,7 +123,7 @@ final class Link implements Agent, Connection.Listener {
     Worker worker = use.pool.enter(use, waiter.enclosing, true, waiter);
     HeldSlot offered = waiter.permit.offeredSlot();
     HeldSlot loan = offered != null && offered.lendToAttempt(waiter) ? offered : null;
-    return decideAttempt(waiter, worker, loan).handle((attempt, error) -> {
+    return decideAttempt(waiter, target, worker, loan).handle((attempt, error) -> {
       boolean isDisplaced = loan != null && !loan.confirm(waiter);
       Grant grant = attempt instanceof Allowed allowed ? allowed.grant() : null;
       assign(worker, isDisplaced ? null : loan, grant);
@@ -135,7 +138,7 @@ final class Link implements Agent, Connection.Listener {
     });
   }
 
-  private CompletableFuture<Attempt> decideAttempt(Waiter waiter, Worker worker, HeldSlot loan) {
+  private CompletableFuture<Attempt> decideAttempt(Waiter waiter, Service target, Worker worker, HeldSlot loan) {
     PoolShare use = worker.share;
     Decision decision = use.tally.decision;
     if (worker.phase == Worker.Phase.REJECTED) {
@@ -146,7 +149,8 @@ final class Link implements Agent, Connection.Listener {
       Grant grant = use.tally.allowByCopy(decision, use.isTight(), loan);
       return CompletableFuture.completedFuture(new Allowed(grant, false));
     }
-    Question question = ask(use.tally, Protocol.acquire(use.tally.name(), 0, waiter.waitMicros(), false, ticketOf(loan)));
+    Question question =
+        ask(use.tally, Protocol.acquire(use.tally.name(), 0, waiter.waitMicros(), false, ticketOf(loan), progressOf(target)));
     if (question.answer.getNow(null) == Line.NONE) {
       return question.answer.thenApply(answer -> attemptOf(waiter, use, loan, answer));
     }
@@ -264,9 +268,22 @@ final class Link implements Agent, Connection.Listener {
       return use.tally.allowUnreported(false, loan);
     }
     Decision decision = use.tally.decision;
-    long share = Selection.of(service.gate, use.tally, decision, sampled, true);
+    long share = select(service, use.tally, decision, sampled, true);
     return share < 0 || tallies.problem != null ? withoutAsking(service, use, loan, decision, share)
         : awaitPermit(service, use, loan, share);
+  }
+
+  /** Like {@link Selection#of}, but only the agent rejects a call that continues its request. */
+  private long select(Service service, Tally tally, Decision decision, long sampled, boolean blocks) {
+    boolean mustAsk = service.continued != null && service.gate == Gate.BREAKER && decision != null && !decision.allowsAll()
+        && progressOf(service) != null;
+    return mustAsk ? 0 : Selection.of(service.gate, tally, decision, sampled, blocks);
+  }
+
+  /** Returns null unless the call continues its request, and the agent knows such calls. */
+  private Progress progressOf(Service service) {
+    boolean applies = service.continued != null && revision >= Protocol.SCOPE_REVISION && tallies.problem == null;
+    return applies ? service.continued.progress(service, System.nanoTime()) : null;
   }
 
   private Grant withoutAsking(Service service, PoolShare use, HeldSlot loan, Decision decision, long selection) {
@@ -277,7 +294,7 @@ final class Link implements Agent, Connection.Listener {
   }
 
   private Grant awaitPermit(Service service, PoolShare use, HeldSlot loan, long share) {
-    Line answer = askForPermit(service.gate, use.tally, loan, share).await();
+    Line answer = askForPermit(service, use.tally, loan, share).await();
     while (mustAskAgain(service, answer)) {
       Service.sleep(answer.poolWaitNanos());
       if (Thread.currentThread().isInterrupted()) {
@@ -296,7 +313,7 @@ final class Link implements Agent, Connection.Listener {
       return CompletableFuture.completedFuture(tally.allowUnreported(false, loan));
     }
     Decision decision = tally.decision;
-    long share = Selection.of(service.gate, tally, decision, sampled, false);
+    long share = select(service, tally, decision, sampled, false);
     if (share < 0 || tallies.problem != null) {
       return CompletableFuture.completedFuture(withoutAsking(service, use, loan, decision, share));
     }
@@ -305,7 +322,7 @@ final class Link implements Agent, Connection.Listener {
 
   private CompletableFuture<Grant> awaitPermitAsync(
       Service service, PoolShare use, HeldSlot loan, long share, CompletableFuture<?> caller, boolean isRepeat) {
-    Question question = isRepeat ? askAgain(service, use.tally, loan, share) : askForPermit(service.gate, use.tally, loan, share);
+    Question question = isRepeat ? askAgain(service, use.tally, loan, share) : askForPermit(service, use.tally, loan, share);
     question.startTimer();
     return question.answer.thenComposeAsync(answer -> {
       if (isRepeat) {
@@ -327,7 +344,7 @@ final class Link implements Agent, Connection.Listener {
 
   private Question askAgain(Service service, Tally tally, HeldSlot loan, long share) {
     rejectIfClosed(tally, Line.NONE);
-    return askForPermit(service.gate, tally, loan, share);
+    return askForPermit(service, tally, loan, share);
   }
 
   /** Rejects a call that has waited for overdue calls. After the disconnect, it would be allowed unguarded. */
@@ -345,9 +362,9 @@ final class Link implements Agent, Connection.Listener {
     }
   }
 
-  private Question askForPermit(Gate gate, Tally tally, HeldSlot loan, long sampled) {
-    boolean isLifted = gate == Gate.LIFTED;
-    return ask(tally, Protocol.acquire(tally.name(), isLifted ? 0 : sampled, 0, isLifted, ticketOf(loan)));
+  private Question askForPermit(Service service, Tally tally, HeldSlot loan, long sampled) {
+    boolean isLifted = service.gate == Gate.LIFTED;
+    return ask(tally, Protocol.acquire(tally.name(), isLifted ? 0 : sampled, 0, isLifted, ticketOf(loan), progressOf(service)));
   }
 
   private String ticketOf(HeldSlot loan) {
@@ -573,6 +590,18 @@ final class Link implements Agent, Connection.Listener {
   @Override
   public boolean spendRetry(Service service) {
     return tallies.of(service).spendRetry();
+  }
+
+  @Override
+  public boolean spendEarnedRetry(Service service) {
+    Decision decision = tallies.of(service).decision;
+    return isAvailable() && decision != null && decision.state() == State.CLOSED && decision.terms().share() > 0
+        && retryWatches.watch(service.name).spend(decision.terms().mayRetry());
+  }
+
+  @Override
+  public RetryWatches retryWatches() {
+    return retryWatches;
   }
 
   @Override

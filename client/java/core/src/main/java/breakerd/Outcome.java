@@ -107,6 +107,10 @@ public record Outcome(Result result, String kind, boolean ownFault, Duration ret
     return result == Result.FAILURE || result == Result.TIMEOUT || result == Result.THROTTLED;
   }
 
+  boolean isAnswer() {
+    return result == Result.SUCCESS || result == Result.IGNORED && this != CALLERS_ACT;
+  }
+
   /** Returns whether it is an answer such as "forbidden" or "not found", which outdates a cached result. */
   boolean isNegative() {
     return result == Result.IGNORED && this != CALLERS_ACT && !kind.equals("http_408");

@@ -35,6 +35,12 @@ public final class Permit {
   /** Null outside of a {@link PolicyFallback}. */
   final InnerCalls observer;
 
+  /** Null outside of a {@link RequestScope}. */
+  final RequestHistory request;
+
+  /** Null unless the service has {@link Retries}. */
+  private final WatchedCall watchedCall;
+
   private Service service;
 
   /** The nearest permit around this one, of any service, and the nearest related one. */
@@ -85,6 +91,8 @@ public final class Permit {
     this.service = service;
     this.enclosing = enclosing;
     this.observer = observer;
+    request = RequestScope.current(enclosing);
+    watchedCall = null;
     hasEnded = true;
   }
 
@@ -93,7 +101,12 @@ public final class Permit {
     this.service = service;
     enclosing = EnclosingGuards.innermost();
     observer = enclosing == null ? null : enclosing.observer;
+    request = RequestScope.current(enclosing);
     final boolean mayBeHonoured = borrow();
+    if (request != null && this.service.continued == null && service.usesBreaker() && request.countCall(service)) {
+      this.service = this.service.continuing(request);
+    }
+    watchedCall = service.agent.retryWatches().begin(service, outer == null ? null : outer.watchedCall);
     if (grant != null && grant.covers(this.service.name, pending) && !needsOwnGrant()) {
       began = grant.began == 0 ? 0 : System.nanoTime();
       terms = grant.terms;
@@ -183,9 +196,9 @@ public final class Permit {
 
   private CompletableFuture<Grant> requestGrant(CompletableFuture<?> caller) {
     if (service.maxWaitNanos == 0) {
-      Function<Service, CompletableFuture<Grant>> request =
+      Function<Service, CompletableFuture<Grant>> ask =
           target -> service.agent.acquireAsync(target, sampled, enclosingCall(), borrowSlot(), caller);
-      return service.choice == null ? request.apply(service) : ChoiceAdmission.acquireAsync(service, request);
+      return service.choice == null ? ask.apply(service) : ChoiceAdmission.acquireAsync(service, ask);
     }
     Waiter waiter = new Waiter(service, this, enclosingCall(), false);
     service.agent.admit(waiter);
@@ -329,7 +342,10 @@ public final class Permit {
 
   private void end(Outcome outcome) {
     Ended call = endedNow(outcome);
+    final long tookNanos = call.tookNanos();
     Grant held;
+    boolean hidesFailure;
+    boolean isOwnAnswer;
     synchronized (this) {
       if (hasEnded) {
         return;
@@ -342,6 +358,8 @@ public final class Permit {
         kept.release();
       }
       held = grant;
+      hidesFailure = hasInnerFailure && !outcome.isFailure();
+      isOwnAnswer = outcome.isAnswer() && !hasInnerFailure && !isLent && pending == null;
       noteHang(outcome.result());
       if (pending != null && pending.outcome().result() == Outcome.Result.ABANDONED && outcome.equals(Outcome.CANCELLED)) {
         // A rejection has cut the inner call short.
@@ -362,6 +380,13 @@ public final class Permit {
     }
     if ((outer == null || !outer.takeBack(this, held, call)) && held != null) {
       held.settle(call);
+    }
+    if (request != null && isOwnAnswer) {
+      request.recordAnswer(service, System.nanoTime());
+    }
+    if (watchedCall != null) {
+      watchedCall.watch.end(watchedCall, hidesFailure ? Outcome.CANCELLED : outcome,
+          tookNanos == 0 ? System.nanoTime() - watchedCall.began : tookNanos);
     }
     detach();
   }
@@ -487,6 +512,10 @@ public final class Permit {
   private void enter(Permit other, boolean isDeeper) {
     outer = other;
     borrows = !other.isLent;
+    if (request != null && other.service.continued == request && !other.hasInnerGuards) {
+      // A guard and the first one inside it are one call of the request.
+      service = service.continuing(request);
+    }
     HeldSlot slot = other.keepSlot();
     if (borrows) {
       other.isLent = true;

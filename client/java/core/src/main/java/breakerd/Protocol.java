@@ -35,6 +35,9 @@ final class Protocol {
   /** An agent of an earlier revision has no weights. */
   static final long CHOICE_REVISION = 5;
 
+  /** An agent of an earlier revision takes a call that continues its request for an ordinary one. */
+  static final long SCOPE_REVISION = 5;
+
   private static final long POOL_WAIT_MICROS = 50_000;
 
   private Protocol() {}
@@ -44,6 +47,9 @@ final class Protocol {
 
   /** What the client enforces by itself. A {@code maxConcurrent} of zero is no limit. */
   record Limits(Mode mode, long maxConcurrent) {}
+
+  /** How many levels of a call's name have answered its request, and how long ago the deepest has done so. */
+  record Progress(int levels, long agoMicros) {}
 
   /** How a call is made and reported. The terms come from a decision, from a permit, or from the local breaker. */
   record Terms(String ticket, long share, long timeoutNanos, boolean mayRetry, boolean isPermit, long localGeneration) {
@@ -178,9 +184,14 @@ final class Protocol {
     };
   }
 
-  /** Omits the optional fields at the end. {@code heldTicket} is empty unless the call borrows a slot. */
-  static String acquire(String service, long sampled, long waitMicros, boolean isLifted, String heldTicket) {
-    if (!heldTicket.isEmpty()) {
+  /**
+   * Omits the optional fields at the end. {@code heldTicket} is empty unless the call borrows a slot, and
+   * {@code progress} is null unless it continues its request.
+   */
+  static String acquire(String service, long sampled, long waitMicros, boolean isLifted, String heldTicket, Progress progress) {
+    if (progress != null) {
+      return line("acquire", service, 0, waitMicros, isLifted ? 1 : 0, heldTicket, progress.levels(), progress.agoMicros());
+    } else if (!heldTicket.isEmpty()) {
       return line("acquire", service, sampled, waitMicros, isLifted ? 1 : 0, heldTicket);
     } else if (isLifted) {
       return line("acquire", service, sampled, waitMicros, 1);

@@ -2,10 +2,12 @@ package breakerd;
 
 import java.time.Duration;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.TimeUnit;
 
 /**
  * The predicates and the wait function for a retry library. Put the retry around the guard, and use {@link #waitBefore}
- * with the predicates, because it applies {@code Retry-After}.
+ * with the predicates, because it applies {@code Retry-After}. Its pause also shows which call is the retry, so that retries
+ * that succeed can earn more.
  *
  * <p>If the service's {@linkplain Service#withWait wait} exceeds three seconds, neither the breaker's state nor the budget ends
  * the retries, because the agent paces each attempt.
@@ -22,6 +24,7 @@ public final class Retries {
     this.service = service;
     this.firstWait = firstWait;
     this.longestWait = longestWait;
+    watch();
   }
 
   /** Returns whether to retry after this exception. If so, it takes a retry from the budget, also after the last attempt. */
@@ -31,7 +34,7 @@ public final class Retries {
     }
     Outcome outcome = Outcome.ofException(error);
     boolean isDropped = outcome.result() == Outcome.Result.ABANDONED && Classifier.isDropped(error);
-    return isDropped ? spend() : spendOn(outcome);
+    return isDropped ? spend(false) : spendOn(outcome);
   }
 
   /** Like {@link #allows}, for a result that may be an HTTP response. */
@@ -45,14 +48,22 @@ public final class Retries {
     double backoff = Math.min(Math.scalb((double) firstWait.toMillis(), Math.max(retry, 1) - 1), longestWait.toMillis());
     // Retry libraries count whole milliseconds, and take zero to mean that they should stop.
     long jittered = Math.max((long) (backoff * ThreadLocalRandom.current().nextDouble(0.5, 1)), 1);
+    if (outcome.isFailure()) {
+      watch().expect(retry, System.nanoTime() + TimeUnit.MILLISECONDS.toNanos(jittered));
+    }
     return Duration.ofMillis(Math.max(jittered, outcome.retryAfter().plusNanos(999_999).toMillis()));
   }
 
-  private boolean spend() {
-    return !Permit.wasLastCallWaived(service) && (service.isJob() || service.agent.spendRetry(service));
+  private RetryWatch watch() {
+    return service.agent.retryWatches().watch(service.name);
+  }
+
+  private boolean spend(boolean isQuick) {
+    return !Permit.wasLastCallWaived(service)
+        && (service.isJob() || service.agent.spendRetry(service) || isQuick && service.agent.spendEarnedRetry(service));
   }
 
   private boolean spendOn(Outcome outcome) {
-    return outcome.isFailure() && outcome.retryAfter().compareTo(longestWait) <= 0 && spend();
+    return outcome.isFailure() && outcome.retryAfter().compareTo(longestWait) <= 0 && spend(watch().claimFailure(outcome));
   }
 }

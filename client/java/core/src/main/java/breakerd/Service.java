@@ -36,6 +36,9 @@ public final class Service {
   /** Null unless this handle makes one call that chooses its instance. */
   final Choice choice;
 
+  /** Null unless this handle makes one call that continues a request. */
+  final RequestHistory continued;
+
   /** Null without {@link #classify}. */
   private final OutcomeClassifier classifier;
 
@@ -43,16 +46,17 @@ public final class Service {
   volatile Tally tally;
 
   Service(Agent agent, String name, long maxWaitNanos) {
-    this(agent, name, false, Gate.BREAKER, null, maxWaitNanos, null);
+    this(agent, name, false, Gate.BREAKER, null, maxWaitNanos, null, null);
   }
 
   private Service(Agent agent, String name, boolean isAsynchronous, Gate gate, OutcomeClassifier classifier, long maxWaitNanos,
-      Choice choice) {
+      Choice choice, RequestHistory continued) {
     this.agent = agent;
     this.name = name;
     this.isAsynchronous = isAsynchronous;
     this.gate = gate;
     this.choice = choice;
+    this.continued = continued;
     this.classifier = classifier;
     this.maxWaitNanos = gate.passesTrips() ? 0 : maxWaitNanos;
   }
@@ -64,7 +68,7 @@ public final class Service {
    * or the HTTP interceptor has counted.
    */
   public Service classify(OutcomeClassifier rule) {
-    return new Service(agent, name, isAsynchronous, gate, Objects.requireNonNull(rule), maxWaitNanos, choice);
+    return new Service(agent, name, isAsynchronous, gate, Objects.requireNonNull(rule), maxWaitNanos, choice, continued);
   }
 
   /**
@@ -72,7 +76,7 @@ public final class Service {
    * overdue calls, they are rejected, unless the number of workers is set.
    */
   public Service asynchronous() {
-    return new Service(agent, name, true, gate, classifier, maxWaitNanos, choice);
+    return new Service(agent, name, true, gate, classifier, maxWaitNanos, choice, continued);
   }
 
   /**
@@ -92,7 +96,7 @@ public final class Service {
   }
 
   Service through(Gate other) {
-    return new Service(agent, name, isAsynchronous, other, classifier, maxWaitNanos, choice);
+    return new Service(agent, name, isAsynchronous, other, classifier, maxWaitNanos, choice, continued);
   }
 
   boolean usesBreaker() {
@@ -118,15 +122,22 @@ public final class Service {
    * @throws IllegalArgumentException if the wait is negative
    */
   public Service withWait(Duration wait) {
-    return new Service(agent, name, isAsynchronous, gate, classifier, Waiter.nanosOf(wait), choice);
+    return new Service(agent, name, isAsynchronous, gate, classifier, Waiter.nanosOf(wait), choice, continued);
   }
 
   boolean isJob() {
     return maxWaitNanos > JOB_WAIT_NANOS;
   }
 
+  Service continuing(RequestHistory request) {
+    Service later = new Service(agent, name, isAsynchronous, gate, classifier, maxWaitNanos, choice, request);
+    later.tally = tally;
+    return later;
+  }
+
   Service renamed(String other) {
-    return name.equals(other) ? this : new Service(agent, other, isAsynchronous, gate, classifier, maxWaitNanos, choice);
+    return name.equals(other) ? this
+        : new Service(agent, other, isAsynchronous, gate, classifier, maxWaitNanos, choice, continued);
   }
 
   /** Makes a call and reports its outcome, or throws {@link RejectedException}. */
@@ -356,7 +367,7 @@ public final class Service {
   }
 
   private Service with(Choice chosen) {
-    Service choosing = new Service(agent, name, isAsynchronous, gate, classifier, maxWaitNanos, chosen);
+    Service choosing = new Service(agent, name, isAsynchronous, gate, classifier, maxWaitNanos, chosen, continued);
     choosing.tally = tally;
     return choosing;
   }

@@ -85,7 +85,7 @@ final class WaitQueue {
 
   void admit(Waiter waiter) {
     final boolean wasOpen = !owner.isClosed;
-    if (hasWaiters && hasLane(waiter) && join(waiter, null)) {
+    if (hasWaiters && !waiter.isContinuing && hasLane(waiter) && join(waiter, null)) {
       return;
     }
     CompletableFuture<Attempt> first = owner.attempt(waiter);

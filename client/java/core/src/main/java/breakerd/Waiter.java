@@ -27,6 +27,9 @@ final class Waiter {
 
   Pool pool;
 
+  /** Whether it continues its request, and so makes its first attempt ahead of the queue. */
+  boolean isContinuing;
+
   // Null until the call joins a queue.
   Worker worker;
   Future<?> expiry;

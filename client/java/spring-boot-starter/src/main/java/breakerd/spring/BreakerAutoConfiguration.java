@@ -2,6 +2,7 @@ package breakerd.spring;
 
 import breakerd.BreakerClient;
 import breakerd.LocalBreaker;
+import jakarta.servlet.DispatcherType;
 import java.nio.file.Path;
 import java.time.Duration;
 import org.springframework.beans.factory.ObjectProvider;
@@ -9,12 +10,16 @@ import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnProperty;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplication;
 import org.springframework.boot.context.properties.bind.Binder;
+import org.springframework.boot.web.servlet.FilterRegistrationBean;
 import org.springframework.context.ApplicationContext;
 import org.springframework.context.ApplicationListener;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.event.ContextRefreshedEvent;
+import org.springframework.core.Ordered;
 import org.springframework.core.env.Environment;
 
 /** Provides a client from the properties under {@code breakerd}, and enables {@link Guarded}. */
@@ -73,6 +78,22 @@ public class BreakerAutoConfiguration {
       BreakerInterceptor breaker = new BreakerInterceptor(client);
       boolean isWrapped = Binder.get(environment).bind("breakerd.reject-as-connect-exception", Boolean.class).orElse(false);
       return isWrapped ? breaker.rejectAsConnectException() : breaker;
+    }
+  }
+
+  @Configuration(proxyBeanMethods = false)
+  @ConditionalOnClass(name = "jakarta.servlet.Filter")
+  @ConditionalOnWebApplication(type = ConditionalOnWebApplication.Type.SERVLET)
+  @ConditionalOnProperty(name = "breakerd.request-scope.enabled", matchIfMissing = true)
+  static class Servlets {
+    /** It comes first, because other filters may make calls, as for a session or a login. */
+    @Bean
+    FilterRegistrationBean<RequestScopeFilter> breakerRequestScopeFilter() {
+      FilterRegistrationBean<RequestScopeFilter> registration = new FilterRegistrationBean<>(new RequestScopeFilter());
+      registration.setName("breakerRequestScopeFilter");
+      registration.setDispatcherTypes(DispatcherType.REQUEST, DispatcherType.ASYNC, DispatcherType.ERROR);
+      registration.setOrder(Ordered.HIGHEST_PRECEDENCE);
+      return registration;
     }
   }
 

@@ -1,0 +1,41 @@
+package breakerd;
+
+/** One call to a name that has {@link Retries}. The lock of its {@link RetryWatch} guards the fields. Threads are ids. */
+final class WatchedCall {
+  final RetryWatch watch;
+  final long began;
+
+  /** Zero for an asynchronous call. */
+  final long blockedThread;
+
+  /** Whether it is known to be the retry of a quick failure. */
+  boolean isRetry;
+
+  /** Whether the retry library has shown that it is no retry. */
+  boolean isFirstAttempt;
+
+  /** The outcome of the last guard of the same name inside it, or null. */
+  Outcome inner;
+
+  /** The guard of the same name around it, or null. */
+  WatchedCall outer;
+
+  /** Null until it ends. */
+  Outcome outcome;
+
+  boolean isQuickFailure;
+  long reportingThread;
+
+  /** The thread that has asked whether to retry it, or zero. */
+  long askingThread;
+
+  WatchedCall(RetryWatch watch, long began, long blockedThread) {
+    this.watch = watch;
+    this.began = began;
+    this.blockedThread = blockedThread;
+  }
+
+  boolean hasSucceeded() {
+    return outcome.result() == Outcome.Result.SUCCESS;
+  }
+}
