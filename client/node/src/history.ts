@@ -1,5 +1,6 @@
 // What this process has seen of a service's responses.
 
+import { RetryLoops } from "./retry-loops";
 import { Strikes } from "./stream-watch";
 
 /** Streams are expected to respond once this many in a row have done so within `PROMPT_MS`. */
@@ -15,6 +16,7 @@ export class History {
   /** The latest success that was timed. */
   lastSuccess: { readonly tookMs: number; readonly ended: number } | undefined;
   readonly strikes = new Strikes();
+  readonly retries = new RetryLoops();
   private promptStreams = 0;
   private budget = BUDGET_MAX;
 

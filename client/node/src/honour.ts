@@ -36,7 +36,7 @@ export function acquireHonoured(link: Decider, tally: Tally, caller: Caller): Gr
   const honour = (): Grant => worker.send(tally.allow(honouredTerms(tally.timeoutMs), true));
   // The agent would count a rejection.
   if (decision && !decision.terms.mayRetry) return honour();
-  return link.sendAcquire(tally, worker, 0, 0).then(async (answer) => {
+  return link.sendAcquire(tally, worker, caller, 0, 0).then(async (answer) => {
     const verdict = verdictOf(link, tally, worker, answer);
     if (verdict instanceof Refusal)
       return verdict.rejection.state === "forced_open"

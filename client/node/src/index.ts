@@ -11,6 +11,8 @@ export type { Logger } from "./log";
 export { type Outcome, outcomeOfStatus } from "./outcome";
 export { RejectedError, type Rejection } from "./rejected";
 export type { RetryOptions } from "./retries";
+export { withRequest } from "./scope";
+export { requestScope } from "./scope-middleware";
 export { type Call, type GuardOptions, Service } from "./service";
 export { FakeClient } from "./testing";
 export type { WaitOptions } from "./wait-option";

@@ -33,6 +33,7 @@ import {
 } from "./protocol";
 import { Questions } from "./questions";
 import { RejectedError } from "./rejected";
+import type { Progress } from "./scope";
 import { Slot, type SlotHolder } from "./slot";
 import { type Outbox, type Report, Tally } from "./tally";
 import { clearTimeout, nextTurn, setImmediate, setTimeout } from "./timers";
@@ -56,6 +57,8 @@ const WAIT_REVISION = 4;
 const SLOT_REVISION = 5;
 /** The first revision with weights. */
 const CHOICE_REVISION = 5;
+/** The first revision with the progress of a request. */
+const SCOPE_REVISION = 5;
 const NOT_GRANTED = "the agent did not grant a permit in time";
 const POOL_WAIT_MS = 50;
 const UNCONFIRMED_FAILURES_MAX = 10;
@@ -265,9 +268,18 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
     }
   }
 
+  /** Whether only the agent may refuse a call, because its request has begun. */
+  continuesRequest(tally: Tally, caller: Caller): boolean {
+    return !tally.decision?.allowsAll && this.progress(tally, caller) !== undefined;
+  }
+
+  private progress({ name }: Tally, caller: Caller): Progress | undefined {
+    return this.revision >= SCOPE_REVISION && !this.problem ? caller.progress(name) : undefined;
+  }
+
   private decide(tally: Tally, sampled: number, worker: Worker, caller: Caller): Grant | Promise<Grant> {
     const { decision } = tally;
-    if (decision && sampled === 0) {
+    if (decision && sampled === 0 && !this.continuesRequest(tally, caller)) {
       sampled = decision.terms.share;
       if (sampled < ALL_CALLS && !tally.selects(sampled) && !(sampled === 0 && decision.claimRetry())) {
         tally.changing().rejected++;
@@ -280,12 +292,12 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
   }
 
   private async askForPermit(tally: Tally, sampled: number, worker: Worker, caller: Caller): Promise<Grant> {
-    let answer = await this.sendAcquire(tally, worker, sampled);
+    let answer = await this.sendAcquire(tally, worker, caller, sampled);
     while (answer[0] === "rejected" && answer[4] === "pool_wait") {
       if (!caller.hasEnded)
         await pause(parseMs(answer[6]) || POOL_WAIT_MS, this.closing, (end) => (caller.onLeave = end));
       if (caller.hasEnded) throw new Error("the caller has left");
-      if (!this.closing.aborted) answer = await this.sendAcquire(tally, worker, sampled);
+      if (!this.closing.aborted) answer = await this.sendAcquire(tally, worker, caller, sampled);
       if (this.closing.aborted && answer[0] !== "granted") this.rejectForPool(tally);
     }
     const [verb, detail = ""] = answer;
@@ -298,12 +310,14 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
     return worker.send(this.withoutAnswer(tally, worker, answer));
   }
 
-  sendAcquire(tally: Tally, worker: Worker, sampled: number, waitMs = 0): Promise<Fields> {
+  sendAcquire(tally: Tally, worker: Worker, caller: Caller, sampled: number, waitMs = 0): Promise<Fields> {
     tally.unconfirmedFailures = 0;
     tally.use.noteCalls();
     this.batch.questions += this.dueReports(tally);
     const slot = this.revision >= SLOT_REVISION ? worker.slot : undefined;
-    const line = `acquire\t${tally.name}\t${sampled}\t${micros(waitMs)}\t\t${slot?.ticket ?? ""}`;
+    const progress = this.progress(tally, caller);
+    const continued = progress ? `${progress.levels}\t${Math.ceil(progress.agoMs * 1000)}` : "";
+    const line = `acquire\t${tally.name}\t${progress ? 0 : sampled}\t${micros(waitMs)}\t\t${slot?.ticket ?? ""}\t${continued}`;
     return this.ask(`${line.trimEnd()}\n`, tally);
   }
 
@@ -417,11 +431,16 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
     return this.problem && this.local ? this.local.state(tally) : "unknown";
   }
 
-  takeRetry(service: string): boolean {
+  history(service: string): History {
+    return this.tally(service).history;
+  }
+
+  takeRetry(service: string, isQuickFailure: boolean): boolean {
     const tally = this.tally(service);
     const { decision, mayRetry, history } = tally;
     const isAllowed = decision || !this.problem ? mayRetry : (this.local?.state(tally) ?? "closed") === "closed";
-    return isAllowed && history.spendRetry();
+    if (isAllowed && history.spendRetry()) return true;
+    return isQuickFailure && decision?.state === "closed" && !this.problem && history.retries.earned.spend(mayRetry);
   }
 
   restart(): void {

@@ -1,7 +1,7 @@
 // The agent's rules for the name of a service.
 
 const BYTES_MAX = 200;
-const SEGMENTS_MAX = 4;
+export const SEGMENTS_MAX = 4;
 
 const INVISIBLE = /[\p{Default_Ignorable_Code_Point}\u2800\ufdd0\ufff9-\ufffb]/u;
 const ARABIC = String.raw`[\u0600-\u08ff\ufb50-\ufdff\ufe70-\ufefc\u{1e900}-\u{1e95f}]`;

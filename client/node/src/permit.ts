@@ -8,11 +8,14 @@ import type { Choice } from "./choose/choice";
 import type { Events, State } from "./events";
 import type { PolicyFallback } from "./fallback";
 import type { Ended, Grant } from "./grant";
+import type { History } from "./history";
 import { Honour } from "./honour";
 import type { InnerCalls } from "./inner";
 import type { Log } from "./log";
 import { ABANDONED, CALLERS_ACT, CANCELLED, isFailure, type Outcome, SUCCESS, TIMEOUT } from "./outcome";
 import { RejectedError } from "./rejected";
+import type { Attempt } from "./retry-loops";
+import { type Progress, Scope } from "./scope";
 import { NO_SLOTS, type Slot } from "./slot";
 import { StreamWatch } from "./stream-watch";
 import { clearTimeout, setTimeout } from "./timers";
@@ -39,8 +42,9 @@ export interface Agent {
   fellBack(service: string, by: "policy" | "function", answered: boolean): void;
   /** Returns the policy's fallback for a call with this fallback function, and counts that as its use. */
   usePolicy(service: string, fallback: unknown): PolicyFallback;
-  /** Returns whether a call may be retried, and takes that from the budget. */
-  takeRetry(service: string): boolean;
+  history(service: string): History;
+  /** Returns whether a call may be retried, and takes that from the budget or the earned retries. */
+  takeRetry(service: string, isQuickFailure: boolean): boolean;
   state(service: string): Promise<State>;
   flush(): Promise<boolean>;
   close(): Promise<void>;
@@ -76,12 +80,18 @@ export function announceRejection(): void {
 /** An outermost call to a closed service. It gets a permit only if it fails or has an inner guard, because that is costly. */
 export class PlainCall {
   hasEnded = false;
+  readonly scope = Scope.here();
+  readonly mayContinue: boolean;
+  readonly attempt: Attempt | undefined;
   private full: Permit | undefined = undefined;
 
   private constructor(
     private readonly agent: Agent,
     readonly grant: Grant,
-  ) {}
+  ) {
+    this.mayContinue = this.scope?.countCall(agent, grant.ledger.name) ?? false;
+    this.attempt = grant.ledger.history.retries.beginAttempt();
+  }
 
   static begin(agent: Agent, service: string): PlainCall | undefined {
     const grant = enclosingPermit() === undefined ? agent.allowPlain?.(service) : undefined;
@@ -99,13 +109,18 @@ export class PlainCall {
   }
 
   permit(): Permit {
-    return (this.full ??= Permit.granted(this.agent, this.grant));
+    return (this.full ??= Permit.granted(this.agent, this));
   }
 
   report(outcome: Outcome): void {
     const { grant } = this;
-    if (outcome === SUCCESS && !this.full) grant.report(outcome, grant.isTimed ? performance.now() - grant.began : 0);
-    else this.permit().report(outcome);
+    if (outcome === SUCCESS && !this.full) {
+      this.scope?.record(this.agent, grant.ledger.name, outcome);
+      this.attempt?.end(outcome, grant.began);
+      grant.report(outcome, grant.isTimed ? performance.now() - grant.began : 0);
+    } else {
+      this.permit().report(outcome);
+    }
   }
 }
 
@@ -136,6 +151,10 @@ export class Permit implements Caller {
   private slot: Slot | undefined;
   /** Those of the related guards around it, the nearest first. */
   private lenders = NO_SLOTS;
+  private scope: Scope | undefined;
+  /** Whether it is among the calls that may continue its request. */
+  private mayContinue = false;
+  private attempt: Attempt | undefined;
   private began = 0;
   private isTimed = false;
   /** Since when the call has waited for its caller, or zero. */
@@ -168,8 +187,11 @@ export class Permit implements Caller {
   }
 
   /** Creates the permit of an outermost call that has already begun. */
-  static granted(agent: Agent, grant: Grant): Permit {
+  static granted(agent: Agent, { grant, scope, mayContinue, attempt }: PlainCall): Permit {
     const permit = new Permit(agent, grant.ledger.name, undefined);
+    permit.scope = scope;
+    permit.mayContinue = mayContinue;
+    permit.attempt = attempt;
     permit.accept(grant);
     return permit;
   }
@@ -178,7 +200,9 @@ export class Permit implements Caller {
   acquire(signal?: AbortSignal): Promise<void> | undefined {
     this.signal = signal;
     const called = this.service;
+    this.attempt = this.agent.history(called).retries.beginAttempt();
     this.borrow();
+    this.joinRequest();
     if (this.outer) this.findLenders(this.outer);
     const { grant, pending, choice } = this;
     if (choice) choice.guard = this.service;
@@ -201,6 +225,19 @@ export class Permit implements Caller {
     } catch (error) {
       this.reject(called, error);
     }
+  }
+
+  private joinRequest(): void {
+    const scope = (this.scope = Scope.here());
+    if (!scope) return;
+    // A guard and its first inner call count once.
+    const isCounted =
+      this.outer?.scope === scope && this.outer.mayContinue && this.grant?.isUsed === false && !this.pending;
+    this.mayContinue = isCounted || scope.countCall(this.agent, this.service);
+  }
+
+  progress(name: string): Progress | undefined {
+    return this.mayContinue ? this.scope?.progress(this.agent, name) : undefined;
   }
 
   get isHonoured(): boolean {
@@ -365,6 +402,7 @@ export class Permit implements Caller {
     this.onLeave?.();
     this.endWatch(outcome);
     if (call.outcome.result !== "success") this.tellFallbacks(call.outcome);
+    const own = call.outcome;
     // A rejection has cut the inner call short.
     if (outcome.result === "cancelled" && this.pending?.outcome.result === "abandoned") this.pending = undefined;
     if (!isFailure(outcome) || this.hasInnerFailure) {
@@ -372,6 +410,9 @@ export class Permit implements Caller {
       if (this.isLent) grant = undefined;
       else call = this.pending ?? (this.hasInnerFailure ? { outcome: CANCELLED, tookMs: 0 } : call);
     }
+    // An inner call has recorded its own answer, at the right time.
+    if (call !== this.pending) this.scope?.record(this.agent, this.service, call.outcome);
+    if (this.began > 0) this.attempt?.end(isFailure(own) ? own : call.outcome, this.began);
     if (this.choice || isFailure(call.outcome)) this.tellChoice(call.outcome, grant);
     this.choice?.end();
     this.slot?.end();

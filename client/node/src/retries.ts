@@ -4,6 +4,7 @@ import { pause } from "./abort";
 import { outcomeOfError } from "./errors";
 import { isUnserved, type Outcome } from "./outcome";
 import { type Agent, enclosingPermit } from "./permit";
+import { isPlainFailure, Retry } from "./retry-loops";
 import { isObject, property } from "./shape";
 import { TIMER_MAX_MS } from "./timers";
 
@@ -42,6 +43,7 @@ export function retryPredicate(
   isJob: boolean,
   { maxWaitMs = 10_000, deadline = Infinity, signal }: RetryOptions,
 ): (attempt: unknown) => Promise<boolean> {
+  agent.history(service).retries.beginLoop();
   return async (attempt) => {
     if (enclosingPermit()?.hasHonoured(agent, service)) return false;
     // p-retry passes the error itself before version 7.
@@ -49,7 +51,13 @@ export function retryPredicate(
     const outcome = (isObject(error) ? outcomes.get(error) : undefined) ?? outcomeOfError(error);
     const waitMs = Math.ceil(outcome.retryAfterMs ?? 0);
     const isInTime = waitMs <= Math.min(maxWaitMs, deadline - Date.now(), TIMER_MAX_MS) && !signal?.aborted;
-    if (!isUnserved(outcome) || !isInTime || !(isJob || isOfJob(error) || agent.takeRetry(service))) return false;
+    const { retries } = agent.history(service);
+    const number = property(attempt, "attemptNumber");
+    const mark = retries.takeQuickFailure(typeof number === "number" ? number : 1);
+    const isQuickFailure = mark !== undefined && isPlainFailure(outcome);
+    if (!isUnserved(outcome) || !isInTime) return false;
+    if (!isJob && !isOfJob(error) && !agent.takeRetry(service, isQuickFailure)) return false;
+    if (isQuickFailure) mark.retry = new Retry(retries);
     // A timer can fire a millisecond early.
     if (waitMs > 0) await pause(waitMs + 1, signal);
     return !signal?.aborted;

@@ -155,6 +155,7 @@ export class Tally implements Ledger {
     if (result === "success") this.unconfirmedFailures = 0;
     else if (result === "failure" || result === "timeout") this.unconfirmedFailures++;
     if (result !== "cancelled") this.history.earnRetry();
+    this.history.retries.recordCall(outcome, tookMs);
     if (result === "failure" || (terms.isPermit && result === "success")) this.history.streamsHangUntil = 0;
     if (result === "success" && tookMs) this.history.lastSuccess = { tookMs, ended: performance.now() };
     if (result === "success" && !terms.isPermit) {

@@ -98,8 +98,13 @@ class FakeAgent implements Agent {
     return this.breaker(service).policy;
   }
 
-  takeRetry(service: string): boolean {
-    return !this.rejecting(service) && this.breaker(service).history.spendRetry();
+  history(service: string): History {
+    return this.breaker(service).history;
+  }
+
+  takeRetry(service: string, isQuickFailure: boolean): boolean {
+    const history = this.history(service);
+    return !this.rejecting(service) && (history.spendRetry() || (isQuickFailure && history.retries.earned.spend(true)));
   }
 
   state(service: string): Promise<State> {
@@ -168,6 +173,7 @@ class FakeBreaker implements Ledger {
     if (result !== "cancelled") {
       this.outcomes.push(outcome);
       this.history.earnRetry();
+      this.history.retries.recordCall(outcome, tookMs);
     }
     if (result === "success") {
       this.failures = 0;

@@ -25,7 +25,8 @@ export interface Decider {
   dueTurn(): Promise<void> | undefined;
   needsConfirmation(tally: Tally): boolean;
   poolRejection(tally: Tally): Rejection;
-  sendAcquire(tally: Tally, worker: Worker, sampled: number, waitMs: number): Promise<Fields>;
+  continuesRequest(tally: Tally, caller: Caller): boolean;
+  sendAcquire(tally: Tally, worker: Worker, caller: Caller, sampled: number, waitMs: number): Promise<Fields>;
   decideLocally(tally: Tally, worker: Worker, answer: Fields): Grant;
 }
 
@@ -69,7 +70,7 @@ function attemptAt(
   if (decision?.allowsAll && !link.needsConfirmation(tally))
     return { grant: worker.send(tally.allow(decision.terms, decision.timesAll || queued > 0)) };
   const hadAgent = !link.isAway;
-  return link.sendAcquire(tally, worker, 0, caller.waitMs).then((answer) => {
+  return link.sendAcquire(tally, worker, caller, 0, caller.waitMs).then((answer) => {
     // A job that knows nothing about its service outwaits a short silence.
     const isGone = link.isLost || (link.isAway && (!isJob(caller.waitMs) || tally.decision !== undefined));
     // An unanswered call goes unguarded only if the agent is gone, the client is open, and no call is ahead of it.

@@ -15,7 +15,8 @@ const WAITERS_MAX = 100_000;
 export function acquireWithin(link: Decider, tally: Tally, caller: Caller): Grant | Promise<Grant> {
   const queue = (tally[isJob(caller.waitMs) ? "jobs" : "shortWaits"] ??= new WaitQueue(tally));
   queue.arrive(caller.waitMs);
-  const first = queue.refusalAhead(caller) ?? attempt(link, queue, caller, 0);
+  const ahead = link.continuesRequest(tally, caller) ? undefined : queue.refusalAhead(caller);
+  const first = ahead ?? attempt(link, queue, caller, 0);
   return "grant" in first ? first.grant : new WaitingCall(link, queue, caller).acquire(first);
 }
 

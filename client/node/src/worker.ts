@@ -3,6 +3,7 @@
 import type { Choice } from "./choose/choice";
 import { CANCELLED, type Outcome } from "./outcome";
 import type { PoolUse, Waiter } from "./pool";
+import type { Progress } from "./scope";
 import type { Slot } from "./slot";
 
 /** What the pool and the wait queues need to know about the guard of a call. */
@@ -15,6 +16,8 @@ export interface Caller {
   readonly choice: Choice | undefined;
   /** Whether an outer permit of the same service allows the call. */
   readonly isHonoured: boolean;
+  /** What its request has achieved at this name, if the call continues one. */
+  progress(name: string): Progress | undefined;
   /** Precedes a wait for a permit, and returns the function that follows it. */
   beginWait(): () => void;
   readonly hasEnded: boolean;

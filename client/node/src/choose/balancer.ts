@@ -1,5 +1,6 @@
 // What the choices of one service share.
 
+import type { History } from "../history";
 import type { Fields } from "../protocol";
 import { type ChoiceChannel, WeightFeed } from "./feed";
 import { type Instance, InstanceTable } from "./instances";
@@ -12,6 +13,7 @@ const LAST_RESORT = 1e-15;
 
 /** The breakers of instances. */
 export interface Endpoints {
+  history(service: string): History;
   /** Returns what an instance's own breaker shows, for a service without weights. */
   weightByBreaker(endpoint: string): Weight;
   /** Notes that a call is guarded under its instance's name. It still uses the service's retries and fallback. */

@@ -119,6 +119,8 @@ export class Choice {
   private count(call: InstanceCall, outcome: Outcome, now: number): void {
     call.instance.record(isFailure(outcome), now);
     this.balancer.reports?.report(call, outcome, now);
+    if (this.picked?.endpoint)
+      this.balancer.endpoints.history(this.balancer.service).retries.recordCall(outcome, now - call.began);
     if (!isFailure(outcome)) return;
     this.caller?.next.set(call.instance, now);
     this.balancer.lastFailure.set(call.instance, now);
