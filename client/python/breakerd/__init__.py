@@ -25,6 +25,7 @@ between nested guards, `page` counts calls decided by the page, `backlog` keeps 
 `admission` gets a call its worker from a `pool` by the rule in `reserve`, and `accounts` reports that. `sizes` finds the
 pool with `servers`, `gunicorn` and `loops`. With the option `wait`, the handle in `waiting` makes each call a `waiter`,
 which repeats its `attempt` in one of the `queues`, and sleeps with `alarms`.
+`request_block` and `middleware` open the scope that records a request's `progress`. `earned` allows retries that help.
 """
 
 from .best_of import BestOf
@@ -32,14 +33,17 @@ from .client import Client, Counters
 from .events import CallRejected, Event, StateChanged
 from .fallback import Answer
 from .local import LocalBreaker
+from .middleware import ASGIMiddleware, WSGIMiddleware
 from .permit import Permit
 from .rejected import EVIDENCE, STATES, Rejected
+from .request_block import request
 from .retries import Retries
 from .service import Service
 
 __all__ = [
     "EVIDENCE",
     "STATES",
+    "ASGIMiddleware",
     "Answer",
     "BestOf",
     "CallRejected",
@@ -52,4 +56,6 @@ __all__ = [
     "Retries",
     "Service",
     "StateChanged",
+    "WSGIMiddleware",
+    "request",
 ]

@@ -88,8 +88,8 @@ class Choice(WaitingService):
     def _acquire(self, is_guard: bool) -> Permit:
         return self._begin(super()._acquire(is_guard) if self._wait else self._acquire_without_wait(is_guard))
 
-    async def acquire_for_async_guard(self) -> Permit:
-        return self._begin(await (super().acquire_for_async_guard() if self._wait else self._acquire_without_wait_async()))
+    async def _acquire_async(self) -> Permit:
+        return self._begin(await (super()._acquire_async() if self._wait else self._acquire_without_wait_async()))
 
     def _acquire_at_once(self) -> None:
         """The waiter's first attempt picks the instance."""
@@ -106,7 +106,7 @@ class Choice(WaitingService):
 
     async def _acquire_without_wait_async(self) -> Permit:
         while isinstance(found := self._search(), Service):
-            if self._confirm(found, permit := await found.acquire_for_async_guard()):
+            if self._confirm(found, permit := await found._acquire_async()):
                 return permit
         return found
 

@@ -25,6 +25,7 @@ from .admission import Undecided
 from .attempt import Attempt
 from .backlog import Backlog
 from .choice import Choice
+from .earned import Earnings
 from .events import Events, Listener
 from .fallback import Rule
 from .instances import Instances
@@ -32,6 +33,7 @@ from .local import LocalBreaker, LocalBreakers
 from .names import SERVICES_MAX, is_well_formed
 from .page import SHARE, TRACKING, Slot, Tally, purpose_of
 from .permit import Call, Permit
+from .progress import acquiring
 from .queues import Queues
 from .rejected import EVIDENCE, STATES, Rejected
 from .results import SUCCESS
@@ -190,6 +192,7 @@ class Client:
         self._states: States | None = None
         self._local = LocalBreakers(self._local_settings) if self._local_settings else None
         self._budgets = Budgets()
+        self._earnings = Earnings()
         self._instances: dict[str, Instances] = {}
         self._strikes = Strikes()
         self._queues = Queues()
@@ -461,16 +464,43 @@ class Client:
     def _is_used(self, path: str) -> bool:
         return path in self._services
 
-    def _earn_retry(self, path: str) -> None:
+    def _continues_request(self, path: str) -> bool:
+        """Returns whether only the agent may reject the call that is getting its permit."""
+        call, session = acquiring.get(), self._session
+        return bool(call and session and session.knows_requests and call.progress(path))
+
+    def _expect_retries(self, path: str) -> None:
         forks.check()
+        with self._counting:
+            self._earnings.of(path)
+
+    def _earn_retry(self, path: str) -> None:
+        # A forked child inherits the plug-in, but not its state.
+        self._expect_retries(path)
         with self._counting:
             self._budgets.earn(path)
 
-    def _spend_retry(self, path: str) -> bool:
-        self._refresh_state(path, is_awaited=True)
-        _, may_retry = self._known_state(path)
+    def _record_outcome(self, path: str, call: Call, repeat: int) -> None:
+        if self._earnings:
+            with self._counting:
+                self._earnings.record(path, call[0], call[1], repeat)
+
+    def _record_retry(self, path: str, has_succeeded: bool) -> None:
         with self._counting:
-            return may_retry and self._budgets.spend(path)
+            self._earnings.of(path).record_retry(has_succeeded)
+
+    def _is_quick(self, path: str, seconds: float) -> bool:
+        with self._counting:
+            return self._earnings.of(path).is_quick(seconds)
+
+    def _spend_retry(self, path: str, is_quick: bool) -> bool:
+        self._refresh_state(path, is_awaited=True)
+        state, may_retry = self._known_state(path)
+        has_agent = bool(self._states and self._states.known(path))
+        with self._counting:
+            if may_retry and self._budgets.spend(path):
+                return True
+            return is_quick and has_agent and state == "closed" and self._earnings.of(path).spend(may_retry)
 
     def _converse(self, request: Callable[[Session], T]) -> tuple[Session, T]:
         """Makes a request, and repeats it on a new connection if the old one has ended."""
@@ -590,6 +620,7 @@ class Client:
                 on_answer,
                 self._accounts,
                 self._queues,
+                self._record_outcome,
             )
             self._states = States(self._session)
             _speak_at_the_end_of_jobs()
@@ -647,6 +678,7 @@ def _unpickled(
 
 def _report(session: Session, service: Service, permit: int, call: Call) -> None:
     session.report(permit, call)
+    session.on_outcome(service.path, call, 1)
     service.permit_ended()
     if call[0] == SUCCESS:
         service.streams_hang = False

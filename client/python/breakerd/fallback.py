@@ -8,6 +8,7 @@ import logging
 import math
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any, Generic, Literal, Protocol, TypeVar
 
@@ -200,6 +201,7 @@ class Fallbacks:
 @contextmanager
 def falling_back(client: RuleSource, path: str, error: Exception | None) -> Iterator[None]:
     """Reports whether the caller's fallback returned an answer, unless a drill caused it."""
+    fallbacks_run.set(fallbacks_run.get() + 1)
     answered = False
     try:
         yield
@@ -217,6 +219,8 @@ def _is_drill(error: Exception | None) -> bool:
     rejection = None if error is None else rejection_in(error)
     return rejection is not None and rejection.is_drill
 
+
+fallbacks_run = ContextVar("breakerd_fallbacks_run", default=0)  # A retry must not take their answers for successes.
 
 FOLLOWED = ("off", "cached_response", "default_value")
 ENTRIES_DEFAULT, BYTES_DEFAULT = 1_000, 16 << 20  # As in all libraries.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import re
 
 from .wire import NAME_MAX
@@ -33,6 +34,13 @@ RENDERED = (
 def is_well_formed(path: object) -> bool:
     """Whether the value has the form of a service name."""
     return isinstance(path, str) and bool(NAME.fullmatch(path)) and len(path.encode()) <= NAME_MAX
+
+
+@functools.lru_cache(maxsize=SERVICES_MAX)
+def prefixes(path: str) -> tuple[str, ...]:
+    """Returns a name's parents from the top, and then the name."""
+    parent = path.rpartition("/")[0]
+    return (*prefixes(parent), path) if parent else (path,)
 
 
 def instance_name(given: str) -> str:

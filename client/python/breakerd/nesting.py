@@ -83,7 +83,7 @@ async def acquire_async(service: Nestable) -> Permit:
 def without_permits(path: str, is_guard: bool) -> Iterator[None]:
     """Has the related guards around a waiting call give up their permits. The wait is not their latency."""
     guards: list[tuple[Permit, SharedPermit]] = []
-    guard = _related(enclosing(), path) or (holder_of(path) if is_guard else None)
+    guard = outer_permit(path, is_guard)
     since, is_allowed = monotonic_ns(), False
     try:
         while guard is not None and len(guards) < DEPTH_MAX and (shared := _share(guard)):
@@ -98,6 +98,11 @@ def without_permits(path: str, is_guard: bool) -> Iterator[None]:
             shared.end_wait(is_allowed=is_allowed)
             if guard._began is not None:
                 guard._began = min(guard._began + now - since, now)
+
+
+def outer_permit(path: str, is_guard: bool) -> Permit | None:
+    """Returns the related permit around a new call. Only a guard runs inside one that is held without `with`."""
+    return _related(enclosing(), path) or (holder_of(path) if is_guard else None)
 
 
 def may_borrow(path: str) -> bool:

@@ -120,7 +120,7 @@ class Turn:
         """Returns a permit for a call that has already begun."""
         permit = PagePermit()
         permit._turn, permit._moment, permit._began, permit._scope = self, moment, began, None
-        permit._worker = worker
+        permit._worker, permit._request = worker, None
         return permit
 
     def under_way(self) -> int:
@@ -208,6 +208,8 @@ class PagePermit(Permit):
             self._moment = self._worker = None
             now = monotonic_ns()
             turn.ended.append(now - self._began)
+            if self._request is not None:
+                self._request.answered(turn.tally.path)
             if now < worker.account.reuse_until:
                 worker.account.idle.append(worker)
             else:

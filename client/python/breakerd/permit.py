@@ -28,6 +28,7 @@ from .outcomes import (
     of_status,
 )
 from .pool import Worker
+from .progress import RequestCall
 from .results import ABANDONED, CANCELLED, FAILURE, HOST, IGNORED, SERVICE, SUCCESS, THROTTLED, TIMEOUT, Outcome
 from .retry_after import wait_in_error, wait_in_headers, wait_of
 from .slots import Ticket
@@ -90,6 +91,7 @@ class Permit:
         "_moment",
         "_observer",
         "_probe",
+        "_request",
         "_scope",
         "_target",
         "_tell",
@@ -127,6 +129,7 @@ class Permit:
         self._is_tracked = is_tracked  # Whether the agent holds a record of this permit.
         self._moment: object = IN_FLIGHT  # None once the call has ended.
         self._scope: Scope | None = None
+        self._request: RequestCall | None = None
         self._lender: Permit | None = None  # The permit on which an inner guard runs.
         self._worker: Worker | None = None
         self._ticket: Ticket | None = None
@@ -367,6 +370,10 @@ class Permit:
         call = (outcome, self._took_us() if took_us is None else took_us, fitting(kind), origin, classes)
         if hasattr(self, "_observer"):
             self._observer.ended(call)
+        if self._request is not None and outcome in (SUCCESS, IGNORED) and (service := self._service()):
+            is_late = self.call_timeout is not None and (call[1] or 0) > self.call_timeout * 1e6
+            if not is_late:
+                self._request.answered(service.path)
         worker, self._worker = self._worker, None
         if worker is not None:
             worker.end(outcome, call[1])

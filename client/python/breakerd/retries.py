@@ -6,21 +6,57 @@ import math
 import random
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any
+from time import monotonic_ns
+from typing import Any, NamedTuple, Protocol
 
-from .causes import attribute, rejection_in
+from .causes import attribute, rejection_in, wrapped
 from .classifier import Classifier, Classify
+from .fallback import fallbacks_run
+from .marks import mark_of
 from .names import SERVICES_MAX
-from .outcomes import FAILURES, as_reported, is_unserved, of_answer
-from .retry_after import seconds_of, wait_in_error, wait_in_headers
+from .outcomes import FAILURES, as_reported, is_unserved, of_answer, of_error
+from .results import FAILURE, SUCCESS
+from .retry_after import has_wait, seconds_of, wait_in_error, wait_in_headers
+
+
+class RetrySource(Protocol):
+    """The part of `Client` that retries need."""
+
+    def _earn_retry(self, path: str) -> None: ...
+    def _record_retry(self, path: str, has_succeeded: bool) -> None: ...
+    def _is_quick(self, path: str, seconds: float) -> bool: ...
+
+
+class _Ending(NamedTuple):
+    """How an attempt has ended."""
+
+    outcome: int
+    asked_wait: float | None  # Its `Retry-After` or else zero. None if it must not be retried.
+
+
+class _Retry(NamedTuple):
+    """A retry in progress. It is kept on tenacity's state, which belongs to one request."""
+
+    plugin: Retries
+    follows_quick_failure: bool
+    busy: float  # The seconds of the earlier attempts.
+    fallbacks_run: int
+
+    def score(self, ending: _Ending) -> None:
+        """Records whether it has helped. A rejection or an ignored answer says neither."""
+        has_succeeded = ending.outcome == SUCCESS and fallbacks_run.get() == self.fallbacks_run
+        has_failed = ending.outcome in FAILURES and ending.asked_wait is not None
+        if self.follows_quick_failure and (has_succeeded or has_failed):
+            self.plugin._client._record_retry(self.plugin._path, has_succeeded)
 
 
 @dataclass(frozen=True)
 class Retries:
     """Decides the retries of one service's calls. Made by `Service.retries`."""
 
-    _earn: Callable[[], None]
-    _spend: Callable[[], bool]
+    _client: RetrySource
+    _path: str
+    _spend: Callable[[bool], bool]
     attempts: int
     backoff: float
     max_wait: float
@@ -34,16 +70,36 @@ class Retries:
     def retry(self, state: Any) -> bool:
         """Returns whether to make another attempt, and takes it from the budget. Pass this as tenacity's `retry`."""
         if state.attempt_number == 1:
-            self._earn()
-        asked = _asked_wait(state.outcome, self.classify)
-        return asked is not None and state.attempt_number < self.attempts and asked <= self._longest(state) and self._spend()
+            self._client._earn_retry(self._path)
+        outcome, asked = ending = _ending(state.outcome, self.classify)
+        retry: _Retry | None = vars(state).pop("_breakerd_retry", None)
+        if retry:
+            retry.score(ending)
+        if asked is None or state.attempt_number >= self.attempts or asked > self._longest(state):
+            return False
+        busy = state.seconds_since_start - getattr(state, "idle_for", 0)
+        is_quick = outcome == FAILURE and self._is_quick(state.outcome, busy - (retry.busy if retry else 0))
+        if not self._spend(is_quick):
+            return False
+        state._breakerd_retry = _Retry(self, is_quick, busy, fallbacks_run.get())
+        return True
 
     def wait(self, state: Any) -> float:
         """Returns the seconds until the next attempt. Pass this as tenacity's `wait`."""
         # Not the module's generator, which forked workers and seeded programs share.
         jitter = random.SystemRandom().uniform(0.5, 1)
         backoff: float = min(self.backoff * 2 ** min(state.attempt_number - 1, DOUBLINGS_MAX), self._longest(state)) * jitter
-        return max(backoff, _asked_wait(state.outcome, self.classify) or 0.0)
+        return max(backoff, _ending(state.outcome, self.classify).asked_wait or 0.0)
+
+    def _is_quick(self, attempt: Any, seconds: float) -> bool:
+        """Returns whether a failed attempt of this duration shows no sign of an overload."""
+        error = attempt.exception()
+        if error is not None and (mark := next(filter(None, map(mark_of, wrapped(error))), None)):
+            # The attempt may have done other work before its call.
+            seconds = (monotonic_ns() - mark.began) / 1e9
+        result = attempt.result() if error is None else error
+        _, kind, _ = of_answer(result) if error is None else of_error(error)
+        return kind not in UNAVAILABLE and not has_wait(result) and self._client._is_quick(self._path, seconds)
 
     def _longest(self, state: Any) -> float:
         return min(self.max_wait, self.deadline - float(state.seconds_since_start))
@@ -71,18 +127,19 @@ class Budgets:
         return True
 
 
-def _asked_wait(attempt: Any, classify: Classify | None) -> float | None:
-    """Returns the `Retry-After` of a failed attempt or else zero, and None for any other attempt."""
+def _ending(attempt: Any, classify: Classify | None) -> _Ending:
     error = attempt.exception()
     if error is None:
         answer = attempt.result()
         default = of_answer(answer)
         outcome, kind, _ = (classify and Classifier(classify).decide(answer, default)) or default
-        return seconds_of(wait_in_headers(kind, attribute(answer, "headers"))) if outcome in FAILURES else None
-    if not is_unserved(error) or rejection_in(error):
-        return None
-    return seconds_of(wait_in_error(as_reported(error)[1], error))
+        asked = seconds_of(wait_in_headers(kind, attribute(answer, "headers"))) if outcome in FAILURES else None
+    else:
+        outcome, kind, _ = as_reported(error)
+        asked = seconds_of(wait_in_error(kind, error)) if is_unserved(error) and not rejection_in(error) else None
+    return _Ending(outcome, asked)
 
 
+UNAVAILABLE = ("http_503", "grpc_14")
 RETRY_COST, BUDGET = 10, 100
 DOUBLINGS_MAX = 32  # Keeps the backoff within a float.

@@ -40,6 +40,13 @@ def wait_in_error(kind: str | None, error: BaseException) -> tuple[str, ...]:
     return ()
 
 
+def has_wait(ending: object) -> bool:
+    """Returns whether a response or an exception asks for a wait, whatever its status."""
+    if isinstance(ending, BaseException):
+        return bool(wait_in_error(KINDS[0], ending))
+    return bool(wait_in_headers(KINDS[0], attribute(ending, "headers")))
+
+
 def seconds_of(wait: tuple[str, ...]) -> float:
     """Returns the seconds of a report's wait, or zero."""
     return int(wait[0].removeprefix(RETRY_AFTER_PREFIX)) / 1e3 if wait else 0.0

@@ -40,10 +40,11 @@ from .page import (
 )
 from .permit import Call, Permit, enclosing, set_enclosing
 from .pool import Account, RequestStack, Worker
+from .progress import Binding, RequestCall, RequestScope, acquiring, current_request
 from .proxy import GeneratorFunction
 from .rejected import CODE_BY_STATE, EVIDENCE, STATES, WHOSE, Rejected
 from .results import SUCCESS
-from .retries import Retries
+from .retries import Retries, RetrySource
 from .scopes import CacheScope
 from .slots import SlotLentError
 from .strikes import Strikes
@@ -55,7 +56,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 Function = Callable[..., Any]
 
 
-class AgentClient(Owner, RuleSource, Source, Protocol):
+class AgentClient(Owner, RetrySource, RuleSource, Source, Protocol):
     """The part of `Client` that a `Service` needs."""
 
     _events: Events
@@ -71,8 +72,9 @@ class AgentClient(Owner, RuleSource, Source, Protocol):
     def _honour(self, service: Service) -> Permit: ...
     def _report_without_permit(self, path: str, call: Call) -> None: ...
     def _choice(self, service: Service, instances: Collection[str], *, is_ordered: bool) -> Function: ...
-    def _earn_retry(self, path: str) -> None: ...
-    def _spend_retry(self, path: str) -> bool: ...
+    def _continues_request(self, path: str) -> bool: ...
+    def _expect_retries(self, path: str) -> None: ...
+    def _spend_retry(self, path: str, is_quick: bool) -> bool: ...
 
 
 class PolicyDecorator(Protocol):
@@ -187,6 +189,8 @@ class Service:
         permit._turn = turn
         permit._moment = turn.moment
         permit._scope = None
+        request = current_request()
+        permit._request = None if request is None else request.begin(self._client, self.path)
         permit._began = monotonic_ns()
         turn.begun.append(None)
         return permit
@@ -197,12 +201,37 @@ class Service:
 
     def acquire_for_guard(self) -> Permit:
         """Like `acquire`, for an adapter that makes the call itself. It shares a permit that the caller holds."""
-        permit = (enclosing()._moment is None and self._acquire_at_once()) or self._acquire(is_guard=True)
+        is_plain = enclosing()._moment is None and current_request() is None
+        permit = (is_plain and self._acquire_at_once()) or self._begin_call(is_guard=True)
         permit._was_guard = True
         return permit
 
-    async def acquire_for_async_guard(self) -> Permit:
+    def acquire_for_async_guard(self) -> Coroutine[Any, Any, Permit]:
         """Like `acquire_for_guard`, but it can wait for a worker in an event loop."""
+        request = current_request()
+        return self._acquire_async() if request is None else self._begin_call_async(request)
+
+    def _begin_call(self, is_guard: bool) -> Permit:
+        """Gets a permit on the slow path. The call counts once in its request, however often it asks."""
+        request = current_request()
+        if request is None:
+            return self._acquire(is_guard)
+        with Binding(acquiring, call := self._count_in(request, is_guard)):
+            permit = self._acquire(is_guard)
+        permit._request = call
+        return permit
+
+    async def _begin_call_async(self, request: RequestScope) -> Permit:
+        with Binding(acquiring, call := self._count_in(request, is_guard=True)):
+            permit = await self._acquire_async()
+        permit._request = call
+        return permit
+
+    def _count_in(self, request: RequestScope, is_guard: bool) -> RequestCall:
+        outer = None if enclosing()._moment is None else nesting.outer_permit(self.path, is_guard)
+        return request.begin(self._client, self.path, None if outer is None else outer._request)
+
+    async def _acquire_async(self) -> Permit:
         if enclosing()._moment is None and (permit := self._acquire_at_once()):
             permit._was_guard = True
             return permit
@@ -363,13 +392,16 @@ class Service:
         `max_wait`, or starts later than `deadline` after the first attempt. If the guard's `classify` decides returned
         values, pass it here too.
 
+        Beyond the budget, each success earns a retry while the retries of quick failures succeed and the breaker is closed.
+        So `retry` must also see the attempts that succeed: put it first if you combine it with other conditions.
+
         tenacity needs no `stop`. The caller gets the last response or exception unchanged.
 
         If this handle's `wait` exceeds 3 seconds, retries need no budget and continue during an outage, because each one
         waits for its permit. An adapter's `wait` alone does not have that effect.
         """
-        earn = functools.partial(self._client._earn_retry, self.path)
-        return Retries(earn, self._allow_retry, attempts, backoff, max_wait, deadline, classify)
+        self._client._expect_retries(self.path)
+        return Retries(self._client, self.path, self._allow_retry, attempts, backoff, max_wait, deadline, classify)
 
     def state(self) -> str:
         """Returns one of `STATES` without making a call, or `unknown` if neither an agent nor a local breaker decides."""
@@ -377,11 +409,11 @@ class Service:
         self._client._events.follow(self.path)
         return self._client._known_state(self.path)[0]
 
-    def _allow_retry(self) -> bool:
-        return not nesting.follows_honoured_call(self.path) and self._spend_retry()
+    def _allow_retry(self, is_quick: bool) -> bool:
+        return not nesting.follows_honoured_call(self.path) and self._spend_retry(is_quick)
 
-    def _spend_retry(self) -> bool:
-        return self._client._spend_retry(self.path)
+    def _spend_retry(self, is_quick: bool) -> bool:
+        return self._client._spend_retry(self.path, is_quick)
 
     def _with_fallbacks(
         self,
@@ -472,6 +504,8 @@ class Service:
         permit._turn = turn
         permit._moment = turn.moment
         permit._scope = None
+        request = current_request()
+        permit._request = None if request is None else request.begin(self._client, self.path)
         permit._began = began = monotonic_ns()
         turn.begun.append(None)
         set_enclosing(permit)
@@ -486,6 +520,8 @@ class Service:
         permit._moment = permit._worker = None
         now = monotonic_ns()
         turn.ended.append(now - began)
+        if permit._request is not None:
+            permit._request.answered(self.path)
         if now < worker.account.reuse_until:
             worker.account.idle.append(worker)
         else:
@@ -497,7 +533,7 @@ class Service:
     ) -> Any:
         """Runs one call when the cached decision does not apply, or inside another guard."""
         try:
-            permit = self._acquire(is_guard=True)
+            permit = self._begin_call(is_guard=True)
         except Rejected as rejected:
             if fallback is None:
                 raise
@@ -561,7 +597,7 @@ class Service:
         turn = self._turn
         # Otherwise calls that overlap would keep each other on the slow path for ever.
         is_recorded = turn.words[turn.index] != turn.word
-        permit = self._acquire(is_guard=False)
+        permit = self._begin_call(is_guard=False)
         if is_recorded:
             holding.hold(permit)
         return permit
@@ -631,6 +667,8 @@ class Service:
         share = word & SHARE
         if attempt and (share != ALL_PPM or word & PERMIT or is_counted):
             return attempt()
+        if (share != ALL_PPM or word & PERMIT) and self._client._continues_request(self.path):
+            return self._ask(PICK_AGENT)
         is_in_share = share == ALL_PPM or (share > 0 and tally.draws(share))
         if not is_in_share and (share or not (self._has_ended_probe or self._claim_retry(tally, word))):
             tally.refused.append(None)

@@ -25,6 +25,7 @@ from time import monotonic, monotonic_ns
 from . import forks, origins
 from .accounts import Accounts
 from .backlog import Backlog
+from .names import prefixes
 from .page import (
     BEAT_MAX,
     PAGE_BEAT,
@@ -39,6 +40,7 @@ from .page import (
     taken,
 )
 from .permit import UNUSED, Call
+from .progress import Progress, acquiring
 from .queues import Queues
 from .results import ABANDONED, CANCELLED, TIMEOUT
 from .service import Service
@@ -53,6 +55,7 @@ from .wire import (
     CANCEL,
     CLASS_SEPARATOR,
     CLASSES_SINCE,
+    CONTINUED,
     DELAYED,
     FAILED,
     FRAME_MAX,
@@ -72,6 +75,7 @@ from .wire import (
     RELEASE,
     REPORT,
     REPORT_BATCH,
+    REQUESTS_SINCE,
     RETRY_AFTER_PREFIX,
     RETRY_AFTER_SINCE,
     SLOTS_SINCE,
@@ -94,7 +98,7 @@ from .wire import (
 class _Acquire:
     """A request for a permit. Either its answer arrives or its caller gives up; `setdefault` decides atomically."""
 
-    __slots__ = ("origin", "pick", "result", "service", "ticket", "wait_us")
+    __slots__ = ("call", "origin", "pick", "result", "service", "ticket", "wait_us")
 
     def __init__(self, service: Service, pick: int, wait_us: int) -> None:
         self.wait_us = wait_us
@@ -102,6 +106,7 @@ class _Acquire:
         self.pick = pick
         self.origin = origins.asking.get()
         self.ticket = borrowed.get()
+        self.call = acquiring.get()
         self.result: dict[None, Answer | None] = {}
 
 
@@ -119,7 +124,9 @@ class Session:
         on_answer: Callable[[], None] = lambda: None,
         accounts: Accounts | None = None,
         queues: Queues | None = None,
+        on_outcome: Callable[[str, Call, int], None] = lambda *_: None,
     ) -> None:
+        self.on_outcome = on_outcome
         self._queues = queues or Queues()
         self._accounts = accounts or Accounts(None, has_local_breaker=False)
         self._on_answer = on_answer
@@ -164,6 +171,11 @@ class Session:
     def knows_waits(self) -> bool:
         """Whether the agent understands attempts, and reports on waiting calls."""
         return self._version >= WAITS_SINCE
+
+    @property
+    def knows_requests(self) -> bool:
+        """Whether an agent is connected that lets requests finish."""
+        return self._version >= REQUESTS_SINCE and not self.is_over
 
     @property
     def awaits_answers(self) -> bool:
@@ -409,7 +421,11 @@ class Session:
         if not self._start_thread():
             self._send_backlog()
         acquires = list(self._acquires)
-        if self._reports or self._slot_notes:
+        if continued := {prefixes(acquire.service.path)[0] for acquire in acquires if self._progress(acquire)}:
+            # The agent must know the earlier outcomes of these requests.
+            self._adopt_resumed()
+            self._tell_news([path for path in self._tallies if prefixes(path)[0] in continued])
+        elif self._reports or self._slot_notes:
             # Calls that have ended must free their permits first.
             self._tell_news(())
         # The agent must know the pool of each of these calls.
@@ -422,14 +438,25 @@ class Session:
             if acquire.origin != self._origin and self._accounts.has_details:
                 self._origin = acquire.origin
                 self._send_frame(CALLS_NOTE + pack("nn", *acquire.origin))
-            prefix = ATTEMPT + pack("n", acquire.wait_us) if acquire.wait_us and self.knows_waits else b""
-            if acquire.ticket and acquire.ticket.session is self and self._version >= SLOTS_SINCE:
-                prefix = BORROW + pack("nn", acquire.ticket.permit, acquire.wait_us)
-            request = pack("ntNnn", ACQUIRE, service.path, None, 0, acquire.pick)
-            self._send(request, functools.partial(self._answer, acquire), prefix)
+            progress = self._progress(acquire)
+            request = pack("ntNnn", ACQUIRE, service.path, None, 0, PICK_AGENT if progress else acquire.pick)
+            self._send(request, functools.partial(self._answer, acquire), self._prefix(acquire, progress))
             if acquire.pick == PICK_AGENT and self._has_thread and self._page is not None and service.asked_on is not self:
                 service.asked_on = self
                 self._locate(service)
+
+    def _progress(self, acquire: _Acquire) -> Progress | None:
+        return acquire.call.progress(acquire.service.path) if acquire.call and self.knows_requests else None
+
+    def _prefix(self, acquire: _Acquire, progress: Progress | None) -> bytes:
+        """Returns the start of the message that wraps a request for a permit, if it needs one."""
+        ticket = acquire.ticket
+        held = ticket.permit if ticket and ticket.session is self and self._version >= SLOTS_SINCE else None
+        if progress:
+            return CONTINUED + pack("nnNn", *progress, held, acquire.wait_us)
+        if held is not None:
+            return BORROW + pack("nn", held, acquire.wait_us)
+        return ATTEMPT + pack("n", acquire.wait_us) if acquire.wait_us and self.knows_waits else b""
 
     def _answer(self, acquire: _Acquire, answer: Answer) -> None:
         if acquire.result.setdefault(None, answer) is None:
@@ -684,6 +711,8 @@ class Session:
             self._send(pack("nn", kind, len(packed)) + b"".join(packed), told)
 
     def _entry(self, path: str, call: Call, repeat: int) -> tuple[bytes, int]:
+        """Counts and encodes outcomes that have no permit."""
+        self.on_outcome(path, call, repeat)
         return pack("tnNTnn", path, *self._fields(call), repeat), repeat
 
     def _fields(self, call: Call) -> tuple[int, int | None, str | None, int]:

@@ -121,7 +121,7 @@ class Waiter:
         if not self._is_queued:
             self._target = self._queue_for(service)
             lane = arrive(self._client, self._target.path, self._wait_us)
-            if lane.calls:
+            if lane.calls and not self._client._continues_request(service.path):
                 self._refusal = lane.refusal
                 raise _RefusedError
         attempt = Attempt(self._client, service, self._wait_us, is_queued=self._is_queued)

@@ -44,12 +44,12 @@ class WaitingService(Service):
     def acquire(self) -> Permit:
         turn = self._plain._turn
         is_recorded = turn.words[turn.index] != turn.word
-        permit = self._acquire(is_guard=False)
+        permit = self._begin_call(is_guard=False)
         if is_recorded:
             holding.hold(permit)
         return permit
 
-    async def acquire_for_async_guard(self) -> Permit:
+    async def _acquire_async(self) -> Permit:
         permit = self._acquire_at_once()
         if permit is None:
             alarm = alarms.of_task()
@@ -65,7 +65,7 @@ class WaitingService(Service):
         return permit
 
     def acquire_for_guard(self) -> Permit:
-        permit = self._acquire(is_guard=True)
+        permit = self._begin_call(is_guard=True)
         permit._was_guard = True
         return permit
 
@@ -90,7 +90,7 @@ class WaitingService(Service):
         return self._plain._acquire(is_guard)
 
     async def _acquire_without_wait_async(self) -> Permit:
-        return await self._plain.acquire_for_async_guard()
+        return await self._plain._acquire_async()
 
     def _acquire_at_once(self) -> Permit | None:
         self._prepare()
@@ -126,9 +126,9 @@ class WaitingService(Service):
             return self.guard(function, fallback=fallback, classify=classify)
         return super()._with_fallbacks(key, cache, fallback, classify, function)
 
-    def _spend_retry(self) -> bool:
+    def _spend_retry(self, is_quick: bool) -> bool:
         """The agent paces each attempt of a job."""
-        return self._wait_us > JOB_WAIT_US or super()._spend_retry()
+        return self._wait_us > JOB_WAIT_US or super()._spend_retry(is_quick)
 
 
 async def deferred(start: Callable[[], Awaitable[Any]]) -> AsyncGenerator[Any, Any]:
