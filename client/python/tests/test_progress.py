@@ -86,7 +86,10 @@ class WithAgent(WaitStage):
     def test_half_open_allows_fifty_calls_beside_its_probes(self) -> None:
         self.trip()
         with self.begun():
-            self.assertEqual([self.allowed(50), self.allowed(10)], [50, 0])
+            # They stay in flight, because cancelled probes would make room for ordinary calls.
+            permits = [self.plain.acquire() for _ in range(50)]
+            self.assertTrue(all(permit.guarded for permit in permits))
+            self.assertEqual(self.allowed(10), 0)
 
     def test_each_way_sends_its_progress_and_counts_once(self) -> None:
         self.trip("success_threshold: 1000")
