@@ -38,7 +38,7 @@ use crate::call::acquire::Acquire;
 use crate::call::attempt::Attempt;
 use crate::call::nesting::Scope;
 use crate::call::permit::Permit;
-use crate::call::retry::RetryPolicy;
+use crate::call::retry::{Retries, RetryPolicy};
 use crate::client::FLUSH_TIMEOUT;
 use crate::connection::transport::Connector;
 use crate::error::as_error::AsError;
@@ -276,13 +276,12 @@ impl Service {
         policy: RetryPolicy,
         mut make_attempt: impl FnMut() -> Attempt<T, E>,
     ) -> Result<T, CallError<E>> {
-        self.service.entry().budget().earn();
-        let mut retries = 0;
+        let mut retries = Retries::begin(&self.service, policy);
         loop {
             let attempt = make_attempt();
-            let Some(pause) = self.service.pause_before_retry(policy, retries, &attempt) else { return attempt.result };
+            let Some(pause) = retries.pause_after(&attempt) else { return attempt.result };
             thread::sleep(pause);
-            retries += 1;
+            retries.resume();
         }
     }
 

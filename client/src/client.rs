@@ -337,13 +337,17 @@ impl Client {
 
     fn request(
         &self,
-        Question { request, held }: Question,
+        Question { request, held, progress }: Question,
         bound: Option<ConnectionNumber>,
         priority: Priority,
     ) -> PendingReply {
         let (caller, receiver) = oneshot::channel();
         let is_attempt = self.wait_us > 0 && matches!(request, Request::Acquire { hold: Hold::Connection, .. });
-        let wait = (is_attempt || held.is_some()).then_some(WaitNote::Acquire { wait_us: self.wait_us, held });
+        let wait = (is_attempt || held.is_some() || progress.is_some()).then_some(WaitNote::Acquire {
+            wait_us: self.wait_us,
+            held,
+            progress,
+        });
         self.enqueue(QueuedRequest { request, bound, reply: ReplyTo::Caller(caller), wait }, priority);
         PendingReply { receiver, queue: self.shared.queue.clone() }
     }

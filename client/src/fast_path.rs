@@ -1,6 +1,7 @@
 //! Calls that are decided from the agent's page in shared memory, without a request, and reported in batches.
 
 pub(crate) mod budget;
+mod earned_retries;
 pub(crate) mod entry;
 mod failure_run;
 pub(crate) mod frame_split;
@@ -14,6 +15,7 @@ pub(crate) mod page;
 pub(crate) mod page_call;
 pub(crate) mod pass;
 pub(crate) mod report_batcher;
+pub(crate) mod retry_account;
 pub(crate) mod samples;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 pub(crate) mod streams;

@@ -65,6 +65,7 @@ mod options;
 mod pool;
 #[doc(hidden)]
 pub mod queries;
+pub mod request;
 #[doc(hidden)]
 pub mod reserve;
 pub mod testing;

@@ -299,6 +299,16 @@ mod tests {
     }
 
     #[test]
+    fn an_acquire_has_progress_only_with_both_fields() {
+        let progress = |fields| match parse(&format!("acquire\ta\t0\t0\t0\t{fields}")) {
+            Some(LineRequest::Acquire { progress, .. }) => progress,
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(progress("\t2\t70"), Progress { levels: 2, ago: Duration::from_micros(70) });
+        assert_eq!(["", "\t2", "\tx\t70", "\t2\t-1"].map(progress), [Progress::default(); 4]);
+    }
+
+    #[test]
     fn malformed_lines_are_refused() {
         for line in ["", "hello", "acquire\ta\t-1", "report\ta\t\tfine", "succeeded\ta\t\t2\t1,x", "used\ta\t1.5"] {
             assert_eq!(parse(line), None, "{line:?}");

@@ -1,5 +1,5 @@
 //! The breaker as a `tower` layer: [`ClientLayer`] for the clients of hyper and tonic, and [`BreakerLayer`] for any
-//! other service.
+//! other service. [`RequestScopeLayer`] marks the requests of a server.
 //!
 //! A key function names a request's service. A call that the page admits costs little more than looking up that name. A
 //! request waits only when the agent has to be asked.
@@ -32,6 +32,7 @@
 
 mod client_layer;
 mod ready_on_call;
+mod request_scope;
 
 use std::borrow::Cow;
 use std::future::Future;
@@ -50,6 +51,7 @@ use tower_service::Service;
 
 pub use self::client_layer::{ClientLayer, GuardedClient};
 pub use self::ready_on_call::{CallWhenReady, ReadyOnCall, RejectBeforeReady};
+pub use self::request_scope::{RequestScopeLayer, ScopedBody, ScopedFuture, ScopedService};
 use super::body;
 pub use super::body::GuardedBody;
 use super::classify::{Judged, KeyOf, http_answer, is_grpc, service_of};

@@ -76,7 +76,7 @@ impl Service {
 
 impl Blocker for Thread {
     fn acquire<'s>(&self, service: &'s crate::Service) -> Result<Permit<'s>, Rejected> {
-        self.complete(service, service.acquire().for_guard())
+        self.complete(service, service.acquire().for_choice())
     }
 
     fn run(&self, future: Pin<&mut dyn Future<Output = ()>>) {

@@ -4,6 +4,7 @@
 //! stores in the caller's code. The agent's answer is boxed so that the page's answer can stay in registers.
 
 mod agent;
+mod scoped;
 mod waiting;
 
 use std::future::Future;
@@ -20,6 +21,7 @@ use crate::error::{AskError, Rejected};
 use crate::fast_path::entry::{PageDecision, ServiceEntry};
 use crate::options::AcquireOptions;
 use crate::pool::Worker;
+use crate::request;
 use crate::wire::{Pick, Purpose, Retry, State, Word};
 
 /// Waits for a permit. It asks when it is first polled.
@@ -38,6 +40,8 @@ pub struct Acquire<'s> {
     user: User,
     /// Whether a rejection from the agent goes to the listener.
     notifies: bool,
+    /// Whether the request scope has already counted this call.
+    is_counted: bool,
 }
 
 /// Who gets the permit.
@@ -55,13 +59,28 @@ type AgentExchange<'s> = Pin<Box<dyn Future<Output = AcquireResult<'s>> + Send +
 impl<'s> Acquire<'s> {
     #[inline(always)]
     pub(crate) fn new(client: &'s Client, entry: &'s Arc<ServiceEntry>, options: AcquireOptions) -> Self {
-        Self { client, entry, options, decided: None, asking: None, user: User::Holder, notifies: true }
+        Self {
+            client,
+            entry,
+            options,
+            decided: None,
+            asking: None,
+            user: User::Holder,
+            notifies: true,
+            is_counted: false,
+        }
     }
 
     /// Acquires for a guard, which may run on a permit that its task already holds.
     #[inline(always)]
     pub(crate) fn for_guard(self) -> Self {
         Self { user: User::Guard, ..self }
+    }
+
+    /// Acquires for a choice, which is one call however many permits it asks for.
+    #[inline(always)]
+    pub(crate) fn for_choice(self) -> Self {
+        Self { is_counted: true, ..self.for_guard() }
     }
 
     /// Leaves it to the caller to tell the listener of a rejection, after [`Self::at_once`] has failed.
@@ -91,7 +110,14 @@ impl<'s> Acquire<'s> {
     /// # Errors
     /// Returns `self` if the agent must be asked.
     #[inline(always)]
-    pub(crate) fn at_once(self) -> Result<AcquireResult<'s>, Self> {
+    pub(crate) fn at_once(mut self) -> Result<AcquireResult<'s>, Self> {
+        if request::is_inside() {
+            match self.join_request() {
+                Some(answer) => return Ok(*answer),
+                None if self.asking.is_some() => return Err(self),
+                None => {}
+            }
+        }
         if nesting::is_inside() && nesting::enclosing(self.client, self.entry.path()).is_some() {
             return Err(self);
         }
@@ -140,6 +166,13 @@ impl<'s> Future for Acquire<'s> {
 
     #[inline(always)]
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<AcquireResult<'s>> {
+        if request::is_inside()
+            && self.asking.is_none()
+            && self.decided.is_none()
+            && let Some(answer) = self.join_request()
+        {
+            return Poll::Ready((*answer).inspect_err(|rejected| self.client.notify_rejected(self.entry, rejected)));
+        }
         if nesting::is_inside() && self.asking.is_none() {
             self.join_enclosing();
         }
@@ -191,11 +224,10 @@ async fn ask_breaker<'s>(
 ) -> AcquireResult<'s> {
     let resumes = || client.liveness().is_live() && entry.resume();
     let has_held_slot = inner.is_some_and(|inner| inner.occupy(entry, worker).is_some());
-    // The page counts that slot as taken.
-    let decide = || match has_held_slot && !entry.is_open() {
-        true => {
-            entry.pass_if_unrestricted(options.measured_by).map_or(PageDecision::Ask(Pick::Agent), PageDecision::Go)
-        }
+    let continues = scoped::continues(client, entry);
+    // The page counts a held slot as taken.
+    let decide = || match continues || has_held_slot && !entry.is_open() {
+        true => entry.pass_or_ask(options.measured_by),
         false => entry.decide(options.measured_by),
     };
     let mut decision = pick.map_or_else(decide, PageDecision::Ask);
@@ -212,7 +244,9 @@ async fn ask_breaker<'s>(
         PageDecision::Ask(pick) => pick,
     };
     let _turn = match entry.purpose() {
-        Some((word, Purpose::Probe)) => Some(entry.take_probe_turn().ok_or_else(|| entry.refuse_without_permit(word))?),
+        Some((word, Purpose::Probe)) if !continues => {
+            Some(entry.take_probe_turn().ok_or_else(|| entry.refuse_without_permit(word))?)
+        }
         _ => None,
     };
     // Boxed, so that a call that only needs a worker has a small future.

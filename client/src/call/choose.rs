@@ -13,7 +13,7 @@ pub(crate) use self::admission::{Admission, Blocker};
 use super::attempt::Attempt;
 use super::holder::Holder;
 use super::permit::Permit;
-use super::retry::RetryPolicy;
+use super::retry::{Retries, RetryPolicy};
 use super::service::{Service, run_within};
 use crate::deadline;
 use crate::error::{CallError, Rejected};
@@ -67,13 +67,12 @@ impl Service {
         // One task may run many such calls at once.
         static CALLERS: AtomicU64 = AtomicU64::new(0);
         let offer = Offer { instances, order: Order::Any, caller: CALLERS.fetch_add(1, Ordering::Relaxed) };
-        self.entry().budget().earn();
-        let mut retries = 0;
+        let mut retries = Retries::begin(self, policy);
         loop {
             let attempt = self.attempt_among(&offer, &mut make, &classify).await;
-            let Some(pause) = self.pause_before_retry(policy, retries, &attempt) else { return attempt.result };
+            let Some(pause) = retries.pause_after(&attempt) else { return attempt.result };
             sleep(pause).await;
-            retries += 1;
+            retries.resume();
         }
     }
 

@@ -77,7 +77,7 @@ impl Scope {
     #[cfg(feature = "tower")]
     #[cold]
     pub(crate) fn join_enclosing(&mut self) {
-        let is_alone = |frame: &&Frame| matches!(frame.permit, HeldPermit::Passed(_));
+        let is_alone = |frame: &&Frame| frame.permit.is_only_from_page();
         let entry = self.frame.as_ref().filter(is_alone).map(|frame| frame.permit.entry());
         if let Some(entry) = entry
             && let Some(client) = entry.client()

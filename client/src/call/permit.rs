@@ -25,6 +25,7 @@ use crate::fast_path::page_call::PageCall;
 use crate::fast_path::pass::Pass;
 use crate::local_breaker::LocalCall;
 use crate::pool::{Worker, WorkerId};
+use crate::request::RequestScope;
 use crate::wire::{self, CallReport, Outcome, Receipt, Request, Response, Retry};
 
 /// Permission to make one call. Use it to report the outcome.
@@ -54,6 +55,7 @@ struct BoxedPermit {
     worker: Option<Worker>,
     /// An enclosing guard's slot, which is also returned after the report.
     loan: Option<Arc<SlotLoan>>,
+    request: Option<RequestScope>,
 }
 
 #[derive(Debug)]
@@ -185,6 +187,23 @@ impl<'s> Permit<'s> {
         self
     }
 
+    /// Attaches the scope that records the call's success.
+    pub(crate) fn in_request(self, scope: RequestScope) -> Permit<'static> {
+        let mut permit = self.into_owned();
+        if let PermitKind::Boxed(boxed) = &mut permit.0
+            && let Some(boxed) = boxed.get_mut()
+        {
+            boxed.request = Some(scope);
+        }
+        permit
+    }
+
+    #[cfg(feature = "tower")]
+    pub(crate) fn request(&self) -> Option<&RequestScope> {
+        let PermitKind::Boxed(boxed) = &self.0 else { return None };
+        boxed.get()?.request.as_ref()
+    }
+
     pub(crate) fn slot_source(&self) -> SlotSource {
         match self.parts().1 {
             Err(&AgentGrant { recipient: Recipient::Agent(ticket), .. }) => {
@@ -241,6 +260,11 @@ impl<'s> Permit<'s> {
     /// Returns a permit for a call that only its outer guard allows.
     pub(crate) fn honoured(client: &Client, entry: &Arc<ServiceEntry>) -> Self {
         Self::without_grant(client, entry, Recipient::Backlog(None))
+    }
+
+    /// Returns a permit whose outcome does not go to the agent.
+    pub(crate) fn unreported(client: &Client, entry: &Arc<ServiceEntry>) -> Self {
+        Self::without_grant(client, entry, Recipient::Nobody)
     }
 
     fn without_grant(client: &Client, entry: &Arc<ServiceEntry>, recipient: Recipient) -> Self {
@@ -366,6 +390,7 @@ impl<'s> Permit<'s> {
             is_resting: false,
             worker: None,
             loan: None,
+            request: None,
         })))
     }
 
@@ -523,6 +548,7 @@ impl<'s> Permit<'s> {
         let (request, connection) = match std::mem::replace(&mut boxed.grant, GrantSource::Ended) {
             GrantSource::Passed(pass) => {
                 boxed.entry.ended();
+                boxed.entry.count_for_retries(&call);
                 (pass.reportable(&boxed.entry, call).map(|call| boxed.entry.report(call)), None)
             }
             GrantSource::Asked(asked) => match asked.recipient {
@@ -586,6 +612,13 @@ impl HeldPermit {
             Self::Passed(passage) => passage.entry(),
             Self::Boxed(permit) => permit.entry(),
         }
+    }
+
+    /// Returns whether the page has granted it at once.
+    #[cfg(feature = "tower")]
+    pub(crate) fn is_only_from_page(&self) -> bool {
+        let Self::Boxed(permit) = self else { return true };
+        permit.request().is_some() && permit.parts().1.is_ok() && permit.worker_id().is_none()
     }
 
     pub(crate) fn into_permit(self, client: &Client) -> Permit<'static> {
@@ -671,7 +704,9 @@ fn ending(entry: &ServiceEntry, permit: u64, granted_at: Instant, call: CallRepo
         Outcome::Success => entry.answered(took),
         _ => {}
     }
-    Request::Report { permit, call: timed(call, granted_at).fitting() }
+    let call = timed(call, granted_at);
+    entry.count_for_retries(&call);
+    Request::Report { permit, call: call.fitting() }
 }
 
 /// Adds the time since the grant, unless the report has a duration.
@@ -697,6 +732,9 @@ impl BoxedPermit {
     fn set_outcome(&mut self, call: &CallReport) {
         if let Some(worker) = &mut self.worker {
             worker.set_outcome(call);
+        }
+        if let Some(request) = &self.request {
+            request.record(&self.entry, call);
         }
     }
 

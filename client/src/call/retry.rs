@@ -3,19 +3,19 @@
 //! Three attempts per call triple the load just when a service is weakest. So each process has a *budget* per service:
 //! a tenth of its calls, plus a small initial allowance. The pause between attempts is random, up to a limit that
 //! doubles (full jitter), so that callers that failed together do not retry together. A permit can also forbid retries,
-//! as it does while a service recovers.
+//! as it does while a service recovers. Beyond these limits, a closed service earns retries while they succeed.
 
 use std::future::Future;
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::attempt::Attempt;
 use super::service::Service;
 use crate::deadline;
 use crate::error::CallError;
-use crate::wire::CallReport;
 use crate::wire::waiting::is_job;
+use crate::wire::{CallReport, Outcome, State};
 
 /// How often a call is tried, and how long it waits in between.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,32 +58,83 @@ impl Service {
     where
         F: Future<Output = Result<T, E>>,
     {
-        self.entry().budget().earn();
-        let mut retries = 0;
+        let mut retries = Retries::begin(self, policy);
         loop {
             let attempt = self.attempt(&mut make, &classify).await;
-            let Some(pause) = self.pause_before_retry(policy, retries, &attempt) else { return attempt.result };
+            let Some(pause) = retries.pause_after(&attempt) else { return attempt.result };
             sleep(pause).await;
-            retries += 1;
+            retries.resume();
         }
+    }
+}
+
+/// The retries of one call.
+pub(crate) struct Retries<'s> {
+    service: &'s Service,
+    policy: RetryPolicy,
+    made: u32,
+    /// When the current attempt began.
+    began: Instant,
+    follows_quick_failure: bool,
+}
+
+impl<'s> Retries<'s> {
+    pub(crate) fn begin(service: &'s Service, policy: RetryPolicy) -> Self {
+        service.entry().budget().earn();
+        Self { service, policy, made: 0, began: Instant::now(), follows_quick_failure: false }
+    }
+
+    /// Records the start of a retry.
+    pub(crate) fn resume(&mut self) {
+        (self.made, self.began) = (self.made + 1, Instant::now());
     }
 
     /// Returns the wait before the next attempt, and spends its budget; `None` if there must be none.
-    pub(crate) fn pause_before_retry<T, E>(
-        &self,
-        policy: RetryPolicy,
-        retries: u32,
-        last: &Attempt<T, E>,
-    ) -> Option<Duration> {
-        // The agent paces every attempt of a job.
-        let is_paced = is_job(self.client().wait()) && !matches!(last.result, Err(CallError::Rejected(_)));
-        if !last.has_failed() || !(last.may_retry || is_paced) || retries + 1 >= policy.most {
+    pub(crate) fn pause_after<T, E>(&mut self, last: &Attempt<T, E>) -> Option<Duration> {
+        let (client, entry, policy) = (self.service.client(), self.service.entry(), self.policy);
+        if matches!(last.result, Err(CallError::Rejected(_))) {
+            return None;
+        }
+        if self.follows_quick_failure {
+            self.score(last);
+        }
+        if !last.has_failed() || self.made + 1 >= policy.most {
             return None;
         }
         let asked = Some(last.retry_after().unwrap_or_default()).filter(|asked| *asked <= policy.pause_max)?;
-        let pause = asked.saturating_add(policy.wait(retries, self.client().random())).min(policy.pause_max);
-        let is_in_time = deadline::remaining().is_none_or(|time| time > pause);
-        (is_in_time && (is_paced || self.entry().budget().spend())).then_some(pause)
+        let pause = asked.saturating_add(policy.wait(self.made, client.random())).min(policy.pause_max);
+        if deadline::remaining().is_some_and(|time| time <= pause) {
+            return None;
+        }
+        self.follows_quick_failure = self.is_quick_failure(last);
+        let is_earned = || {
+            self.follows_quick_failure
+                && client.page_state(entry) == Some(State::Closed)
+                && entry.retry_account().earned.spend(last.may_retry)
+        };
+        // The agent paces every attempt of a job.
+        (is_job(client.wait()) || last.may_retry && entry.budget().spend() || is_earned()).then_some(pause)
+    }
+
+    fn score<T, E>(&self, retry: &Attempt<T, E>) {
+        let mut account = self.service.entry().retry_account();
+        match retry.report.as_ref().map(|report| report.outcome) {
+            Some(Outcome::Success) => account.earned.retry_succeeded(),
+            None | Some(Outcome::Failure | Outcome::Timeout | Outcome::Throttled) => account.earned.retry_failed(),
+            Some(_) => {}
+        }
+    }
+
+    /// Returns whether the attempt has failed without a sign of overload.
+    fn is_quick_failure<T, E>(&self, attempt: &Attempt<T, E>) -> bool {
+        let Some(report) = &attempt.report else { return false };
+        let took = report.duration_us.map_or_else(|| self.began.elapsed(), Duration::from_micros);
+        let entry = self.service.entry();
+        report.outcome == Outcome::Failure
+            && attempt.retry_after().is_none()
+            && !matches!(report.kind.as_deref(), Some("http_503" | "grpc_14"))
+            && entry.timeout().is_none_or(|timeout| took <= timeout)
+            && entry.retry_account().is_quick(took)
     }
 }
 
@@ -99,7 +150,7 @@ mod tests {
         let client = Client::connect_with(Connector::path("/nowhere".as_ref()), &Options::default());
         let service = client.service("payments");
         for _ in 0..20 {
-            let began = tokio::time::Instant::now();
+            let began = Instant::now();
             let hangs = || std::future::pending::<Result<(), ()>>();
             let ended = service.call_with_retry(RetryPolicy::default(), hangs, |_| CallReport::success());
             let ended = deadline::within(Duration::from_millis(200), ended).await;

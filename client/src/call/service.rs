@@ -28,6 +28,7 @@ use crate::instances::ChosenCall;
 use crate::options::AcquireOptions;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 use crate::options::MeasuredBy;
+use crate::request::RequestScope;
 use crate::wire::CallReport;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 use crate::wire::Pick;
@@ -229,10 +230,23 @@ impl Client {
         self.service(service).run(future).await
     }
 
+    /// Adds a call that the simulator has allowed to the request scope, if any. The permit reports only to that.
+    #[doc(hidden)]
+    pub fn add_to_request(&self, service: &str) -> Option<Permit<'static>> {
+        let (scope, Service { entry, .. }) = (RequestScope::current()?, self.service(service));
+        scope.count_call(&entry);
+        Some(Permit::unreported(self, &entry).in_request(scope))
+    }
+
     /// Returns the page's decision without a borrow, or else a future that asks the agent.
     #[cfg(any(feature = "reqwest", feature = "tower"))]
     #[inline]
     pub(crate) fn hold(&self, path: &str) -> Result<Result<HeldPermit, Rejected>, BoxFuture<'static, Owned>> {
+        if crate::request::is_inside()
+            && let Some(decided) = self.hold_in_request(path)
+        {
+            return decided;
+        }
         if super::nesting::is_inside()
             && let Some(outer) = super::nesting::enclosing(self, path)
         {
@@ -260,6 +274,18 @@ impl Client {
         };
         let service = self.service(path);
         Err(Box::pin(async move { service.acquire().for_guard().decided(pick).await.map(Permit::into_owned) }))
+    }
+
+    #[cfg(any(feature = "reqwest", feature = "tower"))]
+    #[cold]
+    fn hold_in_request(&self, path: &str) -> Option<Result<Result<HeldPermit, Rejected>, BoxFuture<'static, Owned>>> {
+        let service = self.service(path);
+        let decided = service.acquire().for_guard().in_request()?.map(|answer| answer.map(Permit::into_held));
+        let notify = move |rejected: &Rejected| service.client.notify_rejected(&service.entry, rejected);
+        Some(match decided {
+            Ok(answer) => Ok(answer.inspect_err(notify)),
+            Err(asking) => Err(Box::pin(async move { asking.await.inspect_err(notify) })),
+        })
     }
 }
 

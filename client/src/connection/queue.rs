@@ -11,6 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::counters::LiveCounters;
 use crate::error::AskError;
 use crate::fast_path::entry::ServiceEntry;
+use crate::request::Progress;
 use crate::wire::waiting::{WaitMessage, WaitReport};
 use crate::wire::{Delayed, Permit, Pick, Request, Response, Word};
 
@@ -118,11 +119,12 @@ pub(crate) struct Question {
     pub(crate) request: Request,
     /// The permit whose held slot an `Acquire` may borrow.
     pub(crate) held: Option<Ticket>,
+    pub(crate) progress: Option<Progress>,
 }
 
 impl From<Request> for Question {
     fn from(request: Request) -> Self {
-        Self { request, held: None }
+        Self { request, held: None, progress: None }
     }
 }
 
@@ -136,13 +138,14 @@ pub(crate) struct QueuedRequest {
     pub(crate) wait: Option<WaitNote>,
 }
 
-/// What a request tells the agent of calls that can wait, or that are nested. An older agent gets only the request.
+/// What a request tells the agent of waiting, nested and continuing calls. An older agent gets only the request.
 #[derive(Debug)]
 pub(crate) enum WaitNote {
     /// The wait is 0 for a call that cannot wait.
     Acquire {
         wait_us: u64,
         held: Option<Ticket>,
+        progress: Option<Progress>,
     },
     Report(Box<WaitReport>),
     /// Holds or releases a slot. It is sent in place of the request.

@@ -120,6 +120,7 @@ impl Session {
 
     /// Serves the queue until the connection fails, or the queue is closed and everything is sent.
     pub(crate) async fn run(&mut self, first: QueuedRequest, queue: &mut QueueReceiver) -> Result<(), AskError> {
+        self.liveness.set_version(self.version);
         self.pool.ledger().connected(self.version);
         self.report_pool(Due::All);
         self.balancers.set_link(Link::of_version(self.version));
@@ -281,7 +282,7 @@ impl Session {
                 self.batch(entries);
             }
             queued => {
-                if queued.is_flushing() {
+                if queued.is_flushing() || matches!(queued.wait, Some(WaitNote::Acquire { progress: Some(_), .. })) {
                     self.send_all_reports();
                 }
                 // A service that has returned to its slot is already counting calls.
@@ -342,7 +343,14 @@ impl Session {
                 }
                 return;
             }
-            Some(WaitNote::Acquire { wait_us, held: Some(held) }) if knows_slots && held.connection == self.number => {
+            Some(WaitNote::Acquire { wait_us, held, progress: Some(progress) }) if knows_slots => {
+                let held = held.filter(|held| held.connection == self.number).map(|held| held.id);
+                let (levels, ago_us) = (progress.levels, crate::wire::micros(progress.at.elapsed()));
+                waiting::encode(&WaitMessage::Continued { levels, ago_us, held, wait_us, frame }, &mut self.out)
+            }
+            Some(WaitNote::Acquire { wait_us, held: Some(held), .. })
+                if knows_slots && held.connection == self.number =>
+            {
                 waiting::encode(&WaitMessage::Inner { held: held.id, wait_us, frame }, &mut self.out)
             }
             Some(WaitNote::Acquire { wait_us: wait_us @ 1.., .. }) if knows_waits => {

@@ -24,6 +24,7 @@ use super::lineage::Lineage;
 use super::owner::WeakClient;
 use super::page::MappedPage;
 use super::pass::{Began, Pass};
+use super::retry_account::RetryAccount;
 use super::samples::Samples;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 use super::streams::StreamHistory;
@@ -38,8 +39,8 @@ use crate::local_breaker::LocalState;
 use crate::options::MeasuredBy;
 use crate::wire::waiting::is_job;
 use crate::wire::{
-    BatchEntry, CALL_US_MAX, CALLS_IN_FLIGHT_MAX, CallReport, FallbackUse, Located, Pick, Purpose, Request, SLOTS_MAX,
-    State, TENANT_MAX, Word, page_nanos,
+    BatchEntry, CALL_US_MAX, CALLS_IN_FLIGHT_MAX, CallReport, FallbackUse, Located, Outcome, Pick, Purpose, Request,
+    SLOTS_MAX, State, TENANT_MAX, Word, page_nanos,
 };
 
 /// The state shared by all handles of one service.
@@ -85,6 +86,7 @@ pub(crate) struct ServiceEntry {
     /// The sums already reported to the agent.
     reported: Mutex<Sums>,
     budget: RetryBudget,
+    retry_account: Mutex<RetryAccount>,
     answered: HedgeDetector,
     /// The latencies of the successes that were not slow, and of those that were.
     samples: [Samples; 2],
@@ -155,6 +157,7 @@ impl ServiceEntry {
             stripes: Stripes::default(),
             reported: Mutex::default(),
             budget: RetryBudget::default(),
+            retry_account: Mutex::default(),
             answered: HedgeDetector::default(),
             samples: Default::default(),
             last_rejection: LastRejection::default(),
@@ -186,6 +189,19 @@ impl ServiceEntry {
 
     pub(crate) fn budget(&self) -> &RetryBudget {
         &self.budget
+    }
+
+    pub(crate) fn retry_account(&self) -> MutexGuard<'_, RetryAccount> {
+        let mut account = self.retry_account.lock().unwrap_or_else(PoisonError::into_inner);
+        account.catch_up(self.sums());
+        account
+    }
+
+    /// Records an outcome that is not among the counted successes.
+    pub(crate) fn count_for_retries(&self, call: &CallReport) {
+        if matches!(call.outcome, Outcome::Success | Outcome::Failure | Outcome::Timeout | Outcome::Throttled) {
+            self.retry_account().record(call);
+        }
     }
 
     pub(crate) fn last_rejection(&self) -> &LastRejection {
@@ -276,6 +292,11 @@ impl ServiceEntry {
     /// Allows and counts a call if the page allows all without a permit.
     pub(crate) fn pass_if_unrestricted(&self, measured_by: MeasuredBy) -> Option<Pass> {
         self.word().filter(|word| word.lets_all_go() && !self.must_ask()).map(|word| self.go(word, measured_by))
+    }
+
+    /// Decides a call that only the agent may reject.
+    pub(crate) fn pass_or_ask(&self, measured_by: MeasuredBy) -> PageDecision {
+        self.pass_if_unrestricted(measured_by).map_or(PageDecision::Ask(Pick::Agent), PageDecision::Go)
     }
 
     /// Decides when only a share of the calls is admitted, or the agent must issue the permit.
@@ -443,6 +464,7 @@ impl ServiceEntry {
     fn succeeded_late(&self, pass: Pass, took_nanos: Option<u64>) {
         self.ended();
         let call = CallReport { duration_us: took_nanos.map(|nanos| nanos / 1_000), ..CallReport::success() };
+        self.count_for_retries(&call);
         if let Some(call) = pass.reportable(self, call) {
             self.enqueue(call);
         }

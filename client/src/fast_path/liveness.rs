@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::page::MappedPage;
 use crate::wire::page_nanos;
+use crate::wire::waiting::HOLDS_SINCE;
 
 /// What a client knows about whether its agent is running.
 #[derive(Debug)]
@@ -17,6 +18,8 @@ pub(crate) struct Liveness {
     uses_page: bool,
     /// Set from when the agent is found unresponsive until its next answer.
     is_silent: AtomicBool,
+    /// Whether an agent is connected that lets requests finish.
+    knows_requests: AtomicBool,
     /// The heartbeat when the last connection ended; [`CONNECTED`] during a connection.
     beat_at_disconnect: AtomicU64,
     /// By how many nanoseconds this process's clock is ahead of the agent's.
@@ -29,6 +32,7 @@ impl Liveness {
             page,
             uses_page,
             is_silent: AtomicBool::new(false),
+            knows_requests: AtomicBool::new(false),
             beat_at_disconnect: AtomicU64::new(CONNECTED),
             ahead: AtomicI64::new(0),
         }
@@ -68,7 +72,16 @@ impl Liveness {
         self.ahead.store(self.page.ahead(), Ordering::Relaxed);
     }
 
+    pub(crate) fn set_version(&self, version: u16) {
+        self.knows_requests.store(version >= HOLDS_SINCE, Ordering::Relaxed);
+    }
+
+    pub(crate) fn knows_requests(&self) -> bool {
+        self.knows_requests.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn disconnected(&self) {
+        self.knows_requests.store(false, Ordering::Relaxed);
         self.beat_at_disconnect.store(self.page.beat(), Ordering::Relaxed);
     }
 

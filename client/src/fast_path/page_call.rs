@@ -76,6 +76,7 @@ impl Pass {
             return entry.succeeded(self, call.duration_us.map(|us| us.saturating_mul(1_000)));
         }
         entry.ended();
+        entry.count_for_retries(&call);
         if call.outcome == Outcome::Failure {
             entry.set_streams_hang(false);
         }

@@ -155,7 +155,14 @@ fn frames_of_waiting_calls_keep_their_bytes() {
         WaitMessage::Report(WaitReport { service: "pay".into(), wait_us: 300, calls: 5, rejected: 2 }),
         WaitMessage::Hold { permit: 9 },
         WaitMessage::Release { permit: 9 },
-        WaitMessage::Inner { held: 9, wait_us: 300, frame: RequestFrame { id: 7, request } },
+        WaitMessage::Inner { held: 9, wait_us: 300, frame: RequestFrame { id: 7, request: request.clone() } },
+        WaitMessage::Continued {
+            levels: 2,
+            ago_us: 70,
+            held: Some(9),
+            wait_us: 300,
+            frame: RequestFrame { id: 7, request },
+        },
     ];
     let goldens = bytes_of(concat!(include_str!("../golden/waiting.txt"), include_str!("../golden/holds.txt")));
     for (message, golden) in messages.into_iter().zip(goldens) {

@@ -185,7 +185,7 @@ async fn exchange<'s>(
         hold: Hold::Connection,
         pick,
     };
-    let question = Question { request, held };
+    let question = Question { request, held, progress: crate::request::progress(entry) };
     let follows_failures = entry.must_ask();
     // A decision that needs no permit has this purpose too.
     let is_only_tracked = !follows_failures

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::{AcquireResult, agent};
+use super::{AcquireResult, agent, scoped};
 use crate::call::nesting::InnerCall;
 use crate::call::permit::Permit;
 use crate::client::{Client, WAIT_MAX};
@@ -37,7 +37,9 @@ pub(super) async fn ask<'s>(
     let mut waiter = Waiter { inner, client, entry, queue, options, is_queued: false };
     let own_turn = waiter.turn_within_guard();
     let is_first = own_turn.as_ref().is_some_and(|turn| turn.try_lock().is_ok()) || queue.state().calls == 0;
-    if is_first && let Some(permit) = waiter.attempt().await {
+    if (is_first || scoped::continues(client, entry))
+        && let Some(permit) = waiter.attempt().await
+    {
         return Ok(permit);
     }
     // The first attempt may have revealed the limit.

@@ -12,6 +12,7 @@ use crate::deadline;
 use crate::error::{AskError, Rejected};
 use crate::instances::{Balancer, ChosenCall, Next, Offer, Progress};
 use crate::options::AcquireOptions;
+use crate::request::RequestScope;
 use crate::wire::{CallReport, Outcome, Reason, Request, State};
 
 /// Waits for the blocking client, whose admission is then ready at its first poll.
@@ -48,6 +49,9 @@ impl<'s> Admission<'s> {
         if offer.instances.is_empty() {
             let reason = Reason { code: "no_instances".to_owned(), text: "the list of instances is empty".to_owned() };
             return Err(client.reject_for_limit(entry, reason));
+        }
+        if let Some(scope) = RequestScope::current() {
+            scope.count_call(entry);
         }
         self.search(offer).await.inspect_err(|rejected| client.notify_rejected(entry, rejected))
     }
@@ -182,7 +186,7 @@ impl<'s> Admission<'s> {
         if let Some(blocker) = self.blocker {
             return blocker.acquire(service);
         }
-        match service.acquire_with(self.options).for_guard().at_once() {
+        match service.acquire_with(self.options).for_choice().at_once() {
             Ok(answer) => answer,
             Err(acquire) => acquire.without_event().await,
         }

@@ -6,10 +6,12 @@ use std::pin::pin;
 use super::{Frame, STACK, Scope, share_at};
 use crate::call::holder::{self, Holder};
 use crate::call::permit::{Delegate, HeldPermit};
+use crate::request::RequestScope;
 use crate::wire::CallReport;
 
 /// The guards around the running code. Guards in another task or thread share their permits only through this.
-/// Without it their calls count beside the outer guard, and recovery takes a few more requests.
+/// Without it their calls count beside the outer guard, and recovery takes a few more requests. It also carries
+/// the [request scope](crate::request).
 ///
 /// ```no_run
 /// # async fn charge() {}
@@ -22,6 +24,7 @@ use crate::wire::CallReport;
 pub struct EnclosingGuards {
     scopes: Vec<Scope>,
     holders: Vec<Holder>,
+    request: Option<RequestScope>,
 }
 
 impl EnclosingGuards {
@@ -29,7 +32,7 @@ impl EnclosingGuards {
     pub fn current() -> Self {
         let scopes =
             STACK.with_borrow_mut(|stack| (0..stack.len()).filter_map(|index| inherit(stack, index)).collect());
-        Self { scopes, holders: Holder::all() }
+        Self { scopes, holders: Holder::all(), request: RequestScope::current() }
     }
 
     /// Runs a future inside these guards.
@@ -44,6 +47,10 @@ impl EnclosingGuards {
     }
 
     fn enclose<T>(&mut self, run: impl FnOnce() -> T) -> T {
+        let run = || match &self.request {
+            Some(request) => request.enclose(run),
+            None => run(),
+        };
         holder::working_for(&mut self.holders, || enclose(&mut self.scopes, run))
     }
 }

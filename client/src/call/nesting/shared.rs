@@ -57,6 +57,10 @@ struct Sharing {
     /// Set from when an inner call waits until all inner calls have ended.
     is_suspended: bool,
     has_ended: bool,
+    /// Whether a request scope has seen an inner guard.
+    has_inner_call: bool,
+    /// Whether the call counts for a deeper name than the outer guard's.
+    is_for_deeper_name: bool,
     /// The turns of the inner calls that wait, by name and by whether they belong to a job.
     turns: Vec<(Box<str>, bool, Arc<tokio::sync::Mutex<()>>)>,
 }
@@ -142,6 +146,7 @@ impl SharedPermit {
             return Step::Acquire { loan: self.loan(Role::Separate(None)), is_handover: false, honours: false };
         }
         sharing.is_lent = true;
+        sharing.is_for_deeper_name |= target.path() != self.entry.path();
         let loan = self.loan(Role::Borrower);
         if let Some(permit) = sharing.permit.as_ref().filter(|permit| covers(permit, sharing.pending.as_ref(), target))
         {
@@ -155,17 +160,24 @@ impl SharedPermit {
         Step::Acquire { loan, is_handover, honours }
     }
 
+    /// Returns `true` once: the first inner guard makes the outer guard's call, and no further one.
+    pub(crate) fn claim_first_inner_call(&self) -> bool {
+        !std::mem::replace(&mut self.sharing().has_inner_call, true)
+    }
+
     /// Joins an inner guard that already has a permit from the page.
     #[cfg(feature = "tower")]
     pub(super) fn adopt(self: &Arc<Self>, own: Permit<'static>) -> Permit<'static> {
         let target = if self.entry.path().len() > own.entry().path().len() { &self.entry } else { own.entry() };
-        match self.lend(target, false) {
+        let scope = own.request().cloned();
+        let permit = match self.lend(target, false) {
             Step::Borrowed(permit) => {
                 own.deliver(CallReport::of(Outcome::Cancelled));
                 permit
             }
             Step::Acquire { loan, .. } => loan.complete(own),
-        }
+        };
+        scope.into_iter().fold(permit, Permit::in_request)
     }
 
     /// Suspends the sharing, because an inner call waits, perhaps for this very permit. A borrower reports at its end.
@@ -320,6 +332,9 @@ impl Delegate for Lender {
     fn report(self: Box<Self>, call: CallReport) {
         let mut sharing = self.shared.sharing();
         sharing.has_ended = true;
+        if sharing.is_for_deeper_name {
+            self.shared.entry.count_for_retries(&call);
+        }
         let call = match sharing.pending.take() {
             _ if is_failure(&call) && !sharing.has_inner_failure => Some(call),
             // An inner guard that outlives the outer one, as with a streamed response, reports when it ends.
