@@ -301,6 +301,8 @@ export class Permit implements Caller {
 
   /** Marks the start of a successful response. */
   responded(): void {
+    // The next call of the request may begin before this body ends.
+    if (!this.hasEnded && !this.hasInnerFailure) this.scope?.record(this.agent, this.service, SUCCESS);
     this.recordStream();
     this.watch(SUCCESS);
   }

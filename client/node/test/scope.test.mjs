@@ -153,3 +153,13 @@ for (const [name, parser] of Object.entries(PARSERS)) {
     });
   });
 }
+
+test("a successful response begins a request before its body ends", async (context) => {
+  const { client, pay } = await startRecovery(context);
+  const get = guardFetch(client, { fetch: async () => new Response(new ReadableStream()), name: () => "pay/quote" });
+  await withRequest(async () => {
+    const { body } = await get("http://pay");
+    assert.equal(await isAllowed(pay), true);
+    await body.cancel();
+  });
+});
