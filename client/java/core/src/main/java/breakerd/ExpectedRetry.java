@@ -10,6 +10,7 @@ import java.util.concurrent.locks.LockSupport;
  *
  * <p>A blocking retry is the next call of the thread that sleeps. A scheduled one is among the first calls after the pause, on
  * any thread. It counts as a success only if all of them succeed, so that another request's success does not stand in for it.
+ * One of them must be on the scheduler's threads, once those are known, because a busy scheduler is late.
  */
 final class ExpectedRetry {
   private static final int CANDIDATES_MIN = 3;
@@ -51,7 +52,7 @@ final class ExpectedRetry {
   }
 
   /** Records the outcome of a scheduled retry once it is known. Returns whether nothing more can be learned. */
-  boolean settle(EarnedRetries earned, long now) {
+  boolean settle(EarnedRetries earned, RetryThreads schedulers, long now) {
     if (sleeper != null) {
       return now - due > BLOCKING_NANOS;
     } else if (!hasAllCandidates(now) || candidates.stream().anyMatch(call -> call.outcome == null)) {
@@ -60,7 +61,8 @@ final class ExpectedRetry {
     candidates.removeIf(call -> call.isFirstAttempt);
     if (candidates.stream().anyMatch(call -> call.outcome.isFailure())) {
       earned.recordRetry(false);
-    } else if (!candidates.isEmpty() && candidates.stream().allMatch(WatchedCall::hasSucceeded)) {
+    } else if (candidates.stream().allMatch(WatchedCall::hasSucceeded)
+        && candidates.stream().anyMatch(call -> schedulers.mayInclude(call.thread))) {
       earned.recordRetry(true);
     }
     return true;

@@ -26,16 +26,17 @@ final class RetryWatch {
   private final Deque<WatchedCall> failures = new ArrayDeque<>();
 
   private final List<ExpectedRetry> expected = new ArrayList<>();
+  private final RetryThreads schedulers = new RetryThreads();
   private long usualNanos;
   private int samples;
 
   /** Notes a call that begins on this thread. {@code outer} is the call of a related guard around it, or null. */
   synchronized WatchedCall begin(boolean isAsynchronous, WatchedCall outer, long now) {
-    WatchedCall call = new WatchedCall(this, now, isAsynchronous ? 0 : thisThread());
+    WatchedCall call = new WatchedCall(this, now, thisThread(), isAsynchronous);
     call.outer = outer != null && outer.watch == this ? outer : null;
     boolean isSameAsOuter = call.outer != null && outer.inner == null;
     if (!expected.isEmpty() && !isSameAsOuter) {
-      expected.removeIf(retry -> retry.settle(earned, now));
+      expected.removeIf(retry -> retry.settle(earned, schedulers, now));
       call.isRetry = expected.removeIf(retry -> retry.isDueOnThisThread(now));
       if (!call.isRetry) {
         expected.forEach(retry -> retry.consider(call));
@@ -101,8 +102,11 @@ final class RetryWatch {
     latest(call -> call.askingThread == thread).ifPresent(failed -> {
       failures.remove(failed);
       failed.isFirstAttempt = retry == 1 && failed.reportingThread == thread;
+      if (retry > 1 && failed.reportingThread == thread && failed.isQuickFailure && !failed.isRetry) {
+        schedulers.add(failed.thread);
+      }
       if (failed.isQuickFailure && expected.size() < EXPECTED_MAX) {
-        boolean sleeps = failed.blockedThread == thread && !EventLoops.isCurrentThread();
+        boolean sleeps = !failed.isAsynchronous && failed.thread == thread && !EventLoops.isCurrentThread();
         expected.add(new ExpectedRetry(due, sleeps ? Thread.currentThread() : null));
       }
     });

@@ -4,9 +4,8 @@ package breakerd;
 final class WatchedCall {
   final RetryWatch watch;
   final long began;
-
-  /** Zero for an asynchronous call. */
-  final long blockedThread;
+  final long thread;
+  final boolean isAsynchronous;
 
   /** Whether it is known to be the retry of a quick failure. */
   boolean isRetry;
@@ -29,10 +28,11 @@ final class WatchedCall {
   /** The thread that has asked whether to retry it, or zero. */
   long askingThread;
 
-  WatchedCall(RetryWatch watch, long began, long blockedThread) {
+  WatchedCall(RetryWatch watch, long began, long thread, boolean isAsynchronous) {
     this.watch = watch;
     this.began = began;
-    this.blockedThread = blockedThread;
+    this.thread = thread;
+    this.isAsynchronous = isAsynchronous;
   }
 
   boolean hasSucceeded() {

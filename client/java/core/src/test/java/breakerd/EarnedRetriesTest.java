@@ -110,6 +110,17 @@ class EarnedRetriesTest {
   }
 
   @Test
+  void callsThatOvertakeLateSchedulerAreNotItsRetries() throws InterruptedException {
+    for (int request = 0; request < 2; request++) {
+      call(true, 0, FAILED);
+      pauseUntil(2, 100);
+    }
+    Conditions.await(CompletableFuture.runAsync(() -> call(true, 100, Outcome.SUCCESS))::isDone);
+    call(true, 200, FAILED);
+    assertEquals(0, earned.score);
+  }
+
+  @Test
   void nestedGuardsCountOnce() {
     Service pay = new FakeBreakerClient().service("pay");
     pay.retries();
