@@ -85,6 +85,14 @@ export class Client {
   }
 
   /**
+   * Tells the agent that others call this process by this name, so that it can find the root cause of an outage. It is
+   * cheap enough for every request. Invalid names, and those after the first 64, are ignored.
+   */
+  serves(name: string): void {
+    this.agent.serves?.(name);
+  }
+
+  /**
    * Adds a listener for the services that this process uses, and returns the function that removes it. A rejection
    * arrives in the context of its caller. Changes arrive for the services used in the last hour, and for older ones
    * until they close.

@@ -34,6 +34,7 @@ import {
 import { Questions } from "./questions";
 import { RejectedError } from "./rejected";
 import type { Progress } from "./scope";
+import { ServedNames } from "./served";
 import { Slot, type SlotHolder } from "./slot";
 import { type Outbox, type Report, Tally } from "./tally";
 import { clearTimeout, nextTurn, setImmediate, setTimeout } from "./timers";
@@ -59,6 +60,8 @@ const SLOT_REVISION = 5;
 const CHOICE_REVISION = 5;
 /** The first revision with the progress of a request. */
 const SCOPE_REVISION = 5;
+/** The first revision with `serves`. */
+const SERVES_REVISION = 5;
 const NOT_GRANTED = "the agent did not grant a permit in time";
 const POOL_WAIT_MS = 50;
 const UNCONFIRMED_FAILURES_MAX = 10;
@@ -74,6 +77,7 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
   private connections = 1;
   private readonly connection: Connection;
   private readonly tallies = new Map<string, Tally>();
+  private readonly served = new ServedNames();
   private batch = emptyBatch();
   private batchTimer: NodeJS.Timeout | undefined;
   private isUrgent = false;
@@ -116,6 +120,15 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
     if (!caller.choice || (caller.waitMs > 0 && !caller.isHonoured))
       return this.admit(this.tally(service), sampled, caller);
     return caller.choice.admit((name) => this.admit(this.tally(name), sampled, caller));
+  }
+
+  serves(name: string): void {
+    if (this.served.add(name)) this.sendServed();
+  }
+
+  private sendServed(): void {
+    const lines = this.revision >= SERVES_REVISION && this.connection.isWritable && this.served.takeLines();
+    if (lines) this.connection.write(lines);
   }
 
   balancer(service: string): Balancer {
@@ -397,6 +410,7 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
       this.pool.wake();
       const reports = this.connection.isWritable && [...this.tallies.values()].map(this.dueReports.bind(this)).join("");
       if (reports) this.connection.write(reports);
+      this.sendServed();
     } else if (["granted", "rejected", "error", "synced"].includes(verb)) {
       this.questions.answer(line);
     }
@@ -447,6 +461,7 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
     [this.revision, this.batch.holds, this.batch.questions] = [0, "", this.questions.restart()];
     [this.hasHeartbeat, this.batch.choices] = [false, []];
     this.connections++;
+    this.served.restart();
     for (const tally of this.tallies.values()) {
       tally.decision = undefined;
       tally.lastState = "unknown";

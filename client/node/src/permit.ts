@@ -38,6 +38,7 @@ export interface Agent {
   allowPlain?(service: string): Grant | undefined;
   /** Keeps the slot of a guard whose inner call begins. */
   keepSlot?(grant: Grant): Slot | undefined;
+  serves?(name: string): void;
   balancer(service: string): Balancer;
   fellBack(service: string, by: "policy" | "function", answered: boolean): void;
   /** Returns the policy's fallback for a call with this fallback function, and counts that as its use. */
