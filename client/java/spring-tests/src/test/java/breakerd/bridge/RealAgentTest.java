@@ -6,6 +6,7 @@ import static org.awaitility.Awaitility.await;
 import breakerd.BreakerClient;
 import breakerd.Outcome;
 import breakerd.Permit;
+import breakerd.RequestScope;
 import breakerd.Service;
 import io.github.resilience4j.circuitbreaker.CircuitBreaker;
 import io.github.resilience4j.circuitbreaker.CircuitBreaker.State;
@@ -62,6 +63,7 @@ class RealAgentTest {
           limited/*: {circuit_breaker: {max_concurrent: 1}}
           listed: {circuit_breaker: {exceptions: [java.io.IOException, resilience4j]}}
           killed: {}
+          scoped: {circuit_breaker: {failure_threshold: 1, recovery_timeout: 100ms, success_threshold: 20}}
           fan/*: {circuit_breaker: {failure_threshold: 1, recovery_timeout: 100ms, ramp: off}}
         """ + Arrays.stream(Style.values()).map(style -> "  " + style + ": {}\n").collect(Collectors.joining()));
     agent.start();
@@ -98,6 +100,23 @@ class RealAgentTest {
   @AfterEach
   void nothingHasBlocked() {
     assertThat(BLOCKED).map(Throwables::getStackTrace).isEmpty();
+  }
+
+  @Test
+  void requestThatHasBegunFinishesWhileOthersHoldTheProbes() {
+    await().until(() -> Style.FACTORY.call(shop, "scoped", DOWN).equals(REJECTED));
+    List<Permit> probes = new CopyOnWriteArrayList<>();
+    RequestScope request = RequestScope.open();
+    try (request) {
+      await().pollInSameThread().until(() -> Style.METHOD.call(shop, "scoped", OK).equals("ok"));
+      for (Style style : List.of(Style.METHOD, Style.FACTORY, Style.DECORATOR)) {
+        // Awaitility's own thread is outside the scope.
+        await().until(() -> !client.service("scoped").acquireAsync().thenApply(probes::add).exceptionally(error -> false).join());
+        assertThat(style.call(shop, "scoped", OK)).as(style.name()).isEqualTo("ok");
+      }
+    } finally {
+      probes.forEach(probe -> probe.report(Outcome.CANCELLED));
+    }
   }
 
   @Test
