@@ -408,7 +408,7 @@ impl Scenario {
 impl Callers {
     /// Returns the calls per second on each host, without retries.
     pub fn call_rate(&self) -> f64 {
-        self.rate * f64::from(self.pattern.fan_out)
+        self.rate * f64::from(self.pattern.fan_out * self.pattern.in_turn)
     }
 
     /// Returns the service that the scenario names, of which `service` may be an instance.

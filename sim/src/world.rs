@@ -49,6 +49,7 @@ mod rejections;
 mod requests;
 pub(crate) mod rivals;
 mod roster;
+mod scopes;
 mod service;
 mod state;
 mod timeline;

@@ -13,6 +13,8 @@ pub struct Application {
     pub workers: usize,
     /// Whether its library knows that number.
     pub declares_workers: bool,
+    /// Whether all calls of a request share a scope.
+    pub has_scope: bool,
     /// The requests that may wait on each host. Further ones are refused.
     pub queue: usize,
     /// The time that a request takes before its calls.

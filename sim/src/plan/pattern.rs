@@ -7,6 +7,10 @@ use std::time::Duration;
 pub struct Pattern {
     /// The number of concurrent calls in a request.
     pub fan_out: u32,
+    /// How often a request makes those calls, one after the other. An error ends it.
+    pub in_turn: u32,
+    /// Whether the calls run in a request scope.
+    pub has_scope: bool,
     /// Whether the first call that fails or is rejected cancels the others.
     pub cancels_siblings: bool,
     /// Set if the request has a guard of its own, which the calls do not know of. They start after this delay.
@@ -52,6 +56,8 @@ impl Default for Pattern {
     fn default() -> Self {
         Self {
             fan_out: 1,
+            in_turn: 1,
+            has_scope: false,
             cancels_siblings: false,
             nested: None,
             quiet_streams: 0.0,

@@ -3,7 +3,9 @@
 //! A busy and a quiet application call `leaf` through up to three more tiers, and `other` directly. Pools and timeouts
 //! suit the latencies, so the system is healthy until `leaf` has its fault. A third of the calls on that path have
 //! retries. In a quarter of the systems, a request calls `leaf` four times at once. Half of its outages end in a cold
-//! restart. In a quarter of the systems, the workers of a job call `leaf` too, and half of those can wait.
+//! restart. In a quarter of the systems, the workers of a job call `leaf` too, and half of those can wait. Without a
+//! fan-out, half of the systems with a quick `leaf` have pages that call it several times in turn. Half of all systems
+//! have request scopes.
 //!
 //! **Invariant:** no value here depends on a constant of the agent.
 
@@ -17,14 +19,17 @@ use crate::outcome::twin::recovery_time;
 
 /// What `list` says of it.
 pub const ABOUT: &str =
-    "The seed draws tiers, pools, timeouts, retries, fan-outs, jobs and a fault, beside an unguarded twin.";
+    "The seed draws tiers, pools, timeouts, retries, fan-outs, pages, jobs and a fault, beside a twin.";
 
 /// The scenario of a draw.
 pub fn text(draw: Draw) -> String {
     let rng = &mut StdRng::seed_from_u64(draw.seed);
     let hosts = draw.hosts.unwrap_or(one_of(rng, [1, 3, 3, 4]));
     let fault = one_of(rng, FAULTS);
-    let (leaf, tiers) = (Leaf::draw(rng, fault), one_of(rng, [0, 0, 1, 1, 2, 3]));
+    // Pages have their own stream, so that they change no other draw.
+    let pages = &mut StdRng::seed_from_u64(!draw.seed);
+    let (in_turn, scope) = (one_of(pages, [1, 1, 3, 6]), one_of(pages, ["on", "off"]));
+    let (leaf, tiers) = (Leaf::draw(rng, fault, in_turn), one_of(rng, [0, 0, 1, 1, 2, 3]));
     let (busy, quiet) = (one_of(rng, [10.0, 20.0, 40.0]), one_of(rng, [0.5, 2.0, 5.0]));
     let rate = busy + quiet * hosts as f64;
     let name = |tier: usize| if tier < tiers { format!("tier-{}", tier + 1) } else { "leaf".to_owned() };
@@ -41,15 +46,15 @@ pub fn text(draw: Draw) -> String {
     for (application, on, rate) in [("busy", "h0", busy), ("quiet", "100%", quiet)] {
         lines.push(format!(
             "  {application}: {{hosts: {on}, workers: {}, users: {{rate: {rate}/s, timeout: {:.0}s}}, \
-             calls: [{{service: other, share: 50%, timeout: 30s}}, {}]}}",
+             scope: {scope}, calls: [{{service: other, share: 50%, timeout: 30s}}, {}]}}",
             leaf.pool(rng, rate),
-            2.0 + leaf.slowest(),
+            2.0 + leaf.slowest_page(),
             leaf.call(rng, &name(0)),
         ));
     }
     for tier in 0..tiers {
         let (workers, call) = (leaf.pool(rng, rate / hosts as f64), leaf.call(rng, &name(tier + 1)));
-        lines.push(format!("  {}: {{workers: {workers}, calls: [{call}]}}", name(tier)));
+        lines.push(format!("  {}: {{workers: {workers}, scope: {scope}, calls: [{call}]}}", name(tier)));
     }
     lines.extend(one_of(rng, [true, false, false, false]).then(|| leaf.job(rng, busy / 5.0)));
     lines.push(format!("faults:\n  - {{at: {at:.0}s, for: {lasts}s, {fault}}}\n"));
@@ -64,27 +69,30 @@ struct Leaf {
     errors_percent: u32,
     /// The calls that a request makes to it at once.
     fan_out: u32,
+    /// The calls that a request makes to it in turn.
+    in_turn: u32,
     /// Whether it restarts with less capacity than the demand.
     restarts_cold: bool,
 }
 
 impl Leaf {
-    fn draw(rng: &mut StdRng, fault: &str) -> Self {
+    fn draw(rng: &mut StdRng, fault: &str, in_turn: u32) -> Self {
         let median = one_of(rng, [0.001, 0.005, 0.02, 0.02, 0.08, 0.2, 0.2, 1.0, 5.0, 20.0]);
         let (spread, cache_hits_percent) = one_of(rng, [(0.3, 0), (0.3, 40), (0.3, 80), (0.7, 0), (1.2, 0)]);
         let (errors_percent, fan_out) = (one_of(rng, [0, 0, 1, 5]), one_of(rng, [1, 1, 1, 4]));
         let restarts_cold = rng.random() && fault.starts_with("service_down");
-        Self { median, spread, cache_hits_percent, errors_percent, fan_out, restarts_cold }
+        let in_turn = if fan_out == 1 && median <= 0.2 { in_turn } else { 1 };
+        Self { median, spread, cache_hits_percent, errors_percent, fan_out, in_turn, restarts_cold }
     }
 
     fn keys(&self, rate: f64) -> String {
         let Self { median, spread, cache_hits_percent, errors_percent, .. } = self;
-        let fan_out = f64::from(self.fan_out);
+        let calls = f64::from(self.fan_out * self.in_turn);
         // A few workers with quick calls have so much capacity that they would be warm at once.
         let size = if self.restarts_cold {
-            format!("capacity: {:.0}/s, queue: 5s, warmup: {{from: 30%, work: 15s}}", 2.0 * rate * fan_out)
+            format!("capacity: {:.0}/s, queue: 5s, warmup: {{from: 30%, work: 15s}}", 2.0 * rate * calls)
         } else {
-            format!("workers: {:.0}", workers_needed(rate, self.mean()) * fan_out)
+            format!("workers: {:.0}", workers_needed(rate, self.mean()) * calls)
         };
         format!(
             "{size}, latency: {:.0}ms, spread: {spread}, cache_hits: {cache_hits_percent}%, errors: {errors_percent}%",
@@ -106,11 +114,16 @@ impl Leaf {
         self.median * (3.0 * self.spread).exp() + 4.0 * self.queueing()
     }
 
+    /// The same for all calls of a request.
+    fn slowest_page(&self) -> f64 {
+        self.slowest() + 2.0 * f64::from(self.in_turn - 1) * (self.mean() + self.queueing())
+    }
+
     /// Draws the size of a pool that suffices. The largest stands for an event loop.
     fn pool(&self, rng: &mut StdRng, rate: f64) -> f64 {
         // A fan-out waits for its slowest call.
         let busy = self.mean() * f64::from(self.fan_out).powf(self.spread * 0.7) + self.queueing();
-        workers_needed(rate, busy).ceil().max(one_of(rng, [4.0, 16.0, 32.0, 200.0, 10_000.0]))
+        workers_needed(rate, busy * f64::from(self.in_turn)).ceil().max(one_of(rng, [4.0, 16.0, 32.0, 200.0, 10_000.0]))
     }
 
     fn job(&self, rng: &mut StdRng, rate: f64) -> String {
@@ -124,13 +137,14 @@ impl Leaf {
 
     /// Draws a call whose timeout suffices. The longest outlasts the run, and stands for none.
     fn call(&self, rng: &mut StdRng, service: &str) -> String {
-        let timeout_ms = 1e3 * self.slowest().max(one_of(rng, [0.5, 1.0, 5.0, 30.0, 600.0]));
+        let (fan_out, in_turn, slowest) =
+            if service == "leaf" { (self.fan_out, self.in_turn, self.slowest()) } else { (1, 1, self.slowest_page()) };
+        let timeout_ms = 1e3 * slowest.max(one_of(rng, [0.5, 1.0, 5.0, 30.0, 600.0]));
         let (share, declares) = (one_of(rng, [30, 55, 100]), one_of(rng, ["on", "off"]));
         let retries = one_of(rng, ["", "", "", "", ", retries: 2", ", retries: 2, backoff: 100ms..1s"]);
-        let fan_out = if service == "leaf" { self.fan_out } else { 1 };
         format!(
             "{{service: {service}, share: {share}%, timeout: {timeout_ms:.0}ms, declares_timeout: {declares}, \
-             fan_out: {fan_out}{retries}}}"
+             fan_out: {fan_out}, in_turn: {in_turn}{retries}}}"
         )
     }
 }

@@ -16,6 +16,7 @@ use super::World;
 use super::facts::{CallEvent, WorldEvent};
 use super::ledger::{FailedCall, Reported};
 use super::roster::PathId;
+use super::scopes;
 use super::truth::Window;
 
 /// Something an application wants done.
@@ -113,6 +114,11 @@ impl World {
         let mut state = self.lock();
         let facts = &mut state.facts;
         facts.ledger.asked(at, host, service);
+        for path in facts.roster.levels(service) {
+            if scopes::succeeded_at(*path).is_some() && facts.agents.of(host, *path).state == StateKind::HalfOpen {
+                facts.ledger.last_mut(host, *path).continued_probes += 1;
+            }
+        }
         let changes = |path: &PathId| (*path, facts.agents.at(host, *path).map_or(0, |place| place.changes));
         let levels = facts.roster.levels(service).iter().map(changes).collect();
         Asked { host, service, at, levels }
@@ -183,7 +189,10 @@ impl World {
             Some(Standing::Allowed) => {
                 for (path, changes) in &asked.levels {
                     if state.facts.agents.of(host, *path).changes == *changes {
-                        state.happened(at, &WorldEvent::Granted { host, path: *path });
+                        state.happened(
+                            at,
+                            &WorldEvent::Granted { host, path: *path, succeeded_at: scopes::succeeded_at(*path) },
+                        );
                     }
                 }
             }
@@ -225,6 +234,9 @@ impl World {
         let at = self.now();
         let facts = &mut self.lock().facts;
         facts.ledger.reported(at, host, service, reported);
+        if reported == Reported::Good {
+            scopes::record_success(at, facts.roster.levels(service));
+        }
         if reported != Reported::Failed && facts.roster.levels(service).iter().any(|it| facts.agents.refuses(host, *it))
         {
             facts.ledger.last_mut(host, service).unrefuted_probes += 1;

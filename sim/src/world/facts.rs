@@ -129,7 +129,8 @@ pub(crate) enum WorldEvent<'a> {
     /// An agent took in a peer's digest.
     Report { host: usize, peer_report: &'a PeerReport },
     /// A breaker admitted a call, and its state has not changed since the acquire.
-    Granted { host: usize, path: PathId },
+    /// `succeeded_at` is the latest success on this path in the call's request scope.
+    Granted { host: usize, path: PathId, succeeded_at: Option<Duration> },
     /// An agent rejected a call because earlier ones are overdue.
     Limited { host: usize, path: PathId, reason: &'a str },
     /// An agent pings a service.

@@ -114,6 +114,8 @@ pub(crate) struct LastCalls {
     pub(crate) failed: Option<Duration>,
     /// How many of its probes succeeded, or may have had no verdict.
     pub(crate) unrefuted_probes: u64,
+    /// How often a request with a success on this path has asked while it was HalfOpen.
+    pub(crate) continued_probes: u64,
     pub(crate) rejected: Option<Duration>,
     /// When a call was rejected because earlier ones were overdue.
     pub(crate) limited: Option<Duration>,

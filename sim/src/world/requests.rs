@@ -124,7 +124,7 @@ impl World {
     pub(super) fn caller_request(&self, host: usize, service: PathId, callers: &Callers) -> OpenRequest {
         let state = self.lock();
         let entry = Entry::Callers(state.facts.roster.find(callers.named_service()).unwrap_or(service));
-        let usual = state.facts.roster.response_time(service) + callers.pattern.hold();
+        let usual = state.facts.roster.response_time(service) * callers.pattern.in_turn + callers.pattern.hold();
         drop(state);
         self.open_request(entry, host, Patience { usual, limit: Duration::MAX })
     }

@@ -139,8 +139,8 @@ impl Roster {
 
     /// Returns the time that a healthy application needs for a request that makes all calls.
     pub(crate) fn handling_time(&self, application: &Application) -> Duration {
-        let called = application.calls.iter().filter_map(|step| self.find(&step.callers().service));
-        application.latency + called.map(|it| self.response_time(it)).sum::<Duration>()
+        let time = |line: &Callers| Some(self.response_time(self.find(&line.service)?) * line.pattern.in_turn);
+        application.latency + application.calls.iter().filter_map(|step| time(step.callers())).sum::<Duration>()
     }
 
     pub(crate) fn failure_kind(&self, service: PathId) -> Option<&str> {
@@ -175,7 +175,8 @@ impl Roster {
 
     /// Returns the longest time for which a call to a path can hold a permit.
     pub(crate) fn longest_call(&self, path: PathId) -> Duration {
-        let of = |line: &Callers| line.timeout * (1 + line.retries) + line.pattern.hold();
+        let turns = |line: &Callers| line.pattern.nested.map_or(1, |_| line.pattern.in_turn);
+        let of = |line: &Callers| line.timeout * (1 + line.retries) * turns(line) + line.pattern.hold();
         self.at(path).lines.iter().map(of).max().unwrap_or_default()
     }
 

@@ -55,7 +55,7 @@ fn caller_of<'a>(called: &Application, among: &'a [Application]) -> Option<&'a A
 
 fn application(name: &str, found: &Found<'_>, places: &Endpoints, findings: &mut Findings) -> Option<Application> {
     let section = found.section(
-        &["hosts", "workers", "declares_workers", "queue", "latency", "users", "calls", "eject_after"],
+        &["hosts", "workers", "declares_workers", "queue", "latency", "users", "calls", "eject_after", "scope"],
         findings,
     );
     let eject_after = section.found("eject_after").map_or(Some(None), |found| time(&found, findings).map(Some));
@@ -63,6 +63,7 @@ fn application(name: &str, found: &Found<'_>, places: &Endpoints, findings: &mut
     let hosts = section.found("hosts").map_or_else(all, |found| places.set_of_hosts(&found, findings));
     let workers = required(found, &section, "workers", findings).and_then(|found| count(&found, findings, &WORKERS));
     let declares_workers = section.found("declares_workers").map_or(Some(true), |found| switch(&found, findings));
+    let has_scope = section.found("scope").map_or(Some(false), |found| switch(&found, findings));
     let queue = section.found("queue").map_or(Some(QUEUE), |found| count(&found, findings, &(0..=QUEUE_MAX)));
     let latency = section.found("latency").map_or(Some(LATENCY), |found| time(&found, findings));
     let users = section.found("users").map_or(Some(None), |found| users(&found, findings).map(Some));
@@ -84,6 +85,7 @@ fn application(name: &str, found: &Found<'_>, places: &Endpoints, findings: &mut
         hosts: hosts?,
         workers,
         declares_workers: declares_workers?,
+        has_scope: has_scope?,
         queue: queue?,
         latency: latency?,
         users,

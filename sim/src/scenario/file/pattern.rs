@@ -9,11 +9,14 @@ use breaker_agent::config::yaml::section::{Found, Section};
 use super::scalar::{count, duration, duration_of, required, share, switch, word};
 use crate::plan::pattern::{Impatience, Pattern};
 
-pub(super) const KEYS: [&str; 6] = ["fan_out", "cancel_siblings", "nested", "quiet_streams", "impatient", "wait"];
+pub(super) const KEYS: [&str; 8] =
+    ["fan_out", "cancel_siblings", "nested", "quiet_streams", "impatient", "wait", "in_turn", "scope"];
 
 /// `timeout` is the caller's, or `None` if that is invalid.
 pub(super) fn read(section: &Section<'_>, timeout: Option<Duration>, findings: &mut Findings) -> Option<Pattern> {
-    let fan_out = section.found("fan_out").map_or(Some(1), |found| count(&found, findings, &FAN_OUT));
+    let fan_out = section.found("fan_out").map_or(Some(1), |found| count(&found, findings, &CALLS));
+    let in_turn = section.found("in_turn").map_or(Some(1), |found| count(&found, findings, &CALLS));
+    let has_scope = section.found("scope").map_or(Some(false), |found| switch(&found, findings));
     let cancels = section.found("cancel_siblings").map_or(Some(false), |found| cancels(&found, fan_out, findings));
     let nested = section.found("nested").map_or(Some(None), |found| nested(&found, findings));
     let quiet_streams = section.found("quiet_streams").map_or(Some(0.0), |found| share(&found, findings));
@@ -22,6 +25,8 @@ pub(super) fn read(section: &Section<'_>, timeout: Option<Duration>, findings: &
     let wait = section.found("wait").map_or(Some(Duration::ZERO), |found| duration(&found, findings));
     Some(Pattern {
         fan_out: u32::try_from(fan_out?).ok()?,
+        in_turn: u32::try_from(in_turn?).ok()?,
+        has_scope: has_scope?,
         cancels_siblings: cancels?,
         nested: nested?,
         quiet_streams: quiet_streams?,
@@ -61,8 +66,8 @@ fn impatience(found: &Found<'_>, timeout: Option<Duration>, findings: &mut Findi
     Some(Impatience { share: share?, after })
 }
 
-/// The calls of one request.
-const FAN_OUT: RangeInclusive<usize> = 1..=100;
+/// The calls of one request, at once or in turn.
+const CALLS: RangeInclusive<usize> = 1..=100;
 
 /// With a quiet stream inside, the outer permit is then held for 2 s. An agent takes a longer wait for a hang.
 const DELAY_MAX: Duration = Duration::from_secs(1);

@@ -19,14 +19,19 @@ use crate::world::roster::PathId;
 /// The permission for one call, by who gave it.
 pub(super) enum Pass<'c> {
     Agent(Permit<'c>, Option<ChosenCall>),
-    Batched(BatchedCall<'c>),
+    /// The permit reports to the request's scope.
+    Batched(BatchedCall<'c>, Option<Permit<'c>>),
     Rival(Ticket),
     Oracle,
 }
 
 impl Pass<'_> {
     pub(super) fn may_retry(&self) -> bool {
-        if let Self::Batched(call) = self { call.terms.may_retry } else { self.permit().is_none_or(Permit::may_retry) }
+        if let Self::Batched(call, _) = self {
+            call.terms.may_retry
+        } else {
+            self.permit().is_none_or(Permit::may_retry)
+        }
     }
 
     pub(super) fn permit(&self) -> Option<&Permit<'_>> {
@@ -45,7 +50,7 @@ impl Applications {
         let (callers, service) = (request.callers, &to.service);
         let batches = self.batches.as_ref().filter(|_| callers.pattern.wait.is_zero());
         if let Some(call) = batches.and_then(|batches| batches.allow(to.name)) {
-            return Some(Pass::Batched(call));
+            return Some(Pass::Batched(call, self.client.as_ref().and_then(|client| client.add_to_request(to.name))));
         }
         if let Some(client) = &self.client {
             let client = client.clone().with_wait(callers.pattern.wait);
@@ -96,7 +101,12 @@ impl Applications {
         }
         match pass {
             Pass::Oracle => {}
-            Pass::Batched(call) => call.report(came, |usual| self.world.failure_kind(service, usual)),
+            Pass::Batched(call, scoped) => {
+                call.report(came, |usual| self.world.failure_kind(service, usual));
+                if let Some(permit) = scoped.filter(|_| came == CallResult::Well) {
+                    permit.success();
+                }
+            }
             Pass::Rival(ticket) => {
                 let now = self.world.now();
                 self.rivals().entry(service).and_modify(|rival| match ending {

@@ -14,6 +14,7 @@ use super::{Applications, CallResult, Reserves};
 use crate::plan::application::Application;
 use crate::world::balancer::Registration;
 use crate::world::requests::Route;
+use crate::world::scopes;
 use crate::world::service::{Answer, Verdict};
 
 pub(super) struct WorkerPool<'a> {
@@ -82,6 +83,10 @@ impl Applications {
             self.world.waited(registration.service, came);
         }
         sleep(pool.application.latency).await;
+        scopes::run(pool.application.has_scope, self.make_calls(pool, seed)).await
+    }
+
+    async fn make_calls(&self, pool: &WorkerPool<'_>, seed: u64) -> io::Result<Verdict> {
         let mut rng = StdRng::seed_from_u64(seed);
         for (step, callers, route) in Route::of(seed).calls(&pool.application) {
             match self.request(callers, pool.reserves.as_ref(), route, rng.random()).await? {

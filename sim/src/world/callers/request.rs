@@ -1,5 +1,5 @@
-//! Turns a request into guarded calls: an optional outer guard, the fan-out inside it, and each call's retries and
-//! failover.
+//! Turns a request into guarded calls: an optional outer guard, the turns and fan-outs inside it, and each call's
+//! retries and failover.
 //!
 //! Each call of a fan-out is a demand of its own. A pattern that a caller does not use draws no random number.
 //!
@@ -26,6 +26,7 @@ use super::{Applications, CallResult, Destination, Request, Reserves, Wait};
 use crate::plan::{Callers, Mode};
 use crate::world::calls::{Asked, AttemptOutcome, Close, Demand};
 use crate::world::requests::Route;
+use crate::world::scopes;
 
 impl Applications {
     pub(super) async fn request(
@@ -41,10 +42,13 @@ impl Applications {
             self.world.patient_request(self.host, first.service);
         }
         // The oracle decides on calls, not on guards.
-        match request.callers.pattern.nested.filter(|_| self.world.mode() != Mode::Oracle) {
-            Some(delay) => self.nested(&request, delay, rng).await,
-            None => self.fan_out(&request, rng).await,
-        }
+        let calls = async {
+            match request.callers.pattern.nested.filter(|_| self.world.mode() != Mode::Oracle) {
+                Some(delay) => self.nested(&request, delay, rng).await,
+                None => self.in_turn(&request, rng).await,
+            }
+        };
+        scopes::run(callers.pattern.has_scope, calls).await
     }
 
     /// Runs the calls inside a guard whose permit they cannot share.
@@ -53,15 +57,37 @@ impl Applications {
         let Some(pass) = self.acquire(request, request.first, rng).await else {
             for _ in 0..request.callers.pattern.fan_out {
                 self.world.refused(&asked);
-                self.close(request, self.world.demand(self.host, request.first.service), CallResult::Refused);
             }
+            self.skip(request, request.callers.pattern.in_turn, CallResult::Refused);
             return Ok(CallResult::Refused);
         };
         self.world.permitted(&asked, pass.permit().map(Permit::standing));
         sleep(delay).await;
-        let came = self.fan_out(request, rng).await?;
+        let came = self.in_turn(request, rng).await?;
         self.report(request.first.service, pass, came, rng);
         Ok(came)
+    }
+
+    /// Makes the calls of each turn, until one has an error.
+    async fn in_turn(&self, request: &Request<'_>, rng: &mut StdRng) -> io::Result<CallResult> {
+        for left in (1..request.callers.pattern.in_turn).rev() {
+            // A turn's retries must not change the numbers of the next one.
+            let next = rng.random();
+            let came = self.fan_out(request, rng).await?;
+            if came.is_error() {
+                self.skip(request, left, came);
+                return Ok(came);
+            }
+            *rng = StdRng::seed_from_u64(next);
+        }
+        self.fan_out(request, rng).await
+    }
+
+    /// Counts the demand of the turns that an error has prevented.
+    fn skip(&self, request: &Request<'_>, turns: u32, error: CallResult) {
+        for _ in 0..turns * request.callers.pattern.fan_out {
+            self.close(request, self.world.demand(self.host, request.first.service), error);
+        }
     }
 
     /// Makes all calls at once. Returns the first error, or else the last result.

@@ -256,6 +256,14 @@ async fn the_first_error_of_a_fan_out_can_cancel_its_siblings() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_page_ends_at_its_first_error() {
+    for (faults, calls) in [(vec![], 6), (down(Down::Refuse), 1)] {
+        let (sum, ..) = lived(&patterned(Pattern { in_turn: 6, ..Pattern::default() }, faults)).await;
+        assert!(sum.demand > 900 && (6 * sum.granted + sum.demand / 2) / sum.demand == calls, "{sum:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_nested_request_takes_two_permits_for_one_call() {
     let pattern = Pattern { nested: Some(Duration::from_millis(5)), ..Pattern::default() };
     let (sum, _, world) = lived(&patterned(pattern, vec![])).await;

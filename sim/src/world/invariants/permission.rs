@@ -37,7 +37,7 @@ impl Invariant for OnlyClaimedProbes {
 
     fn see(&mut self, facts: &Facts, _at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         let (host, path) = match what {
-            WorldEvent::Granted { host, path } => (*host, *path),
+            WorldEvent::Granted { host, path, .. } => (*host, *path),
             WorldEvent::HostChange { host, lives: HostChange::Started } => {
                 self.granted.retain(|(of, _), _| of != host);
                 return None;

@@ -6,7 +6,8 @@
 //! ranks.
 //!
 //! Probes on a kept turn are outside the budget. Each probe that did not fail earns its host at most three of them.
-//! A success also lets it keep its turn for five seconds, because the service may work in part.
+//! A success also lets it keep its turn for five seconds, because the service may work in part. The later calls
+//! of a request that has had a success are outside the budget too.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -85,6 +86,7 @@ impl ProbeBudget {
         *extra += 1;
         let earned: u64 =
             facts.roster.covers(path).iter().map(|it| 3 * facts.ledger.last(host, *it).unrefuted_probes).sum();
+        let earned = earned + facts.ledger.last(host, path).continued_probes;
         (*extra > earned)
             .then(|| format!("{} sent {extra} extra probes and earned {earned}", breaker_label(facts, host, path)))
     }

@@ -1,7 +1,8 @@
 //! S5, S7 and L4 on the ramp: only the share is admitted, shares rise step by step, and every stage ends.
 //!
 //! The share of a ramp is known from its first change on. Written steps apply exactly. Otherwise a fan-out may borrow
-//! from later ones, and beside calls that wait, a ramp limits the rate instead.
+//! from later ones, and beside calls that wait, a ramp limits the rate instead. A call is outside the share if its
+//! request has had a success since the trip.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,7 +21,10 @@ use super::{Invariant, breaker_label, permission};
 
 /// S5, beside what is Open or HalfOpen.
 #[derive(Default)]
-pub(super) struct WithinShare(BTreeMap<(usize, PathId), ShareAccount>);
+pub(super) struct WithinShare {
+    accounts: BTreeMap<(usize, PathId), ShareAccount>,
+    opened_at: BTreeMap<(usize, PathId), Duration>,
+}
 
 /// The calls that a ramp's share has allowed so far.
 #[derive(Clone, Copy, Default)]
@@ -50,30 +54,39 @@ impl Invariant for WithinShare {
     }
 
     fn applies(&self, _: &Facts, _: Duration, what: &WorldEvent<'_>) -> bool {
-        matches!(what, WorldEvent::Granted { host, path } if self.0.contains_key(&(*host, *path)))
+        matches!(what, WorldEvent::Granted { host, path, .. } if self.accounts.contains_key(&(*host, *path)))
     }
 
-    fn see(&mut self, facts: &Facts, _at: Duration, what: &WorldEvent<'_>) -> Option<String> {
+    fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         let asks = |host: usize, path: PathId| {
             facts.roster.covers(path).iter().map(|service| facts.ledger.last(host, *service).asks).sum()
         };
         let adaptive_lines =
             |host, path| facts.roster.lines_to(host, path).filter(move |_| facts.roster.steps(path).is_none());
         match what {
-            WorldEvent::Notice { host, path, notice: Notice::Changed(_), .. } => {
-                self.0.remove(&(*host, *path));
+            WorldEvent::Notice { host, path, notice: Notice::Changed(change), .. } => {
+                if matches!(change.to, StateKind::Open | StateKind::ForcedOpen) {
+                    self.opened_at.insert((*host, *path), at);
+                }
+                self.accounts.remove(&(*host, *path));
             }
             WorldEvent::Notice { host, path, notice: Notice::Share { share, .. }, .. }
                 if adaptive_lines(*host, *path).all(|line| line.pattern.wait.is_zero()) =>
             {
                 let asks = asks(*host, *path);
-                let account = self.0.entry((*host, *path)).or_insert(ShareAccount { asks, left: 2 * CALL, share: 0 });
+                let account =
+                    self.accounts.entry((*host, *path)).or_insert(ShareAccount { asks, left: 2 * CALL, share: 0 });
                 account.settle(asks);
                 account.share = share.ppm().into();
             }
-            WorldEvent::Granted { host, path } => {
-                let account = self.0.get_mut(&(*host, *path))?;
+            WorldEvent::Granted { host, path, succeeded_at } => {
+                let account = self.accounts.get_mut(&(*host, *path))?;
                 account.settle(asks(*host, *path));
+                if succeeded_at.is_some() && succeeded_at.as_ref() >= self.opened_at.get(&(*host, *path)) {
+                    // Its acquire earns no share for other calls.
+                    account.left -= account.share.cast_signed();
+                    return None;
+                }
                 account.left -= CALL;
                 let share = Rate::from_ppm(u32::try_from(account.share).unwrap_or(0)).unwrap_or_default();
                 let label = breaker_label(facts, *host, *path);
@@ -81,7 +94,9 @@ impl Invariant for WithinShare {
                 return (account.left < -CALL * i64::from(burst.min(BURST_MAX)))
                     .then(|| format!("{label} allows more than its share of {share}"));
             }
-            WorldEvent::HostChange { host, lives: HostChange::Started } => self.0.retain(|(of, _), _| of != host),
+            WorldEvent::HostChange { host, lives: HostChange::Started } => {
+                self.accounts.retain(|(of, _), _| of != host)
+            }
             _ => {}
         }
         None

@@ -20,12 +20,16 @@ fn a_pattern_is_read_up_to_its_limits_and_counts_in_the_demand() {
         wait: Duration::ZERO,
         workers: None,
         fan_out: 100,
+        in_turn: 1,
+        has_scope: false,
         cancels_siblings: true,
         nested: Some(Duration::from_secs(1)),
         quiet_streams: 0.25,
         impatient: Some(Impatience { share: 1.0, after: Duration::from_millis(499) }),
     };
     assert_eq!((scenario.callers[0].pattern, scenario.services["p"].capacity), (expected, 200.0));
+    let pages = good(&calling("in_turn: 100, scope: on"));
+    assert_eq!((pages.callers[0].pattern.has_scope, pages.services["p"].capacity), (true, 200.0));
     assert_eq!(good(&calling("nested: on")).callers[0].pattern.permits(), 2);
     assert_eq!(good(&calling("nested: off, cancel_siblings: off")).callers[0].pattern, Pattern::default());
 }
@@ -33,6 +37,7 @@ fn a_pattern_is_read_up_to_its_limits_and_counts_in_the_demand() {
 #[test]
 fn an_invalid_pattern_has_one_error_that_says_what_to_write() {
     for (keys, expected) in [
+        ("in_turn: 101", "in_turn: expected a whole number from 1 to 100"),
         ("fan_out: 0", "fan_out: expected a whole number from 1 to 100"),
         ("fan_out: 101, cancel_siblings: on", "fan_out: expected a whole number from 1 to 100"),
         ("cancel_siblings: on", "cancel_siblings: expected a fan_out of 2 or more"),

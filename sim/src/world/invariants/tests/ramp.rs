@@ -30,6 +30,22 @@ fn s5_a_ramp_permits_its_share_and_what_was_saved_up() {
     }
 }
 
+#[tokio::test]
+async fn s5_only_a_success_since_the_trip_exempts_a_request_from_the_share() {
+    for (has_scope, succeeds_again, expected) in [(true, true, false), (true, false, true), (false, true, true)] {
+        let stand = stand(2, vec![]);
+        let request = async {
+            stand.call(0, "a", AttemptOutcome::Good).until(1_000).changes(0, "a", StateKind::Open);
+            stand.until(5_000).changes(0, "a", StateKind::Ramping).notice(0, "a", &share(10));
+            for _ in 0..10 {
+                stand.call(0, "a", if succeeds_again { AttemptOutcome::Good } else { AttemptOutcome::Failed });
+            }
+        };
+        crate::world::scopes::run(has_scope, request).await;
+        assert_eq!(breaks(&stand, "S5"), expected, "{has_scope}, {succeeds_again}");
+    }
+}
+
 #[test]
 fn s5_a_new_life_knows_nothing_of_a_share() {
     let stand = ramping(2, 10);
