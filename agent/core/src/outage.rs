@@ -3,6 +3,7 @@
 //! Nothing here affects a call.
 
 mod avoided;
+mod beginning;
 mod error_rate;
 mod exception_lists;
 mod failing_period;

@@ -37,7 +37,9 @@ pub enum Reason {
     NoFailures,
     #[error("the service asked callers to wait (Retry-After)")]
     RetryAfter,
-    #[error("tolerating failures: about {percent} % of calls fail; calls are allowed, retries are not")]
+    #[error("the wait that the service asked for (Retry-After) is over, probing")]
+    RetryAfterOver,
+    #[error("tolerating failures: about {percent} % of calls fail; calls are allowed")]
     Degraded { percent: u32 },
     #[error("a probe failed")]
     ProbeFailed,
@@ -182,7 +184,7 @@ impl Reason {
             Self::Count { kind: Some(_), .. } => "kind_count",
             Self::AverageResponseTime { .. } => "average_response_time",
             Self::Deferred { condition, .. } => condition.code(),
-            Self::RecoveryTimeoutOver => "recovery_timeout_over",
+            Self::RecoveryTimeoutOver | Self::RetryAfterOver => "recovery_timeout_over",
             Self::ProbingEarly => "probing_early",
             Self::ProbesSucceeded { .. } => "probes_succeeded",
             Self::NoFailures => "no_failures",

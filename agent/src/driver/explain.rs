@@ -12,6 +12,7 @@ use futures_util::FutureExt;
 use super::convert::answers;
 use super::{Asker, Driver};
 use crate::core::time::MonoTime;
+use crate::encoding::reason;
 
 /// Answers at once the questions that a client of an older agent sends one by one.
 struct Turn<'d> {
@@ -27,12 +28,16 @@ impl Driver {
         uid: Option<u32>,
         service: &str,
     ) -> Result<Explanation, Failure> {
+        let paced = self.engine.services().view(service).filter(|view| view.paces_jobs());
+        let job_pace = paced.and_then(|view| view.waiters.as_ref()?.pace.cause(now, &view.totals));
         let queries = Queries(Turn { driver: RefCell::new(self), now, asker: Asker { uid, ..Asker::default() } });
         let explanation = queries.explanation(service).now_or_never().expect("invariant: a turn never waits");
-        explanation.map_err(|error| match error {
+        let mut explanation = explanation.map_err(|error| match error {
             AskError::Failed(failure) => failure,
             other => answers::failure(FailureCode::InvalidArgument, other.to_string()),
-        })
+        })?;
+        explanation.job_pace = job_pace.as_ref().map(reason);
+        Ok(explanation)
     }
 }
 

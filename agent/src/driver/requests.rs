@@ -336,6 +336,13 @@ impl Driver {
         let began = straggling_since.unwrap_or(now.before(took.unwrap_or_default()));
         let (recorder, host) = self.recording(now);
         recorder.record_outcome(host, EndedCalls { service, call: &call, calls, began, took, is_unenforced });
+        if abandoned.is_some()
+            && call.outcome == Outcome::Cancelled
+            && let Some(slot) = host.registry.services().find(service)
+            && recorder.record_abandoned(host, slot, took.unwrap_or_default(), calls)
+        {
+            self.engine.registry.count_abandoned(slot, calls);
+        }
         Ok(match counted {
             Some(counted) => Receipt { counted: counted.into(), dropped: (calls - counted).into(), untracked: 0 },
             None => Receipt { untracked: calls.into(), ..Receipt::default() },

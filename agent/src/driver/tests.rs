@@ -8,6 +8,7 @@ mod baseline;
 mod batches;
 mod caller_events;
 mod calls;
+mod causes;
 mod chains;
 mod checks;
 mod cluster;

@@ -42,6 +42,11 @@ impl Recorder {
         }
     }
 
+    /// Records abandoned calls that count as cancelled. Returns whether the views show them as timeouts.
+    pub(crate) fn record_abandoned(&mut self, host: Host<'_>, slot: SlotId, waited: Duration, calls: u32) -> bool {
+        self.ledger.record_abandoned(host.services(), &mut self.symptoms, host.now, slot, waited, calls)
+    }
+
     /// Records identical errors at one level of their path.
     pub(crate) fn record_errors(&mut self, host: Host<'_>, level: &str, call: &Call, began: MonoTime, calls: u32) {
         let Some(view) = host.services().view(level) else { return };

@@ -191,9 +191,11 @@ impl<'a> Row<'a> {
             return;
         };
         let same = all.map(|(_, recovered)| recovered).filter(|recovered| recovered.ended.unix_ms >= last.began_ms);
+        let mut same: Vec<_> = same.collect();
+        same.sort_by_key(|recovered| recovered.began_ms);
         let began = start::of_ended(last, on_host, &self.on_hosts, copies);
         let began_ms = began.map_or(last.began_ms, |began| began.unix_ms);
-        let cause = wording::cause_of_incident(same.filter_map(|recovered| recovered.origin.as_ref()));
+        let cause = wording::cause_of_incident(same.iter().filter_map(|recovered| recovered.origin.as_ref()));
         let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
         let lasted = brief(last.ended.unix_ms.saturating_sub(began_ms));
         self.summary.progress = Some(format!("recovered from an incident of {lasted}{cause}"));

@@ -318,3 +318,16 @@ fn calls_that_hang_or_fail_on_one_instance_do_not_make_its_service_down() {
         }
     }
 }
+
+#[test]
+fn a_host_that_saw_only_the_recovery_does_not_name_an_incident() {
+    for (codes, cause) in [
+        (["hanging", "hanging", "overloaded"], "hanging calls"),
+        (["hanging", "overloaded", "overloaded"], "overload"),
+        (["overloaded", "hanging", "hanging"], "overload"),
+        (["slow", "slow", "overloaded"], "overload"),
+    ] {
+        let origins = codes.map(|code| Origin { code: code.to_owned(), text: String::new(), kind: None });
+        assert_eq!(wording::cause_of_incident(origins.iter()).as_deref(), Some(cause), "{codes:?}");
+    }
+}

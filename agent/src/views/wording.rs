@@ -23,10 +23,11 @@ pub(super) fn cause(affected: &[Affected<'_>]) -> Option<String> {
         Condition::Drill(faults) => return Some(format!("drill: {faults}")),
         Condition::AncestorOpen(ancestor) => return Some(format!("parent {ancestor} is open")),
         Condition::Tolerated if first.is_overloaded() => THROTTLING.to_owned(),
-        _ if first.is_overloaded() => Symptom::Overloaded.text().to_owned(),
+        _ if first.is_overloaded() => of_overload(first.trouble.limit()),
         Condition::Saturated => Symptom::Saturated.text().to_owned(),
         Condition::Slow => Symptom::Slow.text().to_owned(),
         Condition::Hanging(_) => Symptom::Hanging.text().to_owned(),
+        Condition::Failing if first.on_host.report.state == State::Ramping => of_outage(origin, kinds),
         Condition::Failing | Condition::Tolerated => of_outage(None, kinds),
         Condition::Open | Condition::Ramping => of_outage(first.trouble.limit().or(origin), kinds),
     };
@@ -34,10 +35,14 @@ pub(super) fn cause(affected: &[Affected<'_>]) -> Option<String> {
     Some(with_dependency(cause, dependency))
 }
 
-/// The cause of a past incident, given what began it on each host.
+/// The cause of a past incident, given what began it on each host, the earliest first.
 pub(super) fn cause_of_incident<'a>(origins: impl Iterator<Item = &'a Origin> + Clone) -> Option<String> {
-    // A trip says more than a symptom, except for an overload.
-    let first = origins.clone().min_by_key(|origin| (!origin.is_overload(), origin.symptom()))?;
+    // A trip says more than a symptom, except for an overload. A few later hosts may have seen only the recovery.
+    let is_overload = origins.clone().next()?.is_overload()
+        || origins.clone().filter(|origin| origin.is_overload()).count() * 2 >= origins.clone().count();
+    let is_outage = |origin: &Origin| matches!(origin.symptom(), None | Some(Symptom::Hanging));
+    let is_preferred = |origin: &Origin| if is_overload { origin.is_overload() } else { is_outage(origin) };
+    let first = origins.clone().min_by_key(|origin| (!is_preferred(origin), origin.symptom()))?;
     if first.is_override() {
         return Some(format!("force-open {}", first.text));
     }
@@ -64,6 +69,7 @@ fn of_outage<'a>(origin: Option<&Origin>, failures: impl Iterator<Item = (&'a st
         Some(Symptom::Overloaded) if kinds.iter().any(|kind| kind == "HTTP 429" || kind == "throttled calls") => {
             return THROTTLING.to_owned();
         }
+        Some(Symptom::Overloaded) => return of_overload(origin),
         Some(Symptom::Failing) | None => {}
         Some(symptom) => return symptom.text().to_owned(),
     }
@@ -74,6 +80,11 @@ fn of_outage<'a>(origin: Option<&Origin>, failures: impl Iterator<Item = (&'a st
         _ if origin.is_some_and(Origin::is_override_or_expiry) => "half-open after an override".to_owned(),
         _ => origin.and_then(|origin| origin.kind.as_deref()).map_or("failed calls".to_owned(), kind),
     }
+}
+
+fn of_overload(origin: Option<&Origin>) -> String {
+    let outage = origin.and_then(|origin| origin.kind.as_deref()).map(|name| format!(" after {}", kind(name)));
+    format!("{}{}", Symptom::Overloaded.text(), outage.unwrap_or_default())
 }
 
 fn kind(name: &str) -> String {
@@ -138,7 +149,8 @@ fn enforcement(affected: &[Affected<'_>]) -> Option<String> {
     let shares = || affected.iter().map(|of| of.on_host.report.enforced_ppm);
     let calls = sum(affected.iter().map(|of| of.trouble.unenforced));
     let is_tripped = affected.iter().any(|of| of.trouble.condition == Condition::Open || of.is_ramping());
-    let is_limited = !is_tripped && affected.iter().any(|of| of.trouble.limit().is_some());
+    let limits = |trouble: &Trouble| trouble.limit().is_some() || matches!(ramp_share(trouble), Some(..1_000_000));
+    let is_limited = !is_tripped && affected.iter().any(|of| limits(of.trouble));
     match (shares().min()?, shares().max()?) {
         (_, 0) if is_limited => Some("shadow mode: calls would be limited".to_owned()),
         _ if is_limited => Some("calls are limited".to_owned()),
@@ -220,7 +232,7 @@ fn of_degraded(affected: &[Affected<'_>], on_hosts: &[ServiceOnHost<'_>]) -> Opt
         let text = match (share(calls.failed)?, share(calls.rejected)?) {
             (0, 0) => return None,
             (failed, rejected) if rejected < failed / 10 => format!("{} of calls fail", percent(Some(failed))),
-            (failed, rejected) if failed < rejected / 10 => format!("{} of calls rejected", percent(Some(rejected))),
+            (0, rejected) => format!("{} of calls rejected", percent(Some(rejected))),
             (failed, rejected) => {
                 format!("{} of calls rejected, {} fail", percent(Some(rejected)), percent(Some(failed)))
             }

@@ -231,9 +231,11 @@ fn why(summary: &Summary<'_>, events: &[RecordedEvent]) -> Option<String> {
     match (service.state, &service.reason) {
         _ if summary.open_elsewhere_ms().is_some() => None,
         _ if summary.is_limited() => reason,
-        _ if service.is_degraded() => Some(format!(
-            "{recent}. The breaker is tolerating failures until calls stop succeeding, and stops only retries."
-        )),
+        _ if service.is_degraded() => {
+            let retries =
+                if summary.is_shadow() { "" } else { " Quick failures may be retried while retries succeed." };
+            Some(format!("{recent}. The breaker is tolerating failures until calls stop succeeding.{retries}"))
+        }
         _ if summary.reason_code() == Some("application_breaker") => {
             Some(format!("{recent}. The agent's breaker is closed."))
         }

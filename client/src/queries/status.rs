@@ -50,6 +50,8 @@ pub struct Explanation {
     rejections: Option<Rejections>,
     hosts: Vec<PeerDigest>,
     events: Vec<RecordedEvent>,
+    /// Why this host delays the calls of jobs, if it does.
+    pub job_pace: Option<Reason>,
     /// What all hosts know, if the caller has fetched that.
     pub cluster: Option<ServiceView>,
 }
@@ -82,7 +84,7 @@ impl<S: Source> Queries<S> {
         let hosts = empty_if_too_old(self.hosts(service).await)?;
         let baseline = self.0.latency_baseline(service).await?;
         let rejections = self.0.rejections(service).await?;
-        Ok(Explanation { status, baseline, rejections, hosts, events, cluster: None })
+        Ok(Explanation { status, baseline, rejections, hosts, events, job_pace: None, cluster: None })
     }
 
     /// The agent's notices after a command. The command has taken effect, so a failure to fetch them is no error. It
@@ -159,6 +161,7 @@ impl Explanation {
             &self.events,
             self.cluster.as_ref(),
         );
+        sentences.extend(self.job_pace.iter().map(|reason| format!("On this host, {}.", reason.text)));
         if let Some(own) = &self.rejections {
             let peers =
                 self.cluster.iter().flat_map(|view| view.hosts.iter().filter(|lane| lane.node != view.coverage.node));

@@ -117,6 +117,7 @@ impl Breaker {
     pub fn half_open(&mut self, now: MonoTime) -> Option<Notice> {
         let due = matches!(self.state, State::Open { until } if now >= until);
         let reason = match (due, self.early.applies()) {
+            (true, _) if self.retry_at > Some(self.since) && !self.early.is_timed => Reason::RetryAfterOver,
             (true, true) => Reason::ProbingEarly,
             (true, false) => Reason::RecoveryTimeoutOver,
             (false, _) => Reason::Operator(None),
@@ -339,7 +340,8 @@ impl Breaker {
         let deadline = Some(now + self.policy.half_open.max_wait);
         let probes = Tally::new(self.policy.conditions.kinds.len());
         let blame = Blame::default();
-        let pace = if reason == Reason::ProbingEarly { Pace::Early } else { Pace::Once };
+        let is_early = reason == Reason::ProbingEarly || reason == Reason::RetryAfterOver && self.early.applies();
+        let pace = if is_early { Pace::Early } else { Pace::Once };
         let state = State::HalfOpen {
             deadline,
             probes_in_flight: 0,

@@ -16,6 +16,8 @@ pub(super) struct ErrorRate {
     usual: Sample,
     learned: CallCount,
     learned_at: MonoTime,
+    /// The peers' calls before their failures began. This host may have made too few to show that failures are new.
+    clean_of_peers: Sample,
     /// The possible starts. Only a point on the lower convex hull of the counts can be the likeliest.
     candidates: VecDeque<Onset>,
     episode: Option<Episode>,
@@ -157,13 +159,15 @@ impl ErrorRate {
     pub(super) fn review(&mut self, now: MonoTime, ended: u64, pooled: &[PooledSpan]) {
         let count = self.count(ended);
         self.drop_candidates(now, count);
+        self.learn_from_peers(pooled);
         self.detect(now.before(BATCH_TIME), ended);
         let (usual, healthy_below) = (self.usual, self.usual.healthy_below());
         let current = pooled.iter().find(|span| span.all.calls >= POOLED_CALLS_MIN).or(pooled.last());
         let shared = current.map(|span| Sample::from(span.all).rate()).filter(|rate| *rate >= healthy_below);
+        let usual_of_all = Some(usual.and(self.clean_of_peers)).filter(|all| all.is_clean()).unwrap_or(usual);
         let is_proven = |span: &PooledSpan| {
             let (own, all) = (Sample::from(span.own), Sample::from(span.all));
-            all.surprise(usual) >= POOLED_SURPRISE && own.rate() * 2.0 >= all.rate()
+            all.surprise(usual_of_all) >= POOLED_SURPRISE && own.rate() * 2.0 >= all.rate()
         };
         let proven = pooled.iter().filter(|span| shared.is_some() && is_proven(span));
         let proven = proven.map(|span| Sample::from(span.all).rate()).reduce(f64::max);
@@ -196,6 +200,20 @@ impl ErrorRate {
         self.learned = self.count(ended);
         self.episode = None;
         self.candidates = VecDeque::new();
+        self.clean_of_peers = Sample::default();
+    }
+
+    fn learn_from_peers(&mut self, pooled: &[PooledSpan]) {
+        let Some((longest, shorter)) = pooled.split_last() else { return };
+        for span in shorter {
+            // A peer without failures reports only its rate, which may not have applied before this host's first call.
+            let ratio = Sample::from(span.of_peers()).calls / Sample::from(span.own).calls.max(1.0);
+            let most = (longest.own.since(span.own).calls * ratio).min(USUAL_CALLS_MIN);
+            let earlier = longest.of_peers().since(span.of_peers()).at_most(most);
+            if earlier.is_clean() && earlier.calls > self.clean_of_peers.calls {
+                self.clean_of_peers = earlier;
+            }
+        }
     }
 
     fn begin(&mut self, onset: Option<Onset>) {
@@ -211,7 +229,7 @@ impl ErrorRate {
 
     /// Whether the service hardly failed before `onset`, and noticeably from there `until` these counts.
     fn starts_new_failures(&self, onset: &Onset, until: CallCount) -> bool {
-        let usual = self.usual_before(onset);
+        let usual = self.usual_before(onset).and(self.clean_of_peers);
         usual.is_clean() && until.since(onset.before).surprise(usual) >= SUPPORTED_SURPRISE
     }
 
@@ -251,6 +269,15 @@ impl ErrorRate {
         self.usual = self.usual.at_most(kept.max(USUAL_CALLS_MIN)).and(until.since(self.learned));
         self.learned = until;
         self.learned_at = now;
+    }
+}
+
+impl PooledSpan {
+    fn of_peers(self) -> CallCount {
+        CallCount {
+            calls: self.all.calls.saturating_sub(self.own.calls),
+            failed: self.all.failed.saturating_sub(self.own.failed),
+        }
     }
 }
 

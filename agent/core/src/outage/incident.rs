@@ -7,6 +7,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use super::beginning::Beginning;
 use super::failing_period::FailingPeriod;
 use crate::reason::Reason;
 use crate::time::{Moment, MonoTime};
@@ -52,7 +53,8 @@ pub struct Trigger {
     /// The code and the text of the breaker's reason, or of a [`Symptom`].
     pub code: String,
     pub text: String,
-    /// The most frequent kind of this host's failures until then.
+    /// The most frequent kind of this host's failures until then. For an overload, it is that of the outage before it, or
+    /// of the throttled calls.
     pub kind: Option<String>,
 }
 
@@ -91,6 +93,7 @@ pub(super) struct Incidents {
     pub(super) affected_at: Option<Moment>,
     /// The service's successful calls when the last one ended.
     succeeded_at_end: u64,
+    pub(super) beginning: Beginning,
     ending: Ending,
 }
 
@@ -219,6 +222,8 @@ impl Incidents {
             self.list.remove(index.unwrap_or(0));
         }
         self.list.reserve_exact(1);
+        self.beginning =
+            if incident.symptom() == Some(Symptom::Overloaded) { Beginning::Overload } else { Beginning::Neither };
         self.list.push_back(incident);
     }
 

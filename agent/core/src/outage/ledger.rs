@@ -1,6 +1,7 @@
 //! Starts and ends the incidents of all services. An incident lasts while a breaker is not closed, or the service has a
 //! symptom (`findings`), unless its calls stop (`pauses`). `cost` counts the calls that it affects.
 
+mod abandoned;
 mod cost;
 mod findings;
 mod pauses;
@@ -11,6 +12,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use super::avoided::UnconfirmedRejections;
+use super::beginning::{Beginning, LASTING_OVERLOAD};
 use super::error_rate::Episode;
 use super::failing_period::FailingPeriod;
 use super::first_failure::Failures;
@@ -110,6 +112,15 @@ impl Ledger {
         self.accounts.get(service)?.incidents.list.iter().rfind(|incident| incident.lasted.is_some())
     }
 
+    /// The cause to show while a service's ramp is held. After an outage it is that outage, until the overload has lasted.
+    pub fn cause_of_hold(&self, now: MonoTime, view: &Service) -> Trigger {
+        let is_throttled = view.breaker.ramp().is_some_and(Ramp::is_throttled);
+        let account = self.accounts.get(&view.name).filter(|_| !is_throttled && self.ongoing.contains(&view.name));
+        let outage = account.filter(|account| account.incidents.beginning.explains_hold(now));
+        let outage = outage.and_then(|account| account.incidents.list.back()?.trigger.clone());
+        outage.unwrap_or_else(|| Symptom::Overloaded.trigger(account.and_then(|account| account.outage_kind())))
+    }
+
     /// The `limit` most relevant incidents, newest first.
     pub fn incidents(&self, now: MonoTime, of: IncidentsOf<'_>, limit: usize) -> Vec<(&ServiceName, Incident)> {
         let accounts: Vec<(&ServiceName, _)> = match of {
@@ -201,7 +212,13 @@ impl Ledger {
                 if change.to == StateKind::Open && change.reason != Reason::MaxWaitOver {
                     self.trip(host, now, view, change.at, &change.reason);
                 } else if matches!(change.reason, Reason::Overloaded(_)) {
-                    self.begin(host, now, view, change.at, Trigger::new(&change.reason, host.kind(view)));
+                    self.begin(
+                        host,
+                        now,
+                        view,
+                        change.at,
+                        Trigger::new(&change.reason, host.kind_for(view, Symptom::Overloaded)),
+                    );
                 } else if change.to.is_overridden() || change.to == StateKind::Closed && !is_by_itself(change) {
                     self.end(now, &view.name, has_recovered, host.failures.count(view));
                 } else if change.to == StateKind::Closed {
@@ -227,18 +244,24 @@ impl Ledger {
         let (view, findings) = (host.services.at(slot), self.findings(host, now, slot));
         let first = findings.iter().min_by_key(|finding| finding.since).filter(|_| !self.ongoing.contains(service));
         if let Some(first) = first.filter(|first| !self.is_recorded_nearby(host, now, slot, first)) {
-            self.begin(host, now, view, first.since, first.symptom.trigger(host.kind(view)));
+            self.begin(host, now, view, first.since, first.symptom.trigger(host.kind_for(view, first.symptom)));
         } else if first.is_some() && view.parent.is_some() && self.watched.insert(service.clone()) {
             // Its service has the incident, but the instance must retire too.
             self.account(host.services, service).pauses.begin(host, now, view, true);
         }
         let Some(account) = self.accounts.get_mut(service) else { return };
+        account.incidents.beginning.record(now, view, findings.first().map(|finding| finding.symptom));
+        let is_after_outage = account.incidents.beginning.explains_hold(now);
+        let outage_kind = account.outage_kind().map(str::to_owned);
         let Some(incident) = account.incidents.current() else { return };
         if let Some(cause) = host.warnings.cause(now, service.as_str()) {
             incident.first_cause = Some(cause.to_owned());
         }
         if let Some(finding) = findings.first().filter(|finding| finding.describes(now, incident)) {
-            incident.trigger = Some(finding.symptom.trigger(host.kind(view)));
+            let kind = host.kind_for(view, finding.symptom).or(outage_kind.as_deref());
+            if finding.symptom != Symptom::Overloaded || !is_after_outage {
+                incident.trigger = Some(finding.symptom.trigger(kind));
+            }
         }
         findings.iter().for_each(|finding| account.incidents.extend_to(finding.until));
         account.follow_breaker(now, view);
@@ -264,7 +287,9 @@ impl Ledger {
     fn trip(&mut self, host: HostState<'_>, now: MonoTime, view: &Service, at: MonoTime, reason: &Reason) {
         let trigger = Trigger::new(reason, host.kind(view));
         self.begin(host, now, view, at, trigger.clone());
-        let Some(incident) = self.account(host.services, &view.name).incidents.current() else { return };
+        let incidents = &mut self.account(host.services, &view.name).incidents;
+        incidents.beginning.record_outage();
+        let Some(incident) = incidents.current() else { return };
         let has_symptom = incident.symptom().is_some();
         let is_first =
             has_symptom || incident.at.after(incident.undetected) >= now && host.failures.onset(view).is_some();
@@ -324,6 +349,12 @@ impl<'a> HostState<'a> {
         below.map(|slot| of(self.services.name_at(slot))).fold(of(&view.name), u64::max)
     }
 
+    /// The kind that describes a symptom. Stray failures do not describe an overload.
+    fn kind_for(self, view: &Service, symptom: Symptom) -> Option<&'a str> {
+        self.kind(view)
+            .filter(|_| symptom != Symptom::Overloaded || view.breaker.ramp().is_some_and(Ramp::is_throttled))
+    }
+
     /// The most frequent kind of a service's recent failures.
     fn kind(self, view: &Service) -> Option<&'a str> {
         self.failures.onset(view)?;
@@ -346,6 +377,13 @@ impl Finding {
 }
 
 impl Account {
+    /// The kind of the failures with which the last incident began, if that was an outage.
+    fn outage_kind(&self) -> Option<&str> {
+        let incident =
+            self.incidents.list.back().filter(|_| matches!(self.incidents.beginning, Beginning::Outage { .. }))?;
+        incident.trigger.as_ref()?.kind.as_deref()
+    }
+
     fn follow_breaker(&mut self, now: MonoTime, view: &Service) {
         if let Some(failing) = self.incidents.current().and_then(|incident| incident.failing.as_mut()) {
             failing.is_shared |= view.opening().is_some();
@@ -429,6 +467,3 @@ const RELATED_WITHIN: Duration = Duration::from_secs(2);
 const QUIET_RAMP: Duration = Duration::from_secs(2);
 
 const LASTING_SLOWNESS: Duration = Duration::from_secs(10);
-
-/// A cold service may hold a ramp for less than this.
-const LASTING_OVERLOAD: Duration = Duration::from_secs(30);

@@ -74,6 +74,13 @@ impl Symptoms {
         }
     }
 
+    /// Excludes timeouts that are about to be added to a service's totals.
+    pub(super) fn skip_timeouts(&mut self, slot: SlotId, service: &Service, calls: u32) {
+        let before = &mut self.at_mut(slot, service).before;
+        before.failed += u64::from(calls);
+        before.timed_out += u64::from(calls);
+    }
+
     pub fn is_due(&self, now: MonoTime) -> bool {
         now.since(self.sampled_at) >= SAMPLE_EVERY
     }
@@ -141,6 +148,11 @@ impl ServiceSymptoms {
             self.slow.filter(Run::is_slowdown).map(|run| finding(Symptom::Slow, run)),
         ];
         findings.into_iter().flatten()
+    }
+
+    /// Whether the healthy service would have answered within this wait.
+    pub(super) fn is_unusual(&self, waited: Duration) -> bool {
+        self.usual.is_some_and(|usual| waited >= usual.p99.max(usual.mean * 2).max(SLOW_MIN / 2))
     }
 
     pub(super) fn is_quick(&self) -> bool {

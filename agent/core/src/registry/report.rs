@@ -219,6 +219,11 @@ impl Registry {
         }
     }
 
+    /// Adds abandoned calls that no breaker has counted to a service's totals, as timeouts.
+    pub fn count_abandoned(&mut self, slot: SlotId, calls: u32) {
+        self.services.at_mut(slot).totals.ended.count(Outcome::Timeout, calls);
+    }
+
     /// Counts a completed call for one level of its path, without its ancestors.
     pub fn count_ended_alone(&mut self, name: &str, call: &Call) {
         if let Some(slot) = self.services.find(name).filter(|_| has_ended(call)) {

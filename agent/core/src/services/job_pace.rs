@@ -78,14 +78,19 @@ impl JobPace {
         self.limit.is_some() || self.failures >= FAILURES
     }
 
+    /// Why jobs are paced, even if the next call is due.
+    pub fn cause(mut self, now: MonoTime, totals: &Totals) -> Option<Reason> {
+        self.review(now, totals);
+        if self.failures >= FAILURES { Some(KEEPS_FAILING) } else { self.limit.as_ref().map(RateLimit::cause) }
+    }
+
     /// Why the next call of a job is not due yet.
     pub fn delay(&self, now: MonoTime) -> Option<Reason> {
         let pause = (now.since(self.failing_since) / 4).clamp(PAUSE_MIN, STOP);
         if self.failures >= FAILURES && now < self.last_sent + pause {
-            return Some(Reason::Paced("calls keep failing"));
+            return Some(KEEPS_FAILING);
         }
-        let limit = self.limit.filter(|limit| !limit.bucket.allows(false))?;
-        Some(Reason::Paced(if limit.quota.is_some() { "calls were throttled" } else { "they are resuming" }))
+        self.limit.as_ref().filter(|limit| !limit.bucket.allows(false)).map(RateLimit::cause)
     }
 
     /// Records a job's refusal. `stopped_since` is set unless the cause is a lack of capacity.
@@ -188,6 +193,10 @@ impl JobPace {
 }
 
 impl RateLimit {
+    fn cause(&self) -> Reason {
+        Reason::Paced(if self.quota.is_some() { "calls were throttled" } else { "they are resuming" })
+    }
+
     /// Adds a sample to the quota. Ends it, and returns the throttled share, if that does not depend on load.
     fn record(&mut self, now: MonoTime, sample: Sample, elapsed: Duration, is_cut: bool) -> Option<Rate> {
         let (quota, load) = (self.quota.as_mut()?, u64::from(self.rate));
@@ -268,6 +277,7 @@ fn clamped(rate: u64) -> u32 {
 const JOBS_FOR: Duration = Duration::from_secs(60);
 
 const FAILURES: u32 = 10;
+const KEEPS_FAILING: Reason = Reason::Paced("calls keep failing");
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 
 /// The shortest stop, and the longest pause of the trickle.

@@ -6,6 +6,7 @@ use breaker_core::breaker::state::StateKind::Closed;
 use breaker_core::outcome::Call;
 use breaker_core::outcome::Outcome::{Success, Throttled};
 use breaker_core::policy::{Policy, Recovery};
+use breaker_core::reason::Reason;
 
 use crate::support::{S, Stand};
 
@@ -49,4 +50,13 @@ fn one_answer_refuses_nothing_and_does_not_delay_a_later_outage() {
     assert!(stand.call(S, Success) && stand.state(S) == Closed);
     while stand.call(S, Throttled) {}
     assert!(waited_ms(&mut stand, 10, &Call::of(Success)) <= 200);
+}
+
+#[test]
+fn the_first_probe_names_the_wait_that_has_ended() {
+    for gap_ms in [1, 550] {
+        let mut stand = tripped(Recovery::Adaptive, 2);
+        waited_ms(&mut stand, gap_ms, &Call::of(Success));
+        assert!(stand.changes().iter().any(|change| change.reason == Reason::RetryAfterOver), "{gap_ms}");
+    }
 }

@@ -40,7 +40,7 @@ impl Driver {
         let trigger = trigger.filter(|origin| !origin.is_limit() || condition == Condition::Ramping);
         let symptom = finding.map(|finding| Origin::from(finding.symptom.trigger(None)));
         let limit = match finding.map(|finding| finding.symptom) {
-            Some(Symptom::Overloaded) => symptom.clone(),
+            Some(Symptom::Overloaded) => Some(self.cause_of_hold(now, view)),
             Some(Symptom::Hanging) => view.backlog_reason().as_ref().map(Origin::of),
             _ => None,
         };
@@ -71,6 +71,10 @@ impl Driver {
             origin: origin(),
             undetected_ms: millis(incident.undetected),
         })
+    }
+
+    fn cause_of_hold(&self, now: MonoTime, view: &Service) -> Origin {
+        self.recorder.ledger().cause_of_hold(now, view).into()
     }
 
     fn ongoing_incident(&self, view: &Service) -> Option<&Incident> {
@@ -108,6 +112,8 @@ impl Driver {
         let symptom = finding.map(|finding| {
             let condition = match finding.symptom {
                 Symptom::Overloaded if view.breaker.ramp().is_some_and(Ramp::is_throttled) => Condition::Tolerated,
+                // Callers still lose calls to the outage before the ramp.
+                Symptom::Overloaded if !self.cause_of_hold(now, view).is_overload() => Condition::Failing,
                 Symptom::Overloaded | Symptom::Slow => Condition::Slow,
                 Symptom::Hanging if view.backlog_reason().is_some() => Condition::Hanging(view.backlogs.overdue()),
                 Symptom::Hanging => Condition::Hanging(self.recorder.symptoms().at(now, slot, view).waiting),

@@ -4,6 +4,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
+use crate::calls::spans::{OwnSpans, SPANS, Span, span};
 
 /// Returns, for each second, the second in which the current episode began.
 fn starts(seed: u64, per_second: u64, seconds: u64, share: impl Fn(u64) -> f64) -> Vec<Option<u64>> {
@@ -96,4 +97,44 @@ fn an_episode_includes_the_sparse_failures_before_the_run_that_confirms_it() {
         rate.review(now, call, &[]);
     }
     assert_eq!(rate.episode().unwrap().onset.before, CallCount { calls: 40, failed: 0 });
+}
+
+/// Three new hosts share twelve calls a second. Returns the first second after which one has an episode.
+fn noticed_in_cluster(seed: u64, seconds: u64, share: impl Fn(u64) -> f64) -> Option<u64> {
+    let (mut hosts, mut rng) = (<[(ErrorRate, OwnSpans, u64); 3]>::default(), StdRng::seed_from_u64(seed));
+    (0..seconds).find(|second| {
+        for call in 0..12 {
+            let now = MonoTime::from_millis(second * 1_000 + call * 83);
+            let ((rate, spans, ended), fails) = (&mut hosts[rng.random_range(0..3)], rng.random_bool(share(*second)));
+            *ended += 1;
+            spans.record(now, Span { calls: 1, failed: fails.into() });
+            if fails {
+                rate.record(now, now, "failure", *ended, 1);
+            }
+        }
+        let now = MonoTime::from_millis((second + 1) * 1_000);
+        let seen = hosts.each_ref().map(|(_, spans, _)| spans.counted(now));
+        let count = |Span { calls, failed }| CallCount { calls: calls.into(), failed: failed.into() };
+        hosts.iter_mut().zip(seen).filter(|((rate, ..), _)| !rate.is_quiet()).any(|((rate, _, ended), own)| {
+            let all = |index: usize| count(seen[0][index] + seen[1][index] + seen[2][index]);
+            let pool = |index| PooledSpan { length: span(index), own: count(own[index]), all: all(index) };
+            rate.review(now, *ended, &[SPANS - 3, SPANS - 2, SPANS - 1].map(pool));
+            rate.episode().is_some()
+        })
+    })
+}
+
+#[test]
+fn the_earlier_calls_of_peers_show_that_failures_are_new() {
+    let share = |second| if second < 10 { 0.0 } else { 0.2 };
+    let noticed = (0..100).filter_map(|seed| noticed_in_cluster(seed, 30, share)).count();
+    assert!(noticed >= 97, "{noticed} of 100");
+}
+
+#[test]
+fn a_constant_error_rate_is_healthy_in_a_new_cluster() {
+    for share in [0.01, 0.03, 0.05, 0.08] {
+        let noticed = (0..100).filter_map(|seed| noticed_in_cluster(seed, 120, |_| share)).count();
+        assert!(noticed <= 2, "{noticed} of 100 at {share}");
+    }
 }
