@@ -137,7 +137,11 @@ function outcomeOfCause(cause: object, depth: number): Outcome | undefined {
     return worst.result === "abandoned" && outcomes.includes(CANCELLED) ? CANCELLED : worst;
   }
   const number = property(cause, "code");
-  if (typeof number === "number" && "metadata" in cause) return outcomeOfGrpc(number, text(cause, "details"));
+  if (typeof number === "number" && "metadata" in cause) {
+    // An interceptor never sees the error, so it marks the metadata.
+    const isCallers = isObject(cause.metadata) && callersErrors.has(cause.metadata);
+    return isCallers ? CALLERS_ACT : outcomeOfGrpc(number, text(cause, "details"));
+  }
   const response = property(cause, "response") ?? cause;
   const status = statusOf(response) ?? statusOf(cause) ?? property(property(cause, "$metadata"), "httpStatusCode");
   const isAws = "$metadata" in cause || "retryable" in cause;
@@ -153,7 +157,7 @@ function outcomeOfCause(cause: object, depth: number): Outcome | undefined {
   return name === "AbortError" || code === "ERR_CANCELED" ? ABORTED : undefined;
 }
 
-function outcomeOfGrpc(code: number, details: string): Outcome {
+export function outcomeOfGrpc(code: number, details: string): Outcome {
   const kind = `grpc_${code}`;
   if ([2, 13, 14, 15].includes(code))
     return { result: "failure", kind, ownFault: code === 14 && OWN_FAULTS.test(details) };

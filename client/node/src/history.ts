@@ -6,6 +6,7 @@ import { Strikes } from "./stream-watch";
 /** Streams are expected to respond once this many in a row have done so within `PROMPT_MS`. */
 const PROMPT_STREAMS = 10;
 const PROMPT_MS = 5000;
+const METHODS_MAX = 256;
 /** The retry budget, in calls: ten retries at most, and ten calls pay for one. */
 const RETRY_COST = 10;
 const BUDGET_MAX = 100;
@@ -17,12 +18,13 @@ export class History {
   lastSuccess: { readonly tookMs: number; readonly ended: number } | undefined;
   readonly strikes = new Strikes();
   readonly retries = new RetryLoops();
-  private promptStreams = 0;
+  /** By gRPC method. Other streams have an empty one. */
+  private promptStreams: Map<string, number> | undefined;
   private budget = BUDGET_MAX;
 
   /** Whether a known stream without a response is a call in flight, rather than a quiet subscription. */
-  get streamsRespond(): boolean {
-    return this.promptStreams >= PROMPT_STREAMS;
+  streamsRespond(method: string): boolean {
+    return (this.promptStreams?.get(method) ?? 0) >= PROMPT_STREAMS;
   }
 
   earnRetry(): void {
@@ -36,7 +38,9 @@ export class History {
     return true;
   }
 
-  recordStream(respondedAfterMs: number): void {
-    this.promptStreams = respondedAfterMs <= PROMPT_MS ? this.promptStreams + 1 : 0;
+  recordStream(method: string, respondedAfterMs: number): void {
+    const runs = (this.promptStreams ??= new Map<string, number>());
+    if (respondedAfterMs > PROMPT_MS) runs.delete(method);
+    else if (runs.has(method) || runs.size < METHODS_MAX) runs.set(method, (runs.get(method) ?? 0) + 1);
   }
 }

@@ -161,7 +161,9 @@ export class Permit implements Caller {
   /** Since when the call has waited for its caller, or zero. */
   private pausedAt = 0;
   /** Whether it is a known stream whose silence is no sign of a hang. */
-  private isQuiet = false;
+  isQuiet = false;
+  /** Empty unless it is a gRPC stream. */
+  private streamMethod = "";
   /** Shared by a permit and its borrowers of the same name. */
   private honour: Honour | undefined;
   private borrows = false;
@@ -296,7 +298,8 @@ export class Permit implements Caller {
   }
 
   /** Marks a known stream, which may stay without a response for long. */
-  expectStream(): void {
+  expectStream(method = ""): void {
+    this.streamMethod = method;
     this.watch(CANCELLED);
   }
 
@@ -334,7 +337,7 @@ export class Permit implements Caller {
 
   private recordStream(): void {
     if (!this.hasEnded && this.watched?.call.outcome === CANCELLED)
-      this.grant?.ledger.history.recordStream(performance.now() - this.watched.since);
+      this.grant?.ledger.history.recordStream(this.streamMethod, performance.now() - this.watched.since);
   }
 
   /**
@@ -345,7 +348,7 @@ export class Permit implements Caller {
     const { grant } = this;
     if (this.hasEnded || !grant) return;
     const call = this.endedNow(outcome);
-    this.isQuiet = outcome === CANCELLED && !grant.ledger.history.streamsRespond;
+    this.isQuiet = outcome === CANCELLED && !grant.ledger.history.streamsRespond(this.streamMethod);
     this.updateResting();
     const release = (): void => {
       if (performance.now() >= grant.ledger.history.streamsHangUntil) grant.settle(call);
@@ -441,7 +444,10 @@ export class Permit implements Caller {
     // The agent judges these by their duration, so an estimate is better than none.
     const needsDuration = outcome.result === "abandoned" || outcome.kind === "pool_timeout";
     const hasDuration = this.isTimed || (needsDuration && this.began > 0);
-    return { outcome, tookMs: hasDuration ? (this.pausedAt || performance.now()) - this.began : 0 };
+    const tookMs = hasDuration ? (this.pausedAt || performance.now()) - this.began : 0;
+    // The agent counts a longer success as a timeout, which a gRPC stream does not have.
+    const isCapped = this.streamMethod && this.timeoutMs > 0 && outcome === SUCCESS;
+    return { outcome, tookMs: isCapped ? Math.min(tookMs, this.timeoutMs) : tookMs };
   }
 
   /** Remembers if the outcome so far would have hidden a hanging service. */

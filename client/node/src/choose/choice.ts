@@ -19,12 +19,13 @@ const POOL_CODES = ["pool_full", "calls_overdue"];
 export class Choice {
   /** The name of the guard, unless the instance needs its own. An outer guard can make it deeper than the service's. */
   guard: string;
-  private readonly caller: ReturnType<typeof followCaller> | undefined;
   private failedForProcess: Instance | undefined;
   private rejecting: Set<string> | undefined;
   private picked: Picked | undefined;
   private call: InstanceCall | undefined;
   private alternative: Instance | undefined;
+  /** The end of its latency, once it is no longer in flight. */
+  private restedAt: number | undefined;
   private isRecorded = false;
   private hasEnded = false;
 
@@ -32,9 +33,9 @@ export class Choice {
     private readonly balancer: Balancer,
     private entries: readonly string[],
     private readonly isOrdered: boolean,
+    private readonly caller = isOrdered ? undefined : followCaller(balancer.service, performance.now()),
   ) {
     this.guard = balancer.service;
-    this.caller = isOrdered ? undefined : followCaller(balancer.service, performance.now());
   }
 
   /** Lets the caller change its list, although the function may start later. */
@@ -45,6 +46,10 @@ export class Choice {
   /** Returns a promise if the call must await the weights before it picks. */
   awaitWeights(): Promise<void> | undefined {
     return this.balancer.feed?.request(this.entries.length);
+  }
+
+  get entry(): string {
+    return this.current().entry;
   }
 
   /** Picks an instance unless it has one, and returns the name under which the call is guarded. */
@@ -88,6 +93,23 @@ export class Choice {
     if (this.hasEnded) return first.entry;
     const now = performance.now();
     const { entry, instance } = first.endpoint || now - first.at < FRESH_MS ? first : (this.pick(now, true) ?? first);
+    this.start(instance, now);
+    if (first.endpoint) balancer.endpoints.noteEndpointCall?.(balancer.service);
+    return entry;
+  }
+
+  /** Starts an attempt of a call that has its permit. If all weights are zero, only a permitted entry can take it. */
+  beginAttempt(permitted: string | undefined): Picked | undefined {
+    const { balancer, entries } = this;
+    const now = performance.now();
+    const index = permitted === undefined ? -1 : entries.indexOf(permitted);
+    const picked = index < 0 ? this.pick(now) : new Offer(balancer, entries, now).at(index);
+    if (picked) this.start(picked.instance, now);
+    return picked;
+  }
+
+  private start(instance: Instance, now: number): void {
+    const { balancer } = this;
     if (!balancer.feed?.weights)
       this.alternative = new Offer(balancer, this.entries, now).findOther(
         instance,
@@ -96,8 +118,14 @@ export class Choice {
     this.call = { instance, began: now, overdueIn: 0 };
     instance.begin(now);
     balancer.reports?.watch(this.call);
-    if (first.endpoint) balancer.endpoints.noteEndpointCall?.(balancer.service);
-    return entry;
+  }
+
+  /** Marks a call that is neither in flight nor overdue, such as an open stream. A quiet one has no latency. */
+  rest(latency: "timed" | "untimed"): void {
+    if (!this.call || this.hasEnded || this.restedAt !== undefined) return;
+    this.restedAt = latency === "timed" ? performance.now() : this.call.began;
+    this.call.instance.inFlight--;
+    this.balancer.reports?.unwatch(this.call);
   }
 
   /** Records the call's first outcome. Returns whether this is a failure that the local breaker must not count. */
@@ -113,12 +141,12 @@ export class Choice {
 
   end(): void {
     this.hasEnded = true;
-    if (this.call) this.call.instance.inFlight--;
+    if (this.call && this.restedAt === undefined) this.call.instance.inFlight--;
   }
 
   private count(call: InstanceCall, outcome: Outcome, now: number): void {
     call.instance.record(isFailure(outcome), now);
-    this.balancer.reports?.report(call, outcome, now);
+    this.balancer.reports?.report(call, outcome, this.restedAt ?? now);
     if (this.picked?.endpoint)
       this.balancer.endpoints.history(this.balancer.service).retries.recordCall(outcome, now - call.began);
     if (!isFailure(outcome)) return;

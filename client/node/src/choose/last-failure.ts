@@ -32,8 +32,13 @@ export class LastFailure {
 
 const ofCaller = new AsyncLocalStorage<readonly { readonly service: string; readonly failure: LastFailure }[]>();
 
-/** Returns the instance that has failed the caller's last choice, and the place for a failure of this one. */
-export function followCaller(service: string, now: number): { failed: Instance | undefined; next: LastFailure } {
+/** The instance that has failed the caller's last choice, and the place for a failure of this one. */
+export interface CallersFailures {
+  failed: Instance | undefined;
+  readonly next: LastFailure;
+}
+
+export function followCaller(service: string, now: number): CallersFailures {
   const earlier = ofCaller.getStore() ?? [];
   const next = new LastFailure(CONTEXT_USES);
   const others = earlier.filter((each) => each.service !== service && each.failure.isValid(now));

@@ -1,0 +1,28 @@
+// Translates between gRPC's statuses and the library's outcomes and rejections.
+
+import { Metadata, status as Code, type StatusObject } from "@grpc/grpc-js";
+
+import { outcomeOfGrpc } from "../errors";
+import type { Outcome } from "../outcome";
+import type { RejectedError } from "../rejected";
+
+/** gRPC gives these the codes of a server's failures, and marks them only by their texts. */
+const INVALID_MESSAGES =
+  /^(grpc: )?(request message serialization failure|(received|sent|(attempted|trying) to send) message [a-z ]{0,40}larger than)/i;
+
+export const INVALID_MESSAGE: Outcome = { result: "ignored" };
+
+/** A balancer gets no details before grpc-js 1.14. */
+export function outcomeOf(code: Code, details = ""): Outcome {
+  const isInvalid = (code === Code.INTERNAL || code === Code.RESOURCE_EXHAUSTED) && INVALID_MESSAGES.test(details);
+  return isInvalid ? INVALID_MESSAGE : outcomeOfGrpc(code, details);
+}
+
+export function localStatus(code: Code, details: string): StatusObject {
+  return { code, details, metadata: new Metadata() };
+}
+
+/** gRPC copies all properties of a status to its error. */
+export function rejectedStatus(cause: RejectedError): StatusObject & { cause: RejectedError } {
+  return { ...localStatus(Code.UNAVAILABLE, cause.message), cause };
+}
