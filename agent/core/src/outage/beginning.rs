@@ -12,7 +12,7 @@ pub(super) enum Beginning {
     #[default]
     Neither,
     Overload,
-    /// The breaker tripped, or the service stopped answering.
+    /// The breaker tripped, or calls stopped succeeding.
     Outage {
         overloaded_since: Option<MonoTime>,
     },
@@ -30,7 +30,9 @@ impl Beginning {
         let is_silent_for = |period| !view.answer_times.has_succeeded_within(now, period);
         match (&mut *self, symptom) {
             (Self::Neither, Some(Symptom::Overloaded)) => *self = Self::Overload,
-            (Self::Neither, Some(Symptom::Hanging)) if is_silent_for(FROZEN_AFTER) => self.record_outage(),
+            (Self::Neither, Some(Symptom::Hanging | Symptom::Failing)) if is_silent_for(DOWN_AFTER) => {
+                self.record_outage()
+            }
             (Self::Outage { overloaded_since: since @ None }, Some(Symptom::Overloaded)) => *since = Some(now),
             (Self::Outage { overloaded_since }, _) if is_silent_for(RELAPSED_AFTER) => *overloaded_since = None,
             _ => {}
@@ -48,7 +50,7 @@ impl Beginning {
 pub(super) const LASTING_OVERLOAD: Duration = Duration::from_secs(30);
 
 /// An overloaded service keeps answering, however late.
-const FROZEN_AFTER: Duration = Duration::from_millis(1_500);
+const DOWN_AFTER: Duration = Duration::from_millis(1_500);
 
 /// A trip in an overload is shorter.
 const RELAPSED_AFTER: Duration = Duration::from_secs(10);

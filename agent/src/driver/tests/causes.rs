@@ -81,6 +81,11 @@ fn a_kill_remains_the_cause_of_a_slow_recovery() {
 fn a_freeze_remains_the_cause_of_a_slow_recovery() {
     let mut traffic = Traffic::healthy("{}");
     assert_eq!(traffic.run(4, |_| None), ["hanging calls"]);
+    for (permit, began) in traffic.queue.drain(..) {
+        let call = CallReport::success().took(traffic.stand.now.since(began));
+        traffic.stand.report(&mut traffic.client, permit, call);
+    }
+    traffic.serve(2, 1);
     let causes = traffic.serve(25, 3);
     assert!(causes.last().unwrap() == "hanging calls" && !causes.join(" ").contains("overload"), "{causes:?}");
     assert_eq!(traffic.serve(30, 3).pop().unwrap(), "overload");
