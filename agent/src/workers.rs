@@ -45,13 +45,16 @@ pub(crate) struct ReportedPool {
     /// The workers that the service held at the last rejection, until it holds fewer.
     full_at: Option<u32>,
     pub(crate) is_for_tasks: bool,
+    /// How long its calls are still allowed in a total hang.
+    rides_out: Duration,
     at: MonoTime,
 }
 
 impl ReportedPool {
     /// Whether the size is only a default, or the calls have shown that they are not the workers.
     fn is_nominal(self) -> bool {
-        self.source == SizeSource::Default || self.usage.held > self.usage.workers && !self.is_for_tasks
+        let is_exceeded = self.usage.held > self.usage.workers && !self.is_for_tasks;
+        (self.source == SizeSource::Default || is_exceeded) && self.rides_out.is_zero()
     }
 }
 
@@ -68,15 +71,32 @@ impl WorkerPools {
         let earlier = self.by_service.get(service).and_then(|pools| pools.get(&(connection, source))).copied();
         let workers = report.workers.min(WORKERS_MAX);
         self.can_wait.extend(report.details.map(|_| connection));
-        if workers == 0 || earlier.is_none() && self.len >= REPORTS_MAX {
+        let connections = report.connections.unwrap_or(0).min(WORKERS_MAX);
+        if workers.max(connections) == 0 || earlier.is_none() && self.len >= REPORTS_MAX {
             return None;
         }
         let member = member_of(connection, uid, report);
         let held = member.map_or(report.held, |member| self.shared.held(member.group, service));
         let still_full = earlier.and_then(|earlier| earlier.full_at).filter(|full_at| held >= (*full_at).max(1));
         let full_at = (rejected > 0 || would_reject > 0).then_some(held).or(still_full);
-        let is_for_tasks = report.details.is_some_and(|details| details.kind == PoolKind::Tasks);
-        let pool = ReportedPool { usage: PoolUse { held, workers }, source, member, full_at, is_for_tasks, at: now };
+        let kind = report.details.unwrap_or_default().kind;
+        let rides_out = match kind {
+            _ if connections > 0 => SERVICE_POOL_RIDES_OUT,
+            PoolKind::VirtualThreads => VIRTUAL_THREADS_RIDE_OUT,
+            _ => Duration::ZERO,
+        };
+        // The service's own pool is shown if it is the only known one, or the one that is full.
+        let shows_own =
+            workers == 0 || full_at.is_some() && member.is_none() && (held.max(1)..workers).contains(&connections);
+        let pool = ReportedPool {
+            usage: PoolUse { held, workers: if shows_own { connections } else { workers } },
+            source: if shows_own { SizeSource::Option } else { source },
+            member,
+            full_at,
+            is_for_tasks: kind == PoolKind::Tasks,
+            rides_out,
+            at: now,
+        };
         self.by_service.entry(service.clone()).or_default().insert((connection, source), pool);
         self.len += usize::from(earlier.is_none());
         Some(PoolUpdate {
@@ -112,6 +132,7 @@ impl WorkerPools {
         CallSource {
             knows_pool: pool.is_some_and(|pool| !pool.is_nominal()),
             can_wait: self.can_wait.contains(&connection) && !pool.is_some_and(|pool| pool.is_for_tasks),
+            rides_out: pool.map_or(Duration::ZERO, |pool| pool.rides_out),
             ..CallSource::default()
         }
     }
@@ -181,6 +202,12 @@ pub(crate) fn member_of(connection: ConnectionId, uid: Option<u32>, report: &Poo
 fn all_of(connection: ConnectionId) -> RangeInclusive<(ConnectionId, SizeSource)> {
     (connection, SizeSource::Assumed)..=(connection, SizeSource::Option)
 }
+
+/// Common connection pools make a call wait this long.
+const SERVICE_POOL_RIDES_OUT: Duration = Duration::from_secs(30);
+
+/// Such a pool reconnects at doubling intervals, so a restart of 5 s can stop its calls for 10 s.
+const VIRTUAL_THREADS_RIDE_OUT: Duration = Duration::from_secs(10);
 
 /// As many as there are subscriptions.
 const REPORTS_MAX: usize = 100_000;

@@ -28,7 +28,7 @@ type Options struct {
 	Namespace string
 	// LocalBreaker decides calls while no agent answers. With nil, those calls are allowed.
 	LocalBreaker *LocalBreaker
-	// Workers is the size of the smallest pool that requests share, such as ten database connections, up to 1,000,000.
+	// Workers is the size of the smallest pool that requests share, such as 32 handlers, up to 1,000,000.
 	// Slow calls cannot take the last ones. Each client has a pool of its own. The default is $BREAKERD_WORKERS. Without a
 	// size, the pool has 10,000 workers and the agent limits hangs. An invalid size is logged and ignored.
 	//

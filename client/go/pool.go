@@ -47,6 +47,7 @@ type poolUse struct {
 	isSteady atomic.Bool
 
 	endpoint         endpoint
+	pooled           pooledName
 	hasAnswered      bool
 	undecided        int64 // The held workers whose calls wait for the breaker's decision, outside of a kept slot.
 	idleSlots        int64 // The slots that guards keep, without a held worker of this name in them.
@@ -60,6 +61,7 @@ type poolUse struct {
 
 type waiter struct {
 	worker    *worker
+	request   any // Nil outside a request scope.
 	isAllowed chan bool
 }
 
@@ -132,7 +134,7 @@ func (p *pool) rejectWaiting() {
 
 // isAmple returns whether a call needs neither the rule nor a duration, if this many others are in flight.
 func (u *poolUse) isAmple(total int64) bool {
-	return 2*(total+u.pool.permitWaiters.Load()+1) < u.pool.workers && u.isSteady.Load() && !u.service.isShort.Load()
+	return 2*(total+u.pool.permitWaiters.Load()+1) < u.pool.workers && u.isSteady.Load() && !u.service.isTight.Load()
 }
 
 // takePlain takes a worker without the mutex, if the pool is ample.
@@ -157,7 +159,10 @@ func (u *poolUse) releasePlain() {
 // usage leaves out this many waiting calls. It needs the mutex, as do the methods below.
 func (u *poolUse) usage(queued int64) usage {
 	p, s := u.pool, u.service
-	return usage{p.workers, p.total.Load(), s.held(), u.held.Load(), p.waiting.Load() - queued, s.waiting - queued}
+	return usage{
+		p.workers, p.total.Load(), s.held(), u.held.Load(), p.waiting.Load() - queued, s.waiting - queued,
+		s.requests.scoped, s.requests.scoped - s.requests.lone,
+	}
 }
 
 // admit decides a call without a wait. queued is 1 if the reserve already holds it, and otherwise 0.
@@ -189,10 +194,16 @@ func (u *poolUse) applyRule(others usage, isRepeated bool) admission {
 		return admission(r.agentDue)
 	}
 	mode := cmp.Or(u.mode, u.pool.defaultMode)
+	if u.mode == "" && u.service.connections.size > 0 && !u.pool.hasOlderAgent {
+		mode = "enforce"
+	}
 	if mode != "enforce" && mode != "shadow" {
 		return allowCall
 	}
-	verdict := r.admit(&u.endpoint, at, others)
+	verdict := u.service.connections.admit(&u.pooled, at, others, r)
+	if verdict == allowCall {
+		verdict = r.admit(&u.endpoint, at, others)
+	}
 	u.publish()
 	if mode == "enforce" {
 		return verdict
@@ -208,6 +219,7 @@ func (u *poolUse) enqueue(call *waiter) *list.Element {
 		u.turn = u.pool.queued.PushBack(u)
 	}
 	u.service.waiting++
+	u.service.requests.count(call.request, 1)
 	u.pool.waiting.Add(1)
 	return u.queue.PushBack(call)
 }
@@ -218,6 +230,7 @@ func (u *poolUse) dequeue(place *list.Element, isAllowed bool) {
 		u.pool.queued.Remove(u.turn)
 	}
 	u.service.waiting--
+	u.service.requests.count(call.request, -1)
 	u.pool.waiting.Add(-1)
 	call.worker.endAdmission(isAllowed)
 	call.isAllowed <- isAllowed
@@ -225,13 +238,17 @@ func (u *poolUse) dequeue(place *list.Element, isAllowed bool) {
 
 func (u *poolUse) recordEnd(call ended) {
 	isAnswer := call.Result == Success || call.Result == Ignored
-	u.service.reserve.recordEnd(&u.endpoint, now(), u.usage(0), isAnswer, call.took)
-	u.hasAnswered = u.hasAnswered || isAnswer
+	s, at := u.service, now()
+	s.reserve.recordEnd(&u.endpoint, at, u.usage(0), isAnswer, call.took)
+	if isAnswer {
+		u.hasAnswered = true
+		s.connections.recordAnswer(&u.pooled, at, call.took, &s.reserve)
+	}
 	u.publish()
 }
 
 // publish updates what isAmple reads.
 func (u *poolUse) publish() {
 	u.isSteady.Store(u.hasAnswered && u.endpoint.shortage == nil)
-	u.service.isShort.Store(u.service.reserve.shortage != nil)
+	u.service.isTight.Store(u.service.reserve.shortage != nil || u.service.connections.size > 0)
 }

@@ -12,14 +12,16 @@ const summedMax = 16
 type serviceUse struct {
 	// The workers of the names that are not summed, less those that inner calls to the service replace.
 	rest counter
-	// Whether the reserve has a shortage, for readers without the mutex.
-	isShort atomic.Bool
+	// Whether the reserve has a shortage, or the service a pool of its own, for readers without the mutex.
+	isTight atomic.Bool
 
 	summed        []*counter
 	names         int
 	waiting       int64
 	permitWaiters int64
 	reserve       reserve
+	connections   servicePool
+	requests      waitingRequests
 }
 
 type counter struct {
@@ -36,10 +38,34 @@ func (s *serviceUse) held() int64 {
 	return held
 }
 
-// addName initializes the use of a new name.
-func (p *pool) addName(name string, u *poolUse) {
-	p.mutex.Lock()
-	defer p.mutex.Unlock()
+// WithPool states the size of the service's own pool, such as ten database connections, and returns s. All of the client's
+// names with the same first segment share that pool, and a slow one cannot take its last connections. Its further calls
+// wait, and are rejected with the code "pool_full" only while another name answers. [Options.Workers] still applies.
+//
+// A size outside of 1 to 1,000,000 is logged and ignored.
+func (s *Service) WithPool(size int) *Service {
+	if size < 1 || size > workersMax {
+		s.agent.warn("breakerd ignores WithPool: expected an integer from 1 to 1000000", "service", s.name, "value", size)
+	} else if l, isReal := s.agent.(*link); isReal && !l.pool.setConnections(s.name, int64(size)) {
+		l.warn("breakerd ignores WithPool: there are too many services", "service", s.name)
+	}
+	return s
+}
+
+// setConnections returns false if the table of services is full.
+func (p *pool) setConnections(name string, size int64) (hasRoom bool) {
+	p.change(func() {
+		if hasRoom = len(p.services) < 2*servicesMax; hasRoom {
+			s := p.serviceOf(name)
+			s.connections.size = size
+			s.isTight.Store(true)
+		}
+	})
+	return hasRoom
+}
+
+// serviceOf needs the pool's mutex.
+func (p *pool) serviceOf(name string) *serviceUse {
 	service, _, _ := strings.Cut(name, "/")
 	if p.services == nil {
 		p.services = map[string]*serviceUse{}
@@ -47,7 +73,14 @@ func (p *pool) addName(name string, u *poolUse) {
 	if p.services[service] == nil {
 		p.services[service] = &serviceUse{}
 	}
-	s := p.services[service]
+	return p.services[service]
+}
+
+// addName initializes the use of a new name.
+func (p *pool) addName(name string, u *poolUse) {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	s := p.serviceOf(name)
 	s.names++
 	u.pool, u.service, u.held = p, s, &counter{}
 	if u.isSummed = len(s.summed) < summedMax; u.isSummed {
@@ -55,12 +88,12 @@ func (p *pool) addName(name string, u *poolUse) {
 	}
 }
 
-// removeName forgets a service with its last name.
+// removeName forgets a service with its last name, unless it has a pool of its own.
 func (p *pool) removeName(name string) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 	service, _, _ := strings.Cut(name, "/")
-	if p.services[service].names--; p.services[service].names == 0 {
+	if p.services[service].names--; p.services[service].names == 0 && p.services[service].connections.size == 0 {
 		delete(p.services, service)
 	}
 }

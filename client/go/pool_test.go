@@ -267,3 +267,55 @@ func TestWaitCoversTheReserve(t *testing.T) {
 	}
 	p.expectUse(3, 0)
 }
+
+func TestOnlyParallelCallsOfARequestAreAFanOut(t *testing.T) {
+	p, ctx := newTestPool(t), context.Background()
+	p.pool.services["pay"].reserve.usual = time.Hour
+	p.hold(ctx, "pay", 3)
+	request := WithRequest(ctx)
+	for _, each := range []context.Context{WithRequest(ctx), WithRequest(ctx), request} {
+		p.wait(each, "pay")
+	}
+	p.expectUse(3, 3)
+	p.hold(request, "pay", 1)
+	p.expectUse(7, 0)
+}
+
+// fillServicePool gives pay/a its share of ten connections, and returns one of those calls and the result of a further one.
+func (p testPool) fillServicePool(ctx context.Context) (*permitState, <-chan error) {
+	p.pool.workers, p.pool.defaultMode = workersDefault, "off"
+	(&Service{agent: p.link, name: "pay"}).WithPool(10)
+	p.hold(ctx, "pay/b", 1).report(Outcome{Result: Success})
+	return p.hold(ctx, "pay/a", 7), p.wait(ctx, "pay/a")
+}
+
+func TestLockedNameIsRejectedWhileAnotherAnswers(t *testing.T) {
+	p, ctx := newTestPool(t), context.Background()
+	_, result := p.fillServicePool(ctx)
+	for began := time.Now(); len(result) == 0 && time.Since(began) < time.Minute; time.Sleep(10 * time.Millisecond) {
+		p.hold(ctx, "pay/b", 1).report(Outcome{Result: Success})
+	}
+	if err := <-result; err == nil || !strings.Contains(err.Error(), "slow calls hold 7 of 10 connections") {
+		t.Error(err)
+	}
+	if batch, _ := p.nextBatch(); !strings.HasSuffix(string(batch), "\t0\t10\n") {
+		t.Errorf("sent %q", batch)
+	}
+}
+
+func TestRestartThatThePoolRidesOutLosesNoCall(t *testing.T) {
+	p, ctx := newTestPool(t), context.Background()
+	first, result := p.fillServicePool(ctx)
+	other := p.hold(ctx, "pay/b", 1)
+	select {
+	case err := <-result:
+		t.Fatal("the call must wait, but got", err)
+	case <-time.After(time.Second):
+	}
+	other.report(Outcome{Result: Success})
+	p.hold(ctx, "pay/b", 1).report(Outcome{Result: Success})
+	first.report(Outcome{Result: Success})
+	if err := <-result; err != nil {
+		t.Error(err)
+	}
+}

@@ -18,12 +18,15 @@ const (
 	learningPause               = 10 * time.Second
 	agentWait                   = 250 * time.Millisecond
 	promptFor                   = time.Minute
+	togetherMin                 = 10 * time.Millisecond
+	togetherDivisor             = 10
 )
 
 // usage is the use of a pool, without the call that asks or has just ended.
 type usage struct {
 	workers, total, own, endpoint int64
 	waiting, ownWaiting           int64
+	scoped, parallel              int64
 }
 
 func (u usage) spare() int64 {
@@ -59,6 +62,7 @@ type reserve struct {
 	nextSampleAt, agentDue time.Duration
 	hasAgentReplied        bool
 	hasHung, isFanOut      bool
+	arrivals               arrivals
 	promptAt               [2]time.Duration
 	shortage               *shortage
 }
@@ -68,6 +72,11 @@ type endpoint struct {
 	recent, promptAt, suspectUntil time.Duration
 	isExtended                     bool
 	shortage                       *shortage
+}
+
+type arrivals struct {
+	since, grownAt time.Duration
+	peak, together int64
 }
 
 type shortage struct {
@@ -107,9 +116,10 @@ func (r *reserve) awaitsAgent(now time.Duration, u usage) bool {
 }
 
 func (r *reserve) admit(e *endpoint, now time.Duration, u usage) admission {
-	patience := max(r.usual*patienceFactor, patienceMin)
+	patience := r.patience()
 	isOverdue := r.shortage != nil && now >= r.shortage.since+patience
-	r.isFanOut = !isOverdue && u.own+u.ownWaiting >= u.workers || r.isFanOut && !u.alone().hasRoom()
+	isWide := u.own+r.countTogether(e, now, u)+max(u.parallel-1, 0) >= u.workers
+	r.isFanOut = isWide && !isOverdue || r.isFanOut && !u.alone().hasRoom()
 	if u.total+u.waiting >= u.workers {
 		u = u.alone()
 	}
@@ -189,6 +199,25 @@ func (r *reserve) recordEnd(e *endpoint, now time.Duration, u usage, isAnswer bo
 
 func (r *reserve) slow() time.Duration {
 	return max(r.usual*slowFactor, slowMin)
+}
+
+func (r *reserve) patience() time.Duration {
+	return max(r.usual*patienceFactor, patienceMin)
+}
+
+func (r *reserve) countTogether(e *endpoint, now time.Duration, u usage) int64 {
+	a, isOwnQueue := &r.arrivals, u.ownWaiting == 0 || u.own == u.endpoint
+	if a.since == 0 || isOwnQueue && r.shortage == nil && e.shortage == nil {
+		*a = arrivals{since: now, grownAt: now}
+	}
+	waiting := max(u.ownWaiting-u.scoped, 0)
+	if waiting > a.peak && now < a.since+r.patience() {
+		if a.together += waiting - a.peak; now >= a.grownAt+max(r.usual/togetherDivisor, togetherMin) {
+			a.together--
+		}
+		a.peak, a.grownAt = waiting, now
+	}
+	return min(a.together, waiting)
 }
 
 func (r *reserve) leavesOne(e *endpoint, now time.Duration) bool {

@@ -14,14 +14,16 @@ type reserveStep struct {
 	Op, Name                                string
 	At, Took, Times                         int64
 	Workers, Own, Others, Siblings, Waiting int64
+	Scoped, Parallel, Size                  int64
 	OwnWaiting                              int64 `json:"own_waiting"`
 	Known                                   [3]int64
 	Expect                                  any
 }
 
-func (s reserveStep) run(t *testing.T, r *reserve, e *endpoint) any {
+func (s reserveStep) run(t *testing.T, service *serviceUse, name *poolUse) any {
+	r, e := &service.reserve, &name.endpoint
 	at := time.Duration(s.At) * time.Millisecond
-	u := usage{cmp.Or(s.Workers, 32), s.Own + s.Others, s.Own, s.Own - s.Siblings, s.Waiting, s.OwnWaiting}
+	u := usage{cmp.Or(s.Workers, 32), s.Own + s.Others, s.Own, s.Own - s.Siblings, s.Waiting, s.OwnWaiting, s.Scoped, s.Parallel}
 	switch s.Op {
 	case "admit":
 		return describeAdmission(r.admit(e, at, u))
@@ -30,6 +32,12 @@ func (s reserveStep) run(t *testing.T, r *reserve, e *endpoint) any {
 			return describeAdmission(admission(r.agentDue))
 		}
 		return "allow"
+	case "pool_admit":
+		return describeAdmission(service.connections.admit(&name.pooled, at, u, r))
+	case "pool_size":
+		service.connections.size = s.Size
+	case "pool_answer":
+		service.connections.recordAnswer(&name.pooled, at, time.Duration(s.Took)*time.Millisecond, r)
 	case "adopt":
 		r.adopt(learned{s.Known[0], time.Duration(s.Known[1]) * time.Microsecond, s.Known[2]})
 	case "sent":
@@ -70,12 +78,12 @@ func TestReserveFollowsTheVectors(t *testing.T) {
 	}
 	for _, vector := range vectors.Cases {
 		t.Run(vector.Name, func(t *testing.T) {
-			r, endpoints := &reserve{}, map[string]*endpoint{}
+			service, endpoints := &serviceUse{}, map[string]*poolUse{}
 			for _, step := range vector.Steps {
-				endpoints[step.Name] = cmp.Or(endpoints[step.Name], &endpoint{})
+				endpoints[step.Name] = cmp.Or(endpoints[step.Name], &poolUse{})
 				var got any
 				for range cmp.Or(step.Times, 1) {
-					got = step.run(t, r, endpoints[step.Name])
+					got = step.run(t, service, endpoints[step.Name])
 				}
 				if step.Expect != nil && !reflect.DeepEqual(got, step.Expect) {
 					t.Fatalf("%+v gives %v", step, got)

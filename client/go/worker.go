@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"example.com/breakerd/internal/scope"
 )
 
 // worker is one call's place in a pool.
@@ -50,7 +52,7 @@ func (w *worker) take(ctx context.Context, t *tally) error {
 				return
 			}
 		}
-		call = &waiter{w, make(chan bool, 1)}
+		call = &waiter{w, scope.Identity(ctx), make(chan bool, 1)}
 		place = u.enqueue(call)
 	})
 	if call != nil && len(call.isAllowed) > 0 {
@@ -89,8 +91,14 @@ func (w *worker) takeHonoured(t *tally) (isTaken bool) {
 }
 
 func (t *tally) poolRejection() *RejectedError {
-	p := t.use.pool
-	reason := fmt.Sprintf("slow calls hold %d of %d workers, and the rest are reserved", p.total.Load(), p.workers)
+	u := &t.use
+	u.pool.mutex.Lock()
+	held, size, unit := u.pool.total.Load(), u.pool.workers, "workers"
+	if connections := u.service.connections.size; u.pooled.waitsSince != 0 {
+		held, size, unit = min(u.held.Load(), connections), connections, "connections"
+	}
+	u.pool.mutex.Unlock()
+	reason := fmt.Sprintf("slow calls hold %d of %d %s, and the rest are reserved", held, size, unit)
 	if now() < time.Duration(t.drilledUntil.Load()) {
 		return t.localRejection("drill", "drill in progress: "+reason)
 	}

@@ -291,6 +291,12 @@ impl Service {
         Self { service: self.service.with_wait(wait), ..self }
     }
 
+    /// States the size of the service's own pool. See [`crate::Service::with_pool`].
+    #[must_use]
+    pub fn with_pool(self, size: u32) -> Self {
+        Self { service: self.service.with_pool(size), ..self }
+    }
+
     /// See [`crate::Service::state`].
     #[must_use]
     pub fn state(&self) -> Option<State> {

@@ -6,6 +6,7 @@
 mod ledger;
 mod reports;
 mod size;
+mod waiting_requests;
 mod worker;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

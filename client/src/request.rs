@@ -53,7 +53,14 @@ tokio::task_local! {
 #[derive(Clone, Debug)]
 pub(crate) struct RequestScope(Arc<Mutex<Option<Successes>>>);
 
+/// Identifies a scope for as long as it exists.
+pub(crate) type RequestId = usize;
+
 impl RequestScope {
+    pub(crate) fn id(&self) -> RequestId {
+        Arc::as_ptr(&self.0).addr()
+    }
+
     /// Returns the scope around the running code, unless it has ended.
     pub(crate) fn current() -> Option<Self> {
         is_inside().then(|| CURRENT.with_borrow(Clone::clone))?.filter(Self::is_live)

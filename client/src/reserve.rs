@@ -25,9 +25,14 @@
 //! A single worker has no reserve. A service may also fill the pool in these cases, unless its latest call failed slowly:
 //!
 //! - It usually does so, as in a batch job, or has not answered yet.
-//! - Before that wait ends, it has more calls than there are workers, as in a fan-out. If that is true only of all
-//!   services together, each gets its share as if it were alone.
+//! - Before that wait ends, it has more calls than there are workers, and they are a *fan-out* rather than a queue.
+//!   A waiting call counts for that if another call of its request scope waits too. Without a scope, it counts if it
+//!   has arrived within 10 ms of the one before, or a tenth of the usual latency if that is longer.
 //! - The pool serves a task queue, and the service answers at any speed. Calls wait 10 s for that.
+//!
+//! If all services together have more calls than there are workers, each gets its share as if it were alone.
+//!
+//! A service may have a pool of its own too. Its rule is in `reserve/service_pool.rs`, and comes first.
 //!
 //! `adaptive_concurrency: off` and the overrides `disable` and `metrics-only` turn the rule off. Shadow mode only
 //! counts its rejections, and any other value of `enforce` applies them all. `failure_criteria.sustained` does not
@@ -37,8 +42,11 @@
 //! and `max_concurrent`. A process that has never reached an agent applies the rule only with an explicit size or an
 //! in-process breaker. An agent of 0.1.1 or earlier cannot state its mode, so the libraries leave the protection to it.
 
+mod service_pool;
+
 use std::time::Duration;
 
+pub(crate) use self::service_pool::{PooledName, ServicePool};
 use crate::wire::micros;
 use crate::wire::workers::Learned;
 
@@ -53,6 +61,10 @@ pub struct Usage {
     /// The calls that wait for room: to all services, and to this one. They are zero where requests are counted.
     pub waiting: u32,
     pub own_waiting: u32,
+    /// The service's waiting calls that have a request scope, and those of them that share it with another. Unlike the
+    /// other counts, these include the call that asks, if it waits.
+    pub scoped: u32,
+    pub parallel: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,6 +100,7 @@ pub struct Reserve {
     /// Whether the latest call was slow and got no answer.
     has_hung: bool,
     is_fan_out: bool,
+    arrivals: Option<Arrivals>,
     /// The `prompt_at` of the last two names that answered in time, the latest first.
     prompt_at: [Option<Duration>; 2],
     shortage: Option<Shortage>,
@@ -111,6 +124,17 @@ pub struct Endpoint {
 struct Shortage {
     since: Duration,
     last_sent: Duration,
+}
+
+/// How the queue of calls without a scope has grown.
+#[derive(Clone, Copy, Debug)]
+struct Arrivals {
+    since: Duration,
+    /// Its greatest length, and when it reached that.
+    peak: u32,
+    grown_at: Duration,
+    /// The calls that have arrived together with the one before.
+    together: u32,
 }
 
 /// Returns the service of a name.
@@ -187,8 +211,9 @@ impl Reserve {
     /// Decides a call. A caller may skip this while the pool, with that call, is at most half full.
     pub fn admit(&mut self, endpoint: &mut Endpoint, now: Duration, mut usage: Usage) -> Admission {
         let is_overdue = self.shortage.is_some_and(|shortage| now >= shortage.since + self.patience());
-        self.is_fan_out = !is_overdue && usage.own + usage.own_waiting >= usage.workers
-            || self.is_fan_out && !usage.alone().has_room();
+        let together = self.count_together(endpoint, now, usage);
+        let is_wide = usage.own + together + usage.parallel.saturating_sub(1) >= usage.workers;
+        self.is_fan_out = is_wide && !is_overdue || self.is_fan_out && !usage.alone().has_room();
         if usage.total + usage.waiting >= usage.workers {
             usage = usage.alone();
         }
@@ -274,6 +299,23 @@ impl Reserve {
         (self.usual * SLOW_FACTOR).max(SLOW_MIN)
     }
 
+    /// Returns how many of the waiting calls without a scope count for a fan-out.
+    fn count_together(&mut self, endpoint: &Endpoint, now: Duration, usage: Usage) -> u32 {
+        // A name that answers says nothing about the queue of one that does not.
+        let is_own_queue = usage.own_waiting == 0 || usage.own == usage.endpoint;
+        if is_own_queue && self.shortage.is_none() && endpoint.shortage.is_none() {
+            self.arrivals = None;
+        }
+        let (patience, gap) = (self.patience(), (self.usual / TOGETHER_DIVISOR).max(TOGETHER_MIN));
+        let arrivals = self.arrivals.get_or_insert(Arrivals { since: now, peak: 0, grown_at: now, together: 0 });
+        let waiting = usage.own_waiting.saturating_sub(usage.scoped);
+        if waiting > arrivals.peak && now < arrivals.since + patience {
+            arrivals.together += waiting - arrivals.peak - u32::from(now >= arrivals.grown_at + gap);
+            (arrivals.peak, arrivals.grown_at) = (waiting, now);
+        }
+        arrivals.together.min(waiting)
+    }
+
     fn leaves_one(&self, endpoint: &Endpoint, now: Duration) -> bool {
         let is_within = |then: Option<Duration>, period| then.is_some_and(|then| now < then + period);
         let is_answering = endpoint.is_extended && is_within(endpoint.prompt_at, self.slow());
@@ -302,6 +344,10 @@ const USUALLY: f64 = 1.0 / 3.0;
 /// Waiting calls hold workers too, so for a fast service the wait stays below a second.
 const PATIENCE_MIN: Duration = Duration::from_millis(750);
 const PATIENCE_FACTOR: u32 = 4;
+
+/// Starting a thread takes a few milliseconds on a busy host.
+const TOGETHER_MIN: Duration = Duration::from_millis(10);
+const TOGETHER_DIVISOR: u32 = 10;
 
 /// A rejected task is often lost, and nobody waits for the others.
 const TASK_PATIENCE: Duration = Duration::from_secs(10);

@@ -8,7 +8,7 @@ use std::str::{FromStr, Split};
 use std::time::Duration;
 
 use breaker_client::wire::waiting::WaitReport;
-use breaker_client::wire::workers::{Learned, Limits, PoolDetails, PoolReport};
+use breaker_client::wire::workers::{Learned, Limits, PoolDetails, PoolKind, PoolReport};
 use breaker_client::wire::{
     CLASSES_MAX, CallReport, FallbackRule, Origin, Outcome, Purpose, Rejection, Retry, SUCCESSES_MAX,
 };
@@ -80,7 +80,8 @@ pub fn parse(line: &str) -> Option<LineRequest> {
             held: fields.count()?,
             rejected: fields.count()?,
             would_reject: fields.count()?,
-            details: fields.learned().map(|learned| PoolDetails { learned, ..PoolDetails::default() }),
+            details: fields.learned().map(|learned| PoolDetails { learned, kind: fields.pool_kind() }),
+            connections: fields.text().parse().ok(),
         }),
         "claim" => LineRequest::Claim { service, application: fields.text().to_owned() },
         "own" => LineRequest::OwnBreaker { service, is_rejecting: fields.text() == "1", rejected: fields.count()? },
@@ -117,6 +118,11 @@ impl<'l> Fields<'l> {
     /// Revision 4 allows any text in these fields.
     fn progress(&mut self) -> Option<Progress> {
         Some(Progress { levels: self.text().parse().ok()?, ago: Duration::from_micros(self.text().parse().ok()?) })
+    }
+
+    /// Revision 4 allows any text in this field.
+    fn pool_kind(&mut self) -> PoolKind {
+        if self.text() == "1" { PoolKind::VirtualThreads } else { PoolKind::Unknown }
     }
 
     fn learned(&mut self) -> Option<Learned> {

@@ -3,6 +3,7 @@ import { Link } from "./link";
 import type { LocalBreakerOptions } from "./local";
 import { Log, type Logger } from "./log";
 import type { Agent } from "./permit";
+import { checkPoolSize } from "./pool";
 import { wireText } from "./protocol";
 import { Service } from "./service";
 import { checkedWait, type WaitOptions } from "./wait-option";
@@ -22,7 +23,7 @@ export interface ClientOptions extends WaitOptions {
   /** Decides calls while no agent answers. By default, they are all allowed. */
   readonly localBreaker?: boolean | LocalBreakerOptions | undefined;
   /**
-   * The size of the smallest pool that requests share, such as ten database connections, up to 1,000,000. Slow calls
+   * The size of the smallest pool that requests share, such as 32 handlers, up to 1,000,000. Slow calls
    * cannot take the last ones. Each client has a pool of its own. The default is `$BREAKERD_WORKERS`. Without a size,
    * the pool has 10,000 workers and the agent limits hangs. An invalid option throws a `RangeError`.
    *
@@ -31,6 +32,16 @@ export interface ClientOptions extends WaitOptions {
   readonly workers?: number | undefined;
   /** Is told of the loss and return of the agent, and of invalid names and callbacks. The default is `console`. */
   readonly logger?: Logger;
+}
+
+export interface ServiceOptions extends WaitOptions {
+  /**
+   * The size of the service's own pool, such as ten database connections, up to 1,000,000. From then on, all of the
+   * client's names with the same first segment share that pool, and a slow one cannot take its last connections. Its
+   * further calls wait, and are rejected with the code `pool_full` only while another name answers. `workers` still
+   * applies. An invalid size throws a `RangeError`.
+   */
+  readonly pool?: number | undefined;
 }
 
 /** The totals of what went wrong between a client and its agent. */
@@ -80,7 +91,11 @@ export class Client {
    * Returns the service with this name, such as `payments` or `payments/10.0.0.5:8080`. Calls to a service with an
    * invalid name are allowed, and the client logs the reason. Services of one name share all state, whatever their waits.
    */
-  service(name: string, options?: WaitOptions): Service {
+  service(name: string, options?: ServiceOptions): Service {
+    if (options?.pool !== undefined) {
+      checkPoolSize(options.pool);
+      if (this.agent instanceof Link) this.agent.pool.setConnections(wireText(name), options.pool);
+    }
     return new Service(this.agent, wireText(name), checkedWait(options?.waitMs) ?? this.waitMs);
   }
 

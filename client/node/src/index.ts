@@ -1,6 +1,6 @@
 // Guards calls with the circuit breakers of the host's breakerd agent.
 
-export { Client, type ClientOptions, type Counters } from "./client";
+export { Client, type ClientOptions, type Counters, type ServiceOptions } from "./client";
 export { outcomeOfError, rejectionOf } from "./errors";
 export type { BreakerEvent, State } from "./events";
 export { guardRoute, type RouteOptions } from "./express";

@@ -69,7 +69,7 @@ const UNCONFIRMED_FAILURES_MAX = 10;
 export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener, Outbox, SlotHolder {
   readonly counters = { unguarded: 0, outcomesLost: 0 };
   readonly events: Events;
-  private readonly pool: Pool;
+  readonly pool: Pool;
   private readonly local: LocalBreakers | undefined;
   /** Of the protocol, from the heartbeat. An agent disconnects a client for a verb that it does not know. */
   private revision = 0;
@@ -256,8 +256,7 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
   }
 
   poolRejection(tally: Tally): RejectedError {
-    const { total, workers } = this.pool;
-    const reason = `slow calls hold ${total} of ${workers} workers, and the rest are reserved`;
+    const reason = `slow calls hold ${tally.use.fullness}, and the rest are reserved`;
     return performance.now() < tally.drilledUntil
       ? this.localRejection(tally, "drill", `drill in progress: ${reason}`)
       : this.localRejection(tally, "pool_full", reason);

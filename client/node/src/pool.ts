@@ -5,8 +5,12 @@ import { inspect } from "node:util";
 
 import type { Log } from "./log";
 import type { Outcome } from "./outcome";
+import { SERVICES_MAX } from "./protocol";
 import { type Admission, Endpoint, Reserve, type Usage } from "./reserve";
+import { Scope } from "./scope";
+import { PooledName, ServicePool } from "./service-pool";
 import { clearTimeout, setTimeout } from "./timers";
+import { WaitingRequests } from "./waiting-requests";
 
 const WORKERS_DEFAULT = 10_000;
 const WORKERS_MAX = 1_000_000;
@@ -42,8 +46,19 @@ export class Pool {
   }
 
   /** For a service without limits from the agent. */
-  get defaultMode(): string {
-    return !this.hasOlderAgent && (this.source === "option" || this.hasLocalBreaker) ? "enforce" : "off";
+  defaultMode(service: ServiceUse): string {
+    const isWanted = this.source === "option" || this.hasLocalBreaker || service.connections.size > 0;
+    return isWanted && !this.hasOlderAgent ? "enforce" : "off";
+  }
+
+  /** Sets the size of a service's own pool. */
+  setConnections(name: string, size: number): void {
+    const known = this.services.get(serviceOf(name));
+    if (!known && this.services.size >= 2 * SERVICES_MAX) throw new RangeError("too many services have a pool");
+    const service = known ?? new ServiceUse();
+    service.connections.size = size;
+    this.services.set(serviceOf(name), service);
+    this.wake();
   }
 
   addName(name: string): PoolUse {
@@ -52,10 +67,10 @@ export class Pool {
     return new PoolUse(this, service);
   }
 
-  /** Forgets a service with its last name. */
+  /** Forgets a service with its last name, unless it has a pool of its own. */
   removeName(name: string): void {
     const service = this.services.get(serviceOf(name));
-    if (service && --service.names === 0) this.services.delete(serviceOf(name));
+    if (service && --service.names === 0 && service.connections.size === 0) this.services.delete(serviceOf(name));
   }
 
   warnOfWaiters(): void {
@@ -98,6 +113,8 @@ export class Pool {
 /** The part of a pool that all names below one service share. */
 class ServiceUse {
   readonly reserve = new Reserve();
+  readonly connections = new ServicePool(this.reserve);
+  readonly requests = new WaitingRequests();
   names = 0;
   held = 0;
   waiting = 0;
@@ -119,8 +136,9 @@ export class PoolUse {
   private reportsOwed = 0;
   private hasAnswered = false;
   private readonly endpoint = new Endpoint();
+  private readonly pooled = new PooledName();
   /** In the order of their arrival. */
-  private readonly waiters = new Set<Waiter>();
+  private readonly waiters = new Map<Waiter, Scope | undefined>();
 
   constructor(
     readonly pool: Pool,
@@ -129,7 +147,15 @@ export class PoolUse {
 
   /** Whether another call needs neither the rule nor a duration. */
   get isAmple(): boolean {
-    return 2 * (this.pool.total + this.pool.permitWaiters + 1) < this.pool.workers && this.hasAnswered && !this.isShort;
+    const isHalfFull = 2 * (this.pool.total + this.pool.permitWaiters + 1) >= this.pool.workers;
+    return !isHalfFull && this.hasAnswered && !this.isShort && this.service.connections.size === 0;
+  }
+
+  /** Describes the use of the pool that has no room. */
+  get fullness(): string {
+    const { size } = this.service.connections;
+    if (this.pooled.waitsSince === undefined) return `${this.pool.total} of ${this.pool.workers} workers`;
+    return `${Math.min(this.held, size)} of ${size} connections`;
   }
 
   get hasWaiters(): boolean {
@@ -149,6 +175,8 @@ export class PoolUse {
       endpoint: this.held,
       waiting: pool.waiting - queued,
       ownWaiting: service.waiting - queued,
+      scoped: service.requests.scoped,
+      parallel: service.requests.parallel,
     };
   }
 
@@ -178,16 +206,19 @@ export class PoolUse {
     const [{ reserve }, now] = [this.service, performance.now()];
     const agentDue = this.pool.hasOlderAgent ? undefined : reserve.awaitsAgent(now, usage);
     if (agentDue !== undefined) return agentDue;
-    const mode = this.mode ?? this.pool.defaultMode;
+    const mode = this.mode ?? this.pool.defaultMode(this.service);
     if (mode !== "enforce" && mode !== "shadow") return "allow";
-    const admission = reserve.admit(this.endpoint, now, usage);
+    const pooled = this.service.connections.admit(this.pooled, now, usage);
+    const admission = pooled === "allow" ? reserve.admit(this.endpoint, now, usage) : pooled;
     if (mode === "enforce") return admission;
     if (admission === "reject" && !isRepeated) this.wouldReject++;
     return "allow";
   }
 
   enqueue(waiter: Waiter): void {
-    this.waiters.add(waiter);
+    const request = Scope.here();
+    this.waiters.set(waiter, request);
+    this.service.requests.count(request, 1);
     this.service.waiting++;
     this.pool.waiting++;
     this.pool.queued.add(this);
@@ -195,6 +226,7 @@ export class PoolUse {
 
   /** Returns whether the call was still waiting. */
   dequeue(waiter: Waiter): boolean {
+    this.service.requests.count(this.waiters.get(waiter), -1);
     if (!this.waiters.delete(waiter)) return false;
     this.service.waiting--;
     this.pool.waiting--;
@@ -202,7 +234,7 @@ export class PoolUse {
   }
 
   rejectWaiting(): void {
-    for (const waiter of this.waiters) {
+    for (const waiter of this.waiters.keys()) {
       this.dequeue(waiter);
       waiter(false);
     }
@@ -210,7 +242,7 @@ export class PoolUse {
 
   /** Decides the first waiting call, or returns until when it waits. */
   serveFirst(): number | undefined {
-    const [waiter] = this.waiters;
+    const [waiter] = this.waiters.keys();
     if (!waiter) return undefined;
     const admission = this.admit(1);
     if (typeof admission === "number") return admission;
@@ -226,7 +258,9 @@ export class PoolUse {
   recordEnd({ result }: Outcome, tookMs: number): void {
     const isAnswer = result === "success" || result === "ignored";
     this.hasAnswered ||= isAnswer;
-    this.service.reserve.recordEnd(this.endpoint, performance.now(), this.usage(0), isAnswer, tookMs);
+    const now = performance.now();
+    this.service.reserve.recordEnd(this.endpoint, now, this.usage(0), isAnswer, tookMs);
+    if (isAnswer) this.service.connections.recordAnswer(this.pooled, now, tookMs);
   }
 
   /** Calls need a report, and one more after it. */
@@ -243,8 +277,9 @@ export class PoolUse {
     [this.reportedAt, this.rejected, this.wouldReject] = [now, 0, 0];
     this.reportsOwed--;
     const rejections = counts.map((count) => Math.min(count, COUNT_MAX)).join("\t");
-    const learned = this.service.reserve.learned.join("\t");
-    return `pool\t${service}\t${this.pool.workers}\t${this.pool.source}\t0\t0\t${this.held}\t${rejections}\t${learned}\n`;
+    const { reserve, connections } = this.service;
+    const details = [...reserve.learned, ...(connections.size > 0 ? [0, connections.size] : [])].join("\t");
+    return `pool\t${service}\t${this.pool.workers}\t${this.pool.source}\t0\t0\t${this.held}\t${rejections}\t${details}\n`;
   }
 }
 
@@ -252,10 +287,18 @@ function serviceOf(name: string): string {
   return name.split("/", 1)[0] ?? name;
 }
 
+export function checkPoolSize(size: number): void {
+  if (!isSize(size)) throw new RangeError(`pool must be an integer from 1 to ${WORKERS_MAX}, not ${inspect(size)}`);
+}
+
+function isSize(size: number): boolean {
+  return Number.isInteger(size) && size >= 1 && size <= WORKERS_MAX;
+}
+
 function statedSize(option: number | undefined, log: Log): number | undefined {
   const text = process.env.BREAKERD_WORKERS?.trim() ?? "";
   const size = option ?? (/^\d+$/.test(text) ? Number(text) : 0);
-  if (Number.isInteger(size) && size >= 1 && size <= WORKERS_MAX) return size;
+  if (isSize(size)) return size;
   const expected = `an integer from 1 to ${WORKERS_MAX}`;
   if (option !== undefined) throw new RangeError(`workers must be ${expected}, not ${inspect(option)}`);
   if (text) log.warn(() => `breakerd ignores BREAKERD_WORKERS=${JSON.stringify(text)}: expected ${expected}`);

@@ -12,9 +12,11 @@ const SAMPLES_MAX = 3000;
 const FIRST_SAMPLES = 20;
 const LEARNING_PAUSE_MS = 10_000;
 const AGENT_WAIT_MS = 250;
-const PROMPT_FOR_MS = 60_000;
+export const PROMPT_FOR_MS = 60_000;
+const TOGETHER_MIN_MS = 10;
+const TOGETHER_DIVISOR = 10;
 const MILLION = 1e6;
-const NEVER = -Infinity;
+export const NEVER = -Infinity;
 
 /** The use of a pool, without the call that asks or has just ended. */
 export interface Usage {
@@ -24,6 +26,8 @@ export interface Usage {
   readonly endpoint: number;
   readonly waiting: number;
   readonly ownWaiting: number;
+  readonly scoped: number;
+  readonly parallel: number;
 }
 
 /** A number is the time until which the call waits. */
@@ -31,6 +35,13 @@ export type Admission = "allow" | "reject" | number;
 
 /** What the agent keeps for later processes. */
 type Learned = readonly [samples: number, latencyMicros: number, shortagePpm: number];
+
+interface Arrivals {
+  readonly since: number;
+  peak: number;
+  grownAt: number;
+  together: number;
+}
 
 interface Shortage {
   readonly since: number;
@@ -58,6 +69,7 @@ export class Reserve {
   private agentDue: number | undefined;
   private hasHung = false;
   private isFanOut = false;
+  private arrivals: Arrivals | undefined;
   private promptAt: readonly [number, number] = [NEVER, NEVER];
 
   get learned(): Learned {
@@ -84,9 +96,10 @@ export class Reserve {
   }
 
   admit(endpoint: Endpoint, now: number, usage: Usage): Admission {
-    const patience = Math.max(this.usual * PATIENCE_FACTOR, PATIENCE_MIN_MS);
+    const { patience } = this;
     const isOverdue = now >= (this.shortage?.since ?? Infinity) + patience;
-    const isWide = usage.own + usage.ownWaiting >= usage.workers;
+    const together = this.countTogether(endpoint, now, usage);
+    const isWide = usage.own + together + Math.max(usage.parallel - 1, 0) >= usage.workers;
     this.isFanOut = (isWide && !isOverdue) || (this.isFanOut && !hasRoom(alone(usage)));
     if (usage.total + usage.waiting >= usage.workers) usage = alone(usage);
     const isSuspect = now < endpoint.suspectUntil;
@@ -134,8 +147,25 @@ export class Reserve {
     }
   }
 
-  private get slow(): number {
+  get slow(): number {
     return Math.max(this.usual * SLOW_FACTOR, SLOW_MIN_MS);
+  }
+
+  get patience(): number {
+    return Math.max(this.usual * PATIENCE_FACTOR, PATIENCE_MIN_MS);
+  }
+
+  private countTogether(endpoint: Endpoint, now: number, usage: Usage): number {
+    const isOwnQueue = usage.ownWaiting === 0 || usage.own === usage.endpoint;
+    if (isOwnQueue && !this.shortage && !endpoint.shortage) this.arrivals = undefined;
+    const arrivals = (this.arrivals ??= { since: now, peak: 0, grownAt: now, together: 0 });
+    const waiting = Math.max(usage.ownWaiting - usage.scoped, 0);
+    if (waiting > arrivals.peak && now < arrivals.since + this.patience) {
+      const isApart = now >= arrivals.grownAt + Math.max(this.usual / TOGETHER_DIVISOR, TOGETHER_MIN_MS);
+      arrivals.together += waiting - arrivals.peak - Number(isApart);
+      [arrivals.peak, arrivals.grownAt] = [waiting, now];
+    }
+    return Math.min(arrivals.together, waiting);
   }
 
   private leavesOne(endpoint: Endpoint, now: number): boolean {
@@ -159,7 +189,7 @@ function spare({ workers, total }: Usage): number {
   return Math.max(workers - total - 1, 0);
 }
 
-function hasRoom(usage: Usage): boolean {
+export function hasRoom(usage: Usage): boolean {
   return usage.workers <= 1 || usage.own <= SHARE * spare(usage);
 }
 
@@ -171,7 +201,7 @@ function alone(usage: Usage): Usage {
   return { ...usage, total: usage.own };
 }
 
-function withOneMore(usage: Usage): Usage {
+export function withOneMore(usage: Usage): Usage {
   return { ...usage, total: usage.total + 1, own: usage.own + 1 };
 }
 

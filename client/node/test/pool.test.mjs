@@ -2,9 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 
-import { Client } from "breakerd";
+import { Client, withRequest } from "breakerd";
 
 import { noTimerIsLeft, startAgent, until } from "./support.mjs";
 
@@ -161,4 +161,53 @@ test("a call frees its worker if its result, its error or a callback cannot be e
       assert.equal(returned.value, value);
     }
   }
+});
+
+test("only the parallel calls of a request are a fan-out", async (context) => {
+  const { hold, pool } = await startPool(context);
+  for (let request = 0; request < 6; request++) withRequest(hold);
+  assert.deepEqual([pool.total, pool.waiting], [3, 3]);
+  withRequest(() => Promise.all([hold(), hold()]));
+  assert.deepEqual([pool.total, pool.waiting], [8, 0]);
+});
+
+/** Two tables share ten connections. Twenty calls to `db/orders` hang until `unlock` is called. */
+async function lockOrders(context) {
+  const client = new Client({ socket: "/nonexistent/agent.sock", logger: { warn() {}, info() {} } });
+  context.after(() => client.close());
+  await client.flush();
+  client.service("db", { pool: 10 });
+  const products = client.service("db/products");
+  await client.service("db/orders").guard(nextTurn);
+  await products.guard(nextTurn);
+  let unlock;
+  const lock = new Promise((resolve) => (unlock = resolve));
+  const query = (table) =>
+    client
+      .service(table)
+      .guard(() => lock)
+      .then(
+        () => "ok",
+        (error) => error.reason,
+      );
+  return { client, products, unlock, query, orders: Array(20).fill("db/orders").map(query), pool: client.agent.pool };
+}
+
+test("a locked name is rejected while another of its pool answers", async (context) => {
+  const { client, products, unlock, orders, pool } = await lockOrders(context);
+  await until(() => products.guard(nextTurn).then(() => pool.waiting === 0));
+  unlock();
+  const reason = "slow calls hold 7 of 10 connections, and the rest are reserved";
+  assert.deepEqual(await Promise.all(orders), [...Array(7).fill("ok"), ...Array(13).fill(reason)]);
+  assert.match(client.agent.tally("db/orders").use.takeReport("db/orders"), /\t0\t10\n$/);
+  for (const pool of [0, 1.5, "10", 1_000_001]) assert.throws(() => client.service("db", { pool }), RangeError);
+});
+
+test("a restart that the service's pool rides out loses no call", async (context) => {
+  const { unlock, query, orders, pool } = await lockOrders(context);
+  const reads = Array(20).fill("db/products").map(query);
+  await sleep(1000);
+  assert.deepEqual([pool.total, pool.waiting], [9, 31]);
+  unlock();
+  assert.deepEqual(await Promise.all([...orders, ...reads]), Array(40).fill("ok"));
 });

@@ -6,12 +6,23 @@ import weakref
 from collections import OrderedDict
 from time import monotonic
 
+from .connections import Connections
 from .local_calls import LocalCalls
 from .names import SERVICES_MAX
 from .permit import covers
 from .pool import Account, ServiceUse, lock
 from .sizes import Size
-from .wire import ENDED_NOTE, ENFORCE, LOCAL_CALLS_SINCE, OFF, POOL_DETAILS_SINCE, POOL_MARKER, POOLS_SINCE, pack
+from .wire import (
+    CONNECTIONS_SINCE,
+    ENDED_NOTE,
+    ENFORCE,
+    LOCAL_CALLS_SINCE,
+    OFF,
+    POOL_DETAILS_SINCE,
+    POOL_MARKER,
+    POOLS_SINCE,
+    pack,
+)
 
 
 class Accounts:
@@ -24,10 +35,13 @@ class Accounts:
         self.closings = 0  # A call stops waiting when this changes.
         self._is_enforced = workers is not None or has_local_breaker
         self._limits: dict[str, tuple[int, int]] = {}
+        self._connections: dict[str, Connections] = {}  # The services' own pools.
+        self._reports_connections = False
         self.reset()
 
     def reset(self) -> None:
-        """Forgets the calls. A forked child keeps the limits."""
+        """Forgets the calls. A forked child keeps the limits and sizes."""
+        self._connections = {service: Connections(pool.rule.size) for service, pool in self._connections.items()}
         self.local_calls = LocalCalls()
         self._by_path: OrderedDict[str, dict[int, Account]] = OrderedDict()  # Then by the source of the size.
         self._services: weakref.WeakValueDictionary[tuple[str, int], ServiceUse] = weakref.WeakValueDictionary()
@@ -43,13 +57,30 @@ class Accounts:
         self.is_agent_old, self._due_at = version < POOLS_SINCE, 0.0
         self.has_details = version >= POOL_DETAILS_SINCE
         self.local_calls.are_supported = version >= LOCAL_CALLS_SINCE
+        self._reports_connections = version >= CONNECTIONS_SINCE
+
+    def set_service_pool(self, path: str, size: int) -> None:
+        """Sets the size of the own pool of a name's service."""
+        service = path.partition("/")[0]
+        with lock[0]:
+            if service in self._connections:
+                self._connections[service].rule.size = size
+                return
+            if len(self._connections) >= SERVICES_MAX:
+                raise ValueError(f"at most {SERVICES_MAX} services can have a pool")
+            pool = self._connections[service] = Connections(size)
+            for account in [account for accounts in self._by_path.values() for account in accounts.values()]:
+                if covers(service, account.path):
+                    account.reclaim()
+                    account.connections = pool.share(account.path)
 
     def end_waits(self) -> None:
         """Has the calls that wait for a worker rejected. Those of other clients go back to sleep."""
         with lock[0]:
             self.closings += 1
-            for pool in {service.pool for service in self._services.values()}:
-                for wake in tuple(pool.waiting.values()):
+            queues = [pool.waiting.values() for pool in {service.pool for service in self._services.values()}]
+            for queue in [*queues, *(calls.values() for pool in self._connections.values() for calls in pool.waiting.values())]:
+                for wake in tuple(queue):
                     wake()
 
     def orphan_calls(self) -> None:
@@ -64,7 +95,10 @@ class Accounts:
 
     def limits(self, path: str) -> tuple[int, int]:
         """Returns a service's mode and `max_concurrent`."""
-        return self._limits.get(path) or (ENFORCE if self._is_enforced and not self.is_agent_old else OFF, 0)
+        if known := self._limits.get(path):
+            return known
+        is_wanted = self._is_enforced or path.partition("/")[0] in self._connections
+        return (ENFORCE if is_wanted and not self.is_agent_old else OFF, 0)
 
     def set_limits(self, path: str, mode: int, max_concurrent: int, learned: tuple[int, ...] = (0, 0, 0)) -> None:
         """Takes the agent's reply to a report."""
@@ -95,6 +129,8 @@ class Accounts:
             if service is None or service.pool.size != size:
                 service = self._services[key] = ServiceUse(size, service.reserve if service else None)
             account = accounts[size.source] = Account(path, service)
+            if pool := self._connections.get(key[0]):
+                account.connections = pool.share(path)
         if len(self._by_path) > SERVICES_MAX:
             path, accounts = self._by_path.popitem(last=False)
             self._limits.pop(path, None)
@@ -145,9 +181,13 @@ class Accounts:
             notes, self._ended = [ENDED_NOTE + pack("n", request) for request in self._ended if self.has_details], set()
             # A reply does not name its pool, and each adopts only the first.
             in_order = sorted(due, key=lambda account: -account.pool.size.source)
-            return notes + [
-                _report(account, self._held(account)) + _details(account) * self.has_details for account in in_order
-            ]
+            return notes + list(map(self._encode, in_order))
+
+    def _encode(self, account: Account) -> bytes:
+        report = _report(account, self._held(account)) + _details(account) * self.has_details
+        if account.connections and self._reports_connections:
+            report += pack("nn", 1, account.connections.pool.rule.size)
+        return report
 
     def _held(self, account: Account) -> int:
         is_only_local = account.pool.size.group and self.local_calls.are_supported

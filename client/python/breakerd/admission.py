@@ -11,12 +11,13 @@ from typing import Protocol
 from . import loops, nesting, origins, sizes, slots
 from .accounts import Accounts
 from .alarms import AsyncioAlarm, ThreadAlarm
+from .connections import ConnectionShare
 from .instances import Instances
 from .page import PagePermit
 from .permit import Permit
 from .pool import Account, Worker, lock
 from .rejected import Rejected
-from .reserve import ALLOW, REJECT
+from .reserve import ALLOW, PATIENCE_MIN, REJECT
 from .wire import ENFORCE, OFF
 
 
@@ -97,6 +98,9 @@ class Admission:
             nesting.borrow_slot(worker)
             if (ticket := worker.slot.ticket if worker.slot else None) != slots.borrowed.get():
                 slots.borrowed.set(ticket)
+            while account.connections and (until := self._connect(worker, account.connections, wake, may_wait)):
+                # A call that rests frees its connection without waking this one.
+                yield from self._pause(min(max(until - monotonic_ns(), 0), PATIENCE_MIN) / 1e9)
             is_shared, has_orphans = bool(account.pool.size.group), self._accounts.has_orphans(account)
             is_left_to_agent = is_shared and self._accounts.has_details and not has_orphans
             may_be_local = False
@@ -166,6 +170,29 @@ class Admission:
             rejected._is_by_close = True
             raise rejected
 
+    def _connect(
+        self, worker: Worker, share: ConnectionShare, wake: Callable[[], None], may_wait: Callable[[], bool]
+    ) -> int | None:
+        """Takes a connection of the service's own pool, or returns until when to wait for it. Raises `Rejected`."""
+        with lock[0]:
+            mode, _ = self._accounts.limits(worker.account.path)
+            admission = ALLOW if mode == OFF or worker.has_connection else worker._admit_to(share)
+            if admission == REJECT:
+                self._count_rejection(worker.account, mode)
+            if admission == ALLOW or mode != ENFORCE or not (admission == REJECT or may_wait()):
+                worker._take_connection()
+                return None
+            if admission != REJECT:
+                share.wait(worker, wake)
+                return admission
+            worker.release()
+        raise self._pool_full(share.fullness())
+
+    def _count_rejection(self, account: Account, mode: int) -> None:
+        account.rejected += mode == ENFORCE
+        account.would_reject += mode != ENFORCE
+        report_use(self._client, account, is_urgent=mode == ENFORCE and account.rejected == 1)
+
     def _take(self, worker: Worker, wake: Callable[[], None], may_wait: Callable[[], bool]) -> int | None:
         """Takes the worker, or returns until when to wait for it. Raises `Rejected`."""
         account, pool = worker.account, worker.account.pool
@@ -176,9 +203,7 @@ class Admission:
             until = worker.awaits_agent() if self._accounts.has_details else None
             admission = until or (ALLOW if mode == OFF else worker.admit())
             if admission == REJECT:
-                account.rejected += mode == ENFORCE
-                account.would_reject += mode != ENFORCE
-                report_use(self._client, account, is_urgent=mode == ENFORCE and account.rejected == 1)
+                self._count_rejection(account, mode)
             if admission == ALLOW or not (until or mode == ENFORCE) or not (admission == REJECT or may_wait()):
                 worker.take()
                 if pool.waiting:
@@ -189,10 +214,10 @@ class Admission:
                 return admission
             held = pool.held + pool.queued
             worker.release()
-        raise self._pool_full(held, pool.workers)
+        raise self._pool_full(f"{held} of {pool.workers} workers")
 
-    def _pool_full(self, held: int, workers: int) -> Rejected:
-        reason = f"slow calls hold {held} of {workers} workers, and the rest are reserved"
+    def _pool_full(self, held: str) -> Rejected:
+        reason = f"slow calls hold {held}, and the rest are reserved"
         if monotonic_ns() < self._service.drilled_until:
             rejected = self._rejection("drill", f"drill in progress: {reason}")
             rejected.is_drill = True
@@ -227,7 +252,7 @@ def spare_worker(client: Owner, service: Callee) -> Worker | None:
         worker = new_worker(client, service)
         account, is_shared = worker.account, worker.account.pool.size.group
         is_ample = client._accounts.local_calls.allow(worker) if is_shared else account.pool.held < account.pool.half
-        if account.endpoint.shortage or not is_ample:
+        if account.endpoint.shortage or account.connections or not is_ample:
             worker.release()
             return None
         if is_shared:

@@ -6,9 +6,11 @@ from collections.abc import Callable
 from typing import Protocol
 
 from .admission import Admission
+from .connections import ConnectionShare
 from .permit import Permit
 from .pool import Worker, lock
 from .queues import Queues, Refuser
+from .rejected import Rejected
 from .reserve import ALLOW, REJECT
 from .service import AgentClient, Service
 from .wire import ENFORCE, OFF, PICK_AGENT
@@ -56,12 +58,27 @@ class Attempt(Admission):
             until = worker.awaits_agent() if self._accounts.has_details else None
             admission = until or (ALLOW if mode == OFF else worker.admit(is_attempt=True, is_queued=self._is_queued))
             if admission == ALLOW or mode != ENFORCE:
-                self._would_reject = admission == REJECT
+                self._would_reject |= admission == REJECT
                 worker.take()
                 worker.account.pool.hand_over()
                 return
             held = worker.account.pool.held
+        raise self._refusal(f"{held} of {worker.account.pool.workers} workers", admission)
+
+    def _connect(
+        self, worker: Worker, share: ConnectionShare, _wake: Callable[[], None], _may_wait: Callable[[], bool]
+    ) -> None:
+        with lock[0]:
+            mode, _ = self._accounts.limits(worker.account.path)
+            admission = ALLOW if mode == OFF else worker._admit_to(share)
+            if admission == ALLOW or mode != ENFORCE:
+                self._would_reject = admission == REJECT
+                worker._take_connection()
+                return
+        raise self._refusal(share.fullness(), admission)
+
+    def _refusal(self, held: str, admission: int) -> Rejected:
         self.refuser = "reserve"
-        rejected = self._pool_full(held, worker.account.pool.workers)
+        rejected = self._pool_full(held)
         rejected._would_wait = admission != REJECT
-        raise rejected
+        return rejected

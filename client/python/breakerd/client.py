@@ -93,7 +93,7 @@ class Client:
 
     `local_breaker` decides calls while no agent answers. It is True for the defaults, or a `LocalBreaker`.
 
-    `workers` is the smallest pool that the requests of the whole application share, such as ten database connections. It
+    `workers` is the smallest pool that the requests of the whole application share, such as 32 threads. It
     defaults to `BREAKERD_WORKERS`, or else to the server's processes times their threads. With several processes, calls
     ask the agent unless the service answers in time, and their process uses under half of its part. With autoscaling it is
     the maximum. It follows gunicorn's `TTIN` and `TTOU`, but not `pool_grow` in Celery's prefork. In an event loop, only
@@ -201,11 +201,18 @@ class Client:
         for rule in self._rules.values():
             rule.cache.forked()
 
-    def service(self, path: str, *, wait: float | None = None) -> Service:
+    def service(self, path: str, *, wait: float | None = None, pool: int | None = None) -> Service:
         """Returns the service with this name, such as `payments` or `payments/10.0.0.5:8080`.
 
         `wait` replaces the client's for the calls of this handle, and 0 turns it off. All handles of a name share their state.
+
+        `pool` states the size of the service's own pool in this process, such as ten database connections. From then on, all
+        names with the same first segment share it, and a slow one cannot take the last connections. Its further calls wait, and
+        are rejected with the code `pool_full` only while another name answers. `workers` still applies.
         """
+        if pool is not None:
+            forks.check()
+            self._accounts.set_service_pool(path, sizes.checked("pool", pool))
         service = self._services.get(path)
         if service is None:
             forks.check()

@@ -20,12 +20,15 @@ from contextlib import suppress
 from time import monotonic_ns
 
 from . import forks, origins
+from .connections import ConnectionShare
 from .origins import Request, numbers
+from .progress import RequestScope, current_request
 from .reserve import ALLOW, FIRST_SAMPLES, SAMPLE_EVERY, Endpoint, Reserve, Usage
 from .results import CANCELLED, IGNORED, SUCCESS
 from .servers import TASKS, UNKNOWN
 from .sizes import Size
 from .slots import HeldSlot, Ticket
+from .waiting_requests import WaitingRequests
 
 
 class Pool:
@@ -70,6 +73,7 @@ class ServiceUse:
         self.reserve = reserve or Reserve(is_task_queue=size.kind == TASKS)
         self.learned_by_agent: tuple[int, ...] = (0, 0, 0)
         self.held = self.waiting = self.queued = 0
+        self.requests = WaitingRequests()
 
 
 class Account:
@@ -80,6 +84,7 @@ class Account:
         self.service = service
         self.pool, self.reserve = service.pool, service.reserve
         self.endpoint = Endpoint()
+        self.connections: ConnectionShare | None = None  # If the service has a pool of its own.
         self.held = 0  # This and the next count include idle workers.
         self.sent = 0  # The calls in flight that the breaker has allowed.
         self.idle: deque[Worker] = RequestStack() if self.pool.counts_requests else deque()
@@ -120,7 +125,9 @@ class Account:
         is_usual = is_in_time and self.reserve.samples >= FIRST_SAMPLES
         if not (is_usual and worker.is_local):
             self.local_until = now + LOCAL_FOR if is_usual else 0
-        if is_usual and pool.held < pool.half and not pool.waiting:
+        if self.connections and is_answer:
+            self.connections.pool.rule.record_answer(self.connections.name, now, took_us * 1000, self.reserve)
+        if is_usual and pool.held < pool.half and not (pool.waiting or self.connections):
             self.reuse_until = min(now + SAMPLE_EVERY, self.local_until)
             pool.reusing.add(self)
 
@@ -163,12 +170,15 @@ class Worker:
     __slots__ = (
         "__weakref__",
         "_counted",
+        "_counts_connection",
         "_inner_calls",
         "_is_queued",
         "_outer",
+        "_scope",
         "account",
         "depth",
         "detach",
+        "has_connection",
         "is_active",
         "is_local",
         "is_sent",
@@ -182,6 +192,8 @@ class Worker:
         self.account = account
         self.is_active = True  # False while the call rests, and after its end.
         self.is_taken = self.is_sent = self.is_local = self._is_queued = False
+        self.has_connection = self._counts_connection = False
+        self._scope: RequestScope | None = None  # While it waits.
         self._outer: Worker | None = None
         self._inner_calls = 0
         self.request: Request | None = None
@@ -231,13 +243,21 @@ class Worker:
             usage = usage._replace(
                 waiting=len(pool.waiting) + pool.queued * is_attempt - own,
                 own_waiting=account.service.waiting + account.service.queued * is_attempt - own,
+                scoped=account.service.requests.scoped,
+                parallel=account.service.requests.parallel,
             )
         return account.reserve.admit(account.endpoint, monotonic_ns(), usage)
 
     def wait(self, wake: Callable[[], None]) -> None:
         """Joins the queue, or keeps its place. This needs `lock`."""
-        self.account.service.waiting += self not in self.account.pool.waiting
-        self.account.pool.waiting[self] = wake
+        pool, service = self.account.pool, self.account.service
+        is_new, pool.waiting[self] = self not in pool.waiting, wake
+        if is_new:
+            service.waiting += 1
+            self._scope = scope if (scope := current_request()) and scope.is_live else None
+            service.requests.count(self._scope, 1)
+            if service.requests.parallel:
+                pool.hand_over()
 
     def set_queued(self, is_queued: bool) -> None:
         """Sets whether it stands for a call that waits for its permit. This needs `lock`."""
@@ -313,11 +333,13 @@ class Worker:
                     outer._lend(-1)
                 if account.pool.waiting:
                     account.pool.hand_over()
+                if account.connections:
+                    account.connections.pool.hand_over()
 
     def release(self) -> None:
         """Stops counting for good. This needs `lock`."""
         self._stop_waiting()
-        self.is_taken = False
+        self.is_taken = self.has_connection = False
         if self._is_queued:
             self.set_queued(False)
         self._set_active(False)
@@ -331,9 +353,21 @@ class Worker:
         if (self.is_active or self.slot) and not is_finalizing():
             self.end()
 
+    def _admit_to(self, share: ConnectionShare) -> int:
+        return share.admit(self, self.account.usage(self.request), self.account.reserve)
+
+    def _take_connection(self) -> None:
+        self._stop_waiting()
+        self.has_connection = True
+        self._recount()
+
     def _stop_waiting(self) -> None:
+        if self.account.connections:
+            self.account.connections.stop_waiting(self)
         if self.account.pool.waiting.pop(self, None):
             self.account.service.waiting -= 1
+            self.account.service.requests.count(self._scope, -1)
+            self._scope = None
 
     def _renew(self) -> None:
         """Makes it count for itself alone, which may end the reuse."""
@@ -365,6 +399,10 @@ class Worker:
         if change := is_held - was_held:
             for counter in (pool, account.service, account):
                 counter.held += self.request.count(counter, change) if self.request else change
+        if account.connections:
+            counts = self.is_active and (self.has_connection or self.is_taken) and not self._inner_calls
+            change, self._counts_connection = counts - self._counts_connection, counts
+            account.connections.count(change)
         if is_held and pool.held > pool.half:
             pool.reclaim()
 

@@ -21,6 +21,8 @@ class Usage(NamedTuple):
     endpoint: int
     waiting: int = 0  # The workers that wait for room, and those that do so for this service.
     own_waiting: int = 0
+    scoped: int = 0  # Those of the latter in a request scope, and those that share it. Both include a call that asks again.
+    parallel: int = 0
 
     def spare(self) -> int:
         """Returns the workers that would remain after one more call."""
@@ -53,6 +55,14 @@ class _Shortage:
 
 
 @dataclass(slots=True)
+class _Arrivals:
+    since: int
+    grown_at: int
+    peak: int = 0
+    together: int = 0
+
+
+@dataclass(slots=True)
 class Endpoint:
     """What one pool knows about one name."""
 
@@ -76,6 +86,7 @@ class Reserve:
     agent_due: int | None = None  # Until when calls wait for the agent's first reply; 0 once it has come.
     has_hung: bool = False  # Whether the latest call was slow and got no answer.
     is_fan_out: bool = False
+    arrivals: _Arrivals | None = None
     prompt_at: tuple[int | None, int | None] = (None, None)  # Of the last two names that answered in time, the latest first.
     shortage: _Shortage | None = None
 
@@ -101,9 +112,9 @@ class Reserve:
 
     def admit(self, endpoint: Endpoint, now: int, usage: Usage) -> int:
         """Decides a call."""
-        patience = max(self.usual * PATIENCE_FACTOR, TASK_PATIENCE if self.is_task_queue else PATIENCE_MIN)
+        patience = self.patience()
         is_overdue = self.shortage is not None and now >= self.shortage.since + patience
-        is_wide = usage.own + usage.own_waiting >= usage.workers
+        is_wide = usage.own + self._count_together(endpoint, now, usage) + max(usage.parallel - 1, 0) >= usage.workers
         self.is_fan_out = (is_wide and not is_overdue) or (self.is_fan_out and not usage.alone().has_room())
         if usage.total + usage.waiting >= usage.workers:
             usage = usage.alone()
@@ -163,6 +174,21 @@ class Reserve:
         """Returns the duration beyond which a call is slow."""
         return max(self.usual * SLOW_FACTOR, SLOW_MIN)
 
+    def patience(self) -> int:
+        """Returns how long calls wait for an answer in time."""
+        return max(self.usual * PATIENCE_FACTOR, TASK_PATIENCE if self.is_task_queue else PATIENCE_MIN)
+
+    def _count_together(self, endpoint: Endpoint, now: int, usage: Usage) -> int:
+        is_own_queue = usage.own_waiting == 0 or usage.own == usage.endpoint
+        if self.arrivals is None or (is_own_queue and not (self.shortage or endpoint.shortage)):
+            self.arrivals = _Arrivals(now, now)
+        arrivals, waiting = self.arrivals, max(usage.own_waiting - usage.scoped, 0)
+        if waiting > arrivals.peak and now < arrivals.since + self.patience():
+            is_apart = now >= arrivals.grown_at + max(self.usual // TOGETHER_DIVISOR, TOGETHER_MIN)
+            arrivals.together += waiting - arrivals.peak - is_apart
+            arrivals.peak, arrivals.grown_at = waiting, now
+        return min(arrivals.together, waiting)
+
     def _may_fill(self, endpoint: Endpoint) -> bool:
         has_backlog = self.is_task_queue and endpoint.is_extended
         return not self.has_hung and (self.samples == 0 or self.usual_shortage > USUALLY or self.is_fan_out or has_backlog)
@@ -189,6 +215,7 @@ def _is_within(then: int | None, period: int, now: int) -> bool:
 SHARE, EXTENDED_SHARE = 3, 7
 USUALLY = 1 / 3
 PATIENCE_MIN, PATIENCE_FACTOR = 750_000_000, 4
+TOGETHER_MIN, TOGETHER_DIVISOR = 10_000_000, 10
 TASK_PATIENCE = 10_000_000_000
 AGENT_WAIT = 250_000_000
 PROMPT_FOR = 60_000_000_000

@@ -30,9 +30,14 @@ def explicit(workers: int | None) -> int | None:
     """Returns the option `workers`, or else `BREAKERD_WORKERS`."""
     if workers is None:
         return _parse(os.environ.get("BREAKERD_WORKERS", "").strip())
-    if type(workers) is not int or not 1 <= workers <= WORKERS_MAX:
-        raise ValueError(f"workers must be an integer from 1 to {WORKERS_MAX}, not {workers!r}")
-    return workers
+    return checked("workers", workers)
+
+
+def checked(option: str, size: int) -> int:
+    """Returns a valid size, or raises `ValueError`."""
+    if type(size) is not int or not 1 <= size <= WORKERS_MAX:
+        raise ValueError(f"{option} must be an integer from 1 to {WORKERS_MAX}, not {size!r}")
+    return size
 
 
 def locate(workers: int | None) -> tuple[Size, origins.Request | None]:

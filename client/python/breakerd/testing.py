@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from time import monotonic_ns
 from typing import NamedTuple
 
+from . import sizes
 from .accounts import Accounts
 from .attempt import Attempt
 from .client import Client
@@ -60,10 +61,12 @@ class FakeClient(Client):
     def __reduce__(self) -> tuple[object, ...]:
         return FakeClient, ()
 
-    def service(self, path: str, *, wait: float | None = None) -> Service:
+    def service(self, path: str, *, wait: float | None = None, pool: int | None = None) -> Service:
         """Returns the service with this name."""
         if wait is not None:
             checked_wait(wait)
+        if pool is not None:
+            sizes.checked("pool", pool)
         return super().service(checked(path), wait=0)
 
     def open_breaker(self, service: str) -> None:

@@ -137,6 +137,7 @@ RETRY_AFTER_SINCE, RETRY_AFTER_PREFIX = 16, "retry_after_ms="
 LATE_SINCE, LATE = 17, ("late=1",)  # Replaces the class names of a call that counts only in totals.
 POOLS_SINCE, POOL_MARKER = 18, b"\xff"  # Replaces the id in a pool's report and in the limits that answer it.
 POOL_DETAILS_SINCE = 19
+CONNECTIONS_SINCE = 20  # A report ends with the size of the service's own pool.
 LOCAL_CALLS_SINCE = 20  # A shared pool's report has the workers that calls without a permit hold.
 WAITS_SINCE, ATTEMPT, QUEUE_REPORT = 19, b"\xfd\0", b"\xfd\1"  # The marker and the variant of a message on waiting calls.
 SLOTS_SINCE, HOLD, RELEASE, BORROW = 20, b"\xfd\2", b"\xfd\3", b"\xfd\4"  # Likewise, on the slot of an outer guard.

@@ -47,6 +47,7 @@ class Pools(Stage):
         """Creates a pool of four workers, and a service that usually holds one."""
         for patch in (
             mock.patch.multiple(reserve, PATIENCE_MIN=int(patience * 1e9), PATIENCE_FACTOR=0, SLOW_MIN=int(PATIENCE * 1e9)),
+            mock.patch.object(reserve, "TOGETHER_MIN", int(PATIENCE * 1e9)),
             mock.patch.dict(pool._pools, clear=True),
         ):
             patch.start()
@@ -144,6 +145,19 @@ class Pools(Stage):
 
         asyncio.run(run())
         self.assertEqual(self.held(), 0)
+
+    def test_only_the_parallel_calls_of_a_request_are_a_fan_out(self) -> None:
+        self.start(patience=2 * PATIENCE)
+
+        async def run() -> None:
+            tasks = []
+            for width, expected in ((3, (3, 0)), (1, (3, 1)), (1, (3, 2)), (2, (7, 0))):
+                with breakerd.request():
+                    tasks += [asyncio.create_task(self.pay.call(asyncio.Event().wait)) for _ in range(width)]
+                    await asyncio.sleep(0)
+                self.assertEqual((self.held(), len(self.pool.waiting)), expected)
+
+        asyncio.run(run())
 
     def test_an_inner_task_waits_for_a_worker(self) -> None:
         self.start(patience=2 * PATIENCE)

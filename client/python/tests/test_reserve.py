@@ -9,23 +9,29 @@ from unittest import mock
 from breakerd import local
 from breakerd.reserve import ALLOW, REJECT, Endpoint, Reserve, Usage
 from breakerd.results import ABANDONED, SUCCESS
+from breakerd.service_pool import PooledName, ServicePool
 
 from .stage import ROOT
 
 MS = 1_000_000
 
 
-def run_step(reserve: Reserve, endpoint: Endpoint, step: dict[str, Any]) -> object:
+def run_step(reserve: Reserve, pool: ServicePool, endpoint: Endpoint, name: PooledName, step: dict[str, Any]) -> object:
     step = defaultdict(int, {"workers": 32} | step)
     now, own = step["at"] * MS, step["own"]
     usage = Usage(step["workers"], own + step["others"], own, own - step["siblings"], step["waiting"], step["own_waiting"])
+    usage = usage._replace(scoped=step["scoped"], parallel=step["parallel"])
     match step["op"]:
-        case "admit":
-            admission = reserve.admit(endpoint, now, usage)
+        case "admit" | "pool_admit" as op:
+            admission = reserve.admit(endpoint, now, usage) if op == "admit" else pool.admit(name, now, usage, reserve)
             return {ALLOW: "allow", REJECT: "reject"}.get(admission, admission / MS)
         case "await":
             due = reserve.awaits_agent(now, usage)
             return "allow" if due is None else due / MS
+        case "pool_size":
+            pool.size = step["size"]
+        case "pool_answer":
+            pool.record_answer(name, now, step["took"] * MS, reserve)
         case "adopt":
             reserve.adopt(*step["known"])
         case "sent":
@@ -44,9 +50,13 @@ class Rule(unittest.TestCase):
             self.assertTrue(vectors[section])
             for case in vectors[section]:
                 with self.subTest(case["name"]):
-                    reserve, endpoints = Reserve(is_task_queue), defaultdict(Endpoint)
+                    reserve, pool, names = (
+                        Reserve(is_task_queue),
+                        ServicePool(),
+                        defaultdict(lambda: (Endpoint(), PooledName())),
+                    )
                     for step in case["steps"]:
-                        results = [run_step(reserve, endpoints[step.get("name")], step) for _ in range(step.get("times", 1))]
+                        results = [run_step(reserve, pool, *names[step.get("name")], step) for _ in range(step.get("times", 1))]
                         if "expect" in step:
                             self.assertEqual(results[-1], step["expect"], step)
 

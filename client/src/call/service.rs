@@ -51,6 +51,17 @@ impl Service {
         Self { client: self.client.with_wait(wait), ..self }
     }
 
+    /// States the size of the service's own pool, such as ten database connections, for this client and all its clones.
+    /// All names with the same first segment share that pool, and a slow one cannot take its last connections. Its
+    /// further calls wait, and are rejected with the code `pool_full` only while another name answers.
+    ///
+    /// The size is clamped to 1 to 1,000,000. Each call then takes a lock. [`Client::with_workers`] still applies.
+    #[must_use]
+    pub fn with_pool(self, size: u32) -> Self {
+        self.client.pool().ledger().set_service_pool(&self.entry, size.clamp(1, crate::wire::workers::WORKERS_MAX));
+        self
+    }
+
     /// Returns the service's path.
     #[must_use]
     pub fn path(&self) -> &str {

@@ -14,7 +14,7 @@ use crate::pool::{Size, Worker};
 use crate::wire::{DRILL, Evidence, Reason, Rejection, State};
 
 impl Client {
-    /// Sets the size of the smallest pool that requests share, such as ten database connections, for this client and
+    /// Sets the size of the smallest pool that requests share, such as 32 threads, for this client and
     /// all its clones. A slow service then cannot take the last of these workers: its calls wait briefly, and are
     /// rejected with the code `pool_full`. Without a size, the agent assumes one during a hang.
     ///

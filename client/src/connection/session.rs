@@ -240,6 +240,7 @@ impl Session {
         self.is_pool_in_use = is_in_use;
         for mut report in reports {
             report.details.take_if(|_| self.version < workers::DETAILS_SINCE);
+            report.connections.take_if(|_| self.version < workers::CONNECTIONS_SINCE);
             workers::encode(&report, &mut self.out).expect("invariant: a valid name fits in a frame");
         }
     }

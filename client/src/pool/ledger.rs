@@ -13,9 +13,11 @@ use tokio::time::Instant;
 
 use super::reports::{Due, Reports};
 use super::size::Size;
+use super::waiting_requests::WaitingRequests;
 use crate::fast_path::entry::ServiceEntry;
 use crate::fast_path::stripes::Sums;
-use crate::reserve::{Admission, Ending, Endpoint, Reserve, Usage, service_of};
+use crate::request::RequestId;
+use crate::reserve::{Admission, Ending, Endpoint, PooledName, Reserve, ServicePool, Usage, service_of};
 use crate::wire::Reason;
 use crate::wire::workers::{Limits, PoolDetails, PoolReport, ReserveMode, SINCE, SizeSource};
 
@@ -57,6 +59,8 @@ pub(crate) struct Ledger {
 #[derive(Debug, Default)]
 struct Root {
     reserve: Reserve,
+    pool: ServicePool,
+    requests: WaitingRequests,
     held: u32,
     waiting: u32,
     queued_calls: u32,
@@ -68,11 +72,12 @@ struct Share {
     entry: Arc<ServiceEntry>,
     root: usize,
     endpoint: Endpoint,
+    pooled: PooledName,
     limits: Option<Limits>,
     counts: Counts,
     /// The calls in flight without a worker, when they were last counted.
     striped: u32,
-    waiting: BTreeMap<WorkerId, oneshot::Sender<Decision>>,
+    waiting: BTreeMap<WorkerId, (oneshot::Sender<Decision>, Option<RequestId>)>,
     wait_until: Duration,
 }
 
@@ -117,6 +122,12 @@ impl Call {
     }
 }
 
+impl Root {
+    fn connections(&self) -> Option<u32> {
+        (self.pool.size > 0).then_some(self.pool.size)
+    }
+}
+
 impl Share {
     fn held(&self) -> u32 {
         self.counts.held + self.striped
@@ -154,6 +165,15 @@ impl Ledger {
         self.settle(Instant::now());
     }
 
+    /// Sets the size of a service's own pool.
+    pub(crate) fn set_service_pool(&mut self, entry: &Arc<ServiceEntry>, size: u32) {
+        let Some(service) = self.index_of(entry) else { return };
+        if std::mem::replace(&mut self.roots[self.shares[service].root].pool.size, size) != size {
+            self.publish_needs();
+            self.settle(Instant::now());
+        }
+    }
+
     pub(crate) fn connected(&mut self, version: u16) {
         (self.is_connected, self.has_old_agent) = (true, version < SINCE);
         self.settle(Instant::now());
@@ -179,6 +199,7 @@ impl Ledger {
                 learned: self.roots[self.shares[service].root].reserve.learned(),
                 ..PoolDetails::default()
             }),
+            connections: self.roots[self.shares[service].root].connections(),
             ..PoolReport::default()
         });
         (reports, !self.reports.is_idle())
@@ -190,7 +211,7 @@ impl Ledger {
         self.reports.record_call(service);
         self.recount(service);
         let mean = news.fast_nanos.saturating_add(news.slow_nanos).checked_div(news.fast + news.slow);
-        if let Some(nanos) = mean.filter(|_| !self.is_exact) {
+        if let Some(nanos) = mean.filter(|_| !self.needs_worker(service)) {
             self.record_end(now, service, Ending::Answer, Duration::from_nanos(nanos));
         }
         self.settle(now);
@@ -203,6 +224,7 @@ impl Ledger {
         now: Instant,
         entry: &Arc<ServiceEntry>,
         outer: Option<WorkerId>,
+        request: Option<RequestId>,
     ) -> Option<(WorkerId, Option<oneshot::Receiver<Decision>>)> {
         let (id, service) = self.add_call(now, entry, outer)?;
         if self.admit(now, service, self.usage_beside_queued(service, false)) == Admission::Allow {
@@ -213,7 +235,8 @@ impl Ledger {
             return Some((id, None));
         }
         let (sender, receiver) = oneshot::channel();
-        self.shares[service].waiting.insert(id, sender);
+        self.shares[service].waiting.insert(id, (sender, request));
+        self.roots[self.shares[service].root].requests.count(request, 1);
         self.roots[self.shares[service].root].waiting += 1;
         self.waiting += 1;
         self.queued.insert(service);
@@ -264,7 +287,7 @@ impl Ledger {
         entry: &Arc<ServiceEntry>,
         outer: Option<WorkerId>,
     ) -> Option<(WorkerId, usize)> {
-        let service = self.by_name.get(entry.path()).copied().or_else(|| self.add_service(entry))?;
+        let service = self.index_of(entry)?;
         let id = self.next_id;
         self.next_id += 1;
         self.reports.record_call(service);
@@ -279,11 +302,14 @@ impl Ledger {
         Some((id, service))
     }
 
+    fn index_of(&mut self, entry: &Arc<ServiceEntry>) -> Option<usize> {
+        self.by_name.get(entry.path()).copied().or_else(|| self.add_service(entry))
+    }
+
     fn add_service(&mut self, entry: &Arc<ServiceEntry>) -> Option<usize> {
         if !entry.is_listed() || crate::name::fault(entry.path()).is_some() {
             return None;
         }
-        entry.set_needs_worker(self.is_exact);
         self.by_name.insert(entry.path().into(), self.shares.len());
         let root = *self.root_by_name.entry(service_of(entry.path()).into()).or_insert(self.roots.len());
         self.roots.resize_with(self.root_by_name.len(), Root::default);
@@ -291,13 +317,30 @@ impl Ledger {
             entry: Arc::clone(entry),
             root,
             endpoint: Endpoint::default(),
+            pooled: PooledName::default(),
             limits: None,
             counts: Counts::default(),
             striped: 0,
             waiting: BTreeMap::new(),
             wait_until: Duration::ZERO,
         });
-        Some(self.shares.len() - 1)
+        let service = self.shares.len() - 1;
+        entry.set_needs_worker(self.needs_worker(service));
+        Some(service)
+    }
+
+    fn connections(&self, service: usize) -> Option<u32> {
+        self.roots[self.shares[service].root].connections()
+    }
+
+    fn needs_worker(&self, service: usize) -> bool {
+        self.is_exact || self.connections(service).is_some()
+    }
+
+    fn publish_needs(&self) {
+        for (service, share) in self.shares.iter().enumerate() {
+            share.entry.set_needs_worker(self.needs_worker(service));
+        }
     }
 
     /// Changes a call and the counts with it, unless it has ended.
@@ -315,8 +358,9 @@ impl Ledger {
 
     /// Counts a service's calls without a worker.
     fn recount(&mut self, service: usize) {
+        let has_only_workers = self.size.is_small() || self.connections(service).is_some();
         let share = &mut self.shares[service];
-        let by_page = if self.size.is_small() { 0 } else { share.entry.in_flight() };
+        let by_page = if has_only_workers { 0 } else { share.entry.in_flight() };
         let striped = by_page.saturating_sub(share.counts.by_page);
         let before = std::mem::replace(&mut share.striped, striped);
         self.change_held(service, before, striped);
@@ -344,22 +388,30 @@ impl Ledger {
             endpoint: share.held(),
             waiting,
             own_waiting,
+            scoped: root.requests.scoped,
+            parallel: root.requests.parallel,
         }
     }
 
     /// Applies the rule in the service's mode.
     fn admit(&mut self, now: Instant, service: usize, usage: Usage) -> Admission {
-        let is_wanted = self.size.source == SizeSource::Option || self.has_local_breaker;
+        let is_wanted =
+            self.size.source == SizeSource::Option || self.has_local_breaker || self.connections(service).is_some();
         let unstated = if is_wanted && !self.has_old_agent { ReserveMode::Enforce } else { ReserveMode::Off };
         let mode = self.shares[service].limits.as_ref().map_or(unstated, |limits| limits.mode);
         let (now, has_old_agent) = (now - self.origin, self.has_old_agent);
-        let (reserve, endpoint) = self.rule(service);
+        let Share { root, endpoint, pooled, .. } = &mut self.shares[service];
+        let Root { reserve, pool, .. } = &mut self.roots[*root];
         if let Some(until) = reserve.awaits_agent(now, usage).filter(|_| !has_old_agent) {
             return Admission::WaitUntil(until);
         }
+        let mut decide = || match pool.admit(pooled, now, usage, reserve) {
+            Admission::Allow => reserve.admit(endpoint, now, usage),
+            refusal => refusal,
+        };
         match mode {
-            ReserveMode::Enforce => return reserve.admit(endpoint, now, usage),
-            ReserveMode::Shadow if reserve.admit(endpoint, now, usage) == Admission::Reject => {
+            ReserveMode::Enforce => return decide(),
+            ReserveMode::Shadow if decide() == Admission::Reject => {
                 self.reports.record_rejection(service, |of| &mut of.would_reject);
             }
             ReserveMode::Shadow | ReserveMode::Off => {}
@@ -368,8 +420,13 @@ impl Ledger {
     }
 
     fn record_end(&mut self, now: Instant, service: usize, ending: Ending, took: Duration) {
-        let (usage, now, (reserve, endpoint)) = (self.usage(service, false), now - self.origin, self.rule(service));
+        let (usage, now) = (self.usage(service, false), now - self.origin);
+        let Share { root, endpoint, pooled, .. } = &mut self.shares[service];
+        let Root { reserve, pool, .. } = &mut self.roots[*root];
         reserve.record_end(endpoint, now, usage, ending, took);
+        if ending == Ending::Answer {
+            pool.record_answer(pooled, now, took, reserve);
+        }
     }
 
     /// Updates all that follows from the counts.
@@ -385,7 +442,7 @@ impl Ledger {
         let busy_from = self.size.workers / if self.is_exact { 4 } else { 2 };
         let is_exact = self.size.is_small() || self.size.workers > 1 && self.total >= busy_from;
         if std::mem::replace(&mut self.is_exact, is_exact) != is_exact {
-            self.shares.iter().for_each(|share| share.entry.set_needs_worker(is_exact));
+            self.publish_needs();
         }
     }
 
@@ -409,7 +466,8 @@ impl Ledger {
     }
 
     fn dequeue(&mut self, service: usize, id: WorkerId) -> Option<oneshot::Sender<Decision>> {
-        let caller = self.shares[service].waiting.remove(&id)?;
+        let (caller, request) = self.shares[service].waiting.remove(&id)?;
+        self.roots[self.shares[service].root].requests.count(request, -1);
         self.roots[self.shares[service].root].waiting -= 1;
         self.waiting -= 1;
         Some(caller)
@@ -424,12 +482,16 @@ impl Ledger {
     fn reject_waiting(&mut self, service: usize, id: WorkerId) {
         let Some(caller) = self.dequeue(service, id) else { return };
         self.reports.record_rejection(service, |of| &mut of.rejected);
-        caller.send(Err(self.full_reason())).ok();
+        caller.send(Err(self.full_reason(service))).ok();
     }
 
-    fn full_reason(&self) -> Reason {
-        let text =
-            format!("slow calls hold {} of {} workers, and the rest are reserved", self.total, self.size.workers);
+    fn full_reason(&self, service: usize) -> Reason {
+        let share = &self.shares[service];
+        let held = match self.connections(service).filter(|_| share.pooled.is_beyond_share()) {
+            Some(size) => format!("{} of {size} connections", share.held().min(size)),
+            None => format!("{} of {} workers", self.total, self.size.workers),
+        };
+        let text = format!("slow calls hold {held}, and the rest are reserved");
         Reason { code: "pool_full".to_owned(), text }
     }
 }

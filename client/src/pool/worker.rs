@@ -9,6 +9,7 @@ use super::Pool;
 use super::ledger::{Decision, Stage, WorkerId};
 use crate::deadline;
 use crate::fast_path::entry::ServiceEntry;
+use crate::request::RequestScope;
 use crate::reserve::Ending;
 use crate::wire::{CallReport, Outcome, Reason};
 
@@ -32,7 +33,9 @@ impl Worker {
         outer: Option<WorkerId>,
     ) -> Result<Option<Self>, Reason> {
         let now = Instant::now();
-        let Some((id, pending)) = pool.ledger().enter(now, entry, outer) else { return Ok(None) };
+        let scope = RequestScope::current();
+        let request = scope.as_ref().map(RequestScope::id);
+        let Some((id, pending)) = pool.ledger().enter(now, entry, outer, request) else { return Ok(None) };
         let worker = Self::new(pool, id);
         let Some(mut pending) = pending else { return Ok(Some(worker)) };
         let deadline = deadline::limit(None).map(|limit| now + limit);

@@ -18,7 +18,12 @@ fn describe(admission: Admission) -> Value {
     }
 }
 
-fn run_step(reserve: &mut Reserve, endpoint: &mut Endpoint, step: &Value) -> Value {
+fn run_step(
+    reserve: &mut Reserve,
+    pool: &mut ServicePool,
+    (endpoint, name): &mut (Endpoint, PooledName),
+    step: &Value,
+) -> Value {
     let number = |key: &str| step[key].as_u64().unwrap_or(0) as u32;
     let (now, took, own) = (ms(number("at")), ms(number("took")), number("own"));
     let usage = Usage {
@@ -28,10 +33,15 @@ fn run_step(reserve: &mut Reserve, endpoint: &mut Endpoint, step: &Value) -> Val
         endpoint: own - number("siblings"),
         waiting: number("waiting"),
         own_waiting: number("own_waiting"),
+        scoped: number("scoped"),
+        parallel: number("parallel"),
     };
     match step["op"].as_str().unwrap() {
         "admit" => return describe(reserve.admit(endpoint, now, usage)),
         "await" => return describe(reserve.awaits_agent(now, usage).map_or(Admission::Allow, Admission::WaitUntil)),
+        "pool_admit" => return describe(pool.admit(name, now, usage, reserve)),
+        "pool_size" => pool.size = number("size"),
+        "pool_answer" => pool.record_answer(name, now, took, reserve),
         "adopt" => reserve.adopt(serde_json::from_value(step["known"].clone()).unwrap()),
         "sent" => reserve.record_sent(endpoint, now),
         "answer" => reserve.record_end(endpoint, now, usage, Ending::Answer, took),
@@ -50,10 +60,12 @@ fn the_reserve_follows_the_vectors() {
         assert!(!cases.is_empty());
         for case in cases {
             let (mut reserve, mut endpoints) = (Reserve { is_task_queue, ..Reserve::default() }, BTreeMap::new());
+            let mut pool = ServicePool::default();
             for step in case["steps"].as_array().unwrap() {
                 let endpoint = endpoints.entry(step["name"].as_str()).or_default();
                 let times = step["times"].as_u64().unwrap_or(1);
-                let results: Vec<Value> = (0..times).map(|_| run_step(&mut reserve, endpoint, step)).collect();
+                let results: Vec<Value> =
+                    (0..times).map(|_| run_step(&mut reserve, &mut pool, endpoint, step)).collect();
                 if let Some(expected) = step.get("expect") {
                     assert_eq!(results.last(), Some(expected), "{}: {step}", case["name"]);
                 }

@@ -28,6 +28,9 @@ pub struct PoolReport {
     /// From version 19. A client that sends them asks again after a rejection with the code `pool_wait`.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "trailing")]
     pub details: Option<PoolDetails>,
+    /// The size of the service's own pool. From version 20, and only after details.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "trailing")]
+    pub connections: Option<u32>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +58,8 @@ pub enum PoolKind {
     /// Each process accepts requests even while its threads are busy.
     RequestsByProcess,
     Tasks,
+    /// Each request has a virtual thread, so no smaller pool lies behind the default size. From version 20.
+    VirtualThreads,
 }
 
 /// Tells the agent which workers of a shared pool the calls hold. From version 19. It gets no reply.
@@ -151,7 +156,7 @@ pub fn is_note_next(buffer: &[u8]) -> bool {
     buffer.get(LENGTH_LEN) == Some(&NOTE_MARKER)
 }
 
-/// Reads a last field that version 18 omits.
+/// Reads a last field that earlier versions omit.
 #[expect(clippy::unnecessary_wraps, reason = "serde requires this signature")]
 fn trailing<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Option<T>, D::Error> {
     Ok(Option::deserialize(deserializer).unwrap_or(None))
@@ -176,6 +181,7 @@ pub fn encode<T: Serialize>(message: &T, buffer: &mut BytesMut) -> Result<(), Wi
 /// The protocol version that added these frames.
 pub const SINCE: u16 = 18;
 pub const DETAILS_SINCE: u16 = 19;
+pub const CONNECTIONS_SINCE: u16 = 20;
 
 /// The largest size of a pool.
 pub const WORKERS_MAX: u32 = 1_000_000;

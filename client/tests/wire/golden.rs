@@ -123,7 +123,7 @@ fn the_frames_of_worker_pools_have_the_bytes_of_the_golden_file() {
                 held: 24,
                 rejected: 3,
                 would_reject: 4,
-                details: None,
+                ..PoolReport::default()
             },
         )
     });

@@ -28,8 +28,11 @@ impl Limit for Overdue {
         let is_tripped = |slot: &SlotId| {
             matches!(host.services.at(*slot).state(), StateKind::Open | StateKind::HalfOpen | StateKind::ForcedOpen)
         };
-        let can_wait = source.can_wait && service.breaker.guards.pool_wait && !path.slots().iter().any(is_tripped);
-        let source = CallSource { can_wait, ..source };
+        let source = if path.slots().iter().any(is_tripped) {
+            CallSource { can_wait: false, rides_out: Duration::ZERO, ..source }
+        } else {
+            CallSource { can_wait: source.can_wait && service.breaker.guards.pool_wait, ..source }
+        };
         let (reason, next) = service.backlogs.get(caller, level > 0)?.admits(now, source).err()?;
         let retry_after = next.map(|at| at.since(now).min(RETRY_MAX));
         (reason != Reason::PoolWait || DELAY.applies(host.services, path, level)).then(|| Refusal {

@@ -78,7 +78,7 @@ impl Backlog {
             return Ok(());
         };
         let can_wait = can_wait && limit.scope < Scope::All;
-        if can_wait && self.is_only_slow(now, limit.from) {
+        if now.since(limit.since) < source.rides_out || can_wait && self.is_only_slow(now, limit.from) {
             return Ok(());
         }
         // The last trial may not be marked yet, if the caller has been silent since.

@@ -33,6 +33,8 @@ pub struct CallSource {
     pub knows_pool: bool,
     /// Whether it asks again after [`Reason::PoolWait`].
     pub can_wait: bool,
+    /// For how long its pool can hold the calls of a hang that limits other callers.
+    pub rides_out: Duration,
     pub wait: Wait,
     /// Whether its application has closed its own breaker, so that trips do not apply to it.
     pub is_lifted: bool,

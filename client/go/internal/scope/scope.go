@@ -55,6 +55,14 @@ func Serve(ctx context.Context, request any) (scoped context.Context, end func()
 	return context.WithValue(ctx, contextKey{}, &scope{done: done, request: request}), func() { close(done) }
 }
 
+// Identity returns a comparable value for the live scope, or nil without one.
+func Identity(ctx context.Context) any {
+	if s := liveIn(ctx); s != nil {
+		return s
+	}
+	return nil
+}
+
 func liveIn(ctx context.Context) *scope {
 	if s, ok := ctx.Value(contextKey{}).(*scope); ok && s.isLive() {
 		return s

@@ -27,7 +27,7 @@ impl Ledger {
         usage.own_waiting += self.roots[self.shares[service].root].queued_calls - u32::from(is_queued);
         if self.admit(now, service, usage) != Admission::Allow {
             self.leave(now, id, None);
-            return Err(self.full_reason());
+            return Err(self.full_reason(service));
         }
         self.update(id, |call| call.stage = Stage::Admitted);
         Ok(Some(id))

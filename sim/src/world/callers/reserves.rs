@@ -83,6 +83,7 @@ impl<'a> Reserves<'a> {
         let ServiceUse { reserve, names } = services.entry(service_of(name).to_owned()).or_default();
         let (own, own_waiting) = names.values().fold((0, 0), add);
         let of = names.entry(name.to_owned()).or_default();
-        change(reserve, of, Usage { workers: self.workers, total, own, endpoint: of.held, waiting, own_waiting })
+        let (workers, endpoint) = (self.workers, of.held);
+        change(reserve, of, Usage { workers, total, own, endpoint, waiting, own_waiting, ..Usage::default() })
     }
 }

@@ -15,20 +15,20 @@ interface Agent {
   /**
    * Grants a call or throws {@link RejectedException}. {@code sampled} is the share that has selected it, or zero.
    * {@code enclosing} is the call whose worker it runs on, and {@code loan} the slot that it has borrowed. Both may be null.
-   * The loan is returned with the grant, or at once without one.
+   * So may the request. The loan is returned with the grant, or at once without one.
    */
-  Grant acquire(Service service, long sampled, Grant enclosing, HeldSlot loan);
+  Grant acquire(Service service, long sampled, Grant enclosing, HeldSlot loan, RequestHistory request);
 
   /** Like {@link #acquire}, but never blocks. It may also throw a rejection at once. It stops waiting when the caller is done. */
   default CompletableFuture<Grant> acquireAsync(
-      Service service, long sampled, Grant enclosing, HeldSlot loan, CompletableFuture<?> caller) {
-    return CompletableFuture.completedFuture(acquire(service, sampled, enclosing, loan));
+      Service service, long sampled, Grant enclosing, HeldSlot loan, RequestHistory request, CompletableFuture<?> caller) {
+    return CompletableFuture.completedFuture(acquire(service, sampled, enclosing, loan, request));
   }
 
   /** Completes the result of a call that may wait, now or later. It never blocks, and may throw a rejection at once. */
   default void admit(Waiter waiter) {
     Service service = waiter.service;
-    Function<Service, Grant> request = target -> acquire(target, 0, waiter.enclosing, null);
+    Function<Service, Grant> request = target -> acquire(target, 0, waiter.enclosing, null, null);
     waiter.result.complete(service.choice == null ? request.apply(service) : ChoiceAdmission.acquire(service, request));
   }
 
@@ -49,6 +49,8 @@ interface Agent {
   default void handOut(Permit permit) {}
 
   default void useServer(Server server) {}
+
+  default void useServicePool(String service, int size) {}
 
   boolean isAvailable();
 

@@ -39,7 +39,7 @@ public class BreakerClient implements AutoCloseable {
   /**
    * Creates a client that keeps slow services from taking the application's last workers.
    *
-   * @param workers the size of the smallest pool that requests share, such as ten database connections, up to 1,000,000.
+   * @param workers the size of the smallest pool that requests share, such as 32 threads, up to 1,000,000.
    *     Zero selects {@code $BREAKERD_WORKERS}
    */
   public static BreakerClient create(Options options, LocalBreaker localBreaker, int workers) {

@@ -117,7 +117,7 @@ public final class FakeBreakerClient extends BreakerClient {
     }
 
     @Override
-    public Grant acquire(Service service, long sampled, Grant enclosing, HeldSlot loan) {
+    public Grant acquire(Service service, long sampled, Grant enclosing, HeldSlot loan, RequestHistory request) {
       if (!service.usesBreaker()) {
         return UnreportedCall.grant(breaker(service.name));
       }

@@ -70,8 +70,8 @@ final class Link implements Agent, Connection.Listener {
   }
 
   @Override
-  public Grant acquire(Service service, long sampled, Grant enclosing, HeldSlot loan) {
-    Worker worker = enter(service, tallies.pool(service.isAsynchronous), enclosing);
+  public Grant acquire(Service service, long sampled, Grant enclosing, HeldSlot loan, RequestHistory request) {
+    Worker worker = enter(service, tallies.pool(service.isAsynchronous), enclosing, request);
     if (worker.decided != null) {
       worker.await();
     }
@@ -86,8 +86,8 @@ final class Link implements Agent, Connection.Listener {
 
   @Override
   public CompletableFuture<Grant> acquireAsync(
-      Service service, long sampled, Grant enclosing, HeldSlot loan, CompletableFuture<?> caller) {
-    Worker worker = enter(service, tallies.pool(true), enclosing);
+      Service service, long sampled, Grant enclosing, HeldSlot loan, RequestHistory request, CompletableFuture<?> caller) {
+    Worker worker = enter(service, tallies.pool(true), enclosing, request);
     Supplier<CompletableFuture<Grant>> decide = () -> decideAsync(service, admitted(worker), loan, sampled, caller);
     CompletableFuture<Grant> granted;
     if (worker.decided == null) {
@@ -120,7 +120,7 @@ final class Link implements Agent, Connection.Listener {
   private CompletableFuture<Attempt> attempt(Waiter waiter, Service target) {
     PoolShare use = tallies.of(target).shareOf(waiter.pool);
     reports.noteCall(use);
-    Worker worker = use.pool.enter(use, waiter.enclosing, true, waiter);
+    Worker worker = use.pool.enter(use, waiter.enclosing, true, waiter, null);
     HeldSlot offered = waiter.permit.offeredSlot();
     HeldSlot loan = offered != null && offered.lendToAttempt(waiter) ? offered : null;
     return decideAttempt(waiter, target, worker, loan).handle((attempt, error) -> {
@@ -227,11 +227,19 @@ final class Link implements Agent, Connection.Listener {
     tallies.useServer(server);
   }
 
-  private Worker enter(Service service, Pool pool, Grant enclosing) {
+  @Override
+  public void useServicePool(String service, int size) {
+    tallies.useServicePool(service, size);
+  }
+
+  private Worker enter(Service service, Pool pool, Grant enclosing, RequestHistory request) {
     PoolShare share = tallies.of(service).shareOf(pool);
+    if (!share.hasVirtualThreads && tallies.isOnFreeVirtualThread()) {
+      share.hasVirtualThreads = true;
+    }
     reports.noteCall(share);
     return service.gate == Gate.HONOURED ? pool.enterUnchecked(share, enclosing)
-        : pool.enter(share, enclosing, !service.isAsynchronous, null);
+        : pool.enter(share, enclosing, !service.isAsynchronous, null, request);
   }
 
   /** Throws if the pool has rejected the call. */
@@ -246,8 +254,11 @@ final class Link implements Agent, Connection.Listener {
 
   private static RejectedException rejectForPool(PoolShare share) {
     int workers = share.pool.size.workers();
-    int held = Math.min(share.pool.heldWithQueued(), workers);
-    return share.tally.rejectForPool("slow calls hold " + held + " of " + workers + " workers, and the rest are reserved");
+    int connections = share.service.connections.size;
+    String held = share.pooled.isBeyondShare()
+        ? Math.min(share.pool.usage(share).endpoint(), connections) + " of " + connections + " connections"
+        : Math.min(share.pool.heldWithQueued(), workers) + " of " + workers + " workers";
+    return share.tally.rejectForPool("slow calls hold " + held + ", and the rest are reserved");
   }
 
   /** Gives the worker to the call, or returns it and the loan if there is no grant. */

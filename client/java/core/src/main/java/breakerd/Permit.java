@@ -191,13 +191,13 @@ public final class Permit {
   }
 
   private Grant acquireFor(Service target) {
-    return service.agent.acquire(target, sampled, enclosingCall(), borrowSlot());
+    return service.agent.acquire(target, sampled, enclosingCall(), borrowSlot(), request);
   }
 
   private CompletableFuture<Grant> requestGrant(CompletableFuture<?> caller) {
     if (service.maxWaitNanos == 0) {
       Function<Service, CompletableFuture<Grant>> ask =
-          target -> service.agent.acquireAsync(target, sampled, enclosingCall(), borrowSlot(), caller);
+          target -> service.agent.acquireAsync(target, sampled, enclosingCall(), borrowSlot(), request, caller);
       return service.choice == null ? ask.apply(service) : ChoiceAdmission.acquireAsync(service, ask);
     }
     Waiter waiter = new Waiter(service, this, enclosingCall(), false);

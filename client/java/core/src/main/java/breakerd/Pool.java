@@ -51,11 +51,12 @@ final class Pool {
    * Returns a call that is in flight, waiting or rejected. {@code enclosing} is null without a guard around it. The attempt of a
    * {@code waiter} is rejected where another call would wait.
    */
-  Worker enter(PoolShare share, Grant enclosing, boolean mayWait, Waiter waiter) {
+  Worker enter(PoolShare share, Grant enclosing, boolean mayWait, Waiter waiter, RequestHistory request) {
     Worker worker = new Worker(share, enclosing != null || share.isTight() ? Slots.NONE : slots.take(share.id));
     if (worker.slot == Slots.NONE) {
       worker.mayWait = mayWait;
       worker.waiter = waiter;
+      worker.request = request;
       resume(admit(worker, enclosing));
     }
     return worker;
@@ -164,6 +165,9 @@ final class Pool {
     }
     Ending ending = result == Result.SUCCESS || result == Result.IGNORED ? Ending.ANSWER : Ending.ERROR;
     worker.share.reserve.recordEnd(worker.share.endpoint, now(), usageByOthers(worker), ending, tookNanos);
+    if (ending == Ending.ANSWER) {
+      worker.share.service.connections.recordAnswer(worker.share.pooled, now(), tookNanos);
+    }
   }
 
   /** Counts calls, whether or not they hold a worker. */
@@ -178,16 +182,24 @@ final class Pool {
    * than the server has busy.
    */
   private Usage usageByOthers(Worker worker) {
-    Usage calls = worker.phase == Phase.WAITING ? usageWithQueued(worker) : usage(worker.share);
+    Usage calls = otherCalls(worker);
     int busy = isBusy ? worker.share.tally.owner.busyWorkers(this) : -1;
     if (busy < 0) {
-      int self = worker.phase == Phase.WAITING ? 1 : 0;
-      return new Usage(
-          size.workers(), calls.total(), calls.own(), calls.endpoint(), calls.waiting() - self, calls.ownWaiting() - self);
+      return calls;
     }
     int most = Math.max(Math.min(busy, size.workers()) - 1, 0);
     return new Usage(
         size.workers(), Math.min(calls.total(), most), Math.min(calls.own(), most), Math.min(calls.endpoint(), most), 0, 0);
+  }
+
+  private Usage otherCalls(Worker worker) {
+    if (worker.phase != Phase.WAITING) {
+      return usage(worker.share);
+    }
+    Usage calls = usageWithQueued(worker);
+    WaitingRequests requests = worker.share.service.requests;
+    return new Usage(size.workers(), calls.total(), calls.own(), calls.endpoint(), calls.waiting() - 1, calls.ownWaiting() - 1,
+        requests.scoped, requests.parallel);
   }
 
   /** Queued calls hold workers, but not against each other, because none of them could then leave. */
@@ -239,37 +251,42 @@ final class Pool {
   }
 
   private Phase decide(Worker worker) {
-    if (!isBusy) {
+    PoolShare share = worker.share;
+    if (!isBusy && !share.hasServicePool()) {
       return Phase.IN_FLIGHT;
     }
-    PoolShare share = worker.share;
     Usage usage = usageByOthers(worker);
     long now = now();
     if (worker.mayWait && share.tally.owner.expectsLimits() && share.reserve.awaitsAgent(now, usage)) {
-      return defer(worker, now);
+      return defer(worker, now, share.reserve.waitUntil());
     }
     Mode mode = share.tally.mode();
-    Admission admission = mode == Mode.OFF ? Admission.ALLOW : share.reserve.admit(share.endpoint, now, usage);
+    if (mode == Mode.OFF) {
+      return Phase.IN_FLIGHT;
+    }
+    ServicePool connections = share.service.connections;
+    Admission pooled = share.hasServicePool() ? connections.admit(share.pooled, now, otherCalls(worker)) : Admission.ALLOW;
+    boolean needsWorker = pooled == Admission.ALLOW || pooled == Admission.WAIT && !worker.mayWait;
+    Admission admission = needsWorker ? share.reserve.admit(share.endpoint, now, usage) : pooled;
     if (admission == Admission.REJECT && mode == Mode.SHADOW) {
       share.wouldReject.incrementAndGet();
     } else if (admission == Admission.REJECT) {
       return Phase.REJECTED;
     } else if (admission == Admission.WAIT && mode == Mode.ENFORCE && worker.mayWait) {
-      return defer(worker, now);
+      return defer(worker, now, needsWorker ? share.reserve.waitUntil() : connections.waitUntil());
     }
     return Phase.IN_FLIGHT;
   }
 
-  private Phase defer(Worker worker, long now) {
+  private Phase defer(Worker worker, long now, long due) {
     if (worker.waiter != null) {
       return Phase.REJECTED;
     }
-    setTimer(worker.share, now);
+    setTimer(worker.share, now, due);
     return Phase.WAITING;
   }
 
-  private void setTimer(PoolShare share, long now) {
-    long due = share.reserve.waitUntil();
+  private void setTimer(PoolShare share, long now, long due) {
     if (due < share.timerDue) {
       share.timerDue = due;
       CompletableFuture.delayedExecutor(due - now, TimeUnit.NANOSECONDS, Runnable::run)
@@ -301,6 +318,7 @@ final class Pool {
     int waiters = (next == Phase.WAITING ? 1 : 0) - (worker.phase == Phase.WAITING ? 1 : 0);
     undecided += waiters;
     worker.share.service.waiting += waiters;
+    worker.share.service.requests.count(worker.request, waiters);
     int joined = (next == Phase.QUEUED ? 1 : 0) - (worker.phase == Phase.QUEUED ? 1 : 0);
     queued += joined;
     worker.share.service.queued += joined;

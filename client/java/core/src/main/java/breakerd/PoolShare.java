@@ -1,5 +1,7 @@
 package breakerd;
 
+import java.util.ArrayList;
+import java.util.List;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
 
@@ -17,8 +19,12 @@ final class PoolShare {
   // Under the pool's lock.
   final Reserve reserve;
   final Reserve.Endpoint endpoint = new Reserve.Endpoint();
+  final ServicePool.Name pooled = new ServicePool.Name();
   int counted;
   long timerDue = Long.MAX_VALUE;
+
+  /** Whether requests call the name from their own virtual threads. */
+  volatile boolean hasVirtualThreads;
 
   // Since the last periodic report.
   volatile boolean hasCalls;
@@ -37,7 +43,11 @@ final class PoolShare {
 
   /** Returns whether the rule needs to see and to time each call. */
   boolean isTight() {
-    return pool.isBusy || reserve.hasShortage(endpoint);
+    return pool.isBusy || reserve.hasShortage(endpoint) || hasServicePool();
+  }
+
+  boolean hasServicePool() {
+    return service.connections.size > 0;
   }
 
   boolean isInUse() {
@@ -46,8 +56,13 @@ final class PoolShare {
 
   String takeReport() {
     Reserve.Learned learned = pool.learned(this);
-    return Protocol.line("pool", tally.name(), pool.size.workers(), pool.size.source(), 0, 0, pool.usage(this).endpoint(),
-        Math.min(rejected.getAndSet(0), Integer.MAX_VALUE), Math.min(wouldReject.getAndSet(0), Integer.MAX_VALUE),
-        learned.samples(), learned.latencyMicros(), learned.shortagePpm());
+    List<Object> fields = new ArrayList<>(List.of(tally.name(), pool.size.workers(), pool.size.source(), 0, 0,
+        pool.usage(this).endpoint(), Math.min(rejected.getAndSet(0), Integer.MAX_VALUE),
+        Math.min(wouldReject.getAndSet(0), Integer.MAX_VALUE),
+        learned.samples(), learned.latencyMicros(), learned.shortagePpm()));
+    if (hasVirtualThreads || hasServicePool()) {
+      fields.addAll(List.of(hasVirtualThreads ? 1 : 0, service.connections.size));
+    }
+    return Protocol.line("pool", fields.toArray());
   }
 }

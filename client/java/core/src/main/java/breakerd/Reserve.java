@@ -5,6 +5,9 @@ package breakerd;
  * the fields and constants. Its owner provides the lock, and the time in nanoseconds since any fixed moment in the past.
  */
 final class Reserve {
+  static final long PROMPT_FOR = 60_000_000_000L;
+  static final long NEVER = -1;
+
   private static final int SHARE = 3;
   private static final int EXTENDED_SHARE = 7;
   private static final double USUALLY = 1.0 / 3;
@@ -17,9 +20,9 @@ final class Reserve {
   private static final int FIRST_SAMPLES = 20;
   private static final long LEARNING_PAUSE = 10_000_000_000L;
   private static final long AGENT_WAIT = 250_000_000;
-  private static final long PROMPT_FOR = 60_000_000_000L;
+  private static final long TOGETHER_MIN = 10_000_000;
+  private static final int TOGETHER_DIVISOR = 10;
   private static final double MILLION = 1e6;
-  private static final long NEVER = -1;
 
   /** A day, which keeps the sum of all samples within a long. */
   private static final long ADOPTED_MICROS_MAX = 86_400_000_000L;
@@ -33,6 +36,7 @@ final class Reserve {
   private long agentDue = NEVER;
   private boolean hasHung;
   private boolean isFanOut;
+  private Arrivals arrivals;
   private long latestPromptAt = NEVER;
   private long earlierPromptAt = NEVER;
   private long waitUntil;
@@ -60,10 +64,16 @@ final class Reserve {
     }
   }
 
+  private record Arrivals(long since, int peak, long grownAt, int together) {}
+
   /** The use of a pool, without the call that asks or has just ended. */
-  record Usage(int workers, int total, int own, int endpoint, int waiting, int ownWaiting) {
-    private Usage holding(int all, int ofService) {
-      return new Usage(workers, all, ofService, endpoint, waiting, ownWaiting);
+  record Usage(int workers, int total, int own, int endpoint, int waiting, int ownWaiting, int scoped, int parallel) {
+    Usage(int workers, int total, int own, int endpoint, int waiting, int ownWaiting) {
+      this(workers, total, own, endpoint, waiting, ownWaiting, 0, 0);
+    }
+
+    Usage holding(int all, int ofService) {
+      return new Usage(workers, all, ofService, endpoint, waiting, ownWaiting, scoped, parallel);
     }
 
     private Usage alone() {
@@ -74,7 +84,7 @@ final class Reserve {
       return Math.max(workers - total - 1, 0);
     }
 
-    private boolean hasRoom() {
+    boolean hasRoom() {
       return workers <= 1 || own <= SHARE * spare();
     }
 
@@ -115,7 +125,7 @@ final class Reserve {
 
   Admission admit(Endpoint endpoint, long now, Usage counted) {
     boolean isOverdue = shortage != null && now >= shortage.since + patience();
-    boolean isWide = counted.own + counted.ownWaiting >= counted.workers;
+    boolean isWide = counted.own + countTogether(endpoint, now, counted) + Math.max(counted.parallel - 1, 0) >= counted.workers;
     isFanOut = isWide && !isOverdue || isFanOut && !counted.alone().hasRoom();
     Usage usage = counted.total + counted.waiting >= counted.workers ? counted.alone() : counted;
     boolean isSuspect = now < endpoint.suspectUntil;
@@ -203,8 +213,21 @@ final class Reserve {
     return !hasHung && (samples == 0 || usualShortage > USUALLY || isFanOut);
   }
 
-  private long slow() {
+  long slow() {
     return Math.max(usual * SLOW_FACTOR, SLOW_MIN);
+  }
+
+  private int countTogether(Endpoint endpoint, long now, Usage usage) {
+    boolean isOwnQueue = usage.ownWaiting == 0 || usage.own == usage.endpoint;
+    if (arrivals == null || isOwnQueue && !hasShortage(endpoint)) {
+      arrivals = new Arrivals(now, 0, now, 0);
+    }
+    int waiting = Math.max(usage.ownWaiting - usage.scoped, 0);
+    if (waiting > arrivals.peak && now < arrivals.since + patience()) {
+      int apart = now >= arrivals.grownAt + Math.max(usual / TOGETHER_DIVISOR, TOGETHER_MIN) ? 1 : 0;
+      arrivals = new Arrivals(arrivals.since, waiting, now, arrivals.together + waiting - arrivals.peak - apart);
+    }
+    return Math.min(arrivals.together, waiting);
   }
 
   private boolean leavesOne(Endpoint endpoint, long now) {
@@ -212,7 +235,7 @@ final class Reserve {
     return !isAnswering && isWithin(siblingPromptAt(endpoint), PROMPT_FOR, now);
   }
 
-  private static boolean isWithin(long then, long period, long now) {
+  static boolean isWithin(long then, long period, long now) {
     return then != NEVER && now < then + period;
   }
 
@@ -220,7 +243,7 @@ final class Reserve {
     return latestPromptAt == endpoint.promptAt ? earlierPromptAt : latestPromptAt;
   }
 
-  private long patience() {
+  long patience() {
     return Math.max(usual * PATIENCE_FACTOR, PATIENCE_MIN);
   }
 

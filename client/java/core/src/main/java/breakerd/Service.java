@@ -125,6 +125,33 @@ public final class Service {
     return new Service(agent, name, isAsynchronous, gate, classifier, Waiter.nanosOf(wait), choice, continued);
   }
 
+  /**
+   * States the size of the service's own pool, such as ten database connections, and returns this service. All of the client's
+   * names with the same first segment share that pool, and a slow one cannot take its last connections. Its further calls wait,
+   * and are rejected with the code {@code pool_full} only while another name answers. The client's workers still apply.
+   *
+   * <p>Unless the number of workers is set, the calls of platform threads are counted apart from all others.
+   *
+   * @throws IllegalArgumentException unless the size is 1 to 1,000,000
+   */
+  public Service withPool(int size) {
+    if (size < 1 || size > PoolSize.WORKERS_MAX) {
+      throw new IllegalArgumentException("the pool of " + name + " must be 1 to " + PoolSize.WORKERS_MAX + ", not " + size);
+    }
+    agent.useServicePool(Reserve.serviceOf(name), size);
+    return this;
+  }
+
+  /**
+   * Like {@link #withPool}, with the present size of a {@code DataSource} of HikariCP, Tomcat or DBCP 2. It may be inside
+   * Spring's {@code DelegatingDataSource}. No connection is opened.
+   *
+   * @throws IllegalArgumentException if the size cannot be read
+   */
+  public Service withPoolOf(Object dataSource) {
+    return withPool(DataSources.sizeOf(dataSource));
+  }
+
   boolean isJob() {
     return maxWaitNanos > JOB_WAIT_NANOS;
   }

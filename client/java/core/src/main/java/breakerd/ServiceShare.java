@@ -9,6 +9,8 @@ final class ServiceShare {
   final int id = IDS.incrementAndGet();
   final Key key;
   final Reserve reserve = new Reserve();
+  final ServicePool connections = new ServicePool(reserve);
+  final WaitingRequests requests = new WaitingRequests();
   int counted;
   int waiting;
   int queued;

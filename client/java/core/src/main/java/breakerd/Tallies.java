@@ -30,6 +30,9 @@ final class Tallies {
   /** An entry lasts as long as one of the service's names. */
   private final Map<ServiceShare.Key, WeakReference<ServiceShare>> services = new WeakHashMap<>();
 
+  /** The sizes of the services' own pools. */
+  private final Map<String, Integer> connections = new ConcurrentHashMap<>();
+
   // The pools of the calls that hold a platform thread, and of all others.
   private volatile Pool threads;
   private final Pool tasks;
@@ -69,6 +72,7 @@ final class Tallies {
     ServiceShare share = known == null ? null : known.get();
     if (share == null) {
       share = new ServiceShare(key);
+      share.connections.size = connections.getOrDefault(key.service(), 0);
       // A replaced value would keep its old key, and vanish with it.
       services.remove(key);
       services.put(key, new WeakReference<>(share));
@@ -76,13 +80,28 @@ final class Tallies {
     return share;
   }
 
+  synchronized void useServicePool(String service, int size) {
+    if (connections.size() >= SERVICES_MAX && !connections.containsKey(service)) {
+      throw new IllegalStateException("at most " + SERVICES_MAX + " services can have a pool");
+    }
+    connections.put(service, size);
+    serviceShare(threads, service).connections.size = size;
+    serviceShare(tasks, service).connections.size = size;
+  }
+
+  /** Returns whether this is a virtual thread for which no worker of a known pool may be waiting. */
+  boolean isOnFreeVirtualThread() {
+    return Threads.isCurrentVirtual() && !threads.size.isKnown();
+  }
+
   Pool pool(boolean isAsynchronous) {
     return isAsynchronous || Threads.isCurrentVirtual() ? tasks : threads;
   }
 
   /** Returns the mode of a service for which no agent has sent one. */
-  Mode defaultMode() {
-    return !isAgentOlder && (isSizeExplicit || localBreaker != null) ? Mode.ENFORCE : Mode.OFF;
+  Mode defaultMode(String name) {
+    boolean isWanted = isSizeExplicit || localBreaker != null || connections.containsKey(Reserve.serviceOf(name));
+    return isWanted && !isAgentOlder ? Mode.ENFORCE : Mode.OFF;
   }
 
   Tally of(Service service) {

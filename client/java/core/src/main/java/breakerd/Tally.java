@@ -217,7 +217,7 @@ final class Tally implements Grant.Ledger, Outbox.Source {
   }
 
   Mode mode() {
-    return limits == null ? owner.defaultMode() : limits.mode();
+    return limits == null ? owner.defaultMode(name) : limits.mode();
   }
 
   void followLimits(Limits next, Reserve.Learned learned) {

@@ -19,6 +19,9 @@ final class Worker {
   /** The call that makes this attempt, or null for a call without a wait. */
   Waiter waiter;
 
+  /** Null outside a request scope, and for an attempt. */
+  RequestHistory request;
+
   /** Completes when the pool has decided. Null if it has done so at once. */
   CompletableFuture<Void> decided;
 

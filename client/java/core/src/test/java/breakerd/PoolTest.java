@@ -98,6 +98,20 @@ class PoolTest {
   }
 
   @Test
+  void onlyParallelCallsOfRequestAreFanOut() {
+    hold(6, 60);
+    List<CompletableFuture<Permit>> calls = new ArrayList<>();
+    for (int width : new int[] {1, 1, 1, 1, 3}) {
+      assertEquals(6, pool.usage(share).own());
+      RequestScope request = RequestScope.open();
+      Stream.generate(pay::acquireAsync).limit(width).forEach(calls::add);
+      request.close();
+    }
+    assertEquals(13, pool.usage(share).own());
+    calls.forEach(permit -> held.add(permit.join()));
+  }
+
+  @Test
   void firstAnswersAreLearnedInAnAmplePool() {
     IntStream.range(0, 20).forEach(call -> client.service("pay/a").execute(() -> 1));
     assertEquals(20, pool.learned(share).samples());

@@ -22,6 +22,8 @@ class ReserveTest {
 
   private final Reserve reserve = new Reserve();
   private final Map<String, Endpoint> endpoints = new HashMap<>();
+  private final ServicePool pool = new ServicePool(reserve);
+  private final Map<Endpoint, ServicePool.Name> names = new HashMap<>();
 
   static Iterable<JsonNode> cases() throws IOException {
     return new ObjectMapper().readTree(new File("../../../tests/data/reserve_vectors.json")).get("cases");
@@ -43,19 +45,26 @@ class ReserveTest {
   }
 
   private Object run(JsonNode step) {
-    Endpoint endpoint = endpoints.computeIfAbsent(step.path("name").asText(), name -> new Endpoint());
+    Endpoint endpoint = endpoints.computeIfAbsent(step.path("name").asText(), absent -> new Endpoint());
+    ServicePool.Name name = names.computeIfAbsent(endpoint, absent -> new ServicePool.Name());
     long now = step.path("at").asLong() * MILLISECOND;
     long took = step.path("took").asLong() * MILLISECOND;
     int own = step.path("own").asInt();
     Usage usage = new Usage(step.path("workers").asInt(32), own + step.path("others").asInt(), own,
-        own - step.path("siblings").asInt(), step.path("waiting").asInt(), step.path("own_waiting").asInt());
+        own - step.path("siblings").asInt(), step.path("waiting").asInt(), step.path("own_waiting").asInt(),
+        step.path("scoped").asInt(), step.path("parallel").asInt());
     switch (step.get("op").asText()) {
       case "admit" -> {
-        return describe(reserve.admit(endpoint, now, usage));
+        return describe(reserve.admit(endpoint, now, usage), reserve.waitUntil());
       }
       case "await" -> {
-        return describe(reserve.awaitsAgent(now, usage) ? Admission.WAIT : Admission.ALLOW);
+        return describe(reserve.awaitsAgent(now, usage) ? Admission.WAIT : Admission.ALLOW, reserve.waitUntil());
       }
+      case "pool_admit" -> {
+        return describe(pool.admit(name, now, usage), pool.waitUntil());
+      }
+      case "pool_size" -> pool.size = step.get("size").asInt();
+      case "pool_answer" -> pool.recordAnswer(name, now, took);
       case "adopt" -> reserve.adopt(learned(step.get("known")));
       case "sent" -> reserve.recordSent(endpoint, now);
       case "answer" -> reserve.recordEnd(endpoint, now, usage, Ending.ANSWER, took);
@@ -65,11 +74,11 @@ class ReserveTest {
     return reserve.learned();
   }
 
-  private String describe(Admission admission) {
+  private static String describe(Admission admission, long waitUntil) {
     return switch (admission) {
       case ALLOW -> "allow";
       case REJECT -> "reject";
-      case WAIT -> Long.toString(reserve.waitUntil() / MILLISECOND);
+      case WAIT -> Long.toString(waitUntil / MILLISECOND);
     };
   }
 

@@ -5,6 +5,7 @@ import breakerd.LocalBreaker;
 import jakarta.servlet.DispatcherType;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.Map;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
@@ -12,6 +13,7 @@ import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnProperty;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplication;
+import org.springframework.boot.context.properties.bind.Bindable;
 import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.boot.web.servlet.FilterRegistrationBean;
 import org.springframework.context.ApplicationContext;
@@ -43,9 +45,21 @@ public class BreakerAutoConfiguration {
   ApplicationListener<ContextRefreshedEvent> breakerWorkers(ApplicationContext context) {
     return event -> {
       if (event.getApplicationContext() == context) {
-        context.getBeanProvider(BreakerClient.class).forEach(client -> client.detectWorkers(context));
+        context.getBeanProvider(BreakerClient.class).forEach(client -> detectPools(client, context));
       }
     };
+  }
+
+  private static void detectPools(BreakerClient client, ApplicationContext context) {
+    client.detectWorkers(context);
+    Binder properties = Binder.get(context.getEnvironment());
+    properties.bind("breakerd.pools", Bindable.mapOf(String.class, String.class)).orElse(Map.of()).forEach((name, pool) -> {
+      if (pool.matches("-?\\d{1,9}")) {
+        client.service(name).withPool(Integer.parseInt(pool));
+      } else {
+        client.service(name).withPoolOf(context.getBean(pool));
+      }
+    });
   }
 
   /** Spring binds the environment variable to this property too, but an invalid variable must not stop the application. */

@@ -5,6 +5,7 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import breakerd.BreakerClient;
 import breakerd.Outcome;
+import breakerd.Permit;
 import breakerd.RejectedException;
 import breakerd.Service;
 import java.io.EOFException;
@@ -19,6 +20,7 @@ import java.nio.channels.SocketChannel;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.Map;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -77,6 +79,36 @@ class PropertiesTest {
           assertThatThrownBy(() -> breaker.acquire(unsent)).isInstanceOf(InterruptedIOException.class);
           assertThat(Thread.interrupted()).isTrue();
         });
+  }
+
+  /** It has the getter of HikariCP. */
+  public record Connections(int getMaximumPoolSize) {}
+
+  /** It has the getter of Spring's DelegatingDataSource. */
+  public record Wrapper(Object getTargetDataSource) {}
+
+  @Test
+  void poolHasTheSizeOfItsDataSourceOrItsNumber() {
+    for (String pool : new String[] {"dataSource", "4"}) {
+      runner.withBean("dataSource", Wrapper.class, () -> new Wrapper(new Connections(4)))
+          .withPropertyValues("breakerd.pools.db=" + pool).run(context -> {
+            BreakerClient client = context.getBean(BreakerClient.class);
+            client.service("db/products").execute(() -> 1);
+            Service orders = client.service("db/orders").withWait(Duration.ofMillis(1));
+            Permit[] held = {orders.acquire(), orders.acquire(), orders.acquire()};
+            assertThatThrownBy(orders::acquire).hasMessageContaining("3 of 4 connections");
+            for (Permit permit : held) {
+              permit.report(Outcome.CANCELLED);
+            }
+          });
+    }
+  }
+
+  @Test
+  void poolWithoutSizeStopsTheStart() {
+    Map.of("missing", "No bean named 'missing'", "environment", "cannot read the size", "0", "must be 1 to").forEach(
+        (pool, message) -> runner.withPropertyValues("breakerd.pools.db=" + pool)
+            .run(context -> assertThat(context).getFailure().hasMessageContaining(message)));
   }
 
   @Test

@@ -51,9 +51,21 @@ public class BridgeAutoConfiguration {
   ApplicationListener<ContextRefreshedEvent> breakerdWorkers(ApplicationContext context) {
     return event -> {
       if (event.getApplicationContext() == context) {
-        context.getBeanProvider(BreakerClient.class).forEach(client -> client.detectWorkers(context));
+        context.getBeanProvider(BreakerClient.class).forEach(client -> detectPools(client, context));
       }
     };
+  }
+
+  private static void detectPools(BreakerClient client, ApplicationContext context) {
+    client.detectWorkers(context);
+    Binder properties = Binder.get(context.getEnvironment());
+    properties.bind("breakerd.pools", Bindable.mapOf(String.class, String.class)).orElse(Map.of()).forEach((name, pool) -> {
+      if (pool.matches("-?\\d{1,9}")) {
+        client.service(name).withPool(Integer.parseInt(pool));
+      } else {
+        client.service(name).withPoolOf(context.getBean(pool));
+      }
+    });
   }
 
   /** Spring binds the environment variable to this property too, but an invalid variable must not stop the application. */

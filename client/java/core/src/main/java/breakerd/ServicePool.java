@@ -1,0 +1,86 @@
+package breakerd;
+
+import static breakerd.Reserve.NEVER;
+
+import breakerd.Reserve.Admission;
+import breakerd.Reserve.Usage;
+
+/** A service's own pool: a port of client/src/reserve/service_pool.rs, which specifies the rule. Its owner provides the lock. */
+final class ServicePool {
+  private static final long SILENCE_MAX = 10_000_000_000L;
+
+  /** Zero if the application has stated none. */
+  volatile int size;
+
+  private final Reserve reserve;
+  private long latestAnswer = NEVER;
+  private long earlierAnswer = NEVER;
+  private long waitUntil;
+
+  /** What the pool knows about one name. */
+  static final class Name {
+    private long answeredAt = NEVER;
+    private volatile long waitsSince = NEVER;
+    private long overtakenAt = NEVER;
+
+    /** Needs no lock. */
+    boolean isBeyondShare() {
+      return waitsSince != NEVER;
+    }
+
+    private void endWait() {
+      waitsSince = NEVER;
+      overtakenAt = NEVER;
+    }
+  }
+
+  ServicePool(Reserve reserve) {
+    this.reserve = reserve;
+  }
+
+  Admission admit(Name name, long now, Usage usage) {
+    Usage connections = new Usage(size, usage.own(), usage.endpoint(), 0, 0, 0);
+    if (usage.endpoint() == 0 || connections.holding(usage.own() + 1, usage.endpoint() + 1).hasRoom()) {
+      name.endWait();
+    }
+    long sibling = siblingAnswer(name);
+    if (connections.hasRoom() || !Reserve.isWithin(sibling, Reserve.PROMPT_FOR, now)) {
+      return Admission.ALLOW;
+    }
+    long since = name.isBeyondShare() ? name.waitsSince : now;
+    name.waitsSince = since;
+    if (name.overtakenAt == NEVER && sibling >= since + reserve.slow()) {
+      name.overtakenAt = sibling;
+    }
+    long patience = reserve.patience();
+    if (now < since + patience) {
+      waitUntil = since + patience;
+      return Admission.WAIT;
+    }
+    waitUntil = Math.max(since, sibling) + SILENCE_MAX;
+    if (now >= waitUntil) {
+      return Admission.ALLOW;
+    }
+    boolean isStuck = name.overtakenAt != NEVER && sibling >= name.overtakenAt + patience && now < sibling + patience;
+    Usage workers = usage.holding(usage.total() + usage.ownWaiting(), usage.own() + usage.ownWaiting());
+    return isStuck || !workers.hasRoom() ? Admission.REJECT : Admission.WAIT;
+  }
+
+  /** Returns the latest time at which a call that has just been told to wait asks again. */
+  long waitUntil() {
+    return waitUntil;
+  }
+
+  void recordAnswer(Name name, long now, long took) {
+    if (took <= reserve.slow()) {
+      earlierAnswer = siblingAnswer(name);
+      latestAnswer = now;
+      name.answeredAt = now;
+      name.endWait();
+    }
+  }
+
+  private long siblingAnswer(Name name) {
+    return latestAnswer == name.answeredAt ? earlierAnswer : latestAnswer;
+  }
+}

@@ -1,0 +1,47 @@
+// A port of client/src/reserve/service_pool.rs, which specifies the rule and explains the fields.
+
+import { type Admission, hasRoom, NEVER, PROMPT_FOR_MS, type Reserve, type Usage, withOneMore } from "./reserve";
+
+const SILENCE_MAX_MS = 10_000;
+
+/** What a service's own pool knows about one name. */
+export class PooledName {
+  answeredAt = NEVER;
+  waitsSince: number | undefined;
+  overtakenAt: number | undefined;
+}
+
+export class ServicePool {
+  size = 0;
+  private answeredAt: readonly [number, number] = [NEVER, NEVER];
+
+  constructor(private readonly reserve: Reserve) {}
+
+  admit(name: PooledName, now: number, usage: Usage): Admission {
+    if (this.size === 0) return "allow";
+    const connections = { ...usage, workers: this.size, total: usage.own, own: usage.endpoint };
+    if (usage.endpoint === 0 || hasRoom(withOneMore(connections))) name.waitsSince = name.overtakenAt = undefined;
+    const sibling = this.siblingAnsweredAt(name);
+    if (now >= sibling + PROMPT_FOR_MS || hasRoom(connections)) return "allow";
+    const { slow, patience } = this.reserve;
+    const since = (name.waitsSince ??= now);
+    if (sibling >= since + slow) name.overtakenAt ??= sibling;
+    if (now < since + patience) return since + patience;
+    const deadline = Math.max(since, sibling) + SILENCE_MAX_MS;
+    if (now >= deadline) return "allow";
+    const isStuck = sibling >= (name.overtakenAt ?? Infinity) + patience && now < sibling + patience;
+    const workers = { ...usage, total: usage.total + usage.ownWaiting, own: usage.own + usage.ownWaiting };
+    return isStuck || !hasRoom(workers) ? "reject" : deadline;
+  }
+
+  recordAnswer(name: PooledName, now: number, took: number): void {
+    if (took > this.reserve.slow) return;
+    this.answeredAt = [now, this.siblingAnsweredAt(name)];
+    name.answeredAt = now;
+    name.waitsSince = name.overtakenAt = undefined;
+  }
+
+  private siblingAnsweredAt(name: PooledName): number {
+    return this.answeredAt[this.answeredAt[0] === name.answeredAt ? 1 : 0];
+  }
+}
