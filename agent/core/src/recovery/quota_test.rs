@@ -67,11 +67,10 @@ impl QuotaTest {
         }
     }
 
-    /// For one host's evenly spaced calls. Others may absorb its cuts, so tolerating a large share takes a deeper one.
+    /// For one host's evenly spaced calls, which have no bursts.
     #[must_use]
     pub fn paced(self) -> Self {
-        let accepted = if self.high.share() < Rate::percent(5) { self.accepted } else { self.accepted * 3 / 4 };
-        Self { accepted, part: Rate::percent(30), ..self }
+        Self { part: Rate::percent(30), ..self }
     }
 
     /// Whether a load is at most two thirds of the accepted one, which leaves room for a burst in that estimate.

@@ -54,6 +54,8 @@ struct RateLimit {
     needed_at: MonoTime,
     /// `None` while the rate climbs.
     quota: Option<Quota>,
+    /// The rate at which a test has ended. Other hosts may have absorbed its cuts, which the climb then shows.
+    tested_at: Option<u32>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -184,7 +186,8 @@ impl JobPace {
                 limit.raise();
             }
         } else if excess > 0 {
-            let rate = percent_of(accepted.max(self.accepted), CUT_TO).max(FIRST_QUOTA_MIN);
+            let most = self.limit.and_then(|limit| limit.tested_at).map_or(u32::MAX, |rate| rate.saturating_mul(2));
+            let rate = percent_of(accepted.max(self.accepted).min(most), CUT_TO).max(FIRST_QUOTA_MIN);
             self.limit =
                 Some(RateLimit { rate, needed_at: now, quota: Some(Quota::default()), ..RateLimit::default() });
         }
@@ -202,8 +205,8 @@ impl RateLimit {
         let (quota, load) = (self.quota.as_mut()?, u64::from(self.rate));
         quota.windows.record(sample.answered, elapsed);
         let calls = Calls { all: (sample.answered + sample.throttled) * CALL, throttled: sample.throttled * CALL };
-        let Some(mut test) = quota.test.take().filter(|test| load < test.first_load && !test.is_outdated_by(calls))
-        else {
+        quota.test.take_if(|test| load >= test.first_load || test.is_outdated_by(calls));
+        let Some(mut test) = quota.test.take() else {
             // After a calm sample, the accepted calls may include a burst that the quota had saved.
             quota.test = (is_cut && quota.calm_samples == 0)
                 .then(|| QuotaTest::from_load(now, rate_of(sample.sent, elapsed).into(), calls).paced());
@@ -211,7 +214,7 @@ impl RateLimit {
         };
         match test.check(now, load, calls) {
             Some(Finding::Unrelated(share)) => {
-                (self.rate, self.quota) = (clamped(test.first_load), None);
+                (self.tested_at, self.rate, self.quota) = (Some(self.rate), clamped(test.first_load), None);
                 return Some(share);
             }
             Some(Finding::DependsOnLoad) => {}
@@ -224,7 +227,7 @@ impl RateLimit {
         let Some(quota) = &mut self.quota else { return };
         let rate = match is_renewed {
             true => percent_of(clamped(quota.windows.renew()), ABOVE_QUOTA),
-            false => percent_of(accepted, CUT_TO).max(self.rate / 4),
+            false => percent_of(accepted.min(self.rate), CUT_TO).max(self.rate / 4),
         };
         quota.calm_samples = 0;
         if !quota.test.is_some_and(|test| test.is_low(self.rate.into())) {

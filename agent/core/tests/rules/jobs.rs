@@ -111,3 +111,15 @@ fn jobs_that_share_a_quota_leave_users_their_part() {
         assert!(run.users_percent(30..90) >= 90, "{users} users a second: {} %", run.users_percent(30..90));
     }
 }
+
+#[test]
+fn random_throttling_with_retry_after_is_not_taken_for_fixed_windows() {
+    for users in 1..=6 {
+        let [paced, twin] = [100, 0].map(|enforce| {
+            let policy = Policy { enforce: Rate::percent(enforce), ..Policy::default() };
+            let system = System { policy, users, workers: 8, has_retry_after: true, ..System::default() };
+            System { service: Service::Throttles(20), ..system }.run().items(10..90)
+        });
+        assert!(paced * 2 >= twin, "beside {users} users a second: {paced} of {twin} items");
+    }
+}
