@@ -97,14 +97,14 @@ const FAULTY_QUARTER: &[(&str, &str)] = &[
 /// Every host probes on its own, and each of these calls fails.
 const A_MINUTE_LONG: &[(&str, &str)] = &[("duration", "100s"), ("faults.0.for", "65s"), ("expect", "{probes: 1000}")];
 
-/// Ten calls fail together before the weights can move any.
+/// Ten calls fail together before the weights can move any, and a trip lasts as long as written.
 const FAN_OUT_TO_TWO: &[(&str, &str)] = &[
-    ("duration", "25s"),
+    ("agent.defaults.circuit_breaker.recovery_timeout", "30s"),
     ("faults.0.for", "10s"),
     ("services.api.instances", "2"),
-    ("hosts", "2"),
+    ("hosts", "1"),
     ("callers.0.fan_out", "20"),
-    ("callers.0.rate", "5/s"),
+    ("callers.0.rate", "2/s"),
     ("twin", "off"),
 ];
 
