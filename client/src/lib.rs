@@ -102,6 +102,8 @@ pub use display::documents::Applied;
 pub use display::{accounts, documents, duration, explain, rejections, summary};
 pub use error::as_error::AsError;
 pub use error::{AskError, CallError, GuardError, Rejected};
+#[doc(hidden)]
+pub use fast_path::retry_account::RetryAccount;
 pub use listener::BreakerEvent;
 pub use local_breaker::LocalBreaker;
 pub use options::{AcquireOptions, DEADLINE_MAX, MeasuredBy, Options};

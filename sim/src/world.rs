@@ -136,6 +136,7 @@ impl World {
             client,
             batches,
             rivals: Mutex::default(),
+            retry_accounts: Mutex::default(),
             socket,
             services,
             open,

@@ -3,7 +3,7 @@
 //! Every library checks its copy with `tests/data/retry_vectors.json`.
 
 #[derive(Debug)]
-pub(crate) struct EarnedRetries {
+pub struct EarnedRetries {
     /// In fiftieths of a retry.
     balance: u64,
     /// Positive while retries help.
@@ -28,16 +28,16 @@ impl EarnedRetries {
         self.run = (self.run + 1).min(RUN_MAX);
     }
 
-    pub(crate) fn retry_succeeded(&mut self) {
+    pub fn retry_succeeded(&mut self) {
         self.score = (self.score + SCORE_PER_SUCCESS).min(SCORE_MAX);
     }
 
-    pub(crate) fn retry_failed(&mut self) {
+    pub fn retry_failed(&mut self) {
         self.score = self.score.saturating_sub(1);
     }
 
     /// Takes a retry if one is earned. While the agent allows retries, those of the budget serve as trials.
-    pub(crate) fn spend(&mut self, may_retry: bool) -> bool {
+    pub fn spend(&mut self, may_retry: bool) -> bool {
         let is_earned = self.balance >= RETRY && self.run < RUN_MAX && (self.score > 0 || !may_retry);
         if is_earned {
             self.balance -= RETRY;

@@ -6,9 +6,10 @@ use super::earned_retries::EarnedRetries;
 use super::stripes::Sums;
 use crate::wire::{CALL_US_MAX, CallReport, Outcome};
 
+#[doc(hidden)]
 #[derive(Debug, Default)]
-pub(crate) struct RetryAccount {
-    pub(crate) earned: EarnedRetries,
+pub struct RetryAccount {
+    pub earned: EarnedRetries,
     /// The counters at the last read.
     seen: Sums,
     /// A moving average of the successes' latency.
@@ -27,7 +28,7 @@ impl RetryAccount {
         }
     }
 
-    pub(super) fn record(&mut self, call: &CallReport) {
+    pub fn record(&mut self, call: &CallReport) {
         match call.outcome {
             Outcome::Success => {
                 self.earned.succeeded(1);
@@ -40,7 +41,8 @@ impl RetryAccount {
         }
     }
 
-    pub(crate) fn is_quick(&self, took: Duration) -> bool {
+    #[must_use]
+    pub fn is_quick(&self, took: Duration) -> bool {
         took <= QUICK.max(3 * self.usual.unwrap_or_default())
     }
 

@@ -10,6 +10,7 @@
 mod arrivals;
 pub(super) mod batches;
 mod choice;
+mod earned_retries;
 mod guard;
 mod pool;
 mod request;
@@ -23,7 +24,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use breaker_agent::datagram::Datagrams;
-use breaker_client::Client;
+use breaker_client::{Client, RetryAccount};
 use futures_util::StreamExt;
 use futures_util::future::OptionFuture;
 use futures_util::stream::FuturesUnordered;
@@ -57,6 +58,7 @@ pub(super) struct Applications {
     pub(super) batches: Option<Arc<Batches>>,
     /// The rule of each service, in the modes of rivals.
     pub(super) rivals: Mutex<BTreeMap<PathId, Rival>>,
+    pub(super) retry_accounts: Mutex<BTreeMap<PathId, RetryAccount>>,
     /// Where calls leave.
     pub(super) socket: Arc<dyn Datagrams>,
     /// Where services are.

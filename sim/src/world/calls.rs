@@ -248,6 +248,10 @@ impl World {
         self.lock().facts.roster.failure_kind(service).unwrap_or(usual).to_owned()
     }
 
+    pub(crate) fn is_closed(&self, host: usize, service: PathId) -> bool {
+        self.lock().facts.agents.of(host, service).state == StateKind::Closed
+    }
+
     pub(crate) fn policy_timeout(&self, service: PathId) -> Option<Duration> {
         self.lock().facts.roster.policy(service).timeout
     }

@@ -128,7 +128,7 @@ impl Applications {
     }
 }
 
-fn report_of(came: CallResult, kind: impl FnOnce(&str) -> String) -> Option<CallReport> {
+pub(super) fn report_of(came: CallResult, kind: impl FnOnce(&str) -> String) -> Option<CallReport> {
     Some(match came {
         CallResult::Well => CallReport::success(),
         CallResult::Failed(usual) | CallResult::Made(usual) => CallReport::failure(kind(usual)),

@@ -145,19 +145,22 @@ impl Applications {
         rng: &mut StdRng,
     ) -> io::Result<CallResult> {
         let choice = self.choice(request, instances, rng);
-        let (mut came, mut may_retry) = self.balance(request, choice.as_ref(), instances, rng).await?;
-        for retries in 0..request.callers.retries {
-            if !may_retry || !came.is_retriable() {
-                break;
+        let (service, mut retries, mut is_quick_failure) = (request.first.service, 0, false);
+        loop {
+            let began = Instant::now();
+            let (came, may_retry) = self.balance(request, choice.as_ref(), instances, rng).await?;
+            is_quick_failure = self.record_attempt(service, came, began.elapsed(), is_quick_failure);
+            let is_wanted = retries < request.callers.retries && came.is_retriable();
+            if !(is_wanted && (may_retry || is_quick_failure && self.spend_earned_retry(service))) {
+                return Ok(came);
             }
-            let Some(pause) = pause(request.callers, retries, came, rng) else { break };
+            let Some(pause) = pause(request.callers, retries, came, rng) else { return Ok(came) };
             sleep(pause).await;
             if request.cancelled.initialized() {
-                break;
+                return Ok(came);
             }
-            (came, may_retry) = self.balance(request, choice.as_ref(), instances, rng).await?;
+            retries += 1;
         }
-        Ok(came)
     }
 
     /// Without a choice, calls the first instance that is allowed, and moves it to the end of the list.
