@@ -277,6 +277,10 @@ impl Backlog {
         {
             Delay::record(&mut self.delay, now, took, misses.latency);
         }
+        // The initial measurement would follow a queue as it grows.
+        if self.delay.as_ref().is_some_and(|delay| delay.has_grown()) && self.baseline.knows_p90() {
+            self.baseline.settle(now);
+        }
         let is_queued = self.delay.as_ref().is_some_and(|delay| delay.queue_since.is_some());
         let is_bad_start = around.peers.is_some() && !self.baseline.is_settled() && took > self.long.overdue_after();
         if !is_queued && !is_bad_start {
@@ -351,6 +355,11 @@ impl Backlog {
     /// Returns where a ramp starts, if most answers are delayed.
     pub fn delayed(&self, now: MonoTime) -> Option<OverloadEntry> {
         Some(self.delay.as_ref().filter(|delay| delay.is_current(now))?.entry(self.baseline.misses()?.latency))
+    }
+
+    /// The same, if their delay has also grown.
+    pub fn queued(&self, now: MonoTime) -> Option<OverloadEntry> {
+        self.delayed(now).filter(|_| self.delay.as_ref().is_some_and(|delay| delay.has_grown()))
     }
 
     /// Whether the caller has just been answered, and has no sign of trouble.

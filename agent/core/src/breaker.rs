@@ -28,6 +28,7 @@ mod requests;
 mod retry_after;
 pub mod snapshot;
 pub mod state;
+mod thaw;
 mod traffic;
 
 use std::sync::Arc;
@@ -58,6 +59,7 @@ use notice::Notice;
 use partial::PartialFailure;
 pub use probe_spacing::ProbeSpacing;
 use state::{LocalOverride, Pace, State, StateKind};
+use thaw::Thaw;
 use traffic::Traffic;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,6 +88,7 @@ pub struct Breaker {
     /// The latest probes of this host since it left Closed.
     probed: ProbeHistory,
     traffic: Traffic,
+    thaw: Thaw,
     children: Option<Box<Children>>,
     partial: Option<PartialFailure>,
     /// The failure rate since the last recovery or withheld trip, until the service is healthy.
@@ -149,6 +152,8 @@ pub struct BeforeTrip {
     pub failing: Rate,
     /// The failure rate well before the trouble began.
     pub usually_failing: Rate,
+    /// Whether the latest ramp since then has ended in a long queue.
+    pub has_overloaded: bool,
 }
 
 /// What a ramp needs to know about the recovering service.
@@ -219,6 +224,7 @@ impl Breaker {
             failure_rate: None,
             failures: LatestFailures::default(),
             traffic: Traffic::default(),
+            thaw: Thaw::default(),
             children: None,
             partial: None,
             has_healthy_siblings: false,

@@ -84,6 +84,8 @@ pub struct Flags {
     pub overloaded: bool,
     /// The host's failures are quick, and its successes have not stopped for long.
     pub tolerating: bool,
+    /// The service has just cleared the calls of a freeze at its usual speed. Never set beside `tolerating`.
+    pub thawed: bool,
 }
 
 /// A host's stay in an opening.

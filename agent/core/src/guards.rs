@@ -72,6 +72,12 @@ guards! {
     late_returns,
     /// A ramp starts higher if its probes were as fast as usual.
     warm_start,
+    /// A freeze that ends at the usual speed needs no ramp.
+    thaw,
+    /// A ramp that has overloaded the service lowers the limits of the next one.
+    failed_ramps,
+    /// A peer's success earns a probe after a local trip.
+    peer_probes,
     /// A growing queue starts a ramp without a trip.
     queues,
     /// A host joins the overload ramp of its peers.

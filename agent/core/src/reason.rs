@@ -31,6 +31,8 @@ pub enum Reason {
     RecoveryTimeoutOver,
     #[error("calls are frequent, probing early")]
     ProbingEarly,
+    #[error("calls succeed on other hosts, probing early")]
+    ProbingAfterPeers,
     #[error("{} succeeded", many(.probes, "probe"))]
     ProbesSucceeded { probes: u64 },
     #[error("no probe failed within max_wait")]
@@ -98,6 +100,8 @@ pub enum Reason {
     RampBusy { in_flight: u64 },
     #[error("the ramp is complete")]
     RampOver,
+    #[error("the service has cleared the calls of a freeze at its usual speed")]
+    Thawed,
     #[error("still failing with almost no traffic")]
     RampFailed,
     #[error("recovering on most hosts (cluster trip {number})")]
@@ -185,7 +189,7 @@ impl Reason {
             Self::AverageResponseTime { .. } => "average_response_time",
             Self::Deferred { condition, .. } => condition.code(),
             Self::RecoveryTimeoutOver | Self::RetryAfterOver => "recovery_timeout_over",
-            Self::ProbingEarly => "probing_early",
+            Self::ProbingEarly | Self::ProbingAfterPeers => "probing_early",
             Self::ProbesSucceeded { .. } => "probes_succeeded",
             Self::NoFailures => "no_failures",
             Self::RetryAfter => "retry_after",
@@ -211,7 +215,7 @@ impl Reason {
             Self::NotOurProbe { .. } => "not_our_probe",
             Self::Ramping { .. } => "ramping",
             Self::RampBusy { .. } => "ramp_busy",
-            Self::RampOver => "ramp_over",
+            Self::RampOver | Self::Thawed => "ramp_over",
             Self::RampFailed => "ramp_failed",
             Self::RampAdopted { .. } => "ramp_adopted",
             Self::ChecksFail { .. } => "health_check",

@@ -9,7 +9,7 @@ use super::long_calls::overdue_after;
 use crate::baseline::UsualLatency;
 use crate::policy::Rate;
 use crate::reason::Overload;
-use crate::recovery::ramp::OverloadEntry;
+use crate::recovery::ramp::{OverloadEntry, with_margin};
 use crate::time::MonoTime;
 
 /// A period in which most answers are delayed.
@@ -52,6 +52,8 @@ impl Delay {
     pub(super) fn record(period: &mut Option<Box<Self>>, now: MonoTime, took: Duration, usual: UsualLatency) {
         let answer = Answer { began: now.before(took), ended: now };
         period.take_if(|delay| now.since(delay.latest.ended) > IDLE_MAX);
+        // The calls of a pause are no reference for those that follow it.
+        period.take_if(|delay| took < delay.fastest && took * RUN < delay.reference && took > usual.p90);
         if took > (usual.p90 * 2).min(usual.median * 6).max(DELAY_MIN) {
             period.get_or_insert_with(|| Box::new(Self::new(answer, took))).record_delayed(answer, took, usual);
         } else if let Some(delay) = period {
@@ -76,6 +78,11 @@ impl Delay {
         self.score > 1 && now.since(self.latest.ended) < IDLE_MAX
     }
 
+    /// Whether nearly all answers are delayed, and clearly longer than at first.
+    pub(super) fn has_grown(&self) -> bool {
+        self.score == RUN && self.latency() > with_margin(self.reference)
+    }
+
     /// The latency of the latest delayed answer.
     pub(super) fn latency(&self) -> Duration {
         self.latest.ended.since(self.latest.began)
@@ -94,7 +101,7 @@ impl Delay {
             baseline: self.fastest.min(overdue_after(usual) / 2),
             usual: usual.median,
             timeout: Some(self.timeout.unwrap_or(Duration::MAX).min(overdue_after(usual) * 2)),
-            drain: (latency * 6).min(DRAIN_MAX),
+            drain: latency * 6,
         }
     }
 
@@ -121,7 +128,7 @@ impl Delay {
         let tolerated = (usual.p90 * 9).clamp(QUEUE_MIN, long).min(self.timeout.map_or(long, |timeout| timeout / 2));
         // Once calls take seconds, clear growth is enough.
         let tolerated = tolerated.min((self.reference * 2).max(Duration::from_secs(1)));
-        if took <= tolerated.max(self.reference * 13 / 10) {
+        if took <= tolerated.max(with_margin(self.reference)) {
             (self.run, self.queue_since) = (None, self.queue_since.filter(|_| took > tolerated));
         } else {
             self.extend_run(answer, took, usual);
@@ -157,5 +164,4 @@ const DELAY_MIN: Duration = Duration::from_millis(20);
 const QUEUE_MIN: Duration = Duration::from_millis(400);
 
 const IDLE_MAX: Duration = Duration::from_secs(5);
-const DRAIN_MAX: Duration = Duration::from_secs(10);
 const SHARE_MIN: Rate = Rate::percent(10);

@@ -12,7 +12,7 @@ use super::conditions::{self, Subset};
 use super::early_probes::EarlyProbes;
 use super::notice::{Notice, Transition};
 use super::state::{Action, Blame, LocalOverride, Pace, State, StateKind};
-use super::{ANSWERS_DECIDE_AFTER, Breaker, ProbeSpacing};
+use super::{ANSWERS_DECIDE_AFTER, Breaker, ProbeSpacing, Thaw};
 use crate::calls::counts::Tally;
 use crate::calls::window::Window;
 use crate::policy::{AfterMaxWait, Recovery, Verdict};
@@ -118,6 +118,7 @@ impl Breaker {
         let due = matches!(self.state, State::Open { until } if now >= until);
         let reason = match (due, self.early.applies()) {
             (true, _) if self.retry_at > Some(self.since) && !self.early.is_timed => Reason::RetryAfterOver,
+            (true, true) if self.early.follows_peers => Reason::ProbingAfterPeers,
             (true, true) => Reason::ProbingEarly,
             (true, false) => Reason::RecoveryTimeoutOver,
             (false, _) => Reason::Operator(None),
@@ -340,7 +341,8 @@ impl Breaker {
         let deadline = Some(now + self.policy.half_open.max_wait);
         let probes = Tally::new(self.policy.conditions.kinds.len());
         let blame = Blame::default();
-        let is_early = reason == Reason::ProbingEarly || reason == Reason::RetryAfterOver && self.early.applies();
+        let is_early = matches!(reason, Reason::ProbingEarly | Reason::ProbingAfterPeers)
+            || reason == Reason::RetryAfterOver && self.early.applies();
         let pace = if is_early { Pace::Early } else { Pace::Once };
         let state = State::HalfOpen {
             deadline,
@@ -365,7 +367,10 @@ impl Breaker {
         if !matches!(to, StateKind::Open | StateKind::HalfOpen) {
             (self.probed, self.quota_share) = (ProbeHistory::default(), None);
         } else if let Some(ramp) = self.ramp() {
-            self.quota_share = ramp.share_after_trip();
+            let capacity = ramp.capacity(now).filter(|_| self.failures.are_slow());
+            (self.quota_share, self.thaw) = (ramp.share_after_trip(), Thaw::default());
+            self.before.has_overloaded = capacity.is_some();
+            self.before.success_rate = capacity.unwrap_or(self.before.success_rate);
         }
         // A recovery begins to measure after this transition, and the measurement outlasts any ramp.
         if !matches!(reason, Reason::RampOver | Reason::Overloaded(_) | Reason::Degraded { .. }) {

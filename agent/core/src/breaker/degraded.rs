@@ -1,4 +1,4 @@
-//! Degraded mode: calls are allowed to a service that fails a part of them, and retries are not.
+//! Degraded mode: calls are allowed to a service that fails a part of them, and retries only while they help.
 //!
 //! The breaker measures the failure rate from a [withheld trip](super::partial) or a recovery on. Where failures are slow
 //! or successes are seconds apart, that rate also decides: only a run of failures that it cannot explain trips. It is

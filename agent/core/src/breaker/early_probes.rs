@@ -3,7 +3,7 @@
 //! A long wait is cheap for a service that is rarely called, and costs a busy one all its calls. So a service that had
 //! steady traffic is probed on a timer: about as often as in a cluster's opening after a quick failure, and in proportion
 //! to that traffic after a slow one. A timer gives each rejection a true retry time, and does not depend on how many calls
-//! the tiers above let through. For any service, ten rejected calls also earn a probe.
+//! the tiers above let through. For any service, ten rejected calls also earn a probe, and so does a peer's success.
 //!
 //! Without steady traffic, the timer starts after three seconds of rejections, or three seconds after the trip if calls
 //! ran in parallel. Those workers would otherwise all sleep for a wait that their own rejections end.
@@ -35,6 +35,8 @@ pub(super) struct EarlyProbes {
     /// Trips and failed probes.
     failures: u32,
     pub(super) is_timed: bool,
+    /// Whether the success of a peer has earned the next one.
+    pub(super) follows_peers: bool,
     /// When a call last failed beside others in flight.
     parallel_at: Option<MonoTime>,
     /// The excused failures on connections that may have been dead.
@@ -79,13 +81,27 @@ impl Breaker {
         let longest = if is_quick { QUICK_PAUSE_MAX } else { PAUSE_MAX };
         let pause = PAUSE_FIRST.saturating_mul(2_u32.saturating_pow(self.early.failures)).min(longest);
         let (pause, failures) = (with_equal_jitter(pause, rng), self.early.failures.saturating_add(1));
-        self.early = EarlyProbes { not_before: now + pause, asked: 0, failures, is_timed, ..self.early };
+        self.early =
+            EarlyProbes { not_before: now + pause, asked: 0, failures, is_timed, follows_peers: false, ..self.early };
         let least = match (is_quick, is_busy) {
             (true, _) => Some(pause),
             (false, true) => self.traffic.time_of(CALLS_PER_SLOW_PROBE),
             (false, false) => is_parallel.then_some(DEMAND_FOR + pause),
         };
         now + least.map_or(wait, |least| least.max(pause).min(wait))
+    }
+
+    /// The time since its latest failure, if a peer's success in that time would shorten its wait.
+    pub fn awaits_peers_for(&self, now: MonoTime) -> Option<Duration> {
+        let is_waiting = matches!(self.state, State::Open { until } | State::HalfOpen { pace: Pace::Paused(until), .. } if now < until);
+        Some(now.since(self.failed_at)).filter(|waited| is_waiting && self.guards.peer_probes && *waited >= PEER_PAUSE)
+    }
+
+    /// Records such a success. Returns whether it has shortened the wait.
+    pub fn follow_peers(&mut self, now: MonoTime) -> bool {
+        let is_earned = now >= self.early.not_before && self.earn_probe(now, REFUSALS + 1);
+        self.early.follows_peers |= is_earned;
+        is_earned
     }
 
     /// Records that a call has failed while others were in flight.
@@ -160,6 +176,9 @@ const CALLS_PER_SLOW_PROBE: u32 = 15;
 const PAUSE_FIRST: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 const QUICK_PAUSE_MAX: Duration = Duration::from_millis(600);
+
+/// Peers may keep succeeding while this host alone cannot reach the service.
+const PEER_PAUSE: Duration = Duration::from_secs(5);
 
 /// Rejected calls count as steady traffic after this long, from this many in 1,000 s.
 const DEMAND_FOR: Duration = Duration::from_secs(3);

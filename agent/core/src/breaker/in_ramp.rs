@@ -62,6 +62,9 @@ impl Breaker {
 
     /// Adjusts the ramp by local and peer delays. Call it at each [`Breaker::deadline`].
     pub fn steer(&mut self, now: MonoTime, peer_ramps: &[PeerRamp], rng: &mut dyn Rng) -> Option<Notice> {
+        if self.ramp().is_some_and(Ramp::follows_trip) && self.skips_ramp(now) {
+            return self.close(now, Reason::Thawed);
+        }
         let State::Ramping(ramp) = &mut self.state else { return None };
         if now < ramp.next_look() {
             return self.look_again(now, rng);
@@ -111,8 +114,7 @@ impl Breaker {
                 start.with_reference(demand.try_into().unwrap_or(u32::MAX).max(self.before.rate), self.wanted(now))
             }
         };
-        let usual = UsualLatency { p35: entry.baseline, ..start.usual };
-        let ramp = Ramp::begin_overloaded(now, RampStart { usual, ..start }, entry);
+        let ramp = Ramp::begin_overloaded(now, start, entry);
         self.empty();
         let notice = self.enter(now, State::Ramping(Box::new(ramp)), Reason::Overloaded(entry.cause));
         if self.failure_rate.is_none() {
@@ -156,7 +158,11 @@ impl Breaker {
 
     fn enter_ramp(&mut self, now: MonoTime, start: RampStart, reason: Reason) -> Option<Notice> {
         self.empty();
-        self.enter(now, State::Ramping(Box::new(Ramp::begin(now, start))), reason)
+        let ramp = match self.failures.timeout().filter(|_| self.before.has_overloaded && start.steps.is_none()) {
+            Some(timeout) => Ramp::begin_after_overload(now, start, timeout),
+            None => Ramp::begin(now, start),
+        };
+        self.enter(now, State::Ramping(Box::new(ramp)), reason)
     }
 
     /// Ends a call of the ramp whose permit was returned unused.
@@ -209,15 +215,16 @@ impl Breaker {
     ) -> Option<RampStart> {
         let steps = match &self.policy.ramp {
             RampPlan::Off => return None,
+            RampPlan::Adaptive if self.skips_ramp(now) => return None,
             RampPlan::Adaptive => None,
             RampPlan::Steps(steps) => Some(steps.clone()),
         };
         let away = self.tripped_at.map_or(Duration::ZERO, |since| now.since(since));
-        // A cold service is slower than before, even without load.
-        let median = self.before.misses.latency.median;
+        // A cold service is slower than before, even without load. The median of a busy one includes its queue.
+        let UsualLatency { p35, median, .. } = self.before.misses.latency;
         let is_warm = self.guards.warm_start
             && !ramp_inputs.baseline.is_zero()
-            && (median / 4..=median).contains(&ramp_inputs.baseline);
+            && (median / 4..=p35).contains(&ramp_inputs.baseline);
         let cooled_for = if is_warm && !ramp_inputs.are_probes_mixed && !ramp_inputs.is_shared {
             away.min(WARM_OUTAGE)
         } else {

@@ -21,7 +21,7 @@ impl Breaker {
     pub fn continued(&mut self, now: MonoTime) {
         self.demand.asked(now, 1);
         if let State::Ramping(ramp) = &mut self.state {
-            ramp.continued();
+            ramp.continued(now);
         }
     }
 }

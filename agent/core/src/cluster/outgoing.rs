@@ -52,6 +52,16 @@ impl Cluster {
         Some(if service.evidence.row > 1 { Urgency::Failing } else { Urgency::Lone })
     }
 
+    /// Whether the end of this host's failures is urgent, because it may earn a probe for a peer that has tripped alone.
+    pub fn has_news_of_success(&self, now: MonoTime, service: &mut Service) -> bool {
+        let is_due = service.evidence.polled.is_none_or(|at| now.since(at) >= SUCCESS_EVERY);
+        if service.evidence.row > 0 || service.state() != StateKind::Closed || !is_due {
+            return false;
+        }
+        service.evidence.polled = Some(now);
+        self.peer_digests(now, &service.name).any(|(digest, _)| digest.flags.standing && digest.stay.is_none())
+    }
+
     /// The alert about a service, unless there is nothing to report.
     pub fn alert(&mut self, now: MonoTime, services: &Services, slot: SlotId, urgency: Urgency) -> Option<Alert> {
         self.unwell.insert(slot);
@@ -97,6 +107,7 @@ impl Cluster {
         if is_quiet && failed == 0 && spans[SPANS - 1].failed == 0 && stay.is_none() {
             return None;
         }
+        let tolerating = spans[SPANS - 1].failed > 0 && service.breaker.tolerates_failures(now);
         Some(FailureDigest {
             age: now.since(since),
             total,
@@ -109,14 +120,15 @@ impl Cluster {
                 wanted: service.is_wanted(now),
                 waiting: service.breaker.waits_until(now).is_some(),
                 overdue,
-                tolerating: spans[SPANS - 1].failed > 0 && service.breaker.tolerates_failures(now),
+                tolerating,
+                thawed: !tolerating && service.breaker.has_thawed(now),
                 overloaded: is_delayed || service.breaker.ramp().is_some_and(|ramp| ramp.is_overloaded()),
             },
             spans,
             stay,
             demand: if state == StateKind::Closed { 0 } else { coarse(service.breaker.demand.rate(now)) },
             ramp: service.breaker.ramp().map(|ramp| {
-                Box::new(RampStatus { share: ramp.share(), seen: ramp.seen(now), baseline: ramp.baseline() })
+                Box::new(RampStatus { share: ramp.share(), seen: ramp.seen(now), baseline: ramp.shared_baseline() })
             }),
             ..FailureDigest::of(service.name.clone(), state)
         })
@@ -135,3 +147,5 @@ fn priority(digest: &FailureDigest) -> u8 {
 /// The shortest time between two failure alerts for one service. Alerts are batched into datagrams for a millisecond or
 /// two, and the newest supersedes the others.
 const ALERT_EVERY: Duration = Duration::from_millis(5);
+
+const SUCCESS_EVERY: Duration = Duration::from_secs(1);

@@ -80,12 +80,14 @@ impl Cluster {
             matches!(service.breaker.reason(), Some(Reason::RampOver | Reason::Degraded { .. } | Reason::Operator(_)))
                 && now.since(service.breaker.since()) < REJOIN_AFTER;
         let votes = self.votes(now, service, |digest, _| digest.flags.overloaded);
-        if authority == Authority::Advisory
-            || has_just_left
-            || votes.hosts == 0
-            || !self.settings.guards.shared_overload
-        {
+        if authority == Authority::Advisory || votes.hosts == 0 || !self.settings.guards.shared_overload {
             return None;
+        }
+        // A host that slows down alone cannot empty a queue, and would take it for the service's latency.
+        let is_draining = self.peer_digests(now, &service.name).any(|(of, _)| of.flags.overloaded && of.ramp.is_some());
+        let queued = service.backlogs.overload(now, |backlog| backlog.queued(now)).filter(|_| is_draining);
+        if queued.is_some() || has_just_left {
+            return queued;
         }
         // The first host to slow down relieves the others, and would bear a shared quota alone.
         let throttled = service.backlogs.overload(now, |backlog| backlog.throttled(now));

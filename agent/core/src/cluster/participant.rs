@@ -271,6 +271,9 @@ impl Participant<'_> {
         // After closing too: others may still need our successes.
         if let Some(opening) = opening.filter(|opening| opening.number() == stay.number) {
             opening.probes.learn(self.now, &stay.probes);
+            if peer_report.digest.flags.thawed {
+                self.service.breaker.note_thaw(self.now);
+            }
             self.decide_by_probes();
         }
     }
@@ -310,6 +313,9 @@ impl Participant<'_> {
         }
         let notice = self.service.breaker.steer(self.now, &peer_ramps, self.rng);
         let ramps = self.service.breaker.ramp().is_some();
+        if !ramps && self.service.breaker.has_thawed(self.now) {
+            self.changes.push(SideEffect::Alert(Urgency::Poll));
+        }
         if ramps && self.service.evidence.polled.is_none_or(|at| self.now.since(at) >= REPORT_EVERY) {
             self.service.evidence.polled = Some(self.now);
             self.changes.push(SideEffect::Alert(Urgency::Poll));

@@ -7,10 +7,10 @@
 
 use std::time::Duration;
 
-use super::Cluster;
 use super::outlier::{SEEN_IN, too_many};
 use super::peers::{CallingPeer, Cutoff};
 use super::quorum::QUORUM_MIN;
+use super::{Authority, Cluster};
 use crate::breaker::RampInputs;
 use crate::breaker::state::StateKind;
 use crate::calls::spans::{SPANS, aged};
@@ -117,6 +117,16 @@ impl Cluster {
             _ if healthy > failing && in_opening < QUORUM_MIN => Elsewhere::Healthy,
             _ => Elsewhere::Failing,
         }
+    }
+
+    /// Whether a peer's call has succeeded within this period. The rate of a peer that reports failures may be outdated.
+    pub(crate) fn has_peer_succeeded(&self, now: MonoTime, service: &Service, period: Duration) -> bool {
+        let has_succeeded = |peer: CallingPeer<'_>| match peer.latest {
+            Some(_) => CallingPeer { rate: 0, ..peer }.succeeded_within(period) > 0,
+            None => peer.succeeded_within(period) > 0,
+        };
+        self.settings.authority_over(service.breaker.policy()) != Authority::Advisory
+            && self.fit_callers(now, &service.name).any(has_succeeded)
     }
 
     /// Collects the inputs for a ramp, given the latency of the fastest probe.

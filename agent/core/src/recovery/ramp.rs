@@ -184,6 +184,10 @@ impl Ramp {
         if met == CallEnd::Success && !is_hit {
             self.out.record_success(number);
         }
+        if met == CallEnd::Success {
+            self.admissions.served.asked(now, 1);
+            self.admissions.served_late_at = self.admissions.served_late_at.max((delay >= DELAY_TARGET).then_some(now));
+        }
         let is_timeout = met == CallEnd::Failure && delay >= DELAY_TARGET;
         if met == CallEnd::Failure && self.unloaded.times_out {
             self.successes = 0;
@@ -206,7 +210,7 @@ impl Ramp {
             self.belief.record_late_call(now, if is_timeout { LateCall::Timeout } else { LateCall::Answer(took) });
         }
         if met == CallEnd::Success && !is_hit {
-            self.unloaded.took(took, self.is_quiet());
+            self.unloaded.took(took, self.is_quiet() || self.has_just_drained());
         }
         self.admissions.completed += u32::from(matches!(met, CallEnd::Success | CallEnd::Answer));
         let newest = self.recent.at(now.count_of(BUCKET));
@@ -257,6 +261,11 @@ impl Ramp {
         } else {
             ended
         }
+    }
+
+    /// The latency without a queue that peers may adopt. All calls since an overload began may have queued.
+    pub fn shared_baseline(&self) -> Duration {
+        if self.follows_trip() { self.unloaded.time() } else { self.unloaded.estimate() }
     }
 
     /// The estimated latency without a queue.
@@ -323,8 +332,13 @@ impl Ramp {
                 return self.go_to(now, back, StepCause::Delay);
             }
         }
+        // An overload is held by the limit alone, at the full share.
+        if let Some(since) = self.full_since.as_mut().filter(|_| self.overload.is_some()) {
+            *since = self.limited_at.unwrap_or_default().max(*since);
+        }
         let is_full = self.full_since.is_some_and(|since| now.since(since) >= FULL_FOR);
-        if is_full && self.refusals.share(now) == Rate::default() && !self.delays_waiters() {
+        let is_relieved = self.is_unlimited() || !self.belief.is_queued();
+        if is_full && is_relieved && self.refusals.share(now) == Rate::default() && !self.delays_waiters() {
             return Some(RampStep::Done);
         }
         self.decide(now, own, all, peer_ramps)

@@ -38,6 +38,7 @@ impl Registry {
             self.services.withdraw(context.now, slot);
             if change.from == StateKind::Closed {
                 self.services.at_mut(slot).remember_calls(context.now);
+                self.services.at_mut(slot).breaker.suspect_freeze(context.now);
             }
         }
         if let Some(notice) = notice {

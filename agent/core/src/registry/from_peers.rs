@@ -23,6 +23,7 @@ impl Registry {
         let news = cluster.peers.receive(context.now, peer_report, way);
         if let Some(slot) = self.services.find(peer_report.digest.service.as_str()).filter(|_| news) {
             self.take_part(context, slot, |part| part.learn(peer_report));
+            self.probe_after_peers(context, slot);
             let FailureDigest { spans, flags, stay, ramp, .. } = &peer_report.digest;
             if flags.overdue || flags.overloaded && self.services.at(slot).breaker.ramp().is_none() {
                 self.schedule_review(slot, context.now + REVIEW_AFTER);
@@ -64,6 +65,17 @@ impl Registry {
         self.advance(context);
         self.effects.host.extend(self.cluster.update_members(context.now, hosts));
         self.review_some(context);
+    }
+
+    /// Ends the wait after a local trip, if the service has since answered a peer.
+    pub(super) fn probe_after_peers(&mut self, context: &mut Context<'_>, slot: SlotId) {
+        let (now, service) = (context.now, self.services.at_mut(slot));
+        let waited = service.breaker.awaits_peers_for(now);
+        if waited.is_some_and(|waited| self.cluster.has_peer_succeeded(now, service, waited))
+            && service.breaker.follow_peers(now)
+        {
+            self.propagate(context, slot, None);
+        }
     }
 
     /// Has the cluster judge a service, and follows its decision.

@@ -11,6 +11,7 @@ use crate::breaker::state::{State, StateKind};
 use crate::breaker::{Disposition, Grant, Settled};
 use crate::calls::counts::{Classified, Lineage, Sample};
 use crate::calls::spans::Span;
+use crate::digest::Urgency;
 use crate::outcome::{Call, Outcome, Sequence};
 use crate::policy::Policy;
 use crate::services::SlotId;
@@ -134,7 +135,7 @@ impl Registry {
         let path = self.services.path(slot);
         let is_unenforced = self.note_unenforced(now, path, call, calls);
         self.end_unpermitted(context, path, call, calls);
-        self.count_ended(path, call, calls);
+        self.count_ended(context.now, path, call, calls);
         for (level, slot) in path.slots().iter().enumerate() {
             let service = self.services.at_mut(*slot);
             if level == 0 {
@@ -232,16 +233,20 @@ impl Registry {
     }
 
     #[inline]
-    fn count_ended(&mut self, path: Path, call: &Call, calls: u32) {
+    fn count_ended(&mut self, now: MonoTime, path: Path, call: &Call, calls: u32) {
         if has_ended(call) {
-            path.slots().iter().for_each(|slot| self.services.at_mut(*slot).ended_total += u64::from(calls));
+            for slot in path.slots() {
+                let service = self.services.at_mut(*slot);
+                service.ended_total += u64::from(calls);
+                service.breaker.note_ended(now, call);
+            }
         }
     }
 
     /// Records what completed calls show in any state, even if no window counts them.
     #[inline]
     fn note_end(&mut self, context: &mut Context<'_>, path: Path, call: &Call, calls: u32) {
-        self.count_ended(path, call, calls);
+        self.count_ended(context.now, path, call, calls);
         let called = self.services.at_mut(path.slots()[0]);
         called.note_end(context.now, call, calls);
         if let (Outcome::Success | Outcome::Ignored, Some(took)) = (call.outcome, call.duration) {
@@ -365,6 +370,7 @@ impl Registry {
             notice = self.services.trip_unless_child_to_blame(context, slot);
         }
         let opens = notice.as_ref().and_then(Notice::opening).is_some();
+        let was_failing = self.services.at(slot).evidence.row > 0;
         let testified = match fate {
             Disposition::InWindow(sample) | Disposition::Probe(sample) => {
                 self.record_evidence(context.now, path, level, sample)
@@ -376,6 +382,9 @@ impl Registry {
         let is_degraded = was_degraded || breaker.degradation(context.now).is_some();
         if notice.is_some() || is_degraded || breaker.policy().conditions.sustained.is_some() {
             self.own_change(context, slot, notice);
+        }
+        if was_failing && self.cluster.has_news_of_success(context.now, self.services.at_mut(slot)) {
+            self.alert(context, slot, Urgency::Poll);
         }
         let fails = testified.is_some_and(|calls| calls.failed > 0);
         (fate, fails && self.judge_failure(context, slot) || opens)

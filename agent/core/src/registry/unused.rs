@@ -28,6 +28,7 @@ impl Registry {
     pub(super) fn review_some(&mut self, context: &mut Context<'_>) {
         let slots: Vec<SlotId> = self.services.scan(&mut self.review_cursor, REVIEWED_AT_ONCE).collect();
         for slot in slots {
+            self.probe_after_peers(context, slot);
             self.review(context, slot, Elsewhere::Unknown);
         }
     }

@@ -31,7 +31,7 @@ pub struct OwnEvidence {
     pub tripping_since: Option<MonoTime>,
     /// When the last failure alert was sent.
     pub alerted: Option<MonoTime>,
-    /// When the last ramp report was sent.
+    /// When a ramp or a success was last due to be reported.
     pub polled: Option<MonoTime>,
 }
 

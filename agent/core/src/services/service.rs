@@ -301,6 +301,7 @@ impl Service {
                 .filter(|rate| second.calls >= MANY_CALLS && *rate < DEFAULT_ERROR_RATE)
                 .unwrap_or_default(),
             usually_failing: usual_failure_rate(&spans).unwrap_or(self.breaker.before.usually_failing),
+            has_overloaded: false,
         };
     }
 

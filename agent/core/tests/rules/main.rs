@@ -20,6 +20,7 @@ mod overdue;
 mod overload;
 mod permits;
 mod reopening;
+mod requests;
 mod retry_after;
 mod shadow;
 mod sustained;

@@ -27,6 +27,7 @@ pub struct Malformed;
 
 /// The byte of flags is full, and released agents reject a longer digest. No judgement of 0.1.0 has this many callers.
 const TOLERATING: (u32, bool, u8) = (u16::MAX as u32, false, 0);
+const THAWED: (u32, bool, u8) = (u16::MAX as u32, true, 0);
 
 /// A digest without its service.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -40,7 +41,7 @@ pub(crate) struct WireDigest {
     /// Calls and failures of each span beyond those of the next shorter one.
     more: [(u32, u32); SPANS],
     stay: Option<WireStay>,
-    /// [`TOLERATING`] for that flag. Agents of 0.1.0 send the basis of their judgement here, which nothing uses.
+    /// [`TOLERATING`] or [`THAWED`]. Agents of 0.1.0 send the basis of their judgement here, which nothing uses.
     extension: Option<(u32, bool, u8)>,
     demand: u32,
     ramp: Option<WireRamp>,
@@ -100,7 +101,7 @@ impl WireDigest {
             flags: bits(*flags),
             more: differences(spans),
             stay: stay.as_ref().map(WireStay::of),
-            extension: flags.tolerating.then_some(TOLERATING),
+            extension: flags.tolerating.then_some(TOLERATING).or(flags.thawed.then_some(THAWED)),
             demand: *demand,
             ramp: ramp.as_deref().map(|RampStatus { share, seen: Delays { delayed, failed }, baseline }| WireRamp {
                 share_ppm: share.ppm(),
@@ -124,7 +125,7 @@ impl WireDigest {
             age: Duration::from_millis(age_ms),
             total,
             failed,
-            flags: flags_of(flags, extension == Some(TOLERATING)),
+            flags: flags_of(flags, extension),
             spans: sums(more)?,
             stay: stay.map(WireStay::into_stay),
             demand,
@@ -223,7 +224,8 @@ pub(crate) fn is_valid_name(text: &str) -> bool {
 }
 
 fn bits(flags: Flags) -> u8 {
-    let Flags { standing, outlier, isolated, advisory, wanted, waiting, overdue, overloaded, tolerating: _ } = flags;
+    let Flags { standing, outlier, isolated, advisory, wanted, waiting, overdue, overloaded, tolerating: _, thawed: _ } =
+        flags;
     (0..)
         .zip([standing, outlier, isolated, advisory, wanted, waiting, overdue, overloaded])
         .map(|(bit, is_set)| u8::from(is_set) << bit)
@@ -231,7 +233,7 @@ fn bits(flags: Flags) -> u8 {
 }
 
 /// Earlier releases ignore the bits that they do not know.
-fn flags_of(bits: u8, tolerating: bool) -> Flags {
+fn flags_of(bits: u8, extension: Option<(u32, bool, u8)>) -> Flags {
     let is_set = |bit: u8| bits & 1 << bit != 0;
     Flags {
         standing: is_set(0),
@@ -242,7 +244,8 @@ fn flags_of(bits: u8, tolerating: bool) -> Flags {
         waiting: is_set(5),
         overdue: is_set(6),
         overloaded: is_set(7),
-        tolerating,
+        tolerating: extension == Some(TOLERATING),
+        thawed: extension == Some(THAWED),
     }
 }
 

@@ -33,6 +33,9 @@ pub(super) struct Admissions {
     credit: i64,
     bucket: TokenBucket,
     sent: Demand,
+    /// The successes, and when one last came too late.
+    pub(super) served: Demand,
+    pub(super) served_late_at: Option<MonoTime>,
     /// The calls that were answered since the last decision.
     pub(super) completed: u32,
     /// The answer to the acquire at this time, until its grant.
@@ -90,8 +93,11 @@ impl Ramp {
     }
 
     /// Credits a later call of a request. The share has applied to its first one.
-    pub fn continued(&mut self) {
+    pub fn continued(&mut self, now: MonoTime) {
         self.admissions.credit += CALL;
+        if self.limit(self.demand).is_some_and(|most| self.out.counted() >= most) {
+            self.drain.iter_mut().for_each(|drain| drain.refill(now));
+        }
     }
 
     /// Returns the answer to the acquire that is being decided, if any.
@@ -102,6 +108,12 @@ impl Ramp {
     /// Checks whether a single call is admitted, given the local `demand` in calls per 1,000 s. Changes nothing.
     pub fn admits(&self, demand: u32) -> Result<(), Reason> {
         self.check_share().and_then(|()| self.check_limits(demand, Priority::default()))
+    }
+
+    /// This host's successes in 1,000 s, if they have just waited in a long queue and so show the capacity.
+    pub fn capacity(&self, now: MonoTime) -> Option<u32> {
+        let is_saturated = self.admissions.served_late_at.is_some_and(|at| now.since(at) < DELAYS_FOR);
+        (is_saturated && self.start.guards.failed_ramps).then(|| self.admissions.served.rate(now))
     }
 
     pub fn is_adaptive(&self) -> bool {

@@ -13,7 +13,7 @@
 
 use std::time::Duration;
 
-use super::delays::{DELAY_TARGET, TOLERABLE};
+use super::delays::{DELAY_NONE, DELAY_TARGET, TOLERABLE};
 use super::experiment::{Experiment, LateCall, Measurement, Unimproved};
 use super::late_returns::LateReturns;
 use super::sample::{SAMPLE, Sample};
@@ -39,6 +39,11 @@ pub(super) struct Belief {
 impl Belief {
     pub(super) fn has_prompt_calls(&self) -> bool {
         self.recent.pooled.has_prompt_calls()
+    }
+
+    /// Whether the latest calls have all waited.
+    pub(super) fn is_queued(&self) -> bool {
+        self.recent.pooled.mean_delay() >= DELAY_NONE.into() && !self.has_prompt_calls()
     }
 
     pub(super) fn record_check(&mut self, now: MonoTime, level: Level, pooled: Sample, latency: Duration) {

@@ -1,6 +1,7 @@
 //! Empties a queue that is older than the ramp, so that it does not become the baseline.
 //!
-//! Few calls are in flight meanwhile. They wait behind the queue, so their delay says nothing about the level.
+//! Few calls are in flight meanwhile. They wait behind the queue, so their delay says nothing about the level. The drain
+//! continues in rounds of one latency, for as long as the queue shrinks.
 
 use std::time::Duration;
 
@@ -9,25 +10,39 @@ use crate::time::MonoTime;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Drain {
+    began: MonoTime,
+    /// When the queue last got a call beyond the limit, or was seen to shrink.
     since: MonoTime,
-    /// When the first call of the drain returned. The calls from before it have been served by then.
-    passed: Option<MonoTime>,
+    /// The latency of the call that began the current round. The calls from before it have been served.
+    round: Option<Duration>,
 }
 
 impl Drain {
     pub(super) fn new(now: MonoTime) -> Self {
-        Self { since: now, passed: None }
+        Self { began: now, since: now, round: None }
     }
 
-    /// Records a success. Returns whether it has found the queue empty.
+    /// Records a call beyond the limit: a request that has begun keeps its place in the queue until it ends.
+    pub(super) fn refill(&mut self, now: MonoTime) {
+        (self.since, self.round) = (now, None);
+    }
+
+    /// Records a success. Returns whether it has found the queue empty, or no shorter than a round before.
     pub(super) fn is_ended_by(&mut self, now: MonoTime, took: Duration, entry: &OverloadEntry) -> bool {
-        let began = now.before(took);
         // A very fast answer may have bypassed the queue.
-        let has_queued = began >= self.since && took >= entry.usual / 2;
-        has_queued && (took <= entry.baseline || began >= *self.passed.get_or_insert(now))
+        if now.before(took) < self.since || took < entry.usual / 2 {
+            return false;
+        }
+        self.since = now;
+        took <= entry.baseline || self.round.replace(took).is_some_and(|before| took >= before * SHRUNK_TO / 100)
     }
 
     pub(super) fn has_expired(self, now: MonoTime, entry: &OverloadEntry) -> bool {
-        now >= self.since + entry.drain
+        now >= (self.since + entry.drain).min(self.began + LONGEST)
     }
 }
+
+/// In percent. Uneven service times explain a smaller fall.
+const SHRUNK_TO: u32 = 90;
+
+const LONGEST: Duration = Duration::from_secs(10);

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use super::{CallEnd, Drain, OverloadEntry, QuotaTest, Ramp, RampStart};
+use super::{CallEnd, Drain, OverloadEntry, QUIET_STAGES, QuotaTest, Ramp, RampStart, Unloaded};
+use crate::baseline::{Hits, UsualLatency};
 use crate::reason::Overload;
 use crate::time::MonoTime;
 
@@ -14,7 +15,33 @@ impl Ramp {
         } else {
             None
         };
-        Self { overload: Some(entry), quota_test, drain, is_climbing: false, ..Self::begin(now, start) }
+        let unloaded = Unloaded::of(&start).at_first(entry.baseline);
+        Self { overload: Some(entry), quota_test, drain, is_climbing: false, unloaded, ..Self::begin(now, start) }
+    }
+
+    /// Begins after the previous ramp's queue has outgrown this `timeout`. Neither the probes nor a usual latency near
+    /// the timeout can be trusted then, so the drain measures it.
+    pub fn begin_after_overload(now: MonoTime, start: RampStart, timeout: Duration) -> Self {
+        let start = if start.usual.p90 > timeout / 2 {
+            RampStart { usual: UsualLatency::default(), hits: Hits::default(), ..start }
+        } else {
+            start
+        };
+        let (usual, baseline) = (start.usual.median, start.baseline.min(timeout / 8));
+        let entry = OverloadEntry {
+            cause: Overload::Queue { latency: timeout, usual },
+            share: start.share,
+            baseline,
+            timeout: Some(timeout),
+            usual,
+            drain: timeout * 2,
+            throttled_for: Duration::ZERO,
+        };
+        Self::begin_overloaded(now, RampStart { baseline, ..start }, entry)
+    }
+
+    pub(super) fn has_just_drained(&self) -> bool {
+        self.drained_at > self.began && self.stage.number <= QUIET_STAGES
     }
 
     pub fn follows_trip(&self) -> bool {

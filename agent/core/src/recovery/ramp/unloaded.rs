@@ -54,6 +54,16 @@ impl Unloaded {
         }
     }
 
+    /// Starts from the first delayed answers of an overload, which may have queued already.
+    pub(super) fn at_first(self, time: Duration) -> Self {
+        Self { time: self.time.max(time), ..self }
+    }
+
+    /// The estimate, even if no local call has been that fast.
+    pub(super) fn estimate(self) -> Duration {
+        self.time
+    }
+
     pub(super) fn time(self) -> Duration {
         if self.calls < OWN_MIN { self.time } else { self.time.max(with_margin(self.fastest)) }
     }

@@ -11,7 +11,8 @@ fn service() -> ServiceName {
 /// Any digest the core can make.
 pub(crate) fn digests() -> impl Strategy<Value = FailureDigest> {
     let kinds = [StateKind::Closed, StateKind::Open, StateKind::HalfOpen, StateKind::MetricsOnly, StateKind::Ramping];
-    let flags = any::<(u8, bool)>().prop_map(|(bits, tolerating)| flags_of(bits, tolerating));
+    let extensions = proptest::sample::select(vec![None, Some(TOLERATING), Some(THAWED)]);
+    let flags = (any::<u8>(), extensions).prop_map(|(bits, extension)| flags_of(bits, extension));
     let spans = prop::array::uniform7((0_u32..10_000, 0_u32..10_000)).prop_map(|more| {
         let nested = more.map(|(calls, failed)| (calls, failed.min(calls)));
         sums(nested).unwrap()

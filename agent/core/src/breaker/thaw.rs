@@ -1,0 +1,99 @@
+//! Recognizes the end of a freeze, which needs no ramp.
+//!
+//! A service that answers a call from its silence has not restarted, so it is still warm. If it answers a much newer call
+//! right behind that one, it has no queue either. An overload ends in the same way, but it begins with late answers,
+//! whereas a freeze begins abruptly. Few hosts have a call in flight at that moment, so they tell the others.
+
+use std::time::Duration;
+
+use super::Breaker;
+use super::state::StateKind;
+use crate::outcome::{Call, Outcome};
+use crate::policy::RampPlan;
+use crate::time::MonoTime;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Thaw {
+    phase: Phase,
+    /// The end of the latest answer, and its start.
+    answered_at: MonoTime,
+    asked_at: MonoTime,
+    cleared_at: Option<MonoTime>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Phase {
+    #[default]
+    NoFreeze,
+    Silent,
+    /// Answers follow each other at the usual speed, from that of a call which began then.
+    Clearing(MonoTime),
+    /// This host's own calls have not shown it.
+    Undecided,
+}
+
+impl Breaker {
+    /// Notes whether a trip from Closed may be a freeze. One that follows a thaw refutes it.
+    pub fn suspect_freeze(&mut self, now: MonoTime) {
+        let Thaw { answered_at, asked_at, cleared_at, .. } = self.thaw;
+        let is_abrupt = answered_at.since(asked_at) <= self.usual_speed();
+        let is_relapse = cleared_at.is_some_and(|at| answered_at.since(at) < RELAPSE_WITHIN);
+        let is_silent = now.since(answered_at) > self.usual_speed();
+        let is_possible = self.guards.thaw && !self.before.misses.latency.p90.is_zero();
+        self.thaw.phase =
+            if is_possible && is_abrupt && is_silent && !is_relapse { Phase::Silent } else { Phase::NoFreeze };
+    }
+
+    /// Records any call, even a late one.
+    #[inline]
+    pub fn note_ended(&mut self, now: MonoTime, call: &Call) {
+        let (Outcome::Success | Outcome::Ignored, Some(took)) = (call.outcome, call.duration) else { return };
+        if self.thaw.phase != Phase::NoFreeze {
+            self.follow_answer(now, took);
+        }
+        (self.thaw.answered_at, self.thaw.asked_at) = (now, now.before(took));
+    }
+
+    #[cold]
+    fn follow_answer(&mut self, now: MonoTime, took: Duration) {
+        let (began, usual) = (now.before(took), self.usual_speed());
+        let is_prompt = took.min(now.since(self.thaw.answered_at)) <= usual;
+        self.thaw.phase = match self.thaw.phase {
+            _ if self.state.kind() == StateKind::Closed => Phase::NoFreeze,
+            Phase::Silent if took > usual * STUCK => Phase::Clearing(began),
+            Phase::Clearing(first) if is_prompt && began.since(first) > usual * STUCK => return self.note_thaw(now),
+            Phase::Clearing(first) if is_prompt => Phase::Clearing(first.min(began)),
+            _ => Phase::Undecided,
+        };
+    }
+
+    /// Takes this host's finding or a peer's, unless the local failures were not those of a freeze.
+    pub fn note_thaw(&mut self, now: MonoTime) {
+        let has_failed_quickly = self.failures.is_latest_quick() && !self.failures.are_slow();
+        if std::mem::take(&mut self.thaw.phase) != Phase::NoFreeze && !has_failed_quickly {
+            self.thaw.cleared_at = Some(now);
+        }
+    }
+
+    /// Whether a freeze has just ended, and nothing has failed since.
+    pub fn has_thawed(&self, now: MonoTime) -> bool {
+        self.thaw.cleared_at.is_some_and(|at| at >= self.failed_at && now.since(at) < RELAPSE_WITHIN)
+    }
+
+    pub(super) fn skips_ramp(&self, now: MonoTime) -> bool {
+        self.has_thawed(now) && self.policy.ramp == RampPlan::Adaptive
+    }
+
+    fn usual_speed(&self) -> Duration {
+        (self.before.misses.latency.p90 * 2).max(SCHEDULING)
+    }
+}
+
+/// A call that takes this many times the usual limit was stuck.
+const STUCK: u32 = 2;
+
+/// A busy host adds this much to any call.
+const SCHEDULING: Duration = Duration::from_millis(40);
+
+/// Full traffic overloads a cold service within this time.
+const RELAPSE_WITHIN: Duration = Duration::from_secs(5);

@@ -1,0 +1,110 @@
+//! Requests of several calls in an overload, after an outage and after a freeze.
+
+use breaker_core::breaker::state::StateKind;
+use breaker_core::outcome::Outcome;
+use breaker_core::policy::{Policy, RampPlan, Rate};
+
+use super::shop::{AMPLE, Backend, PAGES, Pages, Shop, Users};
+use crate::support::S;
+
+/// It can serve two thirds of the pages.
+const OVERLOADED: Backend = Backend { slots: 3, work_ms: 50, ..AMPLE };
+const FROZEN: Backend = Backend { slots: 0, ..AMPLE };
+const DOWN: Backend = Backend { is_down: true, ..AMPLE };
+const UNSCOPED: Pages = Pages { has_scopes: false, ..PAGES };
+
+fn after(healthy: Backend, pages: Pages, seed: u64) -> Shop {
+    let mut shop = Shop::new(pages, &Policy::default(), seed);
+    shop.run(8, healthy);
+    shop
+}
+
+#[test]
+fn an_overload_is_relieved_until_pages_are_served_in_time() {
+    for pages in [PAGES, UNSCOPED, Pages { hosts: 1, ..PAGES }] {
+        for work_ms in [10, 30, 50] {
+            let mut shop = after(Backend { work_ms, ..AMPLE }, pages, work_ms);
+            shop.run(5, OVERLOADED);
+            let counts = shop.run(35, OVERLOADED);
+            assert!(counts.percent_served() >= 45 && counts.mean_latency_ms() < 400, "{pages:?}: {counts:?}");
+            assert!(!pages.has_scopes || counts.rejected_halfway == 0, "{counts:?}");
+        }
+    }
+}
+
+#[test]
+fn no_request_is_rejected_halfway_after_an_outage() {
+    for hosts in [1, 3] {
+        let mut shop = after(AMPLE, Pages { hosts, calls: 2, gap_ms: 100, users: Users::PerSecond(40.0), ..PAGES }, 1);
+        for _ in 0..3 {
+            shop.run(7, DOWN);
+            let counts = shop.run(12, AMPLE);
+            assert!(counts.rejected_at_once > 0 && counts.rejected_halfway == 0, "{hosts} hosts: {counts:?}");
+        }
+    }
+}
+
+crate::needs_rule!(requests, no_request_is_rejected_halfway_after_an_outage);
+
+#[test]
+fn requests_that_finish_are_no_herd() {
+    let mut shop = after(AMPLE, Pages { users: Users::PerSecond(35.0), ..PAGES }, 1);
+    shop.run(20, DOWN);
+    let (trips, counts) = (shop.trips(), shop.run(20, OVERLOADED));
+    assert!(counts.longest_queue <= 60 && shop.trips() == trips, "{counts:?}");
+}
+
+#[test]
+fn busy_workers_get_most_of_the_capacity() {
+    let users = Users::Workers { count: 60, pause_ms: 100 };
+    let pages = Pages { users, calls: 1, patience: (2_000, Outcome::Timeout), ..UNSCOPED };
+    let healthy = Backend { work_ms: 200, sees_cancellations: false, ..AMPLE };
+    for mut shop in [after(healthy, pages, 1), Shop::new(pages, &Policy::default(), 1)] {
+        let served = shop.run(60, Backend { slots: 3, ..healthy }).served * 100 / (60 * 15);
+        assert!(served >= 70 && shop.trips() <= 3 * pages.hosts, "{served} %, {} trips", shop.trips());
+    }
+}
+
+crate::needs_rule!(failed_ramps, busy_workers_get_most_of_the_capacity);
+
+#[test]
+fn a_service_that_slows_down_gradually_gets_all_its_pages() {
+    let mut shop = after(AMPLE, PAGES, 1);
+    for step in 1..=10 {
+        shop.run(1, Backend { work_ms: 60 * step, ..AMPLE });
+    }
+    let slow = Backend { work_ms: 600, ..AMPLE };
+    shop.run(15, slow);
+    let counts = shop.run(30, slow);
+    assert_eq!(counts.rejected_at_once + counts.rejected_halfway, 0);
+}
+
+#[test]
+fn traffic_returns_at_once_after_a_freeze() {
+    for hosts in [3, 8] {
+        let mut shop = after(AMPLE, Pages { hosts, ..UNSCOPED }, 1);
+        shop.run(12, FROZEN);
+        let counts = shop.run(12, AMPLE);
+        assert!(shop.trips() > 0 && counts.percent_served() >= 97, "{hosts} hosts: {} %", counts.percent_served());
+    }
+}
+
+crate::needs_rule!(thaw, traffic_returns_at_once_after_a_freeze);
+
+#[test]
+fn written_steps_apply_after_a_freeze() {
+    let policy = Policy { ramp: RampPlan::Steps([Rate::percent(10)].into()), ..Policy::default() };
+    let mut shop = Shop::new(UNSCOPED, &policy, 1);
+    for (seconds, backend) in [(8, AMPLE), (12, FROZEN), (3, AMPLE)] {
+        shop.run(seconds, backend);
+    }
+    assert!(shop.world.all_are(S, StateKind::Ramping));
+}
+
+#[test]
+fn an_overload_that_follows_a_freeze_is_relieved() {
+    let mut shop = after(AMPLE, PAGES, 1);
+    shop.run(12, FROZEN);
+    let counts = shop.run(30, OVERLOADED);
+    assert!(counts.percent_served() >= 45, "{counts:?}");
+}
