@@ -270,7 +270,7 @@ impl CallResult {
         !matches!(self, Self::Well | Self::Quiet { .. })
     }
 
-    fn is_retriable(self) -> bool {
+    pub(super) fn is_retriable(self) -> bool {
         matches!(self, Self::Failed(_) | Self::Made(_) | Self::Throttled(_) | Self::Late)
     }
 }
