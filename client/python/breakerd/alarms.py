@@ -6,9 +6,11 @@ import math
 import sys
 import threading
 from abc import ABC, abstractmethod
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 
 from . import loops
+from .deadlines import current_deadline
 
 
 class Alarm(ABC):
@@ -24,7 +26,15 @@ class Alarm(ABC):
 
     def time_left(self) -> float:
         """Returns the seconds until the caller's own deadline, if that is visible."""
-        return math.inf
+        deadline = current_deadline.get()
+        return deadline.left() if deadline else math.inf
+
+    @contextmanager
+    def _within_deadline(self, seconds: float) -> Iterator[float]:
+        deadline = current_deadline.get()
+        yield deadline.begin_sleep(seconds, self.ring) if deadline else seconds
+        if deadline:
+            deadline.check()
 
 
 class ThreadAlarm(Alarm):
@@ -39,7 +49,8 @@ class ThreadAlarm(Alarm):
             self._lock.release()
 
     def sleep(self, seconds: float) -> None:
-        self._lock.acquire(timeout=seconds)
+        with self._within_deadline(seconds) as limit:
+            self._lock.acquire(timeout=limit)
 
 
 class AsyncioAlarm(Alarm):
@@ -56,11 +67,12 @@ class AsyncioAlarm(Alarm):
         return bool(self._loop.is_closed())
 
     async def sleep(self, seconds: float) -> None:
-        timer = self._loop.call_later(seconds, self._event.set)
-        try:
-            await self._event.wait()
-        finally:
-            timer.cancel()
+        with self._within_deadline(seconds) as limit:
+            timer = self._loop.call_later(limit, self._event.set)
+            try:
+                await self._event.wait()
+            finally:
+                timer.cancel()
         self._event.clear()
 
 

@@ -21,7 +21,7 @@ from typing import Any
 
 from .causes import attribute, wrapped
 from .downloads import Progress, follow_download, is_download
-from .outcomes import GOOD, NOT_MADE, grpc_code, is_stream, of_answer, of_body_error, of_error, of_grpc, status_of
+from .outcomes import GOOD, NOT_MADE, grpc_code, is_stream, of_answer, of_body_error, of_error, of_grpc_call, status_of
 from .permit import Permit, microseconds_since
 from .proxy import Proxy, proxy_class
 from .reading import Reading
@@ -162,10 +162,10 @@ def _coroutine(answer: Any, permit: Permit) -> Any:
 
 def _future(future: Any, permit: Permit) -> Any:
     def end(_: object) -> None:
-        if future.cancelled():
+        if grpc_code(future) is not None:
+            permit._end(*of_grpc_call(future))
+        elif future.cancelled():
             permit._end(ABANDONED)
-        elif (code := grpc_code(future)) is not None:
-            permit._end(*of_grpc(code, str(future)))
         # Calling `exception()` on an asyncio future would suppress its "never retrieved" warning.
         elif error := future._exception if hasattr(future, "_exception") else future.exception():
             permit._fail(error)

@@ -30,7 +30,7 @@ from .events import Events, Listener
 from .fallback import Rule
 from .instances import Instances
 from .local import LocalBreaker, LocalBreakers
-from .names import SERVICES_MAX, is_well_formed
+from .names import SERVICES_MAX, checked, is_well_formed
 from .page import SHARE, TRACKING, Slot, Tally, purpose_of
 from .permit import Call, Permit
 from .progress import acquiring
@@ -152,6 +152,7 @@ class Client:
             self._service_name = None
         self._services: weakref.WeakValueDictionary[str, Service] = weakref.WeakValueDictionary()
         self._handles: weakref.WeakValueDictionary[tuple[str, float], Service] = weakref.WeakValueDictionary()
+        self._served_names: list[str] = []
         self._warnings: dict[str, object] = {}
         self._hanging_streams: dict[str, int] = {}
         self._prompt_streams: dict[tuple[str, object], int] = {}
@@ -222,6 +223,25 @@ class Client:
         if not wait:
             return service
         return self._handles.get((path, wait)) or self._handles.setdefault((path, wait), WaitingService(self, service, wait))
+
+    def serves(self, name: str) -> None:
+        """Tells the agent another name that callers use for this process, so that it can find where an outage began.
+
+        It never blocks, and is cheap enough for every request. Only the first 64 valid names count.
+        """
+        names = self._served_names
+        if name in names:
+            return
+        try:
+            checked(name)
+        except ValueError:
+            mistakes.warn("name of a served service", name, "it is not reported")
+            return
+        forks.check()
+        with self._counting:
+            if name not in names and len(names) < SERVED_NAMES_MAX:
+                names.append(name)
+                self._wake_reporter()
 
     @property
     def counters(self) -> Counters:
@@ -628,6 +648,7 @@ class Client:
                 self._accounts,
                 self._queues,
                 self._record_outcome,
+                self._served_names,
             )
             self._states = States(self._session)
             _speak_at_the_end_of_jobs()
@@ -779,6 +800,7 @@ atexit.register(_close_all)
 
 # Unguarded calls in a row before a warning, if no socket was configured. Brief runs without an agent stay quiet.
 UNGUARDED_MAX = 10
+SERVED_NAMES_MAX = 64
 
 DRILLED_CALL_NS = 10**9  # For this long after a drill's delay, a full pool is the drill's doing.
 RULE_INTERVAL = 1.0  # Seconds until a call notices a reloaded fallback.

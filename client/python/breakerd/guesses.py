@@ -101,6 +101,11 @@ def is_unsent_grpc_request(message: str) -> bool:
     return 'details = "Exception iterating requests!"' in message or 'details = "Exception serializing request!"' in message
 
 
+def is_oversized_grpc_message(message: str) -> bool:
+    """Whether a message has exceeded a size limit. gRPC gives that the status of an exhausted quota."""
+    return "message larger than max" in message or "message after decompression larger than max" in message
+
+
 def code_in_message(message: str, *, is_sqlite: bool) -> str | None:
     """Returns the code for an error of a driver that gives none: libpq while it connects, and `sqlite3` before Python 3.11."""
     patterns = SQLITE_MESSAGES if is_sqlite else MESSAGES

@@ -10,6 +10,7 @@ import errno
 import re
 import socket
 from contextlib import suppress
+from typing import Any
 
 from . import guesses
 from .causes import GROUPS_MAX, attribute, causes, is_control_flow, leaves, members, stems_from, text_of, wrapped
@@ -195,8 +196,15 @@ def of_grpc(code: int, text: str = "") -> Outcome:
     if code in GRPC_FAILURES:
         return FAILURE, f"grpc_{code}", HOST if _names_own_fault(text) else SERVICE
     if code == 8:
-        return THROTTLED, "grpc_8", SERVICE
+        return (IGNORED, None, SERVICE) if guesses.is_oversized_grpc_message(text) else (THROTTLED, "grpc_8", SERVICE)
     return {0: GOOD, 1: (ABANDONED, None, SERVICE), 4: TIMED_OUT}.get(code, (IGNORED, f"grpc_{code}", SERVICE))
+
+
+def of_grpc_call(call: Any) -> Outcome:
+    """Classifies a gRPC call that has ended. A guarded channel marks those that it has not sent."""
+    if attribute(call, "_is_unsent") is True:
+        return NOT_MADE
+    return (ABANDONED, None, SERVICE) if call.cancelled() else of_grpc(grpc_code(call) or 0, str(call))
 
 
 def grpc_code(thing: object) -> int | None:

@@ -18,7 +18,7 @@ import queue
 import socket
 import struct
 import threading
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from time import monotonic, monotonic_ns
 
@@ -78,6 +78,8 @@ from .wire import (
     REQUESTS_SINCE,
     RETRY_AFTER_PREFIX,
     RETRY_AFTER_SINCE,
+    SERVES,
+    SERVES_SINCE,
     SLOTS_SINCE,
     TELL_FALLBACKS,
     TELL_USED,
@@ -125,7 +127,10 @@ class Session:
         accounts: Accounts | None = None,
         queues: Queues | None = None,
         on_outcome: Callable[[str, Call, int], None] = lambda *_: None,
+        served_names: Sequence[str] = (),
     ) -> None:
+        self._served_names = served_names  # The client appends to it.
+        self._served_names_sent = 0
         self.on_outcome = on_outcome
         self._queues = queues or Queues()
         self._accounts = accounts or Accounts(None, has_local_breaker=False)
@@ -351,6 +356,7 @@ class Session:
             while self._version and (self._owed or self._backlog) and monotonic() < until:
                 self._send_backlog()
                 self._hear(until - monotonic())
+            self._push()
             return not (self._owed or self._backlog)
         return False
 
@@ -532,6 +538,7 @@ class Session:
             self._queues.connected()
             if self._service_name and self._version > 9:
                 self._send(pack("nt", INTRODUCE, self._service_name), lambda _: None)
+            self._tell_served_names()
             self._start_thread()
             # A full pool sends no request that would wake the thread.
             if self._accounts.active:
@@ -650,6 +657,11 @@ class Session:
             self._send_frame(report)
         return bool(reports)
 
+    def _tell_served_names(self) -> None:
+        while self._served_names_sent < len(self._served_names) and self._version >= SERVES_SINCE:
+            self._send_frame(SERVES + pack("t", self._served_names[self._served_names_sent]))
+            self._served_names_sent += 1
+
     def _tell_choices(self) -> None:
         if self._feed.subscriptions or self._feed.unsent:
             for frame in self._feed.frames(self._fields):
@@ -657,6 +669,7 @@ class Session:
 
     def _tell_news(self, paths: Iterable[str]) -> bool:
         """Queues reports of the page's decisions and of outcomes. Returns whether there were any."""
+        self._tell_served_names()
         used: list[tuple[bytes, int]] = []
         waiting: list[tuple[bytes, int]] = []
         entries = [self._entry(path, call, 1) for path, call in taken(self._reports_by_path)]

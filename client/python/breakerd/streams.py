@@ -11,10 +11,10 @@ from typing import Any
 
 from . import forks
 from .causes import attribute
-from .outcomes import GOOD, NOT_MADE, grpc_code, of_grpc
+from .outcomes import GOOD, NOT_MADE, of_grpc_call
 from .permit import Permit
 from .reading import Reading
-from .results import ABANDONED, SERVICE
+from .results import ABANDONED
 
 ESTABLISHED_AFTER = 1.0  # Seconds. The status of a unary call follows its headers at once.
 PROMPT_US = 5_000_000  # Streams that always begin to respond sooner are calls, not subscriptions.
@@ -83,11 +83,11 @@ class KnownStream:
 
 def follow_grpc_stream(answer: Any, permit: Permit) -> Any:
     """Tracks a `grpc` or `grpc.aio` call. It is a success if it is still open a second after its response headers."""
-    call = _observer_of(answer)
+    call = observer_of(answer)
     stream = KnownStream(permit, attribute(call, "_method") or attribute(attribute(call, "_state"), "method"))
 
     def end(_: object) -> None:
-        outcome = (ABANDONED, None, SERVICE) if call.cancelled() else of_grpc(grpc_code(call) or 0, str(call))
+        outcome = of_grpc_call(call)
         if outcome == GOOD or (outcome[0] == ABANDONED and stream.took_us is not None):
             stream.respond()
             permit._end(*GOOD, stream.took_us)
@@ -95,22 +95,31 @@ def follow_grpc_stream(answer: Any, permit: Permit) -> Any:
             permit._end(*outcome)
 
     call.add_done_callback(end)
-    (_watch_in_task if hasattr(call, "__aiter__") else _watch_in_thread)(call, stream)
+    watch_headers(call, stream)
     return answer
 
 
-def _observer_of(call: Any) -> Any:
-    """Returns a twin of a blocking gRPC call. The call is cancelled when it is dropped, so no callback may refer to it."""
-    kind: type = type(call)
-    if kind.__module__ != "grpc._channel":
+def watch_headers(call: Any, stream: KnownStream) -> None:
+    """Notes the response of a gRPC call, and reports a success if it is still open a second later."""
+    if hasattr(call, "__aiter__") or hasattr(call, "__await__"):
+        _watch_in_task(call, stream)
+    # A second thread would take the events of this kind of call from its reader.
+    elif type(call).__name__ != "_SingleThreadedRendezvous":
+        _watch_in_thread(call, stream)
+
+
+def observer_of(call: Any) -> Any:
+    """Returns a twin of a gRPC call. The call is cancelled when it is dropped, so no callback may refer to it."""
+    kind: Any = type(call)
+    if kind.__module__ not in ("grpc._channel", "grpc.aio._call", "breakerd_grpc.blocking"):
         return call
-    twin = Exception.__new__(_without_finalizer(kind))
+    twin = kind.__new__(_without_finalizer(kind))
     vars(twin).update(vars(call))
     return twin
 
 
 @functools.cache
-def _without_finalizer(kind: type) -> type[Exception]:
+def _without_finalizer(kind: type) -> type:
     return type(kind.__name__, (kind,), {"__del__": lambda _: None})
 
 

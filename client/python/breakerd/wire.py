@@ -143,6 +143,7 @@ WAITS_SINCE, ATTEMPT, QUEUE_REPORT = 19, b"\xfd\0", b"\xfd\1"  # The marker and 
 SLOTS_SINCE, HOLD, RELEASE, BORROW = 20, b"\xfd\2", b"\xfd\3", b"\xfd\4"  # Likewise, on the slot of an outer guard.
 WEIGHTS_SINCE, CHOICE, WEIGHTS_MARKER = 20, b"\xfd\5", b"\xfd"  # A report on instances, and the agent's weights.
 REQUESTS_SINCE, CONTINUED = 20, b"\xfd\6"  # An acquire with the progress of its request.
+SERVES_SINCE, SERVES = 20, b"\xfd\7"  # A service that this process handles.
 CALLS_NOTE, ENDED_NOTE = b"\xfe\0", b"\xfe\1"  # The marker and the variant of a note on a request.
 OFF, SHADOW, ENFORCE = range(3)  # Modes of a pool's reserve.
 MAGIC, HELLO_LEN = b"BRKD", 8

@@ -1,0 +1,48 @@
+"""Guards the calls of `grpc` and `grpc.aio`, and marks the requests of their servers:
+
+    channel = guard(grpc.insecure_channel(target), client)
+    server = grpc.server(pool, interceptors=[ServerInterceptor(client)])
+
+The channel is wrapped, because gRPC's client interceptors change how calls behave, and cannot see whether a caller is reading.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeVar, cast
+
+import grpc
+
+import breakerd
+
+from .aio import AsyncChannel
+from .blocking import BlockingChannel
+from .channels import service_of
+from .servers import AsyncServerInterceptor, ServerInterceptor
+
+__all__ = ["AsyncServerInterceptor", "ServerInterceptor", "guard", "service_of"]
+
+Channel = TypeVar("Channel", grpc.Channel, grpc.aio.Channel)
+
+
+def guard(
+    channel: Channel, client: breakerd.Client, key: Callable[[str], str] = service_of, *, wait: float | None = None
+) -> Channel:
+    """Returns a channel that guards each call. Closing it closes the given one.
+
+    `key` returns the service of a method such as `/shop.Payments/Charge`. The default is `shop.Payments`, which also applies
+    if `key` raises or returns an invalid name.
+
+    A rejection is a `grpc.RpcError` with the status `UNAVAILABLE`, and with `breakerd.Rejected` as its `__cause__`. Like any
+    status, it is raised when a future or a stream is read.
+
+    `wait` replaces the client's. A call's `timeout` includes the wait, and a cancellation ends it. Futures and streams are
+    returned at once. Outside `grpc.aio`, each waits in a thread, and beyond 1,000 for a channel, the caller waits instead.
+
+    The policy's timeout applies only to unary calls. A stream's latency is the time to its headers, and it is a success if it
+    is still open a second later. A cancelled upload, and a message that is invalid or too large, are not failures.
+    """
+    if not isinstance(channel, (grpc.Channel, grpc.aio.Channel)):
+        raise TypeError(f"expected a channel of grpc or grpc.aio, not {type(channel)}")
+    guarded: Callable[..., object] = AsyncChannel if isinstance(channel, grpc.aio.Channel) else BlockingChannel
+    return cast(Channel, guarded(channel, client, key, wait))
