@@ -19,6 +19,7 @@
   </licenses>
   <modules>
     <module>core</module>
+    <module>grpc</module>
     <module>spring-boot-starter</module>
     <module>spring-bridge</module>
   </modules>

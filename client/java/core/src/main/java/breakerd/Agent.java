@@ -72,6 +72,8 @@ interface Agent {
 
   default void claim(Service service, String application) {}
 
+  default void serves(String name) {}
+
   Listeners listeners();
 
   /** Takes a retry from the service's budget, if its breaker allows retries. */

@@ -73,6 +73,14 @@ public class BreakerClient implements AutoCloseable {
     return new Service(agent, Protocol.text(name, 256), maxWaitNanos);
   }
 
+  /**
+   * Tells the agent that others call this process by this name, so that it can find the root cause of an outage. It is cheap
+   * enough for every request. Invalid names, and those after the first 64, are ignored.
+   */
+  public void serves(String name) {
+    agent.serves(Objects.requireNonNull(name));
+  }
+
   /** Waits until the agent has counted all outcomes, so that they decide the next call. False without an agent. */
   public boolean flush() {
     return agent.flush();

@@ -4,13 +4,14 @@ import breakerd.Offer.Pick;
 import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
+import java.util.Optional;
 import java.util.RandomAccess;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ThreadLocalRandom;
 
-/** The instance of one call, from its first pick to its outcome. Its {@link Permit} drives it. */
+/** The instance of one call, from its first pick to its outcome. Its {@link Permit} or {@link Route} drives it. */
 final class Choice {
   /** A call that took longer to get its permit picks again. */
   private static final long FRESH_NANOS = 1_000_000;
@@ -34,6 +35,11 @@ final class Choice {
   private InstanceReports.Call call;
 
   private Instance alternative;
+
+  /** When a stream began to respond, or zero. */
+  private long responded;
+
+  private boolean isInFlight;
   private boolean isRecorded;
   private boolean hasEnded;
 
@@ -102,15 +108,60 @@ final class Choice {
       long now = System.nanoTime();
       Pick fresh = pick.isGuarded() || now - pick.time() < FRESH_NANOS ? null : pickNext(now, true);
       pick = fresh == null ? pick : fresh;
-      alternative = balancer.feed.copy() == null ? offer(now).alternativeTo(pick.instance()) : null;
-      call = new InstanceReports.Call(pick.instance(), now);
-      call.instance.begin(now);
-      balancer.reports.watch(call);
+      start(pick.instance(), now);
     }
     if (pick.isGuarded()) {
       service.agent.noteEndpointCall(service);
     }
     return pick.entry();
+  }
+
+  String entry() {
+    return pick.entry();
+  }
+
+  /** Returns an entry with a weight, preferably another than the previous one, which may be null. */
+  Optional<String> draw(String previous) {
+    synchronized (balancer) {
+      long now = System.nanoTime();
+      if (previous != null) {
+        ofCaller.set(balancer.instances.of(previous, now), now);
+      }
+      return Optional.ofNullable(pickNext(now, false)).map(Pick::entry);
+    }
+  }
+
+  void beginAt(String entry) {
+    synchronized (balancer) {
+      long now = System.nanoTime();
+      start(balancer.instances.of(entry, now), now);
+    }
+  }
+
+  private void start(Instance instance, long now) {
+    alternative = balancer.feed.copy() == null ? offer(now).alternativeTo(instance) : null;
+    call = new InstanceReports.Call(instance, now);
+    isInFlight = true;
+    instance.begin(now);
+    balancer.reports.watch(call);
+  }
+
+  /** Records that the call no longer waits for its instance. */
+  void rest() {
+    synchronized (balancer) {
+      if (isInFlight) {
+        isInFlight = false;
+        call.instance.inFlight--;
+        balancer.reports.unwatch(call);
+      }
+    }
+  }
+
+  void responded() {
+    synchronized (balancer) {
+      responded = System.nanoTime();
+      rest();
+    }
   }
 
   /** Records the call's first outcome. Returns whether this is a failure that the local breaker must not count. */
@@ -130,16 +181,14 @@ final class Choice {
   void end() {
     synchronized (balancer) {
       hasEnded = true;
-      if (call != null) {
-        call.instance.inFlight--;
-      }
+      rest();
     }
   }
 
   private void count(Outcome outcome, long now) {
     call.instance.record(outcome.isFailure(), now);
     if (service.usesBreaker()) {
-      balancer.reports.report(call, outcome, now);
+      balancer.reports.report(call, outcome, responded == 0 ? now : responded);
     }
     if (outcome.isFailure()) {
       ofCaller.set(call.instance, now);

@@ -211,7 +211,7 @@ final class Classifier {
 
   private static Optional<Outcome> statusOf(Throwable cause) {
     if (Reflection.isAny(cause, GRPC_ERRORS) && get(get(get(cause, "getStatus"), "getCode"), "value") instanceof Integer code) {
-      return Optional.of(ofGrpc(code));
+      return Optional.of(ClientErrors.isOversizedMessage(cause) ? Outcome.IGNORED : ofGrpc(code));
     } else if (Reflection.isAny(cause, JAX_RS_ERRORS)) {
       // A JAX-RS client throws these too, so the status may be the service's.
       Object status = get(get(cause, "getResponse"), "getStatus");

@@ -19,7 +19,16 @@ final class ClientErrors {
   private static final Set<String> CONNECTION_ERRORS =
       Set.of("java.io.IOException", "java.sql.SQLException", "io.r2dbc.spi.R2dbcException");
 
+  /** The messages of gRPC for Java, Go, Node and C. The server's may be that of any language. */
+  private static final Pattern OVERSIZED_MESSAGE = Pattern.compile("(?i)RESOURCE_EXHAUSTED: (grpc: |SERVER: )?("
+      + "(\\w+ )?gRPC message exceeds maximum size|message too large"
+      + "|(trying to send|sent|received) message (after decompression )?larger than max)");
+
   private ClientErrors() {}
+
+  static boolean isOversizedMessage(Throwable status) {
+    return OVERSIZED_MESSAGE.matcher(String.valueOf(status.getMessage())).lookingAt();
+  }
 
   static boolean lacksCredentials(Throwable error) {
     return ErrorRules.codeOf(error).equals("no_credentials")

@@ -36,6 +36,7 @@ final class Link implements Agent, Connection.Listener {
   private final Outbox outbox;
   private final PoolReports reports;
   private final OwnReports ownReports;
+  private final ServedNames served;
   private final WaitQueues queues;
   private final Connection connection;
   private final RetryWatches retryWatches = new RetryWatches();
@@ -58,6 +59,7 @@ final class Link implements Agent, Connection.Listener {
     queues = new WaitQueues(tallies, reports, this::attempt);
     outbox = tallies.outbox;
     ownReports = new OwnReports(outbox);
+    served = new ServedNames(outbox);
     connection = new Connection(options, outbox, this);
     deadlineNanos = options.deadline().toNanos();
   }
@@ -87,7 +89,7 @@ final class Link implements Agent, Connection.Listener {
   @Override
   public CompletableFuture<Grant> acquireAsync(
       Service service, long sampled, Grant enclosing, HeldSlot loan, RequestHistory request, CompletableFuture<?> caller) {
-    Worker worker = enter(service, tallies.pool(true), enclosing, request);
+    Worker worker = enter(service, tallies.pool(!(caller instanceof BlockedCaller)), enclosing, request);
     Supplier<CompletableFuture<Grant>> decide = () -> decideAsync(service, admitted(worker), loan, sampled, caller);
     CompletableFuture<Grant> granted;
     if (worker.decided == null) {
@@ -490,6 +492,11 @@ final class Link implements Agent, Connection.Listener {
   }
 
   @Override
+  public void serves(String name) {
+    served.add(name);
+  }
+
+  @Override
   public void receive(Line line) {
     if (tallies.problem != null) {
       tallies.problem = null;
@@ -512,6 +519,7 @@ final class Link implements Agent, Connection.Listener {
         PermitWatch.sweep();
         reports.noteHeartbeat(line.number(1));
         ownReports.noteHeartbeat(line.number(1));
+        served.noteHeartbeat(line.number(1));
         queues.noteHeartbeat(line.number(1));
         outbox.noteHeartbeat(line.number(1));
         revision = line.number(1);
@@ -536,6 +544,7 @@ final class Link implements Agent, Connection.Listener {
     revision = -1;
     reports.noteDisconnect();
     ownReports.noteDisconnect();
+    served.noteDisconnect();
     queues.noteDisconnect();
     tallies.all().forEach(Tally::forget);
     tallies.all().forEach(Tally::announce);

@@ -74,6 +74,12 @@ public final class Permit {
   private HeldSlot loan;
   private boolean hasInnerGuards;
 
+  /** Null unless a load balancer chooses the call's instances. */
+  private volatile Route route;
+
+  /** Null unless a stream is expected. */
+  private String streamMethod;
+
   private Provisional provisional;
   private PermitWatch dropWatch;
 
@@ -201,6 +207,7 @@ public final class Permit {
       return service.choice == null ? ask.apply(service) : ChoiceAdmission.acquireAsync(service, ask);
     }
     Waiter waiter = new Waiter(service, this, enclosingCall(), false);
+    waiter.holdsThread = caller instanceof BlockedCaller;
     service.agent.admit(waiter);
     if (!waiter.result.isDone()) {
       caller.whenComplete((value, error) -> waiter.result.cancel(false));
@@ -228,8 +235,8 @@ public final class Permit {
     }
   }
 
-  /** Ends a call whose caller has completed its future. A deadline that ran during the wait is not the service's timeout. */
-  void reportGivenUp(Throwable error) {
+  /** Ends a call that its caller has ended, with an error or null. A deadline that ran during the wait is no timeout. */
+  public void reportGivenUp(Throwable error) {
     Outcome outcome = error == null ? Outcome.ABANDONED : Outcome.ofException(Futures.unwrap(error));
     report(hasWaited && outcome.result() == Outcome.Result.TIMEOUT ? Outcome.ABANDONED : outcome);
   }
@@ -259,10 +266,24 @@ public final class Permit {
    * after a second, the permit is returned, so that another call can probe. It counts as in flight only if the service's
    * last ten streams have each responded within five seconds.
    */
-  public synchronized void expectStream() {
+  public void expectStream() {
+    expectStreamOf("");
+  }
+
+  /** Like {@link #expectStream}, but judges by the earlier streams of one method of the service. */
+  public synchronized void expectStreamOf(String method) {
+    streamMethod = method;
     watch(Outcome.CANCELLED);
-    mayBeQuiet = grant != null && !grant.ledger.streams().isPrompt();
+    mayBeQuiet = grant != null && !grant.ledger.streams().isPrompt(method);
     setResting(mayBeQuiet);
+  }
+
+  /** Returns the route of this call, for a client's own load balancer. For a stream, call {@link #expectStream} first. */
+  public synchronized Route route() {
+    if (route == null) {
+      route = new Route(service, this, mayBeQuiet);
+    }
+    return route;
   }
 
   /** Records whether an upload waits for the caller's own data. Meanwhile, the call is neither in flight nor timed. */
@@ -286,11 +307,16 @@ public final class Permit {
    * Records that a successful response has begun. If the service is recovering and the call is still open after a second,
    * it counts as a success. From now on, it is in flight and timed only between {@link #reading} and {@link #received}.
    */
-  public synchronized void responded() {
-    noteResponse();
-    watch(Outcome.SUCCESS);
-    body = new BodyClock();
-    setResting(true);
+  public void responded() {
+    synchronized (this) {
+      noteResponse();
+      watch(Outcome.SUCCESS);
+      body = new BodyClock();
+      setResting(true);
+    }
+    if (route != null) {
+      route.responded();
+    }
   }
 
   /** Records that the caller begins to read the response, and so waits for the service again. */
@@ -374,6 +400,9 @@ public final class Permit {
     }
     if (outcome.result() != Outcome.Result.SUCCESS) {
       tellObserver(outcome);
+    }
+    if (route != null && route.end(outcome) && held != null) {
+      held.isConfined = true;
     }
     if (service.choice != null || call.outcome().isFailure()) {
       tellChoice(call.outcome(), held);
@@ -477,7 +506,7 @@ public final class Permit {
 
   private void noteResponse() {
     if (!hasEnded && grant != null && provisional != null && provisional.call().outcome() == Outcome.CANCELLED) {
-      grant.ledger.streams().noteResponse(System.nanoTime() - provisional.since());
+      grant.ledger.streams().noteResponse(streamMethod, System.nanoTime() - provisional.since());
     }
   }
 

@@ -38,6 +38,9 @@ final class Protocol {
   /** An agent of an earlier revision takes a call that continues its request for an ordinary one. */
   static final long SCOPE_REVISION = 5;
 
+  /** The first revision with the verb {@code serves}. */
+  static final long SERVES_REVISION = 5;
+
   private static final long POOL_WAIT_MICROS = 50_000;
 
   private Protocol() {}

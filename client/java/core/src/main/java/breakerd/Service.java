@@ -393,7 +393,7 @@ public final class Service {
     return recoverAsync(chooseInOrderAsync(instances, call), error -> fallback.apply(RejectedException.unwrap(error)));
   }
 
-  private Service with(Choice chosen) {
+  Service with(Choice chosen) {
     Service choosing = new Service(agent, name, isAsynchronous, gate, classifier, maxWaitNanos, chosen, continued);
     choosing.tally = tally;
     return choosing;
@@ -438,7 +438,15 @@ public final class Service {
    * completes it, so its continuations should not block. Cancelling it, or a timeout, ends the wait and returns the permit.
    */
   public CompletableFuture<Permit> acquireAsync() {
-    CompletableFuture<Permit> result = new CompletableFuture<>();
+    return acquireInto(new CompletableFuture<>());
+  }
+
+  /** Like {@link #acquireAsync}, for an adapter whose caller blocks this thread until the call ends, and so holds a worker. */
+  public CompletableFuture<Permit> acquireForBlockedThread() {
+    return (EventLoops.isCurrentThread() ? withWait(null) : this).acquireInto(new BlockedCaller());
+  }
+
+  private CompletableFuture<Permit> acquireInto(CompletableFuture<Permit> result) {
     Permit.acquireAsync(this, result).whenComplete((permit, error) -> {
       if (permit != null) {
         agent.handOut(permit);
@@ -452,6 +460,11 @@ public final class Service {
       });
     });
     return result;
+  }
+
+  /** Returns the route of one call that a load balancer makes without a guard. A guarded one has {@link Permit#route}. */
+  public Route route() {
+    return new Route(this, null, false);
   }
 
   /** Returns the service's name. */

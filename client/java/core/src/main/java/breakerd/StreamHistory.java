@@ -1,5 +1,8 @@
 package breakerd;
 
+import java.util.HashMap;
+import java.util.Map;
+
 /** What this process has seen of one service's streams. It tells whether a silent stream is quiet or hangs. */
 final class StreamHistory {
   /** Shorter than a probe's lease, so that quiet streams cannot hold the probes twice. */
@@ -7,11 +10,14 @@ final class StreamHistory {
 
   private static final long PROMPT_NANOS = 5_000_000_000L;
   private static final int PROMPT_RESPONSES = 10;
+  private static final int METHODS_MAX = 256;
 
   final StreamStrikes strikes = new StreamStrikes();
 
   private volatile long hangsUntil = System.nanoTime();
-  private int promptResponses;
+
+  /** By gRPC method. Other streams have the empty name. */
+  private final Map<String, Integer> promptResponses = new HashMap<>();
 
   /** Returns whether a caller has recently waited in vain for a stream or a body. */
   boolean hasHung() {
@@ -27,11 +33,15 @@ final class StreamHistory {
   }
 
   /** Returns whether the latest known streams have all responded promptly, so that the next one should too. */
-  synchronized boolean isPrompt() {
-    return promptResponses == PROMPT_RESPONSES;
+  synchronized boolean isPrompt(String method) {
+    return promptResponses.getOrDefault(method, 0) == PROMPT_RESPONSES;
   }
 
-  synchronized void noteResponse(long tookNanos) {
-    promptResponses = tookNanos > PROMPT_NANOS ? 0 : Math.min(promptResponses + 1, PROMPT_RESPONSES);
+  synchronized void noteResponse(String method, long tookNanos) {
+    if (tookNanos > PROMPT_NANOS) {
+      promptResponses.remove(method);
+    } else if (promptResponses.size() < METHODS_MAX || promptResponses.containsKey(method)) {
+      promptResponses.merge(method, 1, (count, one) -> Math.min(count + one, PROMPT_RESPONSES));
+    }
   }
 }

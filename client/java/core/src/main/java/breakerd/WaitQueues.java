@@ -37,7 +37,7 @@ final class WaitQueues {
   }
 
   void admit(Waiter waiter) {
-    waiter.pool = tallies.pool(waiter.service.isAsynchronous || !waiter.isBlocking);
+    waiter.pool = tallies.pool(waiter.service.isAsynchronous || !waiter.holdsThread);
     Key key = new Key(waiter.service.name, waiter.service.isJob());
     WaitQueue queue;
     do {

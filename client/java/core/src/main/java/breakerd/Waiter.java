@@ -19,6 +19,9 @@ final class Waiter {
 
   final boolean isBlocking;
 
+  /** Whether its caller blocks, although it may do so outside {@link #await}. */
+  boolean holdsThread;
+
   /** Cancelling it ends the wait. */
   final CompletableFuture<Grant> result = new CompletableFuture<>();
 
@@ -58,6 +61,7 @@ final class Waiter {
     this.permit = permit;
     this.enclosing = enclosing;
     this.isBlocking = isBlocking;
+    holdsThread = isBlocking;
   }
 
   /** Validates the option. Null is no wait. */

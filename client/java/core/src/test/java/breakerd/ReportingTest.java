@@ -157,7 +157,7 @@ class ReportingTest {
       assertEquals(responded < 10 ? 0 : 1, inFlight());
       permit.established();
     }
-    tally.streams().noteResponse(TimeUnit.SECONDS.toNanos(6));
+    tally.streams().noteResponse("", TimeUnit.SECONDS.toNanos(6));
     pay.acquire().expectStream();
     assertEquals(0, inFlight());
   }

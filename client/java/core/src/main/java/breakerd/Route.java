@@ -1,0 +1,155 @@
+package breakerd;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.ThreadLocalRandom;
+
+/**
+ * Chooses the instances of one call, for a client's own load balancer. Its attempts count only for the instances' weights.
+ * Applications use {@link Service#choose}. It is safe for concurrent use, and never blocks.
+ */
+public final class Route {
+  private final Service service;
+
+  /** Null for an unguarded call. */
+  private final Permit permit;
+
+  private final boolean mayBeQuiet;
+  private final List<Attempt> open = new ArrayList<>();
+
+  /** Null until the first pick. */
+  private List<String> offered;
+
+  private CompletableFuture<Void> weights;
+
+  // The request to the instances' own breakers, and the instance that has allowed the call. Null while any has a weight.
+  private CompletableFuture<Permit> admission;
+  private CompletableFuture<String> permitted;
+
+  private Attempt last;
+  private boolean isPending;
+  private boolean hasEnded;
+
+  /** One try of the call at one instance. */
+  public final class Attempt {
+    private final String instance;
+    private final Choice choice;
+
+    private Attempt(String instance) {
+      this.instance = instance;
+      choice = new Choice(service, offered == null ? List.of(instance) : offered, false);
+      choice.beginAt(instance);
+    }
+
+    /** Marks it as the attempt that answers the call. The others that are still open, such as hedges, do not count. */
+    public void commit() {
+      synchronized (Route.this) {
+        if (open.size() > 1 && open.contains(this)) {
+          List.copyOf(open).stream().filter(other -> other != this).forEach(other -> other.end(Outcome.CANCELLED));
+        }
+      }
+    }
+
+    /** Reports its outcome. Only the first report counts. Without one, it gets the outcome of the route's permit. */
+    public void end(Outcome outcome) {
+      synchronized (Route.this) {
+        if (open.remove(this)) {
+          choice.record(outcome);
+          choice.end();
+        }
+      }
+    }
+  }
+
+  Route(Service service, Permit permit, boolean mayBeQuiet) {
+    this.service = service;
+    this.permit = permit;
+    this.mayBeQuiet = mayBeQuiet;
+  }
+
+  /**
+   * Picks as {@link Service#choose} does, and prefers another instance than that of the previous attempt. If the result is
+   * empty, pick again when {@code repick} runs or the other arguments change.
+   *
+   * @param instances those that can take a call now; the list must not be empty, or change afterwards
+   * @param mayGrow whether others are connecting; the call then waits for them instead of being rejected
+   * @param repick runs on a thread of the library, once the agent has answered or has failed to
+   * @throws RejectedException if all instances reject a guarded call. An unguarded one gets any of them
+   */
+  public synchronized Optional<String> pick(List<String> instances, boolean mayGrow, Runnable repick) {
+    Choice choice = new Choice(service, instances, false);
+    offered = instances;
+    if (weights == null) {
+      weights = choice.weights();
+      repickAfter(weights, repick);
+    }
+    if (isPending) {
+      return Optional.empty();
+    }
+    Optional<String> drawn = choice.draw(last == null ? null : last.instance);
+    if (drawn.isPresent() || mayGrow) {
+      return drawn;
+    } else if (permit == null || hasEnded) {
+      return Optional.of(instances.get(ThreadLocalRandom.current().nextInt(instances.size())));
+    }
+    return pickByBreakers(choice, repick);
+  }
+
+  /** Asks the instances' breakers, as an inner guard that leaves its grant to the call's permit. */
+  private Optional<String> pickByBreakers(Choice choice, Runnable repick) {
+    if (permitted == null || !permitted.isCompletedExceptionally() && !offered.contains(permitted.join())) {
+      admission = permit.run(service.with(choice)::acquireAsync);
+      permitted = admission.thenApply(inner -> {
+        inner.report(Outcome.CANCELLED);
+        return choice.entry();
+      });
+      repickAfter(permitted, repick);
+    }
+    try {
+      return isPending ? Optional.empty() : Optional.of(permitted.join());
+    } catch (CompletionException failed) {
+      throw failed.getCause() instanceof RejectedException rejected ? rejected : failed;
+    }
+  }
+
+  private void repickAfter(CompletableFuture<?> answer, Runnable repick) {
+    isPending = !answer.isDone();
+    if (isPending) {
+      answer.whenCompleteAsync((value, error) -> {
+        synchronized (this) {
+          isPending = false;
+        }
+        repick.run();
+      }, Link.CONTINUATIONS);
+    }
+  }
+
+  /** Records that the call is sent to an instance. A pick that is never sent needs no report. */
+  public synchronized Attempt begin(String instance) {
+    last = new Attempt(instance);
+    open.add(last);
+    if (hasEnded) {
+      last.end(Outcome.CANCELLED);
+    } else if (mayBeQuiet) {
+      last.choice.rest();
+    }
+    return last;
+  }
+
+  synchronized void responded() {
+    open.forEach(attempt -> attempt.choice.responded());
+  }
+
+  /** Ends the open attempts. Returns whether the outcome is a failure that the local breaker must not count. */
+  synchronized boolean end(Outcome outcome) {
+    hasEnded = true;
+    if (admission != null) {
+      admission.cancel(false);
+    }
+    List.copyOf(open).forEach(attempt -> attempt.end(outcome));
+    return last != null && last.choice.record(outcome);
+  }
+}

@@ -1,0 +1,44 @@
+package breakerd;
+
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+
+/** Tells each connection's agent the names by which others call this process. */
+final class ServedNames {
+  private static final int NAMES_MAX = 64;
+
+  private final Outbox outbox;
+  private final Set<String> names = ConcurrentHashMap.newKeySet();
+
+  /** Whether the connected agent knows the verb, and has all names. */
+  private boolean isSending;
+
+  ServedNames(Outbox outbox) {
+    this.outbox = outbox;
+  }
+
+  void add(String name) {
+    if (!names.contains(name) && names.size() < NAMES_MAX && ServiceNames.isValid(name)) {
+      synchronized (this) {
+        if (names.size() < NAMES_MAX && names.add(name) && isSending) {
+          send(name);
+        }
+      }
+    }
+  }
+
+  synchronized void noteHeartbeat(long revision) {
+    if (revision >= Protocol.SERVES_REVISION && !isSending) {
+      isSending = true;
+      names.forEach(this::send);
+    }
+  }
+
+  synchronized void noteDisconnect() {
+    isSending = false;
+  }
+
+  private void send(String name) {
+    outbox.ask(Protocol.line("serves", name));
+  }
+}

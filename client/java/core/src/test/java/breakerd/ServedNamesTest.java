@@ -1,0 +1,39 @@
+package breakerd;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.List;
+import java.util.stream.IntStream;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.io.TempDir;
+
+/** What the agent learns from {@link BreakerClient#serves}. */
+@Timeout(60)
+class ServedNamesTest {
+  @TempDir Path directory;
+
+  @Test
+  void everyConnectionThatKnowsTheVerbGetsTheFirstValidNamesOnce() throws Exception {
+    Path socket = directory.resolve("a");
+    List<String> expected = IntStream.range(0, 64).mapToObj(index -> "shop.S" + index).sorted().toList();
+    try (BreakerClient client = BreakerClient.create(new BreakerClient.Options(socket, Duration.ofSeconds(30), "", ""))) {
+      client.serves("two\nlines");
+      client.serves("shop.S0");
+      for (int revision : List.of(5, 4, 5)) {
+        Files.deleteIfExists(socket);
+        ScriptedAgent agent = new ScriptedAgent(socket, revision);
+        Conditions.await(client::isAgentAvailable);
+        IntStream.range(0, 70).forEach(index -> client.serves("shop.S" + index));
+        assertTrue(client.flush());
+        assertEquals(revision == 5 ? expected : List.of(), agent.fields("serves", 1).stream().sorted().toList());
+        agent.stop();
+        Conditions.await(() -> !client.isAgentAvailable());
+      }
+    }
+  }
+}
