@@ -70,7 +70,7 @@ type reserve struct {
 // endpoint is what one pool knows about one name.
 type endpoint struct {
 	recent, promptAt, suspectUntil time.Duration
-	isExtended                     bool
+	isExtended, isRejected         bool
 	shortage                       *shortage
 }
 
@@ -132,7 +132,7 @@ func (r *reserve) admit(e *endpoint, now time.Duration, u usage) admission {
 	if isBusy && r.leavesOne(e, now) {
 		strict.total, strict.own = u.total+1, u.own+1
 	}
-	mayFill := !r.hasHung && (r.samples == 0 || r.usualShortage > usually || r.isFanOut)
+	mayFill := !r.hasHung && (r.samples == 0 || r.usualShortage > usually || r.isFanOut && !e.isRejected)
 	if strict.hasRoom() || mayFill || (e.isExtended || !isBusy) && strict.hasExtendedRoom() {
 		return allowCall
 	}
@@ -153,7 +153,7 @@ func (r *reserve) admit(e *endpoint, now time.Duration, u usage) admission {
 	if strict.hasExtendedRoom() && now >= max(e.shortage.probeDue(patience), shared.probeDue(patience)) {
 		return allowCall
 	}
-	r.nextSampleAt = now + learningPause
+	r.nextSampleAt, e.isRejected = now+learningPause, true
 	return rejectCall
 }
 
@@ -190,7 +190,7 @@ func (r *reserve) recordEnd(e *endpoint, now time.Duration, u usage, isAnswer bo
 	}
 	if !isSlow && took <= slow {
 		e.isExtended = isShort || e.shortage != nil
-		r.shortage, e.shortage = nil, nil
+		r.shortage, e.shortage, e.isRejected = nil, nil, false
 		r.promptAt, e.promptAt = [2]time.Duration{now, r.siblingPromptAt(e)}, now
 	} else if isSlow && (r.promptAt[0] == e.promptAt || r.promptAt[1] == e.promptAt) {
 		r.promptAt = [2]time.Duration{r.siblingPromptAt(e), 0}

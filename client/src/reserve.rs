@@ -27,7 +27,8 @@
 //! - It usually does so, as in a batch job, or has not answered yet.
 //! - Before that wait ends, it has more calls than there are workers, and they are a *fan-out* rather than a queue.
 //!   A waiting call counts for that if another call of its request scope waits too. Without a scope, it counts if it
-//!   has arrived within 10 ms of the one before, or a tenth of the usual latency if that is longer.
+//!   has arrived within 10 ms of the one before, or a tenth of the usual latency if that is longer. A name that has
+//!   been rejected takes no part in a fan-out until it answers in time.
 //! - The pool serves a task queue, and the service answers at any speed. Calls wait 10 s for that.
 //!
 //! If all services together have more calls than there are workers, each gets its share as if it were alone.
@@ -117,6 +118,8 @@ pub struct Endpoint {
     suspect_until: Duration,
     /// Whether the larger share applies, because it answers in time during a shortage.
     is_extended: bool,
+    /// Whether a call has been rejected since it last answered in time.
+    is_rejected: bool,
     shortage: Option<Shortage>,
 }
 
@@ -238,6 +241,7 @@ impl Reserve {
             return Admission::Allow;
         }
         self.next_sample_at = now + LEARNING_PAUSE;
+        endpoint.is_rejected = true;
         Admission::Reject
     }
 
@@ -269,7 +273,7 @@ impl Reserve {
         endpoint.suspect_until = if is_slow { now + took } else { Duration::ZERO };
         if is_excused || !is_slow && took <= slow {
             endpoint.is_extended = is_short || endpoint.shortage.is_some();
-            (self.shortage, endpoint.shortage) = (None, None);
+            (self.shortage, endpoint.shortage, endpoint.is_rejected) = (None, None, false);
             (self.prompt_at, endpoint.prompt_at) = ([Some(now), self.sibling_prompt_at(endpoint)], Some(now));
         } else if is_slow && self.prompt_at.contains(&endpoint.prompt_at) {
             self.prompt_at = [self.sibling_prompt_at(endpoint), None];
@@ -280,7 +284,8 @@ impl Reserve {
     #[must_use]
     pub fn may_fill(&self, endpoint: &Endpoint) -> bool {
         let has_backlog = self.is_task_queue && endpoint.is_extended;
-        !self.has_hung && (self.samples == 0 || self.usual_shortage > USUALLY || self.is_fan_out || has_backlog)
+        let fans_out = self.is_fan_out && !endpoint.is_rejected;
+        !self.has_hung && (self.samples == 0 || self.usual_shortage > USUALLY || fans_out || has_backlog)
     }
 
     /// Whether calls to a name have just been rejected, and it has not answered in time since.

@@ -54,6 +54,7 @@ export class Endpoint {
   promptAt = NEVER;
   suspectUntil = 0;
   isExtended = false;
+  isRejected = false;
   shortage: Shortage | undefined;
 }
 
@@ -106,7 +107,8 @@ export class Reserve {
     const isBusy = usage.endpoint > 0 || (usage.own > 0 && isSuspect);
     if (isSuspect) usage = { ...usage, own: Math.max(usage.own, 1) };
     const strict = isBusy && this.leavesOne(endpoint, now) ? withOneMore(usage) : usage;
-    const mayFill = !this.hasHung && (this.samples === 0 || this.usualShortage > USUALLY || this.isFanOut);
+    const fansOut = this.isFanOut && !endpoint.isRejected;
+    const mayFill = !this.hasHung && (this.samples === 0 || this.usualShortage > USUALLY || fansOut);
     if (hasRoom(strict) || mayFill || ((endpoint.isExtended || !isBusy) && hasExtendedRoom(strict))) return "allow";
     const own = (endpoint.shortage ??= { since: now, lastSent: now });
     const shared = hasRoom(usage) ? own : (this.shortage ??= { since: now, lastSent: now });
@@ -115,6 +117,7 @@ export class Reserve {
     endpoint.isExtended = false;
     if (hasExtendedRoom(strict) && now >= Math.max(probeDue(own, patience), probeDue(shared, patience))) return "allow";
     this.nextSampleAt = now + LEARNING_PAUSE_MS;
+    endpoint.isRejected = true;
     return "reject";
   }
 
@@ -140,6 +143,7 @@ export class Reserve {
     if (!isSlow && took <= slow) {
       endpoint.isExtended = isShort || endpoint.shortage !== undefined;
       this.shortage = endpoint.shortage = undefined;
+      endpoint.isRejected = false;
       this.promptAt = [now, this.siblingPromptAt(endpoint)];
       endpoint.promptAt = now;
     } else if (isSlow && this.promptAt.includes(endpoint.promptAt)) {

@@ -70,6 +70,7 @@ class Endpoint:
     prompt_at: int | None = None  # When it last answered in time.
     suspect_until: int = 0  # Until when it counts as having a call in flight, because it has been slow.
     is_extended: bool = False  # Whether the larger share applies, because it answers in time during a shortage.
+    is_rejected: bool = False  # Whether a call has been rejected since it last answered in time.
     shortage: _Shortage | None = None
 
 
@@ -135,6 +136,7 @@ class Reserve:
         if strict.has_extended_room() and now >= max(endpoint.shortage.probe_due(patience), shared.probe_due(patience)):
             return ALLOW
         self.next_sample_at = now + LEARNING_PAUSE
+        endpoint.is_rejected = True
         return REJECT
 
     def record_sent(self, endpoint: Endpoint, now: int) -> None:
@@ -165,6 +167,7 @@ class Reserve:
         if is_in_time:
             endpoint.is_extended = is_short or endpoint.shortage is not None
             self.shortage = endpoint.shortage = None
+            endpoint.is_rejected = False
             self.prompt_at, endpoint.prompt_at = (now, self._sibling_prompt_at(endpoint)), now
         elif is_slow and endpoint.prompt_at in self.prompt_at:
             self.prompt_at = (self._sibling_prompt_at(endpoint), None)
@@ -191,7 +194,8 @@ class Reserve:
 
     def _may_fill(self, endpoint: Endpoint) -> bool:
         has_backlog = self.is_task_queue and endpoint.is_extended
-        return not self.has_hung and (self.samples == 0 or self.usual_shortage > USUALLY or self.is_fan_out or has_backlog)
+        fans_out = self.is_fan_out and not endpoint.is_rejected
+        return not self.has_hung and (self.samples == 0 or self.usual_shortage > USUALLY or fans_out or has_backlog)
 
     def _leaves_one(self, endpoint: Endpoint, now: int) -> bool:
         is_answering = endpoint.is_extended and _is_within(endpoint.prompt_at, self.slow(), now)

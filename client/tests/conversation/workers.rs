@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use breaker_client::wire::Greeting;
 use breaker_client::wire::workers::{SINCE, SizeSource};
-use breaker_client::{AcquireOptions, CallReport, Client, Options, Permit, deadline};
+use breaker_client::{AcquireOptions, CallReport, Client, Options, Permit, deadline, request};
 use futures_util::future::join_all;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::fake::{Hello, Reaction, RequestLog, WELCOME, friendly, in_memory};
 
@@ -100,4 +101,60 @@ async fn the_last_max_concurrent_limits_a_pool_of_unknown_size() {
         drop(held);
     });
     assert!(permit.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn scopes_tell_a_fan_out_from_a_queue() {
+    let (client, _log) = pool(8, WELCOME, "pay").await;
+    let requests = join_all((0..20).map(|_| request::scope(client.acquire("pay")))).await;
+    assert_eq!(requests.iter().flatten().count(), 6);
+
+    let (client, _log) = pool(8, WELCOME, "pay").await;
+    let call = async |number| {
+        sleep(50 * MS * number).await;
+        client.acquire("pay").await
+    };
+    assert_eq!(request::scope(join_all((0..20).map(call))).await.iter().flatten().count(), 20);
+}
+
+/// Queries two tables 300 times each, in 30 s, through ten connections. Those that begin with `stuck` hang from second 5
+/// to 20. Returns the calls of each that were rejected, and those that took over a second.
+async fn query_tables(client: &Client, stuck: &str) -> [(usize, usize); 2] {
+    let (connections, began) = (Semaphore::new(10), Instant::now());
+    let query = async |table: &str, at: Duration| {
+        sleep(at).await;
+        let work = async {
+            let _connection = connections.acquire().await;
+            if table.starts_with(stuck) && at >= 5_000 * MS {
+                sleep_until(began + 19_980 * MS).await;
+            }
+            sleep(10 * MS).await;
+            Ok::<_, std::io::Error>((began + at).elapsed())
+        };
+        client.call(table, work, |_| CallReport::success()).await.ok()
+    };
+    let load = async |table, offset: u32| {
+        let took = join_all((0..300).map(|number| query(table, (100 * number + offset) * MS))).await;
+        (300 - took.iter().flatten().count(), took.iter().flatten().filter(|took| **took > 1_000 * MS).count())
+    };
+    tokio::join!(load("db/orders", 0), load("db/products", 50)).into()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_locked_table_leaves_connections_to_another() {
+    for is_own_pool in [true, false] {
+        let (client, mut log) = in_memory(&Options::default(), WELCOME, friendly);
+        let client = client.with_workers(if is_own_pool { 200 } else { 10 });
+        let _db = is_own_pool.then(|| client.service("db").with_pool(10));
+        let [(rejected, stuck), products] = query_tables(&client, "db/orders").await;
+        assert_eq!((rejected, stuck, products), (143, 7, (0, 0)));
+        assert_eq!(log.pool_reports()[0].connections, is_own_pool.then_some(10));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restart_that_the_service_s_pool_rides_out_loses_no_call() {
+    let (client, _log) = in_memory(&Options::default(), WELCOME, friendly);
+    let _db = client.service("db").with_pool(10);
+    assert_eq!(query_tables(&client, "db").await.map(|(rejected, _)| rejected), [0, 0]);
 }

@@ -233,3 +233,36 @@ fn a_process_with_its_own_queue_keeps_a_thread_only_while_the_service_does_not_a
         assert_eq!(server.call(1, 2), "granted");
     }
 }
+
+#[test]
+fn virtual_threads_and_a_service_s_own_pool_ride_out_a_total_hang_for_a_time() {
+    let seconds_allowed = |(workers, kind, connections)| {
+        let (mut stand, details) = (Stand::new(), Some(PoolDetails { learned: LEARNED, kind }));
+        let mut client = stand.connect(Some(USER));
+        let report = PoolReport { source: SizeSource::Default, details, connections, ..report(workers, 0) };
+        let allowed = (0..1_000).take_while(|call| {
+            stand.driver.take_pool(stand.now, client.id, report.clone());
+            let Response::Granted(permit) = stand.acquire(&mut client, S) else { return false };
+            if *call < 30 {
+                stand.report(&mut client, permit.id.unwrap(), CallReport::success());
+            }
+            stand.pass(SECOND / 10);
+            true
+        });
+        (allowed.count() - 30) / 10
+    };
+    let (plain, light) = (PoolKind::Unknown, PoolKind::VirtualThreads);
+    let pools = [(10_000, plain, None), (10_000, light, None), (10_000, plain, Some(10)), (0, plain, Some(10))];
+    assert_eq!(pools.map(seconds_allowed), [1, 15, 35, 31]);
+}
+
+#[test]
+fn a_service_s_own_pool_is_shown_while_it_is_full() {
+    let mut stand = Stand::new();
+    let client = stand.connect(Some(USER));
+    for (rejected, text) in [(0, "200 workers (size from the server)"), (1, "10 workers (configured size)")] {
+        let report = PoolReport { held: 7, rejected, connections: Some(10), ..report(200, 0) };
+        stand.driver.take_pool(stand.now, client.id, report);
+        assert_eq!(shown(&stand), [format!("payments holds 7 of {text}")]);
+    }
+}

@@ -55,6 +55,7 @@ final class Reserve {
     private long promptAt = NEVER;
     private long suspectUntil;
     private boolean isExtended;
+    private boolean isRejected;
     private volatile Shortage shortage;
   }
 
@@ -133,7 +134,7 @@ final class Reserve {
     usage = usage.holding(usage.total, Math.max(usage.own, isSuspect ? 1 : 0));
     Usage strict = isBusy && leavesOne(endpoint, now) ? usage.holding(usage.total + 1, usage.own + 1) : usage;
     boolean mayExtend = endpoint.isExtended || !isBusy;
-    if (strict.hasRoom() || mayFill() || mayExtend && strict.hasExtendedRoom()) {
+    if (strict.hasRoom() || mayFill(endpoint) || mayExtend && strict.hasExtendedRoom()) {
       return Admission.ALLOW;
     }
     if (endpoint.shortage == null) {
@@ -154,6 +155,7 @@ final class Reserve {
       return Admission.ALLOW;
     }
     nextSampleAt = now + LEARNING_PAUSE;
+    endpoint.isRejected = true;
     return Admission.REJECT;
   }
 
@@ -200,6 +202,7 @@ final class Reserve {
       endpoint.isExtended = isShort || endpoint.shortage != null;
       shortage = null;
       endpoint.shortage = null;
+      endpoint.isRejected = false;
       earlierPromptAt = siblingPromptAt(endpoint);
       latestPromptAt = now;
       endpoint.promptAt = now;
@@ -209,8 +212,8 @@ final class Reserve {
     }
   }
 
-  private boolean mayFill() {
-    return !hasHung && (samples == 0 || usualShortage > USUALLY || isFanOut);
+  private boolean mayFill(Endpoint endpoint) {
+    return !hasHung && (samples == 0 || usualShortage > USUALLY || isFanOut && !endpoint.isRejected);
   }
 
   long slow() {
