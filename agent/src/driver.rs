@@ -227,6 +227,8 @@ struct Connection {
     version: u16,
     /// The calling service, if the client has named it.
     service: Option<Box<str>>,
+    /// The services whose calls the client handles.
+    served: Vec<Box<str>>,
     /// Whether the client decides calls by the page, or by its copy of the decisions.
     reads_page: bool,
     /// When it last reported a success.
@@ -370,6 +372,7 @@ impl Driver {
                         uid,
                         version,
                         service: None,
+                        served: Vec::new(),
                         reads_page: false,
                         succeeded_at: None,
                         outbox,

@@ -197,6 +197,13 @@ impl Client {
         self.thread.runtime.block_on(self.client.flush_timeout(timeout))
     }
 
+    /// See [`crate::Client::serves`].
+    pub fn serves(&self, service: &str) {
+        if !self.thread.is_of_another_process() {
+            self.client.serves(service);
+        }
+    }
+
     /// Returns the async client, for requests outside the call path.
     #[must_use]
     pub fn client(&self) -> &crate::Client {

@@ -22,6 +22,7 @@ use crate::connection::backlog::Backlog;
 use crate::connection::queue::{
     self, AgentReply, ConnectionNumber, PendingReply, Priority, Question, QueueSender, QueuedRequest, ReplyTo, WaitNote,
 };
+use crate::connection::served::ServedNames;
 use crate::connection::socket_path::Environment;
 use crate::connection::task::ConnectionTask;
 use crate::connection::transport::{Connector, Stream};
@@ -58,6 +59,7 @@ struct ClientInner {
     names: ServiceTable,
     pool: Arc<Pool>,
     balancers: Arc<Balancers>,
+    served: Arc<ServedNames>,
     on_agent_loss: OnAgentLoss,
     local_breaker: OnceLock<LocalBreaker>,
     alarm: Arc<LossAlarm>,
@@ -117,6 +119,7 @@ impl Client {
             names: ServiceTable::new(),
             pool: Arc::clone(link.pool()),
             balancers: Arc::clone(link.balancers()),
+            served: Arc::clone(link.served()),
             on_agent_loss: options.on_agent_loss,
             local_breaker: OnceLock::new(),
             alarm,
@@ -146,6 +149,12 @@ impl Client {
     #[must_use]
     pub fn with_wait(self, wait: Duration) -> Self {
         Self { wait_us: micros(wait.min(WAIT_MAX)), ..self }
+    }
+
+    /// Tells the agent that others call this process by this name, so that it can find the root cause of an outage. It is
+    /// cheap enough for every request. Invalid names, and those after the first 64, are ignored.
+    pub fn serves(&self, service: &str) {
+        self.shared.served.add(service);
     }
 
     /// Reports a call made without asking. It never waits; what cannot be sent is dropped and counted.

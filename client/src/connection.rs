@@ -5,6 +5,7 @@ pub(crate) mod backlog;
 mod incoming;
 pub(crate) mod queue;
 pub(crate) mod reconnect;
+pub(crate) mod served;
 pub(crate) mod session;
 pub mod socket_path;
 pub(crate) mod task;

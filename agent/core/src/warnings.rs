@@ -63,6 +63,14 @@ pub struct Observation<'a> {
     pub calls: u32,
 }
 
+/// A process on this host, and the services whose calls it handles.
+#[derive(Clone, Copy, Debug)]
+pub struct Server<'a> {
+    /// The name under which it makes its own calls.
+    pub caller: &'a str,
+    pub services: &'a [Box<str>],
+}
+
 /// A warning begins or ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WarningChange {

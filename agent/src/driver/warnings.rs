@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use breaker_client::wire::waiting::SERVED_MAX;
 use breaker_client::wire::{Event, Failure, LimitExceeded, Quantile as WireQuantile, Response};
 
 use super::convert::answers;
@@ -11,7 +12,7 @@ use crate::core::name::top_of;
 use crate::core::outcome::Call;
 use crate::core::policy::{LatencyLimit, Quantile};
 use crate::core::time::MonoTime;
-use crate::core::warnings::{Warning, WarningChange};
+use crate::core::warnings::{Server, Warning, WarningChange};
 use crate::encoding::micros;
 use crate::mail::ConnectionId;
 
@@ -32,7 +33,11 @@ impl Driver {
 
     /// Ends the warnings of services that are no longer called or are back within their latency limits.
     pub(super) fn end_warnings(&mut self, now: MonoTime) {
-        let changes = self.warnings.review(self.engine.services(), self.engine.registry.peers(), now);
+        let servers = self
+            .connections
+            .values()
+            .filter_map(|of| Some(Server { caller: of.service.as_deref()?, services: &of.served }));
+        let changes = self.warnings.review(self.engine.services(), self.engine.registry.peers(), servers, now);
         if !changes.is_empty() {
             self.announce_warnings(now, &changes);
         }
@@ -70,6 +75,19 @@ impl Driver {
             connection.service = Some(top_of(service.as_str()).into());
         }
         Ok(Response::Done)
+    }
+
+    /// Records a service that a client handles. An unnamed client takes the name of its first one, because the calls of
+    /// all unnamed clients are counted together.
+    pub(super) fn add_served(&mut self, connection: ConnectionId, service: &str) {
+        let (Some(connection), Ok(service)) = (self.connections.get_mut(&connection), answers::name(service)) else {
+            return;
+        };
+        let service: Box<str> = service.top().into();
+        if connection.served.len() < SERVED_MAX && !connection.served.contains(&service) {
+            connection.service.get_or_insert_with(|| service.clone());
+            connection.served.push(service);
+        }
     }
 }
 

@@ -27,6 +27,9 @@ pub enum LineRequest {
     Caller {
         name: String,
     },
+    Serves {
+        service: String,
+    },
     /// `sampled_ppm` is the share that has already selected the call, or zero.
     Acquire {
         service: String,

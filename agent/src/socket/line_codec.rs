@@ -26,6 +26,7 @@ pub fn parse(line: &str) -> Option<LineRequest> {
     let (verb, service) = (fields.text(), fields.text().to_owned());
     Some(match verb {
         "caller" => LineRequest::Caller { name: service },
+        "serves" => LineRequest::Serves { service },
         "acquire" => LineRequest::Acquire {
             service,
             sampled_ppm: fields.count()?,

@@ -27,6 +27,7 @@ use tokio_util::codec::{Encoder, FramedRead};
 use super::backlog::Backlog;
 use super::incoming::{Incoming, IncomingDecoder};
 use super::queue::{AgentReply, ConnectionNumber, QueueReceiver, QueuedRequest, ReplyTo, WaitNote};
+use super::served::ServedNames;
 use super::transport::AgentStream;
 use crate::counters::LiveCounters;
 use crate::error::{AskError, reasons};
@@ -64,6 +65,8 @@ pub(crate) struct Session {
     balancers: Arc<Balancers>,
     /// Whether chosen calls may end or become overdue soon.
     is_choosing: bool,
+    served: Arc<ServedNames>,
+    served_sent: usize,
 }
 
 /// The parts of a client that outlast a connection.
@@ -74,6 +77,7 @@ pub(crate) struct SharedState {
     pub(crate) tally: Arc<LiveCounters>,
     pub(crate) pool: Arc<Pool>,
     pub(crate) balancers: Arc<Balancers>,
+    pub(crate) served: Arc<ServedNames>,
 }
 
 impl Session {
@@ -82,7 +86,7 @@ impl Session {
         version: u16,
         number: ConnectionNumber,
         silence_timeout: Duration,
-        SharedState { liveness, backlog, tally, pool, balancers }: SharedState,
+        SharedState { liveness, backlog, tally, pool, balancers, served }: SharedState,
     ) -> Self {
         let (reader, writer) = tokio::io::split(line);
         Self {
@@ -105,6 +109,8 @@ impl Session {
             is_pool_in_use: false,
             balancers,
             is_choosing: false,
+            served,
+            served_sent: 0,
         }
     }
 
@@ -323,7 +329,20 @@ impl Session {
         self.send_reports(requests);
     }
 
+    /// The names matter only together with calls, so they wait for the next request.
+    fn send_served(&mut self) {
+        if self.version < waiting::SERVES_SINCE {
+            return;
+        }
+        for service in self.served.after(self.served_sent) {
+            self.served_sent += 1;
+            waiting::encode(&WaitMessage::Serves { service }, &mut self.out)
+                .expect("invariant: a valid name fits in a frame");
+        }
+    }
+
     fn send(&mut self, queued: QueuedRequest) {
+        self.send_served();
         // An instance's failure must precede that of its service.
         self.report_urgent_choices();
         while self.pending.contains_key(&self.next_id) {

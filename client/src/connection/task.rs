@@ -14,6 +14,7 @@ use tokio::time::{Instant, timeout};
 use super::backlog::Backlog;
 use super::queue::{ConnectionNumber, QueueReceiver, QueuedRequest};
 use super::reconnect::Reconnect;
+use super::served::ServedNames;
 use super::session::{Session, SharedState, connection_ended};
 use super::transport::{Connector, Welcomed};
 use crate::agent_loss::LossAlarm;
@@ -59,6 +60,7 @@ impl ConnectionTask {
                 tally: Arc::clone(tally),
                 pool,
                 balancers: Arc::default(),
+                served: Arc::default(),
             },
             alarm: Arc::clone(alarm),
         }
@@ -70,6 +72,10 @@ impl ConnectionTask {
 
     pub(crate) fn balancers(&self) -> &Arc<Balancers> {
         &self.shared.balancers
+    }
+
+    pub(crate) fn served(&self) -> &Arc<ServedNames> {
+        &self.shared.served
     }
 
     pub(crate) async fn run(mut self) {

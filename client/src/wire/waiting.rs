@@ -25,6 +25,8 @@ pub enum WaitMessage {
     Choice(ChoiceReport),
     /// Like `Inner`, for a call whose request had a success `ago_us` ago on the first `levels` segments of its name.
     Continued { levels: u8, ago_us: u64, held: Option<u64>, wait_us: u64, frame: RequestFrame },
+    /// This process handles the calls to a service. It gets no reply.
+    Serves { service: String },
 }
 
 /// One queue of a client.
@@ -66,3 +68,9 @@ pub const HOLDS_SINCE: u16 = 20;
 
 /// The most waiting calls of one client.
 pub const WAITING_MAX: u32 = 100_000;
+
+/// The protocol version that added `Serves`.
+pub const SERVES_SINCE: u16 = 20;
+
+/// The most services that one client serves.
+pub const SERVED_MAX: usize = 64;

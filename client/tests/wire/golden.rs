@@ -163,6 +163,7 @@ fn frames_of_waiting_calls_keep_their_bytes() {
             wait_us: 300,
             frame: RequestFrame { id: 7, request },
         },
+        WaitMessage::Serves { service: "pay".into() },
     ];
     let goldens = bytes_of(concat!(include_str!("../golden/waiting.txt"), include_str!("../golden/holds.txt")));
     for (message, golden) in messages.into_iter().zip(goldens) {

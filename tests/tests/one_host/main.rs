@@ -39,6 +39,7 @@ mod replay;
 mod request_scopes;
 mod runbooks;
 mod secrets;
+mod served;
 mod statuses;
 mod verbs;
 mod waiting;

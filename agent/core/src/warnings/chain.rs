@@ -4,6 +4,8 @@
 //! publishes it. Whether it explains the caller's own trouble is seen one step up, by the hosts that call the caller
 //! (`course`). If it does not, they publish that the caller waits for itself, which ends the chain there on all hosts.
 //!
+//! Each service that a caller serves inherits its waits, and is judged on its own in the same way.
+//!
 //! Open breakers leave the services below them nearly idle. So a wait ends when calls succeed, not when they stop.
 //!
 //! **Invariant:** a host never publishes a peer's wait, so hosts cannot keep an outdated one alive between them.
@@ -13,7 +15,7 @@ use std::time::Duration;
 
 use super::course::{PERIOD, Spell};
 use super::link::CallLink;
-use super::{LINKS_MAX, SILENCE, Waits, Warnings};
+use super::{LINKS_MAX, SILENCE, Server, Waits, Warnings};
 use crate::cluster::peers::Peers;
 use crate::name::for_peers;
 use crate::time::MonoTime;
@@ -44,14 +46,23 @@ struct Wait {
 
 impl Warnings {
     /// Updates the waits. `blocked` has the services whose calls hang or are rejected on this host.
-    pub(super) fn trace(&mut self, now: MonoTime, blocked: &BTreeSet<&str>, peers: &Peers) {
+    pub(super) fn trace<'a>(
+        &mut self,
+        now: MonoTime,
+        blocked: &BTreeSet<&str>,
+        peers: &Peers,
+        servers: impl Iterator<Item = Server<'a>>,
+    ) {
         let callers = self.called.keys().filter(|caller| !caller.is_empty());
-        let local: Vec<_> = callers.map(|caller| (caller, self.awaited_by(caller, blocked, now))).collect();
+        let awaited = callers.map(|caller| (&**caller, self.awaited_by(caller, blocked, now)));
+        let local: BTreeMap<_, _> = awaited.filter(|(_, dependencies)| !dependencies.is_empty()).collect();
+        let waiting = servers.filter(|server| local.contains_key(server.caller));
+        let names = self.waiting_names(local.keys().copied(), waiting);
         self.chains.roots.clear();
         self.chains.waits.values_mut().flatten().for_each(|wait| wait.is_local = false);
-        for (caller, dependencies) in local {
-            for dependency in dependencies {
-                if let Some(wait) = self.chains.renew(now, caller, &dependency) {
+        for (caller, name) in names {
+            for dependency in &local[caller] {
+                if let Some(wait) = self.chains.renew(now, name, dependency) {
                     wait.is_local = true;
                 }
             }
@@ -67,6 +78,25 @@ impl Warnings {
         self.chains.expire(now);
         self.supersede();
         self.remember_roots(now);
+    }
+
+    /// Pairs each caller with the names that share its waits: its own, and those that it serves. A proxy also calls the
+    /// services that it serves, and those do not wait for each other.
+    fn waiting_names<'a, 's: 'a>(
+        &self,
+        callers: impl Iterator<Item = &'a str>,
+        servers: impl Iterator<Item = Server<'s>>,
+    ) -> BTreeSet<(&'a str, &'a str)> {
+        let mut names: BTreeSet<_> = callers.map(|caller| (caller, caller)).collect();
+        let pairs = servers.flat_map(|server| server.services.iter().map(move |service| (server.caller, &**service)));
+        for (caller, service) in pairs.take(LINKS_MAX) {
+            if self.called.get(caller).is_some_and(|called| called.contains(service)) {
+                names.remove(&(caller, service));
+            } else {
+                names.insert((caller, service));
+            }
+        }
+        names
     }
 
     /// The root of the chain that starts at `service`. A cycle without a way out has no root among its members.
@@ -86,7 +116,13 @@ impl Warnings {
             room = room.saturating_sub(bytes);
             has_room
         };
-        let callers = self.chains.waits.keys();
+        // One program's many services could fill the message, so those that nobody is known to need come last.
+        let awaited: BTreeSet<_> = self.chains.waits.values().flatten().map(|wait| &wait.dependency).collect();
+        let (needed, others): (Vec<_>, Vec<_>) =
+            self.chains.waits.keys().partition(|name| {
+                self.called.contains_key(*name) || awaited.contains(name) || self.is_troubled(name, now)
+            });
+        let callers = needed.into_iter().chain(others);
         let waits = callers.filter_map(|caller| Some((caller.clone(), self.to_publish(caller, now)?.into())));
         waits.take_while(fits).collect()
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::losses::{Attempts, Fate, HALF_SECOND};
-use super::{Observation, WARN_AT, WarningChange, Warnings};
+use super::{Observation, Server, WARN_AT, WarningChange, Warnings};
 use crate::breaker::state::StateKind;
 use crate::cluster::peers::Peers;
 use crate::name::top_of;
@@ -61,12 +61,18 @@ impl Warnings {
 
     /// Updates the chains, and ends the warnings of services that are no longer called or are back within their latency
     /// limits.
-    pub fn review(&mut self, services: &Services, peers: &Peers, now: MonoTime) -> Vec<WarningChange> {
+    pub fn review<'a>(
+        &mut self,
+        services: &Services,
+        peers: &Peers,
+        servers: impl Iterator<Item = Server<'a>>,
+        now: MonoTime,
+    ) -> Vec<WarningChange> {
         if now.since(self.traced_at) >= HALF_SECOND {
             self.traced_at = now;
             let blocked = services.taken().filter(|(_, service)| self.is_blocked(service, now));
             let blocked: BTreeSet<&str> = blocked.map(|(_, service)| service.name.top()).collect();
-            self.trace(now, &blocked, peers);
+            self.trace(now, &blocked, peers, servers);
         }
         let mut changes = self.silenced(now);
         for name in self.limited() {

@@ -1,5 +1,7 @@
 //! Chains of services, each on its own host and behind real breakers: which root the hosts name.
 
+use breaker_client::wire::waiting::{SERVED_MAX, WaitMessage};
+
 use super::*;
 use crate::mail::GossipNews;
 
@@ -24,10 +26,21 @@ struct System {
 
 impl System {
     fn new(calls: &'static str) -> Self {
+        Self::named(calls, |name| (Some(name.into()), Vec::new()))
+    }
+
+    /// `names` returns the name of a service's program, and what it serves.
+    fn named(calls: &'static str, names: impl Fn(&str) -> (Option<String>, Vec<String>)) -> Self {
         let host = |name: &'static str| {
             let mut stand = Stand::new();
             let mut client = stand.connect(Some(USER));
-            stand.ask(&mut client, Request::Introduce { service: name.into() });
+            let (program, served) = names(name);
+            if let Some(service) = program {
+                stand.ask(&mut client, Request::Introduce { service });
+            }
+            for service in served {
+                stand.driver.serve_waiting(stand.now, client.id, WaitMessage::Serves { service });
+            }
             (name, (stand, client))
         };
         let hosts = calls.split(' ').map(|call| host(&call[..1])).collect();
@@ -205,4 +218,47 @@ fn cycle_without_a_way_out_has_no_root() {
     let mut system = System::new("wa ab ba");
     system.fail("b", Fault::Slow, 15);
     assert_eq!([system.cause("a"), system.cause("b")], [None; 2]);
+}
+
+#[test]
+fn root_is_found_through_served_names() {
+    for program in [Some("shop"), None] {
+        let mut system =
+            System::named("wa ab bc", |name| (program.map(Into::into), vec![format!("{name}.Admin"), name.into()]));
+        system.fail("c", Fault::Unreachable, 15);
+        assert_eq!(["a", "b", "c"].map(|service| system.cause(service)), [Some("c"), Some("c"), None], "{program:?}");
+    }
+}
+
+#[test]
+fn served_service_that_stayed_healthy_is_its_own_root() {
+    let mut system = System::named("wa? wb bc", |name| match name {
+        "b" => (Some("orders".into()), vec!["a".into(), "b".into()]),
+        _ => (None, Vec::new()),
+    });
+    system.fail("c", Fault::Unreachable, 60);
+    system.fail("a", Fault::Errors, 15);
+    assert_eq!([system.cause("a"), system.cause("b")], [None, Some("c")]);
+}
+
+#[test]
+fn services_behind_a_proxy_do_not_blame_each_other() {
+    for program in [Some("proxy"), None] {
+        let mut system = System::named("wa wb wc", |_| (program.map(Into::into), vec!["a".into(), "b".into()]));
+        system.faults.extend([("a", Fault::Errors), ("b", Fault::Errors)]);
+        system.fail("c", Fault::Errors, 15);
+        assert_eq!([system.cause("a"), system.cause("b")], [None; 2], "{program:?}");
+    }
+}
+
+#[test]
+fn last_served_name_within_the_limit_is_published() {
+    for (others, cause) in [(SERVED_MAX - 1, Some("c")), (SERVED_MAX, None)] {
+        let mut system = System::named("wb bc", |name| {
+            let others = (0..others).map(|number| format!("{number:040}{name}"));
+            (Some(format!("program-{name}")), others.chain(["not valid".into(), name.into()]).collect())
+        });
+        system.fail("c", Fault::Unreachable, 15);
+        assert_eq!(system.cause("b"), cause);
+    }
 }

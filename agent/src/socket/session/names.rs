@@ -52,6 +52,7 @@ pub(super) fn resolve_line(naming: &Naming, request: &mut LineRequest) {
     match request {
         LineRequest::Caller { name: service }
         | LineRequest::Acquire { service, .. }
+        | LineRequest::Serves { service }
         | LineRequest::Watch { service }
         | LineRequest::Claim { service, .. }
         | LineRequest::OwnBreaker { service, .. }

@@ -89,7 +89,10 @@ impl WeighingAgent {
             WaitMessage::Attempt { frame, .. }
             | WaitMessage::Inner { frame, .. }
             | WaitMessage::Continued { frame, .. } => self.answer(frame, out),
-            WaitMessage::Report(_) | WaitMessage::Hold { .. } | WaitMessage::Release { .. } => {}
+            WaitMessage::Report(_)
+            | WaitMessage::Hold { .. }
+            | WaitMessage::Release { .. }
+            | WaitMessage::Serves { .. } => {}
         }
         Some(())
     }
