@@ -64,6 +64,7 @@ type agent interface {
 	spendRetry(ctx context.Context, service *Service, failure Outcome) bool
 	fallbacks(service *Service) *fallbackStore
 	fellBack(service string, kind fallbackKind, answered bool)
+	serves(name string)
 	log() *slog.Logger
 	warn(message string, attributes ...any)
 	flush() bool

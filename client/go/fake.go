@@ -192,6 +192,7 @@ func (a *fakeAgent) instancesOf(service *Service) (table *instanceTable) {
 
 func (a *fakeAgent) events() *listeners                { return &a.listeners }
 func (*fakeAgent) fellBack(string, fallbackKind, bool) {}
+func (*fakeAgent) serves(string)                       {}
 func (*fakeAgent) flush() bool                         { return true }
 func (*fakeAgent) close()                              {}
 func (*fakeAgent) counters() Counters                  { return Counters{} }

@@ -33,6 +33,7 @@ type link struct {
 	waiters     sync.RWMutex // Each waiting call holds it, so that closing can report their rejections.
 	listeners   listeners
 	pool        pool
+	served      servedNames
 	revision    atomic.Int64 // Of the agent's protocol. Zero until a connection's first heartbeat.
 	isAway      atomic.Bool  // Whether there is a problem, for readers without the mutex.
 	isLost      atomic.Bool  // Whether a connection has ended since the agent's last line.
@@ -339,6 +340,7 @@ func (l *link) receive(line fields) {
 	case "heartbeat":
 		l.revision.Store(line.number(1))
 		l.setDefaultMode(line.number(1) < poolRevision)
+		l.sendServed()
 		for _, each := range l.tallies {
 			toConfirm = append(toConfirm, each)
 			if len(l.listeners.current()) > 0 {
@@ -377,6 +379,7 @@ func (l *link) lose(problem string) {
 	l.isLost.Store(true)
 	l.setProblem(problem)
 	l.revision.Store(0)
+	l.served.sent = 0
 	for _, t := range l.tallies {
 		t.follow(nil)
 		t.loseWeights()

@@ -90,11 +90,16 @@ var errNoClient = status.Error(codes.FailedPrecondition, "breakerd: Interceptors
 var errNotOpened = breakerd.WithOutcome(errors.New("the stream was not opened"), breakerd.Outcome{Result: breakerd.Failure, Kind: "panic"})
 
 func (i Interceptors) service(connection *grpc.ClientConn, method string) *breakerd.Service {
-	name, _, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
+	name := serviceOf(method)
 	if i.Name != nil {
 		return i.Client.ServiceNamedBy(func() string { return i.Name(connection, method) }, name)
 	}
 	return i.Client.Service(name)
+}
+
+func serviceOf(method string) string {
+	name, _, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
+	return name
 }
 
 // withStatus gives a status to the errors that do not come from gRPC.

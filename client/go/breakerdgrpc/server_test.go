@@ -2,6 +2,7 @@ package breakerdgrpc_test
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"testing"
@@ -51,4 +52,31 @@ func TestEachServedCallIsOneRequest(t *testing.T) {
 	if len(agent.Lines("acquire")) != 8 || len(agent.Numbers("acquire", 6)) != 4 {
 		t.Error("only the second call of each request should have progress:", agent.Lines("acquire"))
 	}
+}
+
+type idleStream struct{ grpc.ServerStream }
+
+func (idleStream) Context() context.Context { return context.Background() }
+
+func TestAServerNamesTheServicesThatItHandles(t *testing.T) {
+	agent, client := testkit.Connect(t, testkit.Policy{Revision: 5})
+	for _, call := range []struct {
+		method string
+		server any // Nil in a handler of unknown services.
+		err    error
+	}{
+		{"/grpc.health.v1.Health/Watch", t, nil},
+		{"/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", t, nil},
+		{"/shop.Unknown/Get", nil, io.EOF},
+		{"/shop.Generic/Get", nil, nil},
+		{"/shop.Orders/List", t, io.EOF},
+	} {
+		info, handle := &grpc.StreamServerInfo{FullMethod: call.method}, func(any, grpc.ServerStream) error { return call.err }
+		if err := (breakerdgrpc.Interceptors{Client: client}).StreamServer(call.server, idleStream{}, info, handle); err != call.err {
+			t.Error(call.method, err)
+		}
+	}
+	testkit.WaitFor(t, "two names", func() bool {
+		return fmt.Sprint(agent.Lines("serves")) == "[[serves shop.Generic] [serves shop.Orders]]"
+	})
 }

@@ -1,0 +1,57 @@
+package breakerd
+
+import (
+	"slices"
+	"sync/atomic"
+)
+
+const (
+	servesRevision = 5 // The first with `serves`.
+	servedMax      = 64
+)
+
+// Serves tells the agent that others call this process by this name, so that it can find the root cause of an outage.
+// It is cheap enough for every request. Invalid names, and those after the first 64, are ignored.
+func (c *Client) Serves(name string) {
+	c.agent.serves(name)
+}
+
+// servedNames only grows. It changes under the link's mutex.
+type servedNames struct {
+	names atomic.Value // A []string.
+	sent  int          // How many the present connection has been told.
+}
+
+func (s *servedNames) all() []string {
+	names, _ := s.names.Load().([]string)
+	return names
+}
+
+func (s *servedNames) accepts(name string) bool {
+	names := s.all()
+	return len(names) < servedMax && !slices.Contains(names, name) && checkName(name) == nil
+}
+
+func (l *link) serves(name string) {
+	if !l.served.accepts(name) {
+		return
+	}
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	if l.served.accepts(name) {
+		l.served.names.Store(append(l.served.all(), name))
+		l.sendServed()
+	}
+}
+
+// sendServed queues the names that the connection lacks. The caller holds the mutex.
+func (l *link) sendServed() {
+	if l.revision.Load() < servesRevision {
+		return
+	}
+	for _, name := range l.served.all()[l.served.sent:] {
+		l.unsent = append(l.unsent, "serves\t"+wireName(name)+"\n"...)
+		l.served.sent++
+		signal(l.due)
+	}
+}
