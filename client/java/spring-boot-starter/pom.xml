@@ -50,6 +50,12 @@
       <version>4.3.0</version>
       <optional>true</optional>
     </dependency>
+    <dependency>
+      <groupId>org.springframework.cloud</groupId>
+      <artifactId>spring-cloud-loadbalancer</artifactId>
+      <version>4.3.0</version>
+      <optional>true</optional>
+    </dependency>
     <!-- The servlet API, and a server for the tests. -->
     <dependency>
       <groupId>org.apache.tomcat.embed</groupId>
