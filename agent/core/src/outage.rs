@@ -7,6 +7,7 @@ mod beginning;
 mod error_rate;
 mod exception_lists;
 mod failing_period;
+mod finding;
 mod first_failure;
 mod incident;
 mod ledger;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::incident::Symptom;
+use super::finding::Symptom;
 use crate::services::Service;
 use crate::time::MonoTime;
 
@@ -31,7 +31,7 @@ impl Beginning {
         match (&mut *self, symptom) {
             (Self::Neither, Some(Symptom::Overloaded)) => *self = Self::Overload,
             (Self::Neither, Some(Symptom::Hanging | Symptom::Failing)) if is_silent_for(DOWN_AFTER) => {
-                self.record_outage()
+                self.record_outage();
             }
             (Self::Outage { overloaded_since: since @ None }, Some(Symptom::Overloaded)) => *since = Some(now),
             (Self::Outage { overloaded_since }, _) if is_silent_for(RELAPSED_AFTER) => *overloaded_since = None,

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::beginning::Beginning;
 use super::failing_period::FailingPeriod;
+pub use super::finding::{Finding, Symptom};
 use crate::reason::Reason;
 use crate::time::{Moment, MonoTime};
 
@@ -56,24 +57,6 @@ pub struct Trigger {
     /// The most frequent kind of this host's failures until then. For an overload, it is that of the outage before it, or
     /// of the throttled calls.
     pub kind: Option<String>,
-}
-
-/// Trouble that needs no trip, the most serious first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Symptom {
-    Overloaded,
-    Hanging,
-    Failing,
-    Saturated,
-    Slow,
-}
-
-/// A symptom, and the period in which callers are known to have had it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Finding {
-    pub symptom: Symptom,
-    pub since: MonoTime,
-    pub until: MonoTime,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
