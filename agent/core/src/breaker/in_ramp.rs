@@ -10,7 +10,6 @@ use rand_core::Rng;
 use super::notice::Notice;
 use super::state::State;
 use super::{Breaker, Grant, RampInputs, Settled};
-use crate::baseline::UsualLatency;
 use crate::calls::counts::{Classified, Sample};
 use crate::policy::{RampPlan, Rate, Recovery};
 use crate::reason::Reason;
@@ -220,11 +219,12 @@ impl Breaker {
             RampPlan::Steps(steps) => Some(steps.clone()),
         };
         let away = self.tripped_at.map_or(Duration::ZERO, |since| now.since(since));
-        // A cold service is slower than before, even without load. The median of a busy one includes its queue.
-        let UsualLatency { p35, median, .. } = self.before.misses.latency;
+        // A cold service is slower than before, even without load.
+        let median = self.before.misses.latency.median;
         let is_warm = self.guards.warm_start
+            && ramp_inputs.peers < WARM_HOSTS
             && !ramp_inputs.baseline.is_zero()
-            && (median / 4..=p35).contains(&ramp_inputs.baseline);
+            && (median / 4..=median).contains(&ramp_inputs.baseline);
         let cooled_for = if is_warm && !ramp_inputs.are_probes_mixed && !ramp_inputs.is_shared {
             away.min(WARM_OUTAGE)
         } else {
@@ -276,3 +276,7 @@ impl Breaker {
 /// A service whose probes are as fast as its usual calls starts as after an outage of this length: at half of its traffic.
 /// Much faster probes may be cache hits, and show nothing.
 const WARM_OUTAGE: Duration = Duration::from_secs(2);
+
+/// A cold service can have quick probes too, and the limit on calls in flight must then hold it. That limit allows each
+/// host two calls at any level, so it fails with many hosts.
+const WARM_HOSTS: usize = 8;

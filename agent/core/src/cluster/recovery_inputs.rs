@@ -138,6 +138,7 @@ impl Cluster {
         RampInputs {
             baseline: fastest.unwrap_or_default(),
             demand: demand.saturating_add(elsewhere),
+            peers: self.peer_digests(now, &service.name).filter(|(digest, _)| digest.demand > 0).count(),
             are_probes_mixed: false,
             is_shared: elsewhere > 0,
         }

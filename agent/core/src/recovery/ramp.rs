@@ -525,8 +525,9 @@ const ENOUGH: u32 = 6;
 /// The extra cut below the previous stage when a climb ends, because a queue has already formed.
 const BACK: i64 = -150_000;
 
-/// After this many stages without a sign of overload, the level has risen by half, and climbs again.
-const CALM_STAGES: u32 = 4;
+/// After this many stages without a sign of overload, the level has doubled, and climbs again. A smaller rise may only
+/// have undone the last cut, and the climb would then overshoot the capacity.
+const CALM_STAGES: u32 = 8;
 
 /// A host with this many successes in a row ignores the failures of its peers, which may be outliers.
 const UNAFFECTED: u32 = 20;
