@@ -1,6 +1,7 @@
 //! The conformance suite: the same cases against each of the five client libraries and a real agent.
 //!
 //! `tests/second-tier conformance::go` runs the cases of one language, and `conformance::pairs` the combined features.
+//! `conformance::grpc` has the cases of the gRPC interceptors.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail like the tests themselves")]
 
@@ -11,6 +12,7 @@ mod choosing;
 mod closing;
 mod events;
 mod fallbacks;
+mod grpc;
 mod http;
 mod in_flight;
 mod local_breaker;

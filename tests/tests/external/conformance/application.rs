@@ -94,7 +94,7 @@ impl Application {
         Self::spawn(language, socket, ("BREAKERD_WORKERS", workers))
     }
 
-    fn spawn(language: Language, socket: &Path, (variable, value): (&str, &str)) -> Self {
+    fn spawn(language: Language, socket: &Path, variable: (&str, &str)) -> Self {
         let mut command = match language {
             Language::Rust => Command::new(&binaries().conformance),
             Language::Go => Command::new(library_program("conformance-go")),
@@ -110,6 +110,10 @@ impl Application {
             Language::Node => command.arg(root().join("client/node/test/conformance.mjs")),
             Language::Rust | Language::Go => &mut command,
         };
+        Self::run(command, socket, variable)
+    }
+
+    pub(crate) fn run(mut command: Command, socket: &Path, (variable, value): (&str, &str)) -> Self {
         let folder = Folder::new();
         command.env_remove("BREAKERD_NAMESPACE").env_remove("BREAKERD_WORKERS").env(variable, value);
         command.env("BREAKERD_SOCKET", socket).stderr(File::create(folder.join("log")).unwrap());

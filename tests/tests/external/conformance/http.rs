@@ -53,7 +53,7 @@ fn ended(agent: &Agent, service: &str, outcome: &str) -> f64 {
     metrics.lines().find_map(|line| line.strip_prefix(&series)).map_or(0.0, |calls| calls.parse().unwrap())
 }
 
-fn assert_has_kind(agent: &Agent, service: &str, kind: &str) {
+pub(crate) fn assert_has_kind(agent: &Agent, service: &str, kind: &str) {
     let status = agent.ctl(&["--format", "json", "status", service]).well().out;
     assert!(status.contains(&format!("\"{kind}\"")), "{kind}: {status}");
 }
