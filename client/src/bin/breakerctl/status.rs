@@ -163,7 +163,7 @@ pub(crate) fn why(seen: &StatusView, service: &ServiceStatus) -> String {
         // The verdict and the progress say these already.
         (None, Some("recovery_timeout_over" | "probing_early" | "probe_failed")) => None,
         (None, Some("ramp_over")) if summary.progress().is_some() => None,
-        _ if service.is_degraded() => Some("tolerating failures".to_owned()),
+        _ if service.is_degraded() => Some("calls are allowed".to_owned()),
         _ if is_troubled && matches!(service.state, State::Closed | State::Ramping) => None,
         _ => service.reason.as_ref().map(|reason| reason.text.clone()),
     };
