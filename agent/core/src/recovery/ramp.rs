@@ -363,7 +363,8 @@ impl Ramp {
         let is_calm = !fails && all.delay() < DELAY_NONE && !self.is_interrupted();
         self.calm = if is_calm { self.calm.saturating_add(1) } else { 0 };
         // The climb resumes when the trouble turns out not to depend on load, or when capacity is clearly back.
-        self.is_climbing = !fails && (self.is_climbing || is_refuted || self.calm > CALM_STAGES);
+        let calm_stages = CALM_STAGES << u8::from(self.has_queued);
+        self.is_climbing = !fails && (self.is_climbing || is_refuted || self.calm > calm_stages);
         let level = if has_stayed {
             self.start.above(self.level)
         } else {
@@ -525,9 +526,9 @@ const ENOUGH: u32 = 6;
 /// The extra cut below the previous stage when a climb ends, because a queue has already formed.
 const BACK: i64 = -150_000;
 
-/// After this many stages without a sign of overload, the level has doubled, and climbs again. A smaller rise may only
-/// have undone the last cut, and the climb would then overshoot the capacity.
-const CALM_STAGES: u32 = 8;
+/// After this many stages without a sign of overload, the level has risen by half, and climbs again. After a queue it
+/// takes twice as many, because that rise may only have undone the last cut.
+const CALM_STAGES: u32 = 4;
 
 /// A host with this many successes in a row ignores the failures of its peers, which may be outliers.
 const UNAFFECTED: u32 = 20;

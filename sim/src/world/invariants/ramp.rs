@@ -95,7 +95,7 @@ impl Invariant for WithinShare {
                     .then(|| format!("{label} allows more than its share of {share}"));
             }
             WorldEvent::HostChange { host, lives: HostChange::Started } => {
-                self.accounts.retain(|(of, _), _| of != host)
+                self.accounts.retain(|(of, _), _| of != host);
             }
             _ => {}
         }

@@ -134,9 +134,9 @@ impl PendingCall {
 }
 
 /// Returns the latency at which a call is too late, even if it has not ended: two fifths of its timeout, but between
-/// two and ten times the baseline, and at most five times once that is noticeable.
+/// two and ten times the baseline.
 pub(super) fn tolerable_latency(baseline: Duration, timeout: Option<Duration>) -> Duration {
-    let most = (baseline * 10).clamp(TOLERABLE_MIN, NOTICEABLE).max(baseline * 5);
+    let most = (baseline * 10).max(TOLERABLE_MIN);
     timeout.map_or(most, |timeout| (timeout * 2 / 5).min(most).max(baseline * 2).min(timeout))
 }
 
@@ -145,6 +145,3 @@ const MISSED_MIN: Duration = Duration::from_secs(10);
 
 /// A floor for the tolerable latency: however fast the probes were, shorter delays are not caused by load alone.
 const TOLERABLE_MIN: Duration = Duration::from_millis(100);
-
-/// A request makes several calls, so its user notices a longer latency.
-const NOTICEABLE: Duration = Duration::from_millis(400);

@@ -62,9 +62,15 @@ impl Ramp {
         self.overload.is_some_and(|entry| matches!(entry.cause, Overload::Throttled { .. }))
     }
 
-    /// Keeps the target latency below that at which calls are overdue, where the baseline allows it.
+    /// Keeps the target latency below that at which calls are overdue, where the baseline allows it. A request makes
+    /// several calls, so after a queue, at most 0.4 s or five times the baseline is tolerable.
     pub(super) fn assumed_timeout(&self) -> Option<Duration> {
-        Some(self.overload?.timeout?.max(self.unloaded.time() * 2))
+        let baseline = self.unloaded.time();
+        let short = (baseline * 25 / 2).max(Duration::from_secs(1));
+        match self.overload {
+            Some(OverloadEntry { timeout: Some(timeout), .. }) => Some(timeout.max(baseline * 2).min(short)),
+            _ => self.has_queued.then_some(short),
+        }
     }
 
     /// The shortest stage. With slow calls, a change takes longer to show in the delay.

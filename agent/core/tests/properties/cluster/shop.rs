@@ -86,6 +86,7 @@ struct Page {
     succeeded_at: u64,
 }
 
+#[derive(Clone, Copy)]
 enum Step {
     Begin { host: usize },
     Call(Page),
