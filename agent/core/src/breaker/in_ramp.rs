@@ -14,7 +14,7 @@ use crate::calls::counts::{Classified, Sample};
 use crate::policy::{RampPlan, Rate, Recovery};
 use crate::reason::Reason;
 use crate::recovery::ramp::{
-    CallEnd, DWELL, OverloadEntry, PeerRamp, Priority, Ramp, RampStart, RampStep, with_margin,
+    CallEnd, DWELL, MANY_PEERS, OverloadEntry, PeerRamp, Priority, Ramp, RampStart, RampStep, with_margin,
 };
 use crate::time::MonoTime;
 
@@ -219,10 +219,10 @@ impl Breaker {
             RampPlan::Steps(steps) => Some(steps.clone()),
         };
         let away = self.tripped_at.map_or(Duration::ZERO, |since| now.since(since));
-        // A cold service is slower than before, even without load.
+        // A cold service is usually slower than before, even without load. If not, the limit in flight must hold it.
         let median = self.before.misses.latency.median;
         let is_warm = self.guards.warm_start
-            && ramp_inputs.peers < WARM_HOSTS
+            && ramp_inputs.peers < MANY_PEERS
             && !ramp_inputs.baseline.is_zero()
             && (median / 4..=median).contains(&ramp_inputs.baseline);
         let cooled_for = if is_warm && !ramp_inputs.are_probes_mixed && !ramp_inputs.is_shared {
@@ -276,7 +276,3 @@ impl Breaker {
 /// A service whose probes are as fast as its usual calls starts as after an outage of this length: at half of its traffic.
 /// Much faster probes may be cache hits, and show nothing.
 const WARM_OUTAGE: Duration = Duration::from_secs(2);
-
-/// A cold service can have quick probes too, and the limit on calls in flight must then hold it. That limit allows each
-/// host two calls at any level, so it fails with many hosts.
-const WARM_HOSTS: usize = 8;

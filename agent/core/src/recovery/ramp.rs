@@ -363,7 +363,8 @@ impl Ramp {
         let is_calm = !fails && all.delay() < DELAY_NONE && !self.is_interrupted();
         self.calm = if is_calm { self.calm.saturating_add(1) } else { 0 };
         // The climb resumes when the trouble turns out not to depend on load, or when capacity is clearly back.
-        let calm_stages = CALM_STAGES << u8::from(self.has_queued);
+        let is_crowd = peer_ramps.len() >= MANY_PEERS || self.start.is_shared;
+        let calm_stages = CALM_STAGES << u8::from(self.has_queued && is_crowd);
         self.is_climbing = !fails && (self.is_climbing || is_refuted || self.calm > calm_stages);
         let level = if has_stayed {
             self.start.above(self.level)
@@ -526,9 +527,12 @@ const ENOUGH: u32 = 6;
 /// The extra cut below the previous stage when a climb ends, because a queue has already formed.
 const BACK: i64 = -150_000;
 
-/// After this many stages without a sign of overload, the level has risen by half, and climbs again. After a queue it
-/// takes twice as many, because that rise may only have undone the last cut.
+/// After this many stages without a sign of overload, the level has risen by half, and climbs again. After a queue, many
+/// hosts or regions wait twice as long, because that rise may only have undone the last cut.
 const CALM_STAGES: u32 = 4;
+
+/// The limit allows each host two calls in flight at any level. With this many peers, it cannot hold an overshoot.
+pub const MANY_PEERS: usize = 8;
 
 /// A host with this many successes in a row ignores the failures of its peers, which may be outliers.
 const UNAFFECTED: u32 = 20;
