@@ -8,11 +8,15 @@
 //! Most permits come from the page. They take three machine words and their cleanup is one counter update, which is
 //! half of why they are cheap. All others are boxed.
 
+mod held;
+mod scoped;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+pub(crate) use self::held::HeldPermit;
 use super::holder::{self, Borrow, Registration};
 use super::slot::{SlotLoan, SlotSource};
 use crate::agent_loss::is_loss;
@@ -185,23 +189,6 @@ impl<'s> Permit<'s> {
             boxed.loan = loan;
         }
         self
-    }
-
-    /// Attaches the scope that records the call's success.
-    pub(crate) fn in_request(self, scope: RequestScope) -> Permit<'static> {
-        let mut permit = self.into_owned();
-        if let PermitKind::Boxed(boxed) = &mut permit.0
-            && let Some(boxed) = boxed.get_mut()
-        {
-            boxed.request = Some(scope);
-        }
-        permit
-    }
-
-    #[cfg(feature = "tower")]
-    pub(crate) fn request(&self) -> Option<&RequestScope> {
-        let PermitKind::Boxed(boxed) = &self.0 else { return None };
-        boxed.get()?.request.as_ref()
     }
 
     pub(crate) fn slot_source(&self) -> SlotSource {
@@ -583,112 +570,6 @@ impl<'s> Permit<'s> {
                 }
             }
         }
-    }
-}
-
-/// A permit for `'static` futures. It costs more than a borrowed permit and less than an owned one.
-#[derive(Debug)]
-pub(crate) enum HeldPermit {
-    /// Granted by the page.
-    Passed(PageCall<Arc<ServiceEntry>>),
-    /// Any other.
-    Boxed(Permit<'static>),
-}
-
-impl HeldPermit {
-    #[inline]
-    pub(crate) fn report(self, call: CallReport) {
-        holder::guard_ended(self.entry(), &call);
-        #[cfg(feature = "fallback")]
-        super::inner_outcome::record(&call);
-        match self {
-            Self::Passed(passage) => passage.report(call),
-            Self::Boxed(permit) => permit.deliver(call),
-        }
-    }
-
-    pub(crate) fn entry(&self) -> &Arc<ServiceEntry> {
-        match self {
-            Self::Passed(passage) => passage.entry(),
-            Self::Boxed(permit) => permit.entry(),
-        }
-    }
-
-    /// Returns whether the page has granted it at once.
-    #[cfg(feature = "tower")]
-    pub(crate) fn is_only_from_page(&self) -> bool {
-        let Self::Boxed(permit) = self else { return true };
-        permit.request().is_some() && permit.parts().1.is_ok() && permit.worker_id().is_none()
-    }
-
-    pub(crate) fn into_permit(self, client: &Client) -> Permit<'static> {
-        match self {
-            Self::Passed(passage) => {
-                let entry = Arc::clone(passage.entry());
-                Permit::boxed(client, &entry, GrantSource::Passed(passage.into_pass()))
-            }
-            Self::Boxed(permit) => permit,
-        }
-    }
-
-    pub(crate) fn slow_after(&self) -> Option<Duration> {
-        match self {
-            Self::Passed(passage) => passage.entry().slow_after(),
-            Self::Boxed(permit) => permit.slow_after(),
-        }
-    }
-
-    #[cfg(any(feature = "reqwest", feature = "tower"))]
-    #[inline]
-    pub(crate) fn call_timeout(&self) -> Option<Duration> {
-        match self {
-            Self::Passed(passage) => passage.entry().timeout(),
-            Self::Boxed(permit) => permit.call_timeout(),
-        }
-    }
-}
-
-#[cfg(any(feature = "reqwest", feature = "tower"))]
-impl HeldPermit {
-    /// Returns whether this permit was granted as a probe or in a ramp.
-    #[inline]
-    pub(crate) fn is_recovering(&self) -> bool {
-        let Self::Boxed(permit) = self else { return false };
-        let state = permit.entry().word().and_then(wire::Word::decision).map(|decision| decision.state);
-        (permit.lease().is_some() || permit.is_local_probe())
-            && (!permit.may_retry() || matches!(state, Some(wire::State::HalfOpen | wire::State::Ramping)))
-    }
-
-    /// Like [`Permit::set_resting`], but the caller must undo each rest exactly once before the call ends.
-    #[inline]
-    pub(crate) fn set_resting(&mut self, is_resting: bool) {
-        match self {
-            Self::Passed(passage) => passage.entry().count_resting(is_resting),
-            Self::Boxed(permit) => permit.set_resting(is_resting),
-        }
-    }
-
-    /// Returns a report with the call's duration so far, if it is timed.
-    pub(crate) fn so_far(&self, outcome: Outcome) -> CallReport {
-        let took = match self {
-            Self::Passed(passage) => passage.pass().took(),
-            Self::Boxed(permit) => permit.parts().1.map_or_else(|asked| Some(asked.granted_at.elapsed()), Pass::took),
-        };
-        CallReport { duration_us: took.map(wire::micros), ..CallReport::of(outcome) }
-    }
-
-    /// Ends the call of a stream that stays open.
-    pub(crate) fn established(self, call: CallReport) {
-        match (self.is_recovering(), self) {
-            (true, Self::Boxed(permit)) => permit.release(call),
-            (_, held) => held.report(call),
-        }
-    }
-}
-
-impl From<Permit<'static>> for HeldPermit {
-    fn from(permit: Permit<'static>) -> Self {
-        Self::Boxed(permit)
     }
 }
 
