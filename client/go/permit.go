@@ -194,6 +194,7 @@ func (p *permitState) end(call ended) {
 		p.observer.note(p.service.name, call.Outcome)
 	}
 	own, hasEnded, hasInnerFailure := p.held, p.hasEnded, p.hasInnerFailure
+	isOwnAnswer := p.answersItself()
 	if !call.isFailure() || hasInnerFailure {
 		switch {
 		case p.isLent:
@@ -217,7 +218,9 @@ func (p *permitState) end(call ended) {
 	if p.outer == nil || !p.outer.takeBack(p.borrows, own, call, hasInnerFailure) {
 		own.grant.settle(&call)
 	}
-	noteProgress(p.own.request, p.service, call.Result)
+	if isOwnAnswer {
+		noteProgress(p.own.request, p.service, p.terms, call)
+	}
 }
 
 // takeBack records the end of an inner call, and returns whether this permit will report it.

@@ -73,5 +73,7 @@ func (c *plainCall) report(call *ended) {
 		w := c.worker()
 		w.end(c.decision.tally.report(&c.decision.terms, call.since(c.began)))
 	}
-	noteProgress(c.request, c.service, call.Result)
+	if c.request != nil {
+		noteProgress(c.request, c.service, &c.decision.terms, call.since(c.began))
+	}
 }

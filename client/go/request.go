@@ -27,9 +27,16 @@ func (p *permitState) joinRequest() {
 	p.own.request = scope.Begin(p.parent, p.service.agent, p.service.name, shared)
 }
 
-// noteProgress follows the report of a call, so that the agent receives it before the calls that continue from it.
-func noteProgress(request *scope.Call, service *Service, result Result) {
-	if request != nil && (result == Success || result == Ignored) {
+// answersItself is false if an inner guard has made the call, and so records the time of the answer. It needs the mutex.
+func (p *permitState) answersItself() bool {
+	return !p.isLent && !p.hasInnerFailure && p.pending == nil
+}
+
+// noteProgress records an answer, unless the agent counts it as a timeout. At the end of a call it follows the report, so
+// that the agent receives that before the calls that continue from it.
+func noteProgress(request *scope.Call, service *Service, terms *terms, call ended) {
+	isAnswer := call.Result == Success || call.Result == Ignored
+	if request != nil && isAnswer && (terms.timeout == 0 || call.took <= terms.timeout) {
 		request.Answered(service.name, now())
 	}
 }

@@ -154,3 +154,63 @@ func TestMiddlewareKeepsTheWriterTheUploadAndTheRoute(t *testing.T) {
 		t.Error(request.MultipartForm, pattern)
 	}
 }
+
+func TestOuterMiddlewareCanReadAParsedForm(t *testing.T) {
+	request := httptest.NewRequest("POST", "/", strings.NewReader("user=ann"))
+	request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	parse := http.HandlerFunc(func(_ http.ResponseWriter, request *http.Request) { request.FormValue("user") })
+	breakerd.Middleware(parse).ServeHTTP(httptest.NewRecorder(), request)
+	if request.FormValue("user") != "ann" || request.PostFormValue("user") != "ann" {
+		t.Error(request.Form, request.PostForm)
+	}
+}
+
+func TestEachMessageOfAWebSocketCanBeARequest(t *testing.T) {
+	agent, client := testkit.Connect(t, testkit.Policy{Revision: 5, Permits: true})
+	request := httptest.NewRequest("GET", "/", nil)
+	request.Header.Set("Upgrade", "WebSocket")
+	var got []int
+	breakerd.Middleware(http.HandlerFunc(func(_ http.ResponseWriter, request *http.Request) {
+		for range 2 {
+			ctx, pay := breakerd.WithRequest(request.Context()), client.Service("pay")
+			got = append(got, levelsOf(ctx, agent, pay), levelsOf(ctx, agent, pay))
+		}
+	})).ServeHTTP(httptest.NewRecorder(), request)
+	if !reflect.DeepEqual(got, []int{0, 1, 0, 1}) {
+		t.Error(got)
+	}
+}
+
+func TestResponseBeginsARequestBeforeItsBodyEnds(t *testing.T) {
+	agent, client := testkit.Connect(t, testkit.Policy{Revision: 5, Permits: true})
+	ctx, pay := breakerd.WithRequest(context.Background()), client.Service("pay")
+	permit := testkit.Must(pay.Acquire(ctx))
+	defer permit.Report(breakerd.Outcome{Result: breakerd.Success})
+	if permit.Responded(); levelsOf(ctx, agent, pay) != 1 {
+		t.Error("the next call does not continue the request")
+	}
+}
+
+func TestOuterGuardKeepsTheTimeOfAnInnerAnswer(t *testing.T) {
+	const work = 200 * time.Millisecond
+	agent, client := testkit.Connect(t, testkit.Policy{Revision: 5, Permits: true})
+	ctx, pay := breakerd.WithRequest(context.Background()), client.Service("pay")
+	testkit.Must(breakerd.Do(ctx, pay, func(ctx context.Context) (int, error) {
+		defer time.Sleep(work)
+		return 0, fail(ctx, pay, nil)
+	}))
+	levelsOf(ctx, agent, pay)
+	lines := agent.Lines("acquire")
+	if ago := testkit.Must(time.ParseDuration(lines[len(lines)-1][7] + "us")); ago < work {
+		t.Error(ago)
+	}
+}
+
+func TestSuccessAfterTheTimeoutBeginsNoRequest(t *testing.T) {
+	agent, client := testkit.Connect(t, testkit.Policy{Revision: 5, Permits: true, Timeout: time.Millisecond})
+	ctx, pay := breakerd.WithRequest(context.Background()), client.Service("pay")
+	_, _ = breakerd.Do(ctx, pay, func(context.Context) (int, error) { time.Sleep(5 * time.Millisecond); return 0, nil })
+	if levelsOf(ctx, agent, pay) != 0 {
+		t.Error("the agent counts that call as a timeout")
+	}
+}

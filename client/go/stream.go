@@ -64,6 +64,10 @@ func (p *permitState) watch(call *provisional) {
 	}
 	if call.Result == Success {
 		p.noteResponse()
+		if p.answersItself() {
+			// A deferred Close ends the call only after the request's later calls.
+			noteProgress(p.own.request, p.service, p.terms, call.ended)
+		}
 	}
 	p.provisional = call
 	p.grant.setResting(call.Result == Success || call.mayBeQuiet)
