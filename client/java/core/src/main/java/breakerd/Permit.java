@@ -313,6 +313,10 @@ public final class Permit {
       watch(Outcome.SUCCESS);
       body = new BodyClock();
       setResting(true);
+      if (request != null && !hasEnded && !hasInnerFailure) {
+        // The request's next call may begin before this body ends.
+        request.recordAnswer(service, System.nanoTime());
+      }
     }
     if (route != null) {
       route.responded();
@@ -410,7 +414,8 @@ public final class Permit {
     if ((outer == null || !outer.takeBack(this, held, call)) && held != null) {
       held.settle(call);
     }
-    if (request != null && isOwnAnswer) {
+    // The agent counts a later answer as a timeout.
+    if (request != null && isOwnAnswer && (terms.timeoutNanos() == 0 || tookNanos <= terms.timeoutNanos())) {
       request.recordAnswer(service, System.nanoTime());
     }
     if (watchedCall != null) {

@@ -95,6 +95,28 @@ class RequestScopeTest {
   }
 
   @Test
+  void responseBeginsTheRequestBeforeItsBodyEnds() throws IOException {
+    Service pay = connect(5);
+    Permit download = pay.acquire();
+    download.responded();
+    assertTrue(continues(pay));
+    download.report(Outcome.SUCCESS);
+  }
+
+  @Test
+  void successAfterTheTimeoutBeginsNoRequest() throws Exception {
+    Service pay = connect(5);
+    pay.state();
+    agent.send("decision pay d1 1000000 1000 1 none 1 pay closed  own");
+    client.flush();
+    Permit late = pay.acquire();
+    Thread.sleep(late.timeout().orElseThrow().toMillis() + 1);
+    late.report(Outcome.SUCCESS);
+    decide("ramping", 1);
+    assertThrows(RejectedException.class, pay::acquire);
+  }
+
+  @Test
   void fiftyCallsContinueWhetherOrNotTheyAsk() throws IOException {
     Service pay = connect(5);
     pay.execute(() -> 1);
