@@ -8,7 +8,9 @@ import { Scope } from "./scope";
 const scopes = new WeakMap<IncomingMessage, Scope>();
 
 /**
- * Returns middleware that runs each request as `withRequest` does, until its response has ended or its client has left.
+ * Returns middleware that runs each request as `withRequest` does, until its response has ended. If the client leaves
+ * before the response begins, the handler keeps the scope until it responds.
+ *
  * It may precede body parsers. If other middleware loses the context of `AsyncLocalStorage`, add this again after it.
  */
 export function requestScope(): (request: IncomingMessage, response: ServerResponse, next: () => void) => void {
@@ -21,15 +23,30 @@ function open(request: IncomingMessage, response: ServerResponse): Scope {
   const scope = new Scope();
   scopes.set(request, scope);
   emitInside(scope, request);
-  emitInside(scope, response);
-  if (response.destroyed) scope.end();
-  else response.once("close", scope.end.bind(scope));
+  emitInside(scope, response, () => {
+    endWithHandler(scope, new WeakRef(response));
+  });
+  if (response.destroyed) endWithHandler(scope, new WeakRef(response));
   return scope;
 }
 
-/** Listeners would run in the context of the connection, and so would the handlers after a body parser. */
-function emitInside(scope: Scope, emitter: EventEmitter): void {
+/** No event shows the end of a closed response. The reference is weak because pooled connections keep their first scope. */
+function endWithHandler(scope: Scope, closed: WeakRef<ServerResponse>): void {
+  scope.endOnce(() => {
+    const response = closed.deref();
+    return !response || response.headersSent || response.writableEnded;
+  });
+}
+
+/**
+ * Listeners would run in the context of the connection, and so would the handlers after a body parser. `onClose` is no
+ * listener, because Node warns of an eleventh one.
+ */
+function emitInside(scope: Scope, emitter: EventEmitter, onClose?: () => void): void {
   const emit = emitter.emit.bind(emitter);
-  const value: typeof emit = (...values) => scope.run(() => emit(...values));
+  const value: typeof emit = (...values) => {
+    if (values[0] === "close") onClose?.();
+    return scope.run(() => emit(...values));
+  };
   Object.defineProperty(emitter, "emit", { value, configurable: true, writable: true });
 }

@@ -29,12 +29,14 @@ const current = new AsyncLocalStorage<Scope>();
 
 export class Scope {
   private hasEnded = false;
+  private isOver: (() => boolean) | undefined;
   private names = 0;
   private readonly byAgent = new Map<object, Map<string, Answers>>();
 
   /** Returns the live scope of the running code. */
   static here(): Scope | undefined {
     const scope = current.getStore();
+    if (scope?.isOver?.()) scope.end();
     return scope?.hasEnded ? undefined : scope;
   }
 
@@ -44,7 +46,14 @@ export class Scope {
 
   end(): void {
     this.hasEnded = true;
+    this.isOver = undefined;
     this.byAgent.clear();
+  }
+
+  /** Ends the scope now, or before the first call that finds the condition true. */
+  endOnce(isOver: () => boolean): void {
+    if (isOver()) this.end();
+    else this.isOver = isOver;
   }
 
   /** Counts a call that begins, and returns whether it may continue the request. */

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { AsyncResource } from "node:async_hooks";
+import { once } from "node:events";
 import http from "node:http";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
@@ -162,4 +163,28 @@ test("a successful response begins a request before its body ends", async (conte
     assert.equal(await isAllowed(pay), true);
     await body.cancel();
   });
+});
+
+test("a handler keeps its scope after its client has left, until it responds", async (context) => {
+  const { pay, begin } = await startRecovery(context);
+  const allowed = [];
+  const app = express().use(requestScope(), async (_, response) => {
+    await begin();
+    request.destroy();
+    await once(response, "close");
+    allowed.push(await isAllowed(pay));
+    response.json("done");
+    allowed.push(await isAllowed(pay));
+  });
+  const request = http.get((await serve(context, app)).url);
+  await once(request, "error");
+  await until(() => allowed.length === 2);
+  assert.deepEqual(allowed, [true, false]);
+});
+
+test("the middleware takes none of the ten listeners that a response may have", () => {
+  const request = new http.IncomingMessage();
+  const response = new http.ServerResponse(request);
+  requestScope()(request, response, succeed);
+  assert.deepEqual(response.eventNames(), []);
 });
