@@ -70,19 +70,18 @@ class _Body:
 
     def __init__(self, body: Iterable[bytes], request: RequestScope) -> None:
         self._body, self._request = body, request
-        self._chunks: Iterator[bytes] | None = None
 
     def __getattr__(self, name: str) -> Any:
         return getattr(object.__getattribute__(self, "_body"), name)
 
     def __iter__(self) -> Iterator[bytes]:
-        return self
+        with Binding(request_scope, self._request):
+            chunks = iter(self._body)
+        return self if chunks is self._body else _Body(chunks, self._request)
 
     def __next__(self) -> bytes:
         with Binding(request_scope, self._request):
-            if self._chunks is None:
-                self._chunks = iter(self._body)
-            return next(self._chunks)
+            return next(cast("Iterator[bytes]", self._body))
 
     def close(self) -> None:
         try:

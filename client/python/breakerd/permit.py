@@ -244,10 +244,19 @@ class Permit:
             self._end(CANCELLED)
             raise
 
+    def _note_progress(self, request: RequestCall, took_us: int | None) -> None:
+        """Records an answer, unless the agent counts it as a timeout."""
+        is_late = self.call_timeout is not None and (took_us or 0) > self.call_timeout * 1e6
+        if not is_late and (service := self._service()):
+            request.answered(service.path)
+
     def _watch(self, outcome: Outcome, took_us: int | None = None) -> None:
         """Sets the outcome so far of a call that may stay open. During recovery, it is reported after a second."""
         since = monotonic_ns()
         self._watched_since: int | None = since
+        if self._request is not None and outcome == GOOD and self._moment is not None:
+            # The request's next call may begin before this body ends.
+            self._note_progress(self._request, took_us)
         if outcome is NOT_MADE:
             self._set_resting(True)
         elif outcome is GOOD and self._tell is not None:
@@ -370,10 +379,8 @@ class Permit:
         call = (outcome, self._took_us() if took_us is None else took_us, fitting(kind), origin, classes)
         if hasattr(self, "_observer"):
             self._observer.ended(call)
-        if self._request is not None and outcome in (SUCCESS, IGNORED) and (service := self._service()):
-            is_late = self.call_timeout is not None and (call[1] or 0) > self.call_timeout * 1e6
-            if not is_late:
-                self._request.answered(service.path)
+        if self._request is not None and outcome in (SUCCESS, IGNORED):
+            self._note_progress(self._request, call[1])
         worker, self._worker = self._worker, None
         if worker is not None:
             worker.end(outcome, call[1])

@@ -49,6 +49,11 @@ class Wsgi(unittest.TestCase):
         self.assertEqual(len(served(UserList([b"a"]))), 1)
         self.assertFalse(hasattr(served(iter([b"a"])), "__len__"))
 
+    def test_the_server_can_measure_a_body_while_it_sends_it(self) -> None:
+        """gevent does so for `Content-Length`."""
+        body = WSGIMiddleware(lambda *_: UserList([b"a", b"bc"]))({}, mock.Mock())
+        self.assertEqual([(chunk, sum(map(len, body))) for chunk in body], [(b"a", 3), (b"bc", 3)])
+
     def test_an_error_passes_and_ends_the_scope(self) -> None:
         def app(*_: object) -> None:
             raise KeyError(current_request())

@@ -112,6 +112,13 @@ class WithAgent(WaitStage):
                     call()
                 self.assertEqual([levels(self.caller, "pay") for _ in range(2)], [1, 0])
 
+    def test_a_response_begins_a_request_before_its_body_ends(self) -> None:
+        self.start("")
+        transport = httpx.MockTransport(lambda _: httpx.Response(200, content=iter([b"row"])))
+        http = guard(httpx.Client(transport=transport), self.caller, wait=0)
+        with breakerd.request(), http.stream("GET", "http://pay/"):
+            self.assertEqual(levels(self.caller, "pay"), 1)
+
     def test_a_ramp_allows_the_calls_beyond_its_share(self) -> None:
         self.trip("success_threshold: 1, ramp: {steps: [10%, 100%]}")
         with breakerd.request():
