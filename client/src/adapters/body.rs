@@ -94,6 +94,9 @@ pub(crate) fn guard<B>(answer: Response<B>, report: CallReport, held: HeldPermit
         stream = Some(OpenStream::begin(held, report));
         None
     } else {
+        if content == BodyKind::Plain {
+            held.responded();
+        }
         let headers_us = held.so_far(Outcome::Success).duration_us;
         let (mut held, timer) = watch(held, Outcome::Success);
         held.set_resting(true);

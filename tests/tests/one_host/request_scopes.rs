@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, to_bytes};
-use axum::http::Request;
+use axum::http::{Request, Response};
 use axum::routing::get;
 use breaker_client::layer::{BreakerLayer, RequestScopeLayer};
 use breaker_client::{CallReport, Client, Connector, EnclosingGuards, Options, Permit, State, blocking, request};
@@ -100,6 +100,36 @@ async fn a_failed_probe_and_an_override_stop_a_request() {
         assert_eq!(client.acquire("pay").await.unwrap_err().state(), State::HalfOpen);
         agent.ctl(&["force-open", "pay"]).well();
         assert_eq!(other.acquire("pay").await.unwrap_err().state(), State::ForcedOpen);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn an_outer_guard_does_not_move_an_inner_success_past_a_trip() {
+    let agent = Agent::alone(&policy(&format!("recovery_timeout: 200ms, failure_threshold: 10, {FEW}")));
+    let (client, other) = (connect(&agent), connect(&agent));
+    request::scope(async {
+        let work = async {
+            assert!(is_allowed(client.clone()).await);
+            agent.report(&["pay"], &CallReport::failure("connect"), 10);
+            io::Result::Ok(tokio::spawn(async move { begin(&other).await }).await.expect("no panic"))
+        };
+        let _probes = client.run("pay", work).await.expect("it was closed");
+        assert_eq!(client.acquire("pay").await.unwrap_err().state(), State::HalfOpen);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_response_begins_a_request_before_its_body_ends() {
+    let agent = tripped(MANY);
+    let (client, other) = (connect(&agent), connect(&agent));
+    let server = service_fn(|_: Request<()>| ready(io::Result::Ok(Response::new(Body::from("rows")))));
+    let guarded = BreakerLayer::named(client.clone(), "pay").layer(server);
+    request::scope(async {
+        let _unread = eventually("a probe", || async { guarded.clone().oneshot(Request::new(())).await.ok() }).await;
+        let _probes = begin(&other).await;
+        assert!(is_allowed(client).await);
     })
     .await;
 }

@@ -220,6 +220,7 @@ impl SharedPermit {
         }
         if call.outcome != Outcome::Cancelled {
             sharing.pending = Some(call);
+            sharing.permit.iter_mut().for_each(Permit::leave_request);
         }
         if is_final {
             let (permit, pending) = (sharing.permit.take(), sharing.pending.take());

@@ -105,6 +105,15 @@ impl HeldPermit {
         CallReport { duration_us: took.map(wire::micros), ..CallReport::of(outcome) }
     }
 
+    /// Tells the request scope that a successful response has begun. Its next call may precede the body's end.
+    pub(crate) fn responded(&self) {
+        if let Self::Boxed(permit) = self
+            && let Some(request) = permit.request()
+        {
+            request.record(permit.entry(), &CallReport::success());
+        }
+    }
+
     /// Ends the call of a stream that stays open.
     pub(crate) fn established(self, call: CallReport) {
         match (self.is_recovering(), self) {

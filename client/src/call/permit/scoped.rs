@@ -15,7 +15,16 @@ impl Permit<'_> {
         permit
     }
 
-    #[cfg(feature = "tower")]
+    /// Detaches the scope, because an inner guard has recorded the answer at its true time.
+    pub(crate) fn leave_request(&mut self) {
+        if let PermitKind::Boxed(boxed) = &mut self.0
+            && let Some(boxed) = boxed.get_mut()
+        {
+            boxed.request = None;
+        }
+    }
+
+    #[cfg(any(feature = "reqwest", feature = "tower"))]
     pub(crate) fn request(&self) -> Option<&RequestScope> {
         let PermitKind::Boxed(boxed) = &self.0 else { return None };
         boxed.get()?.request.as_ref()
