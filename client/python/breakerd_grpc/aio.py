@@ -13,7 +13,7 @@ import breakerd
 from breakerd.deadlines import Deadline
 
 from .channels import GuardedChannel
-from .invocations import Handle, Invocation, Method
+from .invocations import Handle, Invocation, Method, snapshot
 from .reports import StreamReport
 from .unsent import UnsentAsyncCall
 
@@ -64,6 +64,8 @@ async def _started(invocation: Invocation) -> None:
 
 class _Call(Handle):
     def __init__(self, method: Method, request: Any, /, timeout: float | None = None, *args: Any, **options: Any) -> None:
+        args, options = snapshot(args, options)
+
         def send(sent: Any, limit: float | None) -> Any:
             return method.plain(sent, limit, *args, **options) if args else method.plain(sent, timeout=limit, **options)
 
@@ -113,9 +115,7 @@ class _Call(Handle):
         call, report = await self._call(), self._invocation.report
         try:
             with report.receiving():
-                message = await read(call)
-            report.respond()
-            return message
+                return await read(call)
         except (grpc.RpcError, grpc.aio.UsageError, StopAsyncIteration):
             raise
         except Exception as error:

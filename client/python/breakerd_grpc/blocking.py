@@ -15,7 +15,8 @@ from breakerd.deadlines import Deadline
 from breakerd.waiting import WaitingService
 
 from .channels import GuardedChannel
-from .invocations import Handle, Invocation, Method
+from .invocations import Handle, Invocation, Method, snapshot
+from .iterators import IteratedCall
 from .reports import StreamReport
 from .unsent import UnsentRpcError
 
@@ -47,6 +48,11 @@ class _Invocation(Invocation):
         if self._error:
             raise self._error
         return call
+
+    def send(self) -> Any:
+        answer = super().send()
+        is_bare = self.method.kind.endswith("stream") and not hasattr(answer, "add_done_callback")
+        return IteratedCall(answer) if is_bare else answer
 
     def _acquire(self) -> None:
         with self.acquiring():
@@ -93,6 +99,14 @@ class _Call(Handle, grpc.RpcError, grpc.Call, grpc.Future):  # type: ignore[type
         if not invocation.end_wait() and invocation.observer.done():
             # An outer guard's observer shares the invocation, but must not keep gRPC's call alive.
             invocation.call = invocation.observer.result()
+            if isinstance(invocation.call, IteratedCall):
+                invocation.call.drop()
+
+    def __getattr__(self, name: str) -> Any:
+        """Returns what an interceptor's own result adds, such as a generator's `close`."""
+        if name.startswith("_"):
+            raise AttributeError(name)
+        return getattr(self._invocation.call, name)
 
     def __iter__(self) -> _Call:
         return self
@@ -102,9 +116,7 @@ class _Call(Handle, grpc.RpcError, grpc.Call, grpc.Future):  # type: ignore[type
         invocation.observer.result()
         try:
             with invocation.report.receiving():
-                message = next(invocation.call)
-            invocation.report.respond()
-            return message
+                return next(invocation.call)
         finally:
             invocation.settle()
 
@@ -149,7 +161,8 @@ class _Call(Handle, grpc.RpcError, grpc.Call, grpc.Future):  # type: ignore[type
         return self._get_within("traceback", timeout)
 
     def _get(self, name: str) -> Any:
-        value = getattr(self._invocation.observer.result(), name)()
+        call = self._invocation.observer.result()
+        value = getattr(call.responses if isinstance(call, IteratedCall) and hasattr(call.responses, name) else call, name)()
         self._invocation.settle()
         return value
 
@@ -165,6 +178,7 @@ class _Call(Handle, grpc.RpcError, grpc.Call, grpc.Future):  # type: ignore[type
 
 class _Method(Method):
     def _invoke(self, send: Any, request: Any, /, timeout: float | None = None, *args: Any, **options: Any) -> _Invocation:
+        args, options = snapshot(args, options)
         return _Invocation(self, request, timeout, lambda sent, limit: send(sent, limit, *args, **options))
 
 

@@ -6,7 +6,7 @@ import copy
 import math
 import threading
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, ItemsView, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -34,6 +34,17 @@ class Method:
 
     def __getattr__(self, name: str) -> Any:
         return getattr(object.__getattribute__(self, "plain"), name)
+
+
+def snapshot(args: tuple[Any, ...], options: dict[str, Any]) -> tuple[tuple[Any, ...], dict[str, Any]]:
+    """Copies the metadata among a call's arguments, because the caller may change it before the call is sent."""
+    return tuple(map(_copied, args)), {name: _copied(value) for name, value in options.items()}
+
+
+def _copied(value: Any) -> Any:
+    if isinstance(value, grpc.aio.Metadata):
+        return copy.deepcopy(value)
+    return list(value) if isinstance(value, (list, ItemsView)) else value
 
 
 class Invocation(ABC):

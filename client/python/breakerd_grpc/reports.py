@@ -18,6 +18,8 @@ from breakerd.results import ABANDONED, SERVICE, Outcome
 from breakerd.streams import KnownStream, watch_headers
 
 SEND_MAX = 1.0  # Seconds. Flow control does not explain a slower send.
+# Only these details tell a caller's cancellation from a server's.
+OWN_CANCELLATIONS = ("Locally cancelled by application!", "Cancelled upon garbage collection!", "Channel closed!")
 
 
 class Report:
@@ -44,13 +46,13 @@ class Report:
             with self._lock:
                 return
         try:
-            outcome = of_grpc(_resolved(call.code()).value[0], f'details = "{_resolved(call.details())}"')
+            code, details = _resolved(call.code()).value[0], _resolved(call.details())
         except Exception as error:
             # An interceptor of the channel has raised it.
             self.fail(error)
             return
         with self._lock:
-            self._report(outcome)
+            self._report(of_grpc(code, f'details = "{details}"'), details)
 
     def fail(self, error: BaseException) -> None:
         """Reports a call that has raised an exception."""
@@ -67,15 +69,12 @@ class Report:
         yield
         self._is_receiving = False
 
-    def respond(self) -> None:
-        """Notes that a message has arrived, which matters only for a stream."""
-
     def set_sending(self, is_sending: bool) -> None:
         """Notes whether a message is being sent."""
         if self._deadline.left():
             self._sending_since = monotonic() if is_sending else None
 
-    def _report(self, outcome: Outcome) -> None:
+    def _report(self, outcome: Outcome, _details: str) -> None:
         self.permit._end(*self._after_wait(outcome))
 
     def _after_wait(self, outcome: Outcome) -> Outcome:
@@ -92,11 +91,23 @@ class StreamReport(Report, KnownStream):
         KnownStream.__init__(self, permit, method)
         self.is_uploading = kind.startswith("stream")
         self._has_one_reply = kind.endswith("unary")
+        self._has_reader = self._has_message = False
         self._began = monotonic()
 
     def follow(self, call: Any) -> None:
         super().follow(call)
         watch_headers(call, self)
+
+    @contextmanager
+    def receiving(self) -> Iterator[None]:
+        self._has_reader = True
+        try:
+            with super().receiving():
+                yield
+            self._has_message = True
+            self.respond()
+        finally:
+            self._has_reader = False
 
     def respond(self) -> None:
         """At the deadline, gRPC delivers empty headers before the status."""
@@ -104,15 +115,21 @@ class StreamReport(Report, KnownStream):
             with self._lock:
                 KnownStream.respond(self)
 
-    def _report(self, outcome: Outcome) -> None:
+    def _report(self, outcome: Outcome, details: str) -> None:
         is_cancelled = outcome[0] == ABANDONED
         is_callers_act = (is_cancelled or (outcome == TIMED_OUT and not self._deadline.left())) and not self._is_waiting()
+        # gRPC also delivers empty headers before a server's status, so only a message shows that it had responded.
+        is_servers_act = is_cancelled and details not in OWN_CANCELLATIONS
+        if is_servers_act and self._has_reader:
+            # The reader may have just got one, and reports the call when its read returns.
+            return
+        has_responded = self._has_message if is_servers_act else self.took_us is not None
         # A caller that stops reading a response has been served.
-        if outcome == GOOD or (self.took_us is not None and (is_cancelled or is_callers_act)):
+        if outcome == GOOD or (has_responded and (is_cancelled or is_callers_act)):
             self.respond()
             self.permit._end(*GOOD, self.took_us)
         else:
-            super()._report(NOT_MADE if self.is_uploading and is_callers_act else outcome)
+            super()._report(NOT_MADE if self.is_uploading and is_callers_act else outcome, details)
 
     def _is_waiting(self) -> bool:
         since = self._sending_since

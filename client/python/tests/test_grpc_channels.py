@@ -64,6 +64,11 @@ class BothApis:
             await self.status(self.channel, kind, request)
             self.assertEqual(self.fake.outcomes(STOCK)[count:], [cases[request]], kind)
 
+    async def test_a_stream_that_its_server_cancels_is_a_success_only_after_a_message(self) -> None:
+        for request in (b"CANCELLED", b"reply CANCELLED") * 50:
+            self.assertEqual(await self.status(self.channel, "unary_stream", request), "CANCELLED")
+        self.assertEqual(self.results(), ["abandoned", "success"] * 50)
+
     async def test_a_rejection_is_unavailable_and_no_failure_of_an_outer_guard(self) -> None:
         self.fake.open_breaker(STOCK)
         for kind in KINDS:
@@ -159,6 +164,17 @@ class BothApis:
         holder.cancel()
         self.assertEqual(await self.finish(call, UNARY), ("OK", [b"tea"]))
 
+    async def test_a_call_keeps_its_metadata(self) -> None:
+        _, waiting, holder = await self.waiting_channel()
+        calls = []
+        for channel in (self.plain, self.channel, waiting):
+            calls.append(await self.start(channel, UNARY, b"reply", metadata=(pairs := [("echo", "1")])))
+            pairs[0] = ("echo", "2")
+            calls.append(await self.start(channel, UNARY, b"reply", metadata=(mapping := grpc.aio.Metadata(("echo", "1")))))
+            mapping["echo"] = "2"
+        holder.cancel()
+        self.assertEqual([tuple(await self.do(call.trailing_metadata)) for call in calls], [(("echo", "1"),)] * 6)
+
     async def test_a_deadline_a_cancellation_and_closing_end_a_wait(self) -> None:
         agent, channel, holder = await self.waiting_channel()
         for kind in KINDS:
@@ -218,6 +234,33 @@ class Blocking(BothApis, GrpcStage):
             self.fake.open_breaker(STOCK)
             self.assertRaisesRegex(grpc.RpcError, "opened by the test", channel.unary_unary(GET), b"reply")
         self.assertEqual(self.results(), ["success", "success", "failure"] * 2)
+
+    def traced_stream(self) -> Any:
+        """Returns a method whose interceptor returns a generator, as OpenTelemetry's does."""
+
+        class Tracing(grpc.UnaryStreamClientInterceptor):
+            def intercept_unary_stream(self, continuation: Any, details: Any, request: Any) -> Any:
+                yield from continuation(details, request)
+
+        return guard(grpc.intercept_channel(self.plain, Tracing()), self.fake).unary_stream(f"/{STOCK}/unary_stream")
+
+    def test_an_interceptors_generator_counts_by_its_end(self) -> None:
+        method = functools.partial(self.fake.service("outer").call, self.traced_stream())
+        self.assertEqual(list(method(b"reply reply")), [b"tea"] * 2)
+        self.assertRaises(grpc.RpcError, list, method(b"reply INTERNAL"))
+        self.assertRaises(grpc.RpcError, list, method(b"hang", 0.3))
+        self.assertEqual([self.results(), self.results("outer")], [["success", "failure", "timeout"]] * 2)
+
+    async def test_an_interceptors_generator_may_be_dropped_closed_or_kept(self) -> None:
+        method = self.traced_stream()
+        method(b"reply")
+        self.assertEqual((self.stock.requests, self.results()), ([], []))
+        next(method(b"reply hang"))
+        self.assertEqual((self.results(), self.stock.has_ended.wait(PATIENCE)), (["success"], True))
+        next(kept := method(b"reply hang"))
+        await self.until("the success", lambda: self.results() == ["success"] * 2)
+        kept.close()
+        self.assertTrue(self.stock.has_ended.wait(PATIENCE))
 
     def test_a_dropped_stream_is_cancelled(self) -> None:
         plain, guarded = (channel.unary_stream(f"/{STOCK}/unary_stream") for channel in (self.plain, self.channel))

@@ -51,14 +51,13 @@ fn statuses_count_for_the_service_as_the_table_says(adapter: Adapter) {
     for case in table["grpc"].as_array().unwrap() {
         let (code, outcome) = (&case["code"], case["outcome"].as_str().unwrap());
         let service = format!("shop.v1.Status{code}");
-        let (steps, kinds) = match outcome {
-            "success" => ("reply,0".to_owned(), &KINDS[..]),
-            // It counts only after a long wait, and for a stream only before the headers. Python's gRPC delivers empty
-            // headers before a server's status, so streams are cancelled by their callers in another case.
-            "abandoned" => (format!("pause,pause,{code}"), &KINDS[..1]),
-            _ => (code.to_string(), &KINDS[..]),
+        let steps = match outcome {
+            "success" => "reply,0".to_owned(),
+            // It counts only after a long wait, and for a stream only before the headers.
+            "abandoned" => format!("pause,pause,{code}"),
+            _ => code.to_string(),
         };
-        for kind in kinds {
+        for kind in KINDS {
             assert_eq!(
                 stage.call(&service, kind, PLAIN, &steps),
                 format!("{code} {} -", u8::from(code == 0)),
@@ -67,7 +66,7 @@ fn statuses_count_for_the_service_as_the_table_says(adapter: Adapter) {
         }
         // The metrics show an abandoned call as a timeout.
         let outcome = outcome.replace("abandoned", "timeout");
-        assert_eq!(stage.outcomes(&service), format!("{outcome} {}", kinds.len()), "{case}");
+        assert_eq!(stage.outcomes(&service), format!("{outcome} {}", KINDS.len()), "{case}");
         if let Some(kind) = case["kind"].as_str() {
             assert_has_kind(&stage.agent, &service, kind);
         }
