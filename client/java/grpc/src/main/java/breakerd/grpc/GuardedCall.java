@@ -104,7 +104,7 @@ final class GuardedCall<Q, R> extends HeldCall<Q, R> {
     ClientCall<Q, R> call;
     try {
       call = permit.run(() -> {
-        ClientCall<Q, R> reported = new ReportedCall<>(next.newCall(method, optionsFor(permit)), method, permit, deadline);
+        ClientCall<Q, R> reported = new ReportedCall<>(next, method, optionsFor(permit), permit, deadline);
         reported.start(exposing(reported, listener), headers);
         return reported;
       });

@@ -2,9 +2,12 @@ package breakerd.grpc;
 
 import breakerd.Outcome;
 import breakerd.Permit;
+import io.grpc.CallOptions;
+import io.grpc.Channel;
 import io.grpc.ClientCall;
+import io.grpc.ClientStreamTracer;
 import io.grpc.Deadline;
-import io.grpc.ForwardingClientCall.SimpleForwardingClientCall;
+import io.grpc.ForwardingClientCall;
 import io.grpc.ForwardingClientCallListener.SimpleForwardingClientCallListener;
 import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
@@ -16,12 +19,13 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
 
 /** Reports a call to its permit. It records whether a stream's caller waits, which tells a hang from the caller's own act. */
-final class ReportedCall<Q, R> extends SimpleForwardingClientCall<Q, R> {
+final class ReportedCall<Q, R> extends ForwardingClientCall<Q, R> {
   /** How long a stream stays open after its headers before it counts as a success. */
   private static final long ESTABLISHED_NANOS = TimeUnit.SECONDS.toNanos(1);
 
   private static final long STALL_NANOS = TimeUnit.SECONDS.toNanos(1);
 
+  private final ClientCall<Q, R> call;
   private final MethodType type;
   private final Permit permit;
 
@@ -37,24 +41,38 @@ final class ReportedCall<Q, R> extends SimpleForwardingClientCall<Q, R> {
   /** Zero while the stream accepts messages. */
   private volatile long blockedSince;
 
-  ReportedCall(ClientCall<Q, R> call, MethodDescriptor<Q, R> method, Permit permit, Deadline deadline) {
-    super(call);
+  ReportedCall(Channel next, MethodDescriptor<Q, R> method, CallOptions options, Permit permit, Deadline deadline) {
     this.permit = permit;
     this.deadline = deadline;
     type = method.getType();
     isUploading = !type.clientSendsOneMessage();
     blockedSince = isUploading ? began : 0;
+    call = next.newCall(method, type == MethodType.UNARY ? options : options.withStreamTracerFactory(new HeadersTracer()));
+  }
+
+  /** A blocking stub runs the listener only while its caller reads or writes, which it may never do. */
+  private final class HeadersTracer extends ClientStreamTracer.Factory {
+    @Override
+    public ClientStreamTracer newClientStreamTracer(ClientStreamTracer.StreamInfo stream, Metadata headers) {
+      return new ClientStreamTracer() {
+        @Override
+        public void inboundHeaders() {
+          hasResponded = true;
+          permit.responded();
+          established.completeOnTimeout(null, ESTABLISHED_NANOS, TimeUnit.NANOSECONDS).thenRun(permit::established);
+        }
+      };
+    }
+  }
+
+  @Override
+  protected ClientCall<Q, R> delegate() {
+    return call;
   }
 
   @Override
   public void start(Listener<R> listener, Metadata headers) {
     super.start(new SimpleForwardingClientCallListener<>(listener) {
-      @Override
-      public void onHeaders(Metadata received) {
-        noteResponse();
-        super.onHeaders(received);
-      }
-
       @Override
       public void onMessage(R message) {
         requested.decrementAndGet();
@@ -99,12 +117,11 @@ final class ReportedCall<Q, R> extends SimpleForwardingClientCall<Q, R> {
     super.halfClose();
   }
 
-  private void noteResponse() {
-    if (type != MethodType.UNARY) {
-      hasResponded = true;
-      permit.responded();
-      established.completeOnTimeout(null, ESTABLISHED_NANOS, TimeUnit.NANOSECONDS).thenRun(permit::established);
-    }
+  /** Reports at once, because a blocking stub may never run the listener again. */
+  @Override
+  public void cancel(String message, Throwable cause) {
+    report(deadline != null && deadline.isExpired() ? Status.DEADLINE_EXCEEDED : Status.CANCELLED);
+    super.cancel(message, cause);
   }
 
   private void report(Status status) {

@@ -176,6 +176,19 @@ class GrpcBreakerTest {
   }
 
   @Test
+  void callIsReportedAlthoughNobodyReadsIt() throws InterruptedException {
+    // A blocking stub runs callbacks only while its caller reads or writes.
+    CallOptions unread = CallOptions.DEFAULT.withExecutor(task -> {});
+    MethodDescriptor<String, String> watch = GET.toBuilder().setType(MethodType.SERVER_STREAMING).build();
+    ClientCall<String, String> call = guarded().newCall(watch, unread);
+    TextCalls.send(call, "hang");
+    call.cancel("enough", null);
+    assertEquals(List.of(Result.ABANDONED), results());
+    TextCalls.send(guarded().newCall(watch, unread), "stay");
+    await(() -> results().equals(List.of(Result.ABANDONED, Result.SUCCESS)));
+  }
+
+  @Test
   void callersOwnActsDoNotCount() {
     ClientCall<String, String> upload = call(MethodType.CLIENT_STREAMING);
     Reply reply = TextCalls.open(upload);
