@@ -89,7 +89,7 @@ impl WorkerPools {
         let shows_own =
             workers == 0 || full_at.is_some() && member.is_none() && (held.max(1)..workers).contains(&connections);
         let pool = ReportedPool {
-            usage: PoolUse { held, workers: if shows_own { connections } else { workers } },
+            usage: PoolUse { held, workers: if shows_own { connections } else { workers }, is_service_pool: shows_own },
             source: if shows_own { SizeSource::Option } else { source },
             member,
             full_at,
@@ -138,7 +138,7 @@ impl WorkerPools {
     }
 
     pub(crate) fn usage(&self, member: Member, service: &str) -> PoolUse {
-        PoolUse { held: self.shared.held(member.group, service), workers: member.shape.workers }
+        PoolUse { held: self.shared.held(member.group, service), workers: member.shape.workers, is_service_pool: false }
     }
 
     /// Records that the agent has found a shared pool full. It stays so for as long as the service holds these workers.
@@ -148,7 +148,7 @@ impl WorkerPools {
         for pool in pools.filter(|pool| pool.member.is_some_and(|other| other.group == member.group)) {
             pool.full_at = Some(held);
         }
-        PoolUse { held, workers: member.shape.workers }
+        PoolUse { held, workers: member.shape.workers, is_service_pool: false }
     }
 
     pub(crate) fn get(&self, connection: ConnectionId, service: &str) -> Option<ReportedPool> {

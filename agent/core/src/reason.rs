@@ -56,8 +56,8 @@ pub enum Reason {
     CallsOverdue { calls: u64, after: Duration },
     #[error("calls are overdue on {hosts} of {callers} hosts")]
     OverdueOnPeers { hosts: u32, callers: u32 },
-    #[error("slow calls hold {held} of {workers} workers, and the rest are reserved")]
-    PoolFull { held: u32, workers: u32 },
+    #[error("slow calls hold {held} of {workers} {}s, and the rest are reserved", pool_unit(*.is_service_pool))]
+    PoolFull { held: u32, workers: u32, is_service_pool: bool },
     #[error("the call has to wait for a worker")]
     PoolWait,
     #[error("permits are scarce, and it is another call's turn")]
@@ -172,6 +172,10 @@ pub enum RateOf {
     SlowCalls,
     Timeouts,
     Kind(Kind),
+}
+
+pub(crate) fn pool_unit(is_service_pool: bool) -> &'static str {
+    if is_service_pool { "connection" } else { "worker" }
 }
 
 impl Reason {

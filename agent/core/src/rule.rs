@@ -4,7 +4,7 @@ use crate::backlog::{QUEUE_RUN, THROTTLED_MIN};
 use crate::cluster::quorum::{QUORUM_MIN, quorum};
 use crate::judgement::Judgement;
 use crate::policy::Rate;
-use crate::reason::{Deferral, Overload, RateOf, Reason, many, rate, rounded};
+use crate::reason::{Deferral, Overload, RateOf, Reason, many, pool_unit, rate, rounded};
 use crate::registry::PERMITS_MAX;
 use crate::services::Service;
 
@@ -116,10 +116,11 @@ impl Reason {
                     &[ADAPTIVE, AUTHORITY],
                 )
             }
-            Self::PoolFull { held, workers } => Rule::new(
-                format!("calls to this service hold {held} of {workers} workers"),
+            Self::PoolFull { held, workers, is_service_pool } => Rule::new(
+                format!("calls to this service hold {held} of {workers} {}s", pool_unit(*is_service_pool)),
                 format!(
-                    "three for each spare worker: {} if no other service or endpoint holds any",
+                    "three for each spare {}: {} if no other service or endpoint holds any",
+                    pool_unit(*is_service_pool),
                     u64::from(*workers).saturating_sub(1) * 3 / 4 + 1
                 ),
                 &[ADAPTIVE],

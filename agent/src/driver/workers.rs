@@ -65,7 +65,7 @@ impl Driver {
         let (reason, retry_after) = match (admission, self.reserve_mode(slot)) {
             (Admission::WaitUntil(_) | Admission::Reject, ReserveMode::Enforce) if asker.queue().is_some() => {
                 let (usage, name) = (self.workers.usage(member, service), self.engine.services().name_at(slot).clone());
-                let reason = Reason::PoolFull { held: usage.held, workers: usage.workers };
+                let reason = usage.reason();
                 self.record_refusal(now, asker, service, RefusedBy::Rule(name, reason.clone()));
                 (reason, None)
             }
@@ -78,7 +78,7 @@ impl Driver {
                 if !is_enforced {
                     return Ok(true);
                 }
-                (Reason::PoolFull { held: full.held, workers: full.workers }, None)
+                (full.reason(), None)
             }
             _ => return Ok(true),
         };
@@ -109,7 +109,7 @@ impl Driver {
             let (recorder, host) = self.recording(now);
             recorder.record_unenforced_by_pool(host, slot, update.would_reject);
         }
-        let full = Reason::PoolFull { held: update.usage.held, workers: update.usage.workers };
+        let full = update.usage.reason();
         let by = if is_drilled { RejectedBy::Drill } else { RejectedBy::Rule(&service, &full) };
         self.record_rejections(now, asker, service.as_str(), update.rejected, by);
     }

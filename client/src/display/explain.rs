@@ -131,7 +131,7 @@ fn calls(summary: &Summary<'_>, refusal: Option<&Rejection>) -> String {
         }
         _ if summary.is_shadow() => format!("Calls to {name} are allowed."),
         _ if summary.reason_code() == Some("pool_full") => {
-            format!("Calls to {name} are limited to its share of the caller's workers.")
+            format!("Calls to {name} are limited to its share of the caller's pool.")
         }
         _ if summary.is_overdue() => {
             format!("Calls to {name} are limited until the overdue calls end or it answers again.")

@@ -25,6 +25,9 @@ pub struct WorkerUse {
     /// The calls that wait for a permit, in all of them.
     #[serde(default)]
     pub waiting: u32,
+    /// Whether these are the connections of the service's own pool.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_service_pool: bool,
 }
 
 impl WorkerUse {
@@ -37,7 +40,8 @@ impl WorkerUse {
 
 impl fmt::Display for WorkerUse {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { service, caller, workers, source, pools, held, waiting } = self;
+        let Self { service, caller, workers, source, pools, held, waiting, is_service_pool } = self;
+        let unit = if *is_service_pool { "connections" } else { "workers" };
         let caller = caller.as_ref().map(|caller| format!(" of {caller}")).unwrap_or_default();
         let source = match source {
             SizeSource::Assumed => "assumed size",
@@ -46,7 +50,7 @@ impl fmt::Display for WorkerUse {
             SizeSource::Option => "configured size",
         };
         let others = if *pools > 1 { format!("; the fullest of {pools} pools") } else { String::new() };
-        write!(to, "{service} holds {held} of {workers} workers{caller} ({source}{others})")?;
+        write!(to, "{service} holds {held} of {workers} {unit}{caller} ({source}{others})")?;
         match waiting {
             0 => Ok(()),
             1 => write!(to, ", and 1 more call is waiting for a permit"),

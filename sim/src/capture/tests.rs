@@ -87,8 +87,16 @@ fn named_callers_become_tiers_with_their_rates_and_their_own_latency() {
 fn a_known_pool_replaces_the_assumed_one() {
     let mut database = service("database", 40, &[(0, "web", 30), (0, "jobs", 5)]);
     let (service, caller) = ("database".to_owned(), Some("web".to_owned()));
-    database.hosts[0].workers =
-        vec![WorkerUse { service, caller, workers: 4, source: SizeSource::Server, pools: 3, held: 1, waiting: 0 }];
+    database.hosts[0].workers = vec![WorkerUse {
+        service,
+        caller,
+        workers: 4,
+        source: SizeSource::Server,
+        pools: 3,
+        held: 1,
+        waiting: 0,
+        is_service_pool: false,
+    }];
     let (scenario, text) = captured(&cluster(&[None], vec![database]));
     let pools: Vec<_> = scenario.applications.iter().map(|it| (it.workers, it.declares_workers)).collect();
     assert_eq!(pools, [(12, true), (32, false)], "{text}");

@@ -110,7 +110,7 @@ fn measure(view: &CallsView, series: &Series, now_ms: u64, window: &Ages, calm: 
             workers: host
                 .workers
                 .iter()
-                .filter(|pool| pool.caller.as_ref() == Some(caller))
+                .filter(|pool| pool.caller.as_ref() == Some(caller) && !pool.is_service_pool)
                 .max_by_key(|pool| (pool.source, pool.pools))
                 .map(|pool| u64::from(pool.workers) * u64::from(pool.pools)),
             rate: rate * *weight as f64 / weights,

@@ -46,6 +46,8 @@ pub struct CallSource {
 pub struct PoolUse {
     pub held: u32,
     pub workers: u32,
+    /// Whether they are the connections of the service's own pool.
+    pub is_service_pool: bool,
 }
 
 /// News about a pool that a library counts.
@@ -64,6 +66,11 @@ pub struct PoolUpdate {
 }
 
 impl PoolUse {
+    #[must_use]
+    pub fn reason(self) -> Reason {
+        Reason::PoolFull { held: self.held, workers: self.workers, is_service_pool: self.is_service_pool }
+    }
+
     /// The libraries give a slow service three quarters of a pool.
     fn is_whole_share(self) -> bool {
         u64::from(self.held) * 4 >= u64::from(self.workers) * 3
@@ -85,7 +92,7 @@ impl Pool {
 
     pub(super) fn full_reason(&mut self, now: MonoTime) -> Option<Reason> {
         self.full.take_if(|(_, until)| *until <= now);
-        self.full.map(|(PoolUse { held, workers }, _)| Reason::PoolFull { held, workers })
+        self.full.map(|(usage, _)| usage.reason())
     }
 }
 
@@ -123,7 +130,7 @@ impl Backlog {
     /// The pool that is assumed for this user's calls, if any.
     pub fn assumed_pool(&self, now: MonoTime) -> Option<PoolUse> {
         let [held, workers] = [count(self.ages.all()), self.assumed_workers()].map(|n| n.min(u32::MAX.into()) as u32);
-        self.pool.is_assumed(now).then_some(PoolUse { held, workers })
+        self.pool.is_assumed(now).then_some(PoolUse { held, workers, is_service_pool: false })
     }
 
     /// What a service may hold of that pool. It is less than in a known one, because the agent learns of calls late.

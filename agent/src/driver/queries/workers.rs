@@ -41,15 +41,18 @@ impl Queries<'_> {
         let known = self.workers.of(name).into_iter().map(|(of, pool)| (caller(of), pool.source, pool.usage));
         let assumed = view.backlogs.assumed_pools(now).map(|usage| (None, SizeSource::Assumed, usage));
         let mut alike = BTreeMap::new();
-        for (caller, source, PoolUse { held, workers }) in known.chain(assumed) {
-            let entry = alike.entry((caller, source, workers)).or_insert_with(|| {
+        for (caller, source, PoolUse { held, workers, is_service_pool }) in known.chain(assumed) {
+            let entry = alike.entry((caller, source, workers, is_service_pool)).or_insert_with(|| {
                 let (service, caller) = (name.to_owned(), caller.map(str::to_owned));
-                WorkerUse { service, caller, workers, source, pools: 0, held, waiting: 0 }
+                WorkerUse { service, caller, workers, source, pools: 0, held, waiting: 0, is_service_pool }
             });
             (entry.pools, entry.held) = (entry.pools + 1, entry.held.max(held));
         }
         for (connection, calls) in self.workers.queues.of(name) {
-            let own = self.workers.get(connection, name).map(|of| (caller(connection), of.source, of.usage.workers));
+            let own = self
+                .workers
+                .get(connection, name)
+                .map(|of| (caller(connection), of.source, of.usage.workers, of.usage.is_service_pool));
             // An assumed pool comes first.
             if let Some(key) = own.filter(|own| alike.contains_key(own)).or(alike.keys().next().copied()) {
                 alike.entry(key).and_modify(|entry| entry.waiting = entry.waiting.saturating_add(calls));

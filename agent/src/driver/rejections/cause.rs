@@ -104,7 +104,9 @@ impl Driver {
         let mut settings = self.engine.config.governing(&by.name, &keys);
         let pools = || self.queries().workers(now, Some(by.name.as_str())).into_iter();
         let pool = match cause.kind {
-            CauseKind::Limit(Reason::PoolFull { workers, .. }) => pools().find(|pool| pool.workers == workers),
+            CauseKind::Limit(Reason::PoolFull { workers, is_service_pool, .. }) => {
+                pools().find(|pool| pool.workers == workers && pool.is_service_pool == is_service_pool)
+            }
             CauseKind::Limit(Reason::CallsOverdue { .. }) => pools().find(|pool| pool.source == SizeSource::Assumed),
             _ => None,
         };
@@ -119,13 +121,15 @@ impl Driver {
     }
 }
 
-fn pool_size(WorkerUse { caller, workers, source, .. }: WorkerUse) -> GoverningSetting {
+fn pool_size(WorkerUse { caller, workers, source, is_service_pool, .. }: WorkerUse) -> GoverningSetting {
     let caller = caller.as_deref().unwrap_or("the caller");
     let source = match source {
+        _ if is_service_pool => format!("the service's own pool in {caller}"),
         SizeSource::Assumed => "assumed from the rate of calls; set BREAKERD_WORKERS in the caller".to_owned(),
         SizeSource::Default => format!("the library's default; set BREAKERD_WORKERS in {caller}"),
         SizeSource::Server => format!("from the server of {caller}"),
         SizeSource::Option => format!("BREAKERD_WORKERS or the client's option in {caller}"),
     };
-    GoverningSetting { key: "workers".to_owned(), value: workers.to_string(), source, layer: None }
+    let key = if is_service_pool { "pool" } else { "workers" };
+    GoverningSetting { key: key.to_owned(), value: workers.to_string(), source, layer: None }
 }

@@ -260,7 +260,7 @@ fn virtual_threads_and_a_service_s_own_pool_ride_out_a_total_hang_for_a_time() {
 fn a_service_s_own_pool_is_shown_while_it_is_full() {
     let mut stand = Stand::new();
     let client = stand.connect(Some(USER));
-    for (rejected, text) in [(0, "200 workers (size from the server)"), (1, "10 workers (configured size)")] {
+    for (rejected, text) in [(0, "200 workers (size from the server)"), (1, "10 connections (configured size)")] {
         let report = PoolReport { held: 7, rejected, connections: Some(10), ..report(200, 0) };
         stand.driver.take_pool(stand.now, client.id, report);
         assert_eq!(shown(&stand), [format!("payments holds 7 of {text}")]);

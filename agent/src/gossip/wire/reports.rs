@@ -80,6 +80,8 @@ struct TaggedWorkers {
     held: u32,
     #[prost(uint32, tag = "7")]
     waiting: u32,
+    #[prost(bool, tag = "8")]
+    is_service_pool: bool,
 }
 
 #[derive(Message)]
@@ -124,7 +126,8 @@ pub(crate) fn to_tagged(message: ReportMessage) -> Vec<u8> {
             let detail = page.detail.unwrap_or_default();
             tagged.rejections = detail.rejections.into_iter().map(WirePeriod::of).collect();
             tagged.caller_calls = detail.caller_calls.into_iter().collect();
-            for WorkerUse { service, caller, workers, source, pools, held, waiting } in detail.workers {
+            for WorkerUse { service, caller, workers, source, pools, held, waiting, is_service_pool } in detail.workers
+            {
                 tagged.workers.push(TaggedWorkers {
                     service,
                     caller,
@@ -133,6 +136,7 @@ pub(crate) fn to_tagged(message: ReportMessage) -> Vec<u8> {
                     pools,
                     held,
                     waiting,
+                    is_service_pool,
                 });
             }
             let history = page.history.unwrap_or_default();
@@ -177,9 +181,20 @@ pub(crate) fn from_tagged(bytes: &[u8]) -> Option<ReportMessage> {
             if let Some(detail) = &mut page.detail {
                 detail.rejections = tagged.rejections.into_iter().map(WirePeriod::into_period).collect();
                 detail.caller_calls = tagged.caller_calls.into_iter().collect();
-                for TaggedWorkers { service, caller, workers, source, pools, held, waiting } in tagged.workers {
+                for TaggedWorkers { service, caller, workers, source, pools, held, waiting, is_service_pool } in
+                    tagged.workers
+                {
                     let source = SizeSource::ALL.get(source as usize).copied().unwrap_or_default();
-                    detail.workers.push(WorkerUse { service, caller, workers, source, pools, held, waiting });
+                    detail.workers.push(WorkerUse {
+                        service,
+                        caller,
+                        workers,
+                        source,
+                        pools,
+                        held,
+                        waiting,
+                        is_service_pool,
+                    });
                 }
             }
             if let Some(history) = &mut page.history {
@@ -259,6 +274,7 @@ mod tests {
                 pools: 2,
                 held: 6,
                 waiting: 3,
+                is_service_pool: true,
             }],
             ..ServiceDetail::default()
         });

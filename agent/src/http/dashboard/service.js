@@ -117,7 +117,8 @@ function fullestPool(lanes) {
   if (!fullest) return false;
   const { node, caller, held, workers, source } = fullest;
   const where = `${caller ?? "a caller"} on ${node}, ${SIZE_SOURCES[source]}`;
-  return ["Fullest worker pool", `holds ${number(held)} of ${plural(workers, "worker")}`, element("small", where)];
+  const unit = fullest.is_service_pool ? "connection" : "worker";
+  return [`Fullest ${unit} pool`, `holds ${number(held)} of ${plural(workers, unit)}`, element("small", where)];
 }
 
 /** @param {ReducedInstance} reduced */

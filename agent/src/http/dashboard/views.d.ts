@@ -79,7 +79,14 @@ export interface ServicesView {
 }
 
 export interface Lane {
-  workers?: { caller: string | null; workers: number; held: number; waiting?: number; source: "assumed" | "default" | "server" | "option" }[];
+  workers?: {
+    caller: string | null;
+    workers: number;
+    held: number;
+    waiting?: number;
+    source: "assumed" | "default" | "server" | "option";
+    is_service_pool?: boolean;
+  }[];
   node: string;
   zone: string | null;
   state: string;

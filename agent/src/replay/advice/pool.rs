@@ -91,7 +91,7 @@ impl Pool {
         self.full_at = self.full_at.filter(|full_at| self.rejected > 0 || held >= (*full_at).max(1));
         Some(PoolUpdate {
             is_new: self.reported_ms.replace(now_ms).is_none(),
-            usage: PoolUse { held, workers },
+            usage: PoolUse { held, workers, is_service_pool: false },
             is_full: self.full_at.is_some(),
             rejected: std::mem::take(&mut self.rejected),
             ..PoolUpdate::default()

@@ -220,7 +220,8 @@ impl Pools {
     }
 
     fn report_pool(&mut self, host: usize, load: Load) {
-        let usage = PoolUse { held: self.clients[host].threads as u32, workers: load.threads as u32 };
+        let usage =
+            PoolUse { held: self.clients[host].threads as u32, workers: load.threads as u32, is_service_pool: false };
         self.world.hosts[host].context(|registry, context| {
             if let Some(slot) = registry.services().find(S) {
                 registry.update_pool(context, slot, PoolUpdate { usage, ..PoolUpdate::default() });
