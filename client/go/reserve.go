@@ -18,8 +18,8 @@ const (
 	learningPause               = 10 * time.Second
 	agentWait                   = 250 * time.Millisecond
 	promptFor                   = time.Minute
-	togetherMin                 = 10 * time.Millisecond
-	togetherDivisor             = 10
+	burstMin                    = 20 * time.Millisecond
+	quietGaps, gapsPerCall      = 20, 3
 )
 
 // usage is the use of a pool, without the call that asks or has just ended.
@@ -39,6 +39,14 @@ func (u usage) hasRoom() bool {
 
 func (u usage) hasExtendedRoom() bool {
 	return u.spare() >= 2 && u.own <= extendedShare*u.spare()
+}
+
+func (u usage) unscoped() int64 {
+	return max(u.ownWaiting-u.scoped, 0)
+}
+
+func (u usage) width() int64 {
+	return u.own + u.unscoped() + max(u.parallel-1, 0)
 }
 
 func (u usage) alone() usage {
@@ -62,7 +70,7 @@ type reserve struct {
 	nextSampleAt, agentDue time.Duration
 	hasAgentReplied        bool
 	hasHung, isFanOut      bool
-	arrivals               arrivals
+	queue                  queueGrowth
 	promptAt               [2]time.Duration
 	shortage               *shortage
 }
@@ -74,9 +82,9 @@ type endpoint struct {
 	shortage                       *shortage
 }
 
-type arrivals struct {
-	since, grownAt time.Duration
-	peak, together int64
+type queueGrowth struct {
+	since, settlesAt time.Duration
+	peak             int64
 }
 
 type shortage struct {
@@ -118,8 +126,12 @@ func (r *reserve) awaitsAgent(now time.Duration, u usage) bool {
 func (r *reserve) admit(e *endpoint, now time.Duration, u usage) admission {
 	patience := r.patience()
 	isOverdue := r.shortage != nil && now >= r.shortage.since+patience
-	isWide := u.own+r.countTogether(e, now, u)+max(u.parallel-1, 0) >= u.workers
-	r.isFanOut = isWide && !isOverdue || r.isFanOut && !u.alone().hasRoom()
+	r.trackQueue(e, now, u)
+	isWide := u.width() >= u.workers
+	r.isFanOut = isWide && !isOverdue && r.isBurst(e, now, u) || r.isFanOut && !u.alone().hasRoom()
+	if isWide && r.queue.peak > 0 && r.isAnswering(e, now) && e.promptAt > r.queue.since+r.slow() {
+		return allowCall
+	}
 	if u.total+u.waiting >= u.workers {
 		u = u.alone()
 	}
@@ -147,6 +159,9 @@ func (r *reserve) admit(e *endpoint, now time.Duration, u usage) admission {
 		shared = r.shortage
 	}
 	if deadline := min(e.shortage.since, shared.since) + patience; now < deadline {
+		if now < r.queue.settlesAt {
+			deadline = min(deadline, r.queue.settlesAt)
+		}
 		return admission(deadline)
 	}
 	e.isExtended = false
@@ -170,7 +185,7 @@ func (r *reserve) recordSent(e *endpoint, now time.Duration) {
 func (r *reserve) recordEnd(e *endpoint, now time.Duration, u usage, isAnswer bool, took time.Duration) {
 	r.isFanOut = r.isFanOut && !u.alone().hasRoom()
 	isShort := r.shortage != nil || !u.hasRoom()
-	fillsPool := isShort && !r.isFanOut
+	fillsPool := isShort && !r.isFanOut && r.queue.peak == 0
 	isFirst := isAnswer && r.samples < firstSamples && r.nextSampleAt <= now+sampleEvery
 	if isFirst {
 		r.firstUntil = now
@@ -205,24 +220,39 @@ func (r *reserve) patience() time.Duration {
 	return max(r.usual*patienceFactor, patienceMin)
 }
 
-func (r *reserve) countTogether(e *endpoint, now time.Duration, u usage) int64 {
-	a, isOwnQueue := &r.arrivals, u.ownWaiting == 0 || u.own == u.endpoint
-	if a.since == 0 || isOwnQueue && r.shortage == nil && e.shortage == nil {
-		*a = arrivals{since: now, grownAt: now}
+func (r *reserve) trackQueue(e *endpoint, now time.Duration, u usage) {
+	q, width := &r.queue, u.width()
+	if q.since == 0 || u.own < u.workers && u.ownWaiting == 0 && r.shortage == nil && e.shortage == nil {
+		*q = queueGrowth{since: now}
 	}
-	waiting := max(u.ownWaiting-u.scoped, 0)
-	if waiting > a.peak && now < a.since+r.patience() {
-		if a.together += waiting - a.peak; now >= a.grownAt+max(r.usual/togetherDivisor, togetherMin) {
-			a.together--
+	if u.unscoped() > 0 && width >= u.workers && width > q.peak {
+		gap := (now - q.since + burstMin) / time.Duration(u.unscoped())
+		settlesAt := now + gap*quietGaps
+		if q.peak > 0 {
+			settlesAt = min(settlesAt, q.settlesAt+gap*gapsPerCall*time.Duration(width-q.peak))
 		}
-		a.peak, a.grownAt = waiting, now
+		q.peak, q.settlesAt = width, settlesAt
 	}
-	return min(a.together, waiting)
+}
+
+func (r *reserve) isBurst(e *endpoint, now time.Duration, u usage) bool {
+	isOnlyName := u.own == u.endpoint && !r.hasSibling(e, now)
+	hasSettled := r.queue.settlesAt <= min(now, r.queue.since+r.patience())
+	isParallel := u.parallel > 0 && u.width()-u.unscoped() >= u.workers
+	return isOnlyName && now < r.queue.since+r.slow() || hasSettled || isParallel
 }
 
 func (r *reserve) leavesOne(e *endpoint, now time.Duration) bool {
-	isAnswering, sibling := e.isExtended && now < e.promptAt+r.slow(), r.siblingPromptAt(e)
-	return !isAnswering && sibling != 0 && now < sibling+promptFor
+	return !r.isAnswering(e, now) && r.hasSibling(e, now)
+}
+
+func (r *reserve) isAnswering(e *endpoint, now time.Duration) bool {
+	return e.isExtended && now < e.promptAt+r.slow()
+}
+
+func (r *reserve) hasSibling(e *endpoint, now time.Duration) bool {
+	sibling := r.siblingPromptAt(e)
+	return sibling != 0 && now < sibling+promptFor
 }
 
 func (r *reserve) siblingPromptAt(e *endpoint) time.Duration {

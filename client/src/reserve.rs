@@ -26,10 +26,13 @@
 //!
 //! - It usually does so, as in a batch job, or has not answered yet.
 //! - Before that wait ends, it has more calls than there are workers, and they are a *fan-out* rather than a queue.
-//!   A waiting call counts for that if another call of its request scope waits too. Without a scope, it counts if it
-//!   has arrived within 10 ms of the one before, or a tenth of the usual latency if that is longer. A name that has
-//!   been rejected takes no part in a fan-out until it answers in time.
+//!   A waiting call counts for that if another call of its request scope waits too. A name that has been rejected
+//!   takes no part in a fan-out until it answers in time.
 //! - The pool serves a task queue, and the service answers at any speed. Calls wait 10 s for that.
+//!
+//! Calls without a scope are a fan-out once their number *settles*, because a queue keeps growing at any rate. That
+//! takes 20 of their mean gaps, and three more for each call that arrives meanwhile. Until then, only a name that
+//! answers in time may fill the pool. If no other name is in use, it is enough that they arrive before a call is slow.
 //!
 //! If all services together have more calls than there are workers, each gets its share as if it were alone.
 //!
@@ -101,7 +104,7 @@ pub struct Reserve {
     /// Whether the latest call was slow and got no answer.
     has_hung: bool,
     is_fan_out: bool,
-    arrivals: Option<Arrivals>,
+    queue: Option<Queue>,
     /// The `prompt_at` of the last two names that answered in time, the latest first.
     prompt_at: [Option<Duration>; 2],
     shortage: Option<Shortage>,
@@ -130,14 +133,12 @@ struct Shortage {
 }
 
 /// How the queue of calls without a scope has grown.
-#[derive(Clone, Copy, Debug)]
-struct Arrivals {
+#[derive(Clone, Copy, Debug, Default)]
+struct Queue {
     since: Duration,
-    /// Its greatest length, and when it reached that.
+    /// The most calls, with those in flight, and when that number settles. Both are zero until they exceed the workers.
     peak: u32,
-    grown_at: Duration,
-    /// The calls that have arrived together with the one before.
-    together: u32,
+    settles_at: Duration,
 }
 
 /// Returns the service of a name.
@@ -158,6 +159,15 @@ impl Usage {
 
     fn has_extended_room(self) -> bool {
         self.spare() >= 2 && self.own <= EXTENDED_SHARE * self.spare()
+    }
+
+    fn unscoped(self) -> u32 {
+        self.own_waiting.saturating_sub(self.scoped)
+    }
+
+    /// The service's calls that may be part of a fan-out.
+    fn width(self) -> u32 {
+        self.own + self.unscoped() + self.parallel.saturating_sub(1)
     }
 
     fn alone(self) -> Self {
@@ -214,9 +224,14 @@ impl Reserve {
     /// Decides a call. A caller may skip this while the pool, with that call, is at most half full.
     pub fn admit(&mut self, endpoint: &mut Endpoint, now: Duration, mut usage: Usage) -> Admission {
         let is_overdue = self.shortage.is_some_and(|shortage| now >= shortage.since + self.patience());
-        let together = self.count_together(endpoint, now, usage);
-        let is_wide = usage.own + together + usage.parallel.saturating_sub(1) >= usage.workers;
-        self.is_fan_out = is_wide && !is_overdue || self.is_fan_out && !usage.alone().has_room();
+        let queue = self.track_queue(endpoint, now, usage);
+        let is_wide = usage.width() >= usage.workers;
+        let begins = is_wide && !is_overdue && self.is_burst(endpoint, now, usage, queue);
+        self.is_fan_out = begins || self.is_fan_out && !usage.alone().has_room();
+        let has_answered = self.is_answering(endpoint, now) && endpoint.prompt_at > Some(queue.since + self.slow());
+        if is_wide && queue.peak > 0 && has_answered {
+            return Admission::Allow;
+        }
         if usage.total + usage.waiting >= usage.workers {
             usage = usage.alone();
         }
@@ -234,7 +249,11 @@ impl Reserve {
         let patience = self.patience();
         let deadline = own.since.min(shared.since) + patience;
         if now < deadline {
-            return Admission::WaitUntil(deadline);
+            return Admission::WaitUntil(if now < queue.settles_at {
+                queue.settles_at.min(deadline)
+            } else {
+                deadline
+            });
         }
         endpoint.is_extended = false;
         if strict.has_extended_room() && now >= own.probe_due(patience).max(shared.probe_due(patience)) {
@@ -254,7 +273,7 @@ impl Reserve {
     pub fn record_end(&mut self, endpoint: &mut Endpoint, now: Duration, usage: Usage, ending: Ending, took: Duration) {
         self.is_fan_out &= !usage.alone().has_room();
         let (is_answer, is_short) = (ending == Ending::Answer, self.shortage.is_some() || !usage.has_room());
-        let fills_pool = is_short && !self.is_fan_out;
+        let fills_pool = is_short && !self.is_fan_out && self.queue.is_none_or(|queue| queue.peak == 0);
         let is_first = is_answer && self.samples < FIRST_SAMPLES && self.next_sample_at <= now + SAMPLE_EVERY;
         if is_first {
             self.first_until = now;
@@ -304,27 +323,38 @@ impl Reserve {
         (self.usual * SLOW_FACTOR).max(SLOW_MIN)
     }
 
-    /// Returns how many of the waiting calls without a scope count for a fan-out.
-    fn count_together(&mut self, endpoint: &Endpoint, now: Duration, usage: Usage) -> u32 {
-        // A name that answers says nothing about the queue of one that does not.
-        let is_own_queue = usage.own_waiting == 0 || usage.own == usage.endpoint;
-        if is_own_queue && self.shortage.is_none() && endpoint.shortage.is_none() {
-            self.arrivals = None;
+    fn track_queue(&mut self, endpoint: &Endpoint, now: Duration, usage: Usage) -> Queue {
+        if usage.own < usage.workers && usage.own_waiting == 0 && self.shortage.or(endpoint.shortage).is_none() {
+            self.queue = None;
         }
-        let (patience, gap) = (self.patience(), (self.usual / TOGETHER_DIVISOR).max(TOGETHER_MIN));
-        let arrivals = self.arrivals.get_or_insert(Arrivals { since: now, peak: 0, grown_at: now, together: 0 });
-        let waiting = usage.own_waiting.saturating_sub(usage.scoped);
-        if waiting > arrivals.peak && now < arrivals.since + patience {
-            arrivals.together += waiting - arrivals.peak - u32::from(now >= arrivals.grown_at + gap);
-            (arrivals.peak, arrivals.grown_at) = (waiting, now);
+        let (queue, width) = (self.queue.get_or_insert(Queue { since: now, ..Queue::default() }), usage.width());
+        if usage.unscoped() > 0 && width >= usage.workers && width > queue.peak {
+            let gap = (now.saturating_sub(queue.since) + BURST_MIN) / usage.unscoped();
+            let quiet_at = now + gap * QUIET_GAPS;
+            let delayed = queue.settles_at + gap * GAPS_PER_CALL * (width - queue.peak);
+            queue.settles_at = if queue.peak > 0 { quiet_at.min(delayed) } else { quiet_at };
+            queue.peak = width;
         }
-        arrivals.together.min(waiting)
+        *queue
+    }
+
+    fn is_burst(&self, endpoint: &Endpoint, now: Duration, usage: Usage, queue: Queue) -> bool {
+        let is_only_name = usage.own == usage.endpoint && !self.has_sibling(endpoint, now);
+        let has_settled = queue.settles_at <= now.min(queue.since + self.patience());
+        let is_parallel = usage.parallel > 0 && usage.width() - usage.unscoped() >= usage.workers;
+        is_only_name && now < queue.since + self.slow() || has_settled || is_parallel
     }
 
     fn leaves_one(&self, endpoint: &Endpoint, now: Duration) -> bool {
-        let is_within = |then: Option<Duration>, period| then.is_some_and(|then| now < then + period);
-        let is_answering = endpoint.is_extended && is_within(endpoint.prompt_at, self.slow());
-        !is_answering && is_within(self.sibling_prompt_at(endpoint), PROMPT_FOR)
+        !self.is_answering(endpoint, now) && self.has_sibling(endpoint, now)
+    }
+
+    fn is_answering(&self, endpoint: &Endpoint, now: Duration) -> bool {
+        endpoint.is_extended && endpoint.prompt_at.is_some_and(|at| now < at + self.slow())
+    }
+
+    fn has_sibling(&self, endpoint: &Endpoint, now: Duration) -> bool {
+        self.sibling_prompt_at(endpoint).is_some_and(|at| now < at + PROMPT_FOR)
     }
 
     fn sibling_prompt_at(&self, endpoint: &Endpoint) -> Option<Duration> {
@@ -350,9 +380,12 @@ const USUALLY: f64 = 1.0 / 3.0;
 const PATIENCE_MIN: Duration = Duration::from_millis(750);
 const PATIENCE_FACTOR: u32 = 4;
 
-/// Starting a thread takes a few milliseconds on a busy host.
-const TOGETHER_MIN: Duration = Duration::from_millis(10);
-const TOGETHER_DIVISOR: u32 = 10;
+/// This is added to a queue's age, because a few calls can arrive together by chance.
+const BURST_MIN: Duration = Duration::from_millis(20);
+
+/// Random arrivals rarely fall this far behind their own pace.
+const QUIET_GAPS: u32 = 20;
+const GAPS_PER_CALL: u32 = 3;
 
 /// A rejected task is often lost, and nobody waits for the others.
 const TASK_PATIENCE: Duration = Duration::from_secs(10);

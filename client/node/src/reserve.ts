@@ -13,8 +13,9 @@ const FIRST_SAMPLES = 20;
 const LEARNING_PAUSE_MS = 10_000;
 const AGENT_WAIT_MS = 250;
 export const PROMPT_FOR_MS = 60_000;
-const TOGETHER_MIN_MS = 10;
-const TOGETHER_DIVISOR = 10;
+const BURST_MIN_MS = 20;
+const QUIET_GAPS = 20;
+const GAPS_PER_CALL = 3;
 const MILLION = 1e6;
 export const NEVER = -Infinity;
 
@@ -36,11 +37,10 @@ export type Admission = "allow" | "reject" | number;
 /** What the agent keeps for later processes. */
 type Learned = readonly [samples: number, latencyMicros: number, shortagePpm: number];
 
-interface Arrivals {
+interface Queue {
   readonly since: number;
   peak: number;
-  grownAt: number;
-  together: number;
+  settlesAt: number;
 }
 
 interface Shortage {
@@ -70,7 +70,7 @@ export class Reserve {
   private agentDue: number | undefined;
   private hasHung = false;
   private isFanOut = false;
-  private arrivals: Arrivals | undefined;
+  private queue: Queue | undefined;
   private promptAt: readonly [number, number] = [NEVER, NEVER];
 
   get learned(): Learned {
@@ -99,9 +99,12 @@ export class Reserve {
   admit(endpoint: Endpoint, now: number, usage: Usage): Admission {
     const { patience } = this;
     const isOverdue = now >= (this.shortage?.since ?? Infinity) + patience;
-    const together = this.countTogether(endpoint, now, usage);
-    const isWide = usage.own + together + Math.max(usage.parallel - 1, 0) >= usage.workers;
-    this.isFanOut = (isWide && !isOverdue) || (this.isFanOut && !hasRoom(alone(usage)));
+    const queue = this.trackQueue(endpoint, now, usage);
+    const isWide = width(usage) >= usage.workers;
+    const begins = isWide && !isOverdue && this.isBurst(endpoint, now, usage, queue);
+    this.isFanOut = begins || (this.isFanOut && !hasRoom(alone(usage)));
+    const hasAnswered = this.isAnswering(endpoint, now) && endpoint.promptAt > queue.since + this.slow;
+    if (isWide && queue.peak > 0 && hasAnswered) return "allow";
     if (usage.total + usage.waiting >= usage.workers) usage = alone(usage);
     const isSuspect = now < endpoint.suspectUntil;
     const isBusy = usage.endpoint > 0 || (usage.own > 0 && isSuspect);
@@ -113,7 +116,7 @@ export class Reserve {
     const own = (endpoint.shortage ??= { since: now, lastSent: now });
     const shared = hasRoom(usage) ? own : (this.shortage ??= { since: now, lastSent: now });
     const deadline = Math.min(own.since, shared.since) + patience;
-    if (now < deadline) return deadline;
+    if (now < deadline) return now < queue.settlesAt ? Math.min(queue.settlesAt, deadline) : deadline;
     endpoint.isExtended = false;
     if (hasExtendedRoom(strict) && now >= Math.max(probeDue(own, patience), probeDue(shared, patience))) return "allow";
     this.nextSampleAt = now + LEARNING_PAUSE_MS;
@@ -130,7 +133,7 @@ export class Reserve {
   recordEnd(endpoint: Endpoint, now: number, usage: Usage, isAnswer: boolean, took: number): void {
     this.isFanOut &&= !hasRoom(alone(usage));
     const isShort = this.shortage !== undefined || !hasRoom(usage);
-    const fillsPool = isShort && !this.isFanOut;
+    const fillsPool = isShort && !this.isFanOut && !this.queue?.peak;
     const isFirst = isAnswer && this.samples < FIRST_SAMPLES && this.nextSampleAt <= now + SAMPLE_EVERY_MS;
     if (isFirst) this.firstUntil = now;
     if (isFirst || (isAnswer && Math.max(now - took, 0) < this.firstUntil)) this.learn(now, took, fillsPool);
@@ -159,22 +162,36 @@ export class Reserve {
     return Math.max(this.usual * PATIENCE_FACTOR, PATIENCE_MIN_MS);
   }
 
-  private countTogether(endpoint: Endpoint, now: number, usage: Usage): number {
-    const isOwnQueue = usage.ownWaiting === 0 || usage.own === usage.endpoint;
-    if (isOwnQueue && !this.shortage && !endpoint.shortage) this.arrivals = undefined;
-    const arrivals = (this.arrivals ??= { since: now, peak: 0, grownAt: now, together: 0 });
-    const waiting = Math.max(usage.ownWaiting - usage.scoped, 0);
-    if (waiting > arrivals.peak && now < arrivals.since + this.patience) {
-      const isApart = now >= arrivals.grownAt + Math.max(this.usual / TOGETHER_DIVISOR, TOGETHER_MIN_MS);
-      arrivals.together += waiting - arrivals.peak - Number(isApart);
-      [arrivals.peak, arrivals.grownAt] = [waiting, now];
+  private trackQueue(endpoint: Endpoint, now: number, usage: Usage): Queue {
+    const isEmpty = usage.own < usage.workers && usage.ownWaiting === 0;
+    if (isEmpty && !this.shortage && !endpoint.shortage) this.queue = undefined;
+    const queue = (this.queue ??= { since: now, peak: 0, settlesAt: 0 });
+    const calls = width(usage);
+    if (unscoped(usage) > 0 && calls >= usage.workers && calls > queue.peak) {
+      const gap = (now - queue.since + BURST_MIN_MS) / unscoped(usage);
+      const delayed = queue.peak > 0 ? queue.settlesAt + gap * GAPS_PER_CALL * (calls - queue.peak) : Infinity;
+      [queue.peak, queue.settlesAt] = [calls, Math.min(now + gap * QUIET_GAPS, delayed)];
     }
-    return Math.min(arrivals.together, waiting);
+    return queue;
+  }
+
+  private isBurst(endpoint: Endpoint, now: number, usage: Usage, queue: Queue): boolean {
+    const isOnlyName = usage.own === usage.endpoint && !this.hasSibling(endpoint, now);
+    const hasSettled = queue.settlesAt <= Math.min(now, queue.since + this.patience);
+    const isParallel = usage.parallel > 0 && width(usage) - unscoped(usage) >= usage.workers;
+    return (isOnlyName && now < queue.since + this.slow) || hasSettled || isParallel;
   }
 
   private leavesOne(endpoint: Endpoint, now: number): boolean {
-    const isAnswering = endpoint.isExtended && now < endpoint.promptAt + this.slow;
-    return !isAnswering && now < this.siblingPromptAt(endpoint) + PROMPT_FOR_MS;
+    return !this.isAnswering(endpoint, now) && this.hasSibling(endpoint, now);
+  }
+
+  private isAnswering(endpoint: Endpoint, now: number): boolean {
+    return endpoint.isExtended && now < endpoint.promptAt + this.slow;
+  }
+
+  private hasSibling(endpoint: Endpoint, now: number): boolean {
+    return now < this.siblingPromptAt(endpoint) + PROMPT_FOR_MS;
   }
 
   private siblingPromptAt(endpoint: Endpoint): number {
@@ -199,6 +216,14 @@ export function hasRoom(usage: Usage): boolean {
 
 function hasExtendedRoom(usage: Usage): boolean {
   return spare(usage) >= 2 && usage.own <= EXTENDED_SHARE * spare(usage);
+}
+
+function unscoped({ ownWaiting, scoped }: Usage): number {
+  return Math.max(ownWaiting - scoped, 0);
+}
+
+function width(usage: Usage): number {
+  return usage.own + unscoped(usage) + Math.max(usage.parallel - 1, 0);
 }
 
 function alone(usage: Usage): Usage {

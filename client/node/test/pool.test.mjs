@@ -51,7 +51,7 @@ test("an older agent turns the rule off", async (context) => {
   assert.equal(running.length, 5);
 });
 
-test("waiting calls can leave, their names take turns, and an arrival releases a fan-out", async (context) => {
+test("waiting calls can leave, their names take turns, and a fan-out is released once it settles", async (context) => {
   const { client, send, pool } = await startPool(context, { workers: 16 });
   send("limits\tpay\tenforce\t0\t3000\t60000000\t0");
   await client.flush();
@@ -70,6 +70,8 @@ test("waiting calls can leave, their names take turns, and an arrival releases a
   [..."abab"].forEach(call);
   assert.deepEqual([pool.total, pool.waiting], [11, 5]);
   call("a");
+  assert.deepEqual([pool.total, pool.waiting], [11, 6]);
+  await until(() => pool.waiting === 0);
   assert.deepEqual([pool.total, pool.waiting], [17, 0]);
   await noTimerIsLeft();
 });

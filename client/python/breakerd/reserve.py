@@ -55,11 +55,10 @@ class _Shortage:
 
 
 @dataclass(slots=True)
-class _Arrivals:
+class _Queue:
     since: int
-    grown_at: int
     peak: int = 0
-    together: int = 0
+    settles_at: int = 0
 
 
 @dataclass(slots=True)
@@ -87,7 +86,7 @@ class Reserve:
     agent_due: int | None = None  # Until when calls wait for the agent's first reply; 0 once it has come.
     has_hung: bool = False  # Whether the latest call was slow and got no answer.
     is_fan_out: bool = False
-    arrivals: _Arrivals | None = None
+    queue: _Queue | None = None
     prompt_at: tuple[int | None, int | None] = (None, None)  # Of the last two names that answered in time, the latest first.
     shortage: _Shortage | None = None
 
@@ -115,8 +114,17 @@ class Reserve:
         """Decides a call."""
         patience = self.patience()
         is_overdue = self.shortage is not None and now >= self.shortage.since + patience
-        is_wide = usage.own + self._count_together(endpoint, now, usage) + max(usage.parallel - 1, 0) >= usage.workers
+        unscoped = max(usage.own_waiting - usage.scoped, 0)
+        width = usage.own + unscoped + max(usage.parallel - 1, 0)
+        queue = self._track_queue(endpoint, now, usage, unscoped, width)
+        is_only_name = usage.own == usage.endpoint and not self._has_sibling(endpoint, now)
+        has_settled = queue.settles_at <= min(now, queue.since + patience)
+        is_parallel = usage.parallel > 0 and width - unscoped >= usage.workers
+        is_wide = width >= usage.workers and ((is_only_name and now < queue.since + self.slow()) or has_settled or is_parallel)
         self.is_fan_out = (is_wide and not is_overdue) or (self.is_fan_out and not usage.alone().has_room())
+        has_answered = self._is_answering(endpoint, now) and (endpoint.prompt_at or 0) > queue.since + self.slow()
+        if queue.peak and width >= usage.workers and has_answered:
+            return ALLOW
         if usage.total + usage.waiting >= usage.workers:
             usage = usage.alone()
         is_busy = usage.endpoint > 0 or (usage.own > 0 and now < endpoint.suspect_until)
@@ -131,7 +139,7 @@ class Reserve:
             self.shortage = shared = self.shortage or _Shortage(now, now)
         deadline = min(endpoint.shortage.since, shared.since) + patience
         if now < deadline:
-            return deadline
+            return queue.settles_at if now < queue.settles_at < deadline else deadline
         endpoint.is_extended = False
         if strict.has_extended_room() and now >= max(endpoint.shortage.probe_due(patience), shared.probe_due(patience)):
             return ALLOW
@@ -149,7 +157,7 @@ class Reserve:
         """Records the end of a call that was not cancelled. Returns whether it ended in time."""
         self.is_fan_out = self.is_fan_out and not usage.alone().has_room()
         is_short = self.shortage is not None or not usage.has_room()
-        fills_pool = is_short and not self.is_fan_out
+        fills_pool = is_short and not self.is_fan_out and not (self.queue and self.queue.peak)
         is_first = is_answer and self.samples < FIRST_SAMPLES and self.next_sample_at <= now + SAMPLE_EVERY
         if is_first:
             self.first_until = now
@@ -181,16 +189,15 @@ class Reserve:
         """Returns how long calls wait for an answer in time."""
         return max(self.usual * PATIENCE_FACTOR, TASK_PATIENCE if self.is_task_queue else PATIENCE_MIN)
 
-    def _count_together(self, endpoint: Endpoint, now: int, usage: Usage) -> int:
-        is_own_queue = usage.own_waiting == 0 or usage.own == usage.endpoint
-        if self.arrivals is None or (is_own_queue and not (self.shortage or endpoint.shortage)):
-            self.arrivals = _Arrivals(now, now)
-        arrivals, waiting = self.arrivals, max(usage.own_waiting - usage.scoped, 0)
-        if waiting > arrivals.peak and now < arrivals.since + self.patience():
-            is_apart = now >= arrivals.grown_at + max(self.usual // TOGETHER_DIVISOR, TOGETHER_MIN)
-            arrivals.together += waiting - arrivals.peak - is_apart
-            arrivals.peak, arrivals.grown_at = waiting, now
-        return min(arrivals.together, waiting)
+    def _track_queue(self, endpoint: Endpoint, now: int, usage: Usage, unscoped: int, width: int) -> _Queue:
+        if self.queue is None or (usage.own < usage.workers and not (usage.own_waiting or self.shortage or endpoint.shortage)):
+            self.queue = _Queue(now)
+        queue = self.queue
+        if unscoped and width >= usage.workers and width > queue.peak:
+            gap = (now - queue.since + BURST_MIN) // unscoped
+            quiet_at, delayed = now + gap * QUIET_GAPS, queue.settles_at + gap * GAPS_PER_CALL * (width - queue.peak)
+            queue.peak, queue.settles_at = width, min(quiet_at, delayed) if queue.peak else quiet_at
+        return queue
 
     def _may_fill(self, endpoint: Endpoint) -> bool:
         has_backlog = self.is_task_queue and endpoint.is_extended
@@ -198,8 +205,13 @@ class Reserve:
         return not self.has_hung and (self.samples == 0 or self.usual_shortage > USUALLY or fans_out or has_backlog)
 
     def _leaves_one(self, endpoint: Endpoint, now: int) -> bool:
-        is_answering = endpoint.is_extended and _is_within(endpoint.prompt_at, self.slow(), now)
-        return not is_answering and _is_within(self._sibling_prompt_at(endpoint), PROMPT_FOR, now)
+        return not self._is_answering(endpoint, now) and self._has_sibling(endpoint, now)
+
+    def _is_answering(self, endpoint: Endpoint, now: int) -> bool:
+        return endpoint.is_extended and _is_within(endpoint.prompt_at, self.slow(), now)
+
+    def _has_sibling(self, endpoint: Endpoint, now: int) -> bool:
+        return _is_within(self._sibling_prompt_at(endpoint), PROMPT_FOR, now)
 
     def _sibling_prompt_at(self, endpoint: Endpoint) -> int | None:
         return self.prompt_at[self.prompt_at[0] == endpoint.prompt_at]
@@ -219,7 +231,7 @@ def _is_within(then: int | None, period: int, now: int) -> bool:
 SHARE, EXTENDED_SHARE = 3, 7
 USUALLY = 1 / 3
 PATIENCE_MIN, PATIENCE_FACTOR = 750_000_000, 4
-TOGETHER_MIN, TOGETHER_DIVISOR = 10_000_000, 10
+BURST_MIN, QUIET_GAPS, GAPS_PER_CALL = 20_000_000, 20, 3
 TASK_PATIENCE = 10_000_000_000
 AGENT_WAIT = 250_000_000
 PROMPT_FOR = 60_000_000_000

@@ -47,7 +47,6 @@ class Pools(Stage):
         """Creates a pool of four workers, and a service that usually holds one."""
         for patch in (
             mock.patch.multiple(reserve, PATIENCE_MIN=int(patience * 1e9), PATIENCE_FACTOR=0, SLOW_MIN=int(PATIENCE * 1e9)),
-            mock.patch.object(reserve, "TOGETHER_MIN", int(PATIENCE * 1e9)),
             mock.patch.dict(pool._pools, clear=True),
         ):
             patch.start()

@@ -20,8 +20,9 @@ final class Reserve {
   private static final int FIRST_SAMPLES = 20;
   private static final long LEARNING_PAUSE = 10_000_000_000L;
   private static final long AGENT_WAIT = 250_000_000;
-  private static final long TOGETHER_MIN = 10_000_000;
-  private static final int TOGETHER_DIVISOR = 10;
+  private static final long BURST_MIN = 20_000_000;
+  private static final int QUIET_GAPS = 20;
+  private static final int GAPS_PER_CALL = 3;
   private static final double MILLION = 1e6;
 
   /** A day, which keeps the sum of all samples within a long. */
@@ -36,7 +37,7 @@ final class Reserve {
   private long agentDue = NEVER;
   private boolean hasHung;
   private boolean isFanOut;
-  private Arrivals arrivals;
+  private Queue queue;
   private long latestPromptAt = NEVER;
   private long earlierPromptAt = NEVER;
   private long waitUntil;
@@ -65,7 +66,7 @@ final class Reserve {
     }
   }
 
-  private record Arrivals(long since, int peak, long grownAt, int together) {}
+  private record Queue(long since, int peak, long settlesAt) {}
 
   /** The use of a pool, without the call that asks or has just ended. */
   record Usage(int workers, int total, int own, int endpoint, int waiting, int ownWaiting, int scoped, int parallel) {
@@ -79,6 +80,14 @@ final class Reserve {
 
     private Usage alone() {
       return holding(own, own);
+    }
+
+    private int unscoped() {
+      return Math.max(ownWaiting - scoped, 0);
+    }
+
+    private int width() {
+      return own + unscoped() + Math.max(parallel - 1, 0);
     }
 
     private int spare() {
@@ -126,8 +135,12 @@ final class Reserve {
 
   Admission admit(Endpoint endpoint, long now, Usage counted) {
     boolean isOverdue = shortage != null && now >= shortage.since + patience();
-    boolean isWide = counted.own + countTogether(endpoint, now, counted) + Math.max(counted.parallel - 1, 0) >= counted.workers;
-    isFanOut = isWide && !isOverdue || isFanOut && !counted.alone().hasRoom();
+    trackQueue(endpoint, now, counted);
+    boolean isWide = counted.width() >= counted.workers;
+    isFanOut = isWide && !isOverdue && isBurst(endpoint, now, counted) || isFanOut && !counted.alone().hasRoom();
+    if (isWide && queue.peak > 0 && isAnswering(endpoint, now) && endpoint.promptAt > queue.since + slow()) {
+      return Admission.ALLOW;
+    }
     Usage usage = counted.total + counted.waiting >= counted.workers ? counted.alone() : counted;
     boolean isSuspect = now < endpoint.suspectUntil;
     boolean isBusy = usage.endpoint > 0 || usage.own > 0 && isSuspect;
@@ -148,6 +161,7 @@ final class Reserve {
     long patience = patience();
     waitUntil = Math.min(own.since, shared.since) + patience;
     if (now < waitUntil) {
+      waitUntil = now < queue.settlesAt ? Math.min(queue.settlesAt, waitUntil) : waitUntil;
       return Admission.WAIT;
     }
     endpoint.isExtended = false;
@@ -182,7 +196,7 @@ final class Reserve {
     isFanOut &= !usage.alone().hasRoom();
     boolean isAnswer = ending == Ending.ANSWER;
     boolean isShort = shortage != null || !usage.hasRoom();
-    boolean fillsPool = isShort && !isFanOut;
+    boolean fillsPool = isShort && !isFanOut && (queue == null || queue.peak == 0);
     boolean isFirst = isAnswer && samples < FIRST_SAMPLES && nextSampleAt <= now + SAMPLE_EVERY;
     if (isFirst) {
       firstUntil = now;
@@ -220,22 +234,35 @@ final class Reserve {
     return Math.max(usual * SLOW_FACTOR, SLOW_MIN);
   }
 
-  private int countTogether(Endpoint endpoint, long now, Usage usage) {
-    boolean isOwnQueue = usage.ownWaiting == 0 || usage.own == usage.endpoint;
-    if (arrivals == null || isOwnQueue && !hasShortage(endpoint)) {
-      arrivals = new Arrivals(now, 0, now, 0);
+  private void trackQueue(Endpoint endpoint, long now, Usage usage) {
+    if (queue == null || usage.own < usage.workers && usage.ownWaiting == 0 && !hasShortage(endpoint)) {
+      queue = new Queue(now, 0, 0);
     }
-    int waiting = Math.max(usage.ownWaiting - usage.scoped, 0);
-    if (waiting > arrivals.peak && now < arrivals.since + patience()) {
-      int apart = now >= arrivals.grownAt + Math.max(usual / TOGETHER_DIVISOR, TOGETHER_MIN) ? 1 : 0;
-      arrivals = new Arrivals(arrivals.since, waiting, now, arrivals.together + waiting - arrivals.peak - apart);
+    int width = usage.width();
+    if (usage.unscoped() > 0 && width >= usage.workers && width > queue.peak) {
+      long gap = (now - queue.since + BURST_MIN) / usage.unscoped();
+      long delayed = queue.peak > 0 ? queue.settlesAt + gap * GAPS_PER_CALL * (width - queue.peak) : Long.MAX_VALUE;
+      queue = new Queue(queue.since, width, Math.min(now + gap * QUIET_GAPS, delayed));
     }
-    return Math.min(arrivals.together, waiting);
+  }
+
+  private boolean isBurst(Endpoint endpoint, long now, Usage usage) {
+    boolean isOnlyName = usage.own == usage.endpoint && !hasSibling(endpoint, now);
+    boolean hasSettled = queue.settlesAt <= Math.min(now, queue.since + patience());
+    boolean isParallel = usage.parallel > 0 && usage.width() - usage.unscoped() >= usage.workers;
+    return isOnlyName && now < queue.since + slow() || hasSettled || isParallel;
   }
 
   private boolean leavesOne(Endpoint endpoint, long now) {
-    boolean isAnswering = endpoint.isExtended && isWithin(endpoint.promptAt, slow(), now);
-    return !isAnswering && isWithin(siblingPromptAt(endpoint), PROMPT_FOR, now);
+    return !isAnswering(endpoint, now) && hasSibling(endpoint, now);
+  }
+
+  private boolean isAnswering(Endpoint endpoint, long now) {
+    return endpoint.isExtended && isWithin(endpoint.promptAt, slow(), now);
+  }
+
+  private boolean hasSibling(Endpoint endpoint, long now) {
+    return isWithin(siblingPromptAt(endpoint), PROMPT_FOR, now);
   }
 
   static boolean isWithin(long then, long period, long now) {
