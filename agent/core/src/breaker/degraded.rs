@@ -208,7 +208,7 @@ const ENDS_BELOW: Rate = Rate::percent(15);
 
 /// From this failure rate on, only steady successes are worth the calls.
 const USELESS: Rate = Rate::percent(90);
-const USELESS_IF_SLOW: Rate = Rate::percent(75);
+pub(super) const USELESS_IF_SLOW: Rate = Rate::percent(75);
 
 /// The failure rate that is assumed after mixed probes, until it is known.
 const EXPECTED: Rate = Rate::percent(80);

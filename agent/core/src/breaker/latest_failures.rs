@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::calls::answer_times::SLOW_FAILURE_MIN;
+use crate::calls::answer_times::{SLOW_FAILURE_MIN, STALE};
 use crate::calls::counts::Sample;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -58,7 +58,8 @@ impl LatestFailures {
 /// Whether a failure kept its caller waiting. `latency` is the usual median, or zero.
 pub(super) fn is_slow(sample: Sample, latency: Duration) -> bool {
     let limit = if latency.is_zero() { SLOW_IF_UNKNOWN } else { (latency * 3).max(SLOW_FAILURE_MIN) };
-    sample.is_timeout() || sample.duration().is_some_and(|took| took > limit)
+    // The timeout of a long call may hold its worker no longer than some successes do.
+    sample.duration().map_or(sample.is_timeout(), |took| took > limit || sample.is_timeout() && took < STALE)
 }
 
 /// A failure is slow if it takes three times the latency before the trip, or this long if that is unknown.

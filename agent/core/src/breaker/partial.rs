@@ -2,14 +2,16 @@
 //!
 //! Rejecting a call that would fail quickly frees no worker, and loses the calls that would succeed. So while the
 //! [successes continue](super::traffic), the default thresholds start [degraded mode](super::degraded) instead of a trip.
-//! Slow failures still trip. So does a run of refused connections, which concern every operation, unless the service has
-//! already been seen to work in part.
+//! Slow failures still trip, unless they are so slow that they may be outdated. So does a run of refused connections,
+//! which concern every operation, unless the service has already been seen to work in part.
 
 use std::time::Duration;
 
 use super::Breaker;
+use super::degraded::USELESS_IF_SLOW;
 use super::state::StateKind;
 use super::traffic::{SILENCE, Severity, Traffic};
+use crate::calls::answer_times::STALE;
 use crate::calls::counts::Sample;
 use crate::reason::{Deferral, Reason};
 use crate::time::MonoTime;
@@ -51,8 +53,18 @@ impl Breaker {
     pub(super) fn outweighs(&self, now: MonoTime, reason: &Reason) -> bool {
         match reason {
             Reason::ConsecutiveFailures { .. } | Reason::Unusual { .. } => self.tolerates_failures(now),
-            _ => self.is_served(now) && !self.failures.are_slow() || self.blames_children(now),
+            _ => {
+                self.is_served(now) && (!self.failures.are_slow() || self.may_be_outdated(reason))
+                    || self.blames_children(now)
+            }
         }
+    }
+
+    /// Whether a failure rate consists of long timeouts, and would be tolerated after a trip. Their cause may have passed.
+    fn may_be_outdated(&self, reason: &Reason) -> bool {
+        let is_useful =
+            matches!(*reason, Reason::Rate { part, total, .. } if !USELESS_IF_SLOW.is_reached_by(part, total));
+        self.guards.overtaken && is_useful && self.failures.timeout() >= Some(STALE)
     }
 
     /// Why a trip that was withheld is now due, if one was.

@@ -150,7 +150,8 @@ const UNKNOWN: Duration = Duration::from_millis(100);
 /// Shorter waits never count, because clients may measure with a coarse clock.
 const SOON: Duration = Duration::from_millis(25);
 
-const STALE: Duration = Duration::from_secs(5);
+/// A timeout of this length says little about the present.
+pub const STALE: Duration = Duration::from_secs(5);
 
 /// A quicker failure costs its caller little, however fast the service usually is.
 pub const SLOW_FAILURE_MIN: Duration = Duration::from_millis(250);
