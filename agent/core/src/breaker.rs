@@ -163,8 +163,8 @@ pub struct RampInputs {
     pub baseline: Duration,
     /// The total demand of all hosts that recover together, in calls per 1,000 s.
     pub demand: u64,
-    /// The other hosts that recover too.
-    pub peers: usize,
+    /// The part of it that the ramps of peers already allow.
+    pub allowed: u64,
     /// Whether a probe failed after one that succeeded.
     pub are_probes_mixed: bool,
     /// Whether other pools recover too.

@@ -14,7 +14,7 @@ use crate::calls::counts::{Classified, Sample};
 use crate::policy::{RampPlan, Rate, Recovery};
 use crate::reason::Reason;
 use crate::recovery::ramp::{
-    CallEnd, DWELL, MANY_PEERS, OverloadEntry, PeerRamp, Priority, Ramp, RampStart, RampStep, with_margin,
+    CallEnd, DWELL, OverloadEntry, PeerRamp, Priority, Ramp, RampStart, RampStep, with_margin,
 };
 use crate::time::MonoTime;
 
@@ -219,10 +219,9 @@ impl Breaker {
             RampPlan::Steps(steps) => Some(steps.clone()),
         };
         let away = self.tripped_at.map_or(Duration::ZERO, |since| now.since(since));
-        // A cold service is usually slower than before, even without load. If not, the limit in flight must hold it.
+        // A cold service is usually slower than before, even without load. If not, the first stage shows it.
         let median = self.before.misses.latency.median;
         let is_warm = self.guards.warm_start
-            && ramp_inputs.peers < MANY_PEERS
             && !ramp_inputs.baseline.is_zero()
             && (median / 4..=median).contains(&ramp_inputs.baseline);
         let cooled_for = if is_warm && !ramp_inputs.are_probes_mixed && !ramp_inputs.is_shared {
@@ -230,7 +229,11 @@ impl Breaker {
         } else {
             away
         };
-        let share = share.unwrap_or_else(|| RampStart::first_share(cooled_for, ramp_inputs.demand, steps.as_deref()));
+        // A late host need not test again what the service already handles.
+        let proven =
+            Rate::of(ramp_inputs.allowed, ramp_inputs.demand).filter(|_| self.guards.warm_start && steps.is_none());
+        let first = RampStart::first_share(cooled_for, ramp_inputs.demand, steps.as_deref());
+        let share = share.unwrap_or(first.max(proven.unwrap_or_default()));
         let share = self.quota_share.map_or(share, |most| most.min(share));
         // Demand is averaged over a second at least, which understates it after a shorter outage.
         let stretch = 1_000 / u64::try_from(away.as_millis()).unwrap_or(u64::MAX).clamp(100, 1_000);

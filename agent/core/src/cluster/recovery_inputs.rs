@@ -135,10 +135,13 @@ impl Cluster {
         let demand = u64::from(service.breaker.demand.rate(now)) + theirs.sum::<u64>();
         // The other pools' ramps go to the same service.
         let elsewhere = self.outage_elsewhere(now, service).demand;
+        let allowed = |(digest, _): (&FailureDigest, _)| {
+            Some(u64::from(digest.demand) * u64::from(digest.ramp.as_ref()?.share.ppm()) / 1_000_000)
+        };
         RampInputs {
             baseline: fastest.unwrap_or_default(),
             demand: demand.saturating_add(elsewhere),
-            peers: self.peer_digests(now, &service.name).filter(|(digest, _)| digest.demand > 0).count(),
+            allowed: self.peer_digests(now, &service.name).filter_map(allowed).sum(),
             are_probes_mixed: false,
             is_shared: elsewhere > 0,
         }

@@ -352,7 +352,7 @@ impl Ramp {
         // The load of long calls builds up gradually at any share. Their limit in flight still waits for outcomes.
         let is_gradual = self.start.usual.median >= LONG_CALL && self.is_climbing && self.start.steps.is_none();
         let is_reported = all.calls() > 0 || self.is_answered || is_idle || is_gradual && self.share() < Rate::ALL;
-        if now < self.decided + self.dwell() || !is_reported && !has_stayed {
+        if now < self.decided + self.dwell() + self.first_stage_extension() || !is_reported && !has_stayed {
             return None;
         }
         let unloaded = self.unloaded.time();
@@ -363,8 +363,7 @@ impl Ramp {
         let is_calm = !fails && all.delay() < DELAY_NONE && !self.is_interrupted();
         self.calm = if is_calm { self.calm.saturating_add(1) } else { 0 };
         // The climb resumes when the trouble turns out not to depend on load, or when capacity is clearly back.
-        let is_crowd = peer_ramps.len() >= MANY_PEERS || self.start.is_shared;
-        let calm_stages = CALM_STAGES << u8::from(self.has_queued && is_crowd);
+        let calm_stages = CALM_STAGES << u8::from(self.belief.was_saturated);
         self.is_climbing = !fails && (self.is_climbing || is_refuted || self.calm > calm_stages);
         let level = if has_stayed {
             self.start.above(self.level)
@@ -396,6 +395,12 @@ impl Ramp {
             true => StepCause::Delay,
         };
         if level == self.level { None } else { self.go_to(now, level, why) }
+    }
+
+    /// A high first share may already be too much, and no call shows that before it exceeds the usual latency.
+    fn first_stage_extension(&self) -> Duration {
+        let is_untested = self.stage.number == 1 && self.is_climbing && self.is_adaptive() && self.share() > SHARE_COLD;
+        if is_untested { self.start.usual.p90.min(self.start.dwell) } else { Duration::ZERO }
     }
 
     /// Takes the host's first answers as the usual latency, if it had none before the outage. Once there has been a
@@ -527,12 +532,9 @@ const ENOUGH: u32 = 6;
 /// The extra cut below the previous stage when a climb ends, because a queue has already formed.
 const BACK: i64 = -150_000;
 
-/// After this many stages without a sign of overload, the level has risen by half, and climbs again. After a queue, many
-/// hosts or regions wait twice as long, because that rise may only have undone the last cut.
+/// After this many stages without a sign of overload, the level has risen by half, and climbs again. After a queue that
+/// delayed every call, it waits twice as long, because that rise may only have undone the last cut.
 const CALM_STAGES: u32 = 4;
-
-/// The limit allows each host two calls in flight at any level. With this many peers, it cannot hold an overshoot.
-pub const MANY_PEERS: usize = 8;
 
 /// A host with this many successes in a row ignores the failures of its peers, which may be outliers.
 const UNAFFECTED: u32 = 20;

@@ -172,7 +172,8 @@ impl Ramp {
 
     /// Returns the limit on calls in flight, if there is one. By Little's law, it is the number in flight if the
     /// level's part of the cache misses took half the target latency. So it binds before the share does.
-    /// The time is at least twice the unloaded latency. With fixed steps it is the tolerable latency.
+    /// The time is at least twice the unloaded latency, but in a confirmed overload at most the target. With fixed steps
+    /// it is the tolerable latency.
     ///
     /// For example, probes of 20 ms and a timeout of 500 ms give unloaded, target and tolerable latencies of 26, 87
     /// and 200 ms. A climbing host with 200 calls a second at a level of 50 % then allows 0.5 x 200 x 0.052 + 2 calls,
@@ -181,6 +182,7 @@ impl Ramp {
         let (baseline, tolerable) = (self.unloaded.time(), self.out.tolerable);
         let target = baseline + tolerable.saturating_sub(baseline) * DELAY_TARGET / TOLERABLE;
         let time = if self.start.steps.is_some() { tolerable } else { (target / 2).max(baseline * 2) };
+        let time = if self.overload.is_some() && self.belief.was_saturated { time.min(target) } else { time };
         let time = self.drain.and(self.overload).map_or(time, |entry| entry.usual);
         let misses = u64::from(self.counted_demand(demand)) * u64::from(self.hit_share().rest().ppm()) / 1_000_000;
         let calls = u128::from(misses) * u128::from(self.level.ppm()) * time.as_micros() / 1_000 / 1_000_000;

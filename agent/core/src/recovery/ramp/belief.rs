@@ -32,6 +32,8 @@ pub(super) struct Belief {
     recent: Measurement,
     /// The number of the current period of the schedule.
     period: u64,
+    /// Whether a queue has delayed every call, unless that has proved not to depend on load.
+    pub(super) was_saturated: bool,
     /// The level to return to after an experiment.
     interrupted: Option<Level>,
 }
@@ -69,6 +71,7 @@ impl Ramp {
         let kept = if stage.calls == 0 { self.belief.recent.pooled.calls * 75 / 100 } else { SAMPLE };
         let recent = self.belief.recent.pooled.followed_by(stage, kept);
         self.belief.recent.pooled = recent;
+        self.belief.was_saturated |= self.has_queued && self.belief.is_queued();
         let is_affected = self.successes < UNAFFECTED && !self.is_apart();
         let fails = is_affected && self.unloaded.is_exceeded_by(recent, self.is_failing);
         self.schedule_experiment(now, peers);
@@ -99,7 +102,7 @@ impl Ramp {
                 }
             }
         }
-        (self.recent, self.belief.recent, self.belief.experiment) = Default::default();
+        (self.recent, self.belief.recent, self.belief.experiment, self.belief.was_saturated) = Default::default();
         true
     }
 
@@ -111,7 +114,8 @@ impl Ramp {
             let confirmations = self.belief.period.saturating_sub(self.overload.is_none().into()) as usize;
             return self.level.changed_by(CUTS[confirmations.min(CUTS.len() - 1)]).max(floor);
         }
-        self.belief.interrupted.take_if(|level| *level <= steered || self.is_failing || delay >= TOLERABLE);
+        let reached = steered.max(self.level);
+        self.belief.interrupted.take_if(|level| *level <= reached || self.is_failing || delay >= TOLERABLE);
         match self.belief.interrupted {
             Some(level) => level.min(self.start.above(self.level)),
             None if self.is_failing && self.may_be_quota() => {

@@ -113,6 +113,8 @@ impl Outstanding {
     /// up.
     pub(super) fn look(&mut self, now: MonoTime) {
         self.calls.retain(|_, call| call.until > now);
+        let longest = self.calls.values().map(|call| call.hangs_at.since(call.at) / 2).max();
+        self.tolerable = longest.unwrap_or(self.tolerable);
         let (mut has_spare, grace) = (true, self.late_returns.grace(now));
         for (number, call) in &mut self.calls {
             call.is_excused = now < call.at + grace

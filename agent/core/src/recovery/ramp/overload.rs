@@ -63,13 +63,14 @@ impl Ramp {
     }
 
     /// Keeps the target latency below that at which calls are overdue, where the baseline allows it. A request makes
-    /// several calls, so after a queue, at most 0.4 s or five times the baseline is tolerable.
+    /// several calls, so the tolerable latency is at most 0.4 s or twice the baseline. A recovering service may still be
+    /// slow, and gets five times the baseline after a queue.
     pub(super) fn assumed_timeout(&self) -> Option<Duration> {
         let baseline = self.unloaded.time();
-        let short = (baseline * 25 / 2).max(Duration::from_secs(1));
+        let tolerating = |baselines: u32| (baseline * baselines * 5 / 2).max(Duration::from_secs(1));
         match self.overload {
-            Some(OverloadEntry { timeout: Some(timeout), .. }) => Some(timeout.max(baseline * 2).min(short)),
-            _ => self.has_queued.then_some(short),
+            Some(OverloadEntry { timeout: Some(timeout), .. }) => Some(timeout.max(baseline * 2).min(tolerating(2))),
+            _ => self.has_queued.then(|| tolerating(5)),
         }
     }
 

@@ -54,7 +54,7 @@ impl Unloaded {
         }
     }
 
-    /// Starts from the first delayed answers of an overload, which may have queued already.
+    /// Starts from at least this estimate.
     pub(super) fn at_first(self, time: Duration) -> Self {
         Self { time: self.time.max(time), ..self }
     }
