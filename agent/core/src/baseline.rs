@@ -196,7 +196,12 @@ impl Baseline {
         if self.usual.is_some() || self.sample.answers.total() >= ANSWERS_MIN {
             self.summarize();
         }
-        if self.sample.answers.total() >= ANSWERS_INITIAL && now.since(self.first_call) >= INITIAL {
+        // Half of the measurement must do if all answers become slower, or it would follow a growing queue.
+        let is_rising = !is_early && self.misses.is_some_and(|misses| self.floor > misses.latency.median * 5 / 4);
+        let divisor = 1 + u32::from(is_rising);
+        if self.sample.answers.total() >= ANSWERS_INITIAL / u64::from(divisor)
+            && now.since(self.first_call) >= INITIAL / divisor
+        {
             self.settle(now);
         }
     }

@@ -25,6 +25,7 @@ pub(super) struct Pool {
     full: Option<(PoolUse, MonoTime)>,
     /// Until when the service holds its whole share of a pool, even if no call has been rejected for that.
     pub(super) crowded_until: MonoTime,
+    crowded_from: MonoTime,
 }
 
 /// What a call's client knows of its pool, and can do.
@@ -86,6 +87,10 @@ impl Pool {
         self.smallest.0
     }
 
+    pub(super) fn crowded_since(&self, now: MonoTime) -> Option<MonoTime> {
+        (now < self.crowded_until).then_some(self.crowded_from)
+    }
+
     pub(super) fn full_until(&self) -> Option<MonoTime> {
         self.full.map(|(_, until)| until)
     }
@@ -106,6 +111,7 @@ impl Backlog {
             self.pool.smallest = (update.usage.workers, now + REPORT_LASTS);
         }
         if update.is_full || update.usage.is_whole_share() {
+            self.pool.crowded_from = self.pool.crowded_since(now).unwrap_or(now);
             self.pool.crowded_until = now + REPORT_LASTS;
         }
         if update.is_full && !self.is_for_children() {
@@ -154,4 +160,4 @@ const ASSUMED_MAX: u64 = 200;
 const ASSUMED_FOR: Duration = Duration::from_secs(10);
 
 /// Libraries report once a second.
-const REPORT_LASTS: Duration = Duration::from_secs(2);
+pub(super) const REPORT_LASTS: Duration = Duration::from_secs(2);

@@ -2,10 +2,13 @@
 //!
 //! After a slowdown, a pause or a burst, the first delayed calls are as slow as any that follow. In an overload, later
 //! calls take ever longer. So the calls that begin a delay are the reference for the rest.
+//!
+//! A full worker pool stops that growth, and the requests queue in the caller instead. A shorter queue then counts too.
 
 use std::time::Duration;
 
 use super::long_calls::overdue_after;
+use super::pool::REPORT_LASTS;
 use crate::baseline::UsualLatency;
 use crate::policy::Rate;
 use crate::reason::Overload;
@@ -21,6 +24,8 @@ pub(super) struct Delay {
     /// of their latency, which would otherwise look like growth.
     reference: Duration,
     reference_calls: u32,
+    /// The same for those that began with the first, or before it.
+    onset: Duration,
     /// The shortest latency of a delayed call.
     fastest: Duration,
     /// Delayed answers less prompt ones. The period ends at zero.
@@ -29,6 +34,8 @@ pub(super) struct Delay {
     run: Option<Run>,
     /// The duration of a call that has timed out in this period.
     timeout: Option<Duration>,
+    /// Since when the service has held its whole share of the caller's workers.
+    pool_full_since: Option<MonoTime>,
     /// Since when it has been a queue.
     pub(super) queue_since: Option<MonoTime>,
 }
@@ -49,13 +56,21 @@ struct Run {
 impl Delay {
     /// Begins, continues or ends the period with an answer.
     #[inline]
-    pub(super) fn record(period: &mut Option<Box<Self>>, now: MonoTime, took: Duration, usual: UsualLatency) {
+    pub(super) fn record(
+        period: &mut Option<Box<Self>>,
+        now: MonoTime,
+        took: Duration,
+        usual: UsualLatency,
+        pool_full_since: Option<MonoTime>,
+    ) {
         let answer = Answer { began: now.before(took), ended: now };
         period.take_if(|delay| now.since(delay.latest.ended) > IDLE_MAX);
         // The calls of a pause are no reference for those that follow it.
         period.take_if(|delay| took < delay.fastest && took * RUN < delay.reference && took > usual.p90);
         if took > (usual.p90 * 2).min(usual.median * 6).max(DELAY_MIN) {
-            period.get_or_insert_with(|| Box::new(Self::new(answer, took))).record_delayed(answer, took, usual);
+            let delay = period.get_or_insert_with(|| Box::new(Self::new(answer, took)));
+            delay.pool_full_since = pool_full_since;
+            delay.record_delayed(answer, took, usual);
         } else if let Some(delay) = period {
             // Some calls may bypass a queue, so a few prompt answers do not refute it.
             delay.score -= 1;
@@ -80,7 +95,7 @@ impl Delay {
 
     /// Whether nearly all answers are delayed, and clearly longer than at first.
     pub(super) fn has_grown(&self) -> bool {
-        self.score == RUN && self.latency() > with_margin(self.reference)
+        self.score == RUN && self.latency() > self.grown()
     }
 
     /// The latency of the latest delayed answer.
@@ -94,15 +109,28 @@ impl Delay {
         // The service took `served` to answer the calls that were sent in `sent`.
         let (sent, served) = (self.latest.began.since(self.first.began), self.latest.ended.since(self.first.ended));
         let share = Rate::of(sent.as_millis() as u64 * 5 / 4, served.as_millis() as u64).unwrap_or(Rate::ALL);
+        // The ramp must aim well below the latency that has filled the pool.
+        let of_pool = self.has_filled_pool().then_some(latency);
         OverloadEntry {
             throttled_for: Duration::ZERO,
             cause: Overload::Queue { latency, usual: usual.median },
             share: share.max(SHARE_MIN),
-            baseline: self.fastest.min(overdue_after(usual) / 2),
+            baseline: with_margin(usual.median),
             usual: usual.median,
-            timeout: Some(self.timeout.unwrap_or(Duration::MAX).min(overdue_after(usual) * 2)),
+            timeout: [self.timeout, of_pool, Some(overdue_after(usual) * 2)].into_iter().flatten().min(),
             drain: latency * 6,
         }
+    }
+
+    /// Whether it has filled a pool for more than one report. That of a batch job was full long before.
+    fn has_filled_pool(&self) -> bool {
+        self.pool_full_since
+            .is_some_and(|at| self.first.began.since(at) < IDLE_MAX && self.latest.ended.since(at) > REPORT_LASTS)
+    }
+
+    /// A longer latency has clearly grown. A small pool fills within one slow call, so it needs the earlier reference.
+    fn grown(&self) -> Duration {
+        with_margin(if self.has_filled_pool() { self.onset } else { self.reference })
     }
 
     fn new(first: Answer, took: Duration) -> Self {
@@ -111,16 +139,21 @@ impl Delay {
             latest: first,
             reference: took,
             reference_calls: 0,
+            onset: took,
             fastest: took,
             score: 0,
             run: None,
             timeout: None,
+            pool_full_since: None,
             queue_since: None,
         }
     }
 
     fn record_delayed(&mut self, answer: Answer, took: Duration, usual: UsualLatency) {
         (self.latest, self.fastest, self.score) = (answer, self.fastest.min(took), (self.score + 1).min(RUN));
+        if answer.began <= self.first.began + SPREAD || self.reference_calls < RUN / 2 {
+            self.onset = self.onset.max(took);
+        }
         if answer.began <= self.first.ended.max(self.first.began + SPREAD) || self.reference_calls < RUN / 2 {
             (self.reference, self.reference_calls) = (self.reference.max(took), self.reference_calls.saturating_add(1));
         }
@@ -128,7 +161,8 @@ impl Delay {
         let tolerated = (usual.p90 * 9).clamp(QUEUE_MIN, long).min(self.timeout.map_or(long, |timeout| timeout / 2));
         // Once calls take seconds, clear growth is enough.
         let tolerated = tolerated.min((self.reference * 2).max(Duration::from_secs(1)));
-        if took <= tolerated.max(with_margin(self.reference)) {
+        let tolerated = if self.has_filled_pool() { tolerated.min(self.onset) } else { tolerated };
+        if took <= tolerated.max(self.grown()) {
             (self.run, self.queue_since) = (None, self.queue_since.filter(|_| took > tolerated));
         } else {
             self.extend_run(answer, took, usual);

@@ -33,6 +33,18 @@ fn an_overload_is_relieved_until_pages_are_served_in_time() {
 }
 
 #[test]
+fn the_queue_stays_short_for_slow_calls_too() {
+    for hosts in [1, 3] {
+        let (healthy, patience) = (Backend { work_ms: 300, ..AMPLE }, (30_000, Outcome::Timeout));
+        let mut shop = after(healthy, Pages { hosts, calls: 4, patience, ..PAGES }, 1);
+        let overloaded = Backend { slots: 12, ..healthy };
+        shop.run(20, overloaded);
+        let counts = shop.run(40, overloaded);
+        assert!(counts.percent_served() >= 50 && counts.mean_latency_ms() < 700, "{hosts} hosts: {counts:?}");
+    }
+}
+
+#[test]
 fn no_request_is_rejected_halfway_after_an_outage() {
     for hosts in [1, 3] {
         let mut shop = after(AMPLE, Pages { hosts, calls: 2, gap_ms: 100, users: Users::PerSecond(40.0), ..PAGES }, 1);
