@@ -197,7 +197,9 @@ impl Baseline {
             self.summarize();
         }
         // Half of the measurement must do if all answers become slower, or it would follow a growing queue.
-        let is_rising = !is_early && self.misses.is_some_and(|misses| self.floor > misses.latency.median * 5 / 4);
+        // A queue that has grown from the start is left to `forget_queue`.
+        let is_new = took * 8 < now.since(self.first_call);
+        let is_rising = is_new && self.misses.is_some_and(|misses| self.floor > misses.latency.median * 5 / 4);
         let divisor = 1 + u32::from(is_rising);
         if self.sample.answers.total() >= ANSWERS_INITIAL / u64::from(divisor)
             && now.since(self.first_call) >= INITIAL / divisor

@@ -79,6 +79,12 @@ fn an_initial_queue_is_forgotten_but_long_calls_beside_cache_hits_are_not() {
 }
 
 #[test]
+fn a_queue_that_grows_during_the_initial_measurement_is_not_learned() {
+    let baseline = after(20, |call| 100 + call.saturating_sub(70) * 20);
+    assert_near(baseline.usual().unwrap().p90, 100);
+}
+
+#[test]
 fn restored_baseline_has_the_same_quantiles_and_resists_a_slowdown() {
     let before = after(300, |call| 10 + call * 37 % 200);
     let mut restored = Baseline::new(MonoTime::START, &before.condensed());
