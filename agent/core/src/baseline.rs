@@ -6,6 +6,8 @@
 //!
 //! A sample is unusual if it is clearly slower or faster, has over a fifth of failures, or falls in a time of limited
 //! calls. Nothing is learned from a recognized queue, and only the first answers during a ramp.
+//!
+//! The baseline survives a restart of the agent.
 
 use std::mem::take;
 use std::time::Duration;

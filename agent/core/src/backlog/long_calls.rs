@@ -4,6 +4,9 @@
 //!
 //! A partial hang that is present from the start therefore looks like long polls, until five of its calls have timed
 //! out.
+//!
+//! A call is overdue after twelve times the median latency, kept between 0.5 and 2.5 s, but never before three times
+//! the median. That is 1.2 s at a median of 100 ms, and 6 s at 2 s.
 
 use std::time::Duration;
 

@@ -4,8 +4,10 @@
 //! agent assumes a size.
 //!
 //! The assumed size keeps calls through bursts, surges, heavy tails, long polls, a pause of 400 ms, or ten times the
-//! usual latency up to about 2 s, even if they cannot [wait](super::waiting). `agent/docs/breaker.md` says what a
-//! wrong assumption costs.
+//! usual latency up to about 2 s, even if they cannot [wait](super::waiting). `agent/docs/known-limits.md` says what
+//! a wrong assumption costs.
+//!
+//! For a fast service, that size is 20 workers up to 13 calls a second, 75 at 50 calls, and usually 200 from 134 calls.
 
 use std::time::Duration;
 

@@ -2,6 +2,8 @@
 //!
 //! It may throttle one user or model at any load, and only sending less can tell. That test loses a few good calls if
 //! there is no quota, so it waits until those are a small part of all.
+//!
+//! The test comes after 5 s if the cluster has 18 successes a second, and otherwise after about 360 successes.
 
 use std::time::Duration;
 

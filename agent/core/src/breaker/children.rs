@@ -1,4 +1,4 @@
-//! Whether a parent's failures are confined to a few children, while another one succeeds.
+//! Whether a parent's failures are confined to at most four children, while another one succeeds.
 //!
 //! Those children have breakers of their own. Failures of more children are taken for an outage of the whole service, or
 //! it would take a failure on each of its instances to trip it.

@@ -4,8 +4,9 @@
 //! or successes are seconds apart, that rate also decides: only a run of failures that it cannot explain trips. It is
 //! updated only by successes, so an outage never becomes a part of it.
 //!
-//! That run is one with a chance below one in a million: 28 failures at a rate of 60 %, and 62 at 80 %. The cluster
-//! needs as many pooled calls, failing at a rate halfway from the tolerated one to 100 %, plus its usual margin.
+//! That run is one with a chance below one in a million: 28 failures at a rate of 60 %, 62 at 80 %, and at most 132.
+//! The cluster needs as many pooled calls, failing at a rate halfway from the tolerated one to 100 %, plus its usual
+//! margin.
 
 use std::time::Duration;
 

@@ -10,6 +10,10 @@
 //!
 //! A failed early probe does not reopen the breaker, so that an outage is not a stream of transitions. Two kinds of quick
 //! failure do not even start a pause, here or in an opening: see [`Breaker::excuse`].
+//!
+//! One kind is a lost connection after steady traffic, up to 100 times for each host and outage. The other is any quick
+//! error within 5 s of a sign that the service is back. Such a sign is a successful probe, or the first answer after
+//! refused connections, unless that is a 429 or 503.
 
 use std::time::Duration;
 

@@ -2,6 +2,8 @@
 //!
 //! A share of failures cannot tell a dead service from one with a broken route, because retries raise it at will. The
 //! time without a success can.
+//!
+//! Successes are steady after three seconds, until a pause of ten.
 
 use std::time::Duration;
 

@@ -6,6 +6,9 @@
 //! waited at least a tenth of a second. A closed breaker counts a short wait only within a [run](super::abandonments).
 //!
 //! Clients report how long a call took with its permit, and for other calls once in a while.
+//!
+//! A service that gives up on a dependency returns many slow errors together. If newer calls have succeeded meanwhile,
+//! the first 2 s of these errors count neither as consecutive failures nor towards a cluster-wide trip.
 
 use std::time::Duration;
 

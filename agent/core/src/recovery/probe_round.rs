@@ -6,6 +6,8 @@
 //! probes have ended, because any of them may still bring a verdict.
 //!
 //! A failure ends the round. A probe that waits too long suspends it, so calls to a hanging service do not pile up.
+//!
+//! It takes at most four requests to get 3 permits together, five to get 9, and six to get 27.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -6,6 +6,10 @@
 //! - When calls are throttled, the host's rate falls below what the service has accepted, and then rises slowly. Other
 //!   calls use that rate up, but are never refused. A [`QuotaTest`] finds out whether the cuts help.
 //! - If a quota has [fixed windows](super::renewals), the calls between its renewals give the rate instead.
+//!
+//! The climb starts at half the usual rate, but at least ten calls a second, and rises by half every 0.3 s. Throttling
+//! cuts the rate to 85 % of the accepted calls, and fixed windows set it to 105 % of the quota. If the cuts do not
+//! help, jobs return to full speed for two minutes, or until more calls are throttled.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Orders the calls of a host while a ramp, `max_concurrent` or the [pace of jobs](super::job_pace) refuses some.
 //!
 //! - An earlier [class](WaitClass) goes first. In a ramp, the calls of later classes do not count against its limit.
-//!   `max_concurrent` is strict, so later classes leave the slots that earlier ones have recently needed.
+//!   `max_concurrent` is strict, so later classes leave the slots that earlier ones have needed in the last 10 s.
 //! - A class that nine calls have passed gets the next permit.
 //! - A queue that has been refused for a second goes before those that have waited half as long. Otherwise the process
 //!   that frees a slot would always take it again.

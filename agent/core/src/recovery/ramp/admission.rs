@@ -5,7 +5,8 @@
 //! only while calls end in time. Beside waiting calls, that rate replaces the share, and other calls may overdraw it.
 //!
 //! Calls that arrive together usually serve one request, which fails if any is rejected. So in an overload, the first call
-//! of such a *burst* decides for the rest, and later calls pay for them.
+//! of such a *burst* decides for the rest, and later calls pay for them. A burst has up to eight calls, which begin
+//! within a millisecond of each other.
 
 use std::time::Duration;
 
