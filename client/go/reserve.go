@@ -83,8 +83,8 @@ type endpoint struct {
 }
 
 type queueGrowth struct {
-	since, settlesAt time.Duration
-	peak             int64
+	since, settlesAt, gapMin time.Duration
+	peak                     int64
 }
 
 type shortage struct {
@@ -129,7 +129,8 @@ func (r *reserve) admit(e *endpoint, now time.Duration, u usage) admission {
 	r.trackQueue(e, now, u)
 	isWide := u.width() >= u.workers
 	r.isFanOut = isWide && !isOverdue && r.isBurst(e, now, u) || r.isFanOut && !u.alone().hasRoom()
-	if isWide && r.queue.peak > 0 && r.isAnswering(e, now) && e.promptAt > r.queue.since+r.slow() {
+	exceedsPool := (r.queue.peak > 0 || u.scoped > 0) && u.own+u.ownWaiting >= u.workers
+	if exceedsPool && r.isAnswering(e, now) && e.promptAt > r.queue.since+r.slow() {
 		return allowCall
 	}
 	if u.total+u.waiting >= u.workers {
@@ -229,15 +230,16 @@ func (r *reserve) trackQueue(e *endpoint, now time.Duration, u usage) {
 		gap := (now - q.since + burstMin) / time.Duration(u.unscoped())
 		settlesAt := now + gap*quietGaps
 		if q.peak > 0 {
+			gap = min(gap, q.gapMin)
 			settlesAt = min(settlesAt, q.settlesAt+gap*gapsPerCall*time.Duration(width-q.peak))
 		}
-		q.peak, q.settlesAt = width, settlesAt
+		q.peak, q.settlesAt, q.gapMin = width, settlesAt, gap
 	}
 }
 
 func (r *reserve) isBurst(e *endpoint, now time.Duration, u usage) bool {
 	isOnlyName := u.own == u.endpoint && !r.hasSibling(e, now)
-	hasSettled := r.queue.settlesAt <= min(now, r.queue.since+r.patience())
+	hasSettled := (r.queue.peak > 0 || u.scoped == 0) && r.queue.settlesAt <= min(now, r.queue.since+r.patience())
 	isParallel := u.parallel > 0 && u.width()-u.unscoped() >= u.workers
 	return isOnlyName && now < r.queue.since+r.slow() || hasSettled || isParallel
 }

@@ -31,8 +31,10 @@
 //! - The pool serves a task queue, and the service answers at any speed. Calls wait 10 s for that.
 //!
 //! Calls without a scope are a fan-out once their number *settles*, because a queue keeps growing at any rate. That
-//! takes 20 of their mean gaps, and three more for each call that arrives meanwhile. Until then, only a name that
-//! answers in time may fill the pool. If no other name is in use, it is enough that they arrive before a call is slow.
+//! takes 20 of their mean gaps, and three of the shortest mean gap for each call that arrives meanwhile. If no other
+//! name is in use, it is enough that they arrive before a call is slow.
+//!
+//! While a queue exceeds the pool, with or without scopes, a name that answers in time is not held back.
 //!
 //! If all services together have more calls than there are workers, each gets its share as if it were alone.
 //!
@@ -139,6 +141,8 @@ struct Queue {
     /// The most calls, with those in flight, and when that number settles. Both are zero until they exceed the workers.
     peak: u32,
     settles_at: Duration,
+    /// The shortest mean gap so far. Other traffic that joins a fan-out lengthens the mean.
+    gap_min: Duration,
 }
 
 /// Returns the service of a name.
@@ -229,7 +233,7 @@ impl Reserve {
         let begins = is_wide && !is_overdue && self.is_burst(endpoint, now, usage, queue);
         self.is_fan_out = begins || self.is_fan_out && !usage.alone().has_room();
         let has_answered = self.is_answering(endpoint, now) && endpoint.prompt_at > Some(queue.since + self.slow());
-        if is_wide && queue.peak > 0 && has_answered {
+        if (queue.peak > 0 || usage.scoped > 0) && usage.own + usage.own_waiting >= usage.workers && has_answered {
             return Admission::Allow;
         }
         if usage.total + usage.waiting >= usage.workers {
@@ -331,7 +335,8 @@ impl Reserve {
         if usage.unscoped() > 0 && width >= usage.workers && width > queue.peak {
             let gap = (now.saturating_sub(queue.since) + BURST_MIN) / usage.unscoped();
             let quiet_at = now + gap * QUIET_GAPS;
-            let delayed = queue.settles_at + gap * GAPS_PER_CALL * (width - queue.peak);
+            queue.gap_min = if queue.peak > 0 { queue.gap_min.min(gap) } else { gap };
+            let delayed = queue.settles_at + queue.gap_min * GAPS_PER_CALL * (width - queue.peak);
             queue.settles_at = if queue.peak > 0 { quiet_at.min(delayed) } else { quiet_at };
             queue.peak = width;
         }
@@ -340,7 +345,8 @@ impl Reserve {
 
     fn is_burst(&self, endpoint: &Endpoint, now: Duration, usage: Usage, queue: Queue) -> bool {
         let is_only_name = usage.own == usage.endpoint && !self.has_sibling(endpoint, now);
-        let has_settled = queue.settles_at <= now.min(queue.since + self.patience());
+        let has_settled =
+            if queue.peak > 0 { queue.settles_at <= now.min(queue.since + self.patience()) } else { usage.scoped == 0 };
         let is_parallel = usage.parallel > 0 && usage.width() - usage.unscoped() >= usage.workers;
         is_only_name && now < queue.since + self.slow() || has_settled || is_parallel
     }

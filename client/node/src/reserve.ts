@@ -41,6 +41,7 @@ interface Queue {
   readonly since: number;
   peak: number;
   settlesAt: number;
+  gapMin: number;
 }
 
 interface Shortage {
@@ -104,7 +105,8 @@ export class Reserve {
     const begins = isWide && !isOverdue && this.isBurst(endpoint, now, usage, queue);
     this.isFanOut = begins || (this.isFanOut && !hasRoom(alone(usage)));
     const hasAnswered = this.isAnswering(endpoint, now) && endpoint.promptAt > queue.since + this.slow;
-    if (isWide && queue.peak > 0 && hasAnswered) return "allow";
+    const exceedsPool = (queue.peak > 0 || usage.scoped > 0) && usage.own + usage.ownWaiting >= usage.workers;
+    if (exceedsPool && hasAnswered) return "allow";
     if (usage.total + usage.waiting >= usage.workers) usage = alone(usage);
     const isSuspect = now < endpoint.suspectUntil;
     const isBusy = usage.endpoint > 0 || (usage.own > 0 && isSuspect);
@@ -165,11 +167,12 @@ export class Reserve {
   private trackQueue(endpoint: Endpoint, now: number, usage: Usage): Queue {
     const isEmpty = usage.own < usage.workers && usage.ownWaiting === 0;
     if (isEmpty && !this.shortage && !endpoint.shortage) this.queue = undefined;
-    const queue = (this.queue ??= { since: now, peak: 0, settlesAt: 0 });
+    const queue = (this.queue ??= { since: now, peak: 0, settlesAt: 0, gapMin: Infinity });
     const calls = width(usage);
     if (unscoped(usage) > 0 && calls >= usage.workers && calls > queue.peak) {
       const gap = (now - queue.since + BURST_MIN_MS) / unscoped(usage);
-      const delayed = queue.peak > 0 ? queue.settlesAt + gap * GAPS_PER_CALL * (calls - queue.peak) : Infinity;
+      queue.gapMin = Math.min(queue.gapMin, gap);
+      const delayed = queue.peak > 0 ? queue.settlesAt + queue.gapMin * GAPS_PER_CALL * (calls - queue.peak) : Infinity;
       [queue.peak, queue.settlesAt] = [calls, Math.min(now + gap * QUIET_GAPS, delayed)];
     }
     return queue;
@@ -177,7 +180,8 @@ export class Reserve {
 
   private isBurst(endpoint: Endpoint, now: number, usage: Usage, queue: Queue): boolean {
     const isOnlyName = usage.own === usage.endpoint && !this.hasSibling(endpoint, now);
-    const hasSettled = queue.settlesAt <= Math.min(now, queue.since + this.patience);
+    const hasSettled =
+      queue.peak > 0 ? queue.settlesAt <= Math.min(now, queue.since + this.patience) : usage.scoped === 0;
     const isParallel = usage.parallel > 0 && width(usage) - unscoped(usage) >= usage.workers;
     return (isOnlyName && now < queue.since + this.slow) || hasSettled || isParallel;
   }

@@ -59,6 +59,7 @@ class _Queue:
     since: int
     peak: int = 0
     settles_at: int = 0
+    gap_min: int = 0
 
 
 @dataclass(slots=True)
@@ -118,12 +119,12 @@ class Reserve:
         width = usage.own + unscoped + max(usage.parallel - 1, 0)
         queue = self._track_queue(endpoint, now, usage, unscoped, width)
         is_only_name = usage.own == usage.endpoint and not self._has_sibling(endpoint, now)
-        has_settled = queue.settles_at <= min(now, queue.since + patience)
+        has_settled = queue.settles_at <= min(now, queue.since + patience) if queue.peak else not usage.scoped
         is_parallel = usage.parallel > 0 and width - unscoped >= usage.workers
         is_wide = width >= usage.workers and ((is_only_name and now < queue.since + self.slow()) or has_settled or is_parallel)
         self.is_fan_out = (is_wide and not is_overdue) or (self.is_fan_out and not usage.alone().has_room())
         has_answered = self._is_answering(endpoint, now) and (endpoint.prompt_at or 0) > queue.since + self.slow()
-        if queue.peak and width >= usage.workers and has_answered:
+        if (queue.peak or usage.scoped) and usage.own + usage.own_waiting >= usage.workers and has_answered:
             return ALLOW
         if usage.total + usage.waiting >= usage.workers:
             usage = usage.alone()
@@ -195,7 +196,8 @@ class Reserve:
         queue = self.queue
         if unscoped and width >= usage.workers and width > queue.peak:
             gap = (now - queue.since + BURST_MIN) // unscoped
-            quiet_at, delayed = now + gap * QUIET_GAPS, queue.settles_at + gap * GAPS_PER_CALL * (width - queue.peak)
+            queue.gap_min = min(queue.gap_min, gap) if queue.peak else gap
+            quiet_at, delayed = now + gap * QUIET_GAPS, queue.settles_at + queue.gap_min * GAPS_PER_CALL * (width - queue.peak)
             queue.peak, queue.settles_at = width, min(quiet_at, delayed) if queue.peak else quiet_at
         return queue
 

@@ -66,7 +66,7 @@ final class Reserve {
     }
   }
 
-  private record Queue(long since, int peak, long settlesAt) {}
+  private record Queue(long since, int peak, long settlesAt, long gapMin) {}
 
   /** The use of a pool, without the call that asks or has just ended. */
   record Usage(int workers, int total, int own, int endpoint, int waiting, int ownWaiting, int scoped, int parallel) {
@@ -138,7 +138,8 @@ final class Reserve {
     trackQueue(endpoint, now, counted);
     boolean isWide = counted.width() >= counted.workers;
     isFanOut = isWide && !isOverdue && isBurst(endpoint, now, counted) || isFanOut && !counted.alone().hasRoom();
-    if (isWide && queue.peak > 0 && isAnswering(endpoint, now) && endpoint.promptAt > queue.since + slow()) {
+    boolean exceedsPool = (queue.peak > 0 || counted.scoped > 0) && counted.own + counted.ownWaiting >= counted.workers;
+    if (exceedsPool && isAnswering(endpoint, now) && endpoint.promptAt > queue.since + slow()) {
       return Admission.ALLOW;
     }
     Usage usage = counted.total + counted.waiting >= counted.workers ? counted.alone() : counted;
@@ -236,19 +237,20 @@ final class Reserve {
 
   private void trackQueue(Endpoint endpoint, long now, Usage usage) {
     if (queue == null || usage.own < usage.workers && usage.ownWaiting == 0 && !hasShortage(endpoint)) {
-      queue = new Queue(now, 0, 0);
+      queue = new Queue(now, 0, 0, 0);
     }
     int width = usage.width();
     if (usage.unscoped() > 0 && width >= usage.workers && width > queue.peak) {
       long gap = (now - queue.since + BURST_MIN) / usage.unscoped();
-      long delayed = queue.peak > 0 ? queue.settlesAt + gap * GAPS_PER_CALL * (width - queue.peak) : Long.MAX_VALUE;
-      queue = new Queue(queue.since, width, Math.min(now + gap * QUIET_GAPS, delayed));
+      long gapMin = queue.peak > 0 ? Math.min(queue.gapMin, gap) : gap;
+      long delayed = queue.peak > 0 ? queue.settlesAt + gapMin * GAPS_PER_CALL * (width - queue.peak) : Long.MAX_VALUE;
+      queue = new Queue(queue.since, width, Math.min(now + gap * QUIET_GAPS, delayed), gapMin);
     }
   }
 
   private boolean isBurst(Endpoint endpoint, long now, Usage usage) {
     boolean isOnlyName = usage.own == usage.endpoint && !hasSibling(endpoint, now);
-    boolean hasSettled = queue.settlesAt <= Math.min(now, queue.since + patience());
+    boolean hasSettled = queue.peak > 0 ? queue.settlesAt <= Math.min(now, queue.since + patience()) : usage.scoped == 0;
     boolean isParallel = usage.parallel > 0 && usage.width() - usage.unscoped() >= usage.workers;
     return isOnlyName && now < queue.since + slow() || hasSettled || isParallel;
   }
