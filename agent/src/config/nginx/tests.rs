@@ -63,7 +63,7 @@ impl Memory {
 
 #[test]
 fn the_manual_shows_what_the_command_adds() {
-    let page = include_str!("../../../docs/nginx.md").split("```").nth(1).unwrap().strip_prefix("nginx").unwrap();
+    let page = include_str!("../../../docs/nginx.md").rsplit("```").nth(1).unwrap().strip_prefix("nginx").unwrap();
     let shown = Memory::of(&[("nginx.conf", &format!("http {{{page}}}\n"))]);
     assert_eq!(shown.unguarded().guarded().text(0), shown.text(0));
 }

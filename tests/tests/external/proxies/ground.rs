@@ -179,10 +179,10 @@ pub(crate) fn between<'a>(text: &'a str, from: &str, to: &str) -> &'a str {
     &rest[..rest.find(to).expect(to)]
 }
 
-/// The first block of code in a page.
+/// A page's whole configuration, which is its longest block of code.
 pub(crate) fn printed(page: &str) -> String {
     let text = std::fs::read_to_string(root().join("agent/docs").join(page)).expect("there is such a page");
-    let block = text.split("```").nth(1).expect("it begins with a configuration");
+    let block = text.split("```").skip(1).step_by(2).max_by_key(|block| block.len()).expect("it has a configuration");
     block.split_once('\n').expect("a block has lines").1.to_owned()
 }
 

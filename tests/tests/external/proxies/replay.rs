@@ -185,12 +185,12 @@ impl Drop for Site {
 }
 
 impl Proxy {
-    /// Returns the first code block of its page.
+    /// Returns the longest code block of its page.
     fn printed(self) -> String {
         let page = format!("agent/docs/{self:?}.md").to_lowercase();
         let text = fs::read_to_string(root().join(page)).expect("the proxy has a page");
-        let block = text.split("```").nth(1).and_then(|block| block.split_once('\n'));
-        block.expect("the page has a code block").1.to_owned()
+        let block = text.split("```").skip(1).step_by(2).max_by_key(|block| block.len());
+        block.and_then(|block| block.split_once('\n')).expect("the page has a code block").1.to_owned()
     }
 
     /// Adds the access log to the configuration, and returns the command that runs it.
