@@ -275,7 +275,10 @@ impl Backlog {
         if let Some(misses) =
             self.baseline.misses().filter(|misses| around.guards.queues && took >= misses.hits.faster_than)
         {
-            Delay::record(&mut self.delay, now, took, misses.latency, self.pool.crowded_since(now));
+            if took <= misses.latency.median {
+                self.pool.record_prompt_answer(now.before(took));
+            }
+            Delay::record(&mut self.delay, now, took, misses.latency, self.pool.filled_at(now));
         }
         // The initial measurement would follow a queue as it grows.
         if self.delay.as_ref().is_some_and(|delay| delay.has_grown()) && self.baseline.knows_p90() {

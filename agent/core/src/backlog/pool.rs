@@ -27,7 +27,8 @@ pub(super) struct Pool {
     full: Option<(PoolUse, MonoTime)>,
     /// Until when the service holds its whole share of a pool, even if no call has been rejected for that.
     pub(super) crowded_until: MonoTime,
-    crowded_from: MonoTime,
+    /// When that began, unless a call has been prompt since. A batch job fills its pool at any latency.
+    filled_at: Option<MonoTime>,
 }
 
 /// What a call's client knows of its pool, and can do.
@@ -89,8 +90,12 @@ impl Pool {
         self.smallest.0
     }
 
-    pub(super) fn crowded_since(&self, now: MonoTime) -> Option<MonoTime> {
-        (now < self.crowded_until).then_some(self.crowded_from)
+    pub(super) fn filled_at(&self, now: MonoTime) -> Option<MonoTime> {
+        self.filled_at.filter(|_| now < self.crowded_until)
+    }
+
+    pub(super) fn record_prompt_answer(&mut self, began: MonoTime) {
+        self.filled_at.take_if(|at| *at <= began);
     }
 
     pub(super) fn full_until(&self) -> Option<MonoTime> {
@@ -113,7 +118,9 @@ impl Backlog {
             self.pool.smallest = (update.usage.workers, now + REPORT_LASTS);
         }
         if update.is_full || update.usage.is_whole_share() {
-            self.pool.crowded_from = self.pool.crowded_since(now).unwrap_or(now);
+            if self.pool.crowded_until <= now {
+                self.pool.filled_at = Some(now);
+            }
             self.pool.crowded_until = now + REPORT_LASTS;
         }
         if update.is_full && !self.is_for_children() {

@@ -34,8 +34,8 @@ pub(super) struct Delay {
     run: Option<Run>,
     /// The duration of a call that has timed out in this period.
     timeout: Option<Duration>,
-    /// Since when the service has held its whole share of the caller's workers.
-    pool_full_since: Option<MonoTime>,
+    /// Since when slow calls have held the service's whole share of the caller's workers.
+    pool_filled_at: Option<MonoTime>,
     /// Since when it has been a queue.
     pub(super) queue_since: Option<MonoTime>,
 }
@@ -61,7 +61,7 @@ impl Delay {
         now: MonoTime,
         took: Duration,
         usual: UsualLatency,
-        pool_full_since: Option<MonoTime>,
+        pool_filled_at: Option<MonoTime>,
     ) {
         let answer = Answer { began: now.before(took), ended: now };
         period.take_if(|delay| now.since(delay.latest.ended) > IDLE_MAX);
@@ -69,7 +69,7 @@ impl Delay {
         period.take_if(|delay| took < delay.fastest && took * RUN < delay.reference && took > usual.p90);
         if took > (usual.p90 * 2).min(usual.median * 6).max(DELAY_MIN) {
             let delay = period.get_or_insert_with(|| Box::new(Self::new(answer, took)));
-            delay.pool_full_since = pool_full_since;
+            delay.pool_filled_at = pool_filled_at;
             delay.record_delayed(answer, took, usual);
         } else if let Some(delay) = period {
             // Some calls may bypass a queue, so a few prompt answers do not refute it.
@@ -122,10 +122,9 @@ impl Delay {
         }
     }
 
-    /// Whether it has filled a pool for more than one report. That of a batch job was full long before.
+    /// Whether it has filled a pool for more than one report.
     fn has_filled_pool(&self) -> bool {
-        self.pool_full_since
-            .is_some_and(|at| self.first.began.since(at) < IDLE_MAX && self.latest.ended.since(at) > REPORT_LASTS)
+        self.pool_filled_at.is_some_and(|at| self.latest.ended.since(at) > REPORT_LASTS)
     }
 
     /// A longer latency has clearly grown. A small pool fills within one slow call, so it needs the earlier reference.
@@ -144,7 +143,7 @@ impl Delay {
             score: 0,
             run: None,
             timeout: None,
-            pool_full_since: None,
+            pool_filled_at: None,
             queue_since: None,
         }
     }
@@ -161,7 +160,7 @@ impl Delay {
         let tolerated = (usual.p90 * 9).clamp(QUEUE_MIN, long).min(self.timeout.map_or(long, |timeout| timeout / 2));
         // Once calls take seconds, clear growth is enough.
         let tolerated = tolerated.min((self.reference * 2).max(Duration::from_secs(1)));
-        let tolerated = if self.has_filled_pool() { tolerated.min(self.onset) } else { tolerated };
+        let tolerated = if self.has_filled_pool() { tolerated.min(QUEUE_MIN) } else { tolerated };
         if took <= tolerated.max(self.grown()) {
             (self.run, self.queue_since) = (None, self.queue_since.filter(|_| took > tolerated));
         } else {

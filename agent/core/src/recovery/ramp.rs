@@ -400,7 +400,11 @@ impl Ramp {
     /// A high first share may already be too much, and no call shows that before it exceeds the usual latency.
     fn first_stage_extension(&self) -> Duration {
         let is_untested = self.stage.number == 1 && self.is_climbing && self.is_adaptive() && self.share() > SHARE_COLD;
-        if is_untested { self.start.usual.p90.min(self.start.dwell) } else { Duration::ZERO }
+        if is_untested && self.start.usual.median < LONG_CALL {
+            self.start.usual.p90.min(self.start.dwell)
+        } else {
+            Duration::ZERO
+        }
     }
 
     /// Takes the host's first answers as the usual latency, if it had none before the outage. Once there has been a

@@ -80,6 +80,15 @@ fn busy_workers_get_most_of_the_capacity() {
 crate::needs_rule!(failed_ramps, busy_workers_get_most_of_the_capacity);
 
 #[test]
+fn a_job_that_always_fills_its_pool_loses_no_call_to_a_short_queue() {
+    let users = Users::Workers { count: 16, pause_ms: 100 };
+    let mut shop = Shop::new(Pages { hosts: 1, users, calls: 1, pool: Some(16), ..UNSCOPED }, &Policy::default(), 1);
+    for (seconds, slots) in [(12, 16), (3, 5), (20, 3)] {
+        assert_eq!(shop.run(seconds, Backend { slots, work_ms: 100, ..AMPLE }).rejected_at_once, 0);
+    }
+}
+
+#[test]
 fn a_service_that_slows_down_gradually_gets_all_its_pages() {
     let mut shop = after(AMPLE, PAGES, 1);
     for step in 1..=10 {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use breaker_core::backlog::CallSource;
+use breaker_core::backlog::{CallSource, PoolUpdate, PoolUse};
 use breaker_core::calls::progress::Progress;
 use breaker_core::outcome::{Call, Outcome};
 use breaker_core::policy::Policy;
@@ -25,6 +25,8 @@ pub(crate) struct Pages {
     /// The time between two calls.
     pub(crate) gap_ms: u64,
     pub(crate) has_scopes: bool,
+    /// The pool size that each host reports. It limits nothing.
+    pub(crate) pool: Option<u32>,
     /// When a page is given up, and the outcome of its call.
     pub(crate) patience: (u64, Outcome),
 }
@@ -100,6 +102,7 @@ pub(crate) const PAGES: Pages = Pages {
     calls: 6,
     gap_ms: 0,
     has_scopes: true,
+    pool: None,
     patience: (5_000, Outcome::Abandoned),
 };
 
@@ -138,6 +141,9 @@ impl Shop {
             }
             self.due.remove(&self.now).into_iter().flatten().for_each(|step| self.take(step));
             self.serve(backend);
+            if let Some(workers) = self.pages.pool.filter(|_| self.now.is_multiple_of(1_000)) {
+                self.report_pools(workers);
+            }
         }
         std::mem::take(&mut self.counts)
     }
@@ -145,6 +151,15 @@ impl Shop {
     pub(crate) fn trips(&self) -> usize {
         let notices = self.world.hosts.iter().flat_map(|host| &host.notices);
         notices.filter(|(_, notice)| notice.opening().is_some()).count()
+    }
+
+    fn report_pools(&mut self, workers: u32) {
+        for (index, host) in self.world.hosts.iter_mut().enumerate() {
+            let held = self.in_flight.values().filter(|(page, ..)| page.host == index).count() as u32;
+            let update = PoolUpdate { usage: PoolUse { held, workers, ..PoolUse::default() }, ..PoolUpdate::default() };
+            let slot = host.registry.services().find(S).expect("the service was called");
+            host.context(|registry, context| registry.update_pool(context, slot, update));
+        }
     }
 
     fn serve(&mut self, backend: Backend) {
@@ -179,7 +194,8 @@ impl Shop {
         let Some(left) = (page.began + self.pages.patience.0).checked_sub(self.now) else { return self.lose(page) };
         let levels = u8::from(self.pages.has_scopes && page.calls > 0);
         let progress = Progress { levels, ago: Duration::from_millis(self.now - page.succeeded_at) };
-        let source = CallSource { can_wait: true, progress, ..CallSource::default() };
+        let source =
+            CallSource { knows_pool: self.pages.pool.is_some(), can_wait: true, progress, ..CallSource::default() };
         let ask = Ask { service: S, holder: CLIENT, timeout: None, is_picked: false, source };
         match self.world.hosts[page.host].context(|registry, context| registry.acquire(context, ask)) {
             Ok(Answer::Granted(granted)) => {
