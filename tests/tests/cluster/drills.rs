@@ -44,7 +44,7 @@ async fn a_drill_opens_the_breaker_of_one_host_of_four_and_a_real_failure_ends_t
     let refused = Arc::default();
     let apps: Vec<_> =
         clients.iter().map(|client| tokio::spawn(app(client.clone(), web.url(), Arc::clone(&refused)))).collect();
-    let faults = Faults { fail_ppm: 1_000_000, delay_ms: 0, hosts_ppm: 250_000, for_ms: 1_000 };
+    let faults = Faults { fail_ppm: 1_000_000, delay_ms: 0, hosts_ppm: 250_000, for_ms: 3_000 };
     eventually("the drill to begin", || async { clients[0].drill("pay", faults).await.ok() }).await;
     let report = eventually("the drill to end", || async {
         let report = newest(&clients[3]).await?;
