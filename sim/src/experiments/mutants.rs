@@ -92,6 +92,7 @@ const FAULTY_QUARTER: &[(&str, &str)] = &[
     ("faults.0.service_errors.rate", "10%"),
     ("faults.1.sick_host", "25%"),
     ("faults.1.for", "15s"),
+    NO_TOLERANCE,
 ];
 
 /// Every host probes on its own, and each of these calls fails.
