@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>breakerd</groupId>
   <artifactId>breakerd-parent</artifactId>
-  <version>0.2.1</version>
+  <version>0.2.2</version>
   <packaging>pom</packaging>
   <description>Guards calls with the circuit breakers of the host's breakerd agent</description>
   <licenses>
