@@ -161,6 +161,17 @@
                   <pomFile>${project.build.directory}/earlier-versions/0.2.0.xml</pomFile>
                 </configuration>
               </execution>
+              <execution>
+                <id>version-0.2.1</id>
+                <phase>install</phase>
+                <goals>
+                  <goal>install-file</goal>
+                </goals>
+                <configuration>
+                  <file>${project.build.directory}/${project.build.finalName}.jar</file>
+                  <pomFile>${project.build.directory}/earlier-versions/0.2.1.xml</pomFile>
+                </configuration>
+              </execution>
             </executions>
           </plugin>
         </plugins>
