@@ -198,3 +198,11 @@ test("an ignored status reaches the agent, unless the application chose to ignor
     ["http_402", "grpc_9", ""],
   );
 });
+
+test("a refused name is logged once, and is no outage", async (context) => {
+  const { client, send, verbs, warnings } = await startAgent(context);
+  verbs.acquire = () => send("error\tthe service is not listed");
+  for (let call = 0; call < 30; call++) assert.equal(await client.service("stock").guard(() => call), call);
+  assert.deepEqual(warnings, ['breakerd does not guard "stock": the service is not listed']);
+  assert.equal(client.counters.unguarded, 30);
+});

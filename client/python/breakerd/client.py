@@ -51,11 +51,14 @@ from .wire import (
     FAILED,
     FALLBACK,
     GRANTED,
+    INVALID_NAME,
     REJECTED,
     RULE,
+    UNKNOWN_SERVICE,
     AgentFullError,
     Answer,
     NamespaceError,
+    RefusedNameError,
     hello_in,
     pack,
 )
@@ -311,6 +314,9 @@ class Client:
             session, (kind, *fields) = self._converse(request)
             if kind == FAILED and fields[0] == BUSY:
                 raise TimeoutError(fields[1])
+            if kind == FAILED and fields[0] in (INVALID_NAME, UNKNOWN_SERVICE):
+                self._end_outage()
+                raise RefusedNameError(fields[1])
             began = monotonic_ns()
             if kind == DELAYED:
                 wait_us, (kind, *fields) = fields
@@ -331,8 +337,7 @@ class Client:
                 raise ValueError(f"unexpected response to an acquire request: {fields}")
         except TROUBLE as trouble:
             raise Undecided(trouble, pick) from None
-        self._unguarded_in_a_row = 0
-        _warned.discard(self._places[0][0])
+        self._end_outage()
         if kind == REJECTED and code == "pool_wait":
             if not attempt:
                 raise Undecided(TimeoutError(reason), pick, rejected.retry_after or PAUSE_MIN)
@@ -662,8 +667,15 @@ class Client:
     def _go_unguarded(self, service: Service, trouble: Exception) -> None:
         _log.debug("a call to %s is allowed unguarded: %s", service.path, trouble)
         self._count(unguarded=1, late=isinstance(trouble, TimeoutError))
-        self._unguarded_in_a_row += 1
-        self._warn_of_outage(trouble)
+        if isinstance(trouble, RefusedNameError):
+            mistakes.log("refused name", "breakerd does not guard %r: %s", service.path, str(trouble))
+        else:
+            self._unguarded_in_a_row += 1
+            self._warn_of_outage(trouble)
+
+    def _end_outage(self) -> None:
+        self._unguarded_in_a_row = 0
+        _warned.discard(self._places[0][0])
 
     def _warn_of_outage(self, trouble: Exception) -> None:
         """Warns once per outage: at once if an agent is expected, otherwise after several calls."""

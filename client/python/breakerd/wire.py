@@ -103,6 +103,10 @@ def _exactly(count: int, rest: io.BytesIO) -> bytes:
     return taken
 
 
+class RefusedNameError(ValueError):
+    """The agent does not guard a service, because its name is invalid or not listed."""
+
+
 class NamespaceError(ConnectionError):
     """The namespace is invalid, or the agent does not know namespaces."""
 
@@ -175,7 +179,7 @@ RULES = (
 VERDICTS = ("n", REJECTION)  # Allowed, refused.
 JUDGEMENT_FIELDS = 11
 PICK_AGENT, PICK_CLIENT = range(2)
-BUSY = 5  # The code of `FAILED` when the agent is overloaded.
+INVALID_NAME, UNKNOWN_SERVICE, BUSY = 0, 2, 5  # Codes of `FAILED`. With the last, the agent is overloaded.
 CACHED, DEFAULT, DEGRADED = range(3)  # Kinds of fallback. The last is a function.
 
 # The agent's limits. `BATCH_MAX` outcomes fit in one message even with the longest names, kinds and class names.

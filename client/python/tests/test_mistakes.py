@@ -6,7 +6,7 @@ import breakerd
 from breakerd import mistakes
 from breakerd.testing import FakeClient
 
-from .stage import DEADLINE, Stage
+from .stage import DEADLINE, Agent, Stage
 
 
 class Mistakes(Stage):
@@ -20,6 +20,21 @@ class Mistakes(Stage):
                 with client.service("pay").acquire() as permit:
                     getattr(permit, method)(object())
         self.assertEqual((len(logs.output), agent.counted("pay", 6)["window"]["failed"], client.counters.connects), (4, 4, 1))
+
+    def test_a_refused_name_is_logged_once_and_is_no_outage(self) -> None:
+        agent = Agent(config="unknown_services: refuse\nservices: {pay: {}}")
+        self.addCleanup(agent.remove)
+        for name, reason in (("stock", "unknown_services: refuse"), ("pay\u200b", "invisible")):
+            for wait in (0, 1):
+                with self.subTest(name=name, wait=wait), mock.patch.dict(mistakes._quiet_until, clear=True):
+                    client = self.client(agent)
+                    with self.assertLogs("breakerd") as logs:
+                        for _ in range(30):
+                            self.assertEqual(client.service(name, wait=wait).call(int), 0)
+                    (message,) = logs.output
+                    self.assertIn(f"does not guard {name!r}", message)
+                    self.assertIn(reason, message)
+                    self.assertEqual(client.counters.unguarded, 30)
 
     def test_an_exception_without_a_message_reaches_the_caller(self) -> None:
         unprintable = type("Unprintable", (OSError,), {"__str__": lambda _: 1 / 0})
