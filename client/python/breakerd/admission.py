@@ -106,7 +106,7 @@ class Admission:
             may_be_local = False
             if is_left_to_agent:
                 with lock[0]:
-                    may_be_local = self._accounts.local_calls.allow(worker)
+                    may_be_local = self._accounts.local_calls.allow(account, worker.request)
                     worker.take()
             yield from self._wait_for_room(worker, wake, may_wait)
             if has_orphans:
@@ -249,12 +249,12 @@ class Admission:
 def spare_worker(client: Owner, service: Callee) -> Worker | None:
     """Returns a worker for a call that the page allows, if the rule need not decide."""
     with lock[0]:
-        worker = new_worker(client, service)
-        account, is_shared = worker.account, worker.account.pool.size.group
-        is_ample = client._accounts.local_calls.allow(worker) if is_shared else account.pool.held < account.pool.half
+        account, request = _locate(client, service)
+        is_shared = account.pool.size.group
+        is_ample = client._accounts.local_calls.allow(account, request) if is_shared else account.pool.held < account.pool.half
         if account.endpoint.shortage or account.connections or not is_ample:
-            worker.release()
             return None
+        worker = _worker_for(client, account, request)
         if is_shared:
             client._accounts.local_calls.add(worker)
         worker.take(is_sent=True)
@@ -262,17 +262,26 @@ def spare_worker(client: Owner, service: Callee) -> Worker | None:
 
 
 def new_worker(client: Owner, service: Callee) -> Worker:
-    """Returns a worker that does not count yet. It replaces an idle one, so that they do not pile up."""
+    """Returns a worker that does not count yet."""
     with lock[0]:
-        size, request = sizes.locate(client._accounts.workers)
-        account = client._accounts.account(service.path, size)
-        service._use(account)
-        report_use(client, account)
-        if idle := account.pop_idle():
-            idle.release()
-        worker = Worker(account)
-        if request and account.pool.counts_requests:
-            worker.serve(request, functools.partial(_note_ended, client))
+        return _worker_for(client, *_locate(client, service))
+
+
+def _locate(client: Owner, service: Callee) -> tuple[Account, origins.Request | None]:
+    """Returns a new call's account and request. It releases an idle worker, so that they do not pile up. This needs `lock`."""
+    size, request = sizes.locate(client._accounts.workers)
+    account = client._accounts.account(service.path, size)
+    service._use(account)
+    report_use(client, account)
+    if idle := account.pop_idle():
+        idle.release()
+    return account, request if account.pool.counts_requests else None
+
+
+def _worker_for(client: Owner, account: Account, request: origins.Request | None) -> Worker:
+    worker = Worker(account)
+    if request:
+        worker.serve(request, functools.partial(_note_ended, client))
     return worker
 
 

@@ -6,6 +6,7 @@ import weakref
 from collections import Counter
 from time import monotonic, monotonic_ns
 
+from .origins import Request
 from .pool import Account, Worker
 
 
@@ -18,14 +19,14 @@ class LocalCalls:
         self._workers: weakref.WeakSet[Worker] = weakref.WeakSet()
         self._due_at = 0.0
 
-    def allow(self, worker: Worker) -> bool:
+    def allow(self, account: Account, request: Request | None) -> bool:
         """Returns whether a new call may go without a permit."""
-        account, pool = worker.account, worker.account.pool
+        pool = account.pool
         if not self.are_supported or monotonic_ns() >= account.local_until:
             return False
         if pool.held >= pool.half:
             pool.reclaim()
-        return account.usage(worker.request).total < pool.half
+        return account.usage(request).total < pool.half
 
     def add(self, worker: Worker) -> None:
         """Notes that it has."""

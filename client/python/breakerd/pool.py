@@ -49,8 +49,8 @@ class Pool:
 
     def reclaim(self) -> None:
         """Releases all idle workers."""
-        with suppress(KeyError):
-            while self.reusing:
+        while self.reusing:
+            with suppress(KeyError):
                 self.reusing.pop().reclaim()
 
     def hand_over(self) -> None:
@@ -235,10 +235,10 @@ class Worker:
             return ALLOW
         pool.reclaim()
         usage = account.usage(self.request)
-        if not is_attempt:
+        if pool.queued and not is_attempt:
             is_own_queued = self.request is not None and (pool, QUEUED) in self.request.counts
             usage = usage._replace(total=usage.total + pool.queued - is_own_queued)
-        if pool.size.kind == UNKNOWN:
+        if pool.size.kind == UNKNOWN and (is_queued or pool.queued or pool.waiting):
             own = is_queued or self in pool.waiting
             usage = usage._replace(
                 waiting=len(pool.waiting) + pool.queued * is_attempt - own,

@@ -52,17 +52,24 @@ def locate(workers: int | None) -> tuple[Size, origins.Request | None]:
 def current(workers: int | None) -> Size:
     """Returns the pool of the running code. `workers` is the explicit size of the whole application."""
     if server := servers.current():
-        size, source = (workers, OPTION) if workers else (min(server.processes * server.threads, WORKERS_MAX), SERVER)
-        if server.processes == 1 or size == 1:
-            return Size(size, source, kind=server.kind)
-        return Size(
-            size, source, _group(server.master), server.threads, server.kind, min(size / server.processes, server.threads)
-        )
+        return _of_server(server, workers)
     if workers is not None:
-        parent = workers > 1 and _forked_from()
-        return Size(workers, OPTION, _group(parent), workers) if parent else Size(workers, OPTION)
+        return _stated(workers, _forked_from() if workers > 1 else None)
     threads = servers.anyio_threads()
     return Size(int(min(threads, WORKERS_MAX)), SERVER) if threads else _unstated()
+
+
+@functools.lru_cache
+def _of_server(server: servers.Server, workers: int | None) -> Size:
+    size, source = (workers, OPTION) if workers else (min(server.processes * server.threads, WORKERS_MAX), SERVER)
+    if server.processes == 1 or size == 1:
+        return Size(size, source, kind=server.kind)
+    return Size(size, source, _group(server.master), server.threads, server.kind, min(size / server.processes, server.threads))
+
+
+@functools.lru_cache
+def _stated(workers: int, parent: int | None) -> Size:
+    return Size(workers, OPTION, _group(parent), workers) if parent else Size(workers, OPTION)
 
 
 def _unstated() -> Size:
