@@ -101,6 +101,11 @@ func (l *link) acquireUnqueued(p *permitState, wait time.Duration) error {
 	if wait > 0 {
 		return errNeedsQueue
 	}
+	if d := t.decision.Load(); p.enclosing == nil && t.takePlain(d) {
+		p.plain, into.worker.use, into.worker.isHeld = d, &t.use, true
+		into.terms, into.ledger, into.began = &d.terms, t, t.allow(d.timesAll)
+		return nil
+	}
 	if err := into.worker.take(ctx, t); err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -19,8 +20,36 @@ import (
 // A permit that is dropped without a report ends as [Cancelled] when it is garbage collected. That never happens if the
 // context given to [Service.Acquire] refers to it.
 type Permit struct {
-	_     [0]sync.Mutex // Makes go vet report a copy.
-	state *permitState  // It refers to itself, so it cannot have a finalizer.
+	state *permitState
+	watch atomic.Pointer[dropWatch] // Nil after the report.
+}
+
+// dropWatch cancels a call when its [Permit], which has the only reference to the watch, is garbage collected.
+type dropWatch struct {
+	call atomic.Pointer[permitState]
+}
+
+// idleWatches lets permits reuse watches, because setting a finalizer is slow.
+var idleWatches = sync.Pool{New: func() any {
+	w := &dropWatch{}
+	runtime.SetFinalizer(w, func(w *dropWatch) {
+		if call := w.call.Load(); call != nil {
+			go call.report(Outcome{Result: Cancelled})
+		}
+	})
+	return w
+}}
+
+func (p *Permit) startWatch() {
+	w := idleWatches.Get().(*dropWatch)
+	w.call.Store(p.state)
+	p.watch.Store(w)
+}
+
+func (p *Permit) stopWatch() {
+	if w := p.watch.Swap(nil); w != nil && w.call.CompareAndSwap(p.state, nil) {
+		idleWatches.Put(w)
+	}
 }
 
 // Acquire returns a permit for one call, a [*RejectedError], or the error of a context that has ended.
@@ -35,25 +64,29 @@ func (s *Service) Acquire(ctx context.Context) (*Permit, error) {
 	p := &Permit{state: state}
 	// The outcomes of a fake must not depend on the garbage collector.
 	if _, isReal := s.agent.(*link); isReal {
-		runtime.SetFinalizer(p, func(p *Permit) { go p.state.report(Outcome{Result: Cancelled}) })
+		p.startWatch()
 	}
 	return p, nil
 }
 
 // Report ends the call. Only the first report counts. An unknown result is logged, and counts as [Ignored].
 func (p *Permit) Report(outcome Outcome) {
-	if !p.state.service.accepts(outcome) {
-		outcome = Outcome{Result: Ignored}
+	switch {
+	case outcome.Result == Success && p.state.endPlainSuccess():
+	case p.state.service.accepts(outcome):
+		p.state.report(outcome)
+	default:
+		p.state.report(Outcome{Result: Ignored})
 	}
-	p.state.report(outcome)
-	runtime.SetFinalizer(p, nil)
+	p.stopWatch()
 }
 
 // ReportError is like [Permit.Report] with the result of [OutcomeOfError], but lets a policy count an ignored status.
 func (p *Permit) ReportError(err error) {
-	outcome := OutcomeOfError(err)
-	p.state.end(ended{Outcome: outcome, status: ignoredStatus(outcome, err)}.since(p.state.began))
-	runtime.SetFinalizer(p, nil)
+	if outcome := OutcomeOfError(err); outcome.Result != Success || !p.state.endPlainSuccess() {
+		p.state.end(ended{Outcome: outcome, status: ignoredStatus(outcome, err)}.since(p.state.began))
+	}
+	p.stopWatch()
 }
 
 // Context returns the context for the call. Guards that receive it share this permit.
@@ -94,5 +127,5 @@ func (p *Permit) Responded() {
 // It is never a timeout.
 func (p *Permit) Established() {
 	p.state.established()
-	runtime.SetFinalizer(p, nil)
+	p.stopWatch()
 }

@@ -29,7 +29,8 @@ type permitState struct {
 
 	mutex sync.Mutex
 	held
-	slot                              *slot // Nil before the first inner call, and after the end.
+	plain                             *decision // The copy that has allowed the call in an ample pool. Nil once a guard has run inside it.
+	slot                              *slot     // Nil before the first inner call, and after the end.
 	provisional                       *provisional
 	callersErrs                       []callersErr // The latest errors that an inner guard has found to be the caller's own.
 	isLent, hasInnerFailure, hasEnded bool
@@ -164,7 +165,7 @@ func (p *permitState) borrow() {
 			continue
 		}
 		outer.mutex.Lock()
-		if !outer.hasEnded {
+		if outer.plain = nil; !outer.hasEnded {
 			p.outer, p.borrows = outer, !outer.isLent
 			p.own.shortDeadline = outer.own.shortDeadline
 		}

@@ -23,6 +23,11 @@ type plainCall struct {
 // endedPermit marks a call that has ended.
 var endedPermit = &permitState{service: &Service{}, hasEnded: true}
 
+// takePlain takes a worker if the copy of the decision allows a call and the pool is ample. The copy may be nil.
+func (t *tally) takePlain(d *decision) bool {
+	return d.allowsAll() && !t.needsConfirmation() && t.use.takePlain()
+}
+
 // beginPlain returns nil if the call needs a permitState.
 func (s *Service) beginPlain(ctx context.Context, choice *choice) *plainCall {
 	t := s.tally.Load()
@@ -30,10 +35,7 @@ func (s *Service) beginPlain(ctx context.Context, choice *choice) *plainCall {
 		return nil
 	}
 	d := t.decision.Load()
-	if !d.allowsAll() || t.needsConfirmation() || d.timeout != 0 || ctx.Err() != nil || ctx.Value(permitKey{}) != nil {
-		return nil
-	}
-	if !t.use.takePlain() {
+	if d == nil || d.timeout != 0 || ctx.Err() != nil || ctx.Value(permitKey{}) != nil || !t.takePlain(d) {
 		return nil
 	}
 	request := scope.Begin(ctx, s.agent, s.name, nil)
@@ -76,4 +78,25 @@ func (c *plainCall) report(call *ended) {
 	if c.request != nil {
 		noteProgress(c.request, c.service, &c.decision.terms, call.since(c.began))
 	}
+}
+
+// endPlainSuccess ends a [Permit] as a plainCall ends, without the mutexes that all calls share. It returns false, and does
+// nothing, unless the call is untimed and concerns only its own grant.
+func (p *permitState) endPlainSuccess() bool {
+	if p.began != 0 || p.watched != nil || p.own.request != nil {
+		return false
+	}
+	p.mutex.Lock()
+	d := p.plain
+	if d == nil || p.hasEnded || p.provisional != nil || p.choice.Load() != nil {
+		p.mutex.Unlock()
+		return false
+	}
+	p.hasEnded = true
+	p.own.state.Store(grantUsed)
+	p.mutex.Unlock()
+	d.tally.noteOutcome(Outcome{Result: Success})
+	d.tally.countSuccess(d)
+	d.tally.use.releasePlain()
+	return true
 }

@@ -27,6 +27,7 @@ func (p *permitState) outerWorker() *worker {
 	for outer := p.enclosing; outer != nil; outer = outer.enclosing {
 		outer.mutex.Lock()
 		g := outer.grant
+		outer.plain = nil
 		outer.mutex.Unlock()
 		isRelated := isBelow(outer.service.name, p.service.name) || isBelow(p.service.name, outer.service.name)
 		if !isRelated && outer.service.agent == p.service.agent && g != nil && g.state.Load() == grantWaiting {

@@ -20,6 +20,8 @@ type Policy struct {
 	Timeout time.Duration
 	// Permits makes each call ask.
 	Permits bool
+	// TimesSample lets the client time only the first calls of each batch.
+	TimesSample bool
 	// State is "half_open" for probes, "forced_open" for rejections, "closed" for tolerated failures, or empty.
 	State string
 	// OnlyContinued gives the decision a share of zero, and rejects the calls that do not continue a request.
@@ -225,9 +227,12 @@ func (a *Agent) terms() string {
 }
 
 func (a *Agent) decision() string {
-	permits := "none"
+	permits, timesAll := "none", "1"
+	if a.policy.TimesSample {
+		timesAll = "0"
+	}
 	if a.policy.Permits || a.policy.State != "" {
 		permits = "required"
 	}
-	return strings.Join([]string{"decision", a.service, "copy", a.terms(), permits, "1", a.service, a.policy.State}, "\t") + "\n"
+	return strings.Join([]string{"decision", a.service, "copy", a.terms(), permits, timesAll, a.service, a.policy.State}, "\t") + "\n"
 }
