@@ -56,6 +56,7 @@ final class Grant {
   /** A finished call. */
   record Ended(Outcome outcome, long tookNanos) {
     static final Ended UNUSED = new Ended(Outcome.CANCELLED, 0);
+    static final Ended UNTIMED_SUCCESS = new Ended(Outcome.SUCCESS, 0);
   }
 
   Grant(Ledger ledger, Terms terms, long began, long waitNanos) {

@@ -5,6 +5,7 @@ import breakerd.Attempt.Refused;
 import breakerd.Attempt.Source;
 import breakerd.Protocol.Decision;
 import breakerd.Protocol.Line;
+import breakerd.Protocol.Permits;
 import breakerd.Protocol.Progress;
 import java.lang.System.Logger.Level;
 import java.util.ArrayDeque;
@@ -433,7 +434,7 @@ final class Link implements Agent, Connection.Listener {
   private Grant withoutAnswer(PoolShare use, HeldSlot loan, boolean isAttempt) {
     Tally tally = use.tally;
     Decision decision = tally.decision;
-    if (decision != null && (decision.permits().equals("required") || decision.terms().share() == 0)) {
+    if (decision != null && (decision.permits() == Permits.REQUIRED || decision.terms().share() == 0)) {
       if (!isAttempt) {
         tally.countRejection();
       }

@@ -113,7 +113,14 @@ public final class Permit {
       this.service = this.service.continuing(request);
     }
     watchedCall = service.agent.retryWatches().begin(service, outer == null ? null : outer.watchedCall);
-    if (grant != null && grant.covers(this.service.name, pending) && !needsOwnGrant()) {
+    if (borrows) {
+      useBorrowed(mayBeHonoured);
+    }
+  }
+
+  /** Keeps the lender's grant if it covers this call, and otherwise settles it. */
+  private void useBorrowed(boolean mayBeHonoured) {
+    if (grant != null && grant.covers(service.name, pending) && !needsOwnGrant()) {
       began = grant.began == 0 ? 0 : System.nanoTime();
       terms = grant.terms;
       if (pending != null) {
@@ -367,7 +374,30 @@ public final class Permit {
 
   /** Ends the call. Only the first report counts. An abandoned response is a success, unless its body has stalled. */
   public void report(Outcome outcome) {
-    end(outcome == Outcome.SUCCESS ? outcome : effective(outcome));
+    if (outcome != Outcome.SUCCESS) {
+      end(effective(outcome));
+    } else if (!endPlainSuccess()) {
+      end(outcome);
+    }
+  }
+
+  /**
+   * Ends the most common call: an untimed success that concerns only its own grant. Returns false for any other. Unlike
+   * {@link #end}, it is small enough to be inlined.
+   */
+  private boolean endPlainSuccess() {
+    if (began != 0 || outer != null || request != null || watchedCall != null || service.choice != null) {
+      return false;
+    }
+    synchronized (this) {
+      if (hasEnded || hasInnerGuards || hasInnerFailure || dropWatch != null || route != null) {
+        return false;
+      }
+      hasEnded = true;
+    }
+    grant.settle(Ended.UNTIMED_SUCCESS);
+    detach();
+    return true;
   }
 
   private void end(Outcome outcome) {

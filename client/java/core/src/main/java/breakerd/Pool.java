@@ -164,9 +164,10 @@ final class Pool {
       return;
     }
     Ending ending = result == Result.SUCCESS || result == Result.IGNORED ? Ending.ANSWER : Ending.ERROR;
-    worker.share.reserve.recordEnd(worker.share.endpoint, now(), usageByOthers(worker), ending, tookNanos);
+    long now = now();
+    worker.share.reserve.recordEnd(worker.share.endpoint, now, usageByOthers(worker), ending, tookNanos);
     if (ending == Ending.ANSWER) {
-      worker.share.service.connections.recordAnswer(worker.share.pooled, now(), tookNanos);
+      worker.share.service.connections.recordAnswer(worker.share.pooled, now, tookNanos);
     }
   }
 

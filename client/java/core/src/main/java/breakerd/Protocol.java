@@ -92,10 +92,10 @@ final class Protocol {
    * the untimed ones that the tally has not collected yet.
    */
   record Decision(
-      Terms terms, String permits, boolean timesAll, Rejection rejection, State state, PolicyKind policyKind,
+      Terms terms, Permits permits, boolean timesAll, Rejection rejection, State state, PolicyKind policyKind,
       boolean isFullyEnforced, long received, AtomicLong successes, AtomicBoolean isRetried) {
     boolean allowsAll() {
-      return terms.share() >= ALL_CALLS && permits.equals("none");
+      return terms.share() >= ALL_CALLS && permits == Permits.NONE;
     }
 
     /** Returns whether this is the first call after the retry time. The next decision arrives slightly later. */
@@ -111,6 +111,9 @@ final class Protocol {
           new Rejection(rejection.service(), rejection.state(), code, rejection.evidence(), wait, reason), 0);
     }
   }
+
+  /** Whether calls ask for a permit. Without an answer, they are rejected only if it is required. */
+  enum Permits { NONE, TRACKING, REQUIRED }
 
   /** A line from the agent. */
   record Line(String... fields) {
@@ -141,8 +144,9 @@ final class Protocol {
     Decision decision() {
       PolicyKind kind = number(15) == 1 ? PolicyKind.SHADOW : number(14) == 1 ? PolicyKind.ENTRY : PolicyKind.DEFAULTS;
       boolean isFullyEnforced = text(16).isEmpty() ? kind != PolicyKind.SHADOW : number(16) >= ALL_CALLS;
+      Permits permits = text(6).equals("none") ? Permits.NONE : text(6).equals("required") ? Permits.REQUIRED : Permits.TRACKING;
       return new Decision(
-          terms(), text(6), number(7) == 1, rejection(8), State.named(text(9)), kind, isFullyEnforced, System.nanoTime(),
+          terms(), permits, number(7) == 1, rejection(8), State.named(text(9)), kind, isFullyEnforced, System.nanoTime(),
           new AtomicLong(), new AtomicBoolean());
     }
 

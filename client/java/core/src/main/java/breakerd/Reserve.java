@@ -215,8 +215,11 @@ final class Reserve {
     endpoint.suspectUntil = isSlow ? now + took : 0;
     if (!isSlow && took <= slow) {
       endpoint.isExtended = isShort || endpoint.shortage != null;
-      shortage = null;
-      endpoint.shortage = null;
+      // A volatile write costs far more than a read.
+      if (hasShortage(endpoint)) {
+        shortage = null;
+        endpoint.shortage = null;
+      }
       endpoint.isRejected = false;
       earlierPromptAt = siblingPromptAt(endpoint);
       latestPromptAt = now;

@@ -1,6 +1,7 @@
 package breakerd;
 
 import breakerd.Protocol.Decision;
+import breakerd.Protocol.Permits;
 
 /** Applies the copy of a decision to a call. */
 final class Selection {
@@ -24,6 +25,6 @@ final class Selection {
       tally.countRejection();
       throw decision.reject(decision.rejection().code(), decision.rejection().reason());
     }
-    return share == 0 || !decision.permits().equals("none") || tally.claimConfirmation(blocks) ? share : NO_PERMIT;
+    return share == 0 || decision.permits() != Permits.NONE || tally.claimConfirmation(blocks) ? share : NO_PERMIT;
   }
 }

@@ -29,8 +29,10 @@ final class ServicePool {
     }
 
     private void endWait() {
-      waitsSince = NEVER;
-      overtakenAt = NEVER;
+      if (isBeyondShare()) {
+        waitsSince = NEVER;
+        overtakenAt = NEVER;
+      }
     }
   }
 
