@@ -265,7 +265,7 @@ impl Scrape {
         encode("instance_weight", help, |of| ratio(of.weight_ppm))?;
         let help = "Share of the service's recent calls that went to an instance with a reduced weight.";
         encode("instance_share", help, |of| ratio(of.share_ppm))?;
-        let help = "1 if an instance with a reduced weight keeps calls because its siblings cannot carry the load.";
+        let help = "1 if an instance with a reduced weight keeps calls because its siblings became slower.";
         encode("instance_needed", help, |of| truth(of.is_needed))
     }
 

@@ -65,6 +65,6 @@ pub(super) fn cause(instance: &ReducedInstance) -> &'static str {
 /// Names the worst of a service's `reduced` instances.
 pub(super) fn progress(worst: &ReducedInstance, reduced: u64, in_use: u64) -> String {
     let of_all = format!("{reduced} of {} degraded", plural(in_use.max(reduced), "instance"));
-    let spread = if worst.is_needed { ", because the others cannot carry the load" } else { "" };
+    let spread = if worst.is_needed { ", because the others became slower" } else { "" };
     format!("{of_all}: {} {}{spread}", worst.instance, worst.effect())
 }

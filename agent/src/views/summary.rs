@@ -187,7 +187,7 @@ impl<'a> Row<'a> {
     fn add_last_incident(&mut self, copies: &[IncidentCopy]) {
         let all = self.on_hosts.iter().filter_map(|of| Some((of, of.report.recovered.as_deref()?)));
         let Some((on_host, last)) = all.clone().max_by_key(|(_, recovered)| recovered.ended.unix_ms) else {
-            self.summary.progress = (self.summary.hosts == 0).then(|| "no recent calls".to_owned());
+            self.summary.progress = (self.summary.hosts == 0).then(|| "no call has ended recently".to_owned());
             return;
         };
         let same = all.map(|(_, recovered)| recovered).filter(|recovered| recovered.ended.unix_ms >= last.began_ms);

@@ -40,6 +40,11 @@ impl Summary<'_> {
         cluster: Option<&ServiceView>,
     ) -> Vec<String> {
         let service = self.status;
+        let is_unrestricted = service.state == State::Closed && service.operator.is_none() && !self.is_limited();
+        let allows_calls = is_unrestricted && refusal.is_none() && self.drill.is_none();
+        let endpoint = cluster
+            .filter(|_| allows_calls)
+            .and_then(|view| view.instances.iter().find(|endpoint| may_reject(endpoint)));
         let cluster = cluster.filter(|ServiceView { summary, coverage, .. }| {
             coverage.hosts > 1 && (summary.hosts > 0 || coverage.answered < coverage.hosts)
         });
@@ -52,16 +57,38 @@ impl Summary<'_> {
         let on_cluster = cluster.filter(|view| view.summary.hosts > 0).map(|view| cluster_headline(&view.summary));
         let (first, on_host) = if on_cluster.is_some() { (on_cluster, headline) } else { (headline, None) };
         let reduced = cluster.map_or(self.reduced_instances(), |view| &view.summary.reduced_instances);
-        let Outlook { until, action } = Outlook::of(self, refusal, ancestor.is_some(), reduced.first());
-        // While the breaker restricts nothing, the worst instance is the reason.
-        let is_reason =
-            !reduced.is_empty() && service.state == State::Closed && service.operator.is_none() && !self.is_limited();
-        let mut instances = reduced.iter().map(|instance| format!("{instance}."));
+        let is_unaffected =
+            allows_calls && reduced.is_empty() && self.verdict().unwrap_or_default() == Verdict::Healthy;
+        let peer = cluster
+            .filter(|_| is_unaffected)
+            .and_then(|view| view.summary.affected_hosts.iter().find(|node| **node != view.coverage.node));
+        let Outlook { until, action } = match (endpoint, peer) {
+            (Some(endpoint), _) => Outlook::of_endpoint(&endpoint.service),
+            (None, Some(node)) => Outlook::of_peer(&service.service, node),
+            (None, None) => Outlook::of(self, refusal, ancestor.is_some(), reduced.first()),
+        };
+        let of_calls = match (ancestor, endpoint) {
+            (Some(refusal), _) => rejected_by_parent(service, refusal),
+            (None, Some(endpoint)) => {
+                format!(
+                    "The breaker of {} allows calls, but that of {} can reject them.",
+                    service.service, endpoint.service
+                )
+            }
+            (None, None) if peer.is_some() && self.open_elsewhere_ms().is_none() => {
+                format!("This host is not affected, and allows calls to {}.", service.service)
+            }
+            (None, None) => calls(self, refusal),
+        };
+        // While the breaker restricts nothing, the worst endpoint or instance is the reason.
+        let is_reason = is_unrestricted && (endpoint.is_some() || !reduced.is_empty());
+        let mut instances =
+            endpoint.map(cluster_headline).into_iter().chain(reduced.iter().map(|instance| format!("{instance}.")));
         let of_breaker = why(self, events);
         let (reason, of_breaker) = if is_reason { (instances.next(), of_breaker) } else { (of_breaker, None) };
         let answer = [
             first,
-            Some(ancestor.map_or_else(|| calls(self, refusal), |refusal| rejected_by_parent(service, refusal))),
+            Some(of_calls),
             reason,
             next(service).or(until),
             action.map(|action| format!("What to do: {action}.")),
@@ -94,6 +121,15 @@ impl Summary<'_> {
             .chain(of_cluster.unwrap_or_default())
             .chain(details.into_iter().flatten())
             .collect()
+    }
+}
+
+/// Whether an endpoint rejects calls, or is likely to reject the next one. A reduced weight only moves calls.
+fn may_reject(endpoint: &ServiceSummary) -> bool {
+    match endpoint.verdict {
+        Verdict::Healthy => false,
+        Verdict::Down if endpoint.reduced_instances.is_empty() => !endpoint.is_shadow,
+        _ => endpoint.rates.rejected > 0.0,
     }
 }
 

@@ -12,9 +12,9 @@ pub(crate) fn latest(service: &str, own: &Rejections, peers: &[&HostLane]) -> Ve
     let mut sentences: Vec<String> = match &own.current {
         _ if !ongoing.is_empty() => ongoing.iter().flat_map(|of| describer.period("This host", of)).collect(),
         Some(current) => [vec![format!("This host would reject calls: {}.", current.text)], cause(current)].concat(),
-        None => own.periods.first().map(|of| describer.period("This host last", of)).unwrap_or_default(),
+        None => last_ended(&own.periods).map(|of| describer.period("This host last", of)).unwrap_or_default(),
     };
-    let rejecting = peers.iter().filter_map(|lane| Some((lane.node.as_str(), lane.rejections.first()?)));
+    let rejecting = peers.iter().filter_map(|lane| Some((lane.node.as_str(), last_ended(&lane.rejections)?)));
     let rejecting: Vec<_> = rejecting.filter(|(_, of)| sentences.is_empty() || of.is_ongoing).collect();
     let Some((node, newest)) = rejecting.iter().max_by_key(|(_, of)| (of.is_ongoing, of.last_ms)) else {
         return sentences;
@@ -27,6 +27,11 @@ pub(crate) fn latest(service: &str, own: &Rejections, peers: &[&HostLane]) -> Ve
     let nodes = some_of(&nodes, rejecting.len() as u64);
     sentences.push(format!("For the rejections on another host, run `breakerctl explain {service}` there: {nodes}."));
     sentences
+}
+
+/// Periods overlap, so the one that began last need not have the latest rejection. Of equal ones, the first is returned.
+fn last_ended(periods: &[RejectionPeriod]) -> Option<&RejectionPeriod> {
+    periods.iter().rev().max_by_key(|of| (of.is_ongoing, of.last_ms))
 }
 
 /// Describes periods. Those with the same code and settings usually agree, so only the first gets the details.
@@ -88,3 +93,16 @@ const NODES_MAX: usize = 5;
 
 /// The latest time that RFC 3339 can express.
 const YEAR_9999_MS: u64 = 253_402_300_799_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_rejection_can_belong_to_a_period_that_began_earlier() {
+        let period = |first_ms, last_ms, calls| RejectionPeriod { first_ms, last_ms, calls, ..Default::default() };
+        let periods = vec![period(29_000, 30_000, 3), period(0, 39_000, 184)];
+        let sentences = latest("pay", &Rejections { periods, ..Default::default() }, &[]);
+        assert!(sentences[0].starts_with("This host last rejected 184 calls"), "{sentences:?}");
+    }
+}

@@ -22,7 +22,7 @@ pub struct ReducedInstance {
     pub hosts: u32,
     /// Whether balancers get the weight. They do not in shadow mode, or under `disable` or `metrics-only`.
     pub is_applied: bool,
-    /// Whether it keeps calls because the healthy instances cannot carry the load.
+    /// Whether it keeps calls because the healthy instances became slower, as they do if they cannot carry the load.
     pub is_needed: bool,
     /// Whether its latest calls have all failed or hung.
     pub is_failing: bool,
@@ -81,7 +81,7 @@ impl fmt::Display for ReducedInstance {
             write!(to, "; no call to it succeeds now")?;
         }
         if self.is_needed {
-            write!(to, "; calls stay spread, because the healthy instances cannot carry the load")?;
+            write!(to, "; calls stay spread, because the healthy instances became slower")?;
         }
         Ok(())
     }

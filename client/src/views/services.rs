@@ -356,7 +356,11 @@ impl ServiceSummary {
     #[must_use]
     pub fn sentences(&self) -> Vec<String> {
         let (Some(since), Some(lasted_ms)) = (&self.since, self.lasted_ms) else {
-            return vec![format!("{}: {}.", self.service, if self.hosts == 0 { "no recent calls" } else { "healthy" })];
+            return vec![format!(
+                "{}: {}.",
+                self.service,
+                if self.hosts == 0 { "no call has ended recently" } else { "healthy" }
+            )];
         };
         let Self { service, affected, .. } = self;
         let at_least = if self.is_since_estimated { "at least " } else { "" };

@@ -1,4 +1,4 @@
-//! An override names the endpoints that still reject calls, and `--recursive` includes them.
+//! Overrides and `explain` name the endpoints that reject calls, and `--recursive` includes them.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail like the tests themselves")]
 
@@ -44,6 +44,18 @@ fn every_override_names_what_still_rejects() {
     assert_eq!(agent.service("api-2/quote").state, State::Open);
     run(&agent, "force-open api");
     assert!(run(&agent, "disable api/quote").ends_with("Calls are still rejected by api."));
+}
+
+#[test]
+fn explain_names_an_open_endpoint_unless_its_policy_is_not_enforced() {
+    for (enforce, expected) in
+        [("100%", "that of api/quote can reject them. api/quote: down"), ("0%", "Calls to api are allowed.")]
+    {
+        let agent = Agent::alone(&policy(&format!("{POLICY}, enforce: {enforce}")));
+        trip(&agent, "api/quote");
+        let text = run(&agent, "explain api");
+        assert!(text.contains(expected), "{text}");
+    }
 }
 
 #[test]

@@ -33,3 +33,16 @@ fn a_past_rejection_is_explained_with_the_setting_of_its_time() {
     assert!(earlier.contains("has no record of that time") && earlier.contains("nearest rejections"), "{earlier}");
     assert_eq!(caller.ctl(&["explain", "pay", "--at", "noon"]).code, 2);
 }
+
+#[test]
+fn an_unaffected_host_speaks_only_for_itself_and_names_an_affected_one() {
+    let cluster = Cluster::start(2, &policy("max_concurrent: 1"));
+    let (caller, other) = (&cluster.agents[0], &cluster.agents[1]);
+    caller.ctl(&["check", "pay"]).well();
+    let advice = format!("What to do: run `breakerctl explain pay` on {}.", caller.status().agent.node);
+    let text = wait_for("the other host to know", || {
+        caller.ctl(&["check", "pay"]);
+        Some(other.ctl(&["explain", "pay"]).well().out).filter(|text| text.contains(&advice))
+    });
+    assert!(text.contains("This host is not affected, and allows calls to pay."), "{text}");
+}

@@ -125,7 +125,7 @@ function fullestPool(lanes) {
 function reducedRow({ service, instance, weight_ppm, share_ppm, hosts, is_applied, is_needed, is_failing, calls, siblings, evidence_hosts }) {
   const rates = (/** @type {BadCalls} */ { failed_ppm, slow_ppm }) => `${percent(failed_ppm, 1e6)} failed, ${percent(slow_ppm, 1e6)} slow`;
   const evidence = `siblings: ${siblings ? rates(siblings) : "no calls"}; evidence of ${plural(evidence_hosts, "host")}`;
-  const spread = is_needed && element("small", "calls stay spread, because the healthy instances cannot carry the load");
+  const spread = is_needed && element("small", "calls stay spread, because the healthy instances became slower");
   return element(
     "tr",
     element("td.name", serviceLink(`${service}/${instance}`)),

@@ -11,6 +11,14 @@ pub(super) struct Outlook {
 }
 
 impl Outlook {
+    pub(super) fn of_endpoint(name: &str) -> Self {
+        Self { until: None, action: Some(format!("see `breakerctl explain {}`", quoted(name))) }
+    }
+
+    pub(super) fn of_peer(name: &str, node: &str) -> Self {
+        Self { until: None, action: Some(format!("run `breakerctl explain {}` on {node}", quoted(name))) }
+    }
+
     pub(super) fn of(
         summary: &Summary<'_>,
         refusal: Option<&Rejection>,
@@ -18,7 +26,9 @@ impl Outlook {
         reduced: Option<&ReducedInstance>,
     ) -> Self {
         let name = quoted(&summary.status.service);
-        let allow_all = format!("`breakerctl metrics-only {name} --for 10m` allows all calls");
+        let allow_all = format!(
+            "`breakerctl metrics-only {name} --for 10m` allows all calls, but slow ones can then take all workers"
+        );
         let is_troubled = matches!(summary.verdict(), Some(Verdict::Down | Verdict::Degraded));
         let (until, action) = match (refusal, summary.status.state, summary.reason_code()) {
             (Some(refusal), ..) if is_by_parent => {
@@ -53,7 +63,11 @@ impl Outlook {
             }
             _ => {
                 let Some(instance) = reduced else { return Self { until: None, action: None } };
-                let remedy = if instance.is_needed { ", or add capacity" } else { "; its weight returns by itself" };
+                let remedy = if instance.is_needed {
+                    ", and check the load of its siblings"
+                } else {
+                    "; its weight returns by itself"
+                };
                 (
                     Some("the instance answers like its siblings"),
                     format!("repair or replace {}{remedy}", instance.name()),

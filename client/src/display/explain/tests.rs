@@ -59,7 +59,7 @@ fn a_service_that_is_probed_still_says_why_it_was_opened() {
             "The breaker opened 8s ago: 10 failures in a row (limit 10).",
             "Traffic returns after 3 successful probes (1 so far).",
             "What to do: repair the service, and traffic returns by itself; `breakerctl metrics-only payments --for 10m` \
-             allows all calls.",
+             allows all calls, but slow ones can then take all workers.",
             "Source: calls on this host.",
             "The first known failure was 9s ago on web-02 (HTTP 503).",
             "The breaker reopened 4s ago: a probe failed.",
