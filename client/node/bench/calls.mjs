@@ -43,7 +43,7 @@ async function measure(call) {
   return rounds.sort((a, b) => a - b)[4];
 }
 
-/** Returns the sorted milliseconds from the failure that trips a breaker until another client rejects a call. */
+/** Returns the sorted milliseconds from the failure that trips a breaker until another client sees the trip. */
 async function measureTrips() {
   const [failing, watching, times] = [new Client(), new Client(), []];
   const respond = (client, name, status) =>
@@ -55,7 +55,9 @@ async function measureTrips() {
     await Promise.all([failing.flush(), watching.flush()]);
     const began = performance.now();
     await respond(failing, name, 500);
-    while (await respond(watching, name, 404)) await nextTurn();
+    // A delayed client may see no rejection, because its calls are already probes.
+    while ((await respond(watching, name, 404)) && (await watching.service(name).state()) === "closed")
+      await nextTurn();
     times.push(performance.now() - began);
   }
   return times.sort((a, b) => a - b);
