@@ -62,6 +62,8 @@ pub struct Proxies {
     instance_checks: InstanceChecks,
     /// The services in which only the weight zero keeps HAProxy from an idle server.
     pub drainable: BTreeSet<ServiceName>,
+    /// Those that HAProxy balances by a hash. They give no evidence, because a weight would move users off their server.
+    pub hashed: BTreeSet<ServiceName>,
     gates: GateState,
     watched: WatchedCalls,
     compliance: BTreeMap<ProxyKind, Compliance>,

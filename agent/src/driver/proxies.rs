@@ -68,6 +68,9 @@ impl Driver {
             ProxyMail::Drainable(services) => {
                 handler.proxies.drainable = services.into_iter().filter_map(|name| naming.service(name)).collect();
             }
+            ProxyMail::Hashed(services) => {
+                handler.proxies.hashed = services.into_iter().filter_map(|name| naming.service(name)).collect();
+            }
             ProxyMail::Started(call) => {
                 if let Some(call) = watched(call) {
                     handler.start_watched(now, proxy, call);

@@ -30,6 +30,8 @@ pub enum ProxyMail {
     Delayed(BTreeMap<ServiceName, u32>),
     /// The services that HAProxy balances by `leastconn`, over several servers. Sent when they change.
     Drainable(BTreeSet<ServiceName>),
+    /// The services in which HAProxy chooses a server by a hash.
+    Hashed(BTreeSet<ServiceName>),
     /// A call with a permit has ended.
     Permitted(PermittedCall),
     /// nginx is forwarding a stream, or a call to a restricted service.

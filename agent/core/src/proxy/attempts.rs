@@ -13,6 +13,7 @@ impl ProxyHandler<'_> {
     /// Records attempts that have waited a second for an instance, and still do.
     pub fn take_delayed(&mut self, now: MonoTime, path: &ServiceName, calls: u32) {
         if let Some((service, instance)) = split_instance(path)
+            && !self.proxies.hashed.contains(&service)
             && self.is_slow(&service, DELAYED_AFTER)
         {
             self.breakers.instances_mut().record(now, &service, instance, Observation::Overdue, calls);
@@ -23,6 +24,7 @@ impl ProxyHandler<'_> {
     pub(super) fn weigh_attempts(&mut self, now: MonoTime, proxy: ProxyId, attempts: &ObservedCalls) {
         let path = attempts.target.instance.as_ref().filter(|_| proxy.kind != ProxyKind::Nginx && attempts.calls > 0);
         if let Some((service, instance)) = path.and_then(split_instance)
+            && !self.proxies.hashed.contains(&service)
             && let Some((seen, calls)) = self.observation(&service, attempts)
         {
             self.breakers.instances_mut().record(now, &service, instance, seen, calls);

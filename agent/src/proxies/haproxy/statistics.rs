@@ -59,6 +59,9 @@ pub(crate) async fn learn(door: ProxyDoor, proxy: ProxyId, driver: DriverHandle)
                 if before.as_ref().map_or(!now.drainable.is_empty(), |before| before.drainable != now.drainable) {
                     driver.send(proxy, ProxyMail::Drainable(now.drainable.clone())).await;
                 }
+                if before.as_ref().map_or(!now.hashed.is_empty(), |before| before.hashed != now.hashed) {
+                    driver.send(proxy, ProxyMail::Hashed(now.hashed.clone())).await;
+                }
                 if now.has_applied_replies {
                     driver.send(proxy, ProxyMail::Applied).await;
                 }
@@ -95,6 +98,7 @@ pub struct StatsSnapshot {
     /// The backends with a backup server that is up.
     with_standby: BTreeSet<String>,
     drainable: BTreeSet<ServiceName>,
+    hashed: BTreeSet<ServiceName>,
     /// The 5xx responses since the last reading that came from no server, by service.
     own_errors: BTreeMap<ServiceName, u32>,
     /// The calls that have completed a second of waiting since the last reading, by instance.
@@ -242,6 +246,7 @@ pub async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<Stat
         StatsColumns::find(&line).ok_or_else(|| StatsError::Strange(line.chars().take(SHOWN_MAX).collect()))?;
     let (mut servers, mut has_applied_replies) = (BTreeMap::new(), false);
     let (mut checked, mut with_standby, mut drainable) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let mut hashed = BTreeSet::new();
     while servers.len() < SERVICES_MAX && next_line(&mut lines, &mut line).await? {
         let cells = cells(&line);
         has_applied_replies |= columns.has_applied_reply(&cells);
@@ -256,6 +261,9 @@ pub async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<Stat
             if columns.is_drainable(&cells) {
                 drainable.extend(ServiceName::fitted(backend_of(&server)));
             }
+            if columns.is_hashed(&cells) {
+                hashed.extend(ServiceName::fitted(backend_of(&server)));
+            }
             servers.insert(server, counters);
         }
     }
@@ -267,6 +275,7 @@ pub async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<Stat
         checked,
         with_standby,
         drainable,
+        hashed,
         own_errors: BTreeMap::new(),
         delayed: BTreeMap::new(),
         averages: BTreeMap::new(),
@@ -351,6 +360,12 @@ impl StatsColumns {
     fn is_drainable(&self, cells: &[&str]) -> bool {
         let [algorithm, active] = self.balancing.map(|index| cells.get(index?).copied());
         algorithm == Some("leastconn") && active.and_then(|active| active.parse::<u32>().ok()) > Some(1)
+    }
+
+    /// Whether the line is that of a backend that chooses a server by a hash.
+    fn is_hashed(&self, cells: &[&str]) -> bool {
+        let algorithm = self.balancing[0].and_then(|index| cells.get(index).copied());
+        matches!(algorithm, Some("source" | "uri" | "url_param" | "hdr" | "rdp-cookie" | "hash"))
     }
 
     /// `agent_status` is `L7OK` after a reply of `up`, and `L7STS` after `down`.

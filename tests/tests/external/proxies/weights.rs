@@ -26,6 +26,18 @@ fn haproxy_drains_a_slow_instance_under_leastconn() {
     check(haproxy_with, |third| haproxy_config(third, "leastconn"), 0);
 }
 
+#[test]
+#[ignore = "needs HAProxy"]
+fn haproxy_keeps_users_on_a_slow_instance_under_a_hash() {
+    let [first, second, third] = [(); 3].map(|()| Instance::start());
+    let config = haproxy_config(third.address, "url_param user\n    hash-type consistent");
+    let instances = [first.address, second.address];
+    let ground = Ground::start(|places| haproxy_with(&ProxyAddresses { instances, ..places.clone() }, &config));
+    third.latency_ms.store(65 * USUAL_MS, Ordering::SeqCst);
+    let shares = [(); 20].map(|()| third.calls_of_sixty(ground.address));
+    assert!(shares[0] > 0 && shares == [shares[0]; 20], "{shares:?}");
+}
+
 fn haproxy_config(third: SocketAddr, algorithm: &str) -> String {
     let page = printed("haproxy.md");
     let server = between(&page, "    server 10.0.0.5", "    server 10.0.0.6");
@@ -89,8 +101,9 @@ impl Instance {
     fn calls_of_sixty(&self, proxy: SocketAddr) -> u64 {
         let before = self.calls.load(Ordering::SeqCst);
         scope(|callers| {
-            for _ in 0..60 {
-                callers.spawn(move || assert_eq!(status_of(&exchange(proxy, "GET /", &[], "")), Some(200)));
+            for user in 0..60 {
+                let request = format!("GET /?user={user}");
+                callers.spawn(move || assert_eq!(status_of(&exchange(proxy, &request, &[], "")), Some(200)));
                 sleep(Duration::from_millis(5));
             }
         });
