@@ -84,7 +84,8 @@ type endpoint struct {
 
 type queueGrowth struct {
 	since, settlesAt, gapMin time.Duration
-	peak                     int64
+	peak, early              int64
+	hasExceeded              bool
 }
 
 type shortage struct {
@@ -145,8 +146,7 @@ func (r *reserve) admit(e *endpoint, now time.Duration, u usage) admission {
 	if isBusy && r.leavesOne(e, now) {
 		strict.total, strict.own = u.total+1, u.own+1
 	}
-	mayFill := !r.hasHung && (r.samples == 0 || r.usualShortage > usually || r.isFanOut && !e.isRejected)
-	if strict.hasRoom() || mayFill || (e.isExtended || !isBusy) && strict.hasExtendedRoom() {
+	if strict.hasRoom() || r.mayFill(e) || (e.isExtended || !isBusy) && strict.hasExtendedRoom() {
 		return allowCall
 	}
 	if e.shortage == nil {
@@ -159,11 +159,23 @@ func (r *reserve) admit(e *endpoint, now time.Duration, u usage) admission {
 		}
 		shared = r.shortage
 	}
-	if deadline := min(e.shortage.since, shared.since) + patience; now < deadline {
+	since := min(e.shortage.since, shared.since)
+	if deadline := since + patience; now < deadline {
+		if u.own+u.ownWaiting >= u.workers {
+			r.queue.hasExceeded = true
+			if now < r.queue.since+slowMin {
+				r.queue.early = u.ownWaiting
+			}
+		}
 		if now < r.queue.settlesAt {
 			deadline = min(deadline, r.queue.settlesAt)
 		}
 		return admission(deadline)
+	}
+	fansOut := r.queue.hasExceeded && (r.queue.early*2 > u.ownWaiting || !r.protectsSibling(e, now, u, since))
+	r.isFanOut, r.queue.hasExceeded, r.queue.early = r.isFanOut || fansOut, false, 0
+	if r.mayFill(e) {
+		return allowCall
 	}
 	e.isExtended = false
 	if strict.hasExtendedRoom() && now >= max(e.shortage.probeDue(patience), shared.probeDue(patience)) {
@@ -242,6 +254,14 @@ func (r *reserve) isBurst(e *endpoint, now time.Duration, u usage) bool {
 	hasSettled := (r.queue.peak > 0 || u.scoped == 0) && r.queue.settlesAt <= min(now, r.queue.since+r.patience())
 	isParallel := u.parallel > 0 && u.width()-u.unscoped() >= u.workers
 	return isOnlyName && now < r.queue.since+r.slow() || hasSettled || isParallel
+}
+
+func (r *reserve) mayFill(e *endpoint) bool {
+	return !r.hasHung && (r.samples == 0 || r.usualShortage > usually || r.isFanOut && !e.isRejected)
+}
+
+func (r *reserve) protectsSibling(e *endpoint, now time.Duration, u usage, since time.Duration) bool {
+	return r.hasSibling(e, now) && (r.siblingPromptAt(e) > since+r.slow() || u.own == u.endpoint)
 }
 
 func (r *reserve) leavesOne(e *endpoint, now time.Duration) bool {

@@ -34,7 +34,9 @@
 //! takes 20 of their mean gaps, and three of the shortest mean gap for each call that arrives meanwhile. If no other
 //! name is in use, it is enough that they arrive before a call is slow.
 //!
-//! While a queue exceeds the pool, with or without scopes, a name that answers in time is not held back.
+//! While a queue exceeds the pool, with or without scopes, a name that answers in time is not held back. When its wait
+//! ends, that queue becomes a fan-out if most of it arrived in the first 100 ms. It also does if rejecting it would
+//! protect no other name: there is none, or they have calls in flight and have stopped answering too.
 //!
 //! If all services together have more calls than there are workers, each gets its share as if it were alone.
 //!
@@ -143,6 +145,8 @@ struct Queue {
     settles_at: Duration,
     /// The shortest mean gap so far. Other traffic that joins a fan-out lengthens the mean.
     gap_min: Duration,
+    /// Set once all calls, also those with a scope, exceed the workers: how many waited, if that was in the first 100 ms.
+    early: Option<u32>,
 }
 
 /// Returns the service of a name.
@@ -251,13 +255,26 @@ impl Reserve {
         let own = *endpoint.shortage.get_or_insert(new);
         let shared = if usage.has_room() { own } else { *self.shortage.get_or_insert(new) };
         let patience = self.patience();
-        let deadline = own.since.min(shared.since) + patience;
+        let since = own.since.min(shared.since);
+        let deadline = since + patience;
         if now < deadline {
+            if usage.own + usage.own_waiting >= usage.workers {
+                let early = if now < queue.since + SLOW_MIN { usage.own_waiting } else { queue.early.unwrap_or(0) };
+                self.queue = Some(Queue { early: Some(early), ..queue });
+            }
             return Admission::WaitUntil(if now < queue.settles_at {
                 queue.settles_at.min(deadline)
             } else {
                 deadline
             });
+        }
+        self.queue = Some(Queue { early: None, ..queue });
+        let protects_sibling = self.protects_sibling(endpoint, now, usage, since);
+        if queue.early.is_some_and(|early| early * 2 > usage.own_waiting || !protects_sibling) {
+            self.is_fan_out = true;
+            if self.may_fill(endpoint) {
+                return Admission::Allow;
+            }
         }
         endpoint.is_extended = false;
         if strict.has_extended_room() && now >= own.probe_due(patience).max(shared.probe_due(patience)) {
@@ -349,6 +366,11 @@ impl Reserve {
             if queue.peak > 0 { queue.settles_at <= now.min(queue.since + self.patience()) } else { usage.scoped == 0 };
         let is_parallel = usage.parallel > 0 && usage.width() - usage.unscoped() >= usage.workers;
         is_only_name && now < queue.since + self.slow() || has_settled || is_parallel
+    }
+
+    fn protects_sibling(&self, endpoint: &Endpoint, now: Duration, usage: Usage, since: Duration) -> bool {
+        let has_answered = self.sibling_prompt_at(endpoint) > Some(since + self.slow());
+        self.has_sibling(endpoint, now) && (has_answered || usage.own == usage.endpoint)
     }
 
     fn leaves_one(&self, endpoint: &Endpoint, now: Duration) -> bool {

@@ -42,6 +42,7 @@ interface Queue {
   peak: number;
   settlesAt: number;
   gapMin: number;
+  early?: number | undefined;
 }
 
 interface Shortage {
@@ -112,13 +113,21 @@ export class Reserve {
     const isBusy = usage.endpoint > 0 || (usage.own > 0 && isSuspect);
     if (isSuspect) usage = { ...usage, own: Math.max(usage.own, 1) };
     const strict = isBusy && this.leavesOne(endpoint, now) ? withOneMore(usage) : usage;
-    const fansOut = this.isFanOut && !endpoint.isRejected;
-    const mayFill = !this.hasHung && (this.samples === 0 || this.usualShortage > USUALLY || fansOut);
+    const mayFill = this.mayFill(endpoint);
     if (hasRoom(strict) || mayFill || ((endpoint.isExtended || !isBusy) && hasExtendedRoom(strict))) return "allow";
     const own = (endpoint.shortage ??= { since: now, lastSent: now });
     const shared = hasRoom(usage) ? own : (this.shortage ??= { since: now, lastSent: now });
-    const deadline = Math.min(own.since, shared.since) + patience;
+    const since = Math.min(own.since, shared.since);
+    const deadline = since + patience;
+    if (now < deadline && usage.own + usage.ownWaiting >= usage.workers) {
+      queue.early = now < queue.since + SLOW_MIN_MS ? usage.ownWaiting : (queue.early ?? 0);
+    }
     if (now < deadline) return now < queue.settlesAt ? Math.min(queue.settlesAt, deadline) : deadline;
+    if (queue.early !== undefined) {
+      this.isFanOut ||= queue.early * 2 > usage.ownWaiting || !this.protectsSibling(endpoint, now, usage, since);
+      queue.early = undefined;
+      if (this.mayFill(endpoint)) return "allow";
+    }
     endpoint.isExtended = false;
     if (hasExtendedRoom(strict) && now >= Math.max(probeDue(own, patience), probeDue(shared, patience))) return "allow";
     this.nextSampleAt = now + LEARNING_PAUSE_MS;
@@ -184,6 +193,16 @@ export class Reserve {
       queue.peak > 0 ? queue.settlesAt <= Math.min(now, queue.since + this.patience) : usage.scoped === 0;
     const isParallel = usage.parallel > 0 && width(usage) - unscoped(usage) >= usage.workers;
     return (isOnlyName && now < queue.since + this.slow) || hasSettled || isParallel;
+  }
+
+  private mayFill(endpoint: Endpoint): boolean {
+    const fansOut = this.isFanOut && !endpoint.isRejected;
+    return !this.hasHung && (this.samples === 0 || this.usualShortage > USUALLY || fansOut);
+  }
+
+  private protectsSibling(endpoint: Endpoint, now: number, usage: Usage, since: number): boolean {
+    const hasAnswered = this.siblingPromptAt(endpoint) > since + this.slow;
+    return this.hasSibling(endpoint, now) && (hasAnswered || usage.own === usage.endpoint);
   }
 
   private leavesOne(endpoint: Endpoint, now: number): boolean {

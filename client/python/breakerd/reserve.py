@@ -60,6 +60,7 @@ class _Queue:
     peak: int = 0
     settles_at: int = 0
     gap_min: int = 0
+    early: int | None = None
 
 
 @dataclass(slots=True)
@@ -138,9 +139,17 @@ class Reserve:
         endpoint.shortage = shared = endpoint.shortage or _Shortage(now, now)
         if not usage.has_room():
             self.shortage = shared = self.shortage or _Shortage(now, now)
-        deadline = min(endpoint.shortage.since, shared.since) + patience
+        since = min(endpoint.shortage.since, shared.since)
+        deadline = since + patience
         if now < deadline:
+            if usage.own + usage.own_waiting >= usage.workers:
+                queue.early = usage.own_waiting if now < queue.since + SLOW_MIN else queue.early or 0
             return queue.settles_at if now < queue.settles_at < deadline else deadline
+        early, queue.early = queue.early, None
+        if early is not None and (early * 2 > usage.own_waiting or not self._protects_sibling(endpoint, now, usage, since)):
+            self.is_fan_out = True
+            if self._may_fill(endpoint):
+                return ALLOW
         endpoint.is_extended = False
         if strict.has_extended_room() and now >= max(endpoint.shortage.probe_due(patience), shared.probe_due(patience)):
             return ALLOW
@@ -205,6 +214,10 @@ class Reserve:
         has_backlog = self.is_task_queue and endpoint.is_extended
         fans_out = self.is_fan_out and not endpoint.is_rejected
         return not self.has_hung and (self.samples == 0 or self.usual_shortage > USUALLY or fans_out or has_backlog)
+
+    def _protects_sibling(self, endpoint: Endpoint, now: int, usage: Usage, since: int) -> bool:
+        has_answered = (self._sibling_prompt_at(endpoint) or 0) > since + self.slow()
+        return self._has_sibling(endpoint, now) and (has_answered or usage.own == usage.endpoint)
 
     def _leaves_one(self, endpoint: Endpoint, now: int) -> bool:
         return not self._is_answering(endpoint, now) and self._has_sibling(endpoint, now)

@@ -106,8 +106,11 @@ async fn the_last_max_concurrent_limits_a_pool_of_unknown_size() {
 #[tokio::test(start_paused = true)]
 async fn scopes_tell_a_fan_out_from_a_queue() {
     let (client, _log) = pool(8, WELCOME, "pay").await;
-    let requests = join_all((0..20).map(|_| request::scope(client.acquire("pay")))).await;
-    assert_eq!(requests.iter().flatten().count(), 6);
+    let began = Instant::now();
+    let timed = async || (client.acquire("pay").await, began.elapsed());
+    let requests = join_all((0..20).map(|_| request::scope(timed()))).await;
+    assert_eq!(requests.iter().filter(|(_, waited)| *waited < 750 * MS).count(), 6);
+    assert!(requests.iter().all(|(permit, _)| permit.is_ok()));
 
     let (client, _log) = pool(8, WELCOME, "pay").await;
     let call = async |number| {

@@ -37,6 +37,7 @@ final class Reserve {
   private long agentDue = NEVER;
   private boolean hasHung;
   private boolean isFanOut;
+  private long early = NEVER;
   private Queue queue;
   private long latestPromptAt = NEVER;
   private long earlierPromptAt = NEVER;
@@ -160,10 +161,19 @@ final class Reserve {
     Shortage own = endpoint.shortage;
     Shortage shared = usage.hasRoom() ? own : shortage;
     long patience = patience();
-    waitUntil = Math.min(own.since, shared.since) + patience;
+    long since = Math.min(own.since, shared.since);
+    waitUntil = since + patience;
     if (now < waitUntil) {
+      if (usage.own + usage.ownWaiting >= usage.workers) {
+        early = now < queue.since + SLOW_MIN ? usage.ownWaiting : Math.max(early, 0);
+      }
       waitUntil = now < queue.settlesAt ? Math.min(queue.settlesAt, waitUntil) : waitUntil;
       return Admission.WAIT;
+    }
+    isFanOut |= early != NEVER && (early * 2 > usage.ownWaiting || !protectsSibling(endpoint, now, usage, since));
+    early = NEVER;
+    if (mayFill(endpoint)) {
+      return Admission.ALLOW;
     }
     endpoint.isExtended = false;
     if (strict.hasExtendedRoom() && now >= Math.max(own.probeDue(patience), shared.probeDue(patience))) {
@@ -241,6 +251,7 @@ final class Reserve {
   private void trackQueue(Endpoint endpoint, long now, Usage usage) {
     if (queue == null || usage.own < usage.workers && usage.ownWaiting == 0 && !hasShortage(endpoint)) {
       queue = new Queue(now, 0, 0, 0);
+      early = NEVER;
     }
     int width = usage.width();
     if (usage.unscoped() > 0 && width >= usage.workers && width > queue.peak) {
@@ -256,6 +267,10 @@ final class Reserve {
     boolean hasSettled = queue.peak > 0 ? queue.settlesAt <= Math.min(now, queue.since + patience()) : usage.scoped == 0;
     boolean isParallel = usage.parallel > 0 && usage.width() - usage.unscoped() >= usage.workers;
     return isOnlyName && now < queue.since + slow() || hasSettled || isParallel;
+  }
+
+  private boolean protectsSibling(Endpoint endpoint, long now, Usage usage, long since) {
+    return hasSibling(endpoint, now) && (siblingPromptAt(endpoint) > since + slow() || usage.own == usage.endpoint);
   }
 
   private boolean leavesOne(Endpoint endpoint, long now) {
