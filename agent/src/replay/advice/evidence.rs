@@ -100,8 +100,8 @@ impl Evidence<'_> {
     /// Returns the verdict of each sample, the likely ones first. `progress` receives the calls played so far.
     pub(super) fn play(&self, config: &Config, progress: &mut dyn FnMut(usize)) -> Vec<Verdict> {
         let (mut verdicts, mut before, samples) = (Vec::new(), 0, self.likely.len() + self.extreme.len());
-        for sample in self.likely.iter().chain(&self.extreme) {
-            verdicts.push(Verdict::of_sample(config, sample, samples, &mut |calls| progress(before + calls)));
+        for (number, sample) in self.likely.iter().chain(&self.extreme).enumerate() {
+            verdicts.push(Verdict::of_sample(config, sample, number, samples, &mut |calls| progress(before + calls)));
             before += sample.scores.len();
         }
         verdicts

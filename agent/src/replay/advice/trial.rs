@@ -38,18 +38,22 @@ pub struct Verdict {
 impl Verdict {
     /// Plays the calls against their service's policy in `config`. `progress` receives the number played so far.
     pub fn of(config: &Config, calls: &ScoredCalls<'_>, progress: &mut dyn FnMut(usize)) -> Self {
-        Self::of_sample(config, calls, 1, progress)
+        Self::of_sample(config, calls, 0, 1, progress)
     }
 
-    /// The same for one of several samples, which share the draws.
+    /// The same for one of several samples, which share the budget. Each has its own jitter, because
+    /// [`Self::mean`] takes their errors to be independent.
     pub(super) fn of_sample(
         config: &Config,
         calls: &ScoredCalls<'_>,
+        sample: usize,
         samples: usize,
         progress: &mut dyn FnMut(usize),
     ) -> Self {
-        let draws_for = |branched_calls| (draws_for(branched_calls) / samples).max(2);
-        let mut main = Run::new(config, calls);
+        let draws_for = |branched_calls| draws_for(branched_calls, samples);
+        let first_draw = sample * draws_for(0);
+        let first = Run::new(config, calls);
+        let mut main = if sample == 0 { first } else { first.branch(first_draw as u64, 0) };
         let mut tallies = vec![Tally::default(); draws_for(0)];
         let (mut branches, mut branched_calls) = (Vec::<Run<'_>>::new(), 0);
         for start in (0..calls.scores.len()).step_by(STEP) {
@@ -59,7 +63,7 @@ impl Verdict {
             if let Some(before) = before.filter(|_| tally.trips > 0) {
                 // Few draws still spread over all shifts.
                 let shift = |draw| draw * PROBE_SHIFTS.div_ceil(tallies.len()) % PROBE_SHIFTS;
-                let branch = |draw| before.branch((start * DRAWS_MAX + draw) as u64, shift(draw) as u32);
+                let branch = |draw| before.branch((start * DRAWS_MAX + first_draw + draw) as u64, shift(draw) as u32);
                 branches = (1..tallies.len()).map(branch).collect();
             }
             tallies[0] += tally;
@@ -134,8 +138,11 @@ fn to_tenths(number: f64) -> f64 {
 }
 
 /// The number of draws, given the calls that each branch has played.
-fn draws_for(branched_calls: usize) -> usize {
-    if branched_calls <= FEW_CALLS {
+fn draws_for(branched_calls: usize, samples: usize) -> usize {
+    if samples > 1 {
+        // With a fixed wait, the cost of one outage varies so much that a few draws hide even a large saving.
+        (BRANCH_BUDGET / samples / branched_calls.max(1)).clamp(2, PROBE_SHIFTS)
+    } else if branched_calls <= FEW_CALLS {
         DRAWS_MAX
     } else {
         (BRANCH_BUDGET / branched_calls).clamp(DRAWS_MIN, DRAWS_MAX / 2)
