@@ -9,6 +9,7 @@ import (
 )
 
 // Retries has the predicate and the wait function for a retry library. Use both, and put the retry around the guard.
+// Retry only calls that may be repeated: reads, or writes with an idempotency key.
 //
 // Each true result of Allows spends a retry, also after the last attempt. To pass on an HTTP status and its
 // Retry-After, wrap an error with [WithOutcome] and [OutcomeOfStatus].

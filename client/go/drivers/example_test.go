@@ -14,7 +14,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-func charge(context.Context) (string, error) {
+func fetchBalance(context.Context) (string, error) {
 	return "", breakerd.WithOutcome(io.EOF, breakerd.Outcome{Result: breakerd.Failure, RetryAfter: 20 * time.Millisecond})
 }
 
@@ -24,7 +24,7 @@ func Example_retry() {
 	ctx, payments, began := context.Background(), client.Service("payments"), time.Now()
 
 	retries := breakerd.Retries{Service: payments, FirstWait: time.Millisecond}
-	_, err := retry.DoWithData(func() (string, error) { return breakerd.Do(ctx, payments, charge) },
+	_, err := retry.DoWithData(func() (string, error) { return breakerd.Do(ctx, payments, fetchBalance) },
 		retry.Context(ctx), retry.Attempts(10), retry.LastErrorOnly(true),
 		retry.RetryIf(func(err error) bool { return retries.Allows(ctx, err) }),
 		retry.DelayType(func(n uint, err error, _ *retry.Config) time.Duration { return retries.Wait(int(n), err) }))
@@ -44,7 +44,7 @@ func Example_openTelemetry() {
 	spans := tracetest.NewSpanRecorder()
 	ctx, span := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans)).Tracer("shop").Start(context.Background(), "checkout")
 	client.OpenBreaker("payments")
-	_, _ = breakerd.Do(ctx, client.Service("payments"), charge)
+	_, _ = breakerd.Do(ctx, client.Service("payments"), fetchBalance)
 	span.End()
 
 	mark := spans.Ended()[0].Attributes()[0]

@@ -219,6 +219,8 @@ export class Service {
    * budget do, and first waits for any `Retry-After`. p-retry then adds its backoff. To retry a failed `fetch`
    * response, throw an error that has it as its `response`.
    *
+   * Retry only calls that may be repeated: reads, or writes with an idempotency key.
+   *
    * While retries of quick failures succeed, each success earns another one. To follow them, this marks the async context,
    * so call it for each `pRetry`. A shared predicate earns retries only if the guard precedes the attempt's first `await`.
    *

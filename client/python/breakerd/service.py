@@ -388,6 +388,8 @@ class Service:
     ) -> Retries:
         """Returns tenacity's `retry` and `wait` for a function that calls this service.
 
+        Retry only calls that may be repeated: reads, or writes with an idempotency key.
+
         `attempts` includes the first. The wait starts at `backoff` seconds and doubles. No retry waits for longer than
         `max_wait`, or starts later than `deadline` after the first attempt. If the guard's `classify` decides returned
         values, pass it here too.

@@ -47,6 +47,8 @@ impl Service {
     /// it. `make` builds each attempt. A refused call is never retried, and none before its
     /// [`CallReport::retry_after`].
     ///
+    /// Retry only calls that may be repeated: reads, or writes with an idempotency key.
+    ///
     /// # Errors
     /// [`CallError`] of the last attempt.
     pub async fn call_with_retry<T, E, F>(

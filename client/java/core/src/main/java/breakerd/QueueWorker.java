@@ -9,7 +9,7 @@ import java.util.function.Consumer;
 
 /**
  * Makes a guarded call for each item of a queue, in order, on a thread that must also poll a message broker. It is not safe for
- * concurrent use.
+ * concurrent use. It repeats failed calls, so they must be reads, or writes with an idempotency key.
  *
  * <p>A breaker cannot tell a bad item from an outage, because repeating that item trips it too. So each failure is followed by a
  * check: a harmless call that succeeds whenever a good item would. Only a failure between two successful checks uses an attempt,

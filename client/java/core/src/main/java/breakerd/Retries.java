@@ -9,6 +9,8 @@ import java.util.concurrent.TimeUnit;
  * with the predicates, because it applies {@code Retry-After}. Its pause also shows which call is the retry, so that retries
  * that succeed can earn more.
  *
+ * <p>Retry only calls that may be repeated: reads, or writes with an idempotency key.
+ *
  * <p>If the service's {@linkplain Service#withWait wait} exceeds three seconds, neither the breaker's state nor the budget ends
  * the retries, because the agent paces each attempt.
  */

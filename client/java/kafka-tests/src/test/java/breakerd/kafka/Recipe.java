@@ -23,6 +23,7 @@ record Recipe(BreakerClient client, Payments payments, Producer<String, String> 
     var backlog = new ArrayDeque<ConsumerRecord<String, String>>();
     var offsets = new HashMap<TopicPartition, OffsetAndMetadata>();
     var worker = new QueueWorker<ConsumerRecord<String, String>>(client.service("payments"), 3,
+        // charge sends the order's ID as its idempotency key.
         record -> payments.charge(record.value()), payments::check,
         (record, cause) -> producer.send(new ProducerRecord<>(topic + "-dlt", record.key(), record.value())).get());
 
