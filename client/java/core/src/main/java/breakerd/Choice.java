@@ -131,6 +131,14 @@ final class Choice {
     }
   }
 
+  /** Returns the next entry with a weight, from a list that repeats this choice's entries by their shares. */
+  Optional<String> drawInTurn(List<String> repeated) {
+    synchronized (balancer) {
+      Offer offer = new Offer(service.agent, balancer, repeated, rejecting, System.nanoTime());
+      return Optional.ofNullable(offer.pickInTurn()).map(Pick::entry);
+    }
+  }
+
   void beginAt(String entry) {
     synchronized (balancer) {
       long now = System.nanoTime();

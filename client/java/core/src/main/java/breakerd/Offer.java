@@ -54,6 +54,12 @@ final class Offer implements Picker.Candidates {
     return index == Picker.NONE ? null : at(index);
   }
 
+  /** Returns null if no instance is usable. */
+  Pick pickInTurn() {
+    int index = balancer.picker.inTurn(this, isSpread);
+    return index == Picker.NONE ? null : at(index);
+  }
+
   Pick at(int index) {
     Instance instance = instance(index);
     return new Pick(entries.get(index), instance, isGuarded(instance, weightOf(instance)), now);

@@ -11,6 +11,9 @@ final class Picker {
   /** Each index is at its own position between picks, so a pick costs only as much as it shuffles. */
   private int[] order = {};
 
+  /** It starts at random, so that short-lived processes do not all call the first entry. */
+  private long turn = ThreadLocalRandom.current().nextInt();
+
   interface Candidates {
     int size();
 
@@ -65,6 +68,28 @@ final class Picker {
     } finally {
       restore(visited);
     }
+  }
+
+  /**
+   * Goes round the list, and accepts each entry by its weight. It ignores the calls in flight, because an instance with few
+   * entries is nearly always the less busy one. If a whole round accepts none, it draws by weight.
+   */
+  int inTurn(Candidates list, boolean isSpread) {
+    int drawn = NONE;
+    double total = 0;
+    for (int visited = 0; visited < list.size(); visited++) {
+      int index = Math.floorMod(turn++, list.size());
+      double weight = list.weight(index).value();
+      if (weight <= 0) {
+        continue;
+      }
+      if (isSpread || happens(weight)) {
+        return index;
+      }
+      total += weight;
+      drawn = happens(weight / total) ? index : drawn;
+    }
+    return drawn;
   }
 
   private int shuffle(int position, int size) {

@@ -6,6 +6,7 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.function.Supplier;
 
 /**
  * Chooses the instances of one call, for a client's own load balancer. Its attempts count only for the instances' weights.
@@ -81,6 +82,20 @@ public final class Route {
    */
   public synchronized Optional<String> pick(List<String> instances, boolean mayGrow, Runnable repick) {
     Choice choice = new Choice(service, instances, false);
+    return pickWith(choice, () -> choice.draw(last == null ? null : last.instance), instances, mayGrow, repick);
+  }
+
+  /**
+   * Like {@link #pick}, for a list that repeats each instance by its share of the calls. The entries take turns, and a sick
+   * instance loses its turns. Calls in flight and single failures move no calls, so healthy instances keep their shares.
+   */
+  public synchronized Optional<String> pickInTurn(List<String> entries, Runnable repick) {
+    Choice choice = new Choice(service, entries.stream().distinct().toList(), false);
+    return pickWith(choice, () -> choice.drawInTurn(entries), entries, false, repick);
+  }
+
+  private Optional<String> pickWith(
+      Choice choice, Supplier<Optional<String>> draw, List<String> instances, boolean mayGrow, Runnable repick) {
     offered = instances;
     if (weights == null) {
       weights = choice.weights();
@@ -89,7 +104,7 @@ public final class Route {
     if (isPending) {
       return Optional.empty();
     }
-    Optional<String> drawn = choice.draw(last == null ? null : last.instance);
+    Optional<String> drawn = draw.get();
     if (drawn.isPresent() || mayGrow) {
       return drawn;
     } else if (permit == null || hasEnded) {

@@ -9,6 +9,7 @@ import java.util.Collections;
 import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Supplier;
@@ -66,8 +67,11 @@ final class RouteLoadBalancer
     });
   }
 
+  /** Spring states its own weights by repeating instances. */
   private static void pick(Route route, List<String> names, MonoSink<String> sink) {
-    route.pick(names, false, () -> pick(route, names, sink)).ifPresent(sink::success);
+    Runnable repick = () -> pick(route, names, sink);
+    boolean hasShares = Set.copyOf(names).size() < names.size();
+    (hasShares ? route.pickInTurn(names, repick) : route.pick(names, false, repick)).ifPresent(sink::success);
   }
 
   @Override
