@@ -17,10 +17,10 @@ import breakerd
 
 from .aio import AsyncChannel
 from .blocking import BlockingChannel
-from .channels import service_of
+from .channels import reachable, service_of
 from .servers import AsyncServerInterceptor, ServerInterceptor
 
-__all__ = ["AsyncServerInterceptor", "ServerInterceptor", "guard", "service_of"]
+__all__ = ["AsyncServerInterceptor", "ServerInterceptor", "guard", "reachable", "service_of"]
 
 Channel = TypeVar("Channel", grpc.Channel, grpc.aio.Channel)
 

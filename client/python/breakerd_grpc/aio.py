@@ -230,3 +230,7 @@ class AsyncChannel(GuardedChannel, grpc.aio.Channel):
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
+
+    def _connectivity(self) -> grpc.ChannelConnectivity:
+        state: grpc.ChannelConnectivity = self.get_state(try_to_connect=True)
+        return state

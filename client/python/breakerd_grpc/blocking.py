@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import contextvars
 import threading
+from collections import deque
 from collections.abc import Callable, Iterator
 from concurrent import futures
 from typing import Any, ClassVar
 
 import grpc
 
-from breakerd import Permit, forks
+from breakerd import Client, Permit, forks
 from breakerd.deadlines import Deadline
 from breakerd.waiting import WaitingService
 
@@ -229,6 +230,11 @@ class BlockingChannel(GuardedChannel, grpc.Channel):
         "stream_stream": _StreamStream,
     }
 
+    def __init__(self, channel: Any, client: Client, key: Callable[[str], str], wait: float | None) -> None:
+        super().__init__(channel, client, key, wait)
+        # gRPC's thread refers only to this, so it ends if the channel is dropped.
+        self._last_state: deque[grpc.ChannelConnectivity] = deque(maxlen=1)
+
     def subscribe(self, callback: Any, try_to_connect: bool = False) -> None:
         self._wrapped.subscribe(callback, try_to_connect)
 
@@ -239,9 +245,17 @@ class BlockingChannel(GuardedChannel, grpc.Channel):
         for invocation in self._waiting.copy():
             invocation.refuse(grpc.StatusCode.CANCELLED, "Channel closed!", futures.CancelledError())
         self._wrapped.close()
+        self._last_state.append(grpc.ChannelConnectivity.SHUTDOWN)
 
     def __enter__(self) -> BlockingChannel:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+    def _connectivity(self) -> grpc.ChannelConnectivity:
+        # This API shows the state only to subscribers.
+        if not self._last_state:
+            self._last_state.append(grpc.ChannelConnectivity.IDLE)
+            self.subscribe(self._last_state.append, try_to_connect=True)
+        return self._last_state[0]

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, ClassVar
+
+import grpc
 
 import breakerd
 from breakerd import mistakes
@@ -16,6 +18,24 @@ from .invocations import Invocation, Method
 def service_of(method: str) -> str:
     """Returns `shop.Payments` for `/shop.Payments/Charge`."""
     return method.removeprefix("/").partition("/")[0]
+
+
+def reachable(channels: Mapping[str, grpc.Channel | grpc.aio.Channel]) -> list[str]:
+    """Returns the instances for one call of `choose`: the keys of the guarded channels that are not known to be disconnected.
+
+    It leaves out a channel that is closed, or has failed to connect, until gRPC has reconnected it. A channel that has only
+    lost its connection stays, so one call may fail there. If all are disconnected, it returns all, and gRPC's error applies.
+
+    It never blocks. Outside `grpc.aio`, gRPC then watches each channel in a thread, until the channel is closed or dropped.
+    """
+    return [name for name, channel in channels.items() if not _is_disconnected(channel)] or list(channels)
+
+
+def _is_disconnected(channel: object) -> bool:
+    if not isinstance(channel, GuardedChannel):
+        raise TypeError(f"expected a channel from breakerd_grpc.guard, not {type(channel)}")
+    # A failed channel keeps this state while it reconnects. An idle one may be healthy, and connects for its next call.
+    return channel._connectivity() in (grpc.ChannelConnectivity.TRANSIENT_FAILURE, grpc.ChannelConnectivity.SHUTDOWN)
 
 
 class GuardedChannel:
@@ -42,6 +62,10 @@ class GuardedChannel:
 
     def stream_stream(self, method: str, *args: Any, **options: Any) -> Any:
         return self._method("stream_stream", method, args, options)
+
+    def _connectivity(self) -> grpc.ChannelConnectivity:
+        """Returns the last known state. The first call makes the channel connect."""
+        raise NotImplementedError
 
     def _method(self, kind: str, method: str | bytes, args: tuple[Any, ...], options: dict[str, Any]) -> Any:
         plain = getattr(self._wrapped, kind)(method, *args, **options)

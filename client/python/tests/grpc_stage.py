@@ -20,7 +20,7 @@ STOCK = "shop.Stock"
 class Stock:
     """Has a method for each kind of call. A request's words are `reply`, `hang`, or the name of a status."""
 
-    def __init__(self) -> None:
+    def __init__(self, address: str = "127.0.0.1:0") -> None:
         self.requests: list[bytes] = []
         self.has_ended = threading.Event()
         self.is_down = False
@@ -32,7 +32,7 @@ class Stock:
         )
         methods = {kind: getattr(grpc, f"{kind}_rpc_method_handler")(act) for kind, act in zip(KINDS, behaviors, strict=True)}
         self.server = grpc.server(ThreadPoolExecutor(16), [grpc.method_handlers_generic_handler(STOCK, methods)])
-        self.address = f"127.0.0.1:{self.server.add_insecure_port('127.0.0.1:0')}"
+        self.address = f"127.0.0.1:{self.server.add_insecure_port(address)}"
         self.server.start()
 
     def _act(self, requests: Any, context: Any) -> Iterator[bytes]:
@@ -60,8 +60,8 @@ class GrpcStage(Stage, unittest.IsolatedAsyncioTestCase):
         self.stock = self.new_stock()
         self.plain = await self.connect(self.stock.address)
 
-    def new_stock(self) -> Stock:
-        stock = Stock()
+    def new_stock(self, address: str = "127.0.0.1:0") -> Stock:
+        stock = Stock(address)
         self.addCleanup(stock.server.stop, None)
         return stock
 

@@ -13,9 +13,9 @@ import grpc
 
 import breakerd
 from breakerd.testing import FakeClient
-from breakerd_grpc import guard
+from breakerd_grpc import guard, reachable
 
-from .grpc_stage import KINDS, STOCK, GrpcStage
+from .grpc_stage import KINDS, STOCK, GrpcStage, Stock
 from .stage import PATIENCE, Agent
 
 UNARY, GET = "unary_unary", f"/{STOCK}/unary_unary"
@@ -212,6 +212,45 @@ class BothApis:
         # The agent leaves out the failures that it attributes to one instance.
         self.assertIn(agent.service(STOCK)["window"]["total"], range(100 - failures, 101))
         self.assertEqual(client.counters.granted, 100)
+
+    async def test_choosing_skips_a_stopped_server_until_it_is_back(self) -> None:
+        client, stopped = self.client(self.agent()), self.new_stock()
+        addresses = [self.stock.address, stopped.address]
+        channels = {address: guard(await self.connect(address), client) for address in addresses}
+
+        def get(address: str) -> Any:
+            return channels[address].unary_unary(GET)(b"reply", timeout=PATIENCE)
+
+        async def get_async(address: str) -> Any:
+            return await get(address)
+
+        async def choose() -> Any:
+            function = get if self.api is grpc else get_async
+            return await self.do(lambda: client.service(STOCK).choose(reachable(channels), function))
+
+        async def stop(stock: Stock, expected: list[str]) -> None:
+            await asyncio.to_thread(stock.server.stop(None).wait)
+            self.assertEqual(await self.status(channels[stock.address], UNARY, b"reply"), "UNAVAILABLE")
+            await self.until("the failure to connect", lambda: reachable(channels) == expected)
+
+        self.assertEqual(reachable(channels), addresses)
+        await stop(stopped, [self.stock.address])
+        self.assertEqual([await choose() for _ in range(30)], [b"tea"] * 30)
+
+        await stop(self.stock, addresses)
+        with self.assertRaises(grpc.RpcError) as caught:
+            await choose()
+        self.assertEqual((caught.exception.code().name, caught.exception.__cause__), ("UNAVAILABLE", None))
+
+        restarted = self.new_stock(stopped.address)
+        await self.until("the new connection", lambda: reachable(channels) == [stopped.address])
+        self.assertEqual((await choose(), restarted.requests), (b"tea", [b"reply"]))
+
+    async def test_only_open_and_guarded_channels_are_reachable(self) -> None:
+        closed = guard(await self.connect(self.stock.address), self.fake)
+        await self.do(closed.close)
+        self.assertEqual(reachable({"closed": closed, "open": self.channel}), ["open"])
+        self.assertRaises(TypeError, reachable, {"plain": self.plain})
 
 
 class Blocking(BothApis, GrpcStage):
