@@ -9,7 +9,10 @@ import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.nio.file.Path;
+import java.util.Collections;
 import java.util.List;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.AfterAll;
@@ -47,6 +50,7 @@ class SpringCloudTest {
   private Replica sick;
   private ConfigurableApplicationContext weighted;
   private ConfigurableApplicationContext twin;
+  private ConfigurableApplicationContext uneven;
 
   @FeignClient("feign-dead")
   interface Dead {
@@ -82,13 +86,14 @@ class SpringCloudTest {
     final HttpServer server = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
     final String address = "127.0.0.1:" + server.getAddress().getPort();
     volatile int status = 204;
+    volatile int failsEvery = Integer.MAX_VALUE;
 
     Replica() throws IOException {
       server.createContext("/", exchange -> {
         try (exchange) {
-          calls.incrementAndGet();
+          boolean fails = calls.incrementAndGet() % failsEvery == 0;
           if (status != DEAD) {
-            exchange.sendResponseHeaders(status, -1);
+            exchange.sendResponseHeaders(fails ? 500 : status, -1);
           }
         }
       });
@@ -98,11 +103,13 @@ class SpringCloudTest {
 
   @BeforeAll
   void start(@TempDir Path directory) throws IOException {
-    host = new Host(directory, "{}");
+    // Shadow mode keeps the agent's weights equal, even if a busy machine delays calls.
+    host = new Host(directory, "services: {rest-canary: {circuit_breaker: {enforce: 0%}}}");
     healthy = new Replica();
     sick = new Replica();
     weighted = run("--breakerd.load-balancer.enabled=true");
     twin = run();
+    uneven = runWithSpringWeights();
   }
 
   @AfterAll
@@ -112,6 +119,12 @@ class SpringCloudTest {
     sick.server.stop(0);
     weighted.close();
     twin.close();
+    uneven.close();
+  }
+
+  private ConfigurableApplicationContext runWithSpringWeights() {
+    return run("--breakerd.load-balancer.enabled=true", "--spring.cloud.loadbalancer.configurations=weighted",
+        "--spring.cloud.loadbalancer.retry.enabled=true", "--spring.cloud.loadbalancer.retry.retryable-status-codes=503");
   }
 
   private ConfigurableApplicationContext run(String... arguments) {
@@ -119,9 +132,12 @@ class SpringCloudTest {
         .properties("logging.level.root=error", "spring.main.banner-mode=off")
         .initializers(context -> context.getBeanFactory().registerSingleton("client", host.client));
     for (String service : List.of("rest-dead", "rest-failing", "rest-drained", "web-dead", "web-failing", "web-cancelled",
-        "feign-dead", "feign-failing", "guarded")) {
+        "feign-dead", "feign-failing", "guarded", "rest-canary", "rest-heavy", "web-retried")) {
       String key = "spring.cloud.discovery.client.simple.instances." + service;
       shop.properties(key + "[0].uri=http://" + healthy.address, key + "[1].uri=http://" + sick.address);
+    }
+    for (String heavy : List.of("rest-canary[0]", "rest-heavy[1]", "web-retried[0]")) {
+      shop.properties("spring.cloud.discovery.client.simple.instances." + heavy + ".metadata.weight=99");
     }
     return shop.run(arguments);
   }
@@ -175,6 +191,36 @@ class SpringCloudTest {
     int lost = failures(200, caller(weighted, service));
     assertTrue(lost <= 40, service + ": " + lost + " of 200");
     assertEquals(200 - lost, healthy.calls.get());
+  }
+
+  @Test
+  void canaryKeepsItsShareBesideConcurrentCallsAndFailures() throws InterruptedException {
+    sick.status = 204;
+    healthy.calls.set(0);
+    sick.calls.set(0);
+    healthy.failsEvery = 20;
+    ExecutorService threads = Executors.newFixedThreadPool(16);
+    try {
+      threads.invokeAll(Collections.nCopies(500, Executors.callable(caller(uneven, "rest-canary"))));
+    } finally {
+      healthy.failsEvery = Integer.MAX_VALUE;
+      threads.shutdown();
+    }
+    assertEquals(List.of(495, 5), List.of(healthy.calls.get(), sick.calls.get()));
+  }
+
+  @Test
+  void sickInstanceLosesItsLargeShare() {
+    sick.status = 503;
+    int lost = failures(300, caller(uneven, "rest-heavy"));
+    assertTrue(lost <= 100, lost + " of 300");
+  }
+
+  @Test
+  void retryLeavesTheFailedCanary() {
+    sick.status = 503;
+    assertEquals(0, failures(100, caller(uneven, "web-retried")));
+    assertTrue(sick.calls.get() > 0);
   }
 
   @Test
