@@ -109,8 +109,8 @@ func (c *Client) Flush() bool {
 	return c.agent.flush()
 }
 
-// Close rejects the waiting calls, sends the remaining outcomes and disconnects. Later calls are made as without an
-// agent, and do not wait for a permit.
+// Close rejects the calls that use their [Service.WithWait], sends the remaining outcomes and disconnects. Other calls
+// continue as without an agent. So do later ones, which do not wait for a permit.
 func (c *Client) Close() {
 	c.agent.openRedirects().settle(everyRedirect)
 	c.agent.close()

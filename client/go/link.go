@@ -30,7 +30,7 @@ type link struct {
 	stop        context.CancelFunc
 	open        context.Context // Ends when the client begins to close.
 	endWaits    context.CancelFunc
-	waiters     sync.RWMutex // Each waiting call holds it, so that closing can report their rejections.
+	waiters     sync.RWMutex // Each queued call with a wait holds it, so that closing can report their rejections.
 	listeners   listeners
 	pool        pool
 	served      servedNames
@@ -192,28 +192,18 @@ func (l *link) askForPermit(ctx context.Context, t *tally, g *grant, sampled int
 	if ctx.Err() != nil {
 		asking = context.WithoutCancel(ctx)
 	}
-	answer := l.sendAcquire(asking, t, g, sampled, 0)
-	if answer == nil {
-		return nil, asking.Err()
-	} else if !answer.isPoolWait() {
-		return answer, nil
-	}
-	waiting, endWait := l.beginWait(ctx)
-	defer endWait()
-	for answer.isPoolWait() {
-		held := answer
-		if sleep(waiting, cmp.Or(held.rejection(2).RetryAfter, poolWaitDefault)); waiting.Err() == nil {
-			answer = l.sendAcquire(waiting, t, g, sampled, 0)
+	for {
+		answer := l.sendAcquire(asking, t, g, sampled, 0)
+		if answer == nil {
+			return nil, asking.Err()
 		}
-		if answer.text(0) != "granted" && waiting.Err() != nil {
-			if ctx.Err() != nil {
-				return nil, ctx.Err()
-			}
-			t.notePoolUse(1)
-			return nil, l.refusalIn(held).rejection
+		if !answer.isPoolWait() {
+			return answer, nil
+		}
+		if sleep(ctx, cmp.Or(answer.rejection(2).RetryAfter, poolWaitDefault)); ctx.Err() != nil {
+			return nil, ctx.Err()
 		}
 	}
-	return answer, nil
 }
 
 func (l *link) sendAcquire(ctx context.Context, t *tally, g *grant, sampled int64, wait time.Duration) fields {
@@ -505,7 +495,6 @@ func (l *link) flush() bool {
 
 func (l *link) close() {
 	l.endWaits()
-	l.pool.rejectWaiting()
 	l.waiters.Lock()
 	defer l.waiters.Unlock()
 	l.flush()

@@ -122,16 +122,6 @@ func (p *pool) serve() {
 	}
 }
 
-// rejectWaiting ends the wait of all calls that the reserve holds.
-func (p *pool) rejectWaiting() {
-	p.change(func() {
-		for p.queued.Len() > 0 {
-			u := p.queued.Front().Value.(*poolUse)
-			u.dequeue(u.queue.Front(), false)
-		}
-	})
-}
-
 // isAmple returns whether a call needs neither the rule nor a duration, if this many others are in flight.
 func (u *poolUse) isAmple(total int64) bool {
 	return 2*(total+u.pool.permitWaiters.Load()+1) < u.pool.workers && u.isSteady.Load() && !u.service.isTight.Load()

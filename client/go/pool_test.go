@@ -115,16 +115,29 @@ func TestJobWithoutDecisionOutwaitsShortSilence(t *testing.T) {
 	}
 }
 
-func TestCloseRejectsTheCallsInTheReserve(t *testing.T) {
-	p, ctx := newTestPool(t), context.Background()
-	p.pool.services["pay"].reserve.usual = time.Hour
-	p.hold(ctx, "pay", 3)
-	result := p.wait(ctx, "pay")
-	p.expectUse(3, 1)
-	if p.pool.rejectWaiting(); !isRejection(<-result) {
-		t.Error("the call must be rejected")
+func TestCallsWithoutWaitAreSentAfterClose(t *testing.T) {
+	for pool, sizes := range map[string]struct{ workers, connections int64 }{"workers": {4, 0}, "connections": {100, 4}} {
+		t.Run(pool, func(t *testing.T) {
+			p, ctx := newTestPool(t), context.Background()
+			p.open, p.stop = context.WithCancel(ctx)
+			p.endWaits, p.pool.workers = p.stop, sizes.workers
+			p.pool.setConnections("pay", sizes.connections)
+			p.pool.services["pay"].reserve.usual = time.Hour
+			if sizes.connections > 0 { // A service's own pool is shared only once another name has answered.
+				p.hold(ctx, "pay/a", 1).report(Outcome{Result: Success})
+			}
+			last := p.hold(ctx, "pay", 3)
+			result := p.wait(ctx, "pay")
+			p.expectUse(3, 1)
+			p.lose("killed")
+			p.close()
+			last.report(Outcome{Result: Cancelled})
+			if err := <-result; err != nil {
+				t.Error(err)
+			}
+			p.expectUse(3, 0)
+		})
 	}
-	p.expectUse(3, 0)
 }
 
 func TestWaitingCallsLeaveTakeTurnsAndFanOut(t *testing.T) {

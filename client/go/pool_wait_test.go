@@ -42,8 +42,8 @@ func TestHeldCallWaitsUnseen(t *testing.T) {
 				}
 				testkit.ExpectResults(t, agent, client, "")
 			case "closed":
-				if client.Close(); rejectionCode(<-result) != "pool_full" {
-					t.Error("closing must reject the call")
+				if client.Close(); <-result != nil {
+					t.Error("the call must be allowed without an agent")
 				}
 			}
 		})

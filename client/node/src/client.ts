@@ -121,7 +121,10 @@ export class Client {
     return this.agent.flush();
   }
 
-  /** Rejects the waiting calls, sends the remaining outcomes and disconnects. A normal exit does not need this. */
+  /**
+   * Rejects the calls that use their `waitMs`, sends the remaining outcomes and disconnects. Other calls continue as
+   * without an agent. A normal exit does not need this.
+   */
   close(): Promise<void> {
     return this.agent.close();
   }

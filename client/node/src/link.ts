@@ -306,11 +306,9 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
   private async askForPermit(tally: Tally, sampled: number, worker: Worker, caller: Caller): Promise<Grant> {
     let answer = await this.sendAcquire(tally, worker, caller, sampled);
     while (answer[0] === "rejected" && answer[4] === "pool_wait") {
-      if (!caller.hasEnded)
-        await pause(parseMs(answer[6]) || POOL_WAIT_MS, this.closing, (end) => (caller.onLeave = end));
+      if (!caller.hasEnded) await pause(parseMs(answer[6]) || POOL_WAIT_MS, undefined, (end) => (caller.onLeave = end));
       if (caller.hasEnded) throw new Error("the caller has left");
-      if (!this.closing.aborted) answer = await this.sendAcquire(tally, worker, caller, sampled);
-      if (this.closing.aborted && answer[0] !== "granted") this.rejectForPool(tally);
+      answer = await this.sendAcquire(tally, worker, caller, sampled);
     }
     const [verb, detail = ""] = answer;
     if (verb === "granted" || verb === "rejected") {
@@ -576,9 +574,8 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
   async close(): Promise<void> {
     // The agent must still decide the calls that wait for a turn of the event loop.
     if (this.turn) await this.turn;
-    const { hasWaiters } = this;
+    const hasWaiters = this.pool.permitWaiters > 0;
     this.closer.abort();
-    this.pool.rejectWaiting();
     // The attempts in progress end first, so that the agent learns of all rejections.
     if (hasWaiters && (await this.flush())) await nextTurn();
     await this.flush();

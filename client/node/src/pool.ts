@@ -84,12 +84,6 @@ export class Pool {
     );
   }
 
-  /** Ends the wait of all calls that the reserve holds. */
-  rejectWaiting(): void {
-    for (const use of this.queued) use.rejectWaiting();
-    this.wake();
-  }
-
   /** Decides the waiting calls again. */
   wake(): void {
     if (this.queued.size > 0) this.serve();
@@ -231,13 +225,6 @@ export class PoolUse {
     this.service.waiting--;
     this.pool.waiting--;
     return true;
-  }
-
-  rejectWaiting(): void {
-    for (const waiter of this.waiters.keys()) {
-      this.dequeue(waiter);
-      waiter(false);
-    }
   }
 
   /** Decides the first waiting call, or returns until when it waits. */

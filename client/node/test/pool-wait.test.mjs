@@ -55,18 +55,13 @@ test("a held call keeps the process alive until its caller leaves, and does not 
   assert.deepEqual([await results(0), handler.mock.callCount()], ["", 0]);
 });
 
-test("a held call is allowed once the agent is gone", async (context) => {
-  const { client, pay, questions, kill } = await startHolding(context);
-  const call = pay.guard(() => "made");
-  await until(() => questions.length > 0);
-  kill();
-  assert.deepEqual([await call, client.counters.unguarded], ["made", 1]);
-});
-
-test("closing rejects a held call", async (context) => {
-  const { client, pay, questions } = await startHolding(context, 60e6);
-  const call = assert.rejects(pay.guard(assert.fail), { code: "pool_full" });
-  await until(() => questions.length > 0);
-  await Promise.all([client.close(), call]);
-  await noTimerIsLeft();
+test("a held call is allowed once the agent or the client is gone", async (context) => {
+  for (const end of [({ kill }) => kill(), ({ client }) => client.close()]) {
+    const agent = await startHolding(context);
+    const call = agent.pay.guard(() => "made");
+    await until(() => agent.questions.length > 0);
+    await end(agent);
+    assert.deepEqual([await call, agent.client.counters.unguarded], ["made", 1]);
+    await noTimerIsLeft();
+  }
 });

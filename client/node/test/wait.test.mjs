@@ -147,14 +147,40 @@ test("a caller's signal keeps its limit of listeners, and ours has a readable on
   }
 });
 
-test("closing rejects the calls that wait in the reserve", async (context) => {
-  const { client, pay } = await startAgent(context, { revision: 4, workers: 4 });
-  for (let call = 0; call < 3; call++) pay.guard(() => new Promise(() => {}));
-  const waiting = assert.rejects(pay.guard(assert.fail), { code: "pool_full" });
-  assert.equal(client.agent.pool.waiting, 1);
-  const closed = client.close();
-  assert.equal(client.agent.pool.waiting, 0);
-  await Promise.all([closed, waiting]);
+/** Fills the share of `pay` in a pool of four workers or connections. `running` has the functions that end its calls. */
+async function startFull(context, { workers, pool }) {
+  const { client, send } = await startAgent(context, { revision: 4, workers });
+  const [pay, running] = [client.service("pay", { pool }), []];
+  send("limits\tpay\tenforce\t0\t3000\t60000000\t0");
+  await client.flush();
+  if (pool) await client.service("pay/other").guard(() => {});
+  for (let call = 0; call < 3; call++) pay.guard(() => new Promise((end) => running.push(end)));
+  return { client, pay, running };
+}
+
+for (const [name, sizes] of Object.entries({ worker: { workers: 4 }, connection: { pool: 4 } })) {
+  test(`closing rejects a call with a wait that has no ${name}`, async (context) => {
+    const { client } = await startFull(context, sizes);
+    const call = client.service("pay", { waitMs: Infinity }).guard(assert.fail);
+    assert.equal(client.agent.pool.permitWaiters, 1);
+    await Promise.all([client.close(), assert.rejects(call, { code: "pool_full" })]);
+  });
+
+  test(`a call without a wait still gets its ${name} after closing`, async (context) => {
+    const { client, pay, running } = await startFull(context, sizes);
+    const call = pay.guard(() => "made");
+    assert.equal(client.agent.pool.waiting, 1);
+    await client.close();
+    running[0]();
+    assert.equal(await call, "made");
+  });
+}
+
+test("calls without a wait are sent if they await a permit or weights at closing", async (context) => {
+  const { client, pay } = await startAgent(context, { permits: "required", revision: 5 });
+  const calls = [pay.guard(() => "made"), pay.choose(["made"], (instance) => instance)];
+  await client.close();
+  assert.deepEqual(await Promise.all(calls), ["made", "made"]);
 });
 
 test("a connection that ends while the event loop is blocked lets no waiter through", async (context) => {

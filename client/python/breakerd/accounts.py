@@ -32,7 +32,6 @@ class Accounts:
         self.workers = workers  # The explicit size.
         self.is_agent_old = False  # Whether the last agent did not know pools.
         self.has_details = True  # Whether it counts requests, and keeps what pools have learned.
-        self.closings = 0  # A call stops waiting when this changes.
         self._is_enforced = workers is not None or has_local_breaker
         self._limits: dict[str, tuple[int, int]] = {}
         self._connections: dict[str, Connections] = {}  # The services' own pools.
@@ -73,15 +72,6 @@ class Accounts:
                 if covers(service, account.path):
                     account.reclaim()
                     account.connections = pool.share(account.path)
-
-    def end_waits(self) -> None:
-        """Has the calls that wait for a worker rejected. Those of other clients go back to sleep."""
-        with lock[0]:
-            self.closings += 1
-            queues = [pool.waiting.values() for pool in {service.pool for service in self._services.values()}]
-            for queue in [*queues, *(calls.values() for pool in self._connections.values() for calls in pool.waiting.values())]:
-                for wake in tuple(queue):
-                    wake()
 
     def orphan_calls(self) -> None:
         """Notes that the agent does not count the calls in flight."""

@@ -36,7 +36,6 @@ class Owner(Protocol):
     _accounts: Accounts
     _instances: dict[str, Instances]
 
-    def _count(self, **calls: int) -> None: ...
     def _wake_reporter(self) -> None: ...
     def _without_wait(self, path: str, *, is_allowed: bool) -> Permit: ...
     def _own_rejection(self, path: str, code: str, reason: str, *, is_counted: bool) -> Rejected: ...
@@ -64,8 +63,6 @@ class Admission:
         self._accounts = client._accounts
         self._service = service
         self._decide = decide
-        self._closings = self._accounts.closings
-        self._has_waited = False
 
     def wait(self) -> Permit:
         """Returns the permit, or raises `Rejected`. It blocks no event loop but that of a single request."""
@@ -100,7 +97,7 @@ class Admission:
                 slots.borrowed.set(ticket)
             while account.connections and (until := self._connect(worker, account.connections, wake, may_wait)):
                 # A call that rests frees its connection without waking this one.
-                yield from self._pause(min(max(until - monotonic_ns(), 0), PATIENCE_MIN) / 1e9)
+                yield min(max(until - monotonic_ns(), 0), PATIENCE_MIN) / 1e9
             is_shared, has_orphans = bool(account.pool.size.group), self._accounts.has_orphans(account)
             is_left_to_agent = is_shared and self._accounts.has_details and not has_orphans
             may_be_local = False
@@ -141,11 +138,10 @@ class Admission:
                 self._permit = decide()
             except Undecided as undecided:
                 if undecided.retry_after is None or not may_wait():
-                    self._reject_if_closed()
                     # Its traceback would keep this frame, and with it a dropped permit.
                     return undecided.with_traceback(None)
                 decide = functools.partial(self._service._ask, undecided.pick)
-                yield from self._pause(undecided.retry_after)
+                yield undecided.retry_after
             else:
                 return None
 
@@ -154,21 +150,7 @@ class Admission:
 
     def _wait_for_room(self, worker: Worker, wake: Callable[[], None], may_wait: Callable[[], bool]) -> Iterator[float]:
         while until := self._take(worker, wake, may_wait):
-            yield from self._pause(max(until - monotonic_ns(), 0) / 1e9)
-
-    def _pause(self, seconds: float) -> Iterator[float]:
-        self._has_waited = True
-        self._reject_if_closed()
-        yield seconds
-        self._reject_if_closed()
-
-    def _reject_if_closed(self) -> None:
-        if self._has_waited and self._closings != self._accounts.closings:
-            self._client._count(rejected=1)
-            reason = "the client was closed while the call waited for a worker"
-            rejected = Rejected(self._service.path, "closed", reason, "own", None, code="pool_full")
-            rejected._is_by_close = True
-            raise rejected
+            yield max(until - monotonic_ns(), 0) / 1e9
 
     def _connect(
         self, worker: Worker, share: ConnectionShare, wake: Callable[[], None], may_wait: Callable[[], bool]

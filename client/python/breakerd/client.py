@@ -106,7 +106,7 @@ class Client:
     `wait` is how many seconds a call may wait for its permit, whatever would reject it. It may be `math.inf`. Calls go in
     order of arrival, and get the usual rejection or fallback when the time is up, or if 100,000 are waiting. A call's latency
     and the policy's time-out start after the wait. A cancellation, an interrupt or Celery's soft time limit ends the wait,
-    and nothing is reported. `close` rejects the calls that wait.
+    and nothing is reported. `close` rejects these calls while they wait.
 
     Threads, monkey-patched greenlets, and the tasks of asyncio and Trio can wait. A task needs a guard of an `async def`,
     `acquire_async` or the async httpx adapter: a synchronous call in an event loop does not wait, and that is logged once.
@@ -284,10 +284,12 @@ class Client:
         return not self._backlog if session is None else session.flush(timeout)
 
     def close(self) -> None:
-        """Rejects the waiting calls, sends pending reports and disconnects. A later call reconnects, and may wait."""
+        """Rejects the calls that use their `wait`, sends pending reports and disconnects.
+
+        Calls without a `wait` continue, even if they have no worker yet. They and later calls reconnect.
+        """
         forks.check()
-        self._accounts.end_waits()
-        self._queues.wake_all()
+        self._queues.end_waits()
         self._disconnect()
 
     def _disconnect(self) -> None:

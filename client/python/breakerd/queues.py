@@ -107,6 +107,7 @@ class Queues:
 
     def __init__(self) -> None:
         self.active: dict[tuple[str, bool], Queue] = {}
+        self.closings = 0  # A call stops waiting when this changes.
         self._calls = 0
         self._due_at = 0.0
 
@@ -143,9 +144,10 @@ class Queues:
             if was_head and (head := lane.head()):
                 head.ring()
 
-    def wake_all(self) -> None:
-        """Ends the sleep of every call."""
+    def end_waits(self) -> None:
+        """Has the calls with a wait rejected, including those in their first attempt."""
         with lock[0]:
+            self.closings += 1
             for call in [call for queue in self.active.values() for call in queue.calls]:
                 call.ring()
 

@@ -39,7 +39,7 @@ class Waiter:
         self._is_guard = is_guard
         self._is_queued = False
         self._delay = 0.0
-        self._closings = client._accounts.closings
+        self._closings = self._queues.closings
 
     @contextmanager
     def sleeps(self) -> Iterator[Iterator[float]]:
@@ -101,7 +101,7 @@ class Waiter:
                 self._queues.leave(lane, self._alarm)
 
     def _is_closed(self) -> bool:
-        return self._closings != self._client._accounts.closings
+        return self._closings != self._queues.closings
 
     def _attempt(self, service: Service) -> bool:
         """Returns whether the call has borrowed a permit or got its own."""

@@ -12,7 +12,7 @@ from unittest import mock
 import anyio
 
 import breakerd
-from breakerd import origins, pool, reserve, servers, sizes, wire
+from breakerd import admission, origins, pool, reserve, servers, sizes, wire
 from breakerd.reading import Reading
 
 from .stage import DEADLINE, PATIENCE, PROGRAM, ROOT, Stage, wait_for
@@ -98,14 +98,49 @@ class Pools(Stage):
             permits[0].success()
             self.assertEqual(call.result(PATIENCE), 3)
 
-    def test_closing_rejects_a_call_that_waits_for_a_worker(self) -> None:
+    def test_closing_rejects_a_call_with_a_wait_that_has_no_worker(self) -> None:
         self.start(patience=2 * PATIENCE)
         permits = [self.pay.acquire() for _ in range(3)]
         with ThreadPoolExecutor(1) as threads:
-            call = threads.submit(self.rejection, self.pay)
-            wait_for("the call to wait", lambda: self.pool.waiting)
+            call = threads.submit(self.rejection, self.caller.service("pay", wait=2 * PATIENCE))
+            wait_for("the call to wait", self.caller._queues.has_calls)
             self.caller.close()
             self.assertEqual((call.result(PATIENCE).code, self.held()), ("pool_full", len(permits)))
+
+    def test_a_thread_without_a_wait_is_sent_after_closing(self) -> None:
+        for path in ("/nonexistent", self.agent().socket):
+            self.start(path, patience=2 * PATIENCE)
+            permits = [self.pay.acquire() for _ in range(3)]
+            with ThreadPoolExecutor(1) as threads:
+                call = threads.submit(self.pay.call, self.held)
+                wait_for("the call to wait", lambda: self.pool.waiting)
+                self.caller.close()
+                permits[0].success()
+                self.assertEqual(call.result(PATIENCE), 3)
+            permits.clear()
+
+    def test_a_task_without_a_wait_is_sent_after_closing(self) -> None:
+        async def run() -> None:
+            permits = [self.pay.acquire() for _ in range(3)]
+            task = asyncio.create_task(self.pay.call(asyncio.sleep, 0, "sent"))
+            await asyncio.sleep(0)
+            self.assertEqual(len(self.pool.waiting), 1)
+            self.caller.close()
+            permits[0].success()
+            self.assertEqual(await task, "sent")
+
+        self.start(self.agent().socket, patience=2 * PATIENCE)
+        asyncio.run(run())
+
+    def test_a_call_that_the_agent_holds_is_sent_after_closing(self) -> None:
+        def hold_and_close(_service: breakerd.Service, pick: int) -> breakerd.Permit:
+            del client.ask
+            client.close()
+            raise admission.Undecided(TimeoutError("calls are overdue"), pick, 0.001)
+
+        client = self.client(self.agent())
+        client.ask = hold_and_close
+        self.assertEqual(client.service("pay").call(str, "sent"), "sent")
 
     def test_a_process_decides_alone_below_half_of_its_part_and_the_agent_counts_all_calls(self) -> None:
         def shown() -> list[int]:

@@ -54,12 +54,13 @@ class ServicePools(Stage):
         self.unlocked.set()
         self.assertEqual(([call.result() for call in calls], self.use()), ([True] * 40, (0, 0)))
 
-    def test_a_wait_ends_at_its_time_or_with_the_client(self) -> None:
+    def test_a_wait_ends_at_its_time_and_calls_without_one_outlast_the_client(self) -> None:
         self.lock_orders("/nonexistent")
         with self.assertRaisesRegex(breakerd.Rejected, "7 of 10 connections"):
             self.caller.service("db/orders", wait=0.01).call(int)
         self.caller.close()
-        wait_for("the rejections", lambda: self.use() == (7, 0))
+        self.unlocked.set()
+        self.assertEqual([call.result() for call in self.orders], [True] * 20)
 
     def test_an_invalid_size_is_refused(self) -> None:
         for size in (0, 1_000_001, "10", True):

@@ -110,7 +110,10 @@ public class BreakerClient implements AutoCloseable {
     return agent.counters();
   }
 
-  /** Rejects waiting calls, sends the remaining outcomes and disconnects. A program that simply exits does not need this. */
+  /**
+   * Rejects the calls that use their {@linkplain Service#withWait wait}, sends the remaining outcomes and disconnects. Other
+   * calls continue as without an agent. A program that simply exits does not need this.
+   */
   @Override
   public void close() {
     agent.close();

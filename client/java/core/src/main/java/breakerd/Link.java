@@ -314,8 +314,7 @@ final class Link implements Agent, Connection.Listener {
       if (Thread.currentThread().isInterrupted()) {
         throw use.tally.reject("calls_overdue", "the thread was interrupted while it waited for overdue calls");
       }
-      answer = askAgain(service, use.tally, loan, share).await();
-      rejectIfClosed(use.tally, answer);
+      answer = askForPermit(service, use.tally, loan, share).await();
     }
     return grantOrWaive(service.gate, use, loan, answer);
   }
@@ -331,43 +330,26 @@ final class Link implements Agent, Connection.Listener {
     if (share < 0 || tallies.problem != null) {
       return CompletableFuture.completedFuture(withoutAsking(service, use, loan, decision, share));
     }
-    return awaitPermitAsync(service, use, loan, share, caller, false);
+    return awaitPermitAsync(service, use, loan, share, caller);
   }
 
   private CompletableFuture<Grant> awaitPermitAsync(
-      Service service, PoolShare use, HeldSlot loan, long share, CompletableFuture<?> caller, boolean isRepeat) {
-    Question question = isRepeat ? askAgain(service, use.tally, loan, share) : askForPermit(service, use.tally, loan, share);
+      Service service, PoolShare use, HeldSlot loan, long share, CompletableFuture<?> caller) {
+    Question question = askForPermit(service, use.tally, loan, share);
     question.startTimer();
     return question.answer.thenComposeAsync(answer -> {
-      if (isRepeat) {
-        rejectIfClosed(use.tally, answer);
-      }
       if (!mustAskAgain(service, answer)) {
         return CompletableFuture.completedFuture(grantOrWaive(service.gate, use, loan, answer));
       }
       CompletableFuture<Void> pause = new CompletableFuture<>();
       pause.completeOnTimeout(null, answer.poolWaitNanos(), TimeUnit.NANOSECONDS);
       caller.whenComplete((permit, error) -> pause.complete(null));
-      return resumeAfter(pause, caller, () -> awaitPermitAsync(service, use, loan, share, caller, true));
+      return resumeAfter(pause, caller, () -> awaitPermitAsync(service, use, loan, share, caller));
     }, CONTINUATIONS);
   }
 
   private static boolean mustAskAgain(Service service, Line answer) {
     return answer.isPoolWait() && !service.isAsynchronous && service.gate != Gate.HONOURED;
-  }
-
-  private Question askAgain(Service service, Tally tally, HeldSlot loan, long share) {
-    rejectIfClosed(tally, Line.NONE);
-    return askForPermit(service, tally, loan, share);
-  }
-
-  /** Rejects a call that has waited for overdue calls. After the disconnect, it would be allowed unguarded. */
-  private void rejectIfClosed(Tally tally, Line answer) {
-    if (queues.isClosed) {
-      returnUnused(tally, answer);
-      tally.countRejection();
-      throw tally.reject("calls_overdue", "the client was closed while the call waited for overdue calls");
-    }
   }
 
   private static void returnUnused(Tally tally, Line answer) {
@@ -645,7 +627,6 @@ final class Link implements Agent, Connection.Listener {
   @Override
   public void close() {
     queues.close();
-    tallies.rejectWaiting();
     flush();
     tallies.listeners.clear();
     connection.close();

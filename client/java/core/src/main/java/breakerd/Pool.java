@@ -128,17 +128,6 @@ final class Pool {
     worker.decided.complete(null);
   }
 
-  /** Rejects the waiting calls of one client. */
-  void rejectWaiting(Tallies client) {
-    List<Worker> rejected;
-    synchronized (this) {
-      rejected = waiting.stream().filter(worker -> worker.share.tally.owner == client).toList();
-      rejected.forEach(waiting::remove);
-      rejected.forEach(worker -> move(worker, Phase.REJECTED));
-    }
-    resume(rejected);
-  }
-
   void setResting(Grant grant, boolean isResting) {
     update(() -> {
       if (takeOver(grant)) {

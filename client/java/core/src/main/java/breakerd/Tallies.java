@@ -56,12 +56,6 @@ final class Tallies {
     return pool == threads ? server.busy().getAsInt() : -1;
   }
 
-  /** Rejects the calls that wait in the reserve. */
-  void rejectWaiting() {
-    threads.rejectWaiting(this);
-    tasks.rejectWaiting(this);
-  }
-
   boolean expectsLimits() {
     return problem == null && !isAgentOlder;
   }

@@ -13,6 +13,7 @@ import java.lang.ref.WeakReference;
 import java.lang.reflect.Proxy;
 import java.net.http.HttpResponse;
 import java.nio.file.Path;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
@@ -78,13 +79,15 @@ class PoolTest {
   }
 
   @Test
-  void closingRejectsCallsThatWaitInTheReserve() throws Exception {
+  void closingRejectsOnlyTheCallsWithAWait() {
     hold(6, 60);
-    CompletableFuture<Permit> waiting = pay.acquireAsync();
-    assertFalse(waiting.isDone());
+    CompletableFuture<Permit> call = pay.acquireAsync();
+    CompletableFuture<Permit> job = pay.withWait(Duration.ofHours(1)).acquireAsync();
+    assertFalse(call.isDone() || job.isDone());
     client.close();
-    assertEquals(0, pool.usage(share).waiting());
-    assertEquals("pool_full", waiting.handle((permit, error) -> ((RejectedException) error).code()).get());
+    assertEquals("pool_full", job.handle((permit, error) -> ((RejectedException) error).code()).join());
+    held.get(0).report(Outcome.CANCELLED);
+    held.add(call.join());
   }
 
   @Test

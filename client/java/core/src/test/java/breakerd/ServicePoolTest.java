@@ -51,6 +51,12 @@ class ServicePoolTest {
   }
 
   @Test
+  void closingLosesNoCall() {
+    client.close();
+    orders.forEach(call -> call.join().report(Outcome.SUCCESS));
+  }
+
+  @Test
   void restartLosesNoCall() {
     List<CompletableFuture<Permit>> reads = Stream.generate(products::acquireAsync).limit(20).toList();
     assertThrows(TimeoutException.class, () -> orders.get(7).get(1, TimeUnit.SECONDS));

@@ -243,7 +243,7 @@ class WaitTest {
   }
 
   @Test
-  void closingRejectsCallsThatWaitForOverdueCalls() throws Exception {
+  void callsWithoutAWaitAreSentIfTheAgentHoldsThemAtClosing() throws Exception {
     Service pay = connect(4, 0).withWait(null);
     agent.refusal = "rejected  pay closed pool_wait own 1000";
     FutureTask<Permit> blocking = new FutureTask<>(pay::acquire);
@@ -251,8 +251,9 @@ class WaitTest {
     await(() -> !agent.lines("acquire .*").isEmpty());
     CompletableFuture<Permit> deferred = pay.acquireAsync();
     client.close();
-    assertEquals("calls_overdue", rejectionOf(blocking).code());
-    assertEquals("calls_overdue", rejectionOf(deferred).code());
+    blocking.get().report(Outcome.SUCCESS);
+    deferred.get().report(Outcome.SUCCESS);
+    assertEquals(2, client.counters().unguarded());
   }
 
   @Test
