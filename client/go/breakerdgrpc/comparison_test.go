@@ -123,6 +123,11 @@ func TestInterceptorsChangeNothing(t *testing.T) {
 		{"cancelled download", "success", func(c *caller) { c.note(c.open("Echo", both, "a").RecvMsg(&message{})); c.cancel() }},
 		{"dropped until the deadline", "success", func(c *caller) { c.note(c.open("Echo", both, "a").RecvMsg(&message{})); c.expire() }},
 		{"closed connection", "success", func(c *caller) { c.note(c.open("Echo", both, "a").RecvMsg(&message{}), c.Close()) }},
+		{"connection that closed before the call", "cancelled cancelled", func(c *caller) {
+			c.note(c.Close())
+			c.invoke("Join", "a")
+			c.note(c.NewStream(c.ctx, both, "/shop/Echo"))
+		}},
 		{"hang after an upload", "timeout", func(c *caller) { s := c.open("Silent", up, "a"); time.AfterFunc(testkit.Stall, c.expire); c.finish(s) }},
 	} {
 		testkit.Compare(t, row.name, "success "+row.results, func(t *testing.T, client *breakerd.Client) string {

@@ -226,15 +226,67 @@ test("a deadline after a wait is no timeout of the service", async (context) => 
   assert.deepEqual([(await running).code, await agent.results()], [DEADLINE_EXCEEDED, "abandoned"]);
 });
 
-test("a closed channel returns the permit", async (context) => {
-  const agent = await startAgent(context, { permits: "required" });
-  const { guarded, channel } = await start(context, agent.client);
-  const running = guarded("unary", "0");
-  channel.close();
-  assert.deepEqual([(await running).code, await agent.results()], [UNAVAILABLE, "cancelled"]);
-  const interceptors = [clientInterceptor(new FakeClient())];
-  assert.throws(() => guarded("unary", "0", { interceptors }), /shut down/);
-});
+/** Returns an interceptor that delays the start, as one that fetches a token does. */
+const startingAfter = (promise) => (options, nextCall) =>
+  new grpc.InterceptingCall(nextCall(options), {
+    start: (metadata, listener, next) => promise.then(() => next(metadata, listener)),
+  });
+
+/** Returns an interceptor that lists the statuses that pass it. */
+const listing = (codes) => (options, nextCall) =>
+  new grpc.InterceptingCall(nextCall(options), {
+    start: (metadata, listener, next) =>
+      next(metadata, { onReceiveStatus: (status, pass) => [codes.push(status.code), pass(status)] }),
+  });
+
+for (const [mode, options] of Object.entries(MODES)) {
+  test(`a call that is allowed ${mode} fails once and uncounted if its channel has closed`, async (context) => {
+    const agent = await startAgent(context, options);
+    for (const kind of KINDS) {
+      for (const delays of [[], [startingAfter(Promise.resolve())]]) {
+        const { guarded, channel } = await start(context, agent.client);
+        const codes = [];
+        const interceptors = [listing(codes), ...delays, clientInterceptor(agent.client)];
+        const calls = [guarded(kind, "0", { interceptors })];
+        channel.close();
+        calls.push(guarded(kind, "0", { interceptors }));
+        for (const { code, error } of await Promise.all(calls)) {
+          const outer = new FakeClient();
+          await assert.rejects(outer.service("page").guard(() => Promise.reject(error)));
+          assert.deepEqual(
+            [code, outer.outcomes("page").filter(({ result }) => result === "failure")],
+            [UNAVAILABLE, []],
+          );
+        }
+        assert.doesNotMatch(await agent.results(0), /failure|success/);
+        assert.deepEqual(codes, [UNAVAILABLE, UNAVAILABLE], kind);
+      }
+    }
+  });
+
+  test(`a call that is allowed ${mode} fails once and uncounted if a later interceptor throws`, async (context) => {
+    const agent = await startAgent(context, options);
+    const { guarded, channel } = await start(context, agent.client);
+    const fail = () => assert.fail("no token");
+    const having = (requester) => (options, nextCall) => new grpc.InterceptingCall(nextCall(options), requester);
+    const passAndFail = (metadata, listener, next) => [next(metadata, listener), fail()];
+    for (const kind of KINDS) {
+      for (const faulty of [fail, having({ start: fail }), having({ start: passAndFail })]) {
+        const codes = [];
+        const interceptors = [
+          listing(codes),
+          startingAfter(Promise.resolve()),
+          clientInterceptor(agent.client),
+          faulty,
+        ];
+        const { details } = await guarded(kind, "0", { interceptors });
+        assert.doesNotMatch(await agent.results(0), /failure|success/);
+        assert.deepEqual([details, codes], ["no token", [UNAVAILABLE]], kind);
+      }
+    }
+    await until(() => channel.getChannel().internalChannel.callCount === 0);
+  });
+}
 
 test("a server names its services, and gives each call a scope until it ends", async (context) => {
   const { client, received } = await startAgent(context, { permits: "required", revision: 5 });

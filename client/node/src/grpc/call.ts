@@ -13,15 +13,14 @@ import {
 
 import { Route } from "../choose/route";
 import { attributeToCaller } from "../errors";
-import { CANCELLED } from "../outcome";
+import { CALLERS_ACT, CANCELLED } from "../outcome";
 import { type Agent, announceRejection, type Permit } from "../permit";
 import { RejectedError } from "../rejected";
 import type { Service } from "../service";
-import { text } from "../shape";
 import { setImmediate } from "../timers";
 import { type Call, deadlineOf, HeldCall, type MessageContext } from "./held";
 import { withRoute } from "./policy";
-import { INVALID_MESSAGE, localStatus, outcomeOf, rejectedStatus } from "./status";
+import { INVALID_MESSAGE, localStatus, outcomeOf, rejectedStatus, unstartedStatus } from "./status";
 import { StreamReport } from "./stream";
 
 type Listener = NonNullable<Parameters<Call["start"]>[1]>;
@@ -39,7 +38,7 @@ export class GuardedCall implements Call {
   /** The earlier of the caller's deadline and the policy's. */
   private deadline = Infinity;
   private call: Call | undefined;
-  private caller: { readonly listener: Listener; readonly context: AsyncResource } | undefined;
+  private caller: { listener: Listener; readonly context: AsyncResource } | undefined;
   /** Set if the guard has ended the call. */
   private ownStatus: StatusObject | undefined;
 
@@ -124,14 +123,16 @@ export class GuardedCall implements Call {
     }
   }
 
+  /** Never throws, because an earlier interceptor may have delayed the start, and nothing would catch the error. */
   private open(metadata: Metadata): void {
     if (this.ownStatus) return;
     const { options, permit, stream } = this;
     const deadline = permit.timeoutMs && !stream ? Date.now() + Math.ceil(permit.timeoutMs) : Infinity;
     this.deadline = Math.min(deadline, deadlineOf(options));
     stream?.begin(options.method_definition.path);
+    let call: Call | undefined;
     try {
-      const call = permit.run(this.nextCall, deadline < deadlineOf(options) ? { ...options, deadline } : options);
+      call = permit.run(this.nextCall, deadline < deadlineOf(options) ? { ...options, deadline } : options);
       permit.run(call.start.bind(call, metadata), {
         onReceiveMetadata: this.inCallersContext(this.onMetadata.bind(this)),
         onReceiveMessage: this.inCallersContext(this.onMessage.bind(this)),
@@ -139,9 +140,10 @@ export class GuardedCall implements Call {
       });
       this.held.replay((this.call = call));
     } catch (error) {
-      this.route.end();
-      permit.report(CANCELLED);
-      throw error;
+      // A call that has not fully started may never deliver a status.
+      this.call = undefined;
+      this.fail(error);
+      call?.cancelWithStatus(Code.CANCELLED, "Cancelled because the call could not start");
     }
   }
 
@@ -170,18 +172,20 @@ export class GuardedCall implements Call {
     const outcome = isRejection ? CANCELLED : outcomeOf(code, status.details);
     const isPastDeadline = outcome.result === "timeout" && Date.now() + EARLY_MS >= deadlineOf(this.options);
     if (isPastDeadline) this.expiry?.abort();
-    if (outcome === INVALID_MESSAGE) attributeToCaller(status.metadata);
+    if (outcome === INVALID_MESSAGE || outcome === CALLERS_ACT) attributeToCaller(status.metadata);
     this.route.end(outcome);
     if (this.stream) this.stream.end(outcome, isPastDeadline);
     else this.permit.report(outcome);
     if (isRejection) announceRejection();
-    this.caller?.listener.onReceiveStatus?.(status);
+    const listener = this.caller?.listener;
+    // A call that has failed halfway through its start may deliver another status.
+    if (this.caller) this.caller.listener = {};
+    listener?.onReceiveStatus?.(status);
   }
 
-  /** Ends a call that is rejected, or that cannot start after its wait, as on a closed channel. */
+  /** Ends a call that is rejected, or that cannot start, as on a closed channel. */
   private fail(error: unknown): void {
-    if (error instanceof RejectedError) this.endUncounted(rejectedStatus(error));
-    else this.endUncounted(localStatus(Code.UNAVAILABLE, text(error, "message")));
+    this.endUncounted(error instanceof RejectedError ? rejectedStatus(error) : unstartedStatus(error));
   }
 
   private endUncounted(status: StatusObject): void {

@@ -18,6 +18,7 @@ import io.grpc.Status;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
+import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -109,10 +110,20 @@ final class GuardedCall<Q, R> extends HeldCall<Q, R> {
         return reported;
       });
     } catch (RuntimeException | Error error) {
-      permit.report(Outcome.ofException(error));
-      throw error;
+      if (!isExecutorGone(error)) {
+        permit.report(Outcome.ofException(error));
+        throw error;
+      }
+      permit.report(Outcome.CANCELLED);
+      close(listener, Status.UNAVAILABLE.withDescription("The channel's executor has stopped").withCause(error));
+      return;
     }
     release(call);
+  }
+
+  /** A terminated channel releases its executor, and then throws instead of delivering {@code UNAVAILABLE}. */
+  private static boolean isExecutorGone(Throwable error) {
+    return error instanceof RejectedExecutionException || error.getCause() instanceof RejectedExecutionException;
   }
 
   private CallOptions optionsFor(Permit permit) {

@@ -14,9 +14,11 @@ import breakerd.FakeBreakerClient;
 import breakerd.LocalBreaker;
 import breakerd.Outcome;
 import breakerd.Outcome.Result;
+import breakerd.Permit;
 import breakerd.RejectedException;
 import breakerd.RequestScope;
 import breakerd.Scopes;
+import breakerd.Service;
 import breakerd.grpc.TextCalls.Reply;
 import io.grpc.CallOptions;
 import io.grpc.Channel;
@@ -244,6 +246,34 @@ class GrpcBreakerTest {
     assertEquals(Code.CANCELLED, assertThrows(StatusRuntimeException.class, () -> get("OK")).getStatus().getCode());
     assertTrue(Thread.interrupted());
     assertEquals(List.of(), requests);
+  }
+
+  @ParameterizedTest
+  @EnumSource
+  void callFailsUncountedIfItsChannelTerminatesBeforeItsStart(MethodType type) throws InterruptedException {
+    final List<ClientCall<String, String>> calls = List.of(call(type), call(type));
+    assertTrue(plain.shutdown().awaitTermination(30, TimeUnit.SECONDS));
+    assertEquals(Code.UNAVAILABLE, TextCalls.send(calls.get(0), "OK").code());
+    // A terminated channel also releases gRPC's default executor, which then stops.
+    callbacks.shutdown();
+    assertEquals(Code.UNAVAILABLE, TextCalls.send(calls.get(1), "OK").code());
+    assertEquals(List.of(), results());
+  }
+
+  @ParameterizedTest
+  @EnumSource
+  void callFailsIfItsChannelTerminatesDuringItsWait(MethodType type) throws InterruptedException {
+    var options = new BreakerClient.Options(directory.resolve("absent"), null, "", "");
+    client = BreakerClient.create(options, null, 4).withWait(Duration.ofHours(1));
+    client.flush();
+    Service stock = client.service(STOCK);
+    Stream.generate(stock::acquire).limit(30).forEach(permit -> permit.report(Outcome.SUCCESS));
+    List<Permit> share = Stream.generate(stock::acquire).limit(3).toList();
+    final Reply reply = TextCalls.send(call(type), "OK");
+    assertTrue(plain.shutdown().awaitTermination(30, TimeUnit.SECONDS));
+    callbacks.shutdown();
+    share.forEach(permit -> permit.report(Outcome.CANCELLED));
+    assertEquals(List.of(Code.UNAVAILABLE, List.of()), List.of(reply.code(), requests));
   }
 
   @Test
