@@ -27,6 +27,7 @@ def reachable(channels: Mapping[str, grpc.Channel | grpc.aio.Channel]) -> list[s
     lost its connection stays, so one call may fail there. If all are disconnected, it returns all, and gRPC's error applies.
 
     It never blocks. Outside `grpc.aio`, gRPC then watches each channel in a thread, until the channel is closed or dropped.
+    That thread may print a harmless `ValueError` if the channel is closed while it connects.
     """
     return [name for name, channel in channels.items() if not _is_disconnected(channel)] or list(channels)
 
