@@ -1,11 +1,13 @@
 //! The worker pool: waiting, nesting, modes and reports.
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use breaker_client::wire::Greeting;
 use breaker_client::wire::workers::{SINCE, SizeSource};
-use breaker_client::{AcquireOptions, CallReport, Client, Options, Permit, deadline, request};
+use breaker_client::{AcquireOptions, CallReport, Client, Connector, Options, Permit, deadline, request};
 use futures_util::future::join_all;
+use tokio::io::DuplexStream;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -160,4 +162,26 @@ async fn a_restart_that_the_service_s_pool_rides_out_loses_no_call() {
     let (client, _log) = in_memory(&Options::default(), WELCOME, friendly);
     let _db = client.service("db").with_pool(10);
     assert_eq!(query_tables(&client, "db").await.map(|(rejected, _)| rejected), [0, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stopped_background_task_rejects_only_the_calls_with_a_wait() {
+    let absent = Connector::new(|| async { Err::<DuplexStream, _>(ErrorKind::NotFound.into()) });
+    let (client, background) = Client::unspawned(absent, &Options::default());
+    let (client, background) = (client.with_workers(8), tokio::spawn(background));
+    for _ in 0..20 {
+        client.acquire("pay").await.expect("the pool is empty").success();
+    }
+    let (mut held, job) = (burst(&client, "pay", 6).await, client.clone().with_wait(3_600_000 * MS));
+    let began = Instant::now();
+    let timed = async |client: &Client| (client.acquire("pay").await.is_ok(), began.elapsed());
+    let stop = async {
+        sleep(10 * MS).await;
+        background.abort();
+        sleep(190 * MS).await;
+        held.remove(0).cancel();
+    };
+    let (call, (is_job_sent, job_waited), ()) = tokio::join!(timed(&client), timed(&job), stop);
+    assert_eq!((call, is_job_sent), ((true, 200 * MS), false));
+    assert!((10 * MS..200 * MS).contains(&job_waited));
 }
