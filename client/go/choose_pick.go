@@ -61,7 +61,7 @@ func (c *choice) pickLocked(f filter) bool {
 
 // consider returns an entry, whose weight is zero if the filter excludes it.
 func (c *choice) consider(index int, f *filter) candidate {
-	entry := c.weigh(c.table.instance(c.offered[index], f.at), f.at)
+	entry := c.weigh(c.table.entry(c.offered, index, f.at), f.at)
 	entry.index = index
 	if name := entry.instance.name; f.skipped[name] || slices.Contains(f.avoided, name) || f.hasServicePermit && entry.isGuarded {
 		entry.weight = 0

@@ -3,16 +3,17 @@ package breakerd
 import (
 	"cmp"
 	"maps"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
-	"unicode"
 )
 
 const (
 	instancesMax      = 10_000 // Of one service. Further ones are chosen without state.
-	instanceNameMax   = 128
+	comparedMax       = 64     // The first entries of a list, with which later names are compared. It bounds the cost of a choice.
 	cachedTextMax     = 2048
 	instanceIdleMax   = 2 * time.Minute
 	instanceSweepTime = 30 * time.Second
@@ -42,6 +43,7 @@ type instance struct {
 	name               string
 	endpoint           *Service // Nil until it is needed, and if its name is invalid.
 	isChecked, isKept  bool
+	hasAbridgedEntry   bool
 	inFlight, failures int
 	seen, nextTrial    time.Duration
 	// The unsent successes that were on time.
@@ -53,7 +55,21 @@ func (t *instanceTable) currentWeights() *weights {
 	return cmp.Or(t.weights.Load(), withoutAgent)
 }
 
-// instance needs the mutex, as do the methods below.
+// entry returns the instance of a list's entry. Its position names it, if it has no name or that of an earlier entry.
+// It needs the mutex, as do the methods below.
+func (t *instanceTable) entry(offered []string, index int, at time.Duration) *instance {
+	text := offered[index]
+	i := t.instance(text, at)
+	if !i.hasAbridgedEntry || !isAbridged(text, i.name) {
+		return i
+	}
+	isNamesake := func(other string) bool { return other != text && t.instance(other, at).name == i.name }
+	if i.name == "" || slices.ContainsFunc(offered[:min(index, comparedMax)], isNamesake) {
+		return t.instance("unnamed-"+strconv.Itoa(index+1), at)
+	}
+	return i
+}
+
 func (t *instanceTable) instance(text string, at time.Duration) *instance {
 	i := t.byText[text]
 	if i == nil {
@@ -66,6 +82,7 @@ func (t *instanceTable) instance(text string, at time.Duration) *instance {
 				t.byName[i.name] = i
 			}
 		}
+		i.hasAbridgedEntry = i.hasAbridgedEntry || isAbridged(text, name)
 		if i.isKept && len(t.byText) < instancesMax && len(text) <= cachedTextMax {
 			t.byText[strings.Clone(text)] = i
 		}
@@ -102,21 +119,4 @@ func (i *instance) isKnownOpen(at time.Duration) bool {
 	}
 	d := t.decision.Load()
 	return d != nil && d.share == 0 && d.rejection.Service == t.name && (d.isForcedOpen() || at-d.received < d.rejection.RetryAfter)
-}
-
-// instanceName returns the name under which an entry of a list is reported.
-func instanceName(text string) string {
-	if _, rest, hasScheme := strings.Cut(text, "://"); hasScheme {
-		text = rest
-	}
-	if end := strings.IndexAny(text, "?#"); end >= 0 {
-		text = text[:end]
-	}
-	name := strings.Map(func(letter rune) rune {
-		if letter == '/' || letter == '*' || unicode.IsSpace(letter) || unicode.IsControl(letter) {
-			return '_'
-		}
-		return letter
-	}, strings.Trim(text[strings.LastIndex(text, "@")+1:], "/"))
-	return cmp.Or(strings.ToValidUTF8(name[:min(len(name), instanceNameMax)], ""), "_")
 }

@@ -95,14 +95,23 @@ func TestWeightsAreRenewedAndExpire(t *testing.T) {
 func TestInstancesAreNamedAsTheTableSays(t *testing.T) {
 	var table struct {
 		Cases []struct{ Given, Name string }
+		Lists []struct{ Given, Names []string }
 	}
 	text, err := os.ReadFile("../../tests/data/instance_names.json")
 	if err = errors.Join(err, json.Unmarshal(text, &table)); err != nil || len(table.Cases) == 0 {
 		t.Fatal(err)
 	}
 	for _, row := range table.Cases {
-		if got := instanceName(row.Given); got != row.Name {
+		if got := new(instanceTable).entry([]string{row.Given}, 0, 0).name; got != row.Name {
 			t.Errorf("%q is named %q, want %q", row.Given, got, row.Name)
+		}
+	}
+	for _, row := range table.Lists {
+		var instances instanceTable
+		for index, name := range row.Names {
+			if got := instances.entry(row.Given, index, 0).name; got != name {
+				t.Errorf("%q is named %q, want %q", row.Given[index], got, name)
+			}
 		}
 	}
 }

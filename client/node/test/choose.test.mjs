@@ -89,6 +89,22 @@ test("a failure names its instance before its report, also that of an inner guar
   }
 });
 
+test("the entries of a list get distinct names", async (context) => {
+  const { pay, lines } = await withWeights(context, EQUAL);
+  const { lists } = JSON.parse(readFileSync(new URL("../../../tests/data/instance_names.json", import.meta.url)));
+  for (const { given, names } of lists) {
+    const reported = new Map();
+    while (reported.size < new Set(given).size) {
+      const chosen = await pay.choose(given, (entry) => pay.guard(() => refuse(entry), described));
+      reported.set(chosen, (await lines(/(?<=^chosen pay )\S*/)).at(-1));
+    }
+    assert.deepEqual(
+      given.map((entry) => reported.get(entry)),
+      names,
+    );
+  }
+});
+
 test("the subscription is renewed, and healthy choices are merged without a round trip", async (context) => {
   const { pay, lines } = await withWeights(context, EQUAL);
   const advance = stopClock(context);

@@ -50,7 +50,7 @@ class Choice(WaitingService):
         if not self._offered:
             raise ValueError("at least one instance is required")
         self._siblings = client._instances_of(self.path)
-        self._instance = self._siblings.get(self._offered[0])
+        self._instance = self._siblings.at(self._offered, 0)
         self._picker = Picker(self._siblings, self._offered, is_ordered=is_ordered)
 
     def run(self, function: Function, fallback: Function | None, on_failure: bool, classify: Classify | None) -> Any:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextvars import ContextVar
 from time import monotonic
 from typing import NamedTuple
 
-from .names import instance_name
+from .names import instance_name, is_abridged
 from .outcomes import FAILURES
 from .permit import Call
 from .results import ABANDONED, CANCELLED
@@ -17,12 +18,13 @@ from .wire import CALL_US_MAX
 class Instance:
     """One entry of a caller's list."""
 
-    __slots__ = ("calls", "failures", "given", "name", "used_at")
+    __slots__ = ("calls", "failures", "given", "is_abridged", "name", "used_at")
 
     def __init__(self, given: str) -> None:
         if not isinstance(given, str):
             raise TypeError(f"an instance must be a string, not {type(given).__name__}")
         self.given, self.name = given, instance_name(given)
+        self.is_abridged = is_abridged(given, self.name)
         self.calls: set[object] = set()  # In flight. Unlike a counter, a set needs no lock.
         self.failures = 0  # In a row.
         self.used_at = monotonic()  # When a call last began or failed.
@@ -42,7 +44,7 @@ class Instances:
     """The instances of one service. It has no lock, because a finalizer can end a call at any time."""
 
     def __init__(self) -> None:
-        self._by_given: dict[str, Instance] = {}
+        self._by_given: dict[str | tuple[str, int], Instance] = {}
         self._failure: _Failure | None = None
         self._swept_at = monotonic()
 
@@ -50,9 +52,27 @@ class Instances:
         """Returns an instance. Beyond the limits, it has no history."""
         if instance := self._by_given.get(given):
             return instance
-        instance = Instance(given)
-        has_room = len(self._by_given) < INSTANCES_MAX and len(given) <= GIVEN_MAX
-        return self._by_given.setdefault(given, instance) if has_room else instance
+        return self._keep(given, Instance(given))
+
+    def at(self, offered: Sequence[str], index: int) -> Instance:
+        """Returns the instance of a list's entry. Its position names it, if it has no name or that of an earlier entry."""
+        instance = self._by_given.get(offered[index]) or self.get(offered[index])
+        return self._distinguish(instance, offered, index) if instance.is_abridged else instance
+
+    def _distinguish(self, instance: Instance, offered: Sequence[str], index: int) -> Instance:
+        given = instance.given
+        earlier = (offered[place] for place in range(min(index, COMPARED_MAX)))
+        if instance.name and not any(other != given and self.get(other).name == instance.name for other in earlier):
+            return instance
+        if placed := self._by_given.get((given, index)):
+            return placed
+        placed = Instance(given)
+        placed.name = f"unnamed-{index + 1}"
+        return self._keep((given, index), placed)
+
+    def _keep(self, key: str | tuple[str, int], instance: Instance) -> Instance:
+        has_room = len(self._by_given) < INSTANCES_MAX and len(instance.given) <= GIVEN_MAX
+        return self._by_given.setdefault(key, instance) if has_room else instance
 
     def forget_idle(self) -> None:
         """Drops the instances without recent calls, from time to time."""
@@ -148,4 +168,5 @@ _failures: ContextVar[tuple[_Failure, ...]] = ContextVar("breakerd_failed_instan
 FAILURES_MAX = 5
 TRIAL_INTERVAL, RETRY_WITHIN, IDLE_MAX, SWEEP_INTERVAL = 5.0, 30.0, 120.0, 10.0  # Seconds.
 INSTANCES_MAX, GIVEN_MAX = 10_000, 4_096  # The remembered instances of a service, and the characters of each.
+COMPARED_MAX = 64  # The first entries of a list, with which later names are compared. It bounds the cost of a choice.
 REMEMBERED_MAX = 8  # Services whose last failure a caller remembers.

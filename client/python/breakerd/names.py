@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import re
 
+from .addresses import address_of
 from .wire import NAME_MAX
 
 SERVICES_MAX = 16_384  # Services about which a client remembers anything: as many as a page has.
@@ -44,9 +45,36 @@ def prefixes(path: str) -> tuple[str, ...]:
 
 
 def instance_name(given: str) -> str:
-    """Returns the name under which an instance is reported: one segment, without a URL's scheme, credentials and query."""
-    address = re.split("[?#]", given.split("://", 1)[-1], maxsplit=1)[0].rpartition("@")[2].strip("/")
-    return re.sub(f"[{RESERVED}]", "_", address).encode()[:INSTANCE_MAX].decode(errors="ignore") or "_"
+    """Returns one segment with the host, port and path of a list's entry. It is empty if they are unclear."""
+    if "@" not in given and "=" not in given:
+        return _cut(_segment(re.split("[?#]", given.split("://", 1)[-1], maxsplit=1)[0]), INSTANCE_MAX) or "_"
+    if (address := address_of(given)) is None:
+        return ""
+    if len(name := _segment(address)) <= INSTANCE_MAX:
+        return name.decode()
+    # The hash keeps long addresses apart, and is the same on all hosts.
+    suffix = f"~{_fnv1a(name):016x}"
+    return _cut(name, INSTANCE_MAX - len(suffix)) + suffix
+
+
+def is_abridged(given: str, name: str) -> bool:
+    """Whether the name may omit what distinguishes two hosts. A cut can remove a character of four bytes."""
+    return "@" in given or "=" in given or len(name.encode()) > INSTANCE_MAX - 4
+
+
+def _segment(address: str) -> bytes:
+    return re.sub(f"[{RESERVED}]", "_", address.strip("/")).encode()
+
+
+def _cut(name: bytes, length: int) -> str:
+    return name[:length].decode(errors="ignore")
+
+
+def _fnv1a(name: bytes) -> int:
+    state = 0xCBF29CE484222325
+    for byte in name:
+        state = (state ^ byte) * 0x100000001B3 % 2**64
+    return state
 
 
 def check_form(path: str) -> None:

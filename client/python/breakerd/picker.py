@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import random
 from collections.abc import Callable, Iterator, Sequence
 
@@ -41,7 +42,12 @@ class Picker:
 
     def _first(self, is_eligible: Filter) -> Instance | None:
         first = None
-        for instance in map(self._siblings.get, self._offered):
+        for index in itertools.count():
+            try:
+                instance = self._siblings.at(self._offered, index)
+            except IndexError:
+                # Another thread may change the list's length.
+                break
             weight, is_failing, _ = self.standing(instance)
             if weight and is_eligible(instance):
                 if not is_failing or (not instance.calls and _random.random() < weight):
@@ -79,7 +85,7 @@ class Picker:
             place = int(_random.random() * (last + 1))
             index, swaps[place] = swaps.get(place, place), swaps.get(last, last)
             try:
-                instance = self._siblings.get(self._offered[index])
+                instance = self._siblings.at(self._offered, index)
             except IndexError:
                 # Another thread has shortened the list.
                 continue

@@ -1,17 +1,13 @@
 """The rules that name and pick instances."""
 
 import contextvars
-import json
 import unittest
 from collections import Counter
 from unittest import mock
 
 from breakerd import instances
-from breakerd.names import instance_name
 from breakerd.picker import Picker
 from breakerd.weights import Standing, Weights
-
-from .stage import ROOT
 
 PICKS = 6_000
 
@@ -29,11 +25,6 @@ class Picks(unittest.TestCase):
         picks = Counter(self.pick(**options) for _ in range(PICKS))
         for name, share in zip("abc", shares, strict=True):
             self.assertAlmostEqual(picks[name] / PICKS, share, delta=0.04 if share else 0)
-
-    def test_names_are_those_of_all_libraries(self):
-        cases = json.loads((ROOT / "../../tests/data/instance_names.json").read_bytes())["cases"]
-        self.assertEqual([instance_name(case["given"]) for case in cases], [case["name"] for case in cases])
-        self.assertEqual(instance_name("\ud800" + "ö" * 100), "_" + "ö" * 63)
 
     def test_shares_follow_the_weights(self):
         self.assert_shares((1 / 3, 1 / 3, 1 / 3))

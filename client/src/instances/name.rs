@@ -1,15 +1,106 @@
-//! The name under which an instance is reported: one valid segment, without credentials.
+//! The name under which an instance is reported: one valid segment with its host, port and path, or else its position.
 
+mod address;
+
+use std::fmt;
 use std::sync::Arc;
+
+use foldhash::HashMap;
 
 pub(crate) type Name = Arc<str>;
 
-pub(super) fn name_of(given: &str) -> Name {
-    let rest = given.split_once("://").map_or(given, |(_, rest)| rest);
-    let rest = rest.split_once(['?', '#']).map_or(rest, |(rest, _)| rest);
-    let rest = rest.rsplit_once('@').map_or(rest, |(_, rest)| rest).trim_matches('/');
-    let name = rest.replace(|c: char| matches!(c, '/' | '*') || c.is_whitespace() || c.is_control(), "_");
-    if name.is_empty() { "_".into() } else { name[..name.floor_char_boundary(NAME_MAX)].into() }
+/// The names of the strings that callers have offered, and whether each is abridged.
+#[derive(Default)]
+pub(super) struct Names(HashMap<Box<str>, (Name, bool)>);
+
+impl Names {
+    /// Reads the name of a list's entry. Its position names it, if it has no name or that of an earlier entry.
+    pub(super) fn at<S: AsRef<str>, T>(&mut self, list: &[S], index: usize, read: impl FnOnce(&Name) -> T) -> T {
+        let given = list[index].as_ref();
+        if let Some((name, false)) = self.0.get(given) {
+            return read(name);
+        }
+        let (name, is_abridged) = self.of(given);
+        let mut earlier = list[..index.min(COMPARED_MAX)].iter().map(AsRef::as_ref);
+        if name.is_empty() || is_abridged && earlier.any(|other| other != given && self.of(other).0 == name) {
+            return read(&format!("unnamed-{}", index + 1).into());
+        }
+        read(&name)
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.0.clear();
+    }
+
+    fn of(&mut self, given: &str) -> (Name, bool) {
+        if let Some(known) = self.0.get(given) {
+            return known.clone();
+        }
+        let name = name_of(given);
+        // Such a name may omit what distinguishes two hosts. A cut can remove a character of four bytes.
+        let is_abridged = given.contains(['@', '=']) || name.len() > NAME_MAX - 4;
+        if self.0.len() < CACHED_MAX && given.len() <= CACHED_LEN_MAX {
+            self.0.insert(given.into(), (Name::clone(&name), is_abridged));
+        }
+        (name, is_abridged)
+    }
+}
+
+/// Omits the strings, because they can have passwords.
+impl fmt::Debug for Names {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.0.values().map(|(name, _)| name)).finish()
+    }
+}
+
+/// Returns an empty name if the host, port and path are unclear.
+fn name_of(given: &str) -> Name {
+    if !given.contains(['@', '=']) {
+        let rest = given.split_once("://").map_or(given, |(_, rest)| rest);
+        let name = segment(rest.split_once(['?', '#']).map_or(rest, |(rest, _)| rest));
+        return if name.is_empty() { "_".into() } else { name[..name.floor_char_boundary(NAME_MAX)].into() };
+    }
+    let name = segment(&address::of(given).unwrap_or_default());
+    if name.len() <= NAME_MAX {
+        return name.into();
+    }
+    // The hash keeps long addresses apart, and is the same on all hosts.
+    let suffix = format!("~{:016x}", fnv1a(&name));
+    format!("{}{suffix}", &name[..name.floor_char_boundary(NAME_MAX - suffix.len())]).into()
+}
+
+fn segment(address: &str) -> String {
+    address.trim_matches('/').replace(|c: char| matches!(c, '/' | '*') || c.is_whitespace() || c.is_control(), "_")
+}
+
+fn fnv1a(name: &str) -> u64 {
+    name.bytes().fold(0xcbf2_9ce4_8422_2325, |state, byte| (state ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
 }
 
 const NAME_MAX: usize = 128;
+
+/// The first entries of a list, with which later names are compared. It bounds the cost of a choice.
+const COMPARED_MAX: usize = 64;
+
+/// Further and longer strings are read again for each choice.
+const CACHED_MAX: usize = 10_000;
+const CACHED_LEN_MAX: usize = 1_024;
+
+#[cfg(test)]
+mod tests {
+    use super::Names;
+
+    #[test]
+    fn entries_of_a_list_get_distinct_names_and_debug_shows_no_password() {
+        let file: serde_json::Value =
+            serde_json::from_str(include_str!("../../../tests/data/instance_names.json")).unwrap();
+        let mut names = Names::default();
+        for case in file["lists"].as_array().unwrap() {
+            let list: Vec<_> = case["given"].as_array().unwrap().iter().map(|of| of.as_str().unwrap()).collect();
+            for index in 0..list.len() {
+                assert_eq!(names.at(&list, index, ToString::to_string), case["names"][index]);
+            }
+        }
+        assert!(!format!("{names:?}").contains("secret"));
+    }
+}

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::CHOICE_INTERVAL;
 use super::failures::RecentFailures;
-use super::name::{Name, name_of};
+use super::name::{Name, Names};
 use super::pick::{Candidate, Order, Shuffle, better_of_two, first_usable, happens};
 use super::reports::Unsent;
 use super::weights::{Guidance, Link, WeightFeed};
@@ -77,8 +77,7 @@ struct Instance {
 #[derive(Debug)]
 pub(crate) struct Table {
     feed: WeightFeed,
-    /// The name of each string that callers have offered.
-    names: HashMap<Box<str>, Name>,
+    names: Names,
     instances: HashMap<Name, Instance>,
     next_sweep: Instant,
     failures: RecentFailures,
@@ -100,7 +99,7 @@ impl Table {
         feed.set_link(link);
         Self {
             feed,
-            names: HashMap::default(),
+            names: Names::default(),
             instances: HashMap::default(),
             next_sweep: now + SWEEP_INTERVAL,
             failures: RecentFailures::default(),
@@ -132,7 +131,7 @@ impl Table {
         }
         self.forget_idle(now);
         let Some(index) = self.pick(now, offer, progress) else { return Next::NoInstance };
-        let name = with_name(&mut self.names, offer.instances[index].as_ref(), Name::clone);
+        let name = self.names.at(offer.instances, index, Name::clone);
         let (is_guarded, is_tracked) = (self.feed.of(&name).is_guarded, self.enter(now, &name));
         let weights_version = self.feed.version;
         let mut picked =
@@ -149,7 +148,7 @@ impl Table {
         let len = offer.instances.len();
         let weigh = |name: &Name| candidate(now, feed, name, instances.get(name));
         let mut at = |index: usize, avoided: &[&Name]| {
-            with_name(names, offer.instances[index].as_ref(), |name| match weigh(name) {
+            names.at(offer.instances, index, |name| match weigh(name) {
                 of if avoided.contains(&name) || progress.skipped.contains(name) => Candidate { weight: 0.0, ..of },
                 of if progress.needs_rejection => Candidate { weight: of.weight.max(LAST_RESORT), ..of },
                 of => of,
@@ -284,17 +283,6 @@ impl Table {
     }
 }
 
-fn with_name<T>(names: &mut HashMap<Box<str>, Name>, given: &str, read: impl FnOnce(&Name) -> T) -> T {
-    if let Some(name) = names.get(given) {
-        return read(name);
-    }
-    let name = name_of(given);
-    if names.len() < INSTANCES_MAX && given.len() <= CACHED_LEN_MAX {
-        names.insert(given.into(), Name::clone(&name));
-    }
-    read(&name)
-}
-
 /// Without weights, a run of failures makes an instance the last resort until its next trial.
 fn candidate(now: Instant, feed: &WeightFeed, name: &str, own: Option<&Instance>) -> Candidate {
     let (Guidance { weight, is_failing, .. }, in_flight) = (feed.of(name), own.map_or(0, |own| own.in_flight));
@@ -313,4 +301,3 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Further instances are chosen without a state.
 const INSTANCES_MAX: usize = 10_000;
-const CACHED_LEN_MAX: usize = 1_024;

@@ -1,28 +1,21 @@
 // What this process knows about the instances of one service.
 
 import { isValidName } from "../name";
+import { isAbridged, nameOf } from "./instance-name";
 
 export const INSTANCES_MAX = 10_000;
-const NAME_BYTES_MAX = 128;
 const CACHED_LENGTH_MAX = 2048;
+/** The first entries of a list, with which later names are compared. It bounds the cost of a choice. */
+const COMPARED_MAX = 64;
 const FAILURES_MAX = 5;
 const TRIAL_MS = 5000;
 const IDLE_MS = 120_000;
 const SWEEP_MS = 10_000;
 
-/** Returns the reported name of a list's entry, which omits the credentials of a URL. */
-function nameOf(entry: string): string {
-  const [address = ""] = entry.replace(/^.*?:\/\//s, "").split(/[?#]/, 1);
-  const name = address
-    .slice(address.lastIndexOf("@") + 1)
-    .replace(/^\/+|(?<!\/)\/+$/g, "")
-    .replace(/[/*\p{White_Space}\p{Cc}\p{Cs}]/gu, "_");
-  return name.slice(0, new TextEncoder().encodeInto(name, new Uint8Array(NAME_BYTES_MAX)).read) || "_";
-}
-
 export class Instance {
   /** The name of its own breaker, if that is valid. */
   readonly endpoint: string | undefined;
+  hasAbridgedEntry = false;
   inFlight = 0;
   usedAt = 0;
   private failures = 0;
@@ -63,8 +56,18 @@ export class InstanceTable {
 
   constructor(private readonly service: string) {}
 
-  /** Returns the instance of a list's entry. A full table does not keep a new one. */
-  of(entry: unknown, now: number): Instance {
+  /** Returns the instance of a list's entry. Its position names it, if it has no name or that of an earlier entry. */
+  at(entries: readonly unknown[], index: number, now: number): Instance {
+    const entry = entries[index];
+    const instance = this.of(entry, now);
+    if (!instance.hasAbridgedEntry || !isAbridged(String(entry), instance.name)) return instance;
+    const isNamesake = (other: unknown): boolean => other !== entry && this.of(other, now).name === instance.name;
+    const needsPosition = !instance.name || entries.slice(0, Math.min(index, COMPARED_MAX)).some(isNamesake);
+    return needsPosition ? this.of(`unnamed-${index + 1}`, now) : instance;
+  }
+
+  /** A full table does not keep a new instance. */
+  private of(entry: unknown, now: number): Instance {
     if (now - this.sweptAt >= SWEEP_MS) this.sweep(now);
     const instance = this.byEntry.get(entry) ?? this.add(String(entry));
     instance.usedAt = now;
@@ -75,6 +78,7 @@ export class InstanceTable {
     const name = nameOf(entry);
     const known = this.byName.get(name);
     const instance = known ?? new Instance(this.service, name);
+    instance.hasAbridgedEntry ||= isAbridged(entry, name);
     if (!known && this.byName.size >= INSTANCES_MAX) return instance;
     this.byName.set(name, instance);
     // Many entries can have one name, as signed URLs do.

@@ -55,7 +55,7 @@ export class Offer implements Candidates {
   }
 
   private instance(index: number): Instance {
-    return this.balancer.instances.of(this.entries[index], this.now);
+    return this.balancer.instances.at(this.entries, index, this.now);
   }
 
   private weightOf(instance: Instance): Weight {

@@ -125,7 +125,7 @@ final class Choice {
     synchronized (balancer) {
       long now = System.nanoTime();
       if (previous != null) {
-        ofCaller.set(balancer.instances.of(previous, now), now);
+        ofCaller.set(balancer.instances.find(entries, previous, now), now);
       }
       return Optional.ofNullable(pickNext(now, false)).map(Pick::entry);
     }
@@ -142,7 +142,7 @@ final class Choice {
   void beginAt(String entry) {
     synchronized (balancer) {
       long now = System.nanoTime();
-      start(balancer.instances.of(entry, now), now);
+      start(balancer.instances.find(entries, entry, now), now);
     }
   }
 

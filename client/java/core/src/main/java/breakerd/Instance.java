@@ -3,6 +3,7 @@ package breakerd;
 import java.nio.ByteBuffer;
 import java.nio.CharBuffer;
 import java.nio.charset.StandardCharsets;
+import java.util.HexFormat;
 import java.util.concurrent.TimeUnit;
 import java.util.regex.Pattern;
 
@@ -19,6 +20,7 @@ final class Instance {
   /** The name of its own breaker, or null if that would be invalid. */
   final String endpoint;
 
+  boolean hasAbridgedEntry;
   int inFlight;
   long lastUsed;
 
@@ -35,21 +37,48 @@ final class Instance {
     endpoint = ServiceNames.isValid(path) ? path : null;
   }
 
-  /** Returns the reported name of a list's entry, which omits the credentials of a URL. */
+  /** Returns one segment with the host, port and path of a list's entry. It is empty if they are unclear. */
   static String nameOf(String entry) {
-    int scheme = entry.indexOf("://");
-    String address = SUFFIX.split(scheme < 0 ? entry : entry.substring(scheme + 3), 2)[0];
-    int start = address.lastIndexOf('@') + 1;
-    int end = address.length();
-    while (start < end && address.charAt(start) == '/') {
-      start++;
+    if (entry.indexOf('@') < 0 && entry.indexOf('=') < 0) {
+      int scheme = entry.indexOf("://");
+      String name = segment(SUFFIX.split(scheme < 0 ? entry : entry.substring(scheme + 3), 2)[0]);
+      return name.isEmpty() ? "_" : cut(name, NAME_BYTES_MAX);
     }
-    while (start < end && address.charAt(end - 1) == '/') {
-      end--;
+    String address = Addresses.of(entry);
+    if (address == null) {
+      return "";
     }
-    CharBuffer name = CharBuffer.wrap(RESERVED.matcher(address.substring(start, end)).replaceAll("_"));
-    StandardCharsets.UTF_8.newEncoder().encode(name, ByteBuffer.allocate(NAME_BYTES_MAX), true);
-    return start == end ? "_" : name.flip().toString();
+    String name = segment(address);
+    if (cut(name, NAME_BYTES_MAX).equals(name)) {
+      return name;
+    }
+    // The hash keeps long addresses apart, and is the same on all hosts.
+    String suffix = "~" + HexFormat.of().toHexDigits(fnv1a(name));
+    return cut(name, NAME_BYTES_MAX - suffix.length()) + suffix;
+  }
+
+  /** Returns whether the name may omit what distinguishes two hosts. A cut can remove a character of four bytes. */
+  static boolean isAbridged(String entry, String name) {
+    return entry.indexOf('@') >= 0 || entry.indexOf('=') >= 0
+        || name.getBytes(StandardCharsets.UTF_8).length > NAME_BYTES_MAX - 4;
+  }
+
+  private static String segment(String address) {
+    return RESERVED.matcher(Addresses.trim(address, "/")).replaceAll("_");
+  }
+
+  private static String cut(String name, int bytes) {
+    CharBuffer kept = CharBuffer.wrap(name);
+    StandardCharsets.UTF_8.newEncoder().encode(kept, ByteBuffer.allocate(bytes), true);
+    return kept.flip().toString();
+  }
+
+  private static long fnv1a(String name) {
+    long state = 0xcbf29ce484222325L;
+    for (byte next : name.getBytes(StandardCharsets.UTF_8)) {
+      state = (state ^ Byte.toUnsignedInt(next)) * 0x100000001b3L;
+    }
+    return state;
   }
 
   boolean hasJustFailed(long now) {

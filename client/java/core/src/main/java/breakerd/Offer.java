@@ -92,7 +92,7 @@ final class Offer implements Picker.Candidates {
   }
 
   private Instance instance(int index) {
-    return balancer.instances.of(entries.get(index), now);
+    return balancer.instances.at(entries, index, now);
   }
 
   private boolean isGuarded(Instance instance, Weight weight) {

@@ -11,6 +11,8 @@ import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import java.io.File;
 import java.io.IOException;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.function.IntSupplier;
 import org.junit.jupiter.api.Test;
 
@@ -67,9 +69,22 @@ class PickerTest {
   @Test
   void namesMatchTheSharedTable() throws IOException {
     for (JsonNode row : new ObjectMapper().readTree(new File("../../../tests/data/instance_names.json")).get("cases")) {
-      assertEquals(row.get("name").asText(), Instance.nameOf(row.get("given").asText()));
+      assertEquals(row.get("name").asText(), new InstanceTable("pay", 0).find(List.of(), row.get("given").asText(), 0).name);
     }
     assertEquals("a" + "😀".repeat(31), Instance.nameOf("a" + "😀".repeat(40)));
+  }
+
+  @Test
+  void theEntriesOfAListGetDistinctNames() throws IOException {
+    for (JsonNode row : new ObjectMapper().readTree(new File("../../../tests/data/instance_names.json")).get("lists")) {
+      InstanceTable table = new InstanceTable("pay", 0);
+      List<String> entries = new ArrayList<>();
+      row.get("given").forEach(entry -> entries.add(entry.asText()));
+      for (int index = 0; index < entries.size(); index++) {
+        assertEquals(row.get("names").get(index).asText(), table.at(entries, index, 0).name);
+        assertSame(table.at(entries, index, 0), table.find(entries, entries.get(index), 0));
+      }
+    }
   }
 
   @Test

@@ -1,0 +1,49 @@
+package breakerd
+
+import (
+	"cmp"
+	"fmt"
+	"hash/fnv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+const instanceNameMax = 128
+
+// instanceName returns one segment with the host, port and path of a list's entry. It is empty if they are unclear.
+func instanceName(text string) string {
+	if !strings.ContainsAny(text, "@=") {
+		if _, rest, hasScheme := strings.Cut(text, "://"); hasScheme {
+			text = rest
+		}
+		return cmp.Or(cutName(asSegment(upTo(text, "?#")), instanceNameMax), "_")
+	}
+	name := asSegment(addressOf(text))
+	if len(name) <= instanceNameMax {
+		return name
+	}
+	// The hash keeps long addresses apart, and is the same on all hosts.
+	hash := fnv.New64a()
+	_, _ = hash.Write([]byte(name))
+	suffix := fmt.Sprintf("~%016x", hash.Sum64())
+	return cutName(name, instanceNameMax-len(suffix)) + suffix
+}
+
+// isAbridged returns whether the name may omit what distinguishes two hosts.
+func isAbridged(text, name string) bool {
+	return strings.ContainsAny(text, "@=") || len(name) > instanceNameMax-utf8.UTFMax
+}
+
+func asSegment(address string) string {
+	return strings.Map(func(letter rune) rune {
+		if letter == '/' || letter == '*' || unicode.IsSpace(letter) || unicode.IsControl(letter) {
+			return '_'
+		}
+		return letter
+	}, strings.Trim(address, "/"))
+}
+
+func cutName(name string, length int) string {
+	return strings.ToValidUTF8(name[:min(len(name), length)], "")
+}

@@ -1,0 +1,37 @@
+// The name under which an instance is reported.
+
+import { addressOf, trim } from "./address";
+
+const NAME_BYTES_MAX = 128;
+
+/** Returns one segment with the host, port and path of a list's entry. It is empty if they are unclear. */
+export function nameOf(entry: string): string {
+  if (!/[@=]/.test(entry)) {
+    const [address = ""] = entry.replace(/^.*?:\/\//s, "").split(/[?#]/, 1);
+    return cut(segment(address), NAME_BYTES_MAX) || "_";
+  }
+  const name = segment(addressOf(entry) ?? "");
+  if (Buffer.byteLength(name) <= NAME_BYTES_MAX) return name;
+  // The hash keeps long addresses apart, and is the same on all hosts.
+  const suffix = `~${fnv1a(name).toString(16).padStart(16, "0")}`;
+  return cut(name, NAME_BYTES_MAX - suffix.length) + suffix;
+}
+
+/** Whether the name may omit what distinguishes two hosts. A cut can remove a character of four bytes. */
+export function isAbridged(entry: string, name: string): boolean {
+  return /[@=]/.test(entry) || Buffer.byteLength(name) > NAME_BYTES_MAX - 4;
+}
+
+function segment(address: string): string {
+  return trim(address, "/").replace(/[/*\p{White_Space}\p{Cc}\p{Cs}]/gu, "_");
+}
+
+function cut(name: string, bytes: number): string {
+  return name.slice(0, new TextEncoder().encodeInto(name, new Uint8Array(bytes)).read);
+}
+
+function fnv1a(name: string): bigint {
+  let state = 0xcbf29ce484222325n;
+  for (const byte of Buffer.from(name)) state = BigInt.asUintN(64, (state ^ BigInt(byte)) * 0x100000001b3n);
+  return state;
+}
