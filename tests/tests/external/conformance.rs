@@ -53,6 +53,7 @@ macro_rules! suite {
                 calls::the_test_double_needs_no_agent,
                 choosing::a_dead_instance_is_avoided_and_trips_nothing,
                 choosing::a_forced_open_instance_is_never_chosen,
+                choosing::an_older_release_without_weights_keeps_calls_from_a_forced_open_instance,
                 choosing::an_ordered_list_leaves_only_a_failing_primary,
                 choosing::without_an_agent_a_process_avoids_a_dead_instance,
                 events::the_state_and_its_changes_need_no_call,

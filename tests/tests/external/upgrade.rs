@@ -86,8 +86,14 @@ fn agents_of_older_release_0ac7a7f3_trip_and_recover_with_current_ones() {
 
 #[test]
 #[ignore = "needs the agent of release b1b8f11b"]
-fn agents_of_b1b8f11b_trip_and_recover_with_current_ones() {
+fn agents_of_older_release_b1b8f11b_trip_and_recover_with_current_ones() {
     trip_and_recover_together("b1b8f11b", "4 of 4 hosts");
+}
+
+#[test]
+#[ignore = "needs the agent of release 89f9ba80"]
+fn agents_of_89f9ba80_trip_and_recover_with_current_ones() {
+    trip_and_recover_together("89f9ba80", "4 of 4 hosts");
 }
 
 #[test]
@@ -173,8 +179,14 @@ fn overrides_pass_between_agents_of_older_release_0ac7a7f3_and_current_ones() {
 
 #[test]
 #[ignore = "needs the agent of release b1b8f11b"]
-fn overrides_pass_between_agents_of_b1b8f11b_and_current_ones() {
+fn overrides_pass_between_agents_of_older_release_b1b8f11b_and_current_ones() {
     exchange_overrides("b1b8f11b");
+}
+
+#[test]
+#[ignore = "needs the agent of release 89f9ba80"]
+fn overrides_pass_between_agents_of_89f9ba80_and_current_ones() {
+    exchange_overrides("89f9ba80");
 }
 
 #[test]
@@ -201,7 +213,7 @@ fn an_agent_of_older_release_bae63d9_carries_namespaces_apart_from_its_own_servi
 
 #[test]
 #[ignore = "needs the agent of release b1b8f11b"]
-fn an_agent_of_b1b8f11b_applies_a_recursive_override_to_the_service_alone() {
+fn an_agent_of_older_release_b1b8f11b_applies_a_recursive_override_to_the_service_alone() {
     let old = member("old", None, &[], "").run_by(&released("b1b8f11b")).start();
     let new = member("new", None, &[old.gossip_address()], "").start();
     wait_for("both to see each other", || (old.members().len() == 2 && new.members().len() == 2).then_some(()));

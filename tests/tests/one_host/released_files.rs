@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use breaker_agent::storage::peers::SavedPeers;
-use breaker_client::wire::State;
+use breaker_client::wire::{CallReport, State};
 use breaker_tests::harness::{Agent, Plan, member};
 use breaker_tests::tidy::root;
 use rustix::process::Signal;
@@ -26,6 +26,7 @@ const BAE63D9: Release = Release { commit: "bae63d9", saved_at: 1_798_372_876 };
 const V0_1_1: Release = Release { commit: "2753efd7", saved_at: 1_798_585_438 };
 const V0_2_0: Release = Release { commit: "0ac7a7f3", saved_at: 1_798_709_108 };
 const V0_2_1: Release = Release { commit: "b1b8f11b", saved_at: 1_798_795_551 };
+const V0_2_2: Release = Release { commit: "89f9ba80", saved_at: 1_798_875_191 };
 
 impl Release {
     fn fixture(&self, name: &str) -> PathBuf {
@@ -113,6 +114,14 @@ fn overrides_keys_and_records_of_b1b8f11b_are_kept() {
 }
 
 #[test]
+fn overrides_keys_and_records_of_89f9ba80_are_kept() {
+    let agent = assert_kept(&V0_2_2);
+    agent.report(&["reports/daily", "media/video"], &CallReport::success(), 1);
+    let states = ["staging*pay", "reports/daily", "media/video"].map(|service| agent.service(service).state);
+    assert_eq!(states, [State::ForcedOpen, State::Disabled, State::MetricsOnly]);
+}
+
+#[test]
 fn saved_peers_and_gateways_are_read() {
     for (file, cluster, address) in
         [("agent.peers", "breakerd", "127.0.0.1:27376"), ("agent.gateways", "breakerd-fleet", "127.0.0.1:27378")]
@@ -122,7 +131,7 @@ fn saved_peers_and_gateways_are_read() {
             seeds: [address.to_owned()].into(),
             addresses: [address.parse().unwrap()].into(),
         };
-        for release in [V0_1_1, V0_2_0, V0_2_1] {
+        for release in [V0_1_1, V0_2_0, V0_2_1, V0_2_2] {
             assert_eq!(SavedPeers::read(release.read(file).as_bytes()).as_ref(), Some(&expected), "{}", release.commit);
         }
     }
@@ -177,6 +186,13 @@ fn at_the_time_of_the_files_every_answer_is_that_of_0ac7a7f3() {
 fn at_the_time_of_the_files_every_answer_is_that_of_b1b8f11b() {
     let agent = assert_same_answers(&V0_2_1);
     assert_same_answer(&agent, &V0_2_1, "explain ledger --at 2027-01-01T09:24:40.363Z");
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn at_the_time_of_the_files_every_answer_is_that_of_89f9ba80() {
+    let agent = assert_same_answers(&V0_2_2);
+    assert_same_answer(&agent, &V0_2_2, "explain ledger --at 2027-01-02T07:31:58.492Z");
 }
 
 fn assert_same_answers(release: &Release) -> Agent {

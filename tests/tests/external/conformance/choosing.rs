@@ -33,15 +33,21 @@ pub(crate) fn a_dead_instance_is_avoided_and_trips_nothing(language: Language) {
 }
 
 pub(crate) fn a_forced_open_instance_is_never_chosen(language: Language) {
-    for agent in [Agent::alone(""), member("old", None, &[], "").run_by(&released("b1b8f11b")).start()] {
-        agent.ctl(&["force-open", "api/a"]).well();
-        let mut application = Application::connected(language, &agent);
-        assert!(matches!(choose(&mut application, "-", "any"), [0, (1..), (1..), 0]));
-        assert_eq!(choose(&mut application, "-", "ordered"), [0, 30, 0, 0]);
-        agent.ctl(&["force-open", "api/b"]).well();
-        agent.ctl(&["force-open", "api/c"]).well();
-        wait_for("rejections", || (choose(&mut application, "-", "any") == [0, 0, 0, 30]).then_some(()));
-    }
+    assert_overrides_are_followed(language, &Agent::alone(""));
+}
+
+pub(crate) fn an_older_release_without_weights_keeps_calls_from_a_forced_open_instance(language: Language) {
+    assert_overrides_are_followed(language, &member("old", None, &[], "").run_by(&released("b1b8f11b")).start());
+}
+
+fn assert_overrides_are_followed(language: Language, agent: &Agent) {
+    agent.ctl(&["force-open", "api/a"]).well();
+    let mut application = Application::connected(language, agent);
+    assert!(matches!(choose(&mut application, "-", "any"), [0, (1..), (1..), 0]));
+    assert_eq!(choose(&mut application, "-", "ordered"), [0, 30, 0, 0]);
+    agent.ctl(&["force-open", "api/b"]).well();
+    agent.ctl(&["force-open", "api/c"]).well();
+    wait_for("rejections", || (choose(&mut application, "-", "any") == [0, 0, 0, 30]).then_some(()));
 }
 
 pub(crate) fn an_ordered_list_leaves_only_a_failing_primary(language: Language) {
