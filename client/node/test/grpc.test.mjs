@@ -226,10 +226,25 @@ test("a deadline after a wait is no timeout of the service", async (context) => 
   assert.deepEqual([(await running).code, await agent.results()], [DEADLINE_EXCEEDED, "abandoned"]);
 });
 
+test("a closed channel returns the permit, and throws to a later call as without the guard", async (context) => {
+  const agent = await startAgent(context, { permits: "required" });
+  const { guarded, channel } = await start(context, agent.client);
+  const running = guarded("unary", "0");
+  channel.close();
+  assert.deepEqual([(await running).code, await agent.results()], [UNAVAILABLE, "cancelled"]);
+  const interceptors = [clientInterceptor(new FakeClient())];
+  assert.throws(() => guarded("unary", "0", { interceptors }), /shut down/);
+});
+
 /** Returns an interceptor that delays the start, as one that fetches a token does. */
 const startingAfter = (promise) => (options, nextCall) =>
   new grpc.InterceptingCall(nextCall(options), {
     start: (metadata, listener, next) => promise.then(() => next(metadata, listener)),
+  });
+
+const startingInNextTick = (options, nextCall) =>
+  new grpc.InterceptingCall(nextCall(options), {
+    start: (metadata, listener, next) => process.nextTick(next, metadata, listener),
   });
 
 /** Returns an interceptor that lists the statuses that pass it. */
@@ -243,7 +258,7 @@ for (const [mode, options] of Object.entries(MODES)) {
   test(`a call that is allowed ${mode} fails once and uncounted if its channel has closed`, async (context) => {
     const agent = await startAgent(context, options);
     for (const kind of KINDS) {
-      for (const delays of [[], [startingAfter(Promise.resolve())]]) {
+      for (const delays of [[startingAfter(Promise.resolve())], [startingInNextTick]]) {
         const { guarded, channel } = await start(context, agent.client);
         const codes = [];
         const interceptors = [listing(codes), ...delays, clientInterceptor(agent.client)];

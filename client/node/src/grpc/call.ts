@@ -22,6 +22,7 @@ import { type Call, deadlineOf, HeldCall, type MessageContext } from "./held";
 import { withRoute } from "./policy";
 import { INVALID_MESSAGE, localStatus, outcomeOf, rejectedStatus, unstartedStatus } from "./status";
 import { StreamReport } from "./stream";
+import { currentTurn } from "./turn";
 
 type Listener = NonNullable<Parameters<Call["start"]>[1]>;
 
@@ -33,6 +34,7 @@ export class GuardedCall implements Call {
   private readonly route: Route;
   private readonly stream: StreamReport | undefined;
   private readonly held: HeldCall;
+  private readonly createdIn = currentTurn();
   /** Aborted at the caller's deadline, of which a wait may have used a part. */
   private readonly expiry: AbortController | undefined;
   /** The earlier of the caller's deadline and the policy's. */
@@ -123,7 +125,7 @@ export class GuardedCall implements Call {
     }
   }
 
-  /** Never throws, because an earlier interceptor may have delayed the start, and nothing would catch the error. */
+  /** Throws only to the code that made the call, as gRPC does. After a delayed start, nothing would catch the error. */
   private open(metadata: Metadata): void {
     if (this.ownStatus) return;
     const { options, permit, stream } = this;
@@ -142,8 +144,11 @@ export class GuardedCall implements Call {
     } catch (error) {
       // A call that has not fully started may never deliver a status.
       this.call = undefined;
+      const isDirect = this.createdIn === currentTurn();
+      if (isDirect) this.caller = undefined;
       this.fail(error);
       call?.cancelWithStatus(Code.CANCELLED, "Cancelled because the call could not start");
+      if (isDirect) throw error;
     }
   }
 

@@ -17,8 +17,8 @@ export interface ClientInterceptorOptions extends WaitOptions {
  * Returns an interceptor that guards each call. List it last, so that it sees the deadlines and retries of the others.
  *
  * A rejection has the status `UNAVAILABLE`, and `rejectionOf` finds it in the error. A deadline or a cancellation ends
- * the wait for a permit. The policy's `timeout` shortens the deadline of unary calls only. A call that cannot start, as
- * on a closed channel, also ends with `UNAVAILABLE` instead of throwing, and does not count against the service.
+ * the wait for a permit. The policy's `timeout` shortens the deadline of unary calls only. A call whose channel is
+ * closed while it awaits its permit or an earlier interceptor also ends with `UNAVAILABLE`, and is not counted.
  *
  * A stream's latency is the time to its headers, and it is a success if it is still open a second later. A cancelled
  * upload, and a message that is invalid or too large, do not count against the service.
