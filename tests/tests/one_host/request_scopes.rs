@@ -12,6 +12,7 @@ use axum::routing::get;
 use breaker_client::layer::{BreakerLayer, RequestScopeLayer};
 use breaker_client::{CallReport, Client, Connector, EnclosingGuards, Options, Permit, State, blocking, request};
 use breaker_tests::harness::{Agent, PATIENCE, eventually, flush, policy, wait_for};
+use tokio::time::sleep;
 use tower::{Layer, ServiceExt, service_fn};
 
 /// Returns an agent on which `pay` has tripped.
@@ -24,6 +25,10 @@ fn tripped(probes: &str) -> Agent {
 /// More than the successes of any test.
 const MANY: &str = "half_open: {permits: 100}";
 const FEW: &str = "success_threshold: 3";
+
+/// The agent dates a success by the age that a later acquire states, so that message's delay makes it seem more recent. A
+/// failure that must count as later has to follow by more than this.
+const MESSAGE_DELAY_MAX: Duration = Duration::from_secs(1);
 
 fn connect(agent: &Agent) -> Client {
     Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(PATIENCE))
@@ -94,6 +99,7 @@ async fn a_failed_probe_and_an_override_stop_a_request() {
     let (client, other) = (connect(&agent), connect(&agent));
     request::scope(async {
         probe(&client).await.success();
+        sleep(MESSAGE_DELAY_MAX).await;
         probe(&client).await.failure("connect");
         flush(&client).await;
         let _probes = begin(&other).await;
@@ -111,6 +117,7 @@ async fn an_outer_guard_does_not_move_an_inner_success_past_a_trip() {
     request::scope(async {
         let work = async {
             assert!(is_allowed(client.clone()).await);
+            sleep(MESSAGE_DELAY_MAX).await;
             agent.report(&["pay"], &CallReport::failure("connect"), 10);
             io::Result::Ok(tokio::spawn(async move { begin(&other).await }).await.expect("no panic"))
         };

@@ -2,6 +2,9 @@
 //!
 //! Rejecting its next call would waste the work of the earlier ones. Such a call is a probe or a call of the ramp like any
 //! other, so it takes the place of a new request, and a failed probe ends the exception for all requests.
+//!
+//! A client states the age of its success, so the delay of that message can move the success past a failure that closely
+//! followed it. The call is then allowed, which costs one more probe.
 
 use super::Breaker;
 use super::state::{State, StateKind};
