@@ -112,7 +112,7 @@ guards! {
     abandoned_silence,
     /// The calls of a process that exits for its own reasons do not count.
     exits,
-    /// A call that is abandoned early does not count.
+    /// A call that is abandoned early, or times out far below the usual latency, does not count.
     impatience,
     /// A caller's exhausted pool does not count while the service answers.
     pool_timeouts,

@@ -39,6 +39,24 @@ impl Service {
     }
 }
 
+impl Services {
+    /// Whether a call timed out far sooner than the service usually answers, as when it inherits a deadline that has
+    /// nearly passed. This holds in any state, or such calls would fail the probes of a service that has recovered.
+    ///
+    /// A short limit on connecting looks the same. It counts once the successes of this name have stopped.
+    #[cold]
+    pub(super) fn is_premature_timeout(&self, now: MonoTime, called: &Service, call: &Call) -> bool {
+        // A slowdown must not excuse the timeouts that it causes, nor a slow start those of a service that is quick now.
+        let medians = [self.usual_latency(called).map(|usual| usual.median), called.answer_times.median()];
+        let (Some(waited), Some(median)) = (call.duration, medians.into_iter().flatten().min()) else { return false };
+        let success_gap = called.breaker.success_gap().unwrap_or(ANSWER_GAP_MAX).clamp(ANSWER_GAP_MIN, QUIET_GAP_MAX);
+        called.breaker.guards.impatience
+            && waited < median / 2
+            && called.breaker.policy().timeout.is_none_or(|timeout| waited < timeout)
+            && called.answer_times.has_succeeded_within(now, success_gap)
+    }
+}
+
 impl Path {
     /// Classifies an abandoned call as timed out or cancelled.
     #[cold]
@@ -93,6 +111,9 @@ impl Path {
 /// The bounds of the time within which another call must have succeeded.
 const ANSWER_GAP_MIN: Duration = Duration::from_secs(1);
 const ANSWER_GAP_MAX: Duration = Duration::from_secs(5);
+
+/// The longest pause between the successes of a quiet service, as for tolerated failures.
+const QUIET_GAP_MAX: Duration = Duration::from_secs(15);
 
 /// Clients report a success within this time.
 const REPORT_DELAY: Duration = Duration::from_millis(250);

@@ -20,7 +20,7 @@ use crate::time::MonoTime;
 pub enum Discount {
     /// The caller exited while the service was answering its other calls.
     Exit,
-    /// The caller gave up before its wait showed a hang.
+    /// The caller gave up, or its deadline passed, before its wait showed a hang.
     Impatience,
     /// The caller's own connection pool was exhausted, although the service answers.
     PoolTimeout,
@@ -166,6 +166,7 @@ pub(crate) fn interpret<'c>(
                 .then_some(Discount::Impatience)
         }
         Outcome::Timeout if called.is_excused_pool_timeout(now, reported) => Some(Discount::PoolTimeout),
+        Outcome::Timeout if services.is_premature_timeout(now, called, reported) => Some(Discount::Impatience),
         Outcome::Timeout | Outcome::Failure => {
             Discount::of_wait(called, now, reported.outcome == Outcome::Timeout, reported.duration)
         }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use super::Breaker;
 use super::degraded::USELESS_IF_SLOW;
 use super::state::StateKind;
-use super::traffic::{SILENCE, Severity, Traffic};
+use super::traffic::{MISSED_SUCCESSES, SILENCE, Severity, Traffic};
 use crate::calls::answer_times::STALE;
 use crate::calls::counts::Sample;
 use crate::reason::{Deferral, Reason};
@@ -37,6 +37,11 @@ impl Breaker {
     /// Whether it has also served calls since they would have caused one.
     pub fn works_in_part(&self, now: MonoTime) -> bool {
         self.has_outlasted_trip(now) && self.tolerates_failures(now)
+    }
+
+    /// The longest pause between two successes that chance explains, if their rate is known.
+    pub(crate) fn success_gap(&self) -> Option<Duration> {
+        self.traffic.time_of(MISSED_SUCCESSES)
     }
 
     /// Records that a trip was withheld, and starts degraded mode if the service's own calls fail. A parent leaves that to

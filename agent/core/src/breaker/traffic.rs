@@ -120,7 +120,7 @@ impl Traffic {
 pub(super) const SILENCE: Duration = Duration::from_secs(5);
 
 /// Rarer successes get the time that this many of them took, within a limit.
-const MISSED_SUCCESSES: u32 = 8;
+pub(super) const MISSED_SUCCESSES: u32 = 8;
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 
 /// Steady successes last at least three seconds, so a test that makes its calls in a burst still sees a trip at once.

@@ -123,11 +123,22 @@ impl AnswerTimes {
         self.usual_times(SEVERAL)
     }
 
+    /// Of two values, it is the lower one.
+    pub fn median(&self) -> Option<Duration> {
+        let (sorted, known) = self.sorted();
+        Some(Duration::from_micros(sorted[known.checked_sub(1)? / 2].into()))
+    }
+
+    /// Returns the buffer with the known times sorted at its start, and their number.
+    fn sorted(&self) -> ([u32; KEPT], usize) {
+        let (mut sorted, known) = (self.latest, usize::from(self.seen).min(KEPT));
+        sorted[..known].sort_unstable();
+        (sorted, known)
+    }
+
     fn usual_times(&self, factor: u32) -> Duration {
-        let known = usize::from(self.seen).min(KEPT);
-        let mut sorted = self.latest;
-        let sorted = &mut sorted[..known];
-        sorted.sort_unstable();
+        let (sorted, known) = self.sorted();
+        let sorted = &sorted[..known];
         // With few samples, the longest is the best estimate.
         let (slow, least) = if known < KEPT / 2 { (0, UNKNOWN) } else { (SLOW_ONES, SOON) };
         let baseline = sorted.iter().rev().nth(slow).map_or(Duration::ZERO, |us| Duration::from_micros((*us).into()));

@@ -100,3 +100,54 @@ fn an_incidents_failed_calls_include_excused_pool_timeouts() {
     report(&mut stand, &mut client, of_kind(Outcome::Timeout, "pool_timeout").took(SECOND), 7);
     assert_eq!(failed(&stand), before + 7);
 }
+
+/// Four ticks of 25 ms: one call ends as `patient` says, and three time out after 5 ms. Returns whether the first was allowed.
+fn call_beside_impatient_ones(stand: &mut Stand, client: &mut Client, patient: &CallReport) -> bool {
+    let premature = CallReport::of(Outcome::Timeout).took(SECOND / 200);
+    [&premature, &premature, &premature, patient].map(|call| {
+        stand.pass(SECOND / 40);
+        let Response::Granted(granted) = stand.acquire(client, S) else { return false };
+        stand.report(client, granted.id.unwrap(), call.clone());
+        true
+    })[3]
+}
+
+#[test]
+fn timeouts_far_below_the_usual_latency_neither_trip_nor_delay_a_recovery() {
+    let (answer, hang) = (CallReport::success().took(SECOND / 30), CallReport::of(Outcome::Timeout).took(SECOND * 2));
+    let mut stand = Stand::new();
+    let mut client = stand.connect(None);
+    succeed(&mut stand, &mut client, 2);
+    let mut allowed =
+        |call, rounds| (0..rounds).filter(|_| call_beside_impatient_ones(&mut stand, &mut client, call)).count();
+    assert_eq!(allowed(&answer, 200), 200);
+    assert!(allowed(&hang, 30) <= 15, "a hang trips");
+    allowed(&answer, 300);
+    assert_eq!(allowed(&answer, 100), 100);
+}
+
+#[test]
+fn a_short_timeout_counts_if_it_is_near_the_usual_latency_or_nothing_succeeds() {
+    for (ms, silence, state) in [(5, 0, State::Closed), (5, 2, State::Open), (25, 0, State::Open)] {
+        let mut stand = Stand::with(STRICT);
+        let mut client = stand.connect(None);
+        succeed(&mut stand, &mut client, 5);
+        stand.pass(SECOND * silence);
+        report(&mut stand, &mut client, CallReport::of(Outcome::Timeout).took(Duration::from_millis(ms)), 20);
+        assert_eq!(stand.service(&mut client, S).state, state, "{ms} ms, after {silence} s");
+    }
+}
+
+#[test]
+fn a_quiet_caller_keeps_its_service_beside_impatient_ones() {
+    let mut stand = Stand::new();
+    let mut client = stand.connect(None);
+    for round in 0..40 {
+        report(&mut stand, &mut client, CallReport::success().took(SECOND), 1);
+        for _ in 0..30 {
+            stand.pass(SECOND / 10);
+            report(&mut stand, &mut client, CallReport::of(Outcome::Timeout).took(SECOND / 10), u32::from(round > 2));
+        }
+        assert_eq!(stand.service(&mut client, S).state, State::Closed, "round {round}");
+    }
+}
