@@ -10,30 +10,31 @@ use std::error::Error;
 
 use breaker_client::layer::ClientLayer;
 use breaker_client::{CallError, Client};
+use http::uri::PathAndQuery;
 use tonic::body::Body;
-use tonic::service::InterceptorLayer;
+use tonic::client::Grpc;
 use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Endpoint, Server};
 use tonic::{Request, Status};
-use tonic_health::pb::HealthCheckRequest;
-use tonic_health::pb::health_client::HealthClient;
-use tower::Layer;
+use tonic_prost::ProstCodec;
+use tower::{Layer, service_fn};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
     let incoming = TcpIncoming::bind("127.0.0.1:0".parse()?)?;
     let address = incoming.local_addr()?;
-    let (_, health) = tonic_health::server::health_reporter();
-    let ill = InterceptorLayer::new(|_: Request<()>| Err::<Request<()>, _>(Status::unavailable("out of order")));
-    tokio::spawn(Server::builder().layer(ill).add_service(health).serve_with_incoming(incoming));
+    let stock = service_fn(|_| async { Ok::<_, Infallible>(Status::unavailable("out of order").into_http::<Body>()) });
+    tokio::spawn(Server::builder().serve_with_incoming(stock, incoming));
 
-    // Requests of such a client name no host: there is a breaker for each gRPC service. `HealthClient::with_origin` names one, for
-    // services that several hosts offer.
+    // Each gRPC service gets a breaker, here `shop.Stock`. A client that is made with `with_origin` gets one for its host.
     let breaker = ClientLayer::by_host(Client::connect_default(), Body::new);
     let channel = Endpoint::from_shared(format!("http://{address}"))?.connect_lazy();
-    let mut client = HealthClient::new(breaker.layer(channel));
+    // A generated client takes the channel in the same way: `StockClient::new(breaker.layer(channel))`.
+    let mut client = Grpc::new(breaker.layer(channel));
     for call in 1.. {
-        let answer = client.check(HealthCheckRequest::default()).await;
+        client.ready().await.map_err(|error| error.to_string())?;
+        let method = PathAndQuery::from_static("/shop.Stock/Count");
+        let answer = client.unary(Request::new(()), method, ProstCodec::<(), ()>::default()).await;
         let status = answer.expect_err("nothing is available");
         let cause = status.source().and_then(|cause| cause.downcast_ref::<CallError<Infallible>>());
         if let Some(CallError::Rejected(refused)) = cause {

@@ -7,6 +7,7 @@ pub(super) mod contradiction;
 pub(super) mod detection;
 pub(super) mod effective;
 pub(super) mod fallback;
+pub(super) mod grpc;
 pub(super) mod health_check;
 pub(super) mod interactions;
 pub(super) mod keywords;

@@ -20,6 +20,7 @@ mod events;
 mod evidence;
 mod failures;
 mod gateway;
+mod grpc;
 mod incidents;
 mod instances;
 mod keys;

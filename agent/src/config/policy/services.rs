@@ -16,6 +16,7 @@ use crate::core::policy::Policy;
 
 use super::contradiction::Check;
 use super::effective::Effective;
+use super::grpc::{is_standard_service, with_standard_defaults};
 use super::health_check::HealthCheck;
 use super::interactions::Interactions;
 use super::layer::{IN_A_POLICY, Layer, Origin, Written};
@@ -38,6 +39,8 @@ pub(crate) struct Services {
     /// It includes the root of each namespace that has keys of its own.
     below: Arc<BTreeMap<Box<str>, Arc<Effective>>>,
     top: Arc<Effective>,
+    /// For gRPC's standard services if they are not listed, by the root of their namespace.
+    standard: Arc<BTreeMap<Box<str>, Arc<Effective>>>,
     tuned: BTreeMap<Box<str>, Arc<Tuned>>,
 }
 
@@ -131,6 +134,7 @@ impl Services {
             exact: Arc::default(),
             below: Arc::default(),
             top,
+            standard: Arc::default(),
             tuned: BTreeMap::new(),
         };
         services.work_out(&keys, findings);
@@ -143,7 +147,8 @@ impl Services {
             return &tuned.effective;
         }
         let name = self.key_of(service);
-        self.listed(name).or_else(|| self.below.get(root_of(name))).unwrap_or(&self.top)
+        let unlisted = || if is_standard_service(name) { &self.standard } else { &self.below }.get(root_of(name));
+        self.listed(name).or_else(unlisted).unwrap_or(&self.top)
     }
 
     /// The name under which a service's settings are stored.
@@ -177,7 +182,7 @@ impl Services {
             layer.detection.clone_from(&below.detection);
         }
         let layer = layer.over(below);
-        let effective = Effective::of(&layer);
+        let effective = effective_of(&layer, is_standard_service(service.as_str()));
         Check { layer: &layer, policy: &effective.policy, keys: &[] }.run(&mut findings);
         let mut tuned = self.clone();
         tuned.tuned.insert(service.as_str().into(), Arc::new(Tuned { layer, effective }));
@@ -265,13 +270,13 @@ impl Services {
 
     fn work_out(&mut self, keys: &[String], findings: &mut Findings) {
         let mut shared = Interner::default();
-        let mut share = |services: &Self, layers| {
-            let layer = services.merge(layers);
-            let effective = shared.one(Effective::of(&layer));
+        let mut share = |layers, is_standard| {
+            let layer = self.merge(layers);
+            let effective = shared.one(effective_of(&layer, is_standard));
             Check { layer: &layer, policy: &effective.policy, keys }.run(findings);
             effective
         };
-        let top = share(self, self.layers_of(None, std::iter::empty()));
+        let top = share(self.layers_of(None, std::iter::empty()), false);
         let mut exact = BTreeMap::new();
         let mut below = BTreeMap::new();
         let roots = self.targets.roots();
@@ -280,11 +285,19 @@ impl Services {
             [""].into_iter().chain(roots).map(|root| [root, key].concat().into()).collect()
         };
         for name in self.targets.names.keys().flat_map(|name| in_all_namespaces(name)) {
-            exact.insert(name.clone(), share(self, self.layers_of(Some(&name), levels(&name).skip(1))));
+            exact.insert(
+                name.clone(),
+                share(self.layers_of(Some(&name), levels(&name).skip(1)), is_standard_service(&name)),
+            );
         }
         for base in self.targets.keys().chain([""]).flat_map(in_all_namespaces).filter(|base| !base.is_empty()) {
-            below.insert(base.clone(), share(self, self.layers_of(None, levels(&base))));
+            below.insert(base.clone(), share(self.layers_of(None, levels(&base)), is_standard_service(&base)));
         }
+        let standard = in_all_namespaces("").into_iter().map(|root| {
+            let effective = share(self.layers_of(None, [&*root].into_iter()), true);
+            (root, effective)
+        });
+        self.standard = Arc::new(standard.collect());
         (self.top, self.exact, self.below) = (top, Arc::new(exact), Arc::new(below));
         self.complain_of_checks(keys, findings);
     }
@@ -310,6 +323,10 @@ impl Services {
         let written = layers.into_iter().rev().filter_map(|number| self.layers.get(usize::try_from(number).ok()?));
         written.fold(Layer::default(), |below, entry| entry.written.clone().over(below))
     }
+}
+
+fn effective_of(layer: &Layer, is_standard_service: bool) -> Effective {
+    if is_standard_service { Effective::of(&with_standard_defaults(layer.clone())) } else { Effective::of(layer) }
 }
 
 /// Interns equal values by their printed form, because policies have no ordering.
