@@ -210,6 +210,11 @@ defaults:
     # siblings. It applies where a library or a proxy chooses the instance.
     instance_weights: on
 
+    # Lets Envoy eject an instance that answers much more slowly than its
+    # siblings. Without it, Envoy ejects only one that fails or answers nothing.
+    # Leave it off if the cluster balances by a hash or keeps sessions.
+    eject_slow_instances: off
+
     # The share of rejections that is enforced. The other calls are allowed and
     # counted as "would have rejected". 0% is shadow mode: it tests a policy
     # without affecting calls, and applies to a path regardless of its

@@ -44,6 +44,8 @@ pub struct Policy {
     pub adaptive_concurrency: bool,
     /// Whether sick instances get fewer calls than their siblings.
     pub instance_weights: bool,
+    /// Whether Envoy also ejects an instance that only answers slowly.
+    pub eject_slow_instances: bool,
     /// The share of refusals that is enforced.
     pub enforce: Rate,
     /// Whether all pools of a fleet call the same service, so that its trip in one is evidence in the others.
@@ -386,6 +388,7 @@ impl Default for Policy {
             max_concurrent: None,
             adaptive_concurrency: true,
             instance_weights: true,
+            eject_slow_instances: false,
             enforce: Rate::ALL,
             is_global: false,
             authority: None,

@@ -23,6 +23,7 @@ pub(crate) struct Case {
 /// The keys that are not part of the core's policy, with the files that test them.
 pub(crate) const OUTSIDE_THE_CORE: &[(&str, &str)] = &[
     ("instance_weights", "agent/src/driver/tests/instances.rs"),
+    ("eject_slow_instances", "agent/src/driver/tests/proxies/weights.rs"),
     ("fallback", "tests/tests/one_host/wrapped.rs"),
     ("health_check", "tests/tests/one_host/checks.rs"),
     ("health_check", "tests/tests/cluster/checks.rs"),

@@ -45,6 +45,17 @@ impl Counts {
         if self.calls() > NEGLIGIBLE { self.bad() / self.calls() } else { 0.0 }
     }
 
+    /// The same calls, if a slow one is as good as any other.
+    pub(super) fn at_any_speed(self) -> Self {
+        Self { good: self.good + self.slow, failed: self.failed, slow: 0.0 }
+    }
+
+    /// Counts overdue calls as failed instead of slow, as far as they have not faded.
+    pub(super) fn with_overdue_failed(self, calls: f64) -> Self {
+        let moved = calls.min(self.slow);
+        Self { failed: self.failed + moved, slow: self.slow - moved, ..self }
+    }
+
     pub(super) fn times(self, factor: f64) -> Self {
         Self { good: self.good * factor, failed: self.failed * factor, slow: self.slow * factor }
     }

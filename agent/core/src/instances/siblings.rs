@@ -108,7 +108,10 @@ impl Siblings {
             self.has_news |= !self.weights.is_empty() && self.load.is_delayed(took);
         }
         let own = &mut self.own.listed.entry(Instance::clone(&name)).or_default().counts;
-        *own = (*own + counts).bounded();
+        *own = match observation {
+            Observation::Failed { was_overdue: true } => own.with_overdue_failed(number),
+            _ => (*own + counts).bounded(),
+        };
         self.has_news |= counts.bad() > 0.0;
         *self.unshared.entry(Instance::clone(&name)).or_default() |= counts.bad() > 0.0;
         let (record, added) = (self.records.entry(name).or_default(), counts.calls() as u64);

@@ -26,6 +26,17 @@ pub(super) struct Comparison {
     run: u32,
 }
 
+impl Weight {
+    /// What remains of it if only failures and silence count.
+    pub fn at_any_speed(self) -> Self {
+        if self.is_failing {
+            return self;
+        }
+        let (calls, siblings) = (self.calls.at_any_speed(), self.siblings.at_any_speed());
+        Self { weight: self.weight.max(weight_of(calls.excess(siblings))).min(1.0), calls, siblings, ..self }
+    }
+}
+
 impl Comparison {
     pub(super) fn of_host(instance: &str, evidence: &Evidence, total: Counts, is_in_total: bool) -> Self {
         let InstanceEvidence { counts, run } = evidence.listed.get(instance).copied().unwrap_or_default();
@@ -63,7 +74,7 @@ impl Comparison {
     /// Returns `None` for an instance that keeps its whole share.
     pub(super) fn weight(&self) -> Option<Weight> {
         let Self { calls, siblings, hosts, .. } = *self;
-        let weight = FACTOR.powf(self.excess().min(EXCESS_MAX) - EXCESS_FREE);
+        let weight = weight_of(self.excess());
         (weight < 1.0).then(|| Weight { weight, is_failing: self.is_failing(), calls, siblings, hosts })
     }
 
@@ -86,6 +97,10 @@ impl Comparison {
             run: self.run - other.run,
         }
     }
+}
+
+fn weight_of(excess: f64) -> f64 {
+    FACTOR.powf(excess.min(EXCESS_MAX) - EXCESS_FREE)
 }
 
 /// Each unexplained bad call after the first multiplies the weight by this.

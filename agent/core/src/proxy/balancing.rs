@@ -3,6 +3,9 @@
 //! HAProxy gets a weight. Envoy can only eject, and gives a returning instance its full share. So it ejects only a clear
 //! outlier, until most of the evidence has faded. HAProxy does the same under `leastconn`, which ignores the weight of
 //! an idle server.
+//!
+//! The agent cannot see whether Envoy balances by a hash. An ejection would then move users away from their sessions, so
+//! slow answers eject nothing unless the policy asks for that. HAProxy shows its algorithm.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -60,7 +63,10 @@ impl ProxyHandler<'_> {
             let may_eject =
                 if is_haproxy { self.proxies.drainable.contains(&key.1) } else { state == StateKind::Closed };
             let may_eject = may_eject && siblings.spread() <= 0.0;
-            check.ejected_at = ejection(now, reduced, last).filter(|_| may_eject && are_majority(now, others()));
+            let counts_slow = is_haproxy || breakers.policies().resolve_policy(path).policy.eject_slow_instances;
+            let counted = if counts_slow { *reduced } else { reduced.at_any_speed() };
+            check.ejected_at =
+                ejection(now, reduced.weight, &counted, last).filter(|_| may_eject && are_majority(now, others()));
             let ejected = check.is_ejected(now).then_some(Rate::percent(0));
             ejected.or_else(|| relative(reduced.weight, siblings.spread(), others()).filter(|_| is_haproxy))
         });
@@ -99,12 +105,14 @@ fn relative(weight: f64, spread: f64, others: impl Iterator<Item = Check>) -> Op
     Rate::of((((weight / best).max(spread) * 100.0).ceil() as u64).max(1), 100)
 }
 
-/// Returns the start of the ejection that the evidence supports, also during the trial that follows it.
-fn ejection(now: MonoTime, of: &Weight, last: Option<Check>) -> Option<MonoTime> {
-    match last.and_then(|last| last.ejected_at) {
-        Some(at) if now.since(at) < EJECTION_MAX + TRIAL => (of.weight < RETURN_WEIGHT).then_some(at),
-        _ => (of.weight < OUTLIER_WEIGHT && of.calls.bad() >= OUTLIER_RATE * of.calls.calls()).then_some(now),
-    }
+/// Returns the start of the ejection that the `counted` evidence supports, also during the trial that follows it. It lasts
+/// while the whole `weight` is low, because slow calls displace a part of the failed ones from the evidence.
+fn ejection(now: MonoTime, weight: f64, counted: &Weight, last: Option<Check>) -> Option<MonoTime> {
+    let start = match last.and_then(|last| last.ejected_at) {
+        Some(at) if now.since(at) < EJECTION_MAX + TRIAL => (weight < RETURN_WEIGHT).then_some(at),
+        _ => (counted.weight < OUTLIER_WEIGHT).then_some(now),
+    };
+    start.filter(|_| counted.calls.bad() >= OUTLIER_RATE * counted.calls.calls())
 }
 
 /// Whether over half of all instances are in service without this one. With fewer, Envoy calls even the open ones.

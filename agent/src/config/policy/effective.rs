@@ -68,6 +68,7 @@ impl Effective {
         layer.max_concurrent = unwritten(policy.max_concurrent.map(Count));
         layer.adaptive_concurrency = unwritten(policy.adaptive_concurrency);
         layer.instance_weights = unwritten(policy.instance_weights);
+        layer.eject_slow_instances = unwritten(policy.eject_slow_instances);
         layer.enforce = unwritten(policy.enforce);
         layer.global = unwritten(policy.is_global);
         // `Naming` decides which services are shared.
@@ -115,6 +116,7 @@ fn policy(layer: &Layer) -> Policy {
         recovery,
         adaptive_concurrency: or(&layer.adaptive_concurrency, default.adaptive_concurrency),
         instance_weights: or(&layer.instance_weights, default.instance_weights),
+        eject_slow_instances: or(&layer.eject_slow_instances, default.eject_slow_instances),
         degraded_mode: or(&layer.degraded_mode, recovery == Recovery::Adaptive && !layer.sets_a_threshold()),
         recovery_timeout,
         backoff: BackoffPlan {

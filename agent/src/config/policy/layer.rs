@@ -127,6 +127,7 @@ layer! {
     max_concurrent: Option<Calls> = ["max_concurrent"];
     adaptive_concurrency: bool = ["adaptive_concurrency"];
     instance_weights: bool = ["instance_weights"];
+    eject_slow_instances: bool = ["eject_slow_instances"];
     enforce: Rate = ["enforce"];
     global: bool = ["global"];
     shared: bool = ["shared"];

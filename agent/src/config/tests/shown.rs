@@ -42,6 +42,7 @@ circuit_breaker:
   max_concurrent: off                           # default
   adaptive_concurrency: true                    # default
   instance_weights: true                        # default
+  eject_slow_instances: false                   # default
   enforce: 100%                                 # default
   global: false                                 # default
   shared: false                                 # default

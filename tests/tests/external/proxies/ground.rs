@@ -47,16 +47,24 @@ pub(crate) struct Answer {
 }
 
 /// Opens soon, and comes back soon.
-const POLICY: &str = "circuit_breaker: {failure_threshold: 5, recovery_timeout: 1s, backoff: {jitter: none}}";
+const POLICY: &str = "failure_threshold: 5, recovery_timeout: 1s, backoff: {jitter: none}";
 
 impl Ground {
     /// Starts all; `proxy` writes down the configuration and says what is to be run.
     pub(crate) fn start(proxy: impl FnOnce(&ProxyAddresses) -> Command) -> Self {
+        Self::with_keys("", proxy)
+    }
+
+    /// The same, with further keys in the agent's policy.
+    pub(crate) fn with_keys(keys: &str, proxy: impl FnOnce(&ProxyAddresses) -> Command) -> Self {
         let folder = Folder::new();
         let log = folder.join("nginx.log");
         let (agent_check, stats) = (free_address(), folder.join("stats.sock"));
         let haproxy = format!("agent_check: {{listen: '{agent_check}'}}, haproxy: {{stats: {}}}", stats.display());
-        let config = format!("{POLICY}\nproxies: {{nginx: {{log: {}}}, {haproxy}}}\n", log.display());
+        let config = format!(
+            "circuit_breaker: {{{POLICY}, {keys}}}\nproxies: {{nginx: {{log: {}}}, {haproxy}}}\n",
+            log.display()
+        );
         let agent = Plan::new("web-07", &config).flags(&["--gossip-listen", "off"]).start();
         let instances = [Web::start(), Web::start()];
         let address_of = |web: &Web| web.url().replace("http://", "").replace('/', "").parse().expect("an address");

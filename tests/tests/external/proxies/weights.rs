@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::{scope, sleep, spawn};
 use std::time::Duration;
 
-use breaker_tests::harness::{free_address, wait_until};
+use breaker_tests::harness::{free_address, wait_for, wait_until};
 
 use super::envoy::envoy_with;
 use super::ground::{Ground, ProxyAddresses, between, changed, exchange, printed, status_of};
@@ -47,19 +47,34 @@ fn haproxy_config(third: SocketAddr, algorithm: &str) -> String {
 
 #[test]
 #[ignore = "needs Envoy"]
-fn envoy_ejects_a_slow_instance() {
-    let config = |third: SocketAddr| {
-        let address = format!("{{socket_address: {{address: {}, port_value: {}}}}}", third.ip(), third.port());
-        let endpoint = format!("        - endpoint: {{health_check_config: *agent, address: {address}}}\n");
-        changed(&printed("envoy.md"), "    health_checks:", &(endpoint + "    health_checks:"))
-    };
-    check(envoy_with, config, 2);
+fn envoy_ejects_a_slow_instance_if_the_policy_says_so() {
+    check(envoy_with, envoy_config, 2);
+}
+
+#[test]
+#[ignore = "needs Envoy"]
+fn envoy_keeps_a_slow_instance_by_default() {
+    let [first, second, third] = [(); 3].map(|()| Instance::start());
+    let (instances, config) = ([first.address, second.address], envoy_config(third.address));
+    let ground = Ground::start(|places| envoy_with(&ProxyAddresses { instances, ..places.clone() }, &config));
+    wait_for("all instances to get calls", || (third.calls_of_sixty(ground.address) >= 18).then_some(()));
+    third.latency_ms.store(65 * USUAL_MS, Ordering::SeqCst);
+    let shares = [(); 15].map(|()| third.calls_of_sixty(ground.address));
+    assert!(shares.iter().all(|share| *share >= 18), "{shares:?}");
+}
+
+fn envoy_config(third: SocketAddr) -> String {
+    let address = format!("{{socket_address: {{address: {}, port_value: {}}}}}", third.ip(), third.port());
+    let endpoint = format!("        - endpoint: {{health_check_config: *agent, address: {address}}}\n");
+    changed(&printed("envoy.md"), "    health_checks:", &(endpoint + "    health_checks:"))
 }
 
 fn check(proxy: fn(&ProxyAddresses, &str) -> Command, config_with: fn(SocketAddr) -> String, trickle: u64) {
     let [first, second, third] = [(); 3].map(|()| Instance::start());
     let (instances, config) = ([first.address, second.address], config_with(third.address));
-    let ground = Ground::start(|places| proxy(&ProxyAddresses { instances, ..places.clone() }, &config));
+    let ground = Ground::with_keys("eject_slow_instances: on", |places| {
+        proxy(&ProxyAddresses { instances, ..places.clone() }, &config)
+    });
     let share = || third.calls_of_sixty(ground.address);
     let minute = Duration::from_secs(60);
     wait_until("enough calls for HAProxy's average to lag", minute, || {

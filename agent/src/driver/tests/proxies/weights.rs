@@ -4,6 +4,7 @@ use super::*;
 use crate::core::proxy::Timing;
 
 const ENVOY: ProxyId = ProxyId { kind: ProxyKind::Envoy, ..HAPROXY };
+const EJECTS_SLOW: &str = "eject_slow_instances: on";
 
 /// A proxy before `N` instances, which have numbers as names.
 struct Balancer<const N: usize> {
@@ -68,7 +69,7 @@ fn weights_stay_equal_in_shadow_mode_when_turned_off_and_under_disable() {
         for (policy, disabled) in
             [("enforce: 0%", None), ("instance_weights: off", None), ("", Some(S)), ("", Some("payments/0"))]
         {
-            let mut balancer = Balancer::healthy(proxy, policy);
+            let mut balancer = Balancer::healthy(proxy, &format!("{EJECTS_SLOW}, {policy}"));
             if let Some(name) = disabled {
                 balancer.operate(name, WireAction::Disable);
             }
@@ -106,12 +107,46 @@ fn haproxys_last_instance_in_service_has_the_full_weight() {
 }
 
 #[test]
+fn envoy_keeps_a_slow_instance_that_fails_no_more_than_its_siblings() {
+    for failing_one_in in [u32::MAX, 20, 8] {
+        let (mut balancer, mut number) = (Balancer::<3>::healthy(ENVOY, ""), 0);
+        for second in 0..90 {
+            let calls = (0..30).map(|call| {
+                number += u32::from(call % 3 == 0);
+                let outcome = if number.is_multiple_of(failing_one_in) { Outcome::Failure } else { Outcome::Success };
+                attempts(call % 3, outcome, if call % 3 == 0 { 325 } else { 5 }, 1)
+            });
+            assert_eq!(balancer.after(ProxyMail::Calls(calls.collect())), [100; 3], "{failing_one_in}: {second} s");
+        }
+    }
+}
+
+#[test]
+fn envoy_ejects_a_silent_instance_until_it_answers() {
+    let mut balancer = Balancer::<3>::healthy(ENVOY, "");
+    balancer.after(ProxyMail::Delayed([(ServiceName::parse("payments/0").unwrap(), 10)].into()));
+    assert_eq!([(); 3].map(|()| balancer.after_answers([0, 5, 5]))[2], [0, 100, 100]);
+    assert_eq!(balancer.after_answers([5_000, 5, 5]), [100; 3]);
+}
+
+#[test]
+fn envoy_ejects_an_instance_whose_overdue_calls_time_out_beside_answers() {
+    for (outcome, weight) in [(Outcome::Timeout, 0), (Outcome::Success, 100)] {
+        let mut balancer = Balancer::<3>::healthy(ENVOY, "");
+        balancer.after(ProxyMail::Delayed([(ServiceName::parse("payments/0").unwrap(), 9)].into()));
+        assert_eq!(balancer.after_answers([5; 3]), [100; 3]);
+        let ended = ProxiedCalls { timing: Timing { mean: None, was_delayed: true }, ..attempts(0, outcome, 3_000, 9) };
+        assert_eq!(balancer.after(ProxyMail::Calls(vec![ended]))[0], weight, "{outcome:?}");
+    }
+}
+
+#[test]
 fn envoy_keeps_over_half_of_the_instances_in_service() {
-    assert_eq!(Balancer::healthy(ENVOY, "").after_answers([5, 325]), [100; 2]);
+    assert_eq!(Balancer::healthy(ENVOY, EJECTS_SLOW).after_answers([5, 325]), [100; 2]);
     // Two slow instances of four excuse each other at first.
-    let mut half_slow = Balancer::healthy(ENVOY, "");
+    let mut half_slow = Balancer::healthy(ENVOY, EJECTS_SLOW);
     assert_eq!([(); 20].map(|()| half_slow.after_answers([5, 5, 325, 325]))[19], [100, 100, 0, 100]);
-    let mut balancer = Balancer::healthy(ENVOY, "");
+    let mut balancer = Balancer::healthy(ENVOY, EJECTS_SLOW);
     assert_eq!(balancer.after_answers([5, 5, 5, 325]), [100, 100, 100, 0]);
     balancer.operate("payments/0", WireAction::ForceOpen);
     assert_eq!(balancer.after_answers([0, 5, 5, 0])[3], 100);
@@ -119,7 +154,7 @@ fn envoy_keeps_over_half_of_the_instances_in_service() {
 
 #[test]
 fn an_ejection_ends_even_if_the_evidence_is_renewed() {
-    let mut balancer = Balancer::healthy(ENVOY, "");
+    let mut balancer = Balancer::healthy(ENVOY, EJECTS_SLOW);
     let in_service: Vec<_> = (0..40).filter(|_| balancer.after_answers([325, 5, 5])[0] > 0).collect();
     assert_eq!(in_service, [30]);
 }
