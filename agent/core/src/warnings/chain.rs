@@ -6,7 +6,8 @@
 //!
 //! Each service that a caller serves inherits its waits, and is judged on its own in the same way.
 //!
-//! Open breakers leave the services below them nearly idle. So a wait ends when calls succeed, not when they stop.
+//! Open breakers leave the services below them nearly idle. So a wait ends when calls succeed, not when they stop. It
+//! then explains its caller's recovery, and nothing after that.
 //!
 //! **Invariant:** a host never publishes a peer's wait, so hosts cannot keep an outdated one alive between them.
 
@@ -27,6 +28,8 @@ pub(super) struct Chains {
     waits: BTreeMap<Box<str>, Vec<Wait>>,
     /// The services whose trouble a peer finds to be their own.
     roots: BTreeSet<Box<str>>,
+    /// The services whose calls hang or are rejected on this host.
+    blocked: BTreeSet<Box<str>>,
 }
 
 #[derive(Clone, Debug)]
@@ -40,7 +43,7 @@ struct Wait {
     seen_at: MonoTime,
     /// Whether this host's calls show it.
     is_local: bool,
-    /// Whether it did not explain the caller's trouble, and has made way for a later one.
+    /// Whether it has made way for a later one because it explained nothing, or the caller has recovered from it.
     is_superseded: bool,
 }
 
@@ -75,8 +78,10 @@ impl Warnings {
                 self.chains.renew(now, caller, dependency);
             }
         }
+        self.chains.blocked = blocked.iter().map(|name| Box::from(*name)).collect();
         self.chains.expire(now);
         self.supersede();
+        self.end_aftermaths(now);
         self.remember_roots(now);
     }
 
@@ -120,7 +125,7 @@ impl Warnings {
         let awaited: BTreeSet<_> = self.chains.waits.values().flatten().map(|wait| &wait.dependency).collect();
         let (needed, others): (Vec<_>, Vec<_>) =
             self.chains.waits.keys().partition(|name| {
-                self.called.contains_key(*name) || awaited.contains(name) || self.is_troubled(name, now)
+                self.called.contains_key(*name) || awaited.contains(name) || self.is_unwell(name, now)
             });
         let callers = needed.into_iter().chain(others);
         let waits = callers.filter_map(|caller| Some((caller.clone(), self.to_publish(caller, now)?.into())));
@@ -129,7 +134,7 @@ impl Warnings {
 
     /// A message has one dependency for each caller, so one that leads out of a cycle comes first.
     fn to_publish<'a>(&'a self, caller: &'a str, now: MonoTime) -> Option<&'a str> {
-        if self.is_troubled(caller, now) && self.causes(caller, &[], now).is_empty() {
+        if self.is_unwell(caller, now) && self.causes(caller, &[], now).is_empty() {
             return Some(caller);
         }
         let local = self.chains.of(caller).iter().filter(|wait| wait.is_local && !wait.is_superseded);
@@ -176,6 +181,11 @@ impl Warnings {
         self.is_warned(service) || links.any(|link| link.losses.is_losing() && now.since(link.last_call) <= SILENCE)
     }
 
+    /// Whether it is troubled, or its calls hang or are rejected. A hang shows before any call is lost.
+    fn is_unwell(&self, service: &str, now: MonoTime) -> bool {
+        self.is_troubled(service, now) || self.chains.blocked.contains(service)
+    }
+
     /// The dependencies that a caller on this host waits for.
     fn awaited_by(&self, caller: &str, blocked: &BTreeSet<&str>, now: MonoTime) -> Vec<Box<str>> {
         let was_awaited =
@@ -206,6 +216,18 @@ impl Warnings {
         let roots: Vec<Box<str>> = lasting.map(|wait| self.first_cause(&wait.dependency, now).into()).collect();
         let lasting = self.chains.waits.values_mut().flatten().filter(|wait| wait.spell.ended.is_none());
         lasting.zip(roots).for_each(|(wait, root)| wait.root = root);
+    }
+
+    /// Sets aside the waits that ended before a call to their caller did, if that caller is well.
+    fn end_aftermaths(&mut self, now: MonoTime) {
+        let called =
+            self.chains.waits.keys().map(|caller| self.last_called(caller).filter(|_| !self.is_unwell(caller, now)));
+        let well_at: Vec<_> = called.collect();
+        for (waits, well_at) in self.chains.waits.values_mut().zip(well_at) {
+            for wait in waits {
+                wait.is_superseded |= wait.spell.ended.is_some_and(|ended| well_at > Some(ended));
+            }
+        }
     }
 
     /// Sets aside old waits that explain nothing, such as one for an optional dependency, once there is a later one.

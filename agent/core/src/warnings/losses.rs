@@ -16,6 +16,8 @@ pub(super) struct Losses {
     is_losing: bool,
     /// The calls since the last half second with a loss.
     served: u64,
+    /// The calls from the start of the evidence to that half second.
+    lossy: Tally,
     current: Tally,
 }
 
@@ -49,9 +51,15 @@ impl Losses {
     pub(super) fn record(&mut self, now: MonoTime, attempts: Attempts) {
         if self.current.calls > 0 && now.since(self.current.since) >= HALF_SECOND {
             let finished = std::mem::take(&mut self.current);
-            self.served = if finished.lost == 0 { self.served + finished.calls } else { 0 };
+            if finished.lost == 0 {
+                self.served += finished.calls;
+            } else {
+                let (earlier, served) = (self.lossy, std::mem::take(&mut self.served));
+                let (calls, lost) = (earlier.calls + served + finished.calls, earlier.lost + finished.lost);
+                self.lossy = if self.score == 0 { finished } else { Tally { calls, lost, ..earlier } };
+            }
             let score = self.score + finished.excess(attempts.usually_failing) - TOLERATED;
-            self.score = if self.served >= RECOVERED_AFTER { 0 } else { score.clamp(0, SCORE_MAX) };
+            self.score = if self.has_recovered() { 0 } else { score.clamp(0, SCORE_MAX) };
             self.is_losing = self.score >= WARN_AT || self.is_losing && self.score > 0;
         }
         self.current.add(now, attempts);
@@ -59,6 +67,11 @@ impl Losses {
 
     pub(super) fn is_losing(&self) -> bool {
         self.is_losing
+    }
+
+    /// Whether the served calls are too many for the rate of the losses before them.
+    fn has_recovered(&self) -> bool {
+        self.served >= RECOVERED_AFTER || self.served * self.lossy.lost >= MISSED_LOSSES * self.lossy.calls.max(1)
     }
 }
 
@@ -90,3 +103,6 @@ const BASELINE_MAX: i32 = 50;
 
 /// At a loss of one call in ten, this many are served in a row once in 200 times.
 const RECOVERED_AFTER: u64 = 50;
+
+/// At a higher rate, it takes the calls among which this many would have been lost.
+const MISSED_LOSSES: u64 = 8;

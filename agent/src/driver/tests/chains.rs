@@ -214,6 +214,39 @@ fn recovered_dependency_is_no_longer_blamed() {
 }
 
 #[test]
+fn dependency_that_has_recovered_does_not_explain_a_new_outage() {
+    let cases = [
+        (Fault::Unreachable, Fault::Hangs, 12),
+        (Fault::Slow, Fault::Hangs, 22),
+        (Fault::Unreachable, Fault::Errors, 12),
+    ];
+    for (first, second, pause) in cases {
+        let mut system = System::new("wb bc");
+        system.fail("c", first, 10);
+        assert_eq!(system.cause("b"), Some("c"));
+        system.faults.clear();
+        system.run(pause);
+        system.faults.insert("b", second);
+        for _ in 0..8 {
+            system.run(1);
+            let (stand, _) = &system.hosts["w"];
+            assert_eq!(stand.driver.warnings.cause(stand.now, "b"), None, "{first:?}, then {second:?}");
+        }
+        assert_eq!(system.cause("b"), None, "the peers agree");
+    }
+}
+
+#[test]
+fn dependency_that_fails_again_is_blamed_again() {
+    let mut system = System::new("wb bc");
+    system.fail("c", Fault::Unreachable, 10);
+    system.faults.clear();
+    system.run(15);
+    system.fail("c", Fault::Hangs, 12);
+    assert_eq!(system.cause("b"), Some("c"));
+}
+
+#[test]
 fn cycle_without_a_way_out_has_no_root() {
     let mut system = System::new("wa ab ba");
     system.fail("b", Fault::Slow, 15);
