@@ -73,6 +73,21 @@ fn an_outage_elsewhere_is_explained_on_each_page_of_a_phone() {
 
 #[test]
 #[ignore = "needs Chromium, chromedriver and curl"]
+fn an_ongoing_incident_counts_rejections_as_they_happen() {
+    let agent = with_page("a", &policy("recovery_timeout: 10m")).start();
+    agent.report(&["pay"], &CallReport::failure("connect"), 10);
+    let browser = Browser::open(&agent.http());
+    shows(&browser, "#incidents", &["ongoing", " 0 rejected"]);
+    // The page's clock stands still, so the interval for ended incidents never passes.
+    browser.run("const now = performance.now(); performance.now = () => now");
+    for rejected in 1..=2 {
+        assert_eq!(agent.ctl(&["check", "pay"]).code, 10);
+        shows(&browser, "#incidents", &[&format!(" {rejected} rejected")]);
+    }
+}
+
+#[test]
+#[ignore = "needs Chromium, chromedriver and curl"]
 fn a_limit_on_a_closed_breaker_is_shown_with_its_setting() {
     let observer = with_page("observer", "").start();
     let caller = member("caller", None, &[observer.gossip_address()], &policy("max_concurrent: 1")).start();

@@ -16,6 +16,7 @@ const REFRESH_MS = 2000;
 /** The delay after an event or a key, which gathers those that follow. */
 const SOON_MS = 200;
 
+/** Incidents that have ended are read less often, because a host's history is its largest report. */
 const HISTORY_MS = 15000;
 
 const query = new URLSearchParams(location.search);
@@ -28,7 +29,7 @@ const draw = service !== null ? servicePage(service, refreshSoon) : page === "ho
 let timer = 0;
 let isRefreshing = false;
 let isWanted = false;
-let historyAt = -Infinity;
+let historyDueAt = 0;
 
 /** Only one request is in flight, and a hidden page makes none. */
 async function refresh() {
@@ -40,15 +41,19 @@ async function refresh() {
     fill("coverage", `${covered(coverage)}, seen from ${coverage.node}`);
     byId("coverage").classList.toggle("degraded", coverage.answered < coverage.hosts);
     showError(null);
-    if (page !== "hosts" && performance.now() - historyAt > HISTORY_MS) {
-      historyAt = performance.now();
-      drawHistory(service).catch((error) => fill("week", `The incidents are out of date: ${message(error)}`));
-    }
+    if (page !== "hosts" && performance.now() >= historyDueAt) refreshHistory();
   } catch (error) {
     showError(`Cannot read from the agent (${message(error)}). The figures below are out of date.`);
   }
   isRefreshing = false;
   timer = setTimeout(refresh, isWanted ? SOON_MS : REFRESH_MS);
+}
+
+/** An ongoing incident is read again with each refresh, so that its counts agree with the figures above it. */
+async function refreshHistory() {
+  historyDueAt = Infinity;
+  const isOngoing = await drawHistory(service).catch((error) => fill("week", `The incidents are out of date: ${message(error)}`));
+  historyDueAt = isOngoing ? 0 : performance.now() + HISTORY_MS;
 }
 
 function refreshSoon() {

@@ -8,13 +8,18 @@ import { covered, duration, number, plural } from "./format.js";
 
 const SHOWN = 10;
 
-/** @param {string | null} service */
+/**
+ * Returns whether a listed incident is ongoing.
+ * @param {string | null} service
+ */
 export async function drawHistory(service) {
   /** @type {HistoryView} */
   const view = await get("v1/cluster/history", service === null ? {} : { service });
   byId("history").hidden = false;
   fill("week", view.incidents.length > 0 ? week(view) : `No incidents recorded on ${covered(view.coverage)}.`);
-  fill("incidents", ...view.incidents.slice(0, SHOWN).map((incident) => line(incident, view.coverage.at_ms)));
+  const listed = view.incidents.slice(0, SHOWN);
+  fill("incidents", ...listed.map((incident) => line(incident, view.coverage.at_ms)));
+  return listed.some(({ incident }) => incident.lasted_ms === null);
 }
 
 /** @param {HistoryView} view */
