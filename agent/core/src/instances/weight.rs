@@ -63,8 +63,13 @@ impl Comparison {
         Self { siblings: Counts::default(), ..self }
     }
 
+    /// A few calls, such as a canary's, often miss a rate of bad calls that all instances share. So an instance that has
+    /// most of the calls, and still answers, is judged on only as many as its siblings have had.
     pub(super) fn excess(&self) -> f64 {
-        self.calls.excess(self.siblings)
+        let (calls, known) = (self.calls.calls(), self.siblings.calls());
+        let is_preferred = calls > PREFERRED_RATIO * known && !self.is_failing();
+        let judged = if is_preferred { (known.max(JUDGED_MIN) / calls).min(1.0) } else { 1.0 };
+        self.calls.times(judged).excess(self.siblings)
     }
 
     pub(super) fn is_failing(&self) -> bool {
@@ -109,6 +114,12 @@ const EXCESS_FREE: f64 = 1.0;
 
 /// More evidence is discarded, so that any fault is forgotten in three half-lives.
 pub(super) const EXCESS_MAX: f64 = 8.0;
+
+/// Healthy instances with equal shares stay below this ratio of calls.
+const PREFERRED_RATIO: f64 = 2.0;
+
+/// Beside untried siblings, this tolerates 7 % of bad calls. A higher rate moves calls to them, which shows their own.
+const JUDGED_MIN: f64 = 16.0;
 
 /// Envoy ejects after as many consecutive errors by default.
 const FAILING_RUN: u32 = 5;

@@ -70,6 +70,30 @@ fn a_dead_primary_and_a_dead_backup_both_fail_while_a_third_is_untried() {
     assert_eq!(siblings.weights().values().filter(|of| of.is_failing).count(), 2);
 }
 
+/// Returns the lowest weight of an instance that fails regularly, beside a canary whose 20 calls all succeed.
+fn lowest_weight_beside_a_canary(fails_every: u32) -> f64 {
+    let (now, answer) = (MonoTime::START, Observation::Answered { took: None, was_overdue: false });
+    let mut siblings = Siblings::new(now);
+    siblings.offer(now, 2);
+    let weights = (1..=2_000).map(|call| {
+        let stable = if call % fails_every == 0 { Observation::Failed { was_overdue: false } } else { answer };
+        siblings.record(now, "stable", stable, 1);
+        if call % 100 == 0 {
+            siblings.record(now, "canary", answer, 1);
+        }
+        siblings.review(now);
+        siblings.weights().get("stable").map_or(1.0, |of| of.weight)
+    });
+    weights.fold(1.0, f64::min)
+}
+
+#[test]
+fn few_good_calls_of_a_canary_expose_only_a_high_failure_rate() {
+    assert!(lowest_weight_beside_a_canary(20) > 0.9);
+    assert!(lowest_weight_beside_a_canary(3) < 0.01);
+    assert!(lowest_weight_beside_a_canary(1) < 0.001);
+}
+
 #[test]
 fn one_call_that_keeps_hanging_reduces_the_weight_until_an_answer() {
     let answer = Observation::Answered { took: None, was_overdue: false };
