@@ -3,6 +3,9 @@
 //! A service that answers a call from its silence has not restarted, so it is still warm. If it answers a much newer call
 //! right behind that one, it has no queue either. An overload ends in the same way, but it begins with late answers,
 //! whereas a freeze begins abruptly. Few hosts have a call in flight at that moment, so they tell the others.
+//!
+//! A freeze also stops all calls at once. If only some hang, as those of one route, they take the service's threads one by
+//! one, and the same answers follow whenever a few threads come free. Full traffic would take those again.
 
 use std::time::Duration;
 
@@ -18,6 +21,8 @@ pub(super) struct Thaw {
     /// The end of the latest answer, and its start.
     answered_at: MonoTime,
     asked_at: MonoTime,
+    /// The longest that a call waited while others still succeeded, of those that have failed in this silence.
+    overtaken_for: Duration,
     cleared_at: Option<MonoTime>,
 }
 
@@ -47,8 +52,21 @@ impl Breaker {
     /// Records any call, even a late one.
     #[inline]
     pub fn note_ended(&mut self, now: MonoTime, call: &Call) {
-        let (Outcome::Success | Outcome::Ignored, Some(took)) = (call.outcome, call.duration) else { return };
-        if self.thaw.phase != Phase::NoFreeze {
+        match (call.outcome, call.duration) {
+            (Outcome::Success | Outcome::Ignored, Some(took)) => self.time_answer(now, took),
+            (Outcome::Failure | Outcome::Timeout, Some(took)) => {
+                let overtaken_for = self.traffic.succeeded_at.since(now.before(took));
+                self.thaw.overtaken_for = self.thaw.overtaken_for.max(overtaken_for);
+            }
+            _ => {}
+        }
+    }
+
+    #[inline]
+    fn time_answer(&mut self, now: MonoTime, took: Duration) {
+        if self.thaw.phase == Phase::NoFreeze {
+            self.thaw.overtaken_for = Duration::ZERO;
+        } else {
             self.follow_answer(now, took);
         }
         (self.thaw.answered_at, self.thaw.asked_at) = (now, now.before(took));
@@ -70,7 +88,8 @@ impl Breaker {
     /// Takes this host's finding or a peer's, unless the local failures were not those of a freeze.
     pub fn note_thaw(&mut self, now: MonoTime) {
         let has_failed_quickly = self.failures.is_latest_quick() && !self.failures.are_slow();
-        if std::mem::take(&mut self.thaw.phase) != Phase::NoFreeze && !has_failed_quickly {
+        let is_partial = self.thaw.overtaken_for > (self.usual_speed() * STUCK).max(TAIL);
+        if std::mem::take(&mut self.thaw.phase) != Phase::NoFreeze && !has_failed_quickly && !is_partial {
             self.thaw.cleared_at = Some(now);
         }
     }
@@ -91,6 +110,9 @@ impl Breaker {
 
 /// A call that takes this many times the usual limit was stuck.
 const STUCK: u32 = 2;
+
+/// A freeze also catches the slowest calls of a fast service, which may have run for this long.
+const TAIL: Duration = Duration::from_millis(500);
 
 /// A busy host adds this much to any call.
 const SCHEDULING: Duration = Duration::from_millis(40);

@@ -112,6 +112,31 @@ fn traffic_returns_at_once_after_a_freeze() {
 
 crate::needs_rule!(thaw, traffic_returns_at_once_after_a_freeze);
 
+/// The hanging calls take all threads, so the service falls silent, and answers its queue whenever some of them end.
+#[test]
+fn a_route_that_hangs_is_not_taken_for_a_freeze() {
+    let pages = Pages { hosts: 2, calls: 1, patience: (2_000, Outcome::Timeout), ..UNSCOPED };
+    let healthy = Backend { slots: 16, work_ms: 20, sees_cancellations: false, ..AMPLE };
+    let skips_ramp = |seed: &u64| {
+        let mut shop = after(healthy, pages, *seed);
+        shop.run(20, Backend { hanging: 0.6, ..healthy });
+        assert!(shop.trips() > 0, "seed {seed}");
+        shop.has_closed()
+    };
+    // Where no call succeeds beside the first hanging ones, the two look the same.
+    let seeds: Vec<_> = (1..=20).filter(skips_ramp).collect();
+    assert!(seeds.len() <= 3, "full traffic returned with the seeds {seeds:?}");
+}
+
+#[test]
+fn an_earlier_hang_of_some_calls_does_not_hide_a_freeze() {
+    let mut shop = after(AMPLE, Pages { patience: (4_000, Outcome::Timeout), ..UNSCOPED }, 1);
+    for (seconds, backend) in [(2, Backend { hanging: 0.02, ..AMPLE }), (8, AMPLE), (12, FROZEN), (2, AMPLE)] {
+        shop.run(seconds, backend);
+    }
+    assert!(shop.trips() > 0 && shop.world.all_are(S, StateKind::Closed));
+}
+
 #[test]
 fn written_steps_apply_after_a_freeze() {
     let policy = Policy { ramp: RampPlan::Steps([Rate::percent(10)].into()), ..Policy::default() };

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use breaker_core::backlog::{CallSource, PoolUpdate, PoolUse};
+use breaker_core::breaker::notice::Notice;
+use breaker_core::breaker::state::StateKind;
 use breaker_core::calls::progress::Progress;
 use breaker_core::outcome::{Call, Outcome};
 use breaker_core::policy::Policy;
@@ -48,6 +50,8 @@ pub(crate) struct Backend {
     pub(crate) slots: usize,
     pub(crate) work_ms: u64,
     pub(crate) is_down: bool,
+    /// The share of the calls that hold their slot for [`HANG_MS`] instead.
+    pub(crate) hanging: f64,
     /// Whether it skips the calls that were given up.
     pub(crate) sees_cancellations: bool,
 }
@@ -106,7 +110,8 @@ pub(crate) const PAGES: Pages = Pages {
     patience: (5_000, Outcome::Abandoned),
 };
 
-pub(crate) const AMPLE: Backend = Backend { slots: 10_000, work_ms: 10, is_down: false, sees_cancellations: true };
+pub(crate) const AMPLE: Backend =
+    Backend { slots: 10_000, work_ms: 10, is_down: false, hanging: 0.0, sees_cancellations: true };
 
 impl Shop {
     pub(crate) fn new(pages: Pages, policy: &Policy, seed: u64) -> Self {
@@ -153,6 +158,12 @@ impl Shop {
         notices.filter(|(_, notice)| notice.opening().is_some()).count()
     }
 
+    /// Whether a breaker has closed after a trip or an overload.
+    pub(crate) fn has_closed(&self) -> bool {
+        let mut notices = self.world.hosts.iter().flat_map(|host| &host.notices);
+        notices.any(|(_, notice)| matches!(notice, Notice::Changed(change) if change.to == StateKind::Closed))
+    }
+
     fn report_pools(&mut self, workers: u32) {
         for (index, host) in self.world.hosts.iter_mut().enumerate() {
             let held = self.in_flight.values().filter(|(page, ..)| page.host == index).count() as u32;
@@ -168,7 +179,8 @@ impl Shop {
         {
             if self.in_flight.contains_key(&call) || !backend.sees_cancellations {
                 self.busy += 1;
-                let work_ms = backend.work_ms * self.rng.random_range(85..=112) / 100;
+                let hangs = backend.hanging > 0.0 && self.rng.random_bool(backend.hanging);
+                let work_ms = if hangs { HANG_MS } else { backend.work_ms * self.rng.random_range(85..=112) / 100 };
                 self.schedule(work_ms, Step::Answer { call, is_down: backend.is_down });
             }
         }
@@ -258,3 +270,4 @@ impl Counts {
 }
 
 const STEP_MS: u64 = 2;
+const HANG_MS: u64 = 5_000;
