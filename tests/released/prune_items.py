@@ -1,4 +1,4 @@
-"""Removes the tests that use internals from Rust or JavaScript files, and prints their names.
+"""Removes the tests that use internals from Rust, JavaScript or Go files, and prints their names.
 
 Usage: prune_items.py PATTERN FILE...
 
@@ -11,11 +11,14 @@ import sys
 from pathlib import Path
 
 # Comments and attributes, a first line, and all lines that continue it.
-ITEM = re.compile(r"(?:(?:#\[|/[/*]| \*).*\n)*.*\n(?:(?:[ {})\]].*|where)?\n)*")
+ITEM = re.compile(r"(?:(?:#\[|/[/*]| \*).*\n)*.*\n(?:(?:[ \t{})\]].*|where)?\n)*")
 COMMENT = re.compile(r"^\s*(?:/[/*]|\* ).*\n", re.MULTILINE)
 STRING = re.compile(r'"(?:\\.|[^"\\\n])*"')
-DEFINITION = re.compile(r"^(?:[\w()]+ )*(?:fn|function|const|let|static|struct|enum|type|class) (\w+)", re.MULTILINE)
-TEST = re.compile(r'#\[(?:tokio::)?test\b[\s\S]*?fn (\w+)|(?<![.\w])test\(\s*["`](.*?)["`],|timed!\(([^)]*)')
+DEFINITION = re.compile(r"^(?:[\w()]+ )*(?:fn|func|function|const|let|var|static|struct|enum|type|class) (\w+)", re.MULTILINE)
+TEST = re.compile(
+    r'#\[(?:tokio::)?test\b[\s\S]*?fn (\w+)|(?<![.\w])test\(\s*(?:["`](.*?)["`]|(\w+)),|timed!\(([^)]*)|\bfunc (Test\w+)'
+)
+GO_IMPORT = re.compile(r'^\t"(?:[\w.]+/)*(\w+)"\n', re.MULTILINE)
 
 
 def defined_names(item: str) -> list[str]:
@@ -37,7 +40,12 @@ def prune(path: Path, internal: re.Pattern[str]) -> None:
         removed.update(defined_names(COMMENT.sub("", item)))
         for groups in TEST.findall(item):
             print(f"{path.name}: {' '.join(''.join(groups).split())}")
-    path.write_text("".join(items))
+    text = "".join(items)
+    if removed and path.suffix == ".go":
+        # An unused import does not compile.
+        code = STRING.sub("", COMMENT.sub("", text))
+        text = GO_IMPORT.sub(lambda line: line[0] if re.search(rf"\b{line[1]}\.", code) else "", text)
+    path.write_text(text)
 
 
 if __name__ == "__main__":

@@ -20,11 +20,11 @@ def internal_pattern(root: Path) -> re.Pattern[str]:
     """Matches text, so that it also covers patch targets and the programs that tests run in subprocesses."""
     sources = list(root.glob("breakerd/*.py"))
     modules = "|".join({path.stem for path in sources} - PUBLIC_MODULES)
-    private = "|".join({name for path in sources for name in re.findall(r"self\.(_[a-z]\w*)", path.read_text())})
+    private = "|".join({name for path in sources for name in re.findall(r"(?:self\.|def )(_[a-z]\w*)", path.read_text())})
     patterns = [
         rf"\bbreakerd\.({modules})\b",
         rf"from breakerd import [\w, ]*\b({modules})\b",
-        rf"(?<!self)\.({private})\b",
+        rf"(?<!self)(?<!\bos)\.({private})\b",
         r"patch\.object\((self\.)?(client|service)\b",
         # These are internal, although their names are not private.
         r"\.(placed|asked_on|drilled_until|prompt_streams|streams_hang)\b|\bPermit\(",
@@ -71,12 +71,15 @@ def prune(path: Path) -> set[str]:
         if isinstance(node, ast.ImportFrom) and node.level and str(node.module).startswith("test_"):
             missing = prune(path.with_name(f"{node.module}.py"))
             removed.update(alias.asname or alias.name for alias in node.names if alias.name in missing)
+            # A class inherits the loss of its base's methods.
+            members = (name.partition(".") for name in missing)
+            removed.update(f"self.{name}" for owner, _, name in members if name and owner in defined_names(node))
             node.names = [alias for alias in node.names if alias.name not in missing]
             return bool(node.names)
         if isinstance(node, ast.ClassDef) and is_test_class(node):
             lost = {name for member in node.body if uses_internals(member) for name in defined_names(member)}
             node.body = [member for member in node.body if not defined_names(member) & lost]
-            removed.update(f"self.{name}" for name in lost)
+            removed.update(f"{owner}.{name}" for owner in ("self", node.name) for name in lost)
             header = [*node.bases, *node.decorator_list]
             return bool(node.body) and not lost & {"setUp", "asyncSetUp", "setUpClass"} and not any(map(uses_internals, header))
         return not uses_internals(node)
