@@ -7,9 +7,9 @@ use breaker_client::wire::waiting::{self, WaitMessage};
 use breaker_client::wire::workers::{self, Mixed, MixedDecoder, PoolReport};
 use breaker_client::wire::{AgentCodec, Greeting, HELLO_LEN, Request, RequestFrame, Response, ResponseFrame, VERSIONS};
 use breaker_client::{Client, Connector, Options, Service};
-use bytes::BytesMut;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio::sync::watch;
+use tokio_util::bytes::BytesMut;
 use tokio_util::codec::{Decoder, Encoder};
 
 use crate::fake::{granted, rejected};
