@@ -15,7 +15,7 @@ use super::values::{Guidance, ProxyId, ProxyKind, split_instance};
 use crate::breaker::state::StateKind;
 use crate::instances::{INSTANCES_MAX, Instance, Weight, is_weighted};
 use crate::name::ServiceName;
-use crate::policy::Rate;
+use crate::policy::{Policy, Rate, Recovery};
 use crate::time::MonoTime;
 
 /// The latest check of each instance that is in use or open. A standby is neither.
@@ -59,11 +59,11 @@ impl ProxyHandler<'_> {
         let mut check = Check { at: now, is_open, weight: reduced.map_or(1.0, |of| of.weight), ejected_at: None };
         let weight = reduced.and_then(|reduced| {
             let (others, is_haproxy) = (|| checks.others(now, &key, last), proxy.kind == ProxyKind::HaProxy);
-            // Envoy already ejects an open instance, and one that is recovering needs calls.
+            let policy = breakers.policies().resolve_policy(path).policy;
             let may_eject =
-                if is_haproxy { self.proxies.drainable.contains(&key.1) } else { state == StateKind::Closed };
+                if is_haproxy { self.proxies.drainable.contains(&key.1) } else { needs_ejection(state, &policy) };
             let may_eject = may_eject && siblings.spread() <= 0.0;
-            let counts_slow = is_haproxy || breakers.policies().resolve_policy(path).policy.eject_slow_instances;
+            let counts_slow = is_haproxy || policy.eject_slow_instances;
             let counted = if counts_slow { *reduced } else { reduced.at_any_speed() };
             check.ejected_at =
                 ejection(now, reduced.weight, &counted, last).filter(|_| may_eject && are_majority(now, others()));
@@ -97,6 +97,12 @@ impl Check {
     fn is_ejected(&self, now: MonoTime) -> bool {
         self.ejected_at.is_some_and(|at| now.since(at) < EJECTION_MAX)
     }
+}
+
+/// Envoy already ejects an open instance, and one that is recovering needs calls. But a breaker stays half-open while its
+/// early probes fail, and Envoy would send that instance its full share.
+fn needs_ejection(state: StateKind, policy: &Policy) -> bool {
+    state == StateKind::Closed || state == StateKind::HalfOpen && policy.recovery == Recovery::Adaptive
 }
 
 /// The best instance in service gets the full weight. Otherwise an open one, which keeps 1 %, could equal it.

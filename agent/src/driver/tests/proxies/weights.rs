@@ -122,6 +122,20 @@ fn envoy_keeps_a_slow_instance_that_fails_no_more_than_its_siblings() {
 }
 
 #[test]
+fn envoy_ejects_a_failing_instance_whose_breaker_has_tripped_first() {
+    let mut balancer = Balancer::<3>::healthy(ENVOY, "");
+    let mut is_in_service = true;
+    let seconds_in_service = (0..60).filter(|_| {
+        let failed = is_in_service.then(|| attempts(0, Outcome::Failure, 1, 30));
+        let calls = [1, 2].map(|instance| attempts(instance, Outcome::Success, 5, 30)).into_iter().chain(failed);
+        is_in_service = balancer.after(ProxyMail::Calls(calls.collect()))[0] > 0
+            && balancer.stand.guide("payments/0").unwrap().own_state != StateKind::Open;
+        is_in_service
+    });
+    assert!((1..=6).contains(&seconds_in_service.count()));
+}
+
+#[test]
 fn envoy_ejects_a_silent_instance_until_it_answers() {
     let mut balancer = Balancer::<3>::healthy(ENVOY, "");
     balancer.after(ProxyMail::Delayed([(ServiceName::parse("payments/0").unwrap(), 10)].into()));
