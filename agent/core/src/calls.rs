@@ -8,6 +8,7 @@ pub mod counts;
 pub mod demand;
 pub mod durations;
 pub mod progress;
+pub mod short_deadlines;
 pub mod spans;
 pub mod token_bucket;
 pub mod totals;

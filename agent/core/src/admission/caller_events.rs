@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::breaker::state::StateKind;
-use crate::outcome::{Call, Kind, Outcome};
-use crate::services::{Path, Service, Services};
+use crate::outcome::{Call, Cause, Kind, Outcome};
+use crate::services::{Path, Service, Services, SlotId};
 use crate::time::MonoTime;
 
 impl Service {
@@ -41,19 +41,37 @@ impl Service {
 
 impl Services {
     /// Whether a call timed out far sooner than the service usually answers, as when it inherits a deadline that has
-    /// nearly passed. This holds in any state, or such calls would fail the probes of a service that has recovered.
-    ///
-    /// A short limit on connecting looks the same. It counts once the successes of this name have stopped.
+    /// nearly passed. A short limit on connecting looks the same, so it counts once the successes of this name have
+    /// stopped, unless its callers are [known](crate::calls::short_deadlines) to have such deadlines.
     #[cold]
     pub(super) fn is_premature_timeout(&self, now: MonoTime, called: &Service, call: &Call) -> bool {
+        let success_gap = called.breaker.success_gap().unwrap_or(QUIET_GAP_MAX).clamp(ANSWER_GAP_MIN, QUIET_GAP_MAX);
+        called.breaker.guards.impatience
+            && self.is_short_timeout(called, call)
+            && (called.answer_times.has_succeeded_within(now, success_gap)
+                || called.answer_times.has_short_deadlines(now))
+    }
+
+    /// Records a call that has not succeeded, as it counts.
+    #[cold]
+    pub(crate) fn follow_short_deadlines(&mut self, now: MonoTime, slot: SlotId, call: &Call) {
+        let is_short = call.outcome == Outcome::Timeout && self.is_short_timeout(self.at(slot), call);
+        let short_deadlines = &mut self.at_mut(slot).answer_times.short_deadlines;
+        match call.outcome {
+            Outcome::Cancelled if call.kind.as_ref().is_some_and(|kind| kind.cause() == Cause::TIMEOUT) => {
+                short_deadlines.record_excused(now)
+            }
+            Outcome::Timeout if is_short => {}
+            Outcome::Timeout | Outcome::Failure | Outcome::Throttled => short_deadlines.record_other_failure(now),
+            Outcome::Success | Outcome::Ignored | Outcome::Cancelled | Outcome::Abandoned => {}
+        }
+    }
+
+    fn is_short_timeout(&self, called: &Service, call: &Call) -> bool {
         // A slowdown must not excuse the timeouts that it causes, nor a slow start those of a service that is quick now.
         let medians = [self.usual_latency(called).map(|usual| usual.median), called.answer_times.median()];
         let (Some(waited), Some(median)) = (call.duration, medians.into_iter().flatten().min()) else { return false };
-        let success_gap = called.breaker.success_gap().unwrap_or(ANSWER_GAP_MAX).clamp(ANSWER_GAP_MIN, QUIET_GAP_MAX);
-        called.breaker.guards.impatience
-            && waited < median / 2
-            && called.breaker.policy().timeout.is_none_or(|timeout| waited < timeout)
-            && called.answer_times.has_succeeded_within(now, success_gap)
+        waited < median / 2 && called.breaker.policy().timeout.is_none_or(|timeout| waited < timeout)
     }
 }
 

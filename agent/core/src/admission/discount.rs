@@ -9,7 +9,7 @@ use crate::breaker::Grant;
 use crate::breaker::state::StateKind;
 use crate::calls::answer_times::AnswerTimes;
 use crate::calls::counts::{Classified, Sample};
-use crate::outcome::{Call, Outcome, Sequence};
+use crate::outcome::{Call, Kind, Outcome, Sequence};
 use crate::services::permits::Permit;
 use crate::services::users::Caller;
 use crate::services::{Path, Service, Services};
@@ -166,7 +166,11 @@ pub(crate) fn interpret<'c>(
                 .then_some(Discount::Impatience)
         }
         Outcome::Timeout if called.is_excused_pool_timeout(now, reported) => Some(Discount::PoolTimeout),
-        Outcome::Timeout if services.is_premature_timeout(now, called, reported) => Some(Discount::Impatience),
+        Outcome::Timeout if services.is_premature_timeout(now, called, reported) => {
+            // The kind tells it from other calls that count as cancelled.
+            call.to_mut().kind = Some(Kind::timeout());
+            Some(Discount::Impatience)
+        }
         Outcome::Timeout | Outcome::Failure => {
             Discount::of_wait(called, now, reported.outcome == Outcome::Timeout, reported.duration)
         }

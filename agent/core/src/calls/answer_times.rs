@@ -13,6 +13,7 @@
 use std::time::Duration;
 
 use super::abandonments::{Abandonments, LONG_WAIT, Silence};
+use super::short_deadlines::ShortDeadlines;
 use crate::outcome::Outcome;
 use crate::time::MonoTime;
 
@@ -31,6 +32,7 @@ pub struct AnswerTimes {
     late_errors: Option<(MonoTime, MonoTime)>,
     pub abandonments: Abandonments,
     pub silence: Silence,
+    pub short_deadlines: ShortDeadlines,
 }
 
 impl AnswerTimes {
@@ -85,6 +87,10 @@ impl AnswerTimes {
 
     pub fn has_succeeded_within(&self, now: MonoTime, period: Duration) -> bool {
         self.succeeded > now.before(period)
+    }
+
+    pub fn has_short_deadlines(&self, now: MonoTime) -> bool {
+        self.short_deadlines.are_known(now, self.succeeded)
     }
 
     /// Whether a timeout is stale: the call waited for seconds, and the service has just answered another.

@@ -253,6 +253,9 @@ impl Registry {
             called.answer_times.note(took);
         }
         admission::ended(called, context.now, call, calls);
+        if call.outcome != Outcome::Success {
+            self.services.follow_short_deadlines(context.now, path.slots()[0], call);
+        }
         self.review_pace(context, path.slots()[0]);
         let has_failed = matches!(call.outcome, Outcome::Failure | Outcome::Timeout | Outcome::Throttled);
         if has_failed && call.is_balanced {

@@ -101,15 +101,19 @@ fn an_incidents_failed_calls_include_excused_pool_timeouts() {
     assert_eq!(failed(&stand), before + 7);
 }
 
-/// Four ticks of 25 ms: one call ends as `patient` says, and three time out after 5 ms. Returns whether the first was allowed.
+/// Within a second, nineteen calls time out after 5 ms, and one ends as `patient` says. Returns whether that was allowed.
 fn call_beside_impatient_ones(stand: &mut Stand, client: &mut Client, patient: &CallReport) -> bool {
     let premature = CallReport::of(Outcome::Timeout).took(SECOND / 200);
-    [&premature, &premature, &premature, patient].map(|call| {
-        stand.pass(SECOND / 40);
+    let mut call = |call: &CallReport| {
+        stand.pass(SECOND / 20);
         let Response::Granted(granted) = stand.acquire(client, S) else { return false };
         stand.report(client, granted.id.unwrap(), call.clone());
         true
-    })[3]
+    };
+    for _ in 0..19 {
+        call(&premature);
+    }
+    call(patient)
 }
 
 #[test]
@@ -118,12 +122,26 @@ fn timeouts_far_below_the_usual_latency_neither_trip_nor_delay_a_recovery() {
     let mut stand = Stand::new();
     let mut client = stand.connect(None);
     succeed(&mut stand, &mut client, 2);
-    let mut allowed =
-        |call, rounds| (0..rounds).filter(|_| call_beside_impatient_ones(&mut stand, &mut client, call)).count();
-    assert_eq!(allowed(&answer, 200), 200);
-    assert!(allowed(&hang, 30) <= 15, "a hang trips");
-    allowed(&answer, 300);
-    assert_eq!(allowed(&answer, 100), 100);
+    let mut run = |call, seconds| {
+        let allowed = (0..seconds).filter(|_| call_beside_impatient_ones(&mut stand, &mut client, call)).count();
+        (allowed, stand.service(&mut client, S).state)
+    };
+    assert_eq!(run(&answer, 30), (30, State::Closed));
+    for seconds in [12, 80] {
+        assert_ne!(run(&hang, seconds).1, State::Closed);
+    }
+    let (allowed, state) = run(&answer, 30);
+    assert!(allowed >= 25 && state == State::Closed, "{allowed}, {state:?}");
+}
+
+#[test]
+fn short_timeouts_alone_keep_a_breaker_open() {
+    let mut stand = Stand::new();
+    let mut client = stand.connect(None);
+    succeed(&mut stand, &mut client, 5);
+    let unconnected = CallReport::of(Outcome::Timeout).took(SECOND / 200);
+    let allowed = (0..60).filter(|_| call_beside_impatient_ones(&mut stand, &mut client, &unconnected)).count();
+    assert!(allowed < 15, "{allowed}");
 }
 
 #[test]

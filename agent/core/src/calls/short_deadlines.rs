@@ -1,0 +1,43 @@
+//! Whether a service has callers whose deadlines are too short for any answer.
+//!
+//! A limit on connecting also ends calls early, but then nothing else succeeds. Once such timeouts have lasted beside
+//! successes, they are known to come from the callers. They then say nothing in an outage either, where they would fail
+//! most probes of a service that has recovered.
+
+use std::time::Duration;
+
+use crate::time::MonoTime;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ShortDeadlines {
+    /// The first and the latest of the excused timeouts since they last paused.
+    period: Option<(MonoTime, MonoTime)>,
+    /// The latest failure of another kind.
+    failed_at: MonoTime,
+}
+
+impl ShortDeadlines {
+    pub fn record_excused(&mut self, now: MonoTime) {
+        self.period = Some((self.since(now).unwrap_or(now), now));
+    }
+
+    pub fn record_other_failure(&mut self, now: MonoTime) {
+        self.failed_at = now;
+    }
+
+    /// Whether they have lasted beside successes, and other calls still show the state of the service.
+    pub fn are_known(&self, now: MonoTime, succeeded_at: MonoTime) -> bool {
+        self.since(now).is_some_and(|since| succeeded_at > since + BESIDE_MIN)
+            && now.since(succeeded_at.max(self.failed_at)) < PAUSE_MAX
+    }
+
+    fn since(&self, now: MonoTime) -> Option<MonoTime> {
+        self.period.filter(|(_, latest)| now.since(*latest) < PAUSE_MAX).map(|(first, _)| first)
+    }
+}
+
+/// An earlier success may have had its connection before the timeouts began, or was reported late.
+const BESIDE_MIN: Duration = Duration::from_secs(2);
+
+/// Twice the first wait for a probe.
+const PAUSE_MAX: Duration = Duration::from_secs(60);
