@@ -10,7 +10,6 @@ use std::error::Error;
 
 use breaker_client::layer::ClientLayer;
 use breaker_client::{CallError, Client};
-use http::uri::PathAndQuery;
 use tonic::body::Body;
 use tonic::client::Grpc;
 use tonic::transport::server::TcpIncoming;
@@ -33,7 +32,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let mut client = Grpc::new(breaker.layer(channel));
     for call in 1.. {
         client.ready().await.map_err(|error| error.to_string())?;
-        let method = PathAndQuery::from_static("/shop.Stock/Count");
+        let method = "/shop.Stock/Count".parse()?;
         let answer = client.unary(Request::new(()), method, ProstCodec::<(), ()>::default()).await;
         let status = answer.expect_err("nothing is available");
         let cause = status.source().and_then(|cause| cause.downcast_ref::<CallError<Infallible>>());

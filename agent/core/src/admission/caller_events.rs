@@ -59,7 +59,7 @@ impl Services {
         let short_deadlines = &mut self.at_mut(slot).answer_times.short_deadlines;
         match call.outcome {
             Outcome::Cancelled if call.kind.as_ref().is_some_and(|kind| kind.cause() == Cause::TIMEOUT) => {
-                short_deadlines.record_excused(now)
+                short_deadlines.record_excused(now);
             }
             Outcome::Timeout if is_short => {}
             Outcome::Timeout | Outcome::Failure | Outcome::Throttled => short_deadlines.record_other_failure(now),
