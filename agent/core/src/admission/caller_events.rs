@@ -71,7 +71,9 @@ impl Services {
         // A slowdown must not excuse the timeouts that it causes, nor a slow start those of a service that is quick now.
         let medians = [self.usual_latency(called).map(|usual| usual.median), called.answer_times.median()];
         let (Some(waited), Some(median)) = (call.duration, medians.into_iter().flatten().min()) else { return false };
-        waited < median / 2 && called.breaker.policy().timeout.is_none_or(|timeout| waited < timeout)
+        median >= MEDIAN_MIN
+            && waited < median / 2
+            && called.breaker.policy().timeout.is_none_or(|timeout| waited < timeout)
     }
 }
 
@@ -132,6 +134,9 @@ const ANSWER_GAP_MAX: Duration = Duration::from_secs(5);
 
 /// The longest pause between the successes of a quiet service, as for tolerated failures.
 const QUIET_GAP_MAX: Duration = Duration::from_secs(15);
+
+/// Scheduling alone halves or doubles a shorter latency.
+const MEDIAN_MIN: Duration = Duration::from_millis(5);
 
 /// Clients report a success within this time.
 const REPORT_DELAY: Duration = Duration::from_millis(250);

@@ -129,10 +129,10 @@ impl AnswerTimes {
         self.usual_times(SEVERAL)
     }
 
-    /// Of two values, it is the lower one.
+    /// It needs enough answers that outliers cannot decide it.
     pub fn median(&self) -> Option<Duration> {
         let (sorted, known) = self.sorted();
-        Some(Duration::from_micros(sorted[known.checked_sub(1)? / 2].into()))
+        (known > SLOW_ONES).then(|| Duration::from_micros(sorted[(known - 1) / 2].into()))
     }
 
     /// Returns the buffer with the known times sorted at its start, and their number.

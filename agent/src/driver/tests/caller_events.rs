@@ -157,6 +157,20 @@ fn a_short_timeout_counts_if_it_is_near_the_usual_latency_or_nothing_succeeds() 
 }
 
 #[test]
+fn a_timeout_counts_beside_answers_that_are_too_few_or_too_quick_to_compare() {
+    for (answers, ms, timeouts) in [(2, 50, 1), (3, 50, 0), (20, 4, 1), (20, 6, 0)] {
+        let mut stand = Stand::new();
+        let mut client = stand.connect(None);
+        for _ in 0..answers {
+            report(&mut stand, &mut client, CallReport::success().took(Duration::from_millis(ms)), 1);
+            stand.pass(SECOND / 10);
+        }
+        report(&mut stand, &mut client, CallReport::of(Outcome::Timeout).took(Duration::ZERO), 1);
+        assert_eq!(stand.service(&mut client, S).window.failed, timeouts, "{answers} answers in {ms} ms");
+    }
+}
+
+#[test]
 fn a_quiet_caller_keeps_its_service_beside_impatient_ones() {
     let mut stand = Stand::new();
     let mut client = stand.connect(None);
