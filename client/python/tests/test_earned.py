@@ -97,6 +97,7 @@ class Plugin(Stage):
     def test_they_need_an_agent(self) -> None:
         self.earn()
         self.host.kill()
+        wait_for("the loss", lambda: not self.caller.service("other").acquire().guarded)
         self.assertEqual(self.attempts(OSError, 1), 1)
 
     def test_the_success_of_another_request_is_not_that_of_a_retry(self) -> None:
