@@ -123,7 +123,7 @@ macro_rules! suite {
         suite!($language;
             closing::closing_rejects_waiting_calls,
             closing::closing_rejects_a_call_whose_attempt_is_unanswered,
-            closing::closing_rejects_calls_that_wait_for_a_worker
+            closing::closing_sends_calls_that_only_the_reserve_holds
         );
     };
     ($language:ident; $($file:ident::$case:ident),*) => {$(

@@ -36,16 +36,16 @@ pub(crate) fn closing_rejects_a_call_whose_attempt_is_unanswered(language: Langu
     assert_eq!((progress.sent, progress.count("operator") + progress.count("unconfirmed")), (0, 4), "{progress:?}");
 }
 
-pub(crate) fn closing_rejects_calls_that_wait_for_a_worker(language: Language) {
+pub(crate) fn closing_sends_calls_that_only_the_reserve_holds(language: Language) {
     let agent = Agent::alone(&policy(""));
     let mut application = Application::with_workers(language, &agent.socket(), "8");
     application.learn_limits(&["pay"]);
     application.work(8, "guard:pay:0");
     application.until("the pool to fill", |now| now.held == 6);
     // The other two wait for 750 ms, which nothing shows.
-    thread::sleep(Duration::from_millis(500));
+    thread::sleep(Duration::from_millis(100));
     application.ask("close-client");
     application.ask("proceed");
     let progress = application.until_ended(8);
-    assert_eq!((progress.sent, progress.count("ok"), progress.count("pool_full")), (6, 6, 2), "{progress:?}");
+    assert_eq!((progress.sent, progress.count("ok"), progress.count("pool_full")), (8, 8, 0), "{progress:?}");
 }
