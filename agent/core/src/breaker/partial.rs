@@ -40,7 +40,7 @@ impl Breaker {
     }
 
     /// The longest pause between two successes that chance explains, if their rate is known.
-    pub(crate) fn success_gap(&self) -> Option<Duration> {
+    pub fn success_gap(&self) -> Option<Duration> {
         self.traffic.time_of(MISSED_SUCCESSES)
     }
 

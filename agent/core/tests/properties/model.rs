@@ -60,8 +60,15 @@ pub(crate) struct Model {
     succeeded_at: MonoTime,
     /// Timeouts since then.
     timeouts: u32,
-    /// The service's usual 99th percentile. The baseline has its own tests, so the model is given this.
+    /// The service's usual 99th percentile and median, and the longest usual pause between its successes. They have their
+    /// own tests, so the model is given them.
     pub(crate) usual_p99: Duration,
+    pub(crate) usual_median: Option<Duration>,
+    pub(crate) success_gap: Option<Duration>,
+    /// The first and the latest of the timeouts that were excused as too short.
+    excused: Option<(MonoTime, MonoTime)>,
+    /// The latest failure that was no such timeout.
+    failed_otherwise_at: MonoTime,
     left_closed_at: MonoTime,
     entered: MonoTime,
     /// For each condition, since when it holds.
@@ -105,6 +112,10 @@ impl Model {
             succeeded_at: MonoTime::START,
             timeouts: 0,
             usual_p99: Duration::ZERO,
+            usual_median: None,
+            success_gap: None,
+            excused: None,
+            failed_otherwise_at: MonoTime::START,
             left_closed_at: MonoTime::START,
             entered: MonoTime::START,
             since: vec![None; 8],
@@ -438,8 +449,36 @@ impl Model {
         }
     }
 
-    /// What a caller's giving up means: a timeout after three times what calls usually take, or less in a run or a probe.
+    /// A timeout below half of the median does not count while other calls succeed, or if it has long been seen beside them.
     fn interpret(&mut self, now: MonoTime, call: Done, out: Duration) -> Done {
+        let (second, minute) = (Duration::from_secs(1), Duration::from_secs(60));
+        let is_short = call.outcome == Outcome::Timeout && call.ms.is_some_and(|ms| self.is_short(ms));
+        let since = self.excused.filter(|(_, latest)| now.since(*latest) < minute).map(|(first, _)| first);
+        let is_known = since.is_some_and(|since| self.succeeded_at > since + 2 * second)
+            && now.since(self.succeeded_at.max(self.failed_otherwise_at)) < minute;
+        let gap = self.success_gap.unwrap_or(minute).clamp(second, 15 * second);
+        if is_short && (is_known || self.succeeded_at > now.before(gap)) {
+            self.excused = Some((since.unwrap_or(now), now));
+            return Done { outcome: Outcome::Cancelled, ..call };
+        }
+        let call = self.interpret_giving_up(now, call, out);
+        if !is_short && matches!(call.outcome, Outcome::Timeout | Outcome::Failure | Outcome::Throttled) {
+            self.failed_otherwise_at = now;
+        }
+        call
+    }
+
+    fn is_short(&self, ms: u64) -> bool {
+        let mut last = self.answers_ms[self.answers_ms.len().saturating_sub(16)..].to_vec();
+        last.sort_unstable();
+        let recent = (last.len() >= 3).then(|| Duration::from_millis(last[(last.len() - 1) / 2]));
+        let (median, waited) = (recent.into_iter().chain(self.usual_median).min(), Duration::from_millis(ms));
+        median.is_some_and(|median| median >= Duration::from_millis(5) && waited < median / 2)
+            && self.policy.timeout.is_none_or(|timeout| waited < timeout)
+    }
+
+    /// What a caller's giving up means: a timeout after three times what calls usually take, or less in a run or a probe.
+    fn interpret_giving_up(&mut self, now: MonoTime, call: Done, out: Duration) -> Done {
         if call.outcome == Outcome::Success {
             (self.succeeded_at, self.timeouts) = (now, 0);
         }
