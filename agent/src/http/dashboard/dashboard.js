@@ -71,5 +71,9 @@ function showError(text) {
 }
 
 document.addEventListener("visibilitychange", refresh);
-followEvents(refreshSoon);
+followEvents(() => {
+  // The event may begin an incident. A request that is in flight sets the next time itself.
+  if (historyDueAt !== Infinity) historyDueAt = 0;
+  refreshSoon();
+});
 refresh();
