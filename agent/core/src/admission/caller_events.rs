@@ -45,7 +45,7 @@ impl Services {
     /// stopped, unless its callers are [known](crate::calls::short_deadlines) to have such deadlines.
     #[cold]
     pub(super) fn is_premature_timeout(&self, now: MonoTime, called: &Service, call: &Call) -> bool {
-        let success_gap = called.breaker.success_gap().unwrap_or(QUIET_GAP_MAX).clamp(ANSWER_GAP_MIN, QUIET_GAP_MAX);
+        let success_gap = called.breaker.success_gap().max(ANSWER_GAP_MIN);
         called.breaker.guards.impatience
             && self.is_short_timeout(called, call)
             && (called.answer_times.has_succeeded_within(now, success_gap)
@@ -131,9 +131,6 @@ impl Path {
 /// The bounds of the time within which another call must have succeeded.
 const ANSWER_GAP_MIN: Duration = Duration::from_secs(1);
 const ANSWER_GAP_MAX: Duration = Duration::from_secs(5);
-
-/// The longest pause between the successes of a quiet service, as for tolerated failures.
-const QUIET_GAP_MAX: Duration = Duration::from_secs(15);
 
 /// Scheduling alone halves or doubles a shorter latency.
 const MEDIAN_MIN: Duration = Duration::from_millis(5);

@@ -13,7 +13,7 @@ use std::time::Duration;
 use super::Breaker;
 use super::degraded::USELESS_IF_SLOW;
 use super::state::StateKind;
-use super::traffic::{MISSED_SUCCESSES, SILENCE, Severity, Traffic};
+use super::traffic::{SILENCE, SILENCE_MAX, Severity, Traffic};
 use crate::calls::answer_times::STALE;
 use crate::calls::counts::Sample;
 use crate::reason::{Deferral, Reason};
@@ -39,9 +39,9 @@ impl Breaker {
         self.has_outlasted_trip(now) && self.tolerates_failures(now)
     }
 
-    /// The longest pause between two successes that chance explains, if their rate is known.
-    pub fn success_gap(&self) -> Option<Duration> {
-        self.traffic.time_of(MISSED_SUCCESSES)
+    /// The longest pause between two successes that chance explains. An unknown rate counts as a low one.
+    pub fn success_gap(&self) -> Duration {
+        self.traffic.success_gap().unwrap_or(SILENCE_MAX)
     }
 
     /// Records that a trip was withheld, and starts degraded mode if the service's own calls fail. A parent leaves that to

@@ -79,9 +79,14 @@ impl Traffic {
 
     /// Set once the successes have stopped.
     pub(super) fn silence(&self, now: MonoTime) -> Option<Deferral> {
-        let limit = self.time_of(MISSED_SUCCESSES).unwrap_or_default().clamp(SILENCE, SILENCE_MAX);
+        let limit = self.success_gap().unwrap_or_default().max(SILENCE);
         let lasted = now.since(self.failing_since?);
         (lasted >= limit).then_some(Deferral::Silence { lasted, limit })
+    }
+
+    /// The longest pause between two successes that chance explains, if their rate is known.
+    pub(super) fn success_gap(&self) -> Option<Duration> {
+        self.time_of(MISSED_SUCCESSES).map(|gap| gap.min(SILENCE_MAX))
     }
 
     /// Whether at least half of the failures among the latest calls were severe.
@@ -120,8 +125,8 @@ impl Traffic {
 pub(super) const SILENCE: Duration = Duration::from_secs(5);
 
 /// Rarer successes get the time that this many of them took, within a limit.
-pub(super) const MISSED_SUCCESSES: u32 = 8;
-const SILENCE_MAX: Duration = Duration::from_secs(15);
+const MISSED_SUCCESSES: u32 = 8;
+pub(super) const SILENCE_MAX: Duration = Duration::from_secs(15);
 
 /// Steady successes last at least three seconds, so a test that makes its calls in a burst still sees a trip at once.
 const STEADY_PERIODS: u8 = 4;

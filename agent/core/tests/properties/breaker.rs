@@ -79,7 +79,7 @@ impl Pair {
         let usual = services.view(S).and_then(|service| service.backlogs.usual_latency());
         self.model.usual_p99 = usual.map_or(Duration::ZERO, |usual| usual.p99);
         self.model.usual_median = usual.map(|usual| usual.median);
-        self.model.success_gap = services.view(S).and_then(|service| service.breaker.success_gap());
+        self.model.success_gap = services.view(S).map(|service| service.breaker.success_gap());
         match step {
             Step::Ask { holder, timeout_ms } => {
                 self.ask(*holder, timeout_ms.map(Duration::from_millis))?;
