@@ -6,6 +6,7 @@
 //!
 //! Instances are not in the table of services. They need no breaker, and so cannot displace one.
 
+mod delay;
 mod evidence;
 mod guidance;
 mod load;

@@ -30,7 +30,7 @@ impl Driver {
             self.instances.record(now, &service, &instance, seen, calls);
             if matches!(seen, Observation::Failed { .. })
                 && is_weighted(&service, self.engine.services(), &*self.engine.config)
-                && self.instances.of(service.as_str()).is_some_and(|of| of.confine_failures(now))
+                && self.instances.of(service.as_str()).is_some_and(|of| of.confine_failure(now, &instance))
             {
                 self.engine.registry.expect_instance_failures(now, service.as_str(), calls);
             }

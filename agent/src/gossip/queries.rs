@@ -43,10 +43,22 @@ pub(super) struct QueryTask {
 /// Append-only: variants are encoded by position.
 #[derive(Serialize, Deserialize)]
 enum QueryMessage {
-    History { number: u64, service: Option<String> },
-    HistoryAnswer { number: u64, page: HistoryPage },
-    Incidents { number: u64, service: Option<String> },
-    IncidentsAnswer { number: u64, page: IncidentsPage },
+    History {
+        number: u64,
+        service: Option<String>,
+    },
+    HistoryAnswer {
+        number: u64,
+        page: HistoryPage,
+    },
+    Incidents {
+        number: u64,
+        service: Option<String>,
+    },
+    IncidentsAnswer {
+        number: u64,
+        page: IncidentsPage,
+    },
     Replication(WireReplication),
     Report(Box<ReportMessage>),
     Pool(WirePool),
@@ -54,6 +66,8 @@ enum QueryMessage {
     TaggedReport(Vec<u8>),
     Copies(Vec<u8>),
     Instances(WireInstances),
+    /// Repeats the evidence of a host that sees a queue. Agents of 0.2.2 read only the first message.
+    QueuedInstances(WireInstances),
 }
 
 impl QueryTask {
@@ -76,7 +90,11 @@ impl QueryTask {
                         self.send(&to, &QueryMessage::Outages(WireOutages::of(&outages))).await;
                     }
                     ToPeers::Instances { to, host, service, evidence } => {
-                        self.send(&to, &QueryMessage::Instances(WireInstances::of(&host, &service, &evidence))).await;
+                        let wire = || WireInstances::of(&host, &service, &evidence);
+                        self.send(&to, &QueryMessage::Instances(wire())).await;
+                        if evidence.has_queue {
+                            self.send(&to, &QueryMessage::QueuedInstances(wire())).await;
+                        }
                     }
                     ToPeers::Copies { to, message } => {
                         self.send(&[to], &QueryMessage::Copies(copies::to_bytes(message))).await;
@@ -161,7 +179,8 @@ impl QueryMessage {
             Self::Replication(message) => {
                 GossipNews::Replication { from, message: message.into_message().ok()?.into() }
             }
-            Self::Instances(instances) => instances.into_news()?,
+            Self::Instances(instances) => instances.into_news(false)?,
+            Self::QueuedInstances(instances) => instances.into_news(true)?,
             Self::Pool(pool) => GossipNews::Pool(pool.into_report().ok()?.into()),
             Self::Outages(outages) => GossipNews::Outages { from, outages: outages.into_outages().ok()? },
         })

@@ -140,7 +140,7 @@ mod tests {
         for second in 0..150 {
             let now = MonoTime::from_millis(second * 1_000);
             siblings.offer(now, 2);
-            siblings.record(now, "a", Observation::Answered { took: None, was_overdue: false }, 10);
+            siblings.record(now, "a", Observation::Answered { took: None, was_overdue: false, is_ignored: false }, 10);
             if [1, 31, 61].contains(&second) {
                 siblings.record(now, "b", Observation::Failed { was_overdue: false }, 3);
             }

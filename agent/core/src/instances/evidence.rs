@@ -23,6 +23,8 @@ pub struct Evidence {
     pub listed: BTreeMap<Instance, InstanceEvidence>,
     /// The sum over its other instances.
     pub rest: Counts,
+    /// Whether the latency of the healthy ones keeps growing.
+    pub has_queue: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -56,6 +58,13 @@ impl Counts {
         Self { failed: self.failed + moved, slow: self.slow - moved, ..self }
     }
 
+    /// A few calls, such as a canary's, often miss a rate of failures that all instances share. So as far as these calls
+    /// are fewer than those of the `judged` instance, the next one is assumed to fail.
+    pub(super) fn with_unseen_failure(self, judged: Self) -> Self {
+        let missing = (1.0 - self.calls() / judged.calls().max(NEGLIGIBLE)).max(0.0);
+        self + Self { good: UNSEEN_GOOD, failed: 1.0, slow: 0.0 }.times(missing)
+    }
+
     pub(super) fn times(self, factor: f64) -> Self {
         Self { good: self.good * factor, failed: self.failed * factor, slow: self.slow * factor }
     }
@@ -74,14 +83,18 @@ impl Counts {
     pub(super) fn excess(self, siblings: Self) -> f64 {
         let rate = siblings.bad_rate();
         let tolerated = MARGIN * rate / (1.0 + (MARGIN - 1.0) * rate);
-        let chance = DEVIATIONS * (self.calls() * rate * (1.0 - rate)).max(0.0).sqrt();
+        // The rate of fewer calls is less certain.
+        let imbalance = (self.calls() / siblings.calls().max(1.0)).max(1.0);
+        let chance = DEVIATIONS * (self.calls() * rate * (1.0 - rate) * imbalance).max(0.0).sqrt();
         self.bad() - self.calls() * tolerated.max(TOLERATED_MIN) - chance
     }
 }
 
 impl Evidence {
+    /// The rest counts under the empty name, which no instance has.
     pub(super) fn total(&self, is_counted: impl Fn(&str) -> bool) -> Counts {
-        self.listed.iter().filter(|(name, _)| is_counted(name)).map(|(_, of)| of.counts).sum::<Counts>() + self.rest
+        let rest = Some(self.rest).filter(|_| is_counted(""));
+        self.listed.iter().filter(|(name, _)| is_counted(name)).map(|(_, of)| of.counts).chain(rest).sum()
     }
 
     pub(super) fn age(&mut self, age: Duration) {
@@ -125,6 +138,9 @@ const DEVIATIONS: f64 = 2.0;
 
 /// The rate of bad calls that is tolerated beside flawless siblings.
 const TOLERATED_MIN: f64 = 0.01;
+
+/// With these calls, untried siblings excuse about 15 % of bad calls. A higher rate moves calls, which shows their own.
+const UNSEEN_GOOD: f64 = 15.0;
 
 /// Fewer calls have faded away.
 pub(super) const NEGLIGIBLE: f64 = 0.05;

@@ -98,8 +98,8 @@ pub fn is_weighted(service: &ServiceName, services: &Services, policies: &dyn Po
 pub fn observation_of(policy: &Policy, call: &Call, was_overdue: bool) -> Option<Observation> {
     match policy.classify(call) {
         Outcome::Failure | Outcome::Timeout | Outcome::Throttled => Some(Observation::Failed { was_overdue }),
-        Outcome::Success | Outcome::Ignored if call.cause().is_none_or(Cause::is_answer) => {
-            Some(Observation::Answered { took: call.duration, was_overdue })
+        outcome @ (Outcome::Success | Outcome::Ignored) if call.cause().is_none_or(Cause::is_answer) => {
+            Some(Observation::Answered { took: call.duration, was_overdue, is_ignored: outcome == Outcome::Ignored })
         }
         Outcome::Success | Outcome::Ignored | Outcome::Cancelled | Outcome::Abandoned => None,
     }

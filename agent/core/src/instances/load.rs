@@ -1,29 +1,44 @@
 //! The latency of a service's healthy instances: when a call is slow, and whether they can carry the calls of the others.
 //!
-//! If they cannot, avoiding a sick instance would make every call time out in their queues. So the instances that
-//! still answer get their weights back, and then a share of the calls ignores all weights. A proportional-integral
-//! controller finds the least relief that keeps the latency near its usual value.
+//! If they cannot, avoiding a sick instance would make every call time out in their queues. A proportional-integral
+//! controller finds the least *relief* that keeps their latency near its usual value. It first returns calls to the sick
+//! instances that still answer (the *floor*). Then a share of the calls ignores all weights (the *spread*). That only
+//! sheds load, so it needs a latency that keeps growing (`delay`).
+//!
+//! A gradual slowdown grows too. So relief is on trial until the latency is back: if a queue would have drained by now, it
+//! is withdrawn, and the higher latency is accepted.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::evidence::Instance;
-use super::weight::Weight;
+use super::delay::{Delay, RUN};
+use crate::time::MonoTime;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Load {
-    /// The latest answers, the newest first.
-    latest: VecDeque<(Instance, Duration)>,
+    /// The latencies of the latest answers, the newest first.
+    latest: VecDeque<Duration>,
     slow_after: Option<Duration>,
     /// The latency that a tenth of the answers exceeded before any weight was reduced.
     usual: Option<Duration>,
-    /// The excess latency at the last review, as a part of the usual one.
+    /// A higher one that relief has not lowered.
+    accepted: Duration,
+    delay: Option<Delay>,
+    trial: Option<Trial>,
+    /// Whether the latency has grown since the relief was last at most 1.
+    is_queue: bool,
+    /// The excess latency at the last review, as a part of the tolerated one.
     error: f64,
     integral: f64,
-    /// The output: up to 1 it is the floor, and the rest is the spread.
-    relief: f64,
-    /// For how long all calls have been spread.
-    saturated_for: Duration,
+}
+
+/// Relief that has not yet lowered the latency.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+struct Trial {
+    age: Duration,
+    /// The most by which the latency has exceeded the tolerated one.
+    excess: Duration,
+    integral_before: f64,
 }
 
 impl Load {
@@ -32,12 +47,12 @@ impl Load {
     }
 
     pub(super) fn spread(&self) -> f64 {
-        (self.relief - 1.0).max(0.0)
+        if self.is_queue { (self.relief() - 1.0).max(0.0) } else { 0.0 }
     }
 
     /// The lowest weight of an instance that still answers.
     pub(super) fn floor(&self) -> f64 {
-        self.relief.min(1.0)
+        self.relief().min(1.0)
     }
 
     /// Whether an answer may have waited in a queue.
@@ -45,33 +60,80 @@ impl Load {
         self.usual.is_some_and(|usual| took > usual + JITTER)
     }
 
-    pub(super) fn record(&mut self, instance: &Instance, took: Duration) {
+    /// Whether this host's own answers show a queue.
+    pub(super) fn has_grown(&self) -> bool {
+        self.delay.is_some_and(|delay| self.percentile(RUN, 0) > delay.grown() + JITTER)
+    }
+
+    pub(super) fn record(&mut self, now: MonoTime, took: Duration) {
         self.latest.truncate(KEPT - 1);
-        self.latest.push_front((Instance::clone(instance), took));
+        self.latest.push_front(took);
+        let is_delayed = self.is_delayed(took);
+        Delay::record(&mut self.delay, now, took, is_delayed);
     }
 
     /// `slowest` has the slowest recent answer of each healthy instance.
-    pub(super) fn review(&mut self, elapsed: Duration, slowest: Vec<Duration>, reduced: &BTreeMap<Instance, Weight>) {
-        if self.latest.len() < KNOWN {
-            return;
+    pub(super) fn learn_slow_after(&mut self, slowest: Vec<Duration>) {
+        if self.latest.len() > RUN {
+            self.slow_after = percentile(slowest, 50).map(|typical| typical * 2 + JITTER).or(self.slow_after);
         }
-        self.slow_after = percentile(slowest, 50).map(|typical| typical * 2 + JITTER).or(self.slow_after);
-        let is_controlled = (!reduced.is_empty() || self.relief > 0.0) && self.saturated_for < SATURATED_MAX;
-        let Some(usual) = self.usual.filter(|_| is_controlled) else {
-            self.usual = percentile(self.latest.iter().map(|(_, took)| *took).collect(), 90);
-            (self.error, self.integral, self.relief, self.saturated_for) = Default::default();
+    }
+
+    /// Adjusts the relief. A queue stops growing once some hosts shed load, so the others need their word for it.
+    pub(super) fn review(&mut self, elapsed: Duration, are_calls_moved: bool, do_peers_see_queue: bool) {
+        let Some(usual) = self.usual.filter(|_| are_calls_moved || self.relief() > 0.0) else {
+            self.usual = (self.latest.len() > RUN).then(|| self.percentile(KEPT, 90));
+            (self.accepted, self.trial, self.is_queue) = Default::default();
             return;
         };
-        // The answers that have reduced a weight start no relief. Once there is a queue, it may reduce any weight.
-        let healthy = self.latest.iter().filter(|(instance, _)| self.relief > 0.0 || !reduced.contains_key(instance));
-        let present = healthy.take(JUDGED).map(|(_, took)| *took).min().unwrap_or_default();
-        let error = (present.div_duration_f64(usual + JITTER) - 1.0).min(1.0);
+        self.accepted = self.accepted.min(self.percentile(RECENT, 100));
+        let tolerated = usual.max(self.accepted) + JITTER;
+        // A queue delays even the faster of two answers. By chance, both exceed the usual latency once in 100 times.
+        let present = self.percentile(2, 0);
+        let error = (present.div_duration_f64(tolerated) - 1.0).min(1.0);
+        let was_queue = self.is_queue;
+        self.is_queue = self.has_grown() || do_peers_see_queue && error > 0.0 || was_queue && self.integral > 1.0;
+
+        let last = self.trial.unwrap_or(Trial { integral_before: self.integral, ..Trial::default() });
+        let age = if self.is_queue == was_queue { last.age + elapsed } else { Duration::ZERO };
+        let excess = present.saturating_sub(tolerated).max(last.excess);
+        self.trial = (present.max(self.percentile(RECENT, 50)) > tolerated).then_some(Trial { age, excess, ..last });
+        match self.trial {
+            Some(trial) if trial.has_failed() => self.withdraw(trial),
+            _ => self.follow(elapsed, error),
+        }
+    }
+
+    /// Up to 1 it is the floor, and the rest is the spread.
+    fn relief(&self) -> f64 {
+        (self.integral + 2.0 * self.error.max(0.0)).min(2.0)
+    }
+
+    fn follow(&mut self, elapsed: Duration, error: f64) {
         let time = if error > 0.0 { RISE_TIME } else { FALL_TIME };
         // One late batch of answers does not show that they were late all along.
         let lasting = error.min(std::mem::replace(&mut self.error, error).max(0.0));
         self.integral = (self.integral + lasting * elapsed.div_duration_f64(time)).clamp(0.0, 2.0);
-        self.relief = (self.integral + 2.0 * error.max(0.0)).min(2.0);
-        self.saturated_for = if self.relief < 2.0 { Duration::ZERO } else { self.saturated_for + elapsed };
+    }
+
+    fn withdraw(&mut self, trial: Trial) {
+        self.accepted = self.percentile(RECENT, 90);
+        // Without a spread, the trial has not refuted a queue that grows slowly.
+        if let Some(delay) = self.delay.as_mut().filter(|_| self.is_queue) {
+            delay.accept(self.accepted);
+        }
+        (self.trial, self.error, self.integral) = (None, 0.0, trial.integral_before);
+        self.is_queue &= self.integral > 1.0;
+    }
+
+    fn percentile(&self, answers: usize, percent: usize) -> Duration {
+        percentile(self.latest.iter().take(answers).copied().collect(), percent).unwrap_or_default()
+    }
+}
+
+impl Trial {
+    fn has_failed(&self) -> bool {
+        self.age > self.excess.saturating_mul(DRAIN_FACTOR).saturating_add(TRIAL_MIN).min(TRIAL_MAX)
     }
 }
 
@@ -81,11 +143,9 @@ fn percentile(mut values: Vec<Duration>, percent: usize) -> Option<Duration> {
     Some(*values.select_nth_unstable(index).1)
 }
 
+/// The answers that show the usual latency, and the present one.
 const KEPT: usize = 128;
-const KNOWN: usize = 7;
-
-/// A queue delays even the faster of two answers. By chance, both exceed the usual latency once in 100 times.
-const JUDGED: usize = 2;
+const RECENT: usize = 16;
 
 /// A busy caller adds this much to any call.
 const JITTER: Duration = Duration::from_millis(20);
@@ -94,5 +154,7 @@ const JITTER: Duration = Duration::from_millis(20);
 const RISE_TIME: Duration = Duration::from_millis(500);
 const FALL_TIME: Duration = Duration::from_secs(30);
 
-/// A latency that spreading all calls does not lower in this time has another cause, and becomes the usual one.
-const SATURATED_MAX: Duration = Duration::from_secs(60);
+/// Instances that are 93 % busy need this many times a queue's delay to drain it.
+const DRAIN_FACTOR: u32 = 15;
+const TRIAL_MIN: Duration = Duration::from_secs(3);
+const TRIAL_MAX: Duration = Duration::from_secs(60);

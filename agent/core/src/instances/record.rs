@@ -14,6 +14,8 @@ pub enum Observation {
     Answered {
         took: Option<Duration>,
         was_overdue: bool,
+        /// As a 404 is.
+        is_ignored: bool,
     },
     Failed {
         was_overdue: bool,
@@ -31,6 +33,8 @@ pub(super) struct Record {
     failures: u32,
     overdue: Option<(u32, MonoTime)>,
     latencies: VecDeque<Duration>,
+    /// How many of the latest of those belong to ignored answers.
+    ignored: usize,
 }
 
 impl Record {
@@ -49,12 +53,13 @@ impl Record {
                 (self.failed_at, self.answers_since) = (Some(now), 0);
                 self.failures = self.failures.saturating_add(calls);
             }
-            Observation::Answered { took, .. } => {
+            Observation::Answered { took, is_ignored, .. } => {
                 (self.failures, self.overdue, self.answers_since) = (0, None, self.answers_since.saturating_add(calls));
                 self.failed_at.take_if(|_| self.answers_since >= ANSWERS_TO_CLEAR);
                 if let Some(took) = took {
                     self.latencies.truncate(LATENCIES - 1);
                     self.latencies.push_front(took);
+                    self.ignored = if is_ignored { self.latencies.len().min(self.ignored + 1) } else { 0 };
                 }
             }
         }
@@ -74,6 +79,19 @@ impl Record {
 
     fn hung(&self, now: MonoTime, slow_after: Duration) -> Option<(u32, MonoTime)> {
         self.overdue.filter(|(_, since)| now.since(*since) >= slow_after.max(HUNG_AFTER))
+    }
+
+    /// Whether its recent answers include a success. Ignored ones alone may have skipped the work.
+    pub(super) fn has_successes(&self) -> bool {
+        self.ignored < self.latencies.len()
+    }
+
+    pub(super) fn has_just_succeeded(&self) -> bool {
+        self.ignored == 0 && self.has_successes()
+    }
+
+    pub(super) fn ignores_all(&self) -> bool {
+        self.ignored == LATENCIES
     }
 
     /// The latency of its slowest recent answer, which allows for operations of different cost.

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::evidence::{Counts, Evidence, Instance, NEGLIGIBLE};
+use super::evidence::{Counts, Evidence, Instance, InstanceEvidence, NEGLIGIBLE};
 use super::load::Load;
 use super::record::{Observation, Record};
-use super::weight::{Comparison, EXCESS_MAX, Weight};
+use super::weight::{Comparison, Condition, EXCESS_MAX, Weight};
 use crate::name::HostId;
 use crate::time::MonoTime;
 
@@ -25,7 +25,7 @@ pub struct Siblings {
     reviewed_at: MonoTime,
     /// Whether bad or delayed calls, or a peer's evidence, have arrived since then.
     has_news: bool,
-    /// The instances that were called since evidence was last shared, and whether any of those calls was bad.
+    /// The instances that were called since evidence was last shared, and whether any call was bad or ended a run.
     unshared: BTreeMap<Instance, bool>,
     shared_at: Option<MonoTime>,
 }
@@ -61,9 +61,12 @@ impl Siblings {
         self.load.slow_after()
     }
 
-    /// The share of calls that ignore the weights, because the healthy instances cannot carry them.
+    /// The share of calls that go to a random instance, because the healthy ones cannot carry them. All calls do while the
+    /// only fault is an instance that ignores them, because its quick answers would make it the least busy one.
     pub fn spread(&self) -> f64 {
-        self.load.spread()
+        let any = |is: fn(&Record) -> bool| self.records.values().any(is);
+        let has_decoy = self.weights.is_empty() && any(Record::ignores_all) && any(Record::has_just_succeeded);
+        if has_decoy { 1.0 } else { self.load.spread() }
     }
 
     /// The weight that instances keep for the same reason, while they still answer.
@@ -95,25 +98,22 @@ impl Siblings {
             Observation::Answered { .. } | Observation::Overdue => Counts { slow: number, ..none },
             Observation::Failed { .. } => Counts { failed: number, ..none },
         };
-        let took = match observation {
-            Observation::Answered { took, .. } => {
-                self.answered_at = now;
-                took
+        if let Observation::Answered { took, .. } = observation {
+            self.answered_at = now;
+            // Peers report failures sooner than answers, so their runs would add up although most calls succeed.
+            self.peers.values_mut().filter_map(|peer| peer.listed.get_mut(instance)).for_each(|of| of.run = 0);
+            if let Some(took) = took.filter(|_| !self.weights.contains_key(instance)) {
+                self.load.record(now, took);
+                self.has_news |= !self.weights.is_empty() && self.load.is_delayed(took);
             }
-            Observation::Overdue => self.load.slow_after().filter(|_| !self.weights.is_empty()),
-            Observation::Failed { .. } => None,
-        };
-        if let Some(took) = took.filter(|_| !self.weights.contains_key(instance)) {
-            self.load.record(&name, took);
-            self.has_news |= !self.weights.is_empty() && self.load.is_delayed(took);
         }
-        let own = &mut self.own.listed.entry(Instance::clone(&name)).or_default().counts;
+        let InstanceEvidence { counts: own, run } = self.own.listed.entry(Instance::clone(&name)).or_default();
         *own = match observation {
             Observation::Failed { was_overdue: true } => own.with_overdue_failed(number),
             _ => (*own + counts).bounded(),
         };
         self.has_news |= counts.bad() > 0.0;
-        *self.unshared.entry(Instance::clone(&name)).or_default() |= counts.bad() > 0.0;
+        *self.unshared.entry(Instance::clone(&name)).or_default() |= counts.bad() > 0.0 || *run > 0;
         let (record, added) = (self.records.entry(name).or_default(), counts.calls() as u64);
         (record.calls, self.calls) = (record.calls.saturating_add(added), self.calls.saturating_add(added));
         record.add(now, observation, calls);
@@ -128,11 +128,13 @@ impl Siblings {
         }
     }
 
-    /// Whether only a few instances fail, and callers have another. Failures of more are an outage of the service.
-    pub fn confine_failures(&self, now: MonoTime) -> bool {
+    /// Whether callers can avoid this instance's failure: they already do, or only a few instances fail. Other failures
+    /// are an outage of the service.
+    pub fn confine_failure(&self, now: MonoTime, instance: &str) -> bool {
         let failures = self.records.values().filter_map(|of| of.failed_at);
-        let failing = failures.filter(|at| now.since(*at) < RECENT || *at >= self.answered_at).take(FEW + 1).count();
-        failing <= FEW && failing < self.offered.0 as usize
+        let failing = failures.filter(|at| now.since(*at) < RECENT || *at >= self.answered_at).count();
+        failing < self.offered.0 as usize
+            && (failing <= FEW || self.weights.contains_key(instance) && self.has_alternative())
     }
 
     /// Whether callers have an instance with the full weight, and the latest call to none of those has failed or hung.
@@ -161,9 +163,11 @@ impl Siblings {
         } else {
             (self.weights, self.unshared) = Default::default();
         }
-        let healthy = self.records.iter().filter(|(name, _)| !self.weights.contains_key(*name));
-        self.load.review(elapsed, healthy.filter_map(|(_, of)| of.slowest()).collect(), &self.weights);
-        for of in self.weights.values_mut().filter(|of| !of.is_failing || of.weight > UNCONFIRMED) {
+        self.load.learn_slow_after(self.slowest_answers());
+        // One peer may have a bad link, or lie.
+        let do_peers_see_queue = self.peers.values().filter(|peer| peer.has_queue).count() > 1;
+        self.load.review(elapsed, !self.weights.is_empty(), do_peers_see_queue);
+        for of in self.weights.values_mut().filter(|of| !of.is_failing) {
             of.weight = of.weight.max(self.load.floor());
         }
         self.has_news = false;
@@ -185,30 +189,32 @@ impl Siblings {
     }
 
     fn weigh(&mut self) {
-        // Sick instances would excuse each other, so they are compared with the healthy ones while there are any.
-        let has_healthy =
-            self.own.listed.iter().any(|(name, of)| of.counts.calls() >= 1.0 && !self.weights.contains_key(name));
-        let is_reference = |name: &str| !(has_healthy && self.weights.contains_key(name));
+        let hosts = || [&self.own].into_iter().chain(self.peers.values());
+        let suspects = hosts().flat_map(|evidence| &evidence.listed).filter(|(_, of)| of.counts.bad() > NEGLIGIBLE);
+        let suspects: BTreeSet<_> = suspects.map(|(name, _)| name).collect();
+        let conditions: BTreeMap<_, _> = suspects.into_iter().map(|name| (&**name, self.condition(name))).collect();
+        let condition = |name: &str| conditions.get(name).copied().unwrap_or_default();
+        let totals = [Condition::Healthy, Condition::Reduced, Condition::Failing].map(|wanted| {
+            let totals: Vec<_> = hosts().map(|evidence| evidence.total(|name| condition(name) == wanted)).collect();
+            (wanted, totals)
+        });
+        // A dead backup must not excuse its primary while the list has a further entry.
         let tried = self.own.listed.values().filter(|of| of.counts.calls() > NEGLIGIBLE).count();
         let has_untried = tried < self.offered.0 as usize;
-        let own_total = self.own.total(is_reference);
-        let peers: Vec<_> = self.peers.values().map(|evidence| (evidence, evidence.total(is_reference))).collect();
-        let listed = self.peers.values().chain([&self.own]).flat_map(|evidence| &evidence.listed);
-        let suspects: BTreeSet<_> =
-            listed.filter(|(_, of)| of.counts.bad() > NEGLIGIBLE).map(|(name, _)| name).collect();
-        let weigh = |name: &Instance| {
-            let peers: Vec<_> = peers
-                .iter()
-                .map(|(evidence, total)| Comparison::of_host(name, evidence, *total, is_reference(name)))
-                .collect();
-            let own = Comparison::of_host(name, &self.own, own_total, is_reference(name));
-            // A dead backup must not excuse its primary while the list has a further entry.
-            let own = if has_untried && own.is_failing() { own.without_siblings() } else { own };
-            let pooled = own.with_peers(&peers);
-            let weight = Weight { is_failing: own.is_failing() || pooled.is_failing(), ..pooled.weight()? };
-            Some((Instance::clone(name), weight, pooled.excess()))
+        let weigh = |name: &str| {
+            let compare = |(reference, totals): &(Condition, Vec<Counts>)| -> Vec<_> {
+                let of = |(evidence, total): (_, &Counts)| {
+                    Comparison::of_host(name, evidence, (*reference, *total), condition(name) == *reference)
+                };
+                hosts().zip(totals).map(of).collect()
+            };
+            let best = totals.iter().map(compare).find(|all| has_untried || all[0].has_siblings());
+            let all = best.unwrap_or_else(|| compare(&totals[0]));
+            let pooled = all[0].with_peers(&all[1..]);
+            let weight = Weight { is_failing: condition(name) == Condition::Failing, ..pooled.weight()? };
+            Some((Instance::from(name), weight, pooled.excess()))
         };
-        let weighed: Vec<_> = suspects.into_iter().filter_map(weigh).collect();
+        let weighed: Vec<_> = conditions.keys().copied().filter_map(weigh).collect();
         for (name, _, excess) in weighed.iter().filter(|(_, _, excess)| *excess > EXCESS_MAX) {
             for of in
                 self.peers.values_mut().chain([&mut self.own]).filter_map(|evidence| evidence.listed.get_mut(name))
@@ -219,11 +225,31 @@ impl Siblings {
         self.weights = weighed.into_iter().map(|(name, weight, _)| (name, weight)).collect();
     }
 
-    /// A bad call that the siblings do not explain is shared at once. Other calls matter only for a reduced weight.
+    fn condition(&self, instance: &str) -> Condition {
+        if Comparison::fails(instance, &self.own, self.peers.values()) {
+            Condition::Failing
+        } else if self.weights.contains_key(instance) {
+            Condition::Reduced
+        } else {
+            Condition::Healthy
+        }
+    }
+
+    /// The slowest recent answer of each healthy instance. Those with successes decide, if there are any.
+    fn slowest_answers(&self) -> Vec<Duration> {
+        let healthy = self.records.iter().filter(|(name, _)| !self.weights.contains_key(*name)).map(|(_, of)| of);
+        let has_successes = healthy.clone().any(Record::has_successes);
+        healthy.filter(|of| of.has_successes() == has_successes).filter_map(Record::slowest).collect()
+    }
+
+    /// A bad call is shared at once, unless the siblings explain it and all have their full weight. Other calls matter only
+    /// for a reduced weight.
     fn share(&mut self, now: MonoTime) -> Option<Evidence> {
-        let total = self.own.total(|name| !self.weights.contains_key(name));
-        let excess = |name: &str| Comparison::of_host(name, &self.own, total, true).excess();
-        self.unshared.retain(|name, is_bad| self.weights.contains_key(name) || *is_bad && excess(name) > SUSPECT);
+        let total = self.own.total(|_| true);
+        let excess = |name: &str| Comparison::of_host(name, &self.own, (Condition::Healthy, total), true).excess();
+        self.unshared.retain(|name, is_bad| {
+            self.weights.contains_key(name) || *is_bad && (!self.weights.is_empty() || excess(name) > SUSPECT)
+        });
         let is_urgent = *self.unshared.values().max()?;
         if self.shared_at.is_some_and(|at| now.since(at) < if is_urgent { SHARE_PAUSE } else { REVIEW_EVERY }) {
             self.has_news = is_urgent;
@@ -235,7 +261,7 @@ impl Siblings {
         let rest = worst.iter().skip(LISTED_MAX).map(|(_, of)| of.counts).sum();
         let listed = worst.into_iter().take(LISTED_MAX).map(|(name, of)| (Instance::clone(name), *of)).collect();
         (self.unshared, self.shared_at) = (BTreeMap::new(), Some(now));
-        Some(Evidence { listed, rest })
+        Some(Evidence { listed, rest, has_queue: self.load.has_grown() })
     }
 }
 
@@ -247,9 +273,6 @@ pub const LISTED_MAX: usize = 32;
 
 /// A lone bad call exceeds this only on a host that has too few calls to judge by.
 const SUSPECT: f64 = 0.25;
-
-/// An instance that keeps failing stays below this weight, so one above it may have been repaired.
-const UNCONFIRMED: f64 = 0.002;
 
 /// As for the endpoints of a service.
 const FEW: usize = 4;

@@ -15,11 +15,23 @@ pub struct Weight {
     pub hosts: u32,
 }
 
+/// Sick instances would excuse each other, so each is compared only with its siblings in the best condition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Condition {
+    #[default]
+    Healthy,
+    /// It gets less than its share, but still answers.
+    Reduced,
+    Failing,
+}
+
 /// The calls of some hosts to an instance and to its siblings.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Comparison {
     calls: Counts,
     siblings: Counts,
+    /// The condition of those siblings.
+    reference: Condition,
     hosts: u32,
     /// The hosts whose latest call failed, and the sum of their runs.
     failing_hosts: u32,
@@ -38,17 +50,32 @@ impl Weight {
 }
 
 impl Comparison {
-    pub(super) fn of_host(instance: &str, evidence: &Evidence, total: Counts, is_in_total: bool) -> Self {
+    /// `total` has the host's calls to all instances of the `reference` condition, which may include this one.
+    pub(super) fn of_host(
+        instance: &str,
+        evidence: &Evidence,
+        (reference, total): (Condition, Counts),
+        is_in_total: bool,
+    ) -> Self {
         let InstanceEvidence { counts, run } = evidence.listed.get(instance).copied().unwrap_or_default();
         let hosts = u32::from(counts.calls() > super::evidence::NEGLIGIBLE);
         let run = run.min(FAILING_RUN) * hosts;
         Self {
             calls: counts,
             siblings: if is_in_total { total - counts } else { total },
+            reference,
             hosts,
             failing_hosts: run.min(1),
             run,
         }
+    }
+
+    /// Whether an instance answers nothing, by this host's calls or by those of all but the peer with the longest run.
+    pub(super) fn fails<'e>(instance: &str, own: &'e Evidence, peers: impl Iterator<Item = &'e Evidence>) -> bool {
+        let of = |evidence| Self::of_host(instance, evidence, Default::default(), false);
+        let (own, peers): (_, Vec<_>) = (of(own), peers.map(of).collect());
+        let worst = peers.iter().copied().max_by_key(|peer| peer.run).unwrap_or_default();
+        own.is_failing() || peers.into_iter().fold(own, Self::with).without(worst).is_failing()
     }
 
     /// Returns the worse of this host's own comparison and the cluster's. The latter leaves out the peer with the worst
@@ -59,17 +86,24 @@ impl Comparison {
         pooled.filter(|pooled| pooled.excess() >= self.excess()).unwrap_or(self)
     }
 
-    pub(super) fn without_siblings(self) -> Self {
-        Self { siblings: Counts::default(), ..self }
+    pub(super) fn has_siblings(&self) -> bool {
+        self.siblings.calls() > super::evidence::NEGLIGIBLE
     }
 
-    /// A few calls, such as a canary's, often miss a rate of bad calls that all instances share. So an instance that has
-    /// most of the calls, and still answers, is judged on only as many as its siblings have had.
+    /// Slow answers excuse no failure, and count only beside a healthy sibling, which would answer sooner.
     pub(super) fn excess(&self) -> f64 {
-        let (calls, known) = (self.calls.calls(), self.siblings.calls());
-        let is_preferred = calls > PREFERRED_RATIO * known && !self.is_failing();
-        let judged = if is_preferred { (known.max(JUDGED_MIN) / calls).min(1.0) } else { 1.0 };
-        self.calls.times(judged).excess(self.siblings)
+        let Self { calls, siblings, .. } = *self;
+        if self.is_failing() {
+            let siblings = if self.reference == Condition::Failing { siblings } else { siblings.at_any_speed() };
+            return calls.excess(siblings);
+        }
+        let excess = |calls: Counts, siblings: Counts| calls.excess(siblings.with_unseen_failure(calls));
+        let of_failures = excess(calls.at_any_speed(), siblings.at_any_speed());
+        match self.reference {
+            Condition::Healthy => of_failures.max(excess(calls, siblings)),
+            Condition::Reduced => of_failures,
+            Condition::Failing => 0.0,
+        }
     }
 
     pub(super) fn is_failing(&self) -> bool {
@@ -90,6 +124,7 @@ impl Comparison {
             hosts: self.hosts + other.hosts,
             failing_hosts: self.failing_hosts + other.failing_hosts,
             run: self.run + other.run,
+            ..self
         }
     }
 
@@ -100,6 +135,7 @@ impl Comparison {
             hosts: self.hosts - other.hosts,
             failing_hosts: self.failing_hosts - other.failing_hosts,
             run: self.run - other.run,
+            ..self
         }
     }
 }
@@ -114,12 +150,6 @@ const EXCESS_FREE: f64 = 1.0;
 
 /// More evidence is discarded, so that any fault is forgotten in three half-lives.
 pub(super) const EXCESS_MAX: f64 = 8.0;
-
-/// Healthy instances with equal shares stay below this ratio of calls.
-const PREFERRED_RATIO: f64 = 2.0;
-
-/// Beside untried siblings, this tolerates 7 % of bad calls. A higher rate moves calls to them, which shows their own.
-const JUDGED_MIN: f64 = 16.0;
 
 /// Envoy ejects after as many consecutive errors by default.
 const FAILING_RUN: u32 = 5;

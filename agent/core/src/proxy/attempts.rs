@@ -38,10 +38,13 @@ impl ProxyHandler<'_> {
         if call.outcome == Outcome::Abandoned {
             return (!was_overdue && self.is_slow(service, call.duration?)).then_some((Observation::Overdue, *calls));
         }
+        let is_ignored = policy.classify(call) == Outcome::Ignored;
         Some(match timing.mean {
             // One call can make a mean slow, so it shows nothing about the others.
-            took @ Some(mean) if self.is_slow(service, mean) => (Observation::Answered { took, was_overdue }, 1),
-            took @ Some(_) => (Observation::Answered { took, was_overdue: false }, *calls),
+            took @ Some(mean) if self.is_slow(service, mean) => {
+                (Observation::Answered { took, was_overdue, is_ignored }, 1)
+            }
+            took @ Some(_) => (Observation::Answered { took, was_overdue: false, is_ignored }, *calls),
             None => (observation_of(&policy, call, was_overdue)?, *calls),
         })
     }

@@ -2,7 +2,7 @@
 //!
 //! HAProxy gets a weight. Envoy can only eject, and gives a returning instance its full share. So it ejects only a clear
 //! outlier, until most of the evidence has faded. HAProxy does the same under `leastconn`, which ignores the weight of
-//! an idle server.
+//! an idle server. It has no panic threshold, so it drains all failing servers but one, and slow ones only as a minority.
 //!
 //! The agent cannot see whether Envoy balances by a hash. An ejection would then move users away from their sessions, so
 //! slow answers eject nothing unless the policy asks for that. HAProxy shows its algorithm.
@@ -63,10 +63,14 @@ impl ProxyHandler<'_> {
             let may_eject =
                 if is_haproxy { self.proxies.drainable.contains(&key.1) } else { needs_ejection(state, &policy) };
             let may_eject = may_eject && siblings.spread() <= 0.0;
-            let counts_slow = is_haproxy || policy.eject_slow_instances;
+            let are_majority = are_majority(now, others());
+            let (counts_slow, has_room) = if is_haproxy {
+                (are_majority, others().any(|other| other.is_in_service(now)))
+            } else {
+                (policy.eject_slow_instances, are_majority)
+            };
             let counted = if counts_slow { *reduced } else { reduced.at_any_speed() };
-            check.ejected_at =
-                ejection(now, reduced.weight, &counted, last).filter(|_| may_eject && are_majority(now, others()));
+            check.ejected_at = ejection(now, reduced.weight, &counted, last).filter(|_| may_eject && has_room);
             let ejected = check.is_ejected(now).then_some(Rate::percent(0));
             ejected.or_else(|| relative(reduced.weight, siblings.spread(), others()).filter(|_| is_haproxy))
         });
@@ -94,6 +98,10 @@ impl InstanceChecks {
 }
 
 impl Check {
+    fn is_in_service(&self, now: MonoTime) -> bool {
+        !self.is_open && !self.is_ejected(now)
+    }
+
     fn is_ejected(&self, now: MonoTime) -> bool {
         self.ejected_at.is_some_and(|at| now.since(at) < EJECTION_MAX)
     }
@@ -123,7 +131,7 @@ fn ejection(now: MonoTime, weight: f64, counted: &Weight, last: Option<Check>) -
 
 /// Whether over half of all instances are in service without this one. With fewer, Envoy calls even the open ones.
 fn are_majority(now: MonoTime, others: impl Iterator<Item = Check>) -> bool {
-    others.map(|other| if other.is_open || other.is_ejected(now) { -1 } else { 1 }).sum::<i32>() > 1
+    others.map(|other| if other.is_in_service(now) { 1 } else { -1 }).sum::<i32>() > 1
 }
 
 /// A clear outlier is below this weight, with at least this rate of bad calls.

@@ -5,12 +5,25 @@ mod system;
 use breaker_core::instances::{Counts, Evidence, InstanceEvidence, Observation, Siblings};
 use breaker_core::name::HostId;
 use breaker_core::time::MonoTime;
-use system::Balancer::{Apart, Joined, Random};
-use system::Fault::{Errors, Hangs, Slower};
+use system::Balancer::{Apart, Joined, Ordered, Random};
+use system::Fault::{Delayed, Errors, Hangs, Ignores, Slower};
 use system::System;
 
-const HALF_BUSY: System =
-    System { hosts: 10, instances: 3, rate: 60.0, utilization: 0.5, cache_hits: 0.0, balancer: Joined, seed: 1 };
+const HALF_BUSY: System = System {
+    hosts: 10,
+    instances: 3,
+    rate: 60.0,
+    utilization: 0.5,
+    cache_hits: 0.0,
+    spread: 0.0,
+    distance_ms: 0,
+    late_ms: 500,
+    balancer: Joined,
+    seed: 1,
+};
+
+/// Its instances have room for all calls, and its callers wait for almost two seconds.
+const IDLE: System = System { hosts: 4, rate: 40.0, utilization: 0.1, spread: 0.25, late_ms: 1_900, ..HALF_BUSY };
 
 #[test]
 #[ignore = "needs an optimized build"]
@@ -34,6 +47,83 @@ fn calls_stay_spread_if_all_instances_fail_or_the_healthy_ones_are_too_few() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
+fn a_slowdown_returns_no_calls_to_a_dead_instance() {
+    let slowdowns: [fn(u64) -> f64; 5] = [
+        |_| 2.0,
+        |ms| if ms > 10_000 { 2.0 } else { 1.0 },
+        |ms| if ms > 10_000 { 6.0 } else { 1.0 },
+        |ms| if ms / 4_000 % 2 == 1 { 4.0 } else { 1.0 },
+        |ms| (1.0 + ms as f64 / 8_000.0).min(2.0),
+    ];
+    for (number, slowdown) in slowdowns.into_iter().enumerate() {
+        for (hosts, dead) in [(1, Errors(1.0)), (4, Hangs(1.0)), (10, Errors(1.0))] {
+            let fault = |instance, _, ms| Some(if instance == 0 { dead } else { Delayed(slowdown(ms)) });
+            let figures = System { hosts, ..IDLE }.run(fault);
+            assert!(figures.bad < 50.0, "slowdown {number} on {hosts} hosts: {figures:?}");
+        }
+    }
+}
+
+#[test]
+fn relief_that_does_not_lower_the_latency_is_withdrawn() {
+    let growing = |ms: u64| Delayed((1.0 + ms as f64 / 2_000.0).min(4.0));
+    let figures = IDLE.run(|instance, _, ms| Some(if instance == 0 { Errors(1.0) } else { growing(ms) }));
+    assert!(figures.bad < 110.0, "a random choice has 333: {figures:?}");
+}
+
+#[test]
+fn a_distant_instance_does_not_excuse_dead_ones() {
+    for (balancer, instances) in [(Ordered, 2), (Joined, 3)] {
+        let system = System { balancer, instances, distance_ms: 900, ..IDLE };
+        let figures = system.run(|instance, _, _| (instance + 1 < instances).then_some(Errors(1.0)));
+        assert!(figures.bad < 60.0, "{balancer:?}: {figures:?}");
+    }
+}
+
+#[test]
+fn quick_ignored_answers_neither_attract_calls_nor_lower_a_weight() {
+    for ignoring in 0..2 {
+        let system = System { hosts: 1, instances: 2, ..IDLE };
+        let figures = system.run(|instance, _, _| (instance == ignoring).then_some(Ignores));
+        assert!(figures.bad < 550.0 && figures.lowest[0] > 0.5, "{figures:?}");
+    }
+}
+
+#[test]
+fn an_answer_refutes_the_runs_of_peers() {
+    let (now, none) = (MonoTime::START, Counts::default());
+    let answer = Observation::Answered { took: None, was_overdue: false, is_ignored: false };
+    let mut siblings = Siblings::new(now);
+    siblings.record(now, "healthy", answer, 10);
+    for peer in 0..8 {
+        let listed = [("sick".into(), InstanceEvidence { counts: Counts { failed: 1.0, ..none }, run: 1 })].into();
+        siblings.receive(HostId::new(&peer.to_string()), Evidence { listed, ..Evidence::default() });
+    }
+    siblings.offer(now, 2);
+    siblings.review(now);
+    assert!(siblings.weights()["sick"].is_failing);
+    siblings.record(now, "sick", answer, 1);
+    siblings.review(now);
+    assert!(!siblings.weights()["sick"].is_failing);
+}
+
+#[test]
+fn failures_of_many_instances_are_confined_while_callers_avoid_them_and_have_another() {
+    let (now, failure) = (MonoTime::START, Observation::Failed { was_overdue: false });
+    let mut siblings = Siblings::new(now);
+    siblings.offer(now, 8);
+    siblings.record(now, "healthy", Observation::Answered { took: None, was_overdue: false, is_ignored: false }, 10);
+    (0..6).for_each(|instance| siblings.record(now, &instance.to_string(), failure, 5));
+    assert!(!siblings.confine_failure(now, "0"));
+    siblings.review(now);
+    assert!(siblings.confine_failure(now, "0"));
+    siblings.record(now, "healthy", failure, 1);
+    siblings.review(now);
+    assert!(!siblings.confine_failure(now, "0"));
+}
+
+#[test]
 fn a_bad_link_moves_only_its_own_hosts_calls() {
     let lowest = HALF_BUSY.run(|instance, host, _| (instance + host == 0).then_some(Errors(1.0))).lowest;
     assert!(lowest[0] < 0.1 && lowest[1..].iter().all(|weight| *weight == 1.0), "{lowest:?}");
@@ -50,11 +140,11 @@ fn healthy_instances_cause_no_message_even_beside_cache_hits() {
 fn one_peer_can_neither_accuse_an_instance_nor_clear_one() {
     let (now, none) = (MonoTime::START, Counts::default());
     let mut siblings = Siblings::new(now);
-    siblings.record(now, "healthy", Observation::Answered { took: None, was_overdue: false }, 10);
+    siblings.record(now, "healthy", Observation::Answered { took: None, was_overdue: false, is_ignored: false }, 10);
     siblings.record(now, "dead", Observation::Failed { was_overdue: false }, 10);
     let lies = [("healthy", Counts { failed: 1e7, ..none }, 99), ("dead", Counts { good: 1e7, ..none }, 0)];
     let listed = lies.map(|(name, counts, run)| (name.into(), InstanceEvidence { counts, run })).into();
-    siblings.receive(HostId::new("liar"), Evidence { listed, rest: none });
+    siblings.receive(HostId::new("liar"), Evidence { listed, rest: none, has_queue: true });
     siblings.review(now);
     assert!(siblings.weights().len() == 1 && siblings.weights()["dead"].is_failing);
 }
@@ -72,7 +162,7 @@ fn a_dead_primary_and_a_dead_backup_both_fail_while_a_third_is_untried() {
 
 /// Returns the lowest weight of an instance that fails regularly, beside a canary whose 20 calls all succeed.
 fn lowest_weight_beside_a_canary(fails_every: u32) -> f64 {
-    let (now, answer) = (MonoTime::START, Observation::Answered { took: None, was_overdue: false });
+    let (now, answer) = (MonoTime::START, Observation::Answered { took: None, was_overdue: false, is_ignored: false });
     let mut siblings = Siblings::new(now);
     siblings.offer(now, 2);
     let weights = (1..=2_000).map(|call| {
@@ -90,13 +180,14 @@ fn lowest_weight_beside_a_canary(fails_every: u32) -> f64 {
 #[test]
 fn few_good_calls_of_a_canary_expose_only_a_high_failure_rate() {
     assert!(lowest_weight_beside_a_canary(20) > 0.9);
+    assert!(lowest_weight_beside_a_canary(12) > 0.9);
     assert!(lowest_weight_beside_a_canary(3) < 0.01);
     assert!(lowest_weight_beside_a_canary(1) < 0.001);
 }
 
 #[test]
 fn one_call_that_keeps_hanging_reduces_the_weight_until_an_answer() {
-    let answer = Observation::Answered { took: None, was_overdue: false };
+    let answer = Observation::Answered { took: None, was_overdue: false, is_ignored: false };
     let mut siblings = Siblings::new(MonoTime::START);
     siblings.offer(MonoTime::START, 2);
     siblings.record(MonoTime::START, "frozen", answer, 100);

@@ -31,7 +31,7 @@ impl WireInstances {
     }
 
     /// Returns `None` if it is malformed.
-    pub(crate) fn into_news(self) -> Option<GossipNews> {
+    pub(crate) fn into_news(self, has_queue: bool) -> Option<GossipNews> {
         let Self { host, service, listed, rest } = self;
         if !is_valid_name(&host) || listed.len() > LISTED_MAX || !listed.iter().all(|(name, ..)| is_instance(name)) {
             return None;
@@ -43,7 +43,7 @@ impl WireInstances {
         let listed = listed
             .into_iter()
             .map(|(name, of, run)| (name.into(), InstanceEvidence { counts: counts(of), run: run.into() }));
-        let evidence = Evidence { listed: listed.collect(), rest: counts(rest) };
+        let evidence = Evidence { listed: listed.collect(), rest: counts(rest), has_queue };
         Some(GossipNews::Instances {
             host: HostId::new(&host),
             service: ServiceName::from_peer(&service).ok()?,

@@ -18,6 +18,12 @@ pub(super) struct System {
     pub(super) utilization: f64,
     /// The share of calls that take a twentieth of the time.
     pub(super) cache_hits: f64,
+    /// The standard deviation of the logarithm of a further factor on each call's time.
+    pub(super) spread: f64,
+    /// What the last instance adds to each call, even while it is healthy.
+    pub(super) distance_ms: u64,
+    /// A longer call is bad.
+    pub(super) late_ms: u64,
     pub(super) balancer: Balancer,
     pub(super) seed: u64,
 }
@@ -25,6 +31,8 @@ pub(super) struct System {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Balancer {
     Joined,
+    /// Joined hosts with an ordered list.
+    Ordered,
     Apart,
     Random,
 }
@@ -34,11 +42,15 @@ pub(super) enum Fault {
     Errors(f64),
     Hangs(f64),
     Slower(f64),
+    /// Its answers take so many times as long, but hold no worker for that.
+    Delayed(f64),
+    /// It answers 404 at once.
+    Ignores,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Figures {
-    /// Of 1,000 calls during the fault: those that failed or took over half a second.
+    /// Of 1,000 calls during the fault: those that failed, were ignored or were late.
     pub(super) bad: f64,
     pub(super) messages: u32,
     /// The lowest weight of the first instance on each host.
@@ -65,25 +77,36 @@ impl System {
                 arrival -= chance().ln() * 1_000.0 / self.rate;
                 let host = (chance() * 1e6) as usize % self.hosts;
                 let (siblings, in_flight) = &mut hosts[host];
+                siblings.offer(now, self.instances as u32);
                 let chosen = self.choose(siblings, &names, in_flight, failed[host].take(), &mut chance);
                 let cost = if chance() < self.cache_hits { 5.0 } else { 50.0 + 50.0 * (chance() + chance()) };
-                let answer = match FAULT.contains(&ms).then(|| fault(chosen, host, ms - FAULT.start)).flatten() {
+                let cost = cost * (self.spread * normal(&mut chance)).exp();
+                let fault = FAULT.contains(&ms).then(|| fault(chosen, host, ms - FAULT.start)).flatten();
+                let is_ignored = matches!(fault, Some(Fault::Ignores));
+                let distance = if chosen + 1 == self.instances { self.distance_ms } else { 0 };
+                let answer = match fault {
+                    Some(Fault::Ignores) => Ok(2),
+                    Some(Fault::Delayed(times)) => {
+                        serve(&mut free_at[chosen], ms, cost).map(|took| took + (cost * (times - 1.0)) as u64)
+                    }
                     Some(Fault::Errors(rate)) if chance() <= rate => Err(1),
                     Some(Fault::Hangs(rate)) if chance() <= rate => Err(TIMEOUT_MS),
                     Some(Fault::Slower(times)) => serve(&mut free_at[chosen], ms, cost * times),
                     _ => serve(&mut free_at[chosen], ms, cost),
                 };
+                let answer = answer.map(|took| took + distance);
                 let (Ok(took) | Err(took)) = answer;
                 let overdue = siblings.slow_after().map(|limit| limit.as_millis() as u64).filter(|limit| *limit < took);
                 let was_overdue = overdue.is_some();
-                let answered = Observation::Answered { took: Some(Duration::from_millis(took)), was_overdue };
+                let answered =
+                    Observation::Answered { took: Some(Duration::from_millis(took)), was_overdue, is_ignored };
                 let end = answer.map_or(Observation::Failed { was_overdue }, |_| answered);
                 for (after, seen) in overdue.map(|after| (after, Observation::Overdue)).into_iter().chain([(took, end)])
                 {
                     events.entry(ms + after).or_default().push((host, chosen, seen));
                 }
                 in_flight[chosen] += 1;
-                if FAULT.contains(&ms) && (answer.is_err() || took > 500) {
+                if FAULT.contains(&ms) && (answer.is_err() || is_ignored || took > self.late_ms) {
                     figures.bad += 1e6 / self.rate / (FAULT.end - FAULT.start) as f64;
                 }
             }
@@ -107,7 +130,7 @@ impl System {
             if hosts[host].0.deadline() > now || self.balancer == Balancer::Random {
                 continue;
             }
-            if let Some(evidence) = hosts[host].0.review(now).filter(|_| self.balancer == Balancer::Joined) {
+            if let Some(evidence) = hosts[host].0.review(now).filter(|_| self.balancer != Balancer::Apart) {
                 figures.messages += 1;
                 for (_, (peer, _)) in hosts.iter_mut().enumerate().filter(|(peer, _)| *peer != host) {
                     peer.receive(HostId::new(&host.to_string()), evidence.clone());
@@ -130,6 +153,13 @@ impl System {
         chance: &mut impl FnMut() -> f64,
     ) -> usize {
         let mut order: Vec<usize> = (0..self.instances).collect();
+        if self.balancer == Balancer::Ordered {
+            let is_usable = |at: &usize| {
+                let failing = siblings.weights().get(&*names[*at]).filter(|of| of.is_failing);
+                failing.is_none_or(|of| in_flight[*at] == 0 && chance() <= of.weight)
+            };
+            return order.into_iter().find(is_usable).unwrap_or(0);
+        }
         order.sort_by_cached_key(|_| chance().to_bits());
         if self.balancer == Balancer::Random || chance() <= siblings.spread() {
             return order[0];
@@ -140,8 +170,13 @@ impl System {
         let avoided = failed.filter(has_other);
         order.retain(|at| Some(*at) != avoided);
         let candidates = order.iter().copied().filter(|at| chance() <= weight_at(*at));
-        candidates.take(2).min_by_key(|at| in_flight[*at]).unwrap_or(order[0])
+        let heaviest = || order.iter().copied().max_by(|a, b| weight_at(*a).total_cmp(&weight_at(*b)));
+        candidates.take(2).min_by_key(|at| in_flight[*at]).or_else(heaviest).unwrap_or(0)
     }
+}
+
+fn normal(chance: &mut impl FnMut() -> f64) -> f64 {
+    (-2.0 * chance().ln()).sqrt() * (std::f64::consts::TAU * chance()).cos()
 }
 
 fn weight(siblings: &Siblings, instance: &str) -> f64 {

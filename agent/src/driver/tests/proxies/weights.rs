@@ -178,6 +178,15 @@ fn an_instance_returns_if_its_siblings_cannot_carry_the_load() {
     for proxy in [HAPROXY, ENVOY] {
         let mut balancer = Balancer::healthy(proxy, "");
         assert!(balancer.after(ProxyMail::Calls(vec![attempts(0, Outcome::Failure, 1, 8)]))[0] <= 1);
-        assert!((0..5).any(|_| balancer.after_answers([0, 200, 200]) == [100; 3]), "{proxy:?}");
+        assert!((1..=6).any(|second| balancer.after_answers([0, 200 * second, 200 * second]) == [100; 3]), "{proxy:?}");
+    }
+}
+
+#[test]
+fn a_dead_instance_stays_out_if_its_siblings_only_become_slower() {
+    for proxy in [HAPROXY, ENVOY] {
+        let mut balancer = Balancer::healthy(proxy, "");
+        balancer.after(ProxyMail::Calls(vec![attempts(0, Outcome::Failure, 1, 8)]));
+        assert!((0..8).all(|_| balancer.after_answers([0, 200, 200])[0] < 5), "{proxy:?}");
     }
 }

@@ -1,0 +1,50 @@
+//! Tells a queue from a slowdown.
+//!
+//! After a slowdown, the first delayed calls are as slow as any that follow. In a queue, later calls take ever longer.
+
+use std::time::Duration;
+
+use crate::time::MonoTime;
+
+/// A period in which most answers take longer than usual.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Delay {
+    shown_at: MonoTime,
+    /// The delayed answers less the prompt ones, up to [`RUN`]. The period ends at zero.
+    score: usize,
+    /// The longest of the calls that began before the delay showed, and their number.
+    onset: Duration,
+    onset_calls: usize,
+}
+
+impl Delay {
+    /// Begins, continues or ends the period with an answer.
+    pub(super) fn record(period: &mut Option<Self>, now: MonoTime, took: Duration, is_delayed: bool) {
+        if !is_delayed {
+            *period = period.map(|of| Self { score: of.score - 1, ..of }).filter(|of| of.score > 0);
+            return;
+        }
+        let delay = period.get_or_insert(Self { shown_at: now, score: 0, onset: took, onset_calls: 0 });
+        delay.score = (delay.score + 1).min(RUN);
+        // A quiet host has hardly a call in flight when a delay shows, so its next calls count as the first ones too.
+        if now.before(took) <= delay.shown_at || delay.onset_calls < RUN {
+            (delay.onset, delay.onset_calls) = (delay.onset.max(took), delay.onset_calls + 1);
+        }
+    }
+
+    /// In a queue, all of the latest [`RUN`] answers take longer than this.
+    pub(super) fn grown(&self) -> Duration {
+        self.onset.mul_f64(GROWTH)
+    }
+
+    /// From now on, only growth beyond this latency shows a queue.
+    pub(super) fn accept(&mut self, latency: Duration) {
+        self.onset = latency;
+    }
+}
+
+/// Chance does not explain this many answers in a row.
+pub(super) const RUN: usize = 6;
+
+/// The first calls may have been quicker by chance.
+const GROWTH: f64 = 1.1;
