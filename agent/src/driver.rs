@@ -417,6 +417,7 @@ impl Driver {
                 answer.send(convert::answers::latency_baseline(self.engine.services(), &service)).ok();
             }
             Mail::Workers { service, answer } => drop(answer.send(self.queries().workers(now, service.as_deref()))),
+            Mail::Instances { service, answer } => drop(answer.send(self.queries().called_instances(now, &service))),
             Mail::Rejections { service, answer } => drop(answer.send(self.rejections_of(now, &service))),
             Mail::Explain { uid, service, answer } => drop(answer.send(self.explanation(now, uid, &service))),
             Mail::Config { answer } => drop(answer.send(Arc::clone(&self.engine.config))),

@@ -2,6 +2,7 @@
 //! which cluster views are built.
 
 pub mod activity;
+pub mod called;
 pub mod copies;
 pub mod host_report;
 pub mod impact;

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use breaker_client::commands::Override;
 use breaker_client::queries::Explanation;
-use breaker_client::views::{LatencyBaseline, Rejections, WorkerUse};
+use breaker_client::views::{CalledInstances, LatencyBaseline, Rejections, WorkerUse};
 use breaker_client::wire::{
     Failure, GossipHealth, ProxyKind, ProxyState, Request, RequestFrame, Response, ResponseFrame, waiting, workers,
 };
@@ -28,7 +28,7 @@ use crate::core::cluster::peers::Channel;
 use crate::core::digest::{Alert, FailureDigest, HostStatus, PeerReport};
 use crate::core::drill::DrillStatus;
 use crate::core::fleet::{Outages, RegionReport};
-use crate::core::instances::Evidence;
+use crate::core::instances::{Evidence, Faults};
 use crate::core::members::{AgentInfo, MemberView};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::proxy::ProxyId;
@@ -96,6 +96,8 @@ pub enum Mail {
     Policy { service: String, answer: oneshot::Sender<Result<Listing, Failure>> },
     /// Requests a service's usual latency.
     Baseline { service: String, answer: oneshot::Sender<Option<LatencyBaseline>> },
+    /// Requests the instances of a service that this host calls.
+    Instances { service: String, answer: oneshot::Sender<Result<CalledInstances, Failure>> },
     /// Requests a service's periods of rejections.
     Rejections { service: String, answer: oneshot::Sender<Rejections> },
     /// Requests all that this host knows of a service.
@@ -147,7 +149,7 @@ pub enum ToPeers {
     Replication { to: Vec<SocketAddr>, message: Box<Replication> },
     Report { to: ReportPeer, message: Box<ReportMessage> },
     Copies { to: SocketAddr, message: CopyMessage },
-    Instances { to: Vec<SocketAddr>, host: HostId, service: ServiceName, evidence: Evidence },
+    Instances { to: Vec<SocketAddr>, host: HostId, service: ServiceName, evidence: Evidence, faults: Faults },
     Pool { to: Vec<SocketAddr>, report: Box<RegionReport> },
     Outages { to: Vec<SocketAddr>, outages: Outages },
 }
@@ -226,6 +228,8 @@ pub enum GossipNews {
     Copies { from: SocketAddr, message: CopyMessage },
     /// A peer's calls to the instances of a service.
     Instances { host: HostId, service: ServiceName, evidence: Evidence },
+    /// Those of its calls that it has made since their instances' faults began.
+    Faults { host: HostId, service: ServiceName, faults: Faults },
     /// Another gateway's summary of its pool.
     Pool(Box<RegionReport>),
     /// The outages of global services in other pools, from a gateway of this one.

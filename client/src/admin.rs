@@ -388,6 +388,12 @@ impl Source for &Client {
     }
 
     #[cfg(feature = "_internal")]
+    async fn instances(&self, service: &str) -> Result<crate::views::CalledInstances, AskError> {
+        let command = crate::commands::Command::Instances { service: service.to_owned() };
+        Ok(self.command(&command).await?.unwrap_or_default())
+    }
+
+    #[cfg(feature = "_internal")]
     async fn rejections(&self, service: &str) -> Result<Option<crate::views::Rejections>, AskError> {
         self.command(&crate::commands::Command::Rejections { service: service.to_owned() }).await
     }

@@ -34,6 +34,11 @@ pub enum Command {
         /// The service's name.
         service: String,
     },
+    /// Answered by this host's [`CalledInstances`](crate::views::CalledInstances).
+    Instances {
+        /// The service's name.
+        service: String,
+    },
     /// Answered by this host's [`LatencyBaseline`](crate::views::LatencyBaseline), or `null` if it has none.
     Baseline {
         /// The service's name.

@@ -8,7 +8,7 @@ mod status;
 use std::time::Duration;
 
 use crate::error::AskError;
-use crate::views::{HostVerdict, LatencyBaseline, Rejections, WorkerUse};
+use crate::views::{CalledInstances, HostVerdict, LatencyBaseline, Rejections, WorkerUse};
 use crate::wire::{
     DetailsPage, DrillReport, EventsPage, IncidentsPage, Member, Mesh, PeerDigest, Reason, Request, Response,
     ServiceBaseline, ServiceLatency, StatusPage, Verdict, WithPeers,
@@ -37,6 +37,11 @@ pub trait Source {
     /// The fullest worker pools, of one service or of all. An older agent has none.
     fn workers(&self, _service: Option<String>) -> impl Future<Output = Result<Vec<WorkerUse>, AskError>> + Send {
         async { Ok(Vec::new()) }
+    }
+
+    /// The instances of a service that the host calls. An older agent has none.
+    fn instances(&self, _service: &str) -> impl Future<Output = Result<CalledInstances, AskError>> + Send {
+        async { Ok(CalledInstances::default()) }
     }
 
     /// A service's periods of rejections; `None` if the agent is too old to give them.

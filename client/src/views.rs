@@ -20,7 +20,7 @@ pub use history::{
     Avoided, HistoryQuery, HistoryView, Impact, IncidentSummary, Outage, Period, ServiceImpact, ServiceTotals,
     ShadowCalls, Step,
 };
-pub use instances::{BadCalls, ReducedInstance};
+pub use instances::{BadCalls, CalledInstance, CalledInstances, ReducedInstance};
 pub use pools::{PoolService, PoolSummary};
 pub use rejections::{GoverningSetting, RecordGap, RejectionCause, RejectionPeriod, Rejections};
 pub use services::{

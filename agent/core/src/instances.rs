@@ -10,6 +10,8 @@ mod delay;
 mod evidence;
 mod guidance;
 mod load;
+mod outliers;
+mod recent;
 mod record;
 mod siblings;
 mod weight;
@@ -20,6 +22,7 @@ use crate::name::{HostId, ServiceName};
 use crate::time::MonoTime;
 pub use evidence::{Counts, Evidence, Instance, InstanceEvidence};
 pub use guidance::{ChoiceGuidance, InstanceGuidance, is_weighted, observation_of};
+pub use outliers::{Faults, Outliers, Usage, spread_weight};
 pub use record::Observation;
 pub use siblings::{AUDIENCE_MAX, LISTED_MAX, Siblings};
 pub use weight::Weight;
@@ -62,6 +65,11 @@ impl Instances {
         }
     }
 
+    /// What operators are told of a service's instances, if this host balances it.
+    pub fn outliers_mut(&mut self, service: &str) -> Option<&mut Outliers> {
+        self.services.get_mut(service).map(|siblings| &mut siblings.outliers)
+    }
+
     pub fn deadline(&self) -> Option<MonoTime> {
         self.deadline
     }
@@ -100,6 +108,6 @@ pub fn is_instance(text: &str) -> bool {
 /// Of one service: a rollout can replace 1,000 instances several times before the first are forgotten.
 pub const SIBLINGS_MAX: usize = 4_000;
 
-/// The instances of all services, at under a kilobyte each, and the services that have instances.
+/// The instances of all services, at about a kilobyte each, and the services that have instances.
 pub const INSTANCES_MAX: usize = 20_000;
 pub const BALANCED_MAX: usize = 1_000;

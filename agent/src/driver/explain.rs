@@ -5,7 +5,7 @@ use std::future::ready;
 
 use breaker_client::AskError;
 use breaker_client::queries::{Explanation, Queries, Source};
-use breaker_client::views::{HostVerdict, LatencyBaseline, Rejections, WorkerUse};
+use breaker_client::views::{CalledInstances, HostVerdict, LatencyBaseline, Rejections, WorkerUse};
 use breaker_client::wire::{Failure, FailureCode, Request, RequestFrame, Response};
 use futures_util::FutureExt;
 
@@ -59,6 +59,10 @@ impl Source for Turn<'_> {
 
     fn workers(&self, service: Option<String>) -> impl Future<Output = Result<Vec<WorkerUse>, AskError>> + Send {
         ready(Ok(self.driver.borrow().queries().workers(self.now, service.as_deref())))
+    }
+
+    fn instances(&self, service: &str) -> impl Future<Output = Result<CalledInstances, AskError>> + Send {
+        ready(self.driver.borrow().queries().called_instances(self.now, service).map_err(AskError::Failed))
     }
 
     fn rejections(&self, service: &str) -> impl Future<Output = Result<Option<Rejections>, AskError>> + Send {

@@ -10,7 +10,7 @@ use super::Driver;
 use crate::core::breaker::state::StateKind;
 use crate::core::cluster::Authority;
 use crate::core::digest::Liveness;
-use crate::core::instances::{AUDIENCE_MAX, Evidence, Observation, is_instance, is_weighted, observation_of};
+use crate::core::instances::{AUDIENCE_MAX, Evidence, Faults, Observation, is_instance, is_weighted, observation_of};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::services::SlotId;
 use crate::core::time::MonoTime;
@@ -52,11 +52,23 @@ impl Driver {
     }
 
     pub(super) fn receive_instances(&mut self, now: MonoTime, host: HostId, service: &ServiceName, evidence: Evidence) {
-        let authority =
-            self.engine.config.policy_of(service).authority.unwrap_or(self.engine.config.cluster.authority.value);
-        if authority != Authority::Advisory && self.engine.registry.peers().is_member(&host) {
+        if self.takes_evidence(&host, service) {
             self.instances.receive(now, host, service, evidence);
         }
+    }
+
+    pub(super) fn receive_faults(&mut self, now: MonoTime, host: HostId, service: &ServiceName, faults: Faults) {
+        if self.takes_evidence(&host, service)
+            && let Some(outliers) = self.instances.outliers_mut(service.as_str())
+        {
+            outliers.receive(now, host, faults);
+        }
+    }
+
+    fn takes_evidence(&self, host: &HostId, service: &ServiceName) -> bool {
+        let authority =
+            self.engine.config.policy_of(service).authority.unwrap_or(self.engine.config.cluster.authority.value);
+        authority != Authority::Advisory && self.engine.registry.peers().is_member(host)
     }
 
     pub(super) fn review_instances(&mut self, now: MonoTime) {
@@ -68,8 +80,10 @@ impl Driver {
             let is_shared = self.engine.config.policy_of(&service).instance_weights;
             if let Some(evidence) = evidence.filter(|_| is_shared && !self.engine.registry.cluster().is_outlier()) {
                 let (to, host) = (self.audience(now, &service), self.engine.me());
+                let siblings = self.instances.of(service.as_str());
+                let faults = siblings.map(|of| of.outliers.faults(now, &evidence, of.weights())).unwrap_or_default();
                 // Lost evidence is replaced by the next.
-                self.engine.outlets.questions.try_send(ToPeers::Instances { to, host, service, evidence }).ok();
+                self.engine.outlets.questions.try_send(ToPeers::Instances { to, host, service, evidence, faults }).ok();
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Logs when an instance's weight is clearly reduced, and when that is over.
+//! Logs when an instance becomes an outlier, and when that is over.
 
 use breaker_client::text::brief;
 
@@ -14,7 +14,7 @@ impl Driver {
             return;
         }
         for instance in self.reductions.update(now, service, siblings) {
-            if let Some((_, reduced)) = self.queries().reduced_instance(service, &instance) {
+            if let Some((_, reduced)) = self.queries().reduced_instance(now, service, &instance) {
                 tracing::warn!(%service, %instance, "outlier instance: {reduced}");
             }
         }

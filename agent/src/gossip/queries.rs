@@ -20,7 +20,7 @@ use super::socket::Inbound;
 use super::wire::copies;
 use super::wire::digest::{decode, encode};
 use super::wire::fleet::{WireOutages, WirePool};
-use super::wire::instances::WireInstances;
+use super::wire::instances::{WireFaults, WireInstances};
 use super::wire::overrides::WireReplication;
 use super::wire::report_names;
 use super::wire::reports::{from_tagged, to_tagged};
@@ -68,6 +68,7 @@ enum QueryMessage {
     Instances(WireInstances),
     /// Repeats the evidence of a host that sees a queue. Agents of 0.2.2 read only the first message.
     QueuedInstances(WireInstances),
+    Faults(WireFaults),
 }
 
 impl QueryTask {
@@ -89,7 +90,9 @@ impl QueryTask {
                     ToPeers::Outages { to, outages } => {
                         self.send(&to, &QueryMessage::Outages(WireOutages::of(&outages))).await;
                     }
-                    ToPeers::Instances { to, host, service, evidence } => {
+                    ToPeers::Instances { to, host, service, evidence, faults } => {
+                        // The faults go first, so that a peer can describe the weight that the evidence reduces.
+                        self.send(&to, &QueryMessage::Faults(WireFaults::of(&host, &service, &faults))).await;
                         let wire = || WireInstances::of(&host, &service, &evidence);
                         self.send(&to, &QueryMessage::Instances(wire())).await;
                         if evidence.has_queue {
@@ -181,6 +184,7 @@ impl QueryMessage {
             }
             Self::Instances(instances) => instances.into_news(false)?,
             Self::QueuedInstances(instances) => instances.into_news(true)?,
+            Self::Faults(faults) => faults.into_news()?,
             Self::Pool(pool) => GossipNews::Pool(pool.into_report().ok()?.into()),
             Self::Outages(outages) => GossipNews::Outages { from, outages: outages.into_outages().ok()? },
         })

@@ -1,4 +1,4 @@
-//! Follows the instances whose weight is clearly reduced: since when, and what share of the calls they still get.
+//! Follows the instances that are outliers: since when, and what share of the calls they still get.
 //!
 //! The share is measured, because it need not follow the weight: an ordered list keeps a slow primary, and Envoy can only
 //! eject.
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use breaker_client::views::{BadCalls, ReducedInstance};
 
-use crate::core::instances::{Counts, Instance, Siblings};
+use crate::core::instances::{Counts, Instance, Siblings, Weight, spread_weight};
 use crate::core::name::ServiceName;
 use crate::core::time::MonoTime;
 
@@ -20,9 +20,9 @@ pub struct Reductions {
 #[derive(Debug)]
 struct Reduction {
     since: MonoTime,
-    /// When its weight was last below the full one.
+    /// When it last was an outlier.
     last: MonoTime,
-    /// [`Siblings::calls`] at that time.
+    /// The calls to it, and to all instances, at that time.
     counted: [u64; 2],
     /// The same calls since it began, which fade with their age.
     recent: [f64; 2],
@@ -32,11 +32,11 @@ impl Reductions {
     /// Takes a service's new weights, and returns the instances whose reduction begins.
     pub fn update(&mut self, now: MonoTime, service: &ServiceName, siblings: &Siblings) -> Vec<Instance> {
         let mut begun = Vec::new();
-        for (instance, of) in siblings.weights() {
-            let counted = siblings.calls(instance);
+        for (instance, of) in siblings.weights().iter().filter(|(instance, _)| siblings.outliers.contains(instance)) {
+            let counted = siblings.outliers.calls(instance);
             if let Some(reduction) = self.services.get_mut(service).and_then(|all| all.get_mut(instance)) {
                 reduction.extend(now, counted);
-            } else if of.weight < CLEAR || of.weight <= siblings.floor() {
+            } else {
                 // Its share of the evidence counts as one call, so it stands only until more are made.
                 let share = of.calls.calls() / (of.calls + of.siblings).calls();
                 let reduction = Reduction { since: now, last: now, counted, recent: [share, 1.0] };
@@ -58,9 +58,10 @@ impl Reductions {
         ended
     }
 
-    /// A service's instances whose weight is reduced now, the lowest first.
+    /// A service's instances that are outliers now, the lowest first.
     pub fn current<'a>(&self, service: &str, siblings: &'a Siblings) -> Vec<&'a Instance> {
         let followed = self.services.get(service).into_iter().flat_map(BTreeMap::keys);
+        let followed = followed.filter(|instance| siblings.outliers.contains(instance));
         let mut current: Vec<_> = followed.filter_map(|instance| siblings.weights().get_key_value(instance)).collect();
         current.sort_by(|(_, a), (_, b)| a.weight.total_cmp(&b.weight));
         current.into_iter().map(|(instance, _)| instance).collect()
@@ -69,24 +70,27 @@ impl Reductions {
     /// One of them, after the start of its reduction.
     pub fn describe(
         &self,
+        now: MonoTime,
         service: &str,
         instance: &str,
         siblings: &Siblings,
         is_applied: bool,
     ) -> Option<(MonoTime, ReducedInstance)> {
         let Reduction { since, recent: [own, all], .. } = self.services.get(service)?.get(instance)?;
-        let of = siblings.weights().get(instance)?;
+        let of = siblings.weights().get(instance).filter(|_| siblings.outliers.contains(instance))?;
+        let fault = siblings.outliers.fault(now, instance, of);
         let described = ReducedInstance {
             service: service.to_owned(),
             instance: instance.to_owned(),
-            weight_ppm: ppm(of.weight),
+            weight_ppm: shown_weight(now, siblings, of),
             share_ppm: ppm(own / all),
             hosts: 1,
             is_applied,
             is_needed: is_applied && (siblings.spread() > 0.0 || siblings.floor() >= of.weight.max(FLOOR_SHOWN)),
             is_failing: of.is_failing,
-            calls: rates(of.calls).unwrap_or_default(),
-            siblings: rates(of.siblings),
+            calls: rates(fault.unwrap_or(of.calls)).unwrap_or_default(),
+            fault_calls: fault.map_or(0, |fault| fault.calls().ceil() as u32),
+            siblings: rates(of.siblings).filter(|_| of.siblings.calls() >= CALLS_MIN),
             evidence_hosts: of.hosts,
         };
         Some((*since, described))
@@ -101,21 +105,27 @@ impl Reduction {
     }
 }
 
-fn rates(counts: Counts) -> Option<BadCalls> {
-    let calls = counts.calls();
-    (calls >= CALLS_MIN)
-        .then(|| BadCalls { failed_ppm: ppm(counts.failed / calls), slow_ppm: ppm(counts.slow / calls) })
+/// A weight as calls feel it, some of which may ignore it.
+pub fn shown_weight(now: MonoTime, siblings: &Siblings, of: &Weight) -> u32 {
+    if siblings.spread() <= 0.0 {
+        return ppm(of.weight);
+    }
+    let lost: f64 = siblings.weights().values().map(|of| 1.0 - of.weight).sum();
+    let mean_weight = 1.0 - lost / siblings.in_use(now).max(siblings.weights().len()) as f64;
+    ppm(spread_weight(of.weight, siblings.spread(), mean_weight))
 }
 
-fn ppm(share: f64) -> u32 {
+pub fn rates(counts: Counts) -> Option<BadCalls> {
+    let calls = counts.calls();
+    (calls > 0.0).then(|| BadCalls { failed_ppm: ppm(counts.failed / calls), slow_ppm: ppm(counts.slow / calls) })
+}
+
+pub fn ppm(share: f64) -> u32 {
     (share.clamp(0.0, 1.0) * 1e6).round() as u32
 }
 
 /// Most instances of one service in a view or a scrape.
 pub const REDUCED_LISTED: usize = 32;
-
-/// A higher weight may be chance.
-const CLEAR: f64 = 0.5;
 
 /// A lower floor returns hardly any calls.
 const FLOOR_SHOWN: f64 = 0.1;

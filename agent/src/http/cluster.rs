@@ -28,7 +28,7 @@ pub(super) struct ServicesFilter {
 pub(super) struct OneService {
     /// The service's name.
     #[schemars(length(min = 1, max = 200))]
-    service: String,
+    pub(super) service: String,
 }
 
 /// Selects a history.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::body::Bytes;
 use breaker_client::AskError;
 use breaker_client::queries::{Explanation, Queries, Source};
-use breaker_client::views::{HostVerdict, WorkerUse};
+use breaker_client::views::{CalledInstances, HostVerdict, WorkerUse};
 use breaker_client::wire::{EventId, EventsPage, Failure, Request, Response};
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tokio::task::yield_now;
@@ -133,6 +133,11 @@ impl Source for AskedBy<'_> {
     async fn workers(&self, service: Option<String>) -> Result<Vec<WorkerUse>, AskError> {
         let mail = |answer| Mail::Workers { service, answer };
         self.context.query(self.asker.class.is_background(), mail).await.map_err(AskError::Failed)
+    }
+
+    async fn instances(&self, service: &str) -> Result<CalledInstances, AskError> {
+        let mail = |answer| Mail::Instances { service: service.to_owned(), answer };
+        self.context.query(self.asker.class.is_background(), mail).await.flatten().map_err(AskError::Failed)
     }
 
     async fn snapshot(&self, service: &str) -> Result<Option<Explanation>, AskError> {

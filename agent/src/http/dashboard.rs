@@ -33,7 +33,7 @@ fn file(path: &str, text: &'static str) -> Answer {
     (headers, text).into_response()
 }
 
-const FILES: [(&str, &str); 17] = [
+const FILES: [(&str, &str); 18] = [
     ("/", include_str!("dashboard/index.html")),
     ("/dashboard.css", include_str!("dashboard/dashboard.css")),
     ("/dashboard.js", include_str!("dashboard/dashboard.js")),
@@ -43,6 +43,7 @@ const FILES: [(&str, &str); 17] = [
     ("/format.js", include_str!("dashboard/format.js")),
     ("/history.js", include_str!("dashboard/history.js")),
     ("/hosts.js", include_str!("dashboard/hosts.js")),
+    ("/instances.js", include_str!("dashboard/instances.js")),
     ("/override.js", include_str!("dashboard/override.js")),
     ("/service.js", include_str!("dashboard/service.js")),
     ("/pools.js", include_str!("dashboard/pools.js")),

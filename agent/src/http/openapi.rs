@@ -5,7 +5,7 @@ use breaker_client::documents::{
     AnswerDocument, ChangedKeysDocument, EventsDocument, ExplainedDocument, HistoryDocument, IncidentsDocument,
     OverrideDocument, StatusDocument,
 };
-use breaker_client::views::{HistoryView, HostsView, ServiceView, ServicesView};
+use breaker_client::views::{CalledInstances, HistoryView, HostsView, ServiceView, ServicesView};
 use breaker_client::wire::{KeysPage, Receipt, Reloaded};
 use schemars::generate::{SchemaGenerator, SchemaSettings};
 use schemars::{JsonSchema, Schema};
@@ -54,6 +54,10 @@ pub(super) fn openapi() -> Value {
             "The status of one service, with its verdict and an explanation.",
             &[service],
         )
+    });
+    path("/v1/instances", "get", {
+        let parameters = parameters::<OneService>(all);
+        reads::<CalledInstances>(all, "instances", "The instances of a service that this host calls.", &parameters)
     });
     path("/v1/cluster/services", "get", {
         let parameters = parameters::<ServicesFilter>(all);

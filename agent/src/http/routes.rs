@@ -17,13 +17,14 @@ use breaker_client::documents::{
     AnswerDocument, AppliedDocument, ChangedKeysDocument, HistoryDocument, IncidentsDocument, NameDocument,
     OperatedDocument, OverrideDocument, unsaved,
 };
-use breaker_client::queries::Selection;
+use breaker_client::queries::{Selection, Source};
 use breaker_client::views::HistoryQuery;
 use breaker_client::views::PoolSummary;
 use breaker_client::wire::{BatchEntry, CallReport, Hold, Pick, Request, Response, WithPeers};
 use tokio::time::timeout;
 
 use super::admission::ENVOY_RUNTIME;
+use super::cluster::OneService;
 use super::context::ApiContext;
 use super::documents::{Acquire, ChangeKeys, Members, Operate, PastOf, Report, ServicesQuery, Settings, wall_clock};
 use super::millis::Millis;
@@ -45,6 +46,7 @@ pub(super) fn router(context: ApiContext) -> Router {
         .route("/v1/overview", get(overview::overview))
         .route("/v1/services", get(services))
         .route("/v1/services/{*service}", get(service))
+        .route("/v1/instances", get(instances))
         .route("/v1/acquire", post(acquire))
         .route("/v1/report", post(report))
         .route("/v1/operate", post(operate))
@@ -96,6 +98,14 @@ async fn service(
     explanation.cluster = Some(context.views.service(&service).await?);
     // HTTP clients are not told the names of local accounts.
     json(&explanation.document(&explanation.sentences(""), wall_clock()).ok_or_else(Problem::bug)?)
+}
+
+async fn instances(
+    State(context): State<ApiContext>,
+    Extension(asker): Extension<Asker>,
+    wanted: Result<Query<OneService>, QueryRejection>,
+) -> Result<Answer, Problem> {
+    json(&context.queries(asker).0.instances(&query(wanted)?.service).await?)
 }
 
 async fn acquire(

@@ -34,10 +34,11 @@ pub(super) fn by_name<'a>(
     all.into_iter().filter_map(|(name, parts)| Some((name, merge(parts, services)?))).collect()
 }
 
-/// Hosts that apply the weight speak for those that do not. Each counts by its calls, where the view has them.
+/// Hosts that apply the weight speak for those that do not. Each counts by its calls, where the view has them. The
+/// host that knows the most calls since the fault began states its size.
 fn merge<'a>(mut parts: Parts<'a>, services: &BTreeMap<&str, Vec<ServiceOnHost<'_>>>) -> Option<Reduction<'a>> {
     let (nodes, since) = (parts.keys().copied().collect(), parts.values().map(|(since, _)| *since).min()?);
-    let best = parts.values().map(|(_, of)| *of).max_by_key(|of| (of.is_applied, of.evidence_hosts))?;
+    let best = parts.values().map(|(_, of)| *of).max_by_key(|of| (of.is_applied, of.fault_calls, of.evidence_hosts))?;
     parts.retain(|_, (_, of)| of.is_applied == best.is_applied);
     let on_hosts = services.get(best.service.as_str()).map_or(&[][..], Vec::as_slice);
     let calls = |node: &str| {

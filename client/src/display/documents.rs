@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::summary::drill_of;
 use crate::namespace::namespace_of;
-use crate::views::{HostVerdict, LatencyBaseline, Rejections, ServiceSummary, WorkerUse};
+use crate::views::{CalledInstances, HostVerdict, LatencyBaseline, Rejections, ServiceSummary, WorkerUse};
 use crate::wire::{
     Action, AgentStatus, CheckedService, Deploy, DetailsPage, DrillReport, Event, EventsPage, FirstFailure, HostProxy,
     KeysPage, KindCount, Known, LimitExceeded, Member, Mesh, PeerDigest, Permit, Presence, Quantiles, Reason,
@@ -66,6 +66,9 @@ pub struct ServiceDocument<'a> {
     /// The worker pools of its callers. In a list, only the fullest with a call in flight.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     workers: Vec<&'a WorkerUse>,
+    /// The instances that this host calls, if any; only for a single service.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    instances: Option<&'a CalledInstances>,
     /// The running drill that affects the service, if any.
     drill: Option<&'a DrillReport>,
     /// The rejection that a call would get now; only for a single service.
@@ -307,6 +310,7 @@ impl<'a> StatusDocument<'a> {
             deploy: None,
             drill: None,
             workers: Vec::new(),
+            instances: None,
             refusal,
         };
         Self {
@@ -351,6 +355,13 @@ impl<'a> StatusDocument<'a> {
     pub(crate) fn with_workers(mut self, pools: &'a [WorkerUse]) -> Self {
         for service in &mut self.services {
             service.workers = pools.iter().filter(|pool| pool.service == service.status.service).collect();
+        }
+        self
+    }
+
+    pub(crate) fn with_instances(mut self, instances: &'a CalledInstances) -> Self {
+        for service in &mut self.services {
+            service.instances = Some(instances).filter(|of| !of.listed.is_empty());
         }
         self
     }

@@ -10,7 +10,7 @@ use crate::display::explain::usual_latency;
 use crate::display::summary::{Summary, drill_of};
 use crate::display::{legacy, rejections};
 use crate::error::AskError;
-use crate::views::{HostVerdict, LatencyBaseline, Rejections, ServiceView, WorkerUse};
+use crate::views::{CalledInstances, HostVerdict, LatencyBaseline, Rejections, ServiceView, WorkerUse};
 use crate::wire::{
     DetailsPage, DrillReport, DrillState, Incident, Mesh, PeerDigest, Reason, RecordedEvent, Rejection,
     ServiceBaseline, ServiceLatency, ServiceStatus, State, StatusPage, Verdict, WithPeers,
@@ -39,6 +39,9 @@ pub struct FullStatus {
     pub incidents: Vec<Incident>,
     /// For a single service, the rejection that a call would get now.
     pub refusal: Option<Rejection>,
+    /// For a single service, the instances that this host calls.
+    #[serde(default)]
+    pub instances: CalledInstances,
 }
 
 /// One service, and why it is in its state.
@@ -71,7 +74,11 @@ impl<S: Source> Queries<S> {
             Verdict::Refused(refusal) => Some(refusal),
             Verdict::Allowed(_) => None,
         };
-        Ok(FullStatus { refusal, ..self.complete(page, Selection::One(service)).await? })
+        let mut status = FullStatus { refusal, ..self.complete(page, Selection::One(service)).await? };
+        if status.verdicts.is_some() {
+            status.instances = self.0.instances(service).await?;
+        }
+        Ok(status)
     }
 
     /// Explains the state of one service.
@@ -111,6 +118,7 @@ impl<S: Source> Queries<S> {
             latency: empty_if_too_old(self.latency(which).await)?,
             baselines: empty_if_too_old(self.baselines(which).await)?,
             refusal: None,
+            instances: CalledInstances::default(),
         })
     }
 
@@ -146,6 +154,7 @@ impl FullStatus {
             .with_latency(&self.latency)
             .with_baselines(&self.baselines)
             .with_workers(&self.workers)
+            .with_instances(&self.instances)
             .with_drills(&self.drills)
             .with_verdicts(self.verdicts.as_deref().unwrap_or_default())
     }

@@ -1,4 +1,4 @@
-//! The instances whose weight is reduced.
+//! The instances that a host calls, and those whose weight is reduced.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::text::{percent, plural};
 
-/// An instance whose weight has fallen under a half, and has not fully returned. Shares are in parts per million.
+/// An instance whose weight has fallen under a half, not by chance, and has not fully returned. Shares are in parts per million.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct ReducedInstance {
@@ -14,7 +14,7 @@ pub struct ReducedInstance {
     pub service: String,
     /// Its name within that service.
     pub instance: String,
-    /// Its weight, relative to a healthy sibling's.
+    /// Its weight, relative to a healthy sibling's. It includes the calls that ignore the weights.
     pub weight_ppm: u32,
     /// Its measured share of the service's recent calls, on the hosts that have reduced its weight.
     pub share_ppm: u32,
@@ -26,8 +26,11 @@ pub struct ReducedInstance {
     pub is_needed: bool,
     /// Whether its latest calls have all failed or hung.
     pub is_failing: bool,
-    /// Its recent calls, which may include some from before the fault.
+    /// Its recent calls since the fault began.
     pub calls: BadCalls,
+    /// About how many those are. If it is 0, as from an agent of 0.2.2, `calls` includes calls from before the fault.
+    #[serde(default)]
+    pub fault_calls: u32,
     /// Those of its healthy siblings, if they had any.
     pub siblings: Option<BadCalls>,
     /// The hosts whose calls have decided the weight.
@@ -42,6 +45,45 @@ pub struct BadCalls {
     pub failed_ppm: u32,
     /// Calls that hang, or take much longer than those of healthy instances.
     pub slow_ppm: u32,
+}
+
+/// The instances of a service that one host has called in the last two minutes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct CalledInstances {
+    /// At most 100, the outliers first, and otherwise by name.
+    pub listed: Vec<CalledInstance>,
+    /// How many more there are. None of them has more bad calls than a listed one that is no outlier.
+    pub omitted: u64,
+}
+
+/// One of them. A call counts half as much every ten seconds, and shares are in parts per million.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct CalledInstance {
+    /// Its name within the service.
+    pub instance: String,
+    /// Whether it makes the service degraded.
+    pub is_outlier: bool,
+    /// Its share of the host's recent calls to the service.
+    pub share_ppm: u32,
+    /// The weight that is applied, relative to a healthy sibling's.
+    pub weight_ppm: u32,
+    /// Its recent calls; if it has a fault, those since that began. For an outlier, they can include those of peers.
+    pub calls: BadCalls,
+    /// The latency of the host's own answers among them, in microseconds. Answers that were reported together count as
+    /// the slowest of them.
+    pub mean_latency_us: Option<u64>,
+}
+
+impl CalledInstances {
+    /// A list that leaves out `omitted` instances.
+    #[must_use]
+    pub fn new(listed: Vec<CalledInstance>, omitted: u64) -> Self {
+        Self { listed, omitted }
+    }
 }
 
 impl ReducedInstance {

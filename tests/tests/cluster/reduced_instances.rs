@@ -8,6 +8,7 @@ use std::os::unix::net::UnixStream;
 use breaker_client::views::{BadCalls, ServiceSummary, Verdict};
 use breaker_client::wire::CallReport;
 use breaker_tests::harness::{Agent, Cluster, policy, wait_for};
+use serde_json::json;
 
 /// Sends lines as a library that chooses between two instances of `pay`. Spaces stand for tabs.
 fn send(agent: &Agent, lines: &str) -> UnixStream {
@@ -63,6 +64,55 @@ fn every_host_names_a_dead_instance_with_its_share_and_the_reason() {
     assert!(metrics(first).contains(r#"breakerd_instance_share{service="pay",service_instance="b",reason="failed"}"#));
     assert_eq!(first.log().matches("outlier instance: pay/b gets ").count(), 1);
     assert!(first.ctl(&["explain", "pay/a"]).well().out.contains("calls are counted under pay"));
+}
+
+#[test]
+fn the_stated_rate_leaves_out_the_healthy_past_also_on_a_host_that_has_not_met_the_fault() {
+    let cluster = Cluster::start(3, "");
+    let [first, second, spared] = &cluster.agents[..] else { panic!("there are three") };
+    for agent in &cluster.agents {
+        send(agent, &(calls("a", "success", 90) + &calls("b", "success", 90)));
+    }
+    for agent in [first, second] {
+        send(agent, &calls("b", "failure", 12));
+    }
+    assert_eq!(reduced_on(spared, 3).reduced_instances[0].calls.failed_ppm, 1_000_000);
+    for agent in &cluster.agents {
+        let shown = agent.ctl(&["status", "pay"]).well().out;
+        assert!(shown.contains("100% of its recent calls failed"), "{shown}");
+    }
+}
+
+#[test]
+fn a_host_lists_the_instances_that_it_calls() {
+    let agent = Agent::alone("");
+    send(&agent, &(calls("a", "success", 30) + &calls("b", "success", 10)));
+    let listed = || agent.http_socket().get("/v1/instances?service=pay").send().json()["listed"].clone();
+    let healthy = listed();
+    assert_eq!((&healthy[0]["instance"], &healthy[0]["mean_latency_us"]), (&json!("a"), &json!(1000)));
+    assert!((740_000..760_000).contains(&healthy[0]["share_ppm"].as_u64().unwrap()), "{healthy}");
+
+    send(&agent, &calls("b", "failure", 10));
+    reduced_on(&agent, 1);
+    let printed = ["status", "explain"].map(|verb| agent.ctl(&["--format", "json", verb, "pay"]).well().json());
+    for listed in [&listed(), &printed[0]["services"][0]["instances"]["listed"], &printed[1]["instances"]["listed"]] {
+        let sick = ["instance", "is_outlier", "calls", "mean_latency_us"].map(|field| &listed[0][field]);
+        assert_eq!(json!(sick), json!(["b", true, {"failed_ppm": 1_000_000, "slow_ppm": 0}, null]));
+    }
+    let shown = agent.ctl(&["status", "pay"]).well().out;
+    let rows: Vec<Vec<_>> = shown.lines().rev().take(2).map(|row| row.split_whitespace().collect()).collect();
+    assert_eq!((rows[0][0], &rows[0][2..]), ("a", &["100%", "0%", "0%", "1ms"][..]), "{shown}");
+    assert_eq!((rows[1][0], &rows[1][3..]), ("b", &["100%", "0%", "-", "outlier"][..]), "{shown}");
+}
+
+#[test]
+fn a_long_list_keeps_the_instances_with_failures() {
+    let agent = Agent::alone("");
+    let lines: Vec<_> = (0..3_000).map(|pod| calls(&format!("pod-{pod}"), "success", 1)).collect();
+    send(&agent, &(calls("z", "failure", 1) + &lines.concat()));
+    let list = agent.http_socket().get("/v1/instances?service=pay").send().json();
+    assert_eq!((&list["listed"][99]["instance"], &list["omitted"]), (&json!("z"), &json!(2_901)));
+    assert!(agent.ctl(&["status", "pay"]).well().out.ends_with("and 2901 more\n"));
 }
 
 #[test]

@@ -25,7 +25,6 @@ pub enum Observation {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Record {
     pub(super) called_at: MonoTime,
-    pub(super) calls: u64,
     /// When a call last failed, until enough answers have followed.
     pub(super) failed_at: Option<MonoTime>,
     answers_since: u32,

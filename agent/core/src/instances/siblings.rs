@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::evidence::{Counts, Evidence, Instance, InstanceEvidence, NEGLIGIBLE};
 use super::load::Load;
+use super::outliers::Outliers;
 use super::record::{Observation, Record};
 use super::weight::{Comparison, Condition, EXCESS_MAX, Weight};
 use crate::name::HostId;
@@ -18,7 +19,7 @@ pub struct Siblings {
     peers: BTreeMap<HostId, Evidence>,
     weights: BTreeMap<Instance, Weight>,
     load: Load,
-    calls: u64,
+    pub outliers: Outliers,
     /// The most alternatives that a balancer has recently had, and when.
     offered: (u32, MonoTime),
     answered_at: MonoTime,
@@ -74,11 +75,6 @@ impl Siblings {
         self.load.floor()
     }
 
-    /// This host's calls to an instance, and to all of them. These numbers do not fade.
-    pub fn calls(&self, instance: &str) -> [u64; 2] {
-        [self.records.get(instance).map_or(0, |of| of.calls), self.calls]
-    }
-
     /// Records how many instances a balancer has chosen from.
     pub fn offer(&mut self, now: MonoTime, instances: u32) {
         if instances >= self.offered.0 || now.since(self.offered.1) >= RECENT {
@@ -114,9 +110,8 @@ impl Siblings {
         };
         self.has_news |= counts.bad() > 0.0;
         *self.unshared.entry(Instance::clone(&name)).or_default() |= counts.bad() > 0.0 || *run > 0;
-        let (record, added) = (self.records.entry(name).or_default(), counts.calls() as u64);
-        (record.calls, self.calls) = (record.calls.saturating_add(added), self.calls.saturating_add(added));
-        record.add(now, observation, calls);
+        self.outliers.record(now, &name, observation, calls, counts);
+        self.records.entry(name).or_default().add(now, observation, calls);
     }
 
     /// Replaces a peer's evidence.
@@ -163,6 +158,7 @@ impl Siblings {
         } else {
             (self.weights, self.unshared) = Default::default();
         }
+        self.outliers.review(now, &self.weights);
         self.load.learn_slow_after(self.slowest_answers());
         // One peer may have a bad link, or lie.
         let do_peers_see_queue = self.peers.values().filter(|peer| peer.has_queue).count() > 1;

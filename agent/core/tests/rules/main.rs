@@ -16,6 +16,7 @@ mod instances;
 mod jobs;
 mod listed_statuses;
 mod operators;
+mod outliers;
 mod overdue;
 mod overload;
 mod permits;

@@ -1,36 +1,50 @@
 //! Describes the instances that balancers choose from.
 
-use breaker_client::views::ReducedInstance;
+use breaker_client::views::{CalledInstances, ReducedInstance};
+use breaker_client::wire::Failure;
 
 use super::Queries;
 use crate::core::instances::{Instance, is_weighted};
 use crate::core::name::ServiceName;
 use crate::core::services::Service;
 use crate::core::time::MonoTime;
+use crate::driver::convert::answers;
+use crate::history::called;
 use crate::history::host_report::Balance;
 use crate::history::reductions::REDUCED_LISTED;
 
 impl Queries<'_> {
     /// A service's instances with the lowest weights, each after the start of its reduction.
-    pub(crate) fn reduced_instances(&self, service: &ServiceName) -> Vec<(MonoTime, ReducedInstance)> {
+    pub(crate) fn reduced_instances(&self, now: MonoTime, service: &ServiceName) -> Vec<(MonoTime, ReducedInstance)> {
         let listed = self.reduced_names(service).into_iter().take(REDUCED_LISTED);
-        listed.filter_map(|instance| self.reduced_instance(service, instance)).collect()
+        listed.filter_map(|instance| self.reduced_instance(now, service, instance)).collect()
     }
 
     pub(crate) fn reduced_instance(
         &self,
+        now: MonoTime,
         service: &ServiceName,
         instance: &str,
     ) -> Option<(MonoTime, ReducedInstance)> {
-        let (services, config) = (self.engine.services(), &*self.engine.config);
-        let siblings = self.instances.of(service.as_str()).filter(|_| config.policy_of(service).instance_weights)?;
+        let is_weighed = self.engine.config.policy_of(service).instance_weights;
+        let siblings = self.instances.of(service.as_str()).filter(|_| is_weighed)?;
+        self.reductions.describe(now, service.as_str(), instance, siblings, self.applies_weight(service, instance))
+    }
+
+    pub(crate) fn called_instances(&self, now: MonoTime, service: &str) -> Result<CalledInstances, Failure> {
+        let service = answers::name(service)?;
+        let Some(siblings) = self.instances.of(service.as_str()) else { return Ok(CalledInstances::default()) };
+        let reduced = self.reduced_names(&service).into_iter().take(called::LISTED);
+        let reduced = reduced.filter_map(|instance| Some(self.reduced_instance(now, &service, instance)?.1));
+        Ok(called::list(now, siblings, &reduced.collect::<Vec<_>>(), |instance| {
+            self.applies_weight(&service, instance)
+        }))
+    }
+
+    fn applies_weight(&self, service: &ServiceName, instance: &str) -> bool {
+        let services = self.engine.services();
         let is_lifted = services.view(&format!("{service}/{instance}")).is_some_and(Service::never_refuses);
-        self.reductions.describe(
-            service.as_str(),
-            instance,
-            siblings,
-            is_weighted(service, services, config) && !is_lifted,
-        )
+        is_weighted(service, services, &*self.engine.config) && !is_lifted
     }
 
     pub(crate) fn balance(&self, now: MonoTime, service: &ServiceName) -> Option<Balance> {

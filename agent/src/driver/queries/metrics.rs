@@ -64,7 +64,11 @@ impl Queries<'_> {
             first_cause: self.warnings.cause(now, view.name.as_str()).map(str::to_owned),
             in_flight: view.in_flight.saturating_add(self.in_flight.of(&view.name)),
             has_endpoints: view.children > 0,
-            reduced_instances: self.reduced_instances(&view.name).into_iter().map(|(_, instance)| instance).collect(),
+            reduced_instances: self
+                .reduced_instances(now, &view.name)
+                .into_iter()
+                .map(|(_, instance)| instance)
+                .collect(),
             totals: view.totals,
             outage_stats: self.recorder.ledger().outage_stats_of(&view.name).unwrap_or_default(),
             monitoring: self.engine.config.monitoring_for(&view.name),

@@ -92,14 +92,14 @@ impl Driver {
     }
 
     fn reduced_below(&self, clock: ReportClock, service: &ServiceName) -> Vec<(Timestamp, ReducedInstance)> {
-        let reduced = self.queries().reduced_instances(service).into_iter();
+        let reduced = self.queries().reduced_instances(clock.now, service).into_iter();
         reduced.map(|(since, instance)| (clock.stamp_of(since), instance)).collect()
     }
 
     /// The reduced instances of a name, and the name itself if it is one.
     fn reduced_at(&self, clock: ReportClock, name: &str) -> Vec<(Timestamp, ReducedInstance)> {
         let itself = name.rsplit_once('/').and_then(|(service, instance)| {
-            self.queries().reduced_instance(&ServiceName::parse(service).ok()?, instance)
+            self.queries().reduced_instance(clock.now, &ServiceName::parse(service).ok()?, instance)
         });
         let below = ServiceName::parse(name).into_iter().flat_map(|name| self.reduced_below(clock, &name));
         below.chain(itself.map(|(since, instance)| (clock.stamp_of(since), instance))).collect()

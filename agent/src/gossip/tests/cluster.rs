@@ -267,6 +267,7 @@ impl Seen {
             | GossipNews::Outages { .. }
             | GossipNews::Copies { .. }
             | GossipNews::Instances { .. }
+            | GossipNews::Faults { .. }
             | GossipNews::Drill { .. } => {}
             GossipNews::Withdrawn { host, service } => drop(self.heard.remove(&(host.as_str().to_owned(), service))),
             GossipNews::Status { host, incarnation, status } => {

@@ -41,6 +41,8 @@ pub(super) struct WireReduction {
     evidence_hosts: u32,
     #[prost(bool, tag = "12")]
     is_failing: bool,
+    #[prost(uint32, tag = "13")]
+    fault_calls: u32,
 }
 
 #[derive(Message)]
@@ -77,6 +79,7 @@ impl WireReduction {
             calls: Some(rates(of.calls)),
             siblings: of.siblings.map(rates),
             evidence_hosts: of.evidence_hosts,
+            fault_calls: of.fault_calls,
         }
     }
 
@@ -94,6 +97,7 @@ impl WireReduction {
             calls: self.calls.map(rates).unwrap_or_default(),
             siblings: self.siblings.map(rates),
             evidence_hosts: self.evidence_hosts,
+            fault_calls: self.fault_calls,
         };
         (Timestamp { unix_ms: self.unix_ms, ago_ms: self.ago_ms }, instance)
     }

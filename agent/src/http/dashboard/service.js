@@ -1,12 +1,13 @@
 // The page of one service.
 
-/** @import { BadCalls, Lane, ReducedInstance, Refresh, ServiceView } from "./views" */
+/** @import { CalledInstances, Lane, Refresh, ServiceView } from "./views" */
 /** @import { Child } from "./dom.js" */
 
 import { get, message } from "./api.js";
 import { chart, lane } from "./charts.js";
-import { byId, element, figure, fill, fillTable, serviceLink, serviceName, timeOf } from "./dom.js";
+import { byId, element, fill, fillTable, serviceLink, serviceName, timeOf } from "./dom.js";
 import { covered, duration, latency, number, percent, plural, someOf } from "./format.js";
+import { drawCalled, drawReduced } from "./instances.js";
 import { offerOverrides } from "./override.js";
 import { drawPools } from "./pools.js";
 import { drawRejections } from "./rejections.js";
@@ -31,10 +32,13 @@ export function servicePage(service, refreshSoon) {
   return async () => {
     /** @type {ServiceView} */
     const view = await get("v1/cluster/service", { service });
+    /** @type {CalledInstances} */
+    const called = await get("v1/instances", { service });
     const { traffic } = view.summary;
     const perSecond = (/** @type {number[]} */ calls) => calls.map((count) => (count * 1000) / traffic.step_ms);
     const wouldReject = view.totals.would_reject > 0 ? perSecond(view.would_reject) : view.would_reject.map(() => null);
     draw(view);
+    drawCalled(view.coverage.node, called);
     drawTraffic(traffic, [...[traffic.succeeded, traffic.failed, traffic.rejected].map(perSecond), wouldReject]);
     drawLatency(traffic, [view.mean_latency_us]);
     setCoverage(view.coverage);
@@ -52,9 +56,7 @@ function draw(view) {
   fill("title", ...serviceName(summary.service), " ", ...badges(summary));
   fill("facts", ...facts(view).map(([title, ...value]) => element("div", element("dt", title), element("dd", ...value))));
   drawPools("service-pools", view.pools);
-  const { reduced_instances: reduced = [] } = summary;
-  byId("reduced-section").hidden = reduced.length === 0;
-  fillTable("reduced", ["Instance", "Recent calls", "Hosts", "Weight", "Share of calls"], reduced.map(reducedRow));
+  drawReduced(summary.reduced_instances ?? []);
   const percentiles = Object.entries(quantiles ?? {}).map(([name, us]) => `${name.slice(0, 3)} ${latency(us)}`);
   fill("quantiles", quantiles && `last 1–2 minutes: ${percentiles.join(", ")}`);
   const period = element("span.period", element("span", "5 minutes ago"), element("span", "now"));
@@ -119,21 +121,6 @@ function fullestPool(lanes) {
   const where = `${caller ?? "a caller"} on ${node}, ${SIZE_SOURCES[source]}`;
   const unit = fullest.is_service_pool ? "connection" : "worker";
   return [`Fullest ${unit} pool`, `holds ${number(held)} of ${plural(workers, unit)}`, element("small", where)];
-}
-
-/** @param {ReducedInstance} reduced */
-function reducedRow({ service, instance, weight_ppm, share_ppm, hosts, is_applied, is_needed, is_failing, calls, siblings, evidence_hosts }) {
-  const rates = (/** @type {BadCalls} */ { failed_ppm, slow_ppm }) => `${percent(failed_ppm, 1e6)} failed, ${percent(slow_ppm, 1e6)} slow`;
-  const evidence = `siblings: ${siblings ? rates(siblings) : "no calls"}; evidence of ${plural(evidence_hosts, "host")}`;
-  const spread = is_needed && element("small", "calls stay spread, because the healthy instances became slower");
-  return element(
-    "tr",
-    element("td.name", serviceLink(`${service}/${instance}`)),
-    element("td.cause", rates(calls), is_failing && "; none succeeds now", element("small", evidence), spread),
-    figure(hosts === 1 ? "host" : "hosts", number(hosts)),
-    figure("weight", (is_applied ? "" : "would be ") + percent(weight_ppm, 1e6)),
-    figure("of calls", percent(share_ppm, 1e6)),
-  );
 }
 
 /**

@@ -1,4 +1,4 @@
-// The documents of /v1/cluster, as far as the dashboard reads them. /v1/openapi.json describes the fields.
+// The documents of /v1/cluster and /v1/instances, as far as the dashboard reads them. /v1/openapi.json describes the fields.
 
 export interface Coverage {
   node: string;
@@ -40,6 +40,20 @@ export interface ReducedInstance {
   calls: BadCalls;
   siblings: BadCalls | null;
   evidence_hosts: number;
+}
+
+export interface CalledInstance {
+  instance: string;
+  is_outlier: boolean;
+  share_ppm: number;
+  weight_ppm: number;
+  calls: BadCalls;
+  mean_latency_us: number | null;
+}
+
+export interface CalledInstances {
+  listed: CalledInstance[];
+  omitted: number;
 }
 
 export interface Summary {

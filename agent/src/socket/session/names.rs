@@ -82,6 +82,7 @@ pub(super) fn resolved_command(naming: &Naming, mut command: Command) -> Command
         Command::Override(Override { service, .. })
         | Command::Policy { service }
         | Command::Explain { service }
+        | Command::Instances { service }
         | Command::Baseline { service }
         | Command::Rejections { service } => {
             naming.resolve(service);

@@ -18,6 +18,7 @@ mod explain;
 mod help;
 mod history;
 mod incidents;
+mod instances;
 mod keys;
 mod members;
 mod output;

@@ -13,11 +13,11 @@ use breaker_client::wire::{
 };
 
 use super::details::{self, StatusView};
-use super::evidence;
 use super::screen::Screen;
 use super::status::agent;
 use super::text::{brief, brief_us, percent, plural, state};
 use super::view::{self, rejection_sentence};
+use super::{evidence, instances};
 
 /// The agent, then everything that it knows of one service.
 pub(crate) fn render(seen: &StatusView, service: &ServiceStatus, peers: WithPeers, screen: Screen) -> String {
@@ -56,6 +56,7 @@ pub(crate) fn render(seen: &StatusView, service: &ServiceStatus, peers: WithPeer
     {
         text.push_str(&screen.fact(title, &content));
     }
+    text.push_str(&instances::render(&seen.status.instances, screen));
     // The peers' reports are all that a host without calls knows.
     if !service.peers.is_empty() && (peers == WithPeers::Yes || summary.open_elsewhere_ms().is_some()) {
         let title = format!("Peers, last {}:", evidence::span_shown(service));

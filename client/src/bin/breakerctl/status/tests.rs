@@ -144,6 +144,7 @@ pub(crate) fn page(services: Vec<ServiceStatus>) -> StatusView {
         verdicts: None,
         incidents: Vec::new(),
         refusal: None,
+        instances: breaker_client::views::CalledInstances::default(),
     };
     StatusView { status, passwd: "alice:x:1000:1000::/:/bin/sh\n".to_owned() }
 }

@@ -1,0 +1,155 @@
+//! What operators are told of a service's instances: which are outliers, and the size of each fault. No weight depends on it.
+//!
+//! A weight must react within a few calls, so a heavy tail of latencies often reduces one by chance. Failures make an
+//! instance an outlier at once, but slow answers only if they are too many for chance, or keep its weight low.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::evidence::{Counts, Evidence, Instance};
+use super::recent::{Recent, surprise};
+use super::record::Observation;
+use super::weight::Weight;
+use crate::name::HostId;
+use crate::time::MonoTime;
+
+/// One host's calls to some instances since their faults began.
+pub type Faults = BTreeMap<Instance, Counts>;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Outliers {
+    own: BTreeMap<Instance, Recent>,
+    /// The calls to all instances. This number does not fade.
+    total: u64,
+    /// Each with the time of its arrival.
+    peers: BTreeMap<HostId, (MonoTime, Faults)>,
+    /// The instances whose weight has been low, and has not fully returned.
+    suspects: BTreeMap<Instance, Suspect>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct Suspect {
+    since: MonoTime,
+    is_outlier: bool,
+}
+
+/// This host's recent calls to an instance. If it has a fault, `counts` and `latency` cover only that.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Usage {
+    pub calls: f64,
+    pub counts: Counts,
+    pub latency: Option<Duration>,
+}
+
+impl Outliers {
+    pub fn contains(&self, instance: &str) -> bool {
+        self.suspects.get(instance).is_some_and(|of| of.is_outlier)
+    }
+
+    /// This host's calls to an instance, and to all of them. These numbers do not fade.
+    pub fn calls(&self, instance: &str) -> [u64; 2] {
+        [self.own.get(instance).map_or(0, |of| of.total), self.total]
+    }
+
+    pub fn usage(&self, now: MonoTime, instance: &str, weight: Option<&Weight>) -> Usage {
+        let Some(recent) = self.own.get(instance) else { return Usage::default() };
+        let (calls, usual, is_outlier) = (recent.calls(now), usual(weight), self.contains(instance));
+        match recent.fault(now, usual).filter(|fault| is_outlier || surprise(fault.sample(), usual) > BEYOND_CHANCE) {
+            Some(fault) => Usage { calls, counts: fault.sample(), latency: fault.mean_latency() },
+            None if is_outlier => Usage { calls, ..Usage::default() },
+            None => Usage { calls, counts: recent.all(now).counts, latency: recent.all(now).mean_latency() },
+        }
+    }
+
+    /// The calls since an instance's fault began, of the hosts that have decided its weight. Peers of 0.2.2 report none.
+    pub fn fault(&self, now: MonoTime, instance: &str, weight: &Weight) -> Option<Counts> {
+        let own = self.own_fault(now, instance, Some(weight));
+        let peers = self.peers.values().filter(|_| weight.hosts > 1 || own.is_none());
+        let peers = peers.filter_map(|(at, faults)| Some(faults.get(instance)?.aged(now.since(*at))));
+        Some(peers.chain(own).sum::<Counts>()).filter(|all| all.calls() > 0.0)
+    }
+
+    /// The faults that accompany this host's evidence.
+    pub fn faults(&self, now: MonoTime, evidence: &Evidence, weights: &BTreeMap<Instance, Weight>) -> Faults {
+        let of = |name: &Instance| Some((Instance::clone(name), self.own_fault(now, name, weights.get(name))?));
+        evidence.listed.keys().filter_map(of).collect()
+    }
+
+    /// Replaces a peer's faults.
+    pub fn receive(&mut self, now: MonoTime, host: HostId, mut faults: Faults) {
+        if self.peers.len() < PEERS_MAX || self.peers.contains_key(&host) {
+            faults.values_mut().for_each(|counts| *counts = counts.bounded());
+            self.peers.insert(host, (now, faults));
+        }
+    }
+
+    /// Counts further calls to a known instance, which show nothing about it.
+    pub fn count(&mut self, now: MonoTime, instance: &str, calls: u32) {
+        if let Some(recent) = self.own.get_mut(instance) {
+            recent.count(now, calls);
+            self.total = self.total.saturating_add(calls.into());
+        }
+    }
+
+    /// `counts` omits the calls that were overdue before.
+    pub(super) fn record(&mut self, now: MonoTime, name: &Instance, seen: Observation, calls: u32, counts: Counts) {
+        let (recent, new_calls) = (self.own.entry(Instance::clone(name)).or_default(), counts.calls() as u32);
+        recent.count(now, new_calls);
+        recent.add(seen, calls, counts);
+        self.total = self.total.saturating_add(new_calls.into());
+    }
+
+    /// Takes the weights as the evidence has them, before load raises any.
+    pub(super) fn review(&mut self, now: MonoTime, weights: &BTreeMap<Instance, Weight>) {
+        self.own.retain(|_, of| now.since(of.called_at) < FORGOTTEN_AFTER);
+        self.peers.retain(|_, (at, _)| now.since(*at) < FORGOTTEN_AFTER);
+        self.suspects.retain(|name, _| weights.contains_key(name));
+        for (name, weight) in weights {
+            if weight.weight < LOW && !self.contains(name) {
+                let since = self.suspects.get(name).map_or(now, |of| of.since);
+                let is_outlier = self.is_confirmed(now, name, weight, now.since(since));
+                self.suspects.insert(Instance::clone(name), Suspect { since, is_outlier });
+            }
+        }
+    }
+
+    fn is_confirmed(&self, now: MonoTime, instance: &str, weight: &Weight, suspected_for: Duration) -> bool {
+        let surprise = |calls: Option<Counts>| calls.map_or(0.0, |of| surprise(of, weight.siblings));
+        weight.at_any_speed().weight < LOW
+            || surprise(self.own_fault(now, instance, Some(weight))) > BEYOND_CHANCE
+            || suspected_for >= PEERS_REPORT_IN && surprise(self.fault(now, instance, weight)) > CONFIRMING
+            || suspected_for >= CHANCE_FADES_IN
+    }
+
+    fn own_fault(&self, now: MonoTime, instance: &str, weight: Option<&Weight>) -> Option<Counts> {
+        Some(self.own.get(instance)?.fault(now, usual(weight))?.sample().bounded())
+    }
+}
+
+/// The calls that an instance gets for each one to a healthy sibling, if the share `spread` of all calls ignores the weights.
+pub fn spread_weight(weight: f64, spread: f64, mean_weight: f64) -> f64 {
+    let calls = |weight: f64| spread * mean_weight + (1.0 - spread) * weight;
+    calls(weight) / calls(1.0)
+}
+
+fn usual(weight: Option<&Weight>) -> Counts {
+    weight.map(|of| of.siblings).unwrap_or_default()
+}
+
+/// A higher weight may be chance.
+const LOW: f64 = 0.5;
+
+/// The surprise of about four slow calls in a row, and the smaller one that confirms a lasting suspicion. Lower values let
+/// a heavy tail pass, and higher ones delay the news of a real fault.
+const BEYOND_CHANCE: f64 = 10.0;
+const CONFIRMING: f64 = 7.0;
+
+/// Until a weight is reduced, peers report only after bad calls.
+const PEERS_REPORT_IN: Duration = Duration::from_secs(2);
+
+/// Two half-lives of the evidence.
+const CHANCE_FADES_IN: Duration = Duration::from_secs(20);
+
+/// As for the evidence.
+const PEERS_MAX: usize = 64;
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(120);
