@@ -1,7 +1,8 @@
 //! What operators are told of a service's instances: which are outliers, and the size of each fault. No weight depends on it.
 //!
-//! A weight must react within a few calls, so a heavy tail of latencies often reduces one by chance. Failures make an
-//! instance an outlier at once, but slow answers only if they are too many for chance, or keep its weight low.
+//! A weight must react within a few calls, so a heavy tail of latencies often reduces one by chance. Failures and
+//! silence make an instance an outlier at once, but slow answers only if they are too many for chance, or keep its weight
+//! low.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -100,14 +101,15 @@ impl Outliers {
     }
 
     /// Takes the weights as the evidence has them, before load raises any.
-    pub(super) fn review(&mut self, now: MonoTime, weights: &BTreeMap<Instance, Weight>) {
+    pub(super) fn review(&mut self, now: MonoTime, own: &Evidence, weights: &BTreeMap<Instance, Weight>) {
         self.own.retain(|_, of| now.since(of.called_at) < FORGOTTEN_AFTER);
         self.peers.retain(|_, (at, _)| now.since(*at) < FORGOTTEN_AFTER);
         self.suspects.retain(|name, _| weights.contains_key(name));
         for (name, weight) in weights {
             if weight.weight < LOW && !self.contains(name) {
                 let since = self.suspects.get(name).map_or(now, |of| of.since);
-                let is_outlier = self.is_confirmed(now, name, weight, now.since(since));
+                let is_silent = own.listed.get(name).is_some_and(|of| of.run > 0);
+                let is_outlier = is_silent || self.is_confirmed(now, name, weight, now.since(since));
                 self.suspects.insert(Instance::clone(name), Suspect { since, is_outlier });
             }
         }

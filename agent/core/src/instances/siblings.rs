@@ -158,7 +158,7 @@ impl Siblings {
         } else {
             (self.weights, self.unshared) = Default::default();
         }
-        self.outliers.review(now, &self.weights);
+        self.outliers.review(now, &self.own, &self.weights);
         self.load.learn_slow_after(self.slowest_answers());
         // One peer may have a bad link, or lie.
         let do_peers_see_queue = self.peers.values().filter(|peer| peer.has_queue).count() > 1;

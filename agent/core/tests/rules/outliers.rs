@@ -179,6 +179,19 @@ fn a_slow_instance_is_an_outlier_until_it_is_repaired() {
 }
 
 #[test]
+fn a_few_slow_calls_make_an_outlier_only_once_they_hang() {
+    let mut siblings = Siblings::new(MonoTime::START);
+    siblings.record(MonoTime::START, "frozen", Observation::Overdue, 3);
+    let shown = [1, 3].map(|second| {
+        let now = MonoTime::from_millis(second * 1_000);
+        siblings.record(now, "healthy", answer(Duration::from_millis(20), false), 20);
+        siblings.review(now);
+        (siblings.weights()["frozen"].weight < 0.5, siblings.outliers.contains("frozen"))
+    });
+    assert_eq!(shown, [(true, false), (true, true)]);
+}
+
+#[test]
 fn usage_covers_all_recent_calls_unless_there_is_a_fault() {
     let (now, mut siblings) = (MonoTime::START, Siblings::new(MonoTime::START));
     let usage = |siblings: &Siblings| siblings.outliers.usage(now, "a", None);
