@@ -73,6 +73,7 @@ impl Names {
             FaultKind::ServiceErrors { rate, mode, .. } => {
                 (format!("Error injection in {services}"), failing(*rate, *mode))
             }
+            FaultKind::NotFound { .. } => (format!("Bad deploy of {services}"), "calls get a 404 at once".to_owned()),
             FaultKind::RateLimit { to, .. } => (format!("Rate limit of {services}"), throttled(*to)),
             FaultKind::PerHost { hosts, effect: HostEffect::Errors { rate, mode }, .. } => {
                 (on(&format!("Error injection in {services} for"), hosts), failing(*rate, *mode))

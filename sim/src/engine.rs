@@ -274,6 +274,7 @@ impl<'a> Engine<'a> {
             fault: faults::in_words(fault),
             description: names.fault(&fault.what, fault.what.service().unwrap_or_default()).line(),
             bit: bit(index),
+            is_avoidable: scenario.judges_choice && fault.what.service().is_some_and(|name| scenario.is_chosen(name)),
         });
         let faults = faults.collect();
         let mut invariants = findings.invariants;

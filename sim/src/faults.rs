@@ -145,6 +145,7 @@ impl Timeline {
             FaultKind::Join { .. } | FaultKind::ClockSkew { .. } => Some(fault.at),
             FaultKind::ServiceDown { .. }
             | FaultKind::ServiceErrors { .. }
+            | FaultKind::NotFound { .. }
             | FaultKind::RateLimit { .. }
             | FaultKind::PerHost { .. }
             | FaultKind::ServiceSlow { .. }
@@ -176,6 +177,7 @@ pub fn in_words(fault: &Fault) -> String {
         FaultKind::RateLimit { service, .. } | FaultKind::PerHost { service, effect: HostEffect::Quota { .. }, .. } => {
             format!("rate_limit {service}")
         }
+        FaultKind::NotFound { service } => format!("not_found {service}"),
         FaultKind::ServiceSlow { service, .. } => format!("service_slow {service}"),
         FaultKind::Capacity { service, .. } => format!("capacity {service}"),
         FaultKind::Demand { .. } => "demand".to_owned(),

@@ -1,6 +1,7 @@
 //! The result of a run, as one JSON document.
 
 mod callers;
+pub mod choice;
 pub mod totals;
 pub mod twin;
 
@@ -139,6 +140,9 @@ pub struct FaultOutcome {
     pub description: String,
     /// How often it took effect, such as datagrams dropped or calls refused. Zero fails a gossip run.
     pub bit: u64,
+    /// Whether it may have no effect, because it is on an instance that callers need not choose.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_avoidable: bool,
 }
 
 /// One invariant of a run.
@@ -221,8 +225,14 @@ impl InvariantOutcome {
 impl Outcome {
     /// Adds the totals and the checks that need the run's twin.
     pub fn compare_with_twin(&mut self, twin: &Self) {
-        self.twin = Some(TwinTotals::new(self.twin_figures.totals, twin.twin_figures.totals));
-        self.invariants.extend(self.twin_figures.compare(&twin.twin_figures));
+        let totals = TwinTotals::new(self.twin_figures.totals, twin.twin_figures.totals);
+        self.twin = Some(totals);
+        let [common @ .., losses] = self.twin_figures.compare(&twin.twin_figures);
+        self.invariants.extend(common);
+        match &self.twin_figures.choice {
+            Some(choice) => self.invariants.extend(choice.compare(totals)),
+            None => self.invariants.push(losses),
+        }
     }
 
     /// Returns whether agents decided on the calls.
@@ -244,7 +254,7 @@ impl Outcome {
         // The other modes are references, and some faults miss them: the oracle calls nothing that is down, and a lone
         // agent sends nothing that could be lost.
         let must_bite = self.mode == Mode::Gossip.as_str();
-        let toothless = self.faults.iter().filter(|fault| must_bite && fault.bit == 0);
+        let toothless = self.faults.iter().filter(|fault| must_bite && fault.bit == 0 && !fault.is_avoidable);
         let toothless = toothless.map(|fault| format!("a fault had no effect: {}", fault.fault));
         broken.chain(toothless).chain(self.unexpected.iter().cloned()).collect()
     }

@@ -57,6 +57,8 @@ pub struct Scenario {
     pub saved_state: bool,
     /// Whether a run is compared with its unguarded twin.
     pub has_twin: bool,
+    /// Whether that comparison judges the [choice of instances](crate::outcome::choice).
+    pub judges_choice: bool,
     /// Whether calls that need no permit are reported in batches.
     pub has_batches: bool,
     /// The callers' figures count the requests from this time on.
@@ -121,6 +123,8 @@ pub struct Shape {
     pub spread: f64,
     /// The share of calls that a cache answers in [`Shape::CACHE_HIT`].
     pub cache_hits: f64,
+    /// The time that the network adds to each of its answers, beyond the links.
+    pub distance: Duration,
 }
 
 impl Shape {
@@ -136,7 +140,7 @@ impl Shape {
 impl Default for Shape {
     /// One call in a hundred takes twice the median.
     fn default() -> Self {
-        Self { workers: None, spread: 0.3, cache_hits: 0.0 }
+        Self { workers: None, spread: 0.3, cache_hits: 0.0, distance: Duration::ZERO }
     }
 }
 
@@ -188,6 +192,8 @@ pub enum FaultKind {
     ServiceDown { service: String, mode: Down },
     /// This share of its calls fails, with an error or without any answer.
     ServiceErrors { service: String, rate: f64, mode: Down },
+    /// It answers every call at once with a status that breakers ignore. The request is lost.
+    NotFound { service: String },
     /// It throttles calls above `to` a second, and may say when to retry.
     RateLimit { service: String, to: f64, retry_after: Option<Duration> },
     /// It fails or throttles the calls of these hosts only.
@@ -343,6 +349,7 @@ impl Scenario {
             gone_guards: Vec::new(),
             saved_state: false,
             has_twin: false,
+            judges_choice: false,
             has_batches: false,
             measured_from: Duration::ZERO,
             may_end_early: true,
@@ -365,6 +372,11 @@ impl Scenario {
     /// Returns the calls per second that a service gets while nothing fails.
     pub fn demand(&self, service: &str) -> f64 {
         self.callers.iter().filter(|line| line.service == service).map(|line| self.calls_of(line)).sum()
+    }
+
+    /// Returns whether a library chooses between this instance and others.
+    pub fn is_chosen(&self, instance: &str) -> bool {
+        self.callers.iter().any(|line| line.service == instance && line.routing.choice.is_some())
     }
 
     /// Returns the calls per second that a stream makes on all its hosts.
@@ -443,6 +455,7 @@ impl FaultKind {
         match self {
             Self::ServiceDown { service, .. }
             | Self::ServiceErrors { service, .. }
+            | Self::NotFound { service }
             | Self::RateLimit { service, .. }
             | Self::PerHost { service, .. }
             | Self::ServiceSlow { service, .. }

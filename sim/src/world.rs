@@ -54,6 +54,7 @@ mod service;
 mod state;
 mod timeline;
 mod trace_events;
+mod trickle;
 pub(crate) mod truth;
 mod twin_figures;
 mod views;

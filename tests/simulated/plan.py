@@ -5,7 +5,7 @@ from pathlib import Path
 from runs import Run, seeds
 
 # The gate always runs these.
-SYSTEMS = seeds("systems", 60)
+DRAWN = seeds("systems", 60) + seeds("replicas", 40)
 
 # Stands for `breaker-sim mutants`. It has one seed, because each survivor is tried again with every seed.
 MUTANTS = Run("mutants")
@@ -24,7 +24,7 @@ SWEEPS = {
 }
 
 # The first seed of these runs twice, and must give the same result.
-REPEATED = {*SWEEPS, "systems", "outage", "gossip-dead", "rolling-restart", "flapping", "checks"}
+REPEATED = {*SWEEPS, "systems", "replicas", "outage", "gossip-dead", "rolling-restart", "flapping", "checks"}
 
 # A run's cost grows with the square of its hosts, so the largest scenarios are scaled down.
 HOSTS = {"checks": 20, "slow-callers": 30, "cut-link": 12, "global-outage": 18, "regional-outage": 18}
@@ -76,7 +76,7 @@ def runs_of(name: str) -> list[Run]:
 
 
 def gate(rotation: int) -> list[Run]:
-    return SYSTEMS + release()[rotation % PARTS :: PARTS]
+    return DRAWN + release()[rotation % PARTS :: PARTS]
 
 
 def is_repeated(run: Run) -> bool:

@@ -40,7 +40,8 @@ def simulate(program: str, run: Run, is_repeated: bool) -> Result:
     outcome = json.loads(ended.stdout)
     failures = {check["name"]: check["first_violation"] for check in outcome["invariants"] if not check["held"]}
     failures |= {text.split()[0]: text for text in outcome["unexpected"]}
-    if outcome["mode"] == "gossip" and (idle := [fault["fault"] for fault in outcome["faults"] if not fault["bit"]]):
+    idle = [fault["fault"] for fault in outcome["faults"] if not (fault["bit"] or fault.get("is_avoidable"))]
+    if outcome["mode"] == "gossip" and idle:
         failures["no_effect"] = "; ".join(idle)
     if ended.returncode and not failures:
         failures["exit_status"] = ended.stderr[-2000:]

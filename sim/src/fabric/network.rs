@@ -111,6 +111,7 @@ impl Network {
             }
             FaultKind::ServiceDown { .. }
             | FaultKind::ServiceErrors { .. }
+            | FaultKind::NotFound { .. }
             | FaultKind::RateLimit { .. }
             | FaultKind::PerHost { .. }
             | FaultKind::ServiceSlow { .. }

@@ -11,7 +11,7 @@
 //! - T4: in the same time, 95 % of those requests are served if none of their services depends on a faulty one.
 //! - T5: from the first fault on, the share of all requests that is served is at most one point below the twin's.
 //!
-//! A check without any such call or request is not applicable.
+//! With `twin: choice`, [T6 and T7](super::choice) replace T5. A check without any such call or request is not applicable.
 //!
 //! **Invariant:** the bounds here are what a user may expect. None derives from a constant of the agent.
 
@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::InvariantOutcome;
+use super::choice::ChoiceFigures;
 use super::totals::{Totals, TwinTotals};
 
 /// What the comparison needs of one run.
@@ -39,6 +40,8 @@ pub struct TwinFigures {
     pub successes_after: Fraction,
     /// The users' requests in that time that were served, or met an error that the scenario injects.
     pub handled_after: Fraction,
+    /// Set if the scenario judges the choice of instances.
+    pub choice: Option<ChoiceFigures>,
 }
 
 /// A part of some calls or requests.
@@ -49,7 +52,7 @@ pub struct Fraction {
 }
 
 /// The result for one group of calls or requests. The error describes a violation.
-type Judgement = Result<(), String>;
+pub(super) type Judgement = Result<(), String>;
 
 impl TwinFigures {
     /// Returns the verdicts on this run.
@@ -122,7 +125,7 @@ impl Fraction {
     }
 }
 
-fn check(name: &str, says: &str, judgements: impl IntoIterator<Item = Judgement>) -> InvariantOutcome {
+pub(super) fn check(name: &str, says: &str, judgements: impl IntoIterator<Item = Judgement>) -> InvariantOutcome {
     let mut judgements = judgements.into_iter().peekable();
     InvariantOutcome::new(name, says, judgements.peek().is_some(), judgements.find_map(Result::err))
 }

@@ -61,7 +61,7 @@ impl Report<'_> {
         if !faults.is_empty() {
             writeln!(f)?;
         }
-        for FaultOutcome { fault, description, bit } in shown.iter().take(FAULTS_SHOWN_MAX) {
+        for FaultOutcome { fault, description, bit, .. } in shown.iter().take(FAULTS_SHOWN_MAX) {
             let bit = if *bit == 0 { "no effect".to_owned() } else { format!("took effect {bit} times") };
             writeln!(f, "{}", wrapped(&format!("fault: {fault}, {bit}"), Indent::LINE))?;
             writeln!(f, "{}", wrapped(description, Indent::BELOW))?;

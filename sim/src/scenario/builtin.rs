@@ -4,7 +4,7 @@
 //! demand, so that all of them work with 10 to 100 hosts.
 
 use super::swarm::{self, Draw};
-use super::{month, systems};
+use super::{month, replicas, systems};
 
 /// A scenario that comes with the program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +22,8 @@ enum Content {
     Month,
     /// It draws an ordinary system.
     Systems,
+    /// It draws a service with instances.
+    Replicas,
 }
 
 impl BuiltIn {
@@ -37,12 +39,13 @@ impl BuiltIn {
             Content::Swarm => swarm::text(draw),
             Content::Month => month::text(draw.seed),
             Content::Systems => systems::text(draw),
+            Content::Replicas => replicas::text(draw),
         }
     }
 
     /// Returns whether the scenario is generated from the seed.
     pub fn is_drawn(&self) -> bool {
-        matches!(self.content, Content::Swarm | Content::Month | Content::Systems)
+        matches!(self.content, Content::Swarm | Content::Month | Content::Systems | Content::Replicas)
     }
 
     /// What it shows, in a line.
@@ -52,6 +55,7 @@ impl BuiltIn {
             Content::Swarm => swarm::ABOUT,
             Content::Month => month::ABOUT,
             Content::Systems => systems::ABOUT,
+            Content::Replicas => replicas::ABOUT,
         }
     }
 }
@@ -70,6 +74,7 @@ macro_rules! files {
             BuiltIn { name: "swarm", content: Content::Swarm },
             BuiltIn { name: "month", content: Content::Month },
             BuiltIn { name: "systems", content: Content::Systems },
+            BuiltIn { name: "replicas", content: Content::Replicas },
         ]
     };
 }
@@ -89,7 +94,7 @@ pub const BUILT_IN: &[BuiltIn] = files! {
     "pages-overload" "pages-surge" "pages-freeze" "pages-cold"
     "half-cut-off" "two-sick-hosts" "join-in-hang" "override-slow-gossip"
     "instance-errors" "instance-slow" "instance-dead" "instance-all-bad" "instance-bad-link" "instance-partition"
-    "instance-liar";
+    "instance-liar" "instance-most-hang";
     "outage" "hang" "blip" "brownout" "cold" "mild-overload" "errors-35"
     "errors-60" "hang-30" "quota" "slower-after" "cache-hits" "long-calls"
     "one-host-glitch" "one-caller-blip" "lone-blip" "lone-brownout" "busy-errors-40"

@@ -154,7 +154,7 @@ fn workers_needed(rate: f64, seconds: f64) -> f64 {
     3.0 + 2.0 * rate * seconds
 }
 
-fn one_of<T: Copy, const N: usize>(rng: &mut StdRng, all: [T; N]) -> T {
+pub(super) fn one_of<T: Copy, const N: usize>(rng: &mut StdRng, all: [T; N]) -> T {
     all[rng.random_range(0..N)]
 }
 

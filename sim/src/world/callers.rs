@@ -122,6 +122,8 @@ enum CallResult {
     Made(&'static str),
     /// A rate limit refused it, perhaps with a `Retry-After`.
     Throttled(Option<Duration>),
+    /// It got a 404, which is an answer to a breaker and a loss to its user.
+    NotFound,
     /// It took too long.
     Late,
     /// It was not allowed.
@@ -273,6 +275,7 @@ impl Applications {
             Ok(Verdict::Good) => CallResult::Well,
             Ok(Verdict::Error) => CallResult::Made(SERVER_ERROR),
             Ok(Verdict::Throttled) => CallResult::Throttled(self.world.retry_after(to.service)),
+            Ok(Verdict::NotFound) => CallResult::NotFound,
             Ok(Verdict::Unavailable) => CallResult::Failed(UNAVAILABLE),
             Ok(Verdict::DependencyFailed) => CallResult::Failed(SERVER_ERROR),
             Ok(Verdict::Refused) | Err(_) => CallResult::Failed(REFUSED),

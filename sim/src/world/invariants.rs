@@ -30,7 +30,8 @@
 //! | L10 | the latest override reaches every host |
 //! | V1 | no status or incident is wrong for, or by, over 20 s (see `--format views`) |
 //!
-//! T1 to T5 compare a run with its unguarded twin, in `outcome/twin.rs`.
+//! T1 to T5 compare a run with its unguarded twin, in `outcome/twin.rs`. T6 and T7 judge the choice of instances, in
+//! `outcome/choice.rs`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -12,6 +12,9 @@ pub(crate) const SERVER_ERROR: &str = "http_500";
 /// The service's queue is full, or its balancer has no instance.
 pub(crate) const UNAVAILABLE: &str = "http_503";
 
+/// The kind of an ignored answer.
+pub(crate) const NOT_FOUND: &str = "http_404";
+
 pub(crate) const ERRORS: [&str; 3] = [REFUSED, SERVER_ERROR, UNAVAILABLE];
 
 /// Returns the kinds of a service's errors, given its `failure_kind`.

@@ -24,7 +24,9 @@ impl Odds {
         let lines = roster.lines(host).filter(|(path, _)| *path == service);
         let timeout = lines.map(|(_, line)| line.timeout).max().unwrap_or(roster.timeout(service));
         let limit = timeout.saturating_sub(condition.slow + roster.round_trip);
-        let in_time = roster.service(service).map_or(1.0, |service| share_faster_than(&service, limit));
+        let in_time = roster
+            .service(service)
+            .map_or(1.0, |service| share_faster_than(&service, limit.saturating_sub(service.shape.distance)));
         let is_lost =
             condition.down.is_some() || facts.truth.blocks_calls(host, roster.name(service), Window::moment(at));
         let succeeds_then = if is_lost { 0.0 } else { (1.0 - condition.errors) * (1.0 - condition.hangs) * in_time };

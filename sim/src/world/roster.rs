@@ -10,6 +10,7 @@ use std::time::Duration;
 use breaker_agent::core::cluster::Authority;
 use breaker_agent::core::name::ServiceName;
 use breaker_agent::core::policy::{Policy, RampPlan, Rate};
+use breaker_client::instances::Order;
 
 use crate::plan::application::Application;
 use crate::plan::pattern::Pattern;
@@ -35,6 +36,8 @@ pub(crate) struct Roster {
     pub(crate) is_operated: bool,
     /// See [`Scenario::has_fixed_requests`](crate::plan::Scenario::has_fixed_requests).
     pub(crate) has_fixed_requests: bool,
+    /// See [`Scenario::judges_choice`](crate::plan::Scenario::judges_choice).
+    pub(crate) judges_choice: bool,
     pub(crate) saved_state: bool,
     /// Whether agents gossip and follow the cluster's orders.
     pub(crate) follows_overrides: bool,
@@ -112,6 +115,7 @@ impl Roster {
             bounded: scenario.expect.keys().cloned().collect(),
             is_operated: scenario.is_operated(),
             has_fixed_requests: scenario.has_fixed_requests,
+            judges_choice: scenario.judges_choice,
             saved_state: scenario.saved_state,
             follows_overrides: run.mode.is_clustered()
                 && scenario.agent.gossip.on.value
@@ -183,6 +187,11 @@ impl Roster {
     /// Returns the service of an instance, if a library chooses among its instances.
     pub(crate) fn chosen_from(&self, instance: PathId) -> Option<PathId> {
         self.find(self.at(instance).lines.iter().find(|line| line.routing.choice.is_some())?.named_service())
+    }
+
+    /// Returns whether a library takes a path's instances in order.
+    pub(crate) fn is_ordered(&self, path: PathId) -> bool {
+        self.at(path).lines.iter().any(|line| line.routing.choice == Some(Order::Preference))
     }
 
     /// Returns whether only applications call a service.
@@ -287,7 +296,7 @@ impl Roster {
 
     /// The median time until a healthy service's response arrives.
     pub(crate) fn response_time(&self, service: PathId) -> Duration {
-        self.service(service).map_or(Duration::ZERO, |service| service.latency)
+        self.service(service).map_or(Duration::ZERO, |service| service.latency + service.shape.distance)
             + self.round_trip
             + self.at(service).handling
     }

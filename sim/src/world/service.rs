@@ -49,6 +49,8 @@ pub(crate) struct Condition {
     pub(crate) errors: f64,
     /// This share of its calls is never answered.
     pub(crate) hangs: f64,
+    /// It answers every call with a 404, without any work.
+    pub(crate) finds_nothing: bool,
     /// It throttles calls above this many a second.
     pub(crate) rate_limit: Option<f64>,
     /// How long it asks throttled callers to wait.
@@ -66,6 +68,7 @@ pub(crate) struct FaultHits {
     pub(crate) down: u64,
     /// Calls made to fail.
     pub(crate) errors: u64,
+    pub(crate) not_found: u64,
     pub(crate) throttled: u64,
     /// Calls made to take longer.
     pub(crate) slow: u64,
@@ -108,6 +111,8 @@ pub(crate) enum Verdict {
     DependencyFailed,
     /// It was above the rate limit.
     Throttled,
+    /// It got a status that breakers ignore.
+    NotFound,
 }
 
 /// A queue event for the ledger.
@@ -145,6 +150,7 @@ impl Condition {
         down: None,
         errors: 0.0,
         hangs: 0.0,
+        finds_nothing: false,
         rate_limit: None,
         retry_after: None,
         slow: Duration::ZERO,
@@ -231,6 +237,9 @@ impl ServiceQueue {
         self.bites.capacity += u64::from(self.is_stalled() || is_full && self.condition.capacity < 1.0);
         if let Some(mode) = self.condition.down {
             self.strike_down(call.at, mode, call);
+        } else if self.condition.finds_nothing {
+            self.bites.not_found += 1;
+            self.answer(call.at, call, Verdict::NotFound);
         } else if self.condition.rate_limit.is_some_and(|rate| self.quota.throttles(call.at, rate)) {
             self.bites.throttled += 1;
             self.answer(call.at, call, Verdict::Throttled);
@@ -339,6 +348,7 @@ impl ServiceQueue {
     }
 
     fn answer(&mut self, at: Duration, call: Call, verdict: Verdict) {
+        let at = at + self.service.shape.distance;
         self.answers.insert((at, self.answered), Answer { id: call.id, to: call.from, verdict });
         self.answered += 1;
     }
@@ -375,6 +385,7 @@ impl Answer {
             Verdict::Throttled => 3,
             Verdict::Unavailable => 4,
             Verdict::DependencyFailed => 5,
+            Verdict::NotFound => 6,
         };
         let [a, b, c, d, e, f, g, h] = self.id.to_le_bytes();
         [a, b, c, d, e, f, g, h, verdict]
@@ -390,6 +401,7 @@ impl Answer {
             [3] => Verdict::Throttled,
             [4] => Verdict::Unavailable,
             [5] => Verdict::DependencyFailed,
+            [6] => Verdict::NotFound,
             _ => return None,
         };
         Some((asked(id)?, verdict))

@@ -187,6 +187,7 @@ impl State {
                             let share = if *mode == Down::Hang { &mut condition.hangs } else { &mut condition.errors };
                             *share = 1.0 - (1.0 - *share) * (1.0 - rate);
                         }
+                        FaultKind::NotFound { service } if service == name => condition.finds_nothing = true,
                         FaultKind::RateLimit { service, to, retry_after } if service == name => {
                             condition.rate_limit = Some(condition.rate_limit.map_or(*to, |other| other.min(*to)));
                             condition.retry_after = condition.retry_after.max(*retry_after);
@@ -212,6 +213,7 @@ impl State {
         match &fault.what {
             FaultKind::ServiceDown { service, .. } => bites(service).down,
             FaultKind::ServiceErrors { service, .. } => bites(service).errors,
+            FaultKind::NotFound { service } => bites(service).not_found,
             FaultKind::RateLimit { service, .. } => bites(service).throttled,
             FaultKind::ServiceSlow { service, .. } => bites(service).slow,
             FaultKind::Capacity { service, .. } => bites(service).capacity,

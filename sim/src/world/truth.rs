@@ -326,6 +326,7 @@ fn is_of_network(what: &FaultKind) -> bool {
         | FaultKind::GossipDead { .. } => true,
         FaultKind::ServiceDown { .. }
         | FaultKind::ServiceErrors { .. }
+        | FaultKind::NotFound { .. }
         | FaultKind::RateLimit { .. }
         | FaultKind::PerHost { .. }
         | FaultKind::ServiceSlow { .. }

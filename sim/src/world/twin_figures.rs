@@ -1,11 +1,13 @@
 //! Counts the calls before, during and after a run's faults, for the comparison with its twin.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
 use super::facts::Facts;
 use super::ledger::{Bin, bin_of};
 use super::roster::PathId;
+use crate::outcome::choice::ChoiceFigures;
 use crate::outcome::totals::Totals;
 use crate::outcome::twin::{Fraction, SETTLING_TIME, TwinFigures, recovery_time};
 
@@ -36,6 +38,15 @@ impl Facts {
             allowed_after: self.fraction(&services, &after, allowed),
             successes_after: self.fraction(&services, &after, successes),
             handled_after: self.handled_requests(after.start),
+            choice: self.roster.judges_choice.then(|| self.choice_figures()),
+        }
+    }
+
+    fn choice_figures(&self) -> ChoiceFigures {
+        let lists: BTreeSet<_> = self.roster.services().filter_map(|(path, _)| self.roster.chosen_from(path)).collect();
+        ChoiceFigures {
+            is_ordered: lists.iter().all(|list| self.roster.is_ordered(*list)),
+            trickles: lists.iter().filter_map(|list| self.trickle(*list)).collect(),
         }
     }
 

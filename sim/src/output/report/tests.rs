@@ -20,6 +20,7 @@ fn fault(bit: u64) -> FaultOutcome {
         fault: "service payments down at 20 s for 20 s".to_owned(),
         description: "Outage of payments".to_owned(),
         bit,
+        is_avoidable: false,
     }
 }
 

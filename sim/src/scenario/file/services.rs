@@ -120,7 +120,7 @@ fn shape(section: &Section<'_>, findings: &mut Findings) -> Option<Shape> {
         word(&found, findings, "a number from 0 to 2, such as 0.3", read)
     });
     let cache_hits = section.found("cache_hits").map_or(Some(default.cache_hits), |found| share(&found, findings));
-    Some(Shape { workers: workers?, spread: spread?, cache_hits: cache_hits? })
+    Some(Shape { workers: workers?, spread: spread?, cache_hits: cache_hits?, ..default })
 }
 
 /// A rate, or a share of the demand.

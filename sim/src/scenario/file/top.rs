@@ -55,7 +55,8 @@ pub(super) fn scenario(tree: &Node, changes: &Changes, findings: &mut Findings) 
         faults::Stage { endpoints: &places, entries: &entries, duration: scenario.duration, seed: changes.seed };
     scenario.faults = top.found("faults").map(|found| faults::faults(&found, stage, findings)).unwrap_or_default();
     scenario.measured_from = scenario.faults.first().map_or(Duration::ZERO, |fault| fault.at);
-    scenario.has_twin = top.found("twin").map_or(Some(false), |found| switch(&found, findings))?;
+    (scenario.has_twin, scenario.judges_choice) =
+        top.found("twin").map_or(Some((false, false)), |found| twin(&found, &scenario, findings))?;
     scenario.has_fixed_requests = scenario.has_twin;
     scenario.has_batches = top.found("batches").map_or(Some(false), |found| switch(&found, findings))?;
     // The share served of a shortened run assumes a constant demand, and no further losses.
@@ -65,6 +66,21 @@ pub(super) fn scenario(tree: &Node, changes: &Changes, findings: &mut Findings) 
     let has_operators = scenario.faults.iter().any(|fault| matches!(fault.what, FaultKind::Operator { .. }));
     scenario.saved_state = top.found("saved_state").map_or(Some(has_operators), |found| switch(&found, findings))?;
     Some(scenario)
+}
+
+/// Returns whether there is a twin, and whether it judges the choice of instances.
+fn twin(found: &Found<'_>, scenario: &Scenario, findings: &mut Findings) -> Option<(bool, bool)> {
+    let (has_twin, judges_choice) = word(found, findings, "on, choice or off", |scalar| match scalar.text.as_str() {
+        "on" => Some((true, false)),
+        "choice" => Some((true, true)),
+        "off" => Some((false, false)),
+        _ => None,
+    })?;
+    // An invalid caller is missing from the scenario, and has its own error.
+    if judges_choice && findings.count() == 0 && scenario.callers.iter().all(|line| line.routing.choice.is_none()) {
+        found.complain(findings, "expected a caller with choose: on or in_order");
+    }
+    Some((has_twin, judges_choice))
 }
 
 /// Returns the services and applications that get requests from outside.
@@ -97,8 +113,10 @@ fn services_and_callers(top: &Section<'_>, scenario: &mut Scenario, findings: &m
         let demand = is_demand_known.then(|| routing::sizing_demand(scenario, &parts));
         let Some((service, kind)) = services::service(&found, demand, findings) else { continue };
         scenario.balanced.extend((parts.len() > 1).then_some(name));
+        let mut traits = instances::traits(&found, findings).into_iter();
         for part in &parts {
-            scenario.services.insert(part.clone(), instances::part_of(service, parts.len()));
+            let equal = instances::part_of(service, parts.len());
+            scenario.services.insert(part.clone(), traits.next().map_or(equal, |traits| traits.apply(equal)));
             scenario.failure_kinds.extend(kind.clone().map(|kind| (part.clone(), kind)));
         }
     }

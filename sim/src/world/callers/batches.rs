@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::CallResult;
+use crate::world::kinds::NOT_FOUND;
 
 /// One host's connection.
 #[derive(Default)]
@@ -162,6 +163,7 @@ impl BatchedCall<'_> {
             CallResult::Failed(usual) | CallResult::Made(usual) => format!("failure\t{took}\t{}", kind(usual)),
             CallResult::Throttled(None) => format!("throttled\t{took}"),
             CallResult::Throttled(Some(wait)) => format!("throttled\t{took}\t\t\t{}", wait.as_micros()),
+            CallResult::NotFound => format!("ignored\t{took}\t{NOT_FOUND}"),
             CallResult::Late => format!("timeout\t{took}"),
             CallResult::Left { .. } => format!("abandoned\t{took}"),
             CallResult::Refused | CallResult::Quiet { .. } => format!("cancelled\t{took}"),

@@ -11,7 +11,7 @@ use rand::rngs::StdRng;
 use super::batches::BatchedCall;
 use super::{Applications, CallResult, Destination, Request, Wait};
 use crate::plan::Mode;
-use crate::world::kinds::SERVER_ERROR;
+use crate::world::kinds::{NOT_FOUND, SERVER_ERROR};
 use crate::world::ledger::Reported;
 use crate::world::rivals::{Ending, Rival, Ticket};
 use crate::world::roster::PathId;
@@ -88,7 +88,7 @@ impl Applications {
         let lies = came == CallResult::Well && self.world.lies(self.host, service);
         let came = if lies { CallResult::Failed(SERVER_ERROR) } else { came };
         let (reported, ending) = match came {
-            CallResult::Well => (Reported::Good, Some(Ending::Success)),
+            CallResult::Well | CallResult::NotFound => (Reported::Good, Some(Ending::Success)),
             CallResult::Failed(_) | CallResult::Made(_) => (Reported::Failed, Some(Ending::Failure)),
             CallResult::Throttled(_) => (Reported::Failed, Some(Ending::Throttled)),
             CallResult::Late => (Reported::Failed, Some(Ending::Timeout)),
@@ -135,6 +135,7 @@ pub(super) fn report_of(came: CallResult, kind: impl FnOnce(&str) -> String) -> 
         CallResult::Throttled(wait) => {
             wait.into_iter().fold(CallReport::of(Outcome::Throttled), CallReport::retry_after)
         }
+        CallResult::NotFound => CallReport { kind: Some(NOT_FOUND.to_owned()), ..CallReport::of(Outcome::Ignored) },
         CallResult::Late => CallReport::of(Outcome::Timeout),
         CallResult::Refused | CallResult::Quiet { .. } => CallReport::of(Outcome::Cancelled),
         // The library decides whether a dropped permit is cancelled or abandoned.

@@ -91,7 +91,7 @@ impl Applications {
         for (step, callers, route) in Route::of(seed).calls(&pool.application) {
             match self.request(callers, pool.reserves.as_ref(), route, rng.random()).await? {
                 result if !result.is_error() || step.is_optional => {}
-                CallResult::Made(_) => return Ok(Verdict::Error),
+                CallResult::Made(_) | CallResult::NotFound => return Ok(Verdict::Error),
                 _ => return Ok(Verdict::DependencyFailed),
             }
         }

@@ -247,7 +247,9 @@ impl Applications {
         let how = match came.outcome() {
             Some(AttemptOutcome::Good) => Close::Served,
             Some(AttemptOutcome::Made) => Close::Excused,
-            _ if self.world.is_outlier(self.host, request.first.service) => Close::Excused,
+            _ if came == CallResult::NotFound || self.world.is_outlier(self.host, request.first.service) => {
+                Close::Excused
+            }
             Some(AttemptOutcome::Failed | AttemptOutcome::TimedOut) | None => Close::Lost,
         };
         self.world.close(demand, how);
@@ -262,7 +264,7 @@ impl CallResult {
             Self::Made(_) => Some(AttemptOutcome::Made),
             Self::Failed(_) | Self::Throttled(_) => Some(AttemptOutcome::Failed),
             Self::Late | Self::Left { is_overdue: true } => Some(AttemptOutcome::TimedOut),
-            Self::Refused | Self::Left { .. } | Self::Quiet { .. } => None,
+            Self::Refused | Self::NotFound | Self::Left { .. } | Self::Quiet { .. } => None,
         }
     }
 

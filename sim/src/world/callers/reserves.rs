@@ -63,7 +63,7 @@ impl<'a> Reserves<'a> {
     pub(super) fn release(&self, service: &str, result: CallResult, began: Instant) {
         let ending = match result {
             CallResult::Refused | CallResult::Quiet { .. } => None,
-            CallResult::Well => Some(Ending::Answer),
+            CallResult::Well | CallResult::NotFound => Some(Ending::Answer),
             _ => Some(Ending::Error),
         };
         self.update(service, |_, of, _| of.held -= 1);

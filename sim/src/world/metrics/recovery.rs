@@ -60,6 +60,7 @@ impl<'a> Recovery<'a> {
             }
             let (FaultKind::ServiceDown { service, .. }
             | FaultKind::ServiceErrors { service, .. }
+            | FaultKind::NotFound { service }
             | FaultKind::RateLimit { service, .. }
             | FaultKind::ServiceSlow { service, .. }
             | FaultKind::Capacity { service, .. }) = &fault.what

@@ -39,6 +39,16 @@ fn beyond_its_limit_a_call_is_refused_at_once() {
 }
 
 #[test]
+fn a_404_takes_no_work_and_only_distance_delays_it() {
+    let distance = Duration::from_millis(90);
+    let mut queue = ServiceQueue::new(Service { shape: Shape { distance, ..Shape::default() }, ..spec(1.0, 0) }, 1);
+    queue.set(Duration::ZERO, Condition { finds_nothing: true, ..Condition::WELL });
+    assert!((0..3).all(|id| queue.arrive(call(id, 0)).is_empty()));
+    let answers: Vec<_> = drain(&mut queue).into_iter().map(|(at, answer)| (at, answer.verdict)).collect();
+    assert_eq!((answers, queue.bites.not_found), (vec![(distance, Verdict::NotFound); 3], 3));
+}
+
+#[test]
 fn without_room_to_wait_it_serves_one_at_a_time() {
     let mut queue = ServiceQueue::new(spec(1.0, 0), 1);
     assert_eq!(queue.arrive(call(0, 0)).len(), 1);
@@ -165,6 +175,7 @@ fn what_travels_comes_back_as_it_was_and_garbage_is_nothing() {
         Verdict::Throttled,
         Verdict::Unavailable,
         Verdict::DependencyFailed,
+        Verdict::NotFound,
     ] {
         let answer = Answer { id: u64::MAX - 1, to: call(0, 0).from, verdict };
         assert_eq!(Answer::read(&answer.bytes()), Some((u64::MAX - 1, verdict)));
@@ -182,7 +193,7 @@ fn what_travels_comes_back_as_it_was_and_garbage_is_nothing() {
 
 #[test]
 fn a_pool_serves_its_capacity_and_is_slower_with_less_of_it() {
-    let shape = Shape { workers: Some(8), spread: 0.4, cache_hits: 0.25 };
+    let shape = Shape { workers: Some(8), spread: 0.4, cache_hits: 0.25, ..Shape::default() };
     let service = Service { shape, ..spec(8.0 / shape.mean(Duration::from_millis(20)), usize::MAX) };
     for part in [1.0, 0.5] {
         let mut queue = ServiceQueue::new(service, 1);

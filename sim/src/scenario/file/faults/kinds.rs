@@ -36,6 +36,7 @@ pub(super) enum Length {
 pub(super) const KINDS: &[Kind] = &[
     Kind { key: "service_down", beside: Some("mode"), length: Length::Free, read: service_down },
     Kind { key: "service_errors", beside: Some("mode"), length: Length::Free, read: service_errors },
+    Kind { key: "not_found", beside: None, length: Length::Free, read: not_found },
     Kind { key: "rate_limit", beside: Some("retry_after"), length: Length::Free, read: rate_limit },
     Kind { key: "service_slow", beside: None, length: Length::Free, read: service_slow },
     Kind { key: "capacity", beside: None, length: Length::Free, read: capacity },
@@ -86,6 +87,11 @@ fn service_errors<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, section: &
         None => FaultKind::ServiceErrors { service, rate, mode },
     };
     Some(services.into_iter().map(fault).collect())
+}
+
+fn not_found<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<FaultKind>> {
+    let services = service_named(value, reader.stage.endpoints, reader.findings)?;
+    Some(services.into_iter().map(|service| FaultKind::NotFound { service }).collect())
 }
 
 fn rate_limit<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, section: &Section<'a>) -> Option<Vec<FaultKind>> {
