@@ -3,20 +3,32 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail like the tests themselves")]
 
 use std::fs;
-use std::process::Command;
+use std::process::{Command, Output};
 
 use serde_json::Value;
 
+fn run(scenario: &str) -> Output {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("shop.yaml"), scenario).unwrap();
+    let arguments = "run shop.yaml --fabric memory --format json".split(' ');
+    Command::new(env!("CARGO_BIN_EXE_breaker-sim")).args(arguments).current_dir(&folder).output().unwrap()
+}
+
+/// Runs an ordered list of two instances beside its twin.
+fn judged(capacity: &str, faults: &str) -> Output {
+    run(&format!(
+        "name: shop\ntwin: choice\nduration: 20s\nhosts: 1\nservices: {{api: {{instances: [a, b], capacity: {capacity}}}}}\n\
+         callers: [{{service: api, rate: 20/s, choose: in_order}}]\nfaults: [{faults}]"
+    ))
+}
+
 /// Returns the calls that each of three instances gets from the fault on, out of about 300.
 fn calls(choose: &str, fault: &str) -> [u64; 3] {
-    let folder = tempfile::tempdir().unwrap();
     let scenario = format!(
         "name: shop\nduration: 10s\nhosts: 2\nservices: {{api: {{instances: [a, b, c], capacity: 1000%}}}}\n\
          callers: [{{service: api, rate: 20/s, choose: {choose}}}]\nfaults: [{{at: 2s, {fault}}}]"
     );
-    fs::write(folder.path().join("shop.yaml"), scenario).unwrap();
-    let arguments = "run shop.yaml --fabric memory --format json".split(' ');
-    let output = Command::new(env!("CARGO_BIN_EXE_breaker-sim")).args(arguments).current_dir(&folder).output().unwrap();
+    let output = run(&scenario);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let outcome: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(outcome["metrics"]["rejected_calls"], 0.0);
@@ -30,4 +42,28 @@ fn the_calls_of_a_dead_instance_go_to_all_others_or_to_the_first_backup() {
     assert!(dead < 25 && second.min(third) > 100, "{dead} {second} {third}");
     let [dead, second, third] = calls("in_order", "service_down: api/a");
     assert!(dead < 40 && second > 200 && third == 0, "{dead} {second} {third}");
+}
+
+#[test]
+fn a_404_loses_its_request_without_failing_and_an_unused_backup_may_have_a_fault() {
+    let output = judged("1000%", "{at: 2s, not_found: api}");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let outcome: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let totals = &outcome["twin"]["with_breakerd"];
+    assert_eq!([&totals["served"], &totals["failed_calls"], &outcome["faults"][1]["bit"]], [0, 0, 0]);
+}
+
+#[test]
+fn a_trickle_is_judged_only_while_a_sound_instance_has_room() {
+    for (capacity, other_fault, applies) in [
+        ("1000%", "", true),
+        ("1000%", ", {at: 2s, service_slow: {service: api, by: 10ms}}", true),
+        ("1000%", ", {at: 2s, service_errors: {service: api/b, rate: 10%}}", false),
+        ("250%", "", false),
+    ] {
+        let output = judged(capacity, &format!("{{at: 2s, service_down: api/a}}{other_fault}"));
+        let outcome: Value = serde_json::from_slice(&output.stdout).unwrap();
+        let check = outcome["invariants"].as_array().unwrap().iter().find(|check| check["name"] == "T7").unwrap();
+        assert_eq!(check["not_applicable"], !applies, "{capacity}{other_fault}");
+    }
 }

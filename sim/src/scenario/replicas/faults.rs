@@ -1,8 +1,10 @@
 //! Draws none, one or two faults, which end together.
 //!
 //! A fault of instances strikes one, several or most of them. It begins with the first in the list that has no fault
-//! yet, and spares the last. Half of the second faults are a slowdown of all instances, which holds no worker.
+//! yet, and spares the last. Half of the second faults are a slowdown of all instances, which holds no worker. Backups
+//! exist for a dead primary, so half of the first faults in ordered lists are drawn from those that kill it.
 
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::Api;
@@ -35,6 +37,8 @@ impl Faults {
     pub(super) fn draw(rng: &mut StdRng, api: &Api) -> Self {
         let mut faults = Self::default();
         let (count, first, other) = (one_of(rng, [0, 1, 1, 1, 2, 2, 2, 2]), one_of(rng, KINDS), one_of(rng, KINDS));
+        let death = one_of(rng, [Kind::Refuses, Kind::Hangs, Kind::FailsAll]);
+        let first = if rng.random() && api.is_ordered { death } else { first };
         let second = (one_of(rng, [Kind::CommonSlowdown, other]), START_S + one_of(rng, [0.0, 10.0]));
         for (kind, at) in [(first, START_S), second].into_iter().take(count) {
             faults.add(rng, api, kind, at);

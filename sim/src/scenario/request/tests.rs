@@ -35,7 +35,8 @@ fn every_built_in_scenario_is_read_at_its_own_size_and_with_10_to_100_hosts() {
             let run = asked.run().unwrap_or_else(|error| panic!("{asked}: {error}"));
             assert_eq!(run.scenario.name, built_in.name);
             assert_eq!(hosts.unwrap_or(run.scenario.hosts()), run.scenario.hosts());
-            assert!(!run.scenario.faults.is_empty() && !run.scenario.callers.is_empty(), "{asked}");
+            assert!(!run.scenario.callers.is_empty(), "{asked}");
+            assert!(!run.scenario.faults.is_empty() || built_in.name == "replicas", "{asked}");
         }
     }
 }

@@ -6,6 +6,8 @@
 //! running and known to each other. A scenario's own bound on failed calls replaces this one. In a fleet, each pool
 //! has a minimum of its own. The calls of a fan-out fail together on one host, so they count as one. Callers that leave
 //! early are no evidence at first, so each host may lose a run of their calls too.
+//!
+//! A library avoids a dead instance instead of rejecting it, so T7 replaces this check where a twin judges the choice.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -150,7 +152,9 @@ fn is_clear(facts: &Facts, at: Duration, service: PathId) -> bool {
     });
     let acquainted = |host: &usize| facts.truth.is_live(*host) && facts.truth.host(*host).since + ACQUAINTED <= at;
     let alone = facts.truth.in_force(Window::moment(at)).all(|what| matches!(what, FaultKind::ServiceDown { .. }));
+    let is_judged_by_t7 = facts.roster.judges_choice && facts.roster.chosen_from(service).is_some();
     gossips
+        && !is_judged_by_t7
         && !facts.roster.bounded.contains("doomed_calls")
         && alone
         && others.count() == 0
