@@ -65,6 +65,7 @@ struct Api {
 
 struct Instance {
     speed: f64,
+    /// As a multiple of the service's median latency.
     distance: f64,
 }
 
@@ -98,8 +99,12 @@ impl Api {
         let (from, work) = (0.2 * self.capacity() * count as f64, 15.0 * self.own_rate() * count as f64);
         keys.extend(has_cold_start.then(|| format!("warmup: {{from: {from:.1}/s, work: {work:.0}}}")));
         keys.push("instances:".to_owned());
-        keys.extend(self.instances.iter().zip(1..).map(|(Instance { speed, distance }, number)| {
-            format!("  {number}: {{speed: {:.0}%, distance: {:.0}ms}}", speed * 1e2, distance * 1e3)
+        keys.extend(self.instances.iter().zip(1..).map(|(instance, number)| {
+            format!(
+                "  {number}: {{speed: {:.0}%, distance: {:.0}ms}}",
+                instance.speed * 1e2,
+                self.distance(instance) * 1e3
+            )
         }));
         keys
     }
@@ -107,6 +112,10 @@ impl Api {
     /// The calls a second that the twin sends to the first instance.
     fn own_rate(&self) -> f64 {
         if self.is_ordered { self.rate } else { self.rate / self.instances.len() as f64 }
+    }
+
+    fn distance(&self, instance: &Instance) -> f64 {
+        (instance.distance * self.median).min(FARTHEST_S)
     }
 
     fn capacity(&self) -> f64 {
@@ -117,7 +126,7 @@ impl Api {
     fn slowest(&self) -> f64 {
         // The tail of a queue is exponential (Kingman 1962).
         let queueing = 3.5 * (self.spread.powi(2)).exp() / (self.capacity() - self.own_rate());
-        let time = |it: &Instance| self.median * (3.5 * self.spread).exp() / it.speed + it.distance;
+        let time = |it: &Instance| self.median * (3.5 * self.spread).exp() / it.speed + self.distance(it);
         queueing + self.instances.iter().map(time).fold(0.0, f64::max)
     }
 }
@@ -126,7 +135,7 @@ impl Instance {
     /// Those that get calls in the twin have a speed of at least 1.
     fn draw_all(rng: &mut StdRng, count: usize, is_ordered: bool) -> Vec<Self> {
         let fastest: f64 = one_of(rng, [1.0, 1.3, 1.3, 3.0]);
-        let (is_distant, distance) = (rng.random_ratio(1 + u32::from(is_ordered), 3), one_of(rng, [0.03, 0.1, 0.25]));
+        let (is_distant, distance) = (rng.random_ratio(1 + u32::from(is_ordered), 3), one_of(rng, [2.0, 10.0, 25.0]));
         let (distance, slowest) = (if is_distant { distance } else { 0.0 }, rng.random_range(0..count));
         let instance = |index: usize| {
             let ratio = fastest.powf(rng.random());
@@ -147,6 +156,9 @@ impl Instance {
 fn mean_factor(spread: f64) -> f64 {
     (spread.powi(2) / 2.0).exp()
 }
+
+/// A round trip to the other side of the world.
+const FARTHEST_S: f64 = 0.3;
 
 /// How long a run continues once its traffic is due back.
 const OBSERVED_S: f64 = 10.0;
