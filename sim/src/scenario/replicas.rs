@@ -30,7 +30,9 @@ pub fn text(draw: Draw) -> String {
     let rng = &mut StdRng::seed_from_u64(draw.seed);
     let hosts = draw.hosts.unwrap_or(one_of(rng, [1, 2, 3, 4, 6]));
     let api = Api::draw(rng);
-    let faults = Faults::draw(rng, &api);
+    // A fault meets agents with more or less history. That has its own stream, so that it changes no other draw.
+    let start = one_of(&mut StdRng::seed_from_u64(!draw.seed), [10.0, 20.0]);
+    let faults = Faults::draw(rng, &api, start);
     let timeout = api.slowest().max(one_of(rng, [1.0, 2.0, 2.0, 5.0, 30.0]));
     let (declares, busy_share) = (one_of(rng, ["on", "off"]), one_of(rng, [0.0, 0.6]));
     let caller = |on: &str, rate: f64| {

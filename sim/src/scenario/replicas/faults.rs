@@ -34,13 +34,14 @@ enum Kind {
 }
 
 impl Faults {
-    pub(super) fn draw(rng: &mut StdRng, api: &Api) -> Self {
+    /// The first begins at `start`, in seconds.
+    pub(super) fn draw(rng: &mut StdRng, api: &Api, start: f64) -> Self {
         let mut faults = Self::default();
         let (count, first, other) = (one_of(rng, [0, 1, 1, 1, 2, 2, 2, 2]), one_of(rng, KINDS), one_of(rng, KINDS));
         let death = one_of(rng, [Kind::Refuses, Kind::Hangs, Kind::FailsAll]);
         let first = if rng.random() && api.is_ordered { death } else { first };
-        let second = (one_of(rng, [Kind::CommonSlowdown, other]), START_S + one_of(rng, [0.0, 10.0]));
-        for (kind, at) in [(first, START_S), second].into_iter().take(count) {
+        let second = (one_of(rng, [Kind::CommonSlowdown, other]), start + one_of(rng, [0.0, 10.0]));
+        for (kind, at) in [(first, start), second].into_iter().take(count) {
             faults.add(rng, api, kind, at);
         }
         faults
@@ -98,8 +99,7 @@ const KINDS: [Kind; 11] = [
     Kind::CommonSlowdown,
 ];
 
-/// When the first fault begins, and when all end.
-const START_S: f64 = 20.0;
+/// When all faults end.
 pub(super) const END_S: f64 = 60.0;
 
 /// How long an instance is down before its cold start.

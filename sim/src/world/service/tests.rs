@@ -150,7 +150,7 @@ fn errors_slowness_and_less_capacity_are_each_counted() {
     let answers = drain(&mut queue);
     let failed = answers.iter().filter(|(_, answer)| answer.verdict == Verdict::Error).count();
     assert!((150..250).contains(&failed), "{failed}");
-    assert_eq!(queue.bites, FaultHits { down: 0, errors: failed as u64, throttled: 0, slow: 1_000, capacity: 1_000 });
+    assert_eq!(queue.bites, FaultHits { errors: failed as u64, slow: 1_000, capacity: 1_000, ..FaultHits::default() });
     let last = answers.last().unwrap().0.as_secs_f64();
     assert!((19.0..21.5).contains(&last), "{last}");
 }
@@ -187,7 +187,7 @@ fn what_travels_comes_back_as_it_was_and_garbage_is_nothing() {
         assert_eq!(Answer::read(cut).is_some(), length == ANSWER_BYTES);
         assert_eq!(asked(cut).is_some(), length == ANSWER_BYTES - 1);
     }
-    assert_eq!(Answer::read(&[1, 0, 0, 0, 0, 0, 0, 0, 6]), None);
+    assert_eq!(Answer::read(&[1, 0, 0, 0, 0, 0, 0, 0, 7]), None);
     assert_eq!(Answer::read(&[0; ANSWER_BYTES + 1]), None);
 }
 
