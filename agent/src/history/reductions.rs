@@ -86,7 +86,8 @@ impl Reductions {
             share_ppm: ppm(own / all),
             hosts: 1,
             is_applied,
-            is_needed: is_applied && (siblings.spread() > 0.0 || siblings.floor() >= of.weight.max(FLOOR_SHOWN)),
+            is_needed: is_applied
+                && (siblings.spread() > 0.0 || !of.is_failing && siblings.floor() >= of.weight.max(FLOOR_SHOWN)),
             is_failing: of.is_failing,
             calls: rates(fault.unwrap_or(of.calls)).unwrap_or_default(),
             fault_calls: fault.map_or(0, |fault| fault.calls().ceil() as u32),

@@ -97,7 +97,7 @@ impl Cluster {
 }
 
 fn answer(took: Duration, was_overdue: bool) -> Observation {
-    Observation::Answered { took: Some(took), was_overdue }
+    Observation::Answered { took: Some(took), was_overdue, is_ignored: false }
 }
 
 fn log_normal(sigma: f64, dice: &mut StdRng) -> f64 {

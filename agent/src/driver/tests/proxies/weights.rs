@@ -107,6 +107,21 @@ fn haproxys_last_instance_in_service_has_the_full_weight() {
 }
 
 #[test]
+fn leastconn_drains_one_of_two_only_for_failures_and_never_the_last() {
+    let of_two = || {
+        let mut balancer = Balancer::<2>::healthy(HAPROXY, "");
+        balancer.after(ProxyMail::Drainable([ServiceName::parse(S).unwrap()].into()));
+        balancer
+    };
+    assert_eq!(of_two().after_answers([325, 5]), [1, 100]);
+    let mut balancer = of_two();
+    assert_eq!(balancer.after(ProxyMail::Calls(vec![attempts(0, Outcome::Failure, 1, 8)])), [0, 100]);
+    balancer.operate("payments/1", WireAction::ForceOpen);
+    balancer.after_answers([0, 0]);
+    assert_eq!(balancer.after_answers([0, 0])[0], 100);
+}
+
+#[test]
 fn envoy_keeps_a_slow_instance_that_fails_no_more_than_its_siblings() {
     for failing_one_in in [u32::MAX, 20, 8] {
         let (mut balancer, mut number) = (Balancer::<3>::healthy(ENVOY, ""), 0);
