@@ -42,9 +42,12 @@ impl Instances {
         self.services.get(service)
     }
 
-    /// Records how many instances a library chooses from.
-    pub fn offer(&mut self, now: MonoTime, service: &ServiceName, instances: u32) {
-        self.update(now, service, |siblings| siblings.offer(now, instances));
+    /// Records how many instances a library chooses from, and whether an overload makes it reject calls.
+    pub fn offer(&mut self, now: MonoTime, service: &ServiceName, instances: u32, can_reject: bool) {
+        self.update(now, service, |siblings| {
+            siblings.offer(now, instances);
+            siblings.can_reject = can_reject;
+        });
     }
 
     /// Records identical calls to an instance.

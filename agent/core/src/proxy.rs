@@ -60,7 +60,7 @@ pub struct Proxies {
     /// When HAProxy last asked for each top-level service or one of its instances.
     checked: BTreeMap<ServiceName, MonoTime>,
     instance_checks: InstanceChecks,
-    /// The services in which only the weight zero keeps HAProxy from an idle server.
+    /// The instances from which only the weight zero keeps HAProxy while they are idle, and that it can spare.
     pub drainable: BTreeSet<ServiceName>,
     /// Those that HAProxy balances by a hash. They give no evidence, because a weight would move users off their server.
     pub hashed: BTreeSet<ServiceName>,

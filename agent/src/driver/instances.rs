@@ -40,7 +40,8 @@ impl Driver {
     fn take_offer(&mut self, now: MonoTime, connection: ConnectionId, service: &ServiceName, offered: u32) {
         let endpoints = self.engine.services().views_from(service.as_str()).skip(1);
         let forced_open = endpoints.filter(|endpoint| endpoint.state() == StateKind::ForcedOpen).count();
-        self.instances.offer(now, service, offered.saturating_sub(forced_open as u32).max(1));
+        let can_reject = self.engine.config.policy_of(service).adaptive_concurrency;
+        self.instances.offer(now, service, offered.saturating_sub(forced_open as u32).max(1), can_reject);
         let weights = if self.instances.of(service.as_str()).is_some() {
             self.choosers.follow(now, connection, service);
             self.push_weights(now, service)

@@ -65,8 +65,8 @@ impl Driver {
                     handler.take_delayed(now, &instance, calls);
                 }
             }
-            ProxyMail::Drainable(services) => {
-                handler.proxies.drainable = services.into_iter().filter_map(|name| naming.service(name)).collect();
+            ProxyMail::Drainable(instances) => {
+                handler.proxies.drainable = instances.into_iter().filter_map(|name| naming.service(name)).collect();
             }
             ProxyMail::Hashed(services) => {
                 handler.proxies.hashed = services.into_iter().filter_map(|name| naming.service(name)).collect();

@@ -28,7 +28,7 @@ pub enum ProxyMail {
     Waiting(BTreeMap<ServiceName, WaitingCalls>),
     /// How many more attempts have waited a second for each instance.
     Delayed(BTreeMap<ServiceName, u32>),
-    /// The services that HAProxy balances by `leastconn`, over several servers. Sent when they change.
+    /// The instances that HAProxy balances by `leastconn`, while another takes new calls. Sent when they change.
     Drainable(BTreeSet<ServiceName>),
     /// The services in which HAProxy chooses a server by a hash.
     Hashed(BTreeSet<ServiceName>),

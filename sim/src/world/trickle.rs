@@ -47,7 +47,10 @@ impl Facts {
         let kills = |what: &FaultKind| {
             matches!(what, FaultKind::ServiceDown { .. } | FaultKind::ServiceErrors { rate: 1.0, .. })
         };
-        instances.filter(|instance| has_room && self.faults_of(*instance, at).any(kills)).collect()
+        // Its 404 may precede the failure, and callers do not count that.
+        let answers = |what: &FaultKind| matches!(what, FaultKind::NotFound { .. });
+        let is_dead = |of: &PathId| self.faults_of(*of, at).any(kills) && !self.faults_of(*of, at).any(answers);
+        instances.filter(|instance| has_room && is_dead(instance)).collect()
     }
 
     /// Returns `None` for an instance that is not sound.

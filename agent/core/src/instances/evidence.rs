@@ -58,11 +58,9 @@ impl Counts {
         Self { failed: self.failed + moved, slow: self.slow - moved, ..self }
     }
 
-    /// A few calls, such as a canary's, often miss a rate of failures that all instances share. So as far as these calls
-    /// are fewer than those of the `judged` instance, the next one is assumed to fail.
-    pub(super) fn with_unseen_failure(self, judged: Self) -> Self {
-        let missing = (1.0 - self.calls() / judged.calls().max(NEGLIGIBLE)).max(0.0);
-        self + Self { good: UNSEEN_GOOD, failed: 1.0, slow: 0.0 }.times(missing)
+    /// Adds the `unseen` calls, as far as these are fewer than those of the `judged` instance.
+    pub(super) fn with_unseen(self, unseen: Self, judged: Self) -> Self {
+        self + unseen.times((1.0 - self.calls() / judged.calls().max(NEGLIGIBLE)).max(0.0))
     }
 
     pub(super) fn times(self, factor: f64) -> Self {
@@ -138,9 +136,6 @@ const DEVIATIONS: f64 = 2.0;
 
 /// The rate of bad calls that is tolerated beside flawless siblings.
 const TOLERATED_MIN: f64 = 0.01;
-
-/// With these calls, untried siblings excuse about 15 % of bad calls. A higher rate moves calls, which shows their own.
-const UNSEEN_GOOD: f64 = 15.0;
 
 /// Fewer calls have faded away.
 pub(super) const NEGLIGIBLE: f64 = 0.05;

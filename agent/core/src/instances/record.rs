@@ -69,6 +69,10 @@ impl Record {
         self.failures.saturating_add(self.hung(now, slow_after).map_or(0, |(calls, _)| calls))
     }
 
+    pub(super) fn overdue_calls(&self) -> u64 {
+        self.overdue.map_or(0, |(calls, _)| calls.into())
+    }
+
     /// The fewest slow calls that its silence stands for. A balancer avoids an instance at which its calls hang, so no
     /// new evidence would show that it is still frozen.
     pub(super) fn silence(&self, until: MonoTime, slow_after: Duration) -> Option<f64> {

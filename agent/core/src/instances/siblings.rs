@@ -19,6 +19,10 @@ pub struct Siblings {
     peers: BTreeMap<HostId, Evidence>,
     weights: BTreeMap<Instance, Weight>,
     load: Load,
+    /// Whether the service's overload control can reject the calls that the healthy instances cannot carry.
+    pub can_reject: bool,
+    /// Whether many calls have hung at once, since no instance was failing.
+    have_calls_piled: bool,
     pub outliers: Outliers,
     /// The most alternatives that a balancer has recently had, and when.
     offered: (u32, MonoTime),
@@ -62,12 +66,17 @@ impl Siblings {
         self.load.slow_after()
     }
 
-    /// The share of calls that go to a random instance, because the healthy ones cannot carry them. All calls do while the
-    /// only fault is an instance that ignores them, because its quick answers would make it the least busy one.
+    /// The share of calls that go to a random instance, because the healthy ones cannot carry them.
     pub fn spread(&self) -> f64 {
-        let any = |is: fn(&Record) -> bool| self.records.values().any(is);
-        let has_decoy = self.weights.is_empty() && any(Record::ignores_all) && any(Record::has_just_succeeded);
-        if has_decoy { 1.0 } else { self.load.spread() }
+        if self.have_calls_piled && self.can_reject {
+            // Each such call would hold a worker until its timeout.
+            0.0
+        } else if self.weights.is_empty() && self.ignoring().next().is_some() {
+            // Quick answers would make that instance the least busy one.
+            1.0
+        } else {
+            self.load.spread()
+        }
     }
 
     /// The weight that instances keep for the same reason, while they still answer.
@@ -166,6 +175,9 @@ impl Siblings {
         for of in self.weights.values_mut().filter(|of| !of.is_failing) {
             of.weight = of.weight.max(self.load.floor());
         }
+        let failing = || self.weights.iter().filter(|(_, of)| of.is_failing);
+        let hung = failing().filter_map(|(name, _)| self.records.get(name)).map(Record::overdue_calls);
+        self.have_calls_piled = self.have_calls_piled && failing().next().is_some() || hung.sum::<u64>() >= PILE;
         self.has_news = false;
         self.share(now)
     }
@@ -188,7 +200,12 @@ impl Siblings {
         let hosts = || [&self.own].into_iter().chain(self.peers.values());
         let suspects = hosts().flat_map(|evidence| &evidence.listed).filter(|(_, of)| of.counts.bad() > NEGLIGIBLE);
         let suspects: BTreeSet<_> = suspects.map(|(name, _)| name).collect();
-        let conditions: BTreeMap<_, _> = suspects.into_iter().map(|name| (&**name, self.condition(name))).collect();
+        // An instance that ignores its calls keeps its weight, but is no model for its siblings' speed.
+        let mut conditions: BTreeMap<_, _> = suspects.into_iter().map(|name| (&**name, self.condition(name))).collect();
+        for name in self.ignoring() {
+            let condition = conditions.entry(name).or_default();
+            *condition = Condition::Reduced.max(*condition);
+        }
         let condition = |name: &str| conditions.get(name).copied().unwrap_or_default();
         let totals = [Condition::Healthy, Condition::Reduced, Condition::Failing].map(|wanted| {
             let totals: Vec<_> = hosts().map(|evidence| evidence.total(|name| condition(name) == wanted)).collect();
@@ -204,10 +221,12 @@ impl Siblings {
                 };
                 hosts().zip(totals).map(of).collect()
             };
-            let best = totals.iter().map(compare).find(|all| has_untried || all[0].has_siblings());
-            let all = best.unwrap_or_else(|| compare(&totals[0]));
-            let pooled = all[0].with_peers(&all[1..]);
-            let weight = Weight { is_failing: condition(name) == Condition::Failing, ..pooled.weight()? };
+            let best = totals.iter().map(compare).find(|all| all[0].has_siblings());
+            let (all, is_failing) =
+                (best.unwrap_or_else(|| compare(&totals[0])), condition(name) == Condition::Failing);
+            let own = if has_untried && all[0].is_failing() { all[0].without_siblings() } else { all[0] };
+            let pooled = own.with_peers(&all[1..]);
+            let weight = Weight { is_failing, ..pooled.weight()? };
             Some((Instance::from(name), weight, pooled.excess()))
         };
         let weighed: Vec<_> = conditions.keys().copied().filter_map(weigh).collect();
@@ -229,6 +248,12 @@ impl Siblings {
         } else {
             Condition::Healthy
         }
+    }
+
+    /// The instances whose recent answers are all ignored ones, while another has successes.
+    fn ignoring(&self) -> impl Iterator<Item = &Instance> {
+        let has_successes = self.records.values().any(Record::has_just_succeeded);
+        self.records.iter().filter(move |(_, of)| has_successes && of.ignores_all()).map(|(name, _)| name)
     }
 
     /// The slowest recent answer of each healthy instance. Those with successes decide, if there are any.
@@ -269,6 +294,9 @@ pub const LISTED_MAX: usize = 32;
 
 /// A lone bad call exceeds this only on a host that has too few calls to judge by.
 const SUSPECT: f64 = 0.25;
+
+/// A few more calls that hang would start the limit on overdue calls, which rejects far more than the excess.
+const PILE: u64 = 10;
 
 /// As for the endpoints of a service.
 const FEW: usize = 4;

@@ -16,11 +16,11 @@ pub struct Weight {
 }
 
 /// Sick instances would excuse each other, so each is compared only with its siblings in the best condition.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Condition {
     #[default]
     Healthy,
-    /// It gets less than its share, but still answers.
+    /// It still answers, but gets less than its share, or ignores its calls.
     Reduced,
     Failing,
 }
@@ -86,6 +86,10 @@ impl Comparison {
         pooled.filter(|pooled| pooled.excess() >= self.excess()).unwrap_or(self)
     }
 
+    pub(super) fn without_siblings(self) -> Self {
+        Self { siblings: Counts::default(), ..self }
+    }
+
     pub(super) fn has_siblings(&self) -> bool {
         self.siblings.calls() > super::evidence::NEGLIGIBLE
     }
@@ -93,16 +97,14 @@ impl Comparison {
     /// Slow answers excuse no failure, and count only beside a healthy sibling, which would answer sooner.
     pub(super) fn excess(&self) -> f64 {
         let Self { calls, siblings, .. } = *self;
-        if self.is_failing() {
-            let siblings = if self.reference == Condition::Failing { siblings } else { siblings.at_any_speed() };
-            return calls.excess(siblings);
-        }
-        let excess = |calls: Counts, siblings: Counts| calls.excess(siblings.with_unseen_failure(calls));
-        let of_failures = excess(calls.at_any_speed(), siblings.at_any_speed());
-        match self.reference {
-            Condition::Healthy => of_failures.max(excess(calls, siblings)),
-            Condition::Reduced => of_failures,
-            Condition::Failing => 0.0,
+        let excess = |calls: Counts, siblings: Counts, unseen| calls.excess(siblings.with_unseen(unseen, calls));
+        let of_failures = excess(calls.at_any_speed(), siblings.at_any_speed(), UNSEEN);
+        match (self.is_failing(), self.reference) {
+            (true, Condition::Failing) => calls.excess(siblings),
+            (true, _) => excess(calls, siblings.at_any_speed(), Counts { failed: 0.0, ..UNSEEN }),
+            (false, Condition::Healthy) => of_failures.max(excess(calls, siblings, UNSEEN)),
+            (false, Condition::Reduced) => of_failures,
+            (false, Condition::Failing) => 0.0,
         }
     }
 
@@ -150,6 +152,10 @@ const EXCESS_FREE: f64 = 1.0;
 
 /// More evidence is discarded, so that any fault is forgotten in three half-lives.
 pub(super) const EXCESS_MAX: f64 = 8.0;
+
+/// What is assumed of siblings with few calls, such as a canary or a backup. They may have missed a rate of failures that
+/// all instances share, so they excuse about 15 % of bad calls. But their first failure excuses no dead instance.
+const UNSEEN: Counts = Counts { good: 15.0, failed: 1.0, slow: 0.0 };
 
 /// Envoy ejects after as many consecutive errors by default.
 const FAILING_RUN: u32 = 5;

@@ -61,7 +61,7 @@ impl ProxyHandler<'_> {
             let (others, is_haproxy) = (|| checks.others(now, &key, last), proxy.kind == ProxyKind::HaProxy);
             let policy = breakers.policies().resolve_policy(path).policy;
             let may_eject =
-                if is_haproxy { self.proxies.drainable.contains(&key.1) } else { needs_ejection(state, &policy) };
+                if is_haproxy { self.proxies.drainable.contains(path) } else { needs_ejection(state, &policy) };
             let may_eject = may_eject && siblings.spread() <= 0.0;
             let are_majority = are_majority(now, others());
             let (counts_slow, has_room) = if is_haproxy {

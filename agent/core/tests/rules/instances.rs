@@ -2,6 +2,8 @@
 
 mod system;
 
+use std::time::Duration;
+
 use breaker_core::instances::{Counts, Evidence, InstanceEvidence, Observation, Siblings};
 use breaker_core::name::HostId;
 use breaker_core::time::MonoTime;
@@ -83,10 +85,10 @@ fn a_distant_instance_does_not_excuse_dead_ones() {
 
 #[test]
 fn quick_ignored_answers_neither_attract_calls_nor_lower_a_weight() {
-    for ignoring in 0..2 {
-        let system = System { hosts: 1, instances: 2, ..IDLE };
+    for (ignoring, distance_ms) in [(0, 0), (1, 0), (0, 900)] {
+        let system = System { hosts: 1, instances: 2, distance_ms, ..IDLE };
         let figures = system.run(|instance, _, _| (instance == ignoring).then_some(Ignores));
-        assert!(figures.bad < 550.0 && figures.lowest[0] > 0.5, "{figures:?}");
+        assert!(figures.bad < 610.0 && figures.lowest[0] > 0.5, "{figures:?}");
     }
 }
 
@@ -124,6 +126,25 @@ fn failures_of_many_instances_are_confined_while_callers_avoid_them_and_have_ano
 }
 
 #[test]
+fn a_queue_spreads_no_calls_to_a_frozen_instance_if_they_can_be_rejected() {
+    for (can_reject, hung, is_spread) in [(true, 5, true), (true, 20, false), (false, 20, true)] {
+        let mut siblings = Siblings::new(MonoTime::START);
+        siblings.can_reject = can_reject;
+        for step in 0..100_u64 {
+            let now = MonoTime::from_millis(step * 100);
+            let took = Some(Duration::from_millis(50 + 30 * step.saturating_sub(60)));
+            siblings.offer(now, 2);
+            siblings.record(now, "healthy", Observation::Answered { took, was_overdue: false, is_ignored: false }, 1);
+            if step == 30 {
+                siblings.record(now, "frozen", Observation::Overdue, hung);
+            }
+            siblings.review(now);
+        }
+        assert_eq!(siblings.spread() > 0.5, is_spread, "{can_reject} {hung}");
+    }
+}
+
+#[test]
 fn a_bad_link_moves_only_its_own_hosts_calls() {
     let lowest = HALF_BUSY.run(|instance, host, _| (instance + host == 0).then_some(Errors(1.0))).lowest;
     assert!(lowest[0] < 0.1 && lowest[1..].iter().all(|weight| *weight == 1.0), "{lowest:?}");
@@ -158,6 +179,17 @@ fn a_dead_primary_and_a_dead_backup_both_fail_while_a_third_is_untried() {
         siblings.review(MonoTime::START);
     }
     assert_eq!(siblings.weights().values().filter(|of| of.is_failing).count(), 2);
+}
+
+#[test]
+fn one_failure_of_a_backup_does_not_excuse_a_dead_primary() {
+    let (now, failure) = (MonoTime::START, Observation::Failed { was_overdue: false });
+    let mut siblings = Siblings::new(now);
+    siblings.offer(now, 2);
+    siblings.record(now, "primary", failure, 8);
+    siblings.record(now, "backup", failure, 1);
+    siblings.review(now);
+    assert!(siblings.weights()["primary"].is_failing);
 }
 
 /// Returns the lowest weight of an instance that fails regularly, beside a canary whose 20 calls all succeed.

@@ -246,7 +246,7 @@ pub async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<Stat
         StatsColumns::find(&line).ok_or_else(|| StatsError::Strange(line.chars().take(SHOWN_MAX).collect()))?;
     let (mut servers, mut has_applied_replies) = (BTreeMap::new(), false);
     let (mut checked, mut with_standby, mut drainable) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
-    let mut hashed = BTreeSet::new();
+    let (mut hashed, mut weighted) = (BTreeSet::new(), Vec::new());
     while servers.len() < SERVICES_MAX && next_line(&mut lines, &mut line).await? {
         let cells = cells(&line);
         has_applied_replies |= columns.has_applied_reply(&cells);
@@ -258,8 +258,13 @@ pub async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<Stat
                 (status, "0") if status != NO_CHECK => drop(checked.insert(server.clone())),
                 _ => {}
             }
-            if columns.is_drainable(&cells) {
-                drainable.extend(ServiceName::fitted(backend_of(&server)));
+            // The line of a backend follows those of its servers.
+            if server.ends_with("/BACKEND") {
+                let active = columns.active_under_leastconn(&cells);
+                let spare = weighted.drain(..).filter(|(_, has_weight)| active > u32::from(*has_weight));
+                drainable.extend(spare.filter_map(|(server, _): (String, _)| Some(target(&server)?.name().clone())));
+            } else {
+                weighted.push((server.clone(), columns.has_weight(&cells)));
             }
             if columns.is_hashed(&cells) {
                 hashed.extend(ServiceName::fitted(backend_of(&server)));
@@ -303,7 +308,7 @@ fn cells(line: &str) -> Vec<&str> {
 struct StatsColumns {
     required: [usize; NAMES.len()],
     /// A backend's algorithm, and the number of its servers that take new calls.
-    balancing: [Option<usize>; 2],
+    balancing: [Option<usize>; 3],
 }
 
 impl StatsColumns {
@@ -314,7 +319,7 @@ impl StatsColumns {
         for (index, name) in places.iter_mut().zip(NAMES) {
             *index = head.iter().position(|title| *title == name)?;
         }
-        let balancing = ["algo", "act"].map(|name| head.iter().position(|title| *title == name));
+        let balancing = ["algo", "act", "weight"].map(|name| head.iter().position(|title| *title == name));
         Some(Self { required: places, balancing })
     }
 
@@ -356,10 +361,14 @@ impl StatsColumns {
         [1, 2].map(|name| cells.get(self.required[name]).copied().unwrap_or_default()).into()
     }
 
-    /// Whether the line is that of a backend with `leastconn`, in which several servers take new calls.
-    fn is_drainable(&self, cells: &[&str]) -> bool {
-        let [algorithm, active] = self.balancing.map(|index| cells.get(index?).copied());
-        algorithm == Some("leastconn") && active.and_then(|active| active.parse::<u32>().ok()) > Some(1)
+    /// The servers of a backend that take new calls, or 0 with another algorithm. HAProxy counts none without a weight.
+    fn active_under_leastconn(&self, cells: &[&str]) -> u32 {
+        let [algorithm, active, _] = self.balancing.map(|index| cells.get(index?).copied());
+        active.filter(|_| algorithm == Some("leastconn")).and_then(|active| active.parse().ok()).unwrap_or(0)
+    }
+
+    fn has_weight(&self, cells: &[&str]) -> bool {
+        self.balancing[2].and_then(|index| cells.get(index)) != Some(&"0")
     }
 
     /// Whether the line is that of a backend that chooses a server by a hash.

@@ -1,4 +1,4 @@
-//! One of three instances becomes 65 times slower. It loses its share and regains it, and no call is rejected.
+//! An instance fails, or becomes 65 times slower. It loses its share and regains it, and no call is rejected.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener};
@@ -24,6 +24,28 @@ fn haproxy_lowers_the_weight_of_a_slow_instance() {
 #[ignore = "needs HAProxy"]
 fn haproxy_drains_a_slow_instance_under_leastconn() {
     check(haproxy_with, |third| haproxy_config(third, "leastconn"), 0);
+}
+
+#[test]
+#[ignore = "needs HAProxy"]
+fn haproxy_keeps_one_of_two_drained_under_leastconn_while_it_fails() {
+    let [healthy, failing] = [(); 2].map(|()| Instance::start());
+    let page = printed("haproxy.md");
+    let config = changed(&page, "    server 10.0.0.5", "    balance leastconn\n    server 10.0.0.5");
+    let instances = [healthy.address, failing.address];
+    let ground = Ground::start(|places| haproxy_with(&ProxyAddresses { instances, ..places.clone() }, &config));
+    let share = || {
+        let before = failing.calls.load(Ordering::SeqCst);
+        for _ in 0..20 {
+            exchange(ground.address, "GET /", &[], "");
+            sleep(Duration::from_millis(50));
+        }
+        failing.calls.load(Ordering::SeqCst) - before
+    };
+    wait_for("both instances to get calls", || (0..3).all(|_| share() >= 5).then_some(()));
+    failing.status.store(500, Ordering::SeqCst);
+    wait_for("the instance to lose its share", || (share() == 0).then_some(()));
+    assert_eq!([(); 6].map(|()| share()), [0; 6]);
 }
 
 #[test]
@@ -89,12 +111,18 @@ fn check(proxy: fn(&ProxyAddresses, &str) -> Command, config_with: fn(SocketAddr
 struct Instance {
     address: SocketAddr,
     latency_ms: AtomicU64,
+    status: AtomicU64,
     calls: AtomicU64,
 }
 
 impl Instance {
     fn start() -> Arc<Self> {
-        let instance = Arc::new(Self { address: free_address(), latency_ms: USUAL_MS.into(), calls: 0.into() });
+        let instance = Arc::new(Self {
+            address: free_address(),
+            latency_ms: USUAL_MS.into(),
+            status: 200.into(),
+            calls: 0.into(),
+        });
         let (listener, shared) =
             (TcpListener::bind(instance.address).expect("the address is free"), Arc::clone(&instance));
         spawn(move || {
@@ -104,7 +132,9 @@ impl Instance {
                     if BufReader::new(&stream).lines().map_while(Result::ok).any(|line| line.is_empty()) {
                         instance.calls.fetch_add(1, Ordering::SeqCst);
                         sleep(Duration::from_millis(instance.latency_ms.load(Ordering::SeqCst)));
-                        stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n").ok();
+                        let status = instance.status.load(Ordering::SeqCst);
+                        let head = format!("HTTP/1.1 {status} Done\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
+                        stream.write_all(head.as_bytes()).ok();
                     }
                 });
             }

@@ -110,7 +110,9 @@ fn haproxys_last_instance_in_service_has_the_full_weight() {
 fn leastconn_drains_one_of_two_only_for_failures_and_never_the_last() {
     let of_two = || {
         let mut balancer = Balancer::<2>::healthy(HAPROXY, "");
-        balancer.after(ProxyMail::Drainable([ServiceName::parse(S).unwrap()].into()));
+        balancer.after(ProxyMail::Drainable(
+            ["payments/0", "payments/1"].map(|name| ServiceName::parse(name).unwrap()).into(),
+        ));
         balancer
     };
     assert_eq!(of_two().after_answers([325, 5]), [1, 100]);
