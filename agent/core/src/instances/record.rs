@@ -31,6 +31,7 @@ pub(super) struct Record {
     /// Since its latest answer: the failed calls, and the overdue ones with the time of the first.
     failures: u32,
     overdue: Option<(u32, MonoTime)>,
+    latest_overdue_at: MonoTime,
     latencies: VecDeque<Duration>,
     /// How many of the latest of those belong to ignored answers.
     ignored: usize,
@@ -42,7 +43,7 @@ impl Record {
         match observation {
             Observation::Overdue => {
                 let (overdue, _) = self.overdue.get_or_insert((0, now));
-                *overdue = overdue.saturating_add(calls);
+                (*overdue, self.latest_overdue_at) = (overdue.saturating_add(calls), now);
             }
             Observation::Failed { was_overdue } => {
                 self.overdue.take_if(|(overdue, _)| {
@@ -64,9 +65,10 @@ impl Record {
         }
     }
 
-    /// The calls that have failed or hung since its latest answer.
+    /// The calls that have failed or hung since its latest answer. A long silence counts as more.
     pub(super) fn run(&self, now: MonoTime, slow_after: Duration) -> u32 {
-        self.failures.saturating_add(self.hung(now, slow_after).map_or(0, |(calls, _)| calls))
+        let hung = self.hung(now, slow_after).map_or(0, |(calls, _)| calls);
+        self.failures.saturating_add(hung.max(self.silence(now, slow_after).unwrap_or_default() as u32))
     }
 
     pub(super) fn overdue_calls(&self) -> u64 {
@@ -77,7 +79,9 @@ impl Record {
     /// new evidence would show that it is still frozen.
     pub(super) fn silence(&self, until: MonoTime, slow_after: Duration) -> Option<f64> {
         let (calls, since) = self.hung(until, slow_after)?;
-        Some((f64::from(calls) * until.since(since).div_duration_f64(2 * slow_after.max(HUNG_AFTER))).min(SILENCE_MAX))
+        let waiting = if until.since(self.latest_overdue_at) < WAITING_MAX { calls.min(WAITING_CALLS_MAX) } else { 1 };
+        let periods = until.since(since).div_duration_f64(2 * slow_after.max(HUNG_AFTER));
+        Some((f64::from(calls) * periods).min(f64::from(waiting) * SILENCE_MAX))
     }
 
     fn hung(&self, now: MonoTime, slow_after: Duration) -> Option<(u32, MonoTime)> {
@@ -109,5 +113,9 @@ const ANSWERS_TO_CLEAR: u32 = 10;
 /// Overdue calls hang if the instance answers nothing for this long. A shorter silence may be a pause.
 const HUNG_AFTER: Duration = Duration::from_secs(2);
 
-/// This leaves a quarter of the weight, because the calls may have been abandoned.
+/// For each call that waits. A single one may be a long call, and leaves a quarter of the weight.
 const SILENCE_MAX: f64 = 2.0;
+const WAITING_CALLS_MAX: u32 = 4;
+
+/// Older calls may have been abandoned, so together they count as one.
+const WAITING_MAX: Duration = Duration::from_secs(30);

@@ -145,6 +145,22 @@ fn a_queue_spreads_no_calls_to_a_frozen_instance_if_they_can_be_rejected() {
 }
 
 #[test]
+fn frozen_instances_get_no_trickle_while_calls_wait_there_and_return_if_those_never_end() {
+    let answer = Observation::Answered { took: None, was_overdue: false, is_ignored: false };
+    let mut siblings = Siblings::new(MonoTime::START);
+    (0..5).for_each(|frozen| siblings.record(MonoTime::START, &frozen.to_string(), Observation::Overdue, 3));
+    let weights = (1..=60).map(|second| {
+        let now = MonoTime::from_millis(second * 1_000);
+        siblings.offer(now, 6);
+        siblings.record(now, "healthy", answer, 2);
+        siblings.review(now);
+        siblings.weights().get("0").map_or(1.0, |of| of.weight)
+    });
+    let weights: Vec<_> = weights.collect();
+    assert!(weights[8..29].iter().all(|weight| *weight < 0.005) && weights[59] > 0.2, "{weights:?}");
+}
+
+#[test]
 fn a_bad_link_moves_only_its_own_hosts_calls() {
     let lowest = HALF_BUSY.run(|instance, host, _| (instance + host == 0).then_some(Errors(1.0))).lowest;
     assert!(lowest[0] < 0.1 && lowest[1..].iter().all(|weight| *weight == 1.0), "{lowest:?}");
