@@ -2,6 +2,7 @@
 
 mod callers;
 pub mod choice;
+mod judgement;
 pub mod totals;
 pub mod twin;
 

@@ -112,8 +112,15 @@ impl ReducedInstance {
 
 impl fmt::Display for ReducedInstance {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let rate = |calls: BadCalls| percent(Some(if self.is_slow() { calls.slow_ppm } else { calls.failed_ppm }));
-        let verb = if self.is_slow() { "were slow" } else { "failed" };
+        let has_both = self.is_failing && self.calls.slow_ppm.min(self.calls.failed_ppm) >= NOTABLE_PPM;
+        let (verb, share): (_, fn(BadCalls) -> u32) = match (has_both, self.is_slow()) {
+            (true, _) => {
+                ("failed or were slow", |calls| calls.failed_ppm.saturating_add(calls.slow_ppm).min(1_000_000))
+            }
+            (false, true) => ("were slow", |calls| calls.slow_ppm),
+            (false, false) => ("failed", |calls| calls.failed_ppm),
+        };
+        let rate = |calls| percent(Some(share(calls)));
         write!(to, "{} {}: {} of its recent calls {verb}", self.name(), self.effect(), rate(self.calls))?;
         if let Some(siblings) = self.siblings {
             write!(to, ", against {} for its siblings", rate(siblings))?;
@@ -128,3 +135,6 @@ impl fmt::Display for ReducedInstance {
         Ok(())
     }
 }
+
+/// A frozen instance's calls are slow until they time out. Either share alone would understate that fault.
+const NOTABLE_PPM: u32 = 100_000;

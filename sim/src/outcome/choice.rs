@@ -9,8 +9,8 @@
 //! **Invariant:** the bounds here are what a user may expect. None derives from a constant of the agent.
 
 use super::InvariantOutcome;
+use super::judgement::{Judgement, check};
 use super::totals::{Totals, TwinTotals};
-use super::twin::{Judgement, check};
 
 /// What the checks need of one run.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use super::InvariantOutcome;
 use super::choice::ChoiceFigures;
+use super::judgement::{Judgement, check};
 use super::totals::{Totals, TwinTotals};
 
 /// What the comparison needs of one run.
@@ -50,9 +51,6 @@ pub struct Fraction {
     pub part: u64,
     pub all: u64,
 }
-
-/// The result for one group of calls or requests. The error describes a violation.
-pub(super) type Judgement = Result<(), String>;
 
 impl TwinFigures {
     /// Returns the verdicts on this run.
@@ -123,11 +121,6 @@ impl Fraction {
     fn variance(self) -> f64 {
         self.share() * (1.0 - self.share()) / self.all.max(1) as f64
     }
-}
-
-pub(super) fn check(name: &str, says: &str, judgements: impl IntoIterator<Item = Judgement>) -> InvariantOutcome {
-    let mut judgements = judgements.into_iter().peekable();
-    InvariantOutcome::new(name, says, judgements.peek().is_some(), judgements.find_map(Result::err))
 }
 
 fn rejections(allowed: Fraction) -> Option<Judgement> {

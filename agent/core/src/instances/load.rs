@@ -8,16 +8,18 @@
 //! A gradual slowdown grows too. So relief is on trial until the latency is back: if a queue would have drained by now, it
 //! is withdrawn, and the higher latency is accepted.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::delay::{Delay, RUN};
+use super::evidence::Instance;
+use super::weight::Weight;
 use crate::time::MonoTime;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Load {
-    /// The latencies of the latest answers, the newest first.
-    latest: VecDeque<Duration>,
+    /// The latest answers, the newest first.
+    latest: VecDeque<(Instance, Duration)>,
     slow_after: Option<Duration>,
     /// The latency that a tenth of the answers exceeded before any weight was reduced.
     usual: Option<Duration>,
@@ -65,9 +67,9 @@ impl Load {
         self.delay.is_some_and(|delay| self.percentile(RUN, 0) > delay.grown() + JITTER)
     }
 
-    pub(super) fn record(&mut self, now: MonoTime, took: Duration) {
+    pub(super) fn record(&mut self, now: MonoTime, instance: &Instance, took: Duration) {
         self.latest.truncate(KEPT - 1);
-        self.latest.push_front(took);
+        self.latest.push_front((Instance::clone(instance), took));
         let is_delayed = self.is_delayed(took);
         Delay::record(&mut self.delay, now, took, is_delayed);
     }
@@ -80,12 +82,16 @@ impl Load {
     }
 
     /// Adjusts the relief. A queue stops growing once some hosts shed load, so the others need their word for it.
-    pub(super) fn review(&mut self, elapsed: Duration, are_calls_moved: bool, do_peers_see_queue: bool) {
-        let Some(usual) = self.usual.filter(|_| are_calls_moved || self.relief() > 0.0) else {
-            self.usual = (self.latest.len() > RUN).then(|| self.percentile(KEPT, 90));
+    pub(super) fn review(&mut self, elapsed: Duration, reduced: &BTreeMap<Instance, Weight>, do_peers_see_queue: bool) {
+        let Some(usual) = self.usual.filter(|_| !reduced.is_empty() || self.relief() > 0.0) else {
+            self.usual = (self.latest.len() > RUN).then(|| self.percentile(KEPT, 90)).or(self.usual);
             (self.accepted, self.trial, self.is_queue) = Default::default();
             return;
         };
+        // The answers that have reduced a weight start no relief. Once there is a queue, it may reduce any weight.
+        if self.relief() == 0.0 {
+            self.latest.retain(|(instance, _)| !reduced.contains_key(instance));
+        }
         self.accepted = self.accepted.min(self.percentile(RECENT, 100));
         let tolerated = usual.max(self.accepted) + JITTER;
         // A queue delays even the faster of two answers. By chance, both exceed the usual latency once in 100 times.
@@ -127,7 +133,7 @@ impl Load {
     }
 
     fn percentile(&self, answers: usize, percent: usize) -> Duration {
-        percentile(self.latest.iter().take(answers).copied().collect(), percent).unwrap_or_default()
+        percentile(self.latest.iter().take(answers).map(|(_, took)| *took).collect(), percent).unwrap_or_default()
     }
 }
 

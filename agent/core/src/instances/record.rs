@@ -71,6 +71,11 @@ impl Record {
         self.failures.saturating_add(hung.max(self.silence(now, slow_after).unwrap_or_default() as u32))
     }
 
+    /// Whether calls hang, and none has timed out yet.
+    pub(super) fn holds_calls(&self, now: MonoTime, slow_after: Duration) -> bool {
+        self.failures == 0 && self.hung(now, slow_after).is_some()
+    }
+
     pub(super) fn overdue_calls(&self) -> u64 {
         self.overdue.map_or(0, |(calls, _)| calls.into())
     }

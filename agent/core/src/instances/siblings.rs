@@ -21,8 +21,7 @@ pub struct Siblings {
     load: Load,
     /// Whether the service's overload control can reject the calls that the healthy instances cannot carry.
     pub can_reject: bool,
-    /// Whether many calls have hung at once, since no instance was failing.
-    have_calls_piled: bool,
+    do_calls_hang: bool,
     pub outliers: Outliers,
     /// The most alternatives that a balancer has recently had, and when.
     offered: (u32, MonoTime),
@@ -68,7 +67,7 @@ impl Siblings {
 
     /// The share of calls that go to a random instance, because the healthy ones cannot carry them.
     pub fn spread(&self) -> f64 {
-        if self.have_calls_piled && self.can_reject {
+        if self.do_calls_hang && self.can_reject {
             // Each such call would hold a worker until its timeout.
             0.0
         } else if self.weights.is_empty() && self.ignoring().next().is_some() {
@@ -108,7 +107,7 @@ impl Siblings {
             // Peers report failures sooner than answers, so their runs would add up although most calls succeed.
             self.peers.values_mut().filter_map(|peer| peer.listed.get_mut(instance)).for_each(|of| of.run = 0);
             if let Some(took) = took.filter(|_| !self.weights.contains_key(instance)) {
-                self.load.record(now, took);
+                self.load.record(now, &name, took);
                 self.has_news |= !self.weights.is_empty() && self.load.is_delayed(took);
             }
         }
@@ -171,15 +170,23 @@ impl Siblings {
         self.load.learn_slow_after(self.slowest_answers());
         // One peer may have a bad link, or lie.
         let do_peers_see_queue = self.peers.values().filter(|peer| peer.has_queue).count() > 1;
-        self.load.review(elapsed, !self.weights.is_empty(), do_peers_see_queue);
+        self.load.review(elapsed, &self.weights, do_peers_see_queue);
         for of in self.weights.values_mut().filter(|of| !of.is_failing) {
             of.weight = of.weight.max(self.load.floor());
         }
-        let failing = || self.weights.iter().filter(|(_, of)| of.is_failing);
-        let hung = failing().filter_map(|(name, _)| self.records.get(name)).map(Record::overdue_calls);
-        self.have_calls_piled = self.have_calls_piled && failing().next().is_some() || hung.sum::<u64>() >= PILE;
+        self.do_calls_hang = self.do_calls_hang(now);
         self.has_news = false;
         self.share(now)
+    }
+
+    /// Whether calls to sick instances hold many workers, or have a long timeout. That is remembered while any instance fails.
+    fn do_calls_hang(&self, now: MonoTime) -> bool {
+        let slow_after = self.load.slow_after().unwrap_or_default();
+        let mut sick = self.weights.keys().filter_map(|name| self.records.get(name));
+        self.weights.values().any(|of| of.is_failing)
+            && (self.do_calls_hang
+                || sick.clone().map(Record::overdue_calls).sum::<u64>() >= PILE
+                || sick.any(|of| of.holds_calls(now, slow_after)))
     }
 
     fn age(&mut self, now: MonoTime, age: Duration) {

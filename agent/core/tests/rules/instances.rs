@@ -127,7 +127,9 @@ fn failures_of_many_instances_are_confined_while_callers_avoid_them_and_have_ano
 
 #[test]
 fn a_queue_spreads_no_calls_to_a_frozen_instance_if_they_can_be_rejected() {
-    for (can_reject, hung, is_spread) in [(true, 5, true), (true, 20, false), (false, 20, true)] {
+    for (can_reject, hung, timed_out, is_spread) in
+        [(true, 5, 5, true), (true, 5, 0, false), (true, 20, 5, false), (false, 20, 0, true)]
+    {
         let mut siblings = Siblings::new(MonoTime::START);
         siblings.can_reject = can_reject;
         for step in 0..100_u64 {
@@ -137,10 +139,12 @@ fn a_queue_spreads_no_calls_to_a_frozen_instance_if_they_can_be_rejected() {
             siblings.record(now, "healthy", Observation::Answered { took, was_overdue: false, is_ignored: false }, 1);
             if step == 30 {
                 siblings.record(now, "frozen", Observation::Overdue, hung);
+            } else if step == 40 && timed_out > 0 {
+                siblings.record(now, "frozen", Observation::Failed { was_overdue: true }, timed_out);
             }
             siblings.review(now);
         }
-        assert_eq!(siblings.spread() > 0.5, is_spread, "{can_reject} {hung}");
+        assert_eq!(siblings.spread() > 0.5, is_spread, "{can_reject} {hung} {timed_out}");
     }
 }
 
