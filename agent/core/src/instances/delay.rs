@@ -26,8 +26,7 @@ impl Delay {
         }
         let delay = period.get_or_insert(Self { shown_at: now, score: 0, onset: took, onset_calls: 0 });
         delay.score = (delay.score + 1).min(RUN);
-        // A quiet host has hardly a call in flight when a delay shows, so its next calls count as the first ones too.
-        if now.before(took) <= delay.shown_at || delay.onset_calls < RUN {
+        if now.before(took) <= delay.shown_at || delay.onset_calls < ONSET_CALLS_MIN {
             (delay.onset, delay.onset_calls) = (delay.onset.max(took), delay.onset_calls + 1);
         }
     }
@@ -46,5 +45,8 @@ impl Delay {
 /// Chance does not explain this many answers in a row.
 pub(super) const RUN: usize = 6;
 
+/// A quiet host has hardly a call in flight when a delay shows, so its next calls count as the first ones too.
+const ONSET_CALLS_MIN: usize = 4;
+
 /// The first calls may have been quicker by chance.
-const GROWTH: f64 = 1.1;
+const GROWTH: f64 = 1.2;

@@ -37,6 +37,7 @@ pub(super) struct Load {
 /// Relief that has not yet lowered the latency.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 struct Trial {
+    /// For how long it has been as high as it may be.
     age: Duration,
     /// The most by which the latency has exceeded the tolerated one.
     excess: Duration,
@@ -101,7 +102,8 @@ impl Load {
         self.is_queue = self.has_grown() || do_peers_see_queue && error > 0.0 || was_queue && self.integral > 1.0;
 
         let last = self.trial.unwrap_or(Trial { integral_before: self.integral, ..Trial::default() });
-        let age = if self.is_queue == was_queue { last.age + elapsed } else { Duration::ZERO };
+        let is_full = self.relief() >= if self.is_queue { 2.0 } else { 1.0 };
+        let age = if is_full && self.is_queue == was_queue { last.age + elapsed } else { Duration::ZERO };
         let excess = present.saturating_sub(tolerated).max(last.excess);
         self.trial = (present.max(self.percentile(RECENT, 50)) > tolerated).then_some(Trial { age, excess, ..last });
         match self.trial {

@@ -76,6 +76,11 @@ impl Record {
         self.failures == 0 && self.hung(now, slow_after).is_some()
     }
 
+    /// Whether several calls have failed or are overdue since its latest answer.
+    pub(super) fn is_unanswered(&self) -> bool {
+        u64::from(self.failures) + self.overdue_calls() > 1
+    }
+
     pub(super) fn overdue_calls(&self) -> u64 {
         self.overdue.map_or(0, |(calls, _)| calls.into())
     }

@@ -171,7 +171,9 @@ impl Siblings {
         // One peer may have a bad link, or lie.
         let do_peers_see_queue = self.peers.values().filter(|peer| peer.has_queue).count() > 1;
         self.load.review(elapsed, &self.weights, do_peers_see_queue);
-        for of in self.weights.values_mut().filter(|of| !of.is_failing) {
+        // The runs of peers can add up by chance, so only this host's own calls keep the floor from an instance.
+        let is_unanswered = |name: &str| self.records.get(name).is_some_and(Record::is_unanswered);
+        for (_, of) in self.weights.iter_mut().filter(|(name, of)| !(of.is_failing && is_unanswered(name))) {
             of.weight = of.weight.max(self.load.floor());
         }
         self.do_calls_hang = self.do_calls_hang(now);
