@@ -51,29 +51,14 @@
 //! in-process breaker. An agent of 0.1.1 or earlier cannot state its mode, so the libraries leave the protection to it.
 
 mod service_pool;
+mod usage;
 
 use std::time::Duration;
 
 pub(crate) use self::service_pool::{PooledName, ServicePool};
+pub use self::usage::Usage;
 use crate::wire::micros;
 use crate::wire::workers::Learned;
-
-/// The use of a pool, without the call that asks or has just ended.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Usage {
-    pub workers: u32,
-    /// The workers that all calls hold, those to this service, and those to this name.
-    pub total: u32,
-    pub own: u32,
-    pub endpoint: u32,
-    /// The calls that wait for room: to all services, and to this one. They are zero where requests are counted.
-    pub waiting: u32,
-    pub own_waiting: u32,
-    /// The service's waiting calls that have a request scope, and those of them that share it with another. Unlike the
-    /// other counts, these include the call that asks, if it waits.
-    pub scoped: u32,
-    pub parallel: u32,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
@@ -153,38 +138,6 @@ struct Queue {
 #[must_use]
 pub fn service_of(name: &str) -> &str {
     name.split_once('/').map_or(name, |(service, _)| service)
-}
-
-impl Usage {
-    /// The workers that would remain after one more call.
-    fn spare(self) -> u32 {
-        self.workers.saturating_sub(self.total).saturating_sub(1)
-    }
-
-    fn has_room(self) -> bool {
-        self.workers <= 1 || self.own <= SHARE * self.spare()
-    }
-
-    fn has_extended_room(self) -> bool {
-        self.spare() >= 2 && self.own <= EXTENDED_SHARE * self.spare()
-    }
-
-    fn unscoped(self) -> u32 {
-        self.own_waiting.saturating_sub(self.scoped)
-    }
-
-    /// The service's calls that may be part of a fan-out.
-    fn width(self) -> u32 {
-        self.own + self.unscoped() + self.parallel.saturating_sub(1)
-    }
-
-    fn alone(self) -> Self {
-        Self { total: self.own, ..self }
-    }
-
-    fn with_one_more(self) -> Self {
-        Self { total: self.total + 1, own: self.own + 1, ..self }
-    }
 }
 
 impl Learned {
@@ -396,10 +349,6 @@ impl Reserve {
         self.next_sample_at = now + SAMPLE_EVERY;
     }
 }
-
-/// A service may hold this many workers for each spare one: alone, three quarters and seven eighths of the pool.
-const SHARE: u32 = 3;
-const EXTENDED_SHARE: u32 = 7;
 
 /// A service usually fills the pool if this share of its answers ends during a shortage.
 const USUALLY: f64 = 1.0 / 3.0;
