@@ -1,4 +1,13 @@
-//! The application's worker pool: one for a client and its clones. The header of `reserve.rs` specifies its rule.
+//! The application's worker pool: one for a client and its clones. `reserve.rs` specifies its rule. All five libraries
+//! apply that rule as follows.
+//!
+//! `adaptive_concurrency: off` and the overrides `disable` and `metrics-only` turn it off. Shadow mode only counts its
+//! rejections, and any other value of `enforce` applies them all. `failure_criteria.sustained` does not delay them. A
+//! change of this mode reaches a process that makes calls in about a second.
+//!
+//! A process applies the rule by itself, so a stalled or absent agent does not lift it. It keeps each name's last mode
+//! and `max_concurrent`. A process that has never reached an agent applies the rule only with an explicit size or an
+//! in-process breaker. An agent of 0.1.1 or earlier cannot state its mode, so the libraries leave the protection to it.
 //!
 //! A call that asks the agent takes a [`Worker`], under a lock. So does every call of a small or busy pool. Otherwise
 //! the page decides alone, and the pool reads those calls from their striped counters.
@@ -6,7 +15,6 @@
 mod ledger;
 mod reports;
 mod size;
-mod waiting_requests;
 mod worker;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,61 +1,32 @@
 //! The rule that keeps a slow service from taking the last workers of a pool.
 //!
-//! This header is the specification for all five libraries, so change their ports together with this file. The rule is
-//! pure: times are durations since any fixed moment. The agent uses it for pools of several processes.
-//! Every library checks its copy with `tests/data/reserve_vectors.json`.
+//! This module is the specification for all five libraries, which check their ports with `tests/data/reserve_vectors.json`.
+//! It is pure: times are durations since any fixed moment. The agent uses it for pools of several processes.
 //!
-//! A *service* is the first segment of a name, and includes all names below it. A request with calls in flight holds
-//! one worker, and a background thread none. Where a library cannot tell, each call holds one. The *spare* workers are
-//! those that the calls to all services would leave after one more.
+//! It counts requests, not their calls ([`Usage`]). A *service* is the first segment of a name, and the names of one
+//! service are *siblings*. An answer is *in time* if it and the mean of its name's latest calls are within 100 ms, or three
+//! times the service's usual latency.
 //!
 //! 1. **A service may hold three workers for each spare one.** Alone, its *share* is 2 of 3 workers, 24 of 32, or 150
-//!    of 200. Each further service gets its part of the rest. Only a service without a call in flight gets the last
-//!    worker, unless it has just been slow. Likewise, a name leaves the last worker of the share to another that has
-//!    answered in time within a minute.
-//! 2. **Beyond that, a call waits** for another to end. A name that keeps answering in time, or has no call in flight,
-//!    may use a *larger share*: seven workers for each spare one, while two are spare. That is 28 of 32.
-//! 3. **If no answer comes in time for 0.75 s**, or four times the usual latency if that is longer, the waiting calls
-//!    are rejected with the code `pool_full`. So are later calls without room, at once, until one does. Probes use the
-//!    larger share, at doubling intervals.
+//!    of 200. A name that keeps answering in time, or has no call in flight, gets seven for each spare one: 28 of 32.
+//! 2. **Beyond that, a call waits** for another to end.
+//! 3. **If no answer comes in time for 0.75 s**, or four times the usual latency, the waiting calls are rejected with the
+//!    code `pool_full`. So are later calls without room, until one does. Probes pass at doubling intervals.
+//! 4. **More requests than workers are a *crowd*.** It shows that the size is not that of a thread pool, so no worker
+//!    needs a reserve. A name is then held back only while it does not answer and a sibling does.
 //!
-//! An answer is *in time* if it and the mean of its name's latest calls are within 100 ms, or three times the service's
-//! usual mean. The pool learns that over five minutes or more, and not while it rejects calls. A new process starts
-//! from what the agent knows.
-//!
-//! A single worker has no reserve. A service may also fill the pool in these cases, unless its latest call failed slowly:
-//!
-//! - It usually does so, as in a batch job, or has not answered yet.
-//! - Before that wait ends, it has more calls than there are workers, and they are a *fan-out* rather than a queue.
-//!   A waiting call counts for that if another call of its request scope waits too. A name that has been rejected
-//!   takes no part in a fan-out until it answers in time.
-//! - The pool serves a task queue, and the service answers at any speed. Calls wait 10 s for that.
-//!
-//! Calls without a scope are a fan-out once their number *settles*, because a queue keeps growing at any rate. That
-//! takes 20 of their mean gaps, and three of the shortest mean gap for each call that arrives meanwhile. If no other
-//! name is in use, it is enough that they arrive before a call is slow.
-//!
-//! While a queue exceeds the pool, with or without scopes, a name that answers in time is not held back. When its wait
-//! ends, that queue becomes a fan-out if most of it arrived in the first 100 ms. It also does if rejecting it would
-//! protect no other name: there is none, or they have calls in flight and have stopped answering too.
-//!
-//! If all services together have more calls than there are workers, each gets its share as if it were alone.
-//!
-//! A service may have a pool of its own too. Its rule is in `reserve/service_pool.rs`, and comes first.
-//!
-//! `adaptive_concurrency: off` and the overrides `disable` and `metrics-only` turn the rule off. Shadow mode only
-//! counts its rejections, and any other value of `enforce` applies them all. `failure_criteria.sustained` does not
-//! delay them. A change of this mode reaches a process that makes calls in about a second.
-//!
-//! A process applies the rule by itself, so a stalled or absent agent does not lift it. It keeps each name's last mode
-//! and `max_concurrent`. A process that has never reached an agent applies the rule only with an explicit size or an
-//! in-process breaker. An agent of 0.1.1 or earlier cannot state its mode, so the libraries leave the protection to it.
+//! A single worker has no reserve, and neither has a service that usually fills the pool. [`Reserve::admit`] lists the
+//! steps. A service's own pool comes first (`reserve/service_pool.rs`), and `pool.rs` says when the rules apply.
 
+mod queue;
+pub mod scopes;
 mod service_pool;
 mod usage;
 
 use std::time::Duration;
 
-pub(crate) use self::service_pool::{PooledName, ServicePool};
+use self::queue::Queue;
+pub(crate) use self::service_pool::{Connections, PooledName, ServicePool};
 pub use self::usage::Usage;
 use crate::wire::micros;
 use crate::wire::workers::Learned;
@@ -92,7 +63,6 @@ pub struct Reserve {
     agent_due: Option<Duration>,
     /// Whether the latest call was slow and got no answer.
     has_hung: bool,
-    is_fan_out: bool,
     queue: Option<Queue>,
     /// The `prompt_at` of the last two names that answered in time, the latest first.
     prompt_at: [Option<Duration>; 2],
@@ -110,9 +80,14 @@ pub struct Endpoint {
     suspect_until: Duration,
     /// Whether the larger share applies, because it answers in time during a shortage.
     is_extended: bool,
+    /// When it last answered at any speed, and until when that shows that it keeps answering through a shortage.
+    answered_at: Duration,
+    answering_until: Duration,
     /// Whether a call has been rejected since it last answered in time.
     is_rejected: bool,
     shortage: Option<Shortage>,
+    /// For calls without a scope, and for those with one. They last until its service has room, and its wait is over.
+    crowds: [Option<Crowd>; 2],
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -121,17 +96,12 @@ struct Shortage {
     last_sent: Duration,
 }
 
-/// How the queue of calls without a scope has grown.
+/// What is known of a crowd.
 #[derive(Clone, Copy, Debug, Default)]
-struct Queue {
-    since: Duration,
-    /// The most calls, with those in flight, and when that number settles. Both are zero until they exceed the workers.
-    peak: u32,
-    settles_at: Duration,
-    /// The shortest mean gap so far. Other traffic that joins a fan-out lengthens the mean.
-    gap_min: Duration,
-    /// Set once all calls, also those with a scope, exceed the workers: how many waited, if that was in the first 100 ms.
-    early: Option<u32>,
+struct Crowd {
+    /// Whether a sibling has answered in time while the name waited.
+    is_overtaken: bool,
+    is_fan_out: bool,
 }
 
 /// Returns the service of a name.
@@ -148,6 +118,22 @@ impl Learned {
             samples: self.samples.min(SAMPLES_MAX),
             latency_us: self.latency_us.min(u32::MAX.into()),
             shortage_ppm: self.shortage_ppm.min(MILLION as u32),
+        }
+    }
+}
+
+impl Endpoint {
+    fn as_suspect(&self, now: Duration, usage: Usage) -> Usage {
+        Usage { own: usage.own.max((now < self.suspect_until).into()), ..usage }
+    }
+
+    fn has_crowd(&self) -> bool {
+        self.crowds.iter().any(Option::is_some)
+    }
+
+    fn review_crowds(&mut self, usage: Usage) {
+        if usage.alone().has_room() && usage.own_waiting == 0 && self.shortage.is_none() {
+            self.crowds = [None; 2];
         }
     }
 }
@@ -178,63 +164,41 @@ impl Reserve {
     /// Returns until when a call waits for that reply. This comes before [`Reserve::admit`], in any mode. A new process
     /// would otherwise give all its workers to the requests that have queued up for it.
     pub fn awaits_agent(&mut self, now: Duration, usage: Usage) -> Option<Duration> {
-        let is_needed = self.samples == 0 && !usage.has_room();
+        let is_needed = self.samples == 0 && !usage.has_room() && !usage.has_call;
         is_needed.then(|| *self.agent_due.get_or_insert(now + AGENT_WAIT)).filter(|due| now < *due)
     }
 
     /// Decides a call. A caller may skip this while the pool, with that call, is at most half full.
-    pub fn admit(&mut self, endpoint: &mut Endpoint, now: Duration, mut usage: Usage) -> Admission {
-        let is_overdue = self.shortage.is_some_and(|shortage| now >= shortage.since + self.patience());
-        let queue = self.track_queue(endpoint, now, usage);
-        let is_wide = usage.width() >= usage.workers;
-        let begins = is_wide && !is_overdue && self.is_burst(endpoint, now, usage, queue);
-        self.is_fan_out = begins || self.is_fan_out && !usage.alone().has_room();
-        let has_answered = self.is_answering(endpoint, now) && endpoint.prompt_at > Some(queue.since + self.slow());
-        if (queue.peak > 0 || usage.scoped > 0) && usage.own + usage.own_waiting >= usage.workers && has_answered {
+    pub fn admit(&mut self, endpoint: &mut Endpoint, now: Duration, usage: Usage) -> Admission {
+        // Its request holds a worker already.
+        if usage.has_call {
             return Admission::Allow;
         }
-        if usage.total + usage.waiting >= usage.workers {
-            usage = usage.alone();
-        }
-        let is_suspect = now < endpoint.suspect_until;
-        let is_busy = usage.endpoint > 0 || usage.own > 0 && is_suspect;
-        usage.own = usage.own.max(is_suspect.into());
-        let strict = if is_busy && self.leaves_one(endpoint, now) { usage.with_one_more() } else { usage };
-        let may_extend = endpoint.is_extended || !is_busy;
-        if strict.has_room() || self.may_fill(endpoint) || may_extend && strict.has_extended_room() {
+        let queue = self.follow_queue(endpoint, now, usage);
+        let usage = usage.without_background();
+        // A reserve would only slow down a batch job or a crowd.
+        if self.passes_in_crowd(endpoint, now, usage, queue) || self.may_fill(endpoint) {
             return Admission::Allow;
         }
-        let new = Shortage { since: now, last_sent: now };
-        let own = *endpoint.shortage.get_or_insert(new);
-        let shared = if usage.has_room() { own } else { *self.shortage.get_or_insert(new) };
-        let patience = self.patience();
-        let since = own.since.min(shared.since);
-        let deadline = since + patience;
+        // Within its share, it leaves workers to the others.
+        let usage = self.count(endpoint, now, usage);
+        let (strict, may_extend) = self.share(endpoint, now, usage);
+        if strict.has_room() || may_extend && strict.has_extended_room() {
+            return Admission::Allow;
+        }
+        // A pause costs no call.
+        let shortages = self.begin_shortage(endpoint, now, usage);
+        let deadline = shortages[0].since.min(shortages[1].since) + self.patience();
         if now < deadline {
-            if usage.own + usage.own_waiting >= usage.workers {
-                let early = if now < queue.since + SLOW_MIN { usage.own_waiting } else { queue.early.unwrap_or(0) };
-                self.queue = Some(Queue { early: Some(early), ..queue });
-            }
-            return Admission::WaitUntil(if now < queue.settles_at {
-                queue.settles_at.min(deadline)
-            } else {
-                deadline
-            });
+            let is_settling = now < queue.settles_at;
+            return Admission::WaitUntil(if is_settling { queue.settles_at.min(deadline) } else { deadline });
         }
-        self.queue = Some(Queue { early: None, ..queue });
-        let protects_sibling = self.protects_sibling(endpoint, now, usage, since);
-        if queue.early.is_some_and(|early| early * 2 > usage.own_waiting || !protects_sibling) {
-            self.is_fan_out = true;
-            if self.may_fill(endpoint) {
-                return Admission::Allow;
-            }
-        }
+        // A probe notices a recovery while the earlier calls are stuck.
         endpoint.is_extended = false;
-        if strict.has_extended_room() && now >= own.probe_due(patience).max(shared.probe_due(patience)) {
+        if strict.has_extended_room() && shortages.iter().all(|of| now >= of.probe_due(self.patience())) {
             return Admission::Allow;
         }
-        self.next_sample_at = now + LEARNING_PAUSE;
-        endpoint.is_rejected = true;
+        (self.next_sample_at, endpoint.is_rejected) = (now + LEARNING_PAUSE, true);
         Admission::Reject
     }
 
@@ -245,9 +209,11 @@ impl Reserve {
 
     /// Records the end of a call.
     pub fn record_end(&mut self, endpoint: &mut Endpoint, now: Duration, usage: Usage, ending: Ending, took: Duration) {
-        self.is_fan_out &= !usage.alone().has_room();
-        let (is_answer, is_short) = (ending == Ending::Answer, self.shortage.is_some() || !usage.has_room());
-        let fills_pool = is_short && !self.is_fan_out && self.queue.is_none_or(|queue| queue.peak == 0);
+        endpoint.review_crowds(usage);
+        let is_answer = ending == Ending::Answer;
+        let is_short = self.shortage.is_some() || !self.as_connections(endpoint, now, usage).has_room();
+        let is_crowded = endpoint.has_crowd() || self.queue.is_some_and(|queue| queue.peak > 0);
+        let fills_pool = !is_crowded && if usage.parallel > 0 { !usage.has_room() } else { is_short };
         let is_first = is_answer && self.samples < FIRST_SAMPLES && self.next_sample_at <= now + SAMPLE_EVERY;
         if is_first {
             self.first_until = now;
@@ -264,8 +230,19 @@ impl Reserve {
             self.learn(now, took.min(slow), fills_pool);
         }
         endpoint.suspect_until = if is_slow { now + took } else { Duration::ZERO };
+        let is_needed = is_short || endpoint.shortage.is_some();
+        if is_answer {
+            // Longer calls may be queueing for connections, and take them from the siblings.
+            let keeps_up = is_needed && took <= self.patience() * 2;
+            (endpoint.answered_at, endpoint.answering_until) =
+                (now, if keeps_up { now + took.max(slow) } else { Duration::ZERO });
+        }
+        // A crowd of slow calls has been served, so the next one may wait again.
+        if is_answer && endpoint.has_crowd() && !endpoint.is_rejected && usage.own + usage.own_waiting == 0 {
+            (self.shortage, endpoint.shortage, endpoint.crowds) = (None, None, [None; 2]);
+        }
         if is_excused || !is_slow && took <= slow {
-            endpoint.is_extended = is_short || endpoint.shortage.is_some();
+            endpoint.is_extended = is_needed;
             (self.shortage, endpoint.shortage, endpoint.is_rejected) = (None, None, false);
             (self.prompt_at, endpoint.prompt_at) = ([Some(now), self.sibling_prompt_at(endpoint)], Some(now));
         } else if is_slow && self.prompt_at.contains(&endpoint.prompt_at) {
@@ -273,12 +250,12 @@ impl Reserve {
         }
     }
 
-    /// Whether the rule is lifted for a name.
+    /// Whether a name may fill the pool, unless the latest call has failed slowly: its service usually does so or has not
+    /// answered yet, or it works off the backlog of a task queue.
     #[must_use]
     pub fn may_fill(&self, endpoint: &Endpoint) -> bool {
         let has_backlog = self.is_task_queue && endpoint.is_extended;
-        let fans_out = self.is_fan_out && !endpoint.is_rejected;
-        !self.has_hung && (self.samples == 0 || self.usual_shortage > USUALLY || fans_out || has_backlog)
+        !self.has_hung && (self.samples == 0 || self.usual_shortage > USUALLY || has_backlog)
     }
 
     /// Whether calls to a name have just been rejected, and it has not answered in time since.
@@ -297,41 +274,60 @@ impl Reserve {
         (self.usual * SLOW_FACTOR).max(SLOW_MIN)
     }
 
-    fn track_queue(&mut self, endpoint: &Endpoint, now: Duration, usage: Usage) -> Queue {
+    fn follow_queue(&mut self, endpoint: &mut Endpoint, now: Duration, usage: Usage) -> Queue {
+        endpoint.review_crowds(usage);
         if usage.own < usage.workers && usage.own_waiting == 0 && self.shortage.or(endpoint.shortage).is_none() {
             self.queue = None;
         }
-        let (queue, width) = (self.queue.get_or_insert(Queue { since: now, ..Queue::default() }), usage.width());
-        if usage.unscoped() > 0 && width >= usage.workers && width > queue.peak {
-            let gap = (now.saturating_sub(queue.since) + BURST_MIN) / usage.unscoped();
-            let quiet_at = now + gap * QUIET_GAPS;
-            queue.gap_min = if queue.peak > 0 { queue.gap_min.min(gap) } else { gap };
-            let delayed = queue.settles_at + queue.gap_min * GAPS_PER_CALL * (width - queue.peak);
-            queue.settles_at = if queue.peak > 0 { quiet_at.min(delayed) } else { quiet_at };
-            queue.peak = width;
-        }
+        let queue = self.queue.get_or_insert(Queue::new(now));
+        queue.follow(now, usage);
         *queue
     }
 
-    fn is_burst(&self, endpoint: &Endpoint, now: Duration, usage: Usage, queue: Queue) -> bool {
-        let is_only_name = usage.own == usage.endpoint && !self.has_sibling(endpoint, now);
-        let has_settled =
-            if queue.peak > 0 { queue.settles_at <= now.min(queue.since + self.patience()) } else { usage.scoped == 0 };
-        let is_parallel = usage.parallel > 0 && usage.width() - usage.unscoped() >= usage.workers;
-        is_only_name && now < queue.since + self.slow() || has_settled || is_parallel
+    /// In a crowd, the size may be that of a connection pool. So a name that does not answer leaves room to a healthy
+    /// sibling, unless its calls are a fan-out, which ends by itself.
+    fn passes_in_crowd(&self, endpoint: &mut Endpoint, now: Duration, usage: Usage, queue: Queue) -> bool {
+        let kind = usize::from(usage.is_scoped);
+        let crowd = endpoint.crowds[kind].or(usage.is_crowded().then(Crowd::default));
+        let Some(mut crowd) = crowd.filter(|_| !endpoint.is_rejected) else { return false };
+        let since = self.shortage.iter().chain(&endpoint.shortage).map(|of| of.since).min().unwrap_or(now);
+        crowd.is_overtaken |= self.sibling_prompt_at(endpoint) > Some(since + self.slow());
+        crowd.is_fan_out |= !usage.is_scoped && queue.has_settled(now, usage, self.patience());
+        endpoint.crowds[kind] = Some(crowd);
+
+        // The first answers may belong to calls from before a lock.
+        let is_answering = now < endpoint.answering_until && endpoint.answered_at > queue.since + self.slow();
+        let are_siblings_stuck = now >= since + self.patience() && usage.own > usage.endpoint;
+        let has_healthy_sibling = crowd.is_overtaken || self.has_sibling(endpoint, now) && !are_siblings_stuck;
+        is_answering || !self.has_hung && (crowd.is_fan_out || !has_healthy_sibling)
     }
 
-    fn protects_sibling(&self, endpoint: &Endpoint, now: Duration, usage: Usage, since: Duration) -> bool {
-        let has_answered = self.sibling_prompt_at(endpoint) > Some(since + self.slow());
-        self.has_sibling(endpoint, now) && (has_answered || usage.own == usage.endpoint)
+    /// Returns the use that counts against a name.
+    fn count(&self, endpoint: &Endpoint, now: Duration, usage: Usage) -> Usage {
+        let usage = if now < endpoint.answering_until { usage } else { self.as_connections(endpoint, now, usage) };
+        // If all services together exceed the workers, each gets its share as if it were alone.
+        if usage.total + usage.waiting >= usage.workers { usage.alone() } else { usage }
     }
 
-    fn leaves_one(&self, endpoint: &Endpoint, now: Duration) -> bool {
-        !self.is_answering(endpoint, now) && self.has_sibling(endpoint, now)
+    /// Programs have stated their connections as the size. A locked table must then leave some to its siblings.
+    fn as_connections(&self, endpoint: &Endpoint, now: Duration, usage: Usage) -> Usage {
+        if self.has_sibling(endpoint, now) { usage.with_parallel_calls() } else { usage }
     }
 
-    fn is_answering(&self, endpoint: &Endpoint, now: Duration) -> bool {
-        endpoint.is_extended && endpoint.prompt_at.is_some_and(|at| now < at + self.slow())
+    /// Returns the use that must fit the share, and whether the larger share will do. A name that has just been slow does
+    /// not get the pool's last worker, and a busy one leaves the last of the share to a sibling.
+    fn share(&self, endpoint: &Endpoint, now: Duration, usage: Usage) -> (Usage, bool) {
+        let is_busy = usage.endpoint > 0 || usage.own > 0 && now < endpoint.suspect_until;
+        let is_prompt = endpoint.is_extended && endpoint.prompt_at.is_some_and(|at| now < at + self.slow());
+        let leaves_one = is_busy && !is_prompt && self.has_sibling(endpoint, now);
+        (endpoint.as_suspect(now, usage).with_more(leaves_one.into()), endpoint.is_extended || !is_busy)
+    }
+
+    /// Returns the name's shortage, and that of its service if no sibling has room either.
+    fn begin_shortage(&mut self, endpoint: &mut Endpoint, now: Duration, usage: Usage) -> [Shortage; 2] {
+        let new = Shortage { since: now, last_sent: now };
+        let own = *endpoint.shortage.get_or_insert(new);
+        [own, if endpoint.as_suspect(now, usage).has_room() { own } else { *self.shortage.get_or_insert(new) }]
     }
 
     fn has_sibling(&self, endpoint: &Endpoint, now: Duration) -> bool {
@@ -356,13 +352,6 @@ const USUALLY: f64 = 1.0 / 3.0;
 /// Waiting calls hold workers too, so for a fast service the wait stays below a second.
 const PATIENCE_MIN: Duration = Duration::from_millis(750);
 const PATIENCE_FACTOR: u32 = 4;
-
-/// This is added to a queue's age, because a few calls can arrive together by chance.
-const BURST_MIN: Duration = Duration::from_millis(20);
-
-/// Random arrivals rarely fall this far behind their own pace.
-const QUIET_GAPS: u32 = 20;
-const GAPS_PER_CALL: u32 = 3;
 
 /// A rejected task is often lost, and nobody waits for the others.
 const TASK_PATIENCE: Duration = Duration::from_secs(10);

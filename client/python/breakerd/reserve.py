@@ -5,7 +5,7 @@ It is pure: times are nanoseconds since any fixed moment.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 # Any other admission is a time: ask again when the pool changes, and at the latest then.
@@ -13,23 +13,26 @@ ALLOW, REJECT = 0, -1
 
 
 class Usage(NamedTuple):
-    """The use of a pool, without the call that asks or has just ended."""
+    """The use of a pool by all requests but the one whose call asks. A call without a scope is a request of its own."""
 
     workers: int
-    total: int  # The workers that all calls hold, those to this service, and those to this name.
+    total: int  # The requests with a call in flight: to any service, to this one, and to this name.
     own: int
     endpoint: int
-    waiting: int = 0  # The workers that wait for room, and those that do so for this service.
+    waiting: int = 0  # Those whose calls all wait for room: for any service, and for this one.
     own_waiting: int = 0
-    scoped: int = 0  # Those of the latter in a request scope, and those that share it. Both include a call that asks again.
-    parallel: int = 0
+    scoped: int = 0  # How many of `own` and of `own_waiting` are scopes.
+    scoped_waiting: int = 0
+    parallel: int = 0  # The calls in flight to this name beyond one for each request; 0 if the service states its pool.
+    is_scoped: bool = False  # Whether the call is in a scope, and whether its request has a call in flight to this name.
+    has_call: bool = False
 
     def spare(self) -> int:
-        """Returns the workers that would remain after one more call."""
+        """Returns the workers that would remain after one more request."""
         return max(self.workers - self.total - 1, 0)
 
     def has_room(self) -> bool:
-        """Returns whether the usual share allows one more call."""
+        """Returns whether the usual share allows one more request."""
         return self.workers <= 1 or self.own <= SHARE * self.spare()
 
     def has_extended_room(self) -> bool:
@@ -40,9 +43,34 @@ class Usage(NamedTuple):
         """Leaves out the calls to other services."""
         return self._replace(total=self.own)
 
-    def with_one_more(self) -> Usage:
-        """Adds a call to another name of the service."""
-        return self._replace(total=self.total + 1, own=self.own + 1)
+    def with_more(self, held: int) -> Usage:
+        """Adds held workers to the service."""
+        return self._replace(total=self.total + held, own=self.own + held)
+
+    def is_crowded(self) -> bool:
+        """Returns whether the service has more requests than there are workers, with the one that asks."""
+        return self.own + self.own_waiting >= self.workers
+
+    def unscoped_waiting(self) -> int:
+        """Returns the service's waiting calls without a scope."""
+        return self.own_waiting - self.scoped_waiting
+
+    def without_background(self) -> Usage:
+        """In a crowd, a scope counts only scopes. The other calls must neither hold it back nor lift its reserve."""
+        if not (self.is_scoped and self.is_crowded()):
+            return self
+        return self._replace(
+            total=self.total - (self.own - self.scoped),
+            own=self.scoped,
+            endpoint=min(self.endpoint, self.scoped),
+            waiting=max(self.waiting - self.unscoped_waiting(), 0),
+            own_waiting=self.scoped_waiting,
+        )
+
+    def with_parallel_calls(self) -> Usage:
+        """Counts the name's parallel calls as connections, with as many for the request that asks, while they fit the pool."""
+        calls = self.parallel + self.parallel // max(self.endpoint, 1)
+        return self.with_more(calls) if calls and self.own + self.parallel < self.workers else self
 
 
 @dataclass(slots=True)
@@ -60,7 +88,24 @@ class _Queue:
     peak: int = 0
     settles_at: int = 0
     gap_min: int = 0
-    early: int | None = None
+
+    def follow(self, now: int, usage: Usage) -> None:
+        waiting = usage.unscoped_waiting()
+        width = usage.own + waiting
+        if waiting and width >= usage.workers and width > self.peak:
+            gap = (now - self.since + BURST_MIN) // waiting
+            self.gap_min = min(self.gap_min, gap) if self.peak else gap
+            quiet_at, delayed = now + gap * QUIET_GAPS, self.settles_at + self.gap_min * GAPS_PER_CALL * (width - self.peak)
+            self.peak, self.settles_at = width, min(quiet_at, delayed) if self.peak else quiet_at
+
+    def has_settled(self, now: int, usage: Usage, patience: int) -> bool:
+        return self.peak > 0 and usage.unscoped_waiting() > 0 and self.settles_at <= min(now, self.since + patience)
+
+
+@dataclass(slots=True)
+class _Crowd:
+    is_overtaken: bool = False  # Whether a sibling has answered in time while the name waited.
+    is_fan_out: bool = False
 
 
 @dataclass(slots=True)
@@ -72,7 +117,19 @@ class Endpoint:
     suspect_until: int = 0  # Until when it counts as having a call in flight, because it has been slow.
     is_extended: bool = False  # Whether the larger share applies, because it answers in time during a shortage.
     is_rejected: bool = False  # Whether a call has been rejected since it last answered in time.
+    answered_at: int = 0  # When it last answered at any speed, and until when that shows it answering through a shortage.
+    answering_until: int = 0
     shortage: _Shortage | None = None
+    crowds: dict[bool, _Crowd] = field(default_factory=dict)  # By whether the calls have a scope.
+
+    def review_crowds(self, usage: Usage) -> None:
+        """Ends the crowds once the service has room, and the name's wait is over."""
+        if self.crowds and usage.alone().has_room() and not (usage.own_waiting or self.shortage):
+            self.crowds.clear()
+
+    def as_suspect(self, now: int, usage: Usage) -> Usage:
+        """Counts a call in flight for a name that has just been slow."""
+        return usage._replace(own=max(usage.own, 1)) if now < self.suspect_until else usage
 
 
 @dataclass(slots=True)
@@ -87,7 +144,6 @@ class Reserve:
     first_until: int = 0  # When the latest of the first samples ended. Calls that began earlier count too.
     agent_due: int | None = None  # Until when calls wait for the agent's first reply; 0 once it has come.
     has_hung: bool = False  # Whether the latest call was slow and got no answer.
-    is_fan_out: bool = False
     queue: _Queue | None = None
     prompt_at: tuple[int | None, int | None] = (None, None)  # Of the last two names that answered in time, the latest first.
     shortage: _Shortage | None = None
@@ -106,7 +162,7 @@ class Reserve:
 
     def awaits_agent(self, now: int, usage: Usage) -> int | None:
         """Returns until when a call waits for that reply. This comes before `admit`, in any mode."""
-        if self.samples or usage.has_room():
+        if self.samples or usage.has_call or usage.has_room():
             return None
         if self.agent_due is None:
             self.agent_due = now + AGENT_WAIT
@@ -114,47 +170,29 @@ class Reserve:
 
     def admit(self, endpoint: Endpoint, now: int, usage: Usage) -> int:
         """Decides a call."""
-        patience = self.patience()
-        is_overdue = self.shortage is not None and now >= self.shortage.since + patience
-        unscoped = max(usage.own_waiting - usage.scoped, 0)
-        width = usage.own + unscoped + max(usage.parallel - 1, 0)
-        queue = self._track_queue(endpoint, now, usage, unscoped, width)
-        is_only_name = usage.own == usage.endpoint and not self._has_sibling(endpoint, now)
-        has_settled = queue.settles_at <= min(now, queue.since + patience) if queue.peak else not usage.scoped
-        is_parallel = usage.parallel > 0 and width - unscoped >= usage.workers
-        is_wide = width >= usage.workers and ((is_only_name and now < queue.since + self.slow()) or has_settled or is_parallel)
-        self.is_fan_out = (is_wide and not is_overdue) or (self.is_fan_out and not usage.alone().has_room())
-        has_answered = self._is_answering(endpoint, now) and (endpoint.prompt_at or 0) > queue.since + self.slow()
-        if (queue.peak or usage.scoped) and usage.own + usage.own_waiting >= usage.workers and has_answered:
+        # Its request holds a worker already.
+        if usage.has_call:
             return ALLOW
-        if usage.total + usage.waiting >= usage.workers:
-            usage = usage.alone()
-        is_busy = usage.endpoint > 0 or (usage.own > 0 and now < endpoint.suspect_until)
-        if now < endpoint.suspect_until:
-            usage = usage._replace(own=max(usage.own, 1))
-        strict = usage.with_one_more() if is_busy and self._leaves_one(endpoint, now) else usage
-        may_extend = endpoint.is_extended or not is_busy
-        if strict.has_room() or self._may_fill(endpoint) or (may_extend and strict.has_extended_room()):
+        queue = self._follow_queue(endpoint, now, usage)
+        usage = usage.without_background()
+        # A reserve would only slow down a batch job or a crowd.
+        if self._passes_in_crowd(endpoint, now, usage, queue) or self._may_fill(endpoint):
             return ALLOW
-        endpoint.shortage = shared = endpoint.shortage or _Shortage(now, now)
-        if not usage.has_room():
-            self.shortage = shared = self.shortage or _Shortage(now, now)
-        since = min(endpoint.shortage.since, shared.since)
-        deadline = since + patience
+        # Within its share, it leaves workers to the others.
+        usage = self._count(endpoint, now, usage)
+        strict, may_extend = self._share(endpoint, now, usage)
+        if strict.has_room() or (may_extend and strict.has_extended_room()):
+            return ALLOW
+        # A pause costs no call.
+        shortages = self._begin_shortage(endpoint, now, usage)
+        deadline = min(of.since for of in shortages) + self.patience()
         if now < deadline:
-            if usage.own + usage.own_waiting >= usage.workers:
-                queue.early = usage.own_waiting if now < queue.since + SLOW_MIN else queue.early or 0
             return queue.settles_at if now < queue.settles_at < deadline else deadline
-        early, queue.early = queue.early, None
-        if early is not None and (early * 2 > usage.own_waiting or not self._protects_sibling(endpoint, now, usage, since)):
-            self.is_fan_out = True
-            if self._may_fill(endpoint):
-                return ALLOW
+        # A probe notices a recovery while the earlier calls are stuck.
         endpoint.is_extended = False
-        if strict.has_extended_room() and now >= max(endpoint.shortage.probe_due(patience), shared.probe_due(patience)):
+        if strict.has_extended_room() and all(now >= of.probe_due(self.patience()) for of in shortages):
             return ALLOW
-        self.next_sample_at = now + LEARNING_PAUSE
-        endpoint.is_rejected = True
+        self.next_sample_at, endpoint.is_rejected = now + LEARNING_PAUSE, True
         return REJECT
 
     def record_sent(self, endpoint: Endpoint, now: int) -> None:
@@ -165,9 +203,10 @@ class Reserve:
 
     def record_end(self, endpoint: Endpoint, now: int, usage: Usage, took: int, *, is_answer: bool) -> bool:
         """Records the end of a call that was not cancelled. Returns whether it ended in time."""
-        self.is_fan_out = self.is_fan_out and not usage.alone().has_room()
-        is_short = self.shortage is not None or not usage.has_room()
-        fills_pool = is_short and not self.is_fan_out and not (self.queue and self.queue.peak)
+        endpoint.review_crowds(usage)
+        is_short = self.shortage is not None or not self._as_connections(endpoint, now, usage).has_room()
+        is_crowded = endpoint.crowds or (self.queue and self.queue.peak)
+        fills_pool = not is_crowded and (not usage.has_room() if usage.parallel else is_short)
         is_first = is_answer and self.samples < FIRST_SAMPLES and self.next_sample_at <= now + SAMPLE_EVERY
         if is_first:
             self.first_until = now
@@ -181,9 +220,18 @@ class Reserve:
         if is_answer and now >= self.next_sample_at and not (is_slow and is_short):
             self._learn(now, min(took, slow), fills_pool)
         endpoint.suspect_until = now + took if is_slow else 0
+        is_needed = is_short or endpoint.shortage is not None
+        if is_answer:
+            # Longer calls may be queueing for connections, and take them from the siblings.
+            keeps_up = is_needed and took <= self.patience() * 2
+            endpoint.answered_at, endpoint.answering_until = now, now + max(took, slow) if keeps_up else 0
+        # A crowd of slow calls has been served, so the next one may wait again.
+        if is_answer and endpoint.crowds and not (endpoint.is_rejected or usage.own or usage.own_waiting):
+            self.shortage = endpoint.shortage = None
+            endpoint.crowds.clear()
         is_in_time = is_excused or (not is_slow and took <= slow)
         if is_in_time:
-            endpoint.is_extended = is_short or endpoint.shortage is not None
+            endpoint.is_extended = is_needed
             self.shortage = endpoint.shortage = None
             endpoint.is_rejected = False
             self.prompt_at, endpoint.prompt_at = (now, self._sibling_prompt_at(endpoint)), now
@@ -199,31 +247,53 @@ class Reserve:
         """Returns how long calls wait for an answer in time."""
         return max(self.usual * PATIENCE_FACTOR, TASK_PATIENCE if self.is_task_queue else PATIENCE_MIN)
 
-    def _track_queue(self, endpoint: Endpoint, now: int, usage: Usage, unscoped: int, width: int) -> _Queue:
+    def _follow_queue(self, endpoint: Endpoint, now: int, usage: Usage) -> _Queue:
+        endpoint.review_crowds(usage)
         if self.queue is None or (usage.own < usage.workers and not (usage.own_waiting or self.shortage or endpoint.shortage)):
             self.queue = _Queue(now)
-        queue = self.queue
-        if unscoped and width >= usage.workers and width > queue.peak:
-            gap = (now - queue.since + BURST_MIN) // unscoped
-            queue.gap_min = min(queue.gap_min, gap) if queue.peak else gap
-            quiet_at, delayed = now + gap * QUIET_GAPS, queue.settles_at + queue.gap_min * GAPS_PER_CALL * (width - queue.peak)
-            queue.peak, queue.settles_at = width, min(quiet_at, delayed) if queue.peak else quiet_at
-        return queue
+        self.queue.follow(now, usage)
+        return self.queue
+
+    def _passes_in_crowd(self, endpoint: Endpoint, now: int, usage: Usage, queue: _Queue) -> bool:
+        """A name that does not answer leaves room to a healthy sibling, unless its calls are a fan-out."""
+        if endpoint.is_rejected or not (usage.is_crowded() or usage.is_scoped in endpoint.crowds):
+            return False
+        crowd = endpoint.crowds.setdefault(usage.is_scoped, _Crowd())
+        since = min((of.since for of in (self.shortage, endpoint.shortage) if of), default=now)
+        crowd.is_overtaken |= (self._sibling_prompt_at(endpoint) or 0) > since + self.slow()
+        crowd.is_fan_out |= not usage.is_scoped and queue.has_settled(now, usage, self.patience())
+        # The first answers may belong to calls from before a lock.
+        is_answering = now < endpoint.answering_until and endpoint.answered_at > queue.since + self.slow()
+        are_siblings_stuck = now >= since + self.patience() and usage.own > usage.endpoint
+        has_healthy_sibling = crowd.is_overtaken or (self._has_sibling(endpoint, now) and not are_siblings_stuck)
+        return is_answering or (not self.has_hung and (crowd.is_fan_out or not has_healthy_sibling))
 
     def _may_fill(self, endpoint: Endpoint) -> bool:
         has_backlog = self.is_task_queue and endpoint.is_extended
-        fans_out = self.is_fan_out and not endpoint.is_rejected
-        return not self.has_hung and (self.samples == 0 or self.usual_shortage > USUALLY or fans_out or has_backlog)
+        return not self.has_hung and (self.samples == 0 or self.usual_shortage > USUALLY or has_backlog)
 
-    def _protects_sibling(self, endpoint: Endpoint, now: int, usage: Usage, since: int) -> bool:
-        has_answered = (self._sibling_prompt_at(endpoint) or 0) > since + self.slow()
-        return self._has_sibling(endpoint, now) and (has_answered or usage.own == usage.endpoint)
+    def _count(self, endpoint: Endpoint, now: int, usage: Usage) -> Usage:
+        """Returns the use that counts against a name."""
+        usage = usage if now < endpoint.answering_until else self._as_connections(endpoint, now, usage)
+        # If all services together exceed the workers, each gets its share as if it were alone.
+        return usage.alone() if usage.total + usage.waiting >= usage.workers else usage
 
-    def _leaves_one(self, endpoint: Endpoint, now: int) -> bool:
-        return not self._is_answering(endpoint, now) and self._has_sibling(endpoint, now)
+    def _as_connections(self, endpoint: Endpoint, now: int, usage: Usage) -> Usage:
+        return usage.with_parallel_calls() if usage.parallel and self._has_sibling(endpoint, now) else usage
 
-    def _is_answering(self, endpoint: Endpoint, now: int) -> bool:
-        return endpoint.is_extended and _is_within(endpoint.prompt_at, self.slow(), now)
+    def _share(self, endpoint: Endpoint, now: int, usage: Usage) -> tuple[Usage, bool]:
+        """Returns the use that must fit the share, and whether the larger share will do."""
+        is_busy = usage.endpoint > 0 or (usage.own > 0 and now < endpoint.suspect_until)
+        is_prompt = endpoint.is_extended and _is_within(endpoint.prompt_at, self.slow(), now)
+        leaves_one = is_busy and not is_prompt and self._has_sibling(endpoint, now)
+        return endpoint.as_suspect(now, usage).with_more(leaves_one), endpoint.is_extended or not is_busy
+
+    def _begin_shortage(self, endpoint: Endpoint, now: int, usage: Usage) -> tuple[_Shortage, _Shortage]:
+        """Returns the name's shortage, and that of its service if no sibling has room either."""
+        endpoint.shortage = shared = endpoint.shortage or _Shortage(now, now)
+        if not endpoint.as_suspect(now, usage).has_room():
+            self.shortage = shared = self.shortage or _Shortage(now, now)
+        return endpoint.shortage, shared
 
     def _has_sibling(self, endpoint: Endpoint, now: int) -> bool:
         return _is_within(self._sibling_prompt_at(endpoint), PROMPT_FOR, now)

@@ -23,10 +23,10 @@ class ServicePool:
     size: int = 0
     answered_at: tuple[int | None, int | None] = (None, None)
 
-    def admit(self, name: PooledName, now: int, usage: Usage, reserve: Reserve) -> int:
-        """Decides a call."""
-        connections = Usage(self.size, usage.own, usage.endpoint, 0)
-        if usage.endpoint == 0 or connections.with_one_more().has_room():
+    def admit(self, name: PooledName, now: int, held: tuple[int, int], usage: Usage, reserve: Reserve) -> int:
+        """Decides a call. `held` has the other calls in flight: to the service, and to the name."""
+        connections = Usage(self.size, *held, 0)
+        if connections.own == 0 or connections.with_more(1).has_room():
             name.waits_since = name.overtaken_at = None
         sibling = self._sibling_answered_at(name)
         if sibling is None or now >= sibling + PROMPT_FOR or connections.has_room():
@@ -40,8 +40,8 @@ class ServicePool:
         if now >= deadline:
             return ALLOW
         is_stuck = name.overtaken_at is not None and sibling >= name.overtaken_at + patience and now < sibling + patience
-        workers = usage._replace(total=usage.total + usage.own_waiting, own=usage.own + usage.own_waiting)
-        return REJECT if is_stuck or not workers.has_room() else deadline
+        has_worker = usage.has_call or usage.with_more(usage.own_waiting).has_room()
+        return REJECT if is_stuck or not has_worker else deadline
 
     def record_answer(self, name: PooledName, now: int, took: int, reserve: Reserve) -> None:
         """Records a success or an ignored answer."""

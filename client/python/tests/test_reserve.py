@@ -20,10 +20,11 @@ def run_step(reserve: Reserve, pool: ServicePool, endpoint: Endpoint, name: Pool
     step = defaultdict(int, {"workers": 32} | step)
     now, own = step["at"] * MS, step["own"]
     usage = Usage(step["workers"], own + step["others"], own, own - step["siblings"], step["waiting"], step["own_waiting"])
-    usage = usage._replace(scoped=step["scoped"], parallel=step["parallel"])
+    usage = usage._replace(**{key: step[key] for key in ("scoped", "scoped_waiting", "parallel", "is_scoped", "has_call")})
+    held = (own + step["calls"], usage.endpoint + step["calls"])
     match step["op"]:
         case "admit" | "pool_admit" as op:
-            admission = reserve.admit(endpoint, now, usage) if op == "admit" else pool.admit(name, now, usage, reserve)
+            admission = reserve.admit(endpoint, now, usage) if op == "admit" else pool.admit(name, now, held, usage, reserve)
             return {ALLOW: "allow", REJECT: "reject"}.get(admission, admission / MS)
         case "await":
             due = reserve.awaits_agent(now, usage)

@@ -2,6 +2,7 @@
 
 mod queued;
 mod slots;
+mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -13,11 +14,11 @@ use tokio::time::Instant;
 
 use super::reports::{Due, Reports};
 use super::size::Size;
-use super::waiting_requests::WaitingRequests;
 use crate::fast_path::entry::ServiceEntry;
 use crate::fast_path::stripes::Sums;
 use crate::request::RequestId;
-use crate::reserve::{Admission, Ending, Endpoint, PooledName, Reserve, ServicePool, Usage, service_of};
+use crate::reserve::scopes::{Place, Scopes, State};
+use crate::reserve::{Admission, Connections, Ending, Endpoint, PooledName, Reserve, ServicePool, Usage, service_of};
 use crate::wire::Reason;
 use crate::wire::workers::{Limits, PoolDetails, PoolReport, ReserveMode, SINCE, SizeSource};
 
@@ -38,6 +39,7 @@ pub(crate) struct Ledger {
     /// The calls in flight to all services.
     total: u32,
     waiting: u32,
+    scopes: Scopes,
     /// The calls that wait for a permit, and whether they have ever taken the reserve.
     queued_calls: u32,
     has_warned: bool,
@@ -60,7 +62,6 @@ pub(crate) struct Ledger {
 struct Root {
     reserve: Reserve,
     pool: ServicePool,
-    requests: WaitingRequests,
     held: u32,
     waiting: u32,
     queued_calls: u32,
@@ -77,7 +78,7 @@ struct Share {
     counts: Counts,
     /// The calls in flight without a worker, when they were last counted.
     striped: u32,
-    waiting: BTreeMap<WorkerId, (oneshot::Sender<Decision>, Option<RequestId>)>,
+    waiting: BTreeMap<WorkerId, oneshot::Sender<Decision>>,
     wait_until: Duration,
 }
 
@@ -93,6 +94,7 @@ struct Counts {
 #[derive(Clone, Copy, Debug)]
 struct Call {
     service: usize,
+    request: Option<RequestId>,
     stage: Stage,
     is_resting: bool,
     /// Whether it runs in a slot that a guard holds.
@@ -145,6 +147,7 @@ impl Ledger {
             is_exact: size.is_small(),
             total: 0,
             waiting: 0,
+            scopes: Scopes::default(),
             queued_calls: 0,
             has_warned: false,
             roots: Vec::new(),
@@ -212,7 +215,7 @@ impl Ledger {
         self.recount(service);
         let mean = news.fast_nanos.saturating_add(news.slow_nanos).checked_div(news.fast + news.slow);
         if let Some(nanos) = mean.filter(|_| !self.needs_worker(service)) {
-            self.record_end(now, service, Ending::Answer, Duration::from_nanos(nanos));
+            self.record_end(now, service, None, Ending::Answer, Duration::from_nanos(nanos));
         }
         self.settle(now);
     }
@@ -226,17 +229,18 @@ impl Ledger {
         outer: Option<WorkerId>,
         request: Option<RequestId>,
     ) -> Option<(WorkerId, Option<oneshot::Receiver<Decision>>)> {
-        let (id, service) = self.add_call(now, entry, outer)?;
-        if self.admit(now, service, self.usage_beside_queued(service, false)) == Admission::Allow {
+        let (id, service) = self.add_call(now, entry, outer, request)?;
+        if self.admit(now, service, self.usage_beside_queued(service, request, false)) == Admission::Allow {
             self.update(id, |call| call.stage = Stage::Admitted);
             if self.waiting > 0 {
+                self.decide_rest_of_request(now, service, id);
                 self.decide_waiting(now);
             }
             return Some((id, None));
         }
         let (sender, receiver) = oneshot::channel();
-        self.shares[service].waiting.insert(id, (sender, request));
-        self.roots[self.shares[service].root].requests.count(request, 1);
+        self.shares[service].waiting.insert(id, sender);
+        self.scopes.count(request, self.place(service), State::Waiting, 1);
         self.roots[self.shares[service].root].waiting += 1;
         self.waiting += 1;
         self.queued.insert(service);
@@ -270,10 +274,11 @@ impl Ledger {
     /// Removes a call, with its ending and duration unless it says nothing about the service.
     pub(super) fn leave(&mut self, now: Instant, id: WorkerId, end: Option<(Ending, Duration)>) {
         self.update(id, |call| call.stage = Stage::Outside);
-        let Some(Call { service, outer, .. }) = self.calls.remove(&id) else { return };
+        let Some(&Call { service, request, outer, .. }) = self.calls.get(&id) else { return };
         self.dequeue(service, id);
+        self.calls.remove(&id);
         if let Some((ending, took)) = end {
-            self.record_end(now, service, ending, took);
+            self.record_end(now, service, request, ending, took);
         }
         if let Some(outer) = outer {
             self.update(outer, |call| call.inner_calls -= 1);
@@ -286,6 +291,7 @@ impl Ledger {
         now: Instant,
         entry: &Arc<ServiceEntry>,
         outer: Option<WorkerId>,
+        request: Option<RequestId>,
     ) -> Option<(WorkerId, usize)> {
         let service = self.index_of(entry)?;
         let id = self.next_id;
@@ -293,7 +299,15 @@ impl Ledger {
         self.reports.record_call(service);
         self.calls.insert(
             id,
-            Call { service, stage: Stage::Outside, is_resting: false, is_in_held_slot: false, outer, inner_calls: 0 },
+            Call {
+                service,
+                request,
+                stage: Stage::Outside,
+                is_resting: false,
+                is_in_held_slot: false,
+                outer,
+                inner_calls: 0,
+            },
         );
         self.settle(now);
         if let Some(outer) = outer {
@@ -352,7 +366,8 @@ impl Ledger {
         counts.held = counts.held + after.held - before.held;
         counts.sent = counts.sent + after.sent - before.sent;
         counts.by_page = counts.by_page + after.by_page - before.by_page;
-        let service = call.service;
+        let Call { service, request, .. } = *call;
+        self.scopes.count(request, self.place(service), State::InFlight, after.held as i32 - before.held as i32);
         self.change_held(service, before.held, after.held);
     }
 
@@ -378,19 +393,18 @@ impl Ledger {
         (&mut self.roots[share.root].reserve, &mut share.endpoint)
     }
 
-    fn usage(&self, service: usize, is_waiting: bool) -> Usage {
+    fn place(&self, service: usize) -> Place {
+        Place { service: self.shares[service].root, name: service }
+    }
+
+    fn usage(&self, service: usize, request: Option<RequestId>, is_waiting: bool) -> Usage {
         let (share, root) = (&self.shares[service], &self.roots[self.shares[service].root]);
-        let [waiting, own_waiting] = [self.waiting, root.waiting].map(|calls| calls - u32::from(is_waiting));
-        Usage {
-            workers: self.size.workers,
-            total: self.total,
-            own: root.held,
-            endpoint: share.held(),
-            waiting,
-            own_waiting,
-            scoped: root.requests.scoped,
-            parallel: root.requests.parallel,
-        }
+        let is_counted = u32::from(is_waiting && request.is_none());
+        let [waiting, own_waiting] = [self.waiting, root.waiting].map(|calls| calls - is_counted);
+        let (workers, total, own, endpoint) = (self.size.workers, self.total, root.held, share.held());
+        let calls = Usage { workers, total, own, endpoint, waiting, own_waiting, ..Usage::default() };
+        let usage = self.scopes.by_request(calls, request, self.place(service));
+        Usage { parallel: if root.connections().is_some() { 0 } else { usage.parallel }, ..usage }
     }
 
     /// Applies the rule in the service's mode.
@@ -400,12 +414,14 @@ impl Ledger {
         let unstated = if is_wanted && !self.has_old_agent { ReserveMode::Enforce } else { ReserveMode::Off };
         let mode = self.shares[service].limits.as_ref().map_or(unstated, |limits| limits.mode);
         let (now, has_old_agent) = (now - self.origin, self.has_old_agent);
+        let held =
+            Connections { own: self.roots[self.shares[service].root].held, endpoint: self.shares[service].held() };
         let Share { root, endpoint, pooled, .. } = &mut self.shares[service];
         let Root { reserve, pool, .. } = &mut self.roots[*root];
         if let Some(until) = reserve.awaits_agent(now, usage).filter(|_| !has_old_agent) {
             return Admission::WaitUntil(until);
         }
-        let mut decide = || match pool.admit(pooled, now, usage, reserve) {
+        let mut decide = || match pool.admit(pooled, now, held, usage, reserve) {
             Admission::Allow => reserve.admit(endpoint, now, usage),
             refusal => refusal,
         };
@@ -419,8 +435,8 @@ impl Ledger {
         Admission::Allow
     }
 
-    fn record_end(&mut self, now: Instant, service: usize, ending: Ending, took: Duration) {
-        let (usage, now) = (self.usage(service, false), now - self.origin);
+    fn record_end(&mut self, now: Instant, service: usize, request: Option<RequestId>, ending: Ending, took: Duration) {
+        let (usage, now) = (self.usage(service, request, false), now - self.origin);
         let Share { root, endpoint, pooled, .. } = &mut self.shares[service];
         let Root { reserve, pool, .. } = &mut self.roots[*root];
         reserve.record_end(endpoint, now, usage, ending, took);
@@ -444,45 +460,6 @@ impl Ledger {
         if std::mem::replace(&mut self.is_exact, is_exact) != is_exact {
             self.publish_needs();
         }
-    }
-
-    /// Decides the waiting calls in the order of their arrival.
-    fn decide_waiting(&mut self, now: Instant) {
-        let first = |ledger: &Self, service: usize| Some((*ledger.shares[service].waiting.keys().next()?, service));
-        let mut next: BTreeMap<_, _> =
-            std::mem::take(&mut self.queued).into_iter().filter_map(|service| first(self, service)).collect();
-        while let Some((id, service)) = next.pop_first() {
-            match self.admit(now, service, self.usage_beside_queued(service, true)) {
-                Admission::Allow => self.allow_waiting(service, id),
-                Admission::Reject => self.reject_waiting(service, id),
-                Admission::WaitUntil(until) => {
-                    self.shares[service].wait_until = until;
-                    self.queued.insert(service);
-                    continue;
-                }
-            }
-            next.extend(first(self, service));
-        }
-    }
-
-    fn dequeue(&mut self, service: usize, id: WorkerId) -> Option<oneshot::Sender<Decision>> {
-        let (caller, request) = self.shares[service].waiting.remove(&id)?;
-        self.roots[self.shares[service].root].requests.count(request, -1);
-        self.roots[self.shares[service].root].waiting -= 1;
-        self.waiting -= 1;
-        Some(caller)
-    }
-
-    fn allow_waiting(&mut self, service: usize, id: WorkerId) {
-        let Some(caller) = self.dequeue(service, id) else { return };
-        self.update(id, |call| call.stage = Stage::Admitted);
-        caller.send(Ok(())).ok();
-    }
-
-    fn reject_waiting(&mut self, service: usize, id: WorkerId) {
-        let Some(caller) = self.dequeue(service, id) else { return };
-        self.reports.record_rejection(service, |of| &mut of.rejected);
-        caller.send(Err(self.full_reason(service))).ok();
     }
 
     fn full_reason(&self, service: usize) -> Reason {

@@ -18,6 +18,8 @@ use crate::wire::{CallReport, Outcome, Reason};
 pub(crate) struct Worker {
     pool: Arc<Pool>,
     id: WorkerId,
+    /// Keeps another scope from getting the id under which the call is counted.
+    _scope: Option<RequestScope>,
     /// Since when the call has been in flight, unless it rests, and for how long it was before that.
     since: Option<Instant>,
     earlier: Duration,
@@ -36,7 +38,7 @@ impl Worker {
         let scope = RequestScope::current();
         let request = scope.as_ref().map(RequestScope::id);
         let Some((id, pending)) = pool.ledger().enter(now, entry, outer, request) else { return Ok(None) };
-        let worker = Self::new(pool, id);
+        let worker = Self::new(pool, id, scope);
         let Some(mut pending) = pending else { return Ok(Some(worker)) };
         let deadline = deadline::limit(None).map(|limit| now + limit);
         let decision = loop {
@@ -55,12 +57,14 @@ impl Worker {
         outer: Option<WorkerId>,
         is_queued: bool,
     ) -> Result<Option<Self>, Reason> {
-        let id = pool.ledger().try_enter(Instant::now(), entry, outer, is_queued)?;
-        Ok(id.map(|id| Self::new(pool, id)))
+        let scope = RequestScope::current();
+        let request = scope.as_ref().map(RequestScope::id);
+        let id = pool.ledger().try_enter(Instant::now(), entry, outer, request, is_queued)?;
+        Ok(id.map(|id| Self::new(pool, id, scope)))
     }
 
-    fn new(pool: &Arc<Pool>, id: WorkerId) -> Self {
-        Self { pool: Arc::clone(pool), id, since: None, earlier: Duration::ZERO, ending: None }
+    fn new(pool: &Arc<Pool>, id: WorkerId, scope: Option<RequestScope>) -> Self {
+        Self { pool: Arc::clone(pool), id, _scope: scope, since: None, earlier: Duration::ZERO, ending: None }
     }
 
     pub(crate) fn id(&self) -> WorkerId {

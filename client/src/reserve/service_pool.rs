@@ -8,7 +8,7 @@
 //! 2. **Beyond that, a call waits**, and an answer of its name begins that wait again.
 //! 3. **It is rejected while other names answer**, once they have done so for the reserve's wait of 0.75 s. A single
 //!    answer is not enough, because one name is the last before a restart, and one the first after it.
-//! 4. **Waiting calls hold workers.** After 0.75 s, those beyond the service's share of the workers are rejected.
+//! 4. **Waiting calls hold workers.** After 0.75 s, requests beyond the service's share of the workers are rejected.
 //! 5. **After 10 s without any answer, all calls are allowed.** They wait in the pool itself, where its timeout and the
 //!    agent's limit on a total hang apply.
 
@@ -33,6 +33,13 @@ pub(crate) struct PooledName {
     overtaken_at: Option<Duration>,
 }
 
+/// The other calls in flight, whichever request they belong to: to the service, and to the name.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Connections {
+    pub(crate) own: u32,
+    pub(crate) endpoint: u32,
+}
+
 impl PooledName {
     pub(crate) fn is_beyond_share(&self) -> bool {
         self.waits_since.is_some()
@@ -41,10 +48,17 @@ impl PooledName {
 
 impl ServicePool {
     /// Decides a call. It must see every call of the service.
-    pub(crate) fn admit(&self, name: &mut PooledName, now: Duration, usage: Usage, reserve: &Reserve) -> Admission {
-        let connections = Usage { workers: self.size, total: usage.own, own: usage.endpoint, ..usage };
+    pub(crate) fn admit(
+        &self,
+        name: &mut PooledName,
+        now: Duration,
+        held: Connections,
+        usage: Usage,
+        reserve: &Reserve,
+    ) -> Admission {
+        let connections = Usage { workers: self.size, total: held.own, own: held.endpoint, ..Usage::default() };
         // The next waiting call takes a single free connection, so that does not end the wait.
-        if usage.endpoint == 0 || connections.with_one_more().has_room() {
+        if held.endpoint == 0 || connections.with_more(1).has_room() {
             (name.waits_since, name.overtaken_at) = (None, None);
         }
         let sibling = self.sibling_answered_at(name).filter(|at| now < *at + PROMPT_FOR && !connections.has_room());
@@ -54,13 +68,13 @@ impl ServicePool {
             name.overtaken_at.get_or_insert(sibling);
         }
         let is_stuck = name.overtaken_at.is_some_and(|at| sibling >= at + patience) && now < sibling + patience;
-        let workers = Usage { total: usage.total + usage.own_waiting, own: usage.own + usage.own_waiting, ..usage };
+        let has_worker = usage.has_call || usage.with_more(usage.own_waiting).has_room();
         let deadline = since.max(sibling) + SILENCE_MAX;
         if now < since + patience {
             Admission::WaitUntil(since + patience)
         } else if now >= deadline {
             Admission::Allow
-        } else if is_stuck || !workers.has_room() {
+        } else if is_stuck || !has_worker {
             Admission::Reject
         } else {
             Admission::WaitUntil(deadline)

@@ -34,12 +34,16 @@ fn run_step(
         waiting: number("waiting"),
         own_waiting: number("own_waiting"),
         scoped: number("scoped"),
+        scoped_waiting: number("scoped_waiting"),
         parallel: number("parallel"),
+        is_scoped: step["is_scoped"] == true,
+        has_call: step["has_call"] == true,
     };
+    let held = Connections { own: own + number("calls"), endpoint: usage.endpoint + number("calls") };
     match step["op"].as_str().unwrap() {
         "admit" => return describe(reserve.admit(endpoint, now, usage)),
         "await" => return describe(reserve.awaits_agent(now, usage).map_or(Admission::Allow, Admission::WaitUntil)),
-        "pool_admit" => return describe(pool.admit(name, now, usage, reserve)),
+        "pool_admit" => return describe(pool.admit(name, now, held, usage, reserve)),
         "pool_size" => pool.size = number("size"),
         "pool_answer" => pool.record_answer(name, now, took, reserve),
         "adopt" => reserve.adopt(serde_json::from_value(step["known"].clone()).unwrap()),

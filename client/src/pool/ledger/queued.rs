@@ -7,6 +7,7 @@ use tokio::time::Instant;
 
 use super::{Ledger, Root, Stage, WorkerId};
 use crate::fast_path::entry::ServiceEntry;
+use crate::request::RequestId;
 use crate::reserve::{Admission, Usage};
 use crate::wire::Reason;
 use crate::wire::waiting::WAITING_MAX;
@@ -19,10 +20,11 @@ impl Ledger {
         now: Instant,
         entry: &Arc<ServiceEntry>,
         outer: Option<WorkerId>,
+        request: Option<RequestId>,
         is_queued: bool,
     ) -> Result<Option<WorkerId>, Reason> {
-        let Some((id, service)) = self.add_call(now, entry, outer) else { return Ok(None) };
-        let mut usage = self.usage(service, false);
+        let Some((id, service)) = self.add_call(now, entry, outer, request) else { return Ok(None) };
+        let mut usage = self.usage(service, request, false);
         usage.waiting += self.queued_calls - u32::from(is_queued);
         usage.own_waiting += self.roots[self.shares[service].root].queued_calls - u32::from(is_queued);
         if self.admit(now, service, usage) != Admission::Allow {
@@ -74,8 +76,9 @@ impl Ledger {
         self.root_of(entry).map_or(Duration::ZERO, |root| root.reserve.slow())
     }
 
-    pub(super) fn usage_beside_queued(&self, service: usize, is_waiting: bool) -> Usage {
-        Usage { total: self.total + self.queued_calls, ..self.usage(service, is_waiting) }
+    pub(super) fn usage_beside_queued(&self, service: usize, request: Option<RequestId>, is_waiting: bool) -> Usage {
+        let usage = self.usage(service, request, is_waiting);
+        Usage { total: usage.total + self.queued_calls, ..usage }
     }
 
     fn root_of(&mut self, entry: &ServiceEntry) -> Option<&mut Root> {

@@ -68,7 +68,18 @@ async fn main() -> Result<(), Box<dyn Error>> {
                 }
             }
             ["burst", name, calls] => {
-                answer = burst(&client, name, calls.parse()?, &release, &mut held).await.to_string();
+                let load = Load { requests: calls.parse()?, calls: 1, ..Load::default() };
+                answer = load.start(&client.service(name), &release, &mut held).await.to_string();
+            }
+            ["requests", name, requests, calls, ms, scope] => {
+                let load = Load {
+                    requests: requests.parse()?,
+                    calls: calls.parse()?,
+                    gap: Duration::from_millis(20),
+                    took: Duration::from_millis(ms.parse()?),
+                    is_scoped: scope == "scoped",
+                };
+                answer = load.start(&client.service(name), &release, &mut held).await.to_string();
             }
             ["queue", name, calls, ms] => {
                 queue(client.service(name), calls.parse()?, ms.parse()?, &queued).await;
@@ -277,33 +288,6 @@ async fn guard<T>(service: Service, work: impl Future<Output = Result<T, Wrapped
 
 fn wrap(error: impl Error + Send + Sync + 'static) -> Wrapped {
     Wrapped(Box::new(error))
-}
-
-async fn burst(
-    client: &Client,
-    name: &str,
-    calls: usize,
-    release: &watch::Sender<()>,
-    held: &mut JoinSet<()>,
-) -> usize {
-    let (decided, mut decisions) = mpsc::unbounded_channel();
-    for _ in 0..calls {
-        let (service, decided, mut released) = (client.service(name), decided.clone(), release.subscribe());
-        held.spawn(async move {
-            let work = async move {
-                decided.send(()).ok();
-                drop(decided);
-                released.changed().await
-            };
-            service.call(work, |_| CallReport::success()).await.ok();
-        });
-    }
-    drop(decided);
-    let mut started = 0;
-    while decisions.recv().await.is_some() {
-        started += 1;
-    }
-    started
 }
 
 fn host(client: &Client, url: &str) -> Service {

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `call NAMES ACTION TIMES` | guards nested in the order of the comma-separated names; each wraps the error of the next | that of the last call: `ok`, `failed`, or `rejected RETRY_MS MESSAGE` |
 //! | `burst NAME CALLS` | starts concurrent calls, which stay in flight | how many were allowed |
+//! | `requests NAME REQUESTS CALLS MILLISECONDS SCOPE` | starts requests 20 ms apart, each with concurrent calls, and in a request scope if `SCOPE` is `scoped`. The calls take that time, or stay in flight if it is 0 | how many calls were allowed, once all are decided |
 //! | `release` | lets them succeed | `ok` |
 //! | `queue NAME CALLS MILLISECONDS` | starts calls with that `wait`, 20 ms apart | `ok` |
 //! | `queued` | reads all their results so far, in order | the waits of allowed calls and the codes of rejections, or `-` |

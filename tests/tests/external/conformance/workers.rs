@@ -108,6 +108,34 @@ pub(crate) fn more_calls_than_workers_are_a_fan_out(language: Language) {
     assert_hang_stops_at_the_share(&mut application);
 }
 
+pub(crate) fn requests_with_parallel_calls_stop_at_the_share(language: Language) {
+    let (_agent, mut application) = start(language, &policy(""), "8", &["pay", "stock"]);
+    assert_eq!(application.ask("requests pay 8 3 0 scoped"), "18");
+    assert!(rejection(&application.call("pay", "ok")).1.contains("slow calls hold 6 of 8 workers"));
+    assert_eq!(application.call("stock", "ok"), "ok");
+}
+
+pub(crate) fn the_parallel_calls_of_a_request_hold_one_worker(language: Language) {
+    let (_agent, mut application) = start(language, &policy(""), "16", &["pay", "db/orders", "db/products"]);
+    for (requests, allowed) in [("pay 1 15", "15"), ("pay 12 4", "48"), ("db/orders 1 15", "15")] {
+        assert_eq!(application.ask(&format!("requests {requests} 0 scoped")), allowed, "{requests}");
+        application.ask("release");
+    }
+}
+
+pub(crate) fn parallel_calls_to_a_locked_table_leave_connections_to_another(language: Language) {
+    let (_agent, mut application) = start(language, &policy(""), "10", &["db/orders", "db/products"]);
+    assert_eq!(application.ask("requests db/orders 15 2 0 scoped"), "6");
+    assert_eq!(application.call("db/products", "ok"), "ok");
+}
+
+pub(crate) fn a_burst_of_slow_calls_that_answer_loses_nothing(language: Language) {
+    for scope in ["plain", "scoped"] {
+        let (_agent, mut application) = start(language, &policy(""), "10", &["db/orders", "db/products"]);
+        assert_eq!(application.ask(&format!("requests db/orders 60 1 350 {scope}")), "60", "{scope}");
+    }
+}
+
 pub(crate) fn a_new_process_starts_from_what_the_agent_knows(language: Language) {
     let (agent, _earlier) = start(language, &policy(""), "8", &["pay"]);
     let mut application = Application::with_workers(language, &agent.socket(), "8");
