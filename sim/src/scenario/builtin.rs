@@ -88,7 +88,7 @@ pub const BUILT_IN: &[BuiltIn] = files! {
     "recovery-sick-host" "recovery-errors" "recovery-doubled" "recovery-mixed" "recovery-two" "recovery-impatient"
     "recovery-patient" "recovery-hang" "override-late-joiner" "override-partition" "override-idle-host" "override-restarts"
     "key-rotation" "retry-after" "regional-outage" "global-outage" "cut-link"
-    "fan-out" "nested-guards" "quiet-streams" "host-quota" "busy-hosts-fail" "hang-impatient" "cascade"
+    "fan-out" "nested-guards" "quiet-streams" "host-quota" "busy-hosts-fail" "hang-impatient" "cascade" "parallel-hang"
     "climbing-errors" "lasting-overload" "usual-errors" "thin-errors" "two-speeds" "slow-leaf"
     "tier-errors" "tier-recovery" "job-outage" "job-quota" "fan-out-overload"
     "pages-overload" "pages-surge" "pages-freeze" "pages-cold"

@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::Either;
@@ -11,15 +12,24 @@ use super::roster::PathId;
 tokio::task_local! {
     /// The running request's latest success on each path.
     static SUCCESSES: RefCell<BTreeMap<PathId, Duration>>;
+    /// Tells it from other requests. No decision depends on the value.
+    static NUMBER: usize;
 }
 
 /// Runs a request, in a scope if it has one.
 pub(super) fn run<F: Future>(has_scope: bool, request: F) -> impl Future<Output = F::Output> {
     if has_scope && SUCCESSES.try_with(|_| ()).is_err() {
-        Either::Left(SUCCESSES.scope(RefCell::default(), breaker_client::request::scope(Box::pin(request))))
+        static NEXT: AtomicUsize = AtomicUsize::new(0);
+        let request = SUCCESSES.scope(RefCell::default(), breaker_client::request::scope(Box::pin(request)));
+        Either::Left(NUMBER.scope(NEXT.fetch_add(1, Ordering::Relaxed), request))
     } else {
         Either::Right(request)
     }
+}
+
+/// Returns the number of the running request, if it has a scope.
+pub(super) fn current() -> Option<usize> {
+    NUMBER.try_with(|number| *number).ok()
 }
 
 pub(super) fn record_success(at: Duration, levels: &[PathId]) {

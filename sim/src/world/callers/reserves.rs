@@ -3,19 +3,29 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use breaker_client::reserve::scopes::{Place, Scopes, State};
 use breaker_client::reserve::{Admission, Ending, Endpoint, Reserve, Usage, service_of};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use super::CallResult;
 use super::batches::Batches;
+use crate::world::scopes;
 
 pub(super) struct Reserves<'a> {
     workers: u32,
     link: &'a Batches,
     start: Instant,
-    services: Mutex<BTreeMap<String, ServiceUse>>,
+    ledger: Mutex<Ledger>,
     changed: Notify,
+}
+
+#[derive(Default)]
+struct Ledger {
+    services: BTreeMap<String, ServiceUse>,
+    scopes: Scopes,
+    /// The numbers of services and names.
+    numbers: BTreeMap<String, usize>,
 }
 
 #[derive(Default)]
@@ -31,28 +41,41 @@ struct NameUse {
     waiting: u32,
 }
 
+impl Ledger {
+    fn place(&mut self, name: &str) -> Place {
+        let [service, name] = [service_of(name), name].map(|text| {
+            let next = self.numbers.len();
+            *self.numbers.entry(text.to_owned()).or_insert(next)
+        });
+        Place { service, name }
+    }
+}
+
 impl<'a> Reserves<'a> {
     pub(super) fn new(workers: u32, link: &'a Batches) -> Self {
-        Self { workers, link, start: Instant::now(), services: Mutex::default(), changed: Notify::new() }
+        Self { workers, link, start: Instant::now(), ledger: Mutex::default(), changed: Notify::new() }
     }
 
     /// Takes a worker for a call. Returns whether there was room.
     pub(super) async fn take(&self, service: &str) -> bool {
-        // An arrival may show the waiting calls that they are a fan-out.
+        // An arrival may show the waiting calls that they are a crowd.
         self.changed.notify_waiters();
+        let mut has_waited = false;
         loop {
-            let is_enforced = self.link.is_reserve_enforced(service);
-            let admission = self.update(service, |reserve, of, usage| {
-                let admission = reserve.admit(&mut of.endpoint, self.start.elapsed(), usage);
-                let admission = if is_enforced { admission } else { Admission::Allow };
-                of.held += u32::from(admission == Admission::Allow);
-                self.link.record_pool(service, self.workers, of.held, admission == Admission::Reject);
-                admission
-            });
+            let admission =
+                self.update(service, |reserve, of, usage| reserve.admit(&mut of.endpoint, self.start.elapsed(), usage));
+            let admission = if self.link.is_reserve_enforced(service) { admission } else { Admission::Allow };
+            let held = self.count(service, State::InFlight, (admission == Admission::Allow).into());
+            self.link.record_pool(service, self.workers, held, admission == Admission::Reject);
+            if has_waited && admission == Admission::Allow && scopes::current().is_some() {
+                // The other calls of its request may follow.
+                self.changed.notify_waiters();
+            }
             let Admission::WaitUntil(until) = admission else { return admission == Admission::Allow };
-            self.update(service, |_, of, _| of.waiting += 1);
+            self.count(service, State::Waiting, 1);
             timeout_at(self.start + until, self.changed.notified()).await.ok();
-            self.update(service, |_, of, _| of.waiting -= 1);
+            self.count(service, State::Waiting, -1);
+            has_waited = true;
         }
     }
 
@@ -66,7 +89,7 @@ impl<'a> Reserves<'a> {
             CallResult::Well | CallResult::NotFound => Some(Ending::Answer),
             _ => Some(Ending::Error),
         };
-        self.update(service, |_, of, _| of.held -= 1);
+        self.count(service, State::InFlight, -1);
         self.update(service, |reserve, of, usage| {
             if let Some(ending) = ending {
                 reserve.record_end(&mut of.endpoint, self.start.elapsed(), usage, ending, began.elapsed());
@@ -76,14 +99,32 @@ impl<'a> Reserves<'a> {
         self.changed.notify_waiters();
     }
 
+    /// Adds or removes a call of the running request. Returns the name's calls in flight.
+    fn count(&self, name: &str, state: State, change: i32) -> u32 {
+        let mut ledger = self.lock();
+        let place = ledger.place(name);
+        ledger.scopes.count(scopes::current(), place, state, change);
+        let names = &mut ledger.services.entry(service_of(name).to_owned()).or_default().names;
+        let of = names.entry(name.to_owned()).or_default();
+        let calls = if state == State::InFlight { &mut of.held } else { &mut of.waiting };
+        *calls = calls.saturating_add_signed(change);
+        of.held
+    }
+
     fn update<T>(&self, name: &str, change: impl FnOnce(&mut Reserve, &mut NameUse, Usage) -> T) -> T {
-        let mut services: MutexGuard<'_, _> = self.services.lock().unwrap_or_else(PoisonError::into_inner);
+        let ledger = &mut *self.lock();
+        let place = ledger.place(name);
         let add = |(held, waiting), of: &NameUse| (held + of.held, waiting + of.waiting);
-        let (total, waiting) = services.values().flat_map(|of| of.names.values()).fold((0, 0), add);
-        let ServiceUse { reserve, names } = services.entry(service_of(name).to_owned()).or_default();
+        let (total, waiting) = ledger.services.values().flat_map(|of| of.names.values()).fold((0, 0), add);
+        let ServiceUse { reserve, names } = ledger.services.entry(service_of(name).to_owned()).or_default();
         let (own, own_waiting) = names.values().fold((0, 0), add);
         let of = names.entry(name.to_owned()).or_default();
         let (workers, endpoint) = (self.workers, of.held);
-        change(reserve, of, Usage { workers, total, own, endpoint, waiting, own_waiting, ..Usage::default() })
+        let calls = Usage { workers, total, own, endpoint, waiting, own_waiting, ..Usage::default() };
+        change(reserve, of, ledger.scopes.by_request(calls, scopes::current(), place))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Ledger> {
+        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

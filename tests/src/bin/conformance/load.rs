@@ -24,7 +24,8 @@ impl Load {
     pub(crate) async fn start(self, service: &Service, release: &watch::Sender<()>, held: &mut JoinSet<()>) -> usize {
         let (decided, mut decisions) = mpsc::unbounded_channel();
         for _ in 0..self.requests {
-            let calls = join_all((0..self.calls).map(|_| self.call(service.clone(), decided.clone(), release.subscribe())));
+            let calls =
+                join_all((0..self.calls).map(|_| self.call(service.clone(), decided.clone(), release.subscribe())));
             held.spawn(async move { drop(if self.is_scoped { request::scope(calls).await } else { calls.await }) });
             if !self.gap.is_zero() {
                 sleep(self.gap).await;

@@ -2,6 +2,7 @@
 
 #![expect(clippy::print_stdout, reason = "the suite reads the answers")]
 
+mod load;
 mod workload;
 
 use std::collections::BTreeMap;
@@ -19,10 +20,11 @@ use breaker_client::testing::FakeAgent;
 use breaker_client::{
     BreakerEvent, CallError, CallReport, Client, LocalBreaker, Outcome, Rejected, RetryPolicy, Service, State,
 };
+use load::Load;
 use reqwest::StatusCode;
 use reqwest::header::HeaderMap;
 use reqwest_middleware::{ClientBuilder, ClientWithMiddleware, RequestBuilder};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use workload::Workload;

@@ -1,0 +1,18 @@
+# Each page makes two calls at once to a service that hangs. The reserve counts them as one request, so workers stay free.
+#
+# With `scope: off`, they look like one wide fan-out, and take all workers.
+name: parallel-hang
+duration: 80s
+hosts: 3
+services:
+  prices: {capacity: 1000%, latency: 20ms}
+applications:
+  web:
+    workers: 16
+    scope: on
+    users: {rate: 40/s, timeout: 1s}
+    calls:
+      - {service: prices, share: 50%, fan_out: 2, timeout: 30s, declares_timeout: off}
+faults:
+  - {at: 15s, for: 25s, service_down: prices, mode: hang}
+expect: {unrelated_served: 95%, false_opens: 0, recovered: 30s}
