@@ -14,9 +14,12 @@ use crate::pool::{Size, Worker};
 use crate::wire::{DRILL, Evidence, Reason, Rejection, State};
 
 impl Client {
-    /// Sets the size of the smallest pool that requests share, such as 32 threads, for this client and
-    /// all its clones. A slow service then cannot take the last of these workers: its calls wait briefly, and are
-    /// rejected with the code `pool_full`. Without a size, the agent assumes one during a hang.
+    /// Sets how many requests the program serves at once, such as its 32 threads, for this client and all its clones. A
+    /// slow service then cannot take the last of these workers: its calls wait briefly, and are rejected with the code
+    /// `pool_full`. Without a size, the agent assumes one during a hang.
+    ///
+    /// The calls of one [request scope](crate::request) hold one worker. A service's connections belong in
+    /// [`Service::with_pool`](crate::Service::with_pool).
     ///
     /// The number is clamped to 1 to 1,000,000. The default is `BREAKERD_WORKERS` on a Unix socket, or else 10,000.
     ///
