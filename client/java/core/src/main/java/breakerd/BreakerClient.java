@@ -39,8 +39,8 @@ public class BreakerClient implements AutoCloseable {
   /**
    * Creates a client that keeps slow services from taking the application's last workers.
    *
-   * @param workers the size of the smallest pool that requests share, such as 32 threads, up to 1,000,000.
-   *     Zero selects {@code $BREAKERD_WORKERS}
+   * @param workers the requests that the program serves at once, such as its threads, up to 1,000,000. Zero selects
+   *     {@code $BREAKERD_WORKERS}. A pool of connections belongs in {@link Service#withPool}
    */
   public static BreakerClient create(Options options, LocalBreaker localBreaker, int workers) {
     return new BreakerClient(Link.start(options, new Tallies(localBreaker, PoolSize.ofOption(workers))));

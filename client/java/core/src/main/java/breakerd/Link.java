@@ -123,7 +123,7 @@ final class Link implements Agent, Connection.Listener {
   private CompletableFuture<Attempt> attempt(Waiter waiter, Service target) {
     PoolShare use = tallies.of(target).shareOf(waiter.pool);
     reports.noteCall(use);
-    Worker worker = use.pool.enter(use, waiter.enclosing, true, waiter, null);
+    Worker worker = use.pool.enter(use, waiter.enclosing, true, waiter, waiter.permit.request);
     HeldSlot offered = waiter.permit.offeredSlot();
     HeldSlot loan = offered != null && offered.lendToAttempt(waiter) ? offered : null;
     return decideAttempt(waiter, target, worker, loan).handle((attempt, error) -> {
@@ -241,7 +241,7 @@ final class Link implements Agent, Connection.Listener {
       share.hasVirtualThreads = true;
     }
     reports.noteCall(share);
-    return service.gate == Gate.HONOURED ? pool.enterUnchecked(share, enclosing)
+    return service.gate == Gate.HONOURED ? pool.enterUnchecked(share, enclosing, request)
         : pool.enter(share, enclosing, !service.isAsynchronous, null, request);
   }
 

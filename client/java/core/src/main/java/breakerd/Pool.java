@@ -4,10 +4,11 @@ import breakerd.Outcome.Result;
 import breakerd.Protocol.Mode;
 import breakerd.Reserve.Admission;
 import breakerd.Reserve.Ending;
-import breakerd.Reserve.Usage;
+import breakerd.ServicePool.Connections;
 import breakerd.Worker.Phase;
 import java.util.ArrayList;
 import java.util.HashSet;
+import java.util.Iterator;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
@@ -16,14 +17,16 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
 
-/** Counts the calls that hold the application's workers, and queues those that must wait. Clients of one size share it. */
+/** Counts the requests that hold the application's workers, and queues calls that must wait. Clients of one size share it. */
 final class Pool {
   private static final Map<PoolSize, Pool> ALL = new ConcurrentHashMap<>();
   private static final long START = System.nanoTime();
 
   final PoolSize size;
+  final ScopeCounts scopes = new ScopeCounts();
 
   private final Slots slots;
+  private final ScopedSlots scopedSlots;
   private final Set<Worker> waiting = new LinkedHashSet<>();
 
   /** The calls in flight without a slot. */
@@ -41,6 +44,7 @@ final class Pool {
   private Pool(PoolSize size) {
     this.size = size;
     slots = new Slots(size.workers() <= 1 ? Slots.COUNT_MAX : size.workers() / 4);
+    scopedSlots = new ScopedSlots(slots);
   }
 
   static Pool of(PoolSize size) {
@@ -58,6 +62,10 @@ final class Pool {
       worker.waiter = waiter;
       worker.request = request;
       resume(admit(worker, enclosing));
+    } else if (request != null && size.isStated()) {
+      // Other pools are large, or capped by their server, so their few calls in slots may count as requests.
+      worker.request = request;
+      scopedSlots.show(worker);
     }
     return worker;
   }
@@ -71,15 +79,18 @@ final class Pool {
   }
 
   /** Counts a call that must neither wait nor be rejected. */
-  synchronized Worker enterUnchecked(PoolShare share, Grant enclosing) {
+  synchronized Worker enterUnchecked(PoolShare share, Grant enclosing, RequestHistory request) {
     Worker worker = new Worker(share, Slots.NONE);
+    worker.request = request;
     nest(worker, enclosing);
     move(worker, Phase.IN_FLIGHT);
     return worker;
   }
 
+  /** Counts the requests that hold a worker, and the queued calls. */
   synchronized int heldWithQueued() {
-    return counted + slots.taken() + queued;
+    scopedSlots.claimAll(this::vacateSlot);
+    return counted - scopes.extraCalls() + slots.taken() + queued;
   }
 
   private void nest(Worker worker, Grant enclosing) {
@@ -99,6 +110,10 @@ final class Pool {
     if (worker.phase == Phase.WAITING) {
       worker.decided = new CompletableFuture<>();
       waiting.add(worker);
+    } else if (hasRestOfRequest(worker)) {
+      decided = new ArrayList<>(decided);
+      decideRestOfRequest(worker, decided);
+      decided.forEach(waiting::remove);
     }
     return decided;
   }
@@ -138,7 +153,7 @@ final class Pool {
 
   /** Ends a call, once. Its duration is zero if it was not timed. */
   void leave(Worker worker, Result result, long tookNanos) {
-    if (tookNanos == 0 && !worker.needsLock && !isBusy) {
+    if (tookNanos == 0 && !worker.needsLock && !isBusy && (worker.request == null || scopedSlots.withdraw(worker))) {
       slots.free(worker.slot);
     } else {
       update(() -> end(worker, result, tookNanos));
@@ -146,7 +161,10 @@ final class Pool {
   }
 
   private void end(Worker worker, Result result, long tookNanos) {
-    vacateSlot(worker);
+    if (worker.slot != Slots.NONE) {
+      freeSlot(worker);
+      worker.phase = Phase.IDLE;
+    }
     move(worker, Phase.ENDED);
     worker.outer = null;
     if (tookNanos == 0 || result == Result.CANCELLED) {
@@ -154,7 +172,7 @@ final class Pool {
     }
     Ending ending = result == Result.SUCCESS || result == Result.IGNORED ? Ending.ANSWER : Ending.ERROR;
     long now = now();
-    worker.share.reserve.recordEnd(worker.share.endpoint, now, usageByOthers(worker), ending, tookNanos);
+    worker.share.reserve.recordEnd(worker.share.endpoint, now, capped(worker, otherRequests(worker)), ending, tookNanos);
     if (ending == Ending.ANSWER) {
       worker.share.service.connections.recordAnswer(worker.share.pooled, now, tookNanos);
     }
@@ -167,41 +185,29 @@ final class Pool {
         share.counted + slots.takenBy(share.id), undecided, service.waiting);
   }
 
+  /** Returns the use by all requests but that of a call which waits or has ended. */
+  private Usage otherRequests(Worker worker) {
+    scopedSlots.claimAll(this::vacateSlot);
+    Usage usage = ScopeCounts.byRequest(usage(worker.share), worker.request, worker.share);
+    return worker.phase == Phase.WAITING && worker.request == null ? usage.withMoreWaiting(-1, -1) : usage;
+  }
+
+  /** Queued calls hold workers, but not against each other, because none of them could then leave. */
+  private Usage withQueued(Worker worker, Usage usage) {
+    if (worker.waiter == null) {
+      return usage.holding(usage.total() + queued, usage.own());
+    }
+    int self = worker.waiter.worker != null && worker.waiter.worker.phase == Phase.QUEUED ? 1 : 0;
+    return usage.withMoreWaiting(queued - self, worker.share.service.queued - self);
+  }
+
   /**
    * A call on another thread may be background work, or one that a request waits for. Either way, calls hold no more workers
    * than the server has busy.
    */
-  private Usage usageByOthers(Worker worker) {
-    Usage calls = otherCalls(worker);
+  private Usage capped(Worker worker, Usage usage) {
     int busy = isBusy ? worker.share.tally.owner.busyWorkers(this) : -1;
-    if (busy < 0) {
-      return calls;
-    }
-    int most = Math.max(Math.min(busy, size.workers()) - 1, 0);
-    return new Usage(
-        size.workers(), Math.min(calls.total(), most), Math.min(calls.own(), most), Math.min(calls.endpoint(), most), 0, 0);
-  }
-
-  private Usage otherCalls(Worker worker) {
-    if (worker.phase != Phase.WAITING) {
-      return usage(worker.share);
-    }
-    Usage calls = usageWithQueued(worker);
-    WaitingRequests requests = worker.share.service.requests;
-    return new Usage(size.workers(), calls.total(), calls.own(), calls.endpoint(), calls.waiting() - 1, calls.ownWaiting() - 1,
-        requests.scoped, requests.parallel);
-  }
-
-  /** Queued calls hold workers, but not against each other, because none of them could then leave. */
-  private Usage usageWithQueued(Worker worker) {
-    Usage calls = usage(worker.share);
-    if (worker.waiter == null) {
-      return new Usage(
-          size.workers(), calls.total() + queued, calls.own(), calls.endpoint(), calls.waiting(), calls.ownWaiting());
-    }
-    int self = worker.waiter.worker != null && worker.waiter.worker.phase == Phase.QUEUED ? 1 : 0;
-    return new Usage(size.workers(), calls.total(), calls.own(), calls.endpoint(), calls.waiting() + queued - self,
-        calls.ownWaiting() + worker.share.service.queued - self);
+    return busy < 0 ? usage : usage.atMost(Math.max(Math.min(busy, size.workers()) - 1, 0));
   }
 
   /** Makes a change, and decides the waiting calls in order before a new call can ask. They continue outside the lock. */
@@ -227,12 +233,13 @@ final class Pool {
     List<Worker> decided = new ArrayList<>();
     Set<PoolShare> full = new HashSet<>();
     for (Worker waiter : waiting) {
-      if (!full.contains(waiter.share)) {
+      if (waiter.phase == Phase.WAITING && !full.contains(waiter.share)) {
         move(waiter, decide(waiter));
         if (waiter.phase == Phase.WAITING) {
           full.add(waiter.share);
         } else {
           decided.add(waiter);
+          decideRestOfRequest(waiter, decided);
         }
       }
     }
@@ -240,12 +247,31 @@ final class Pool {
     return decided;
   }
 
+  private static boolean hasRestOfRequest(Worker worker) {
+    return worker.phase == Phase.IN_FLIGHT && worker.share.scopes.hasWaitingCall(worker.request);
+  }
+
+  /** A request that has got a worker does not wait behind others. */
+  private void decideRestOfRequest(Worker first, List<Worker> decided) {
+    for (Iterator<Worker> rest = waiting.iterator(); hasRestOfRequest(first) && rest.hasNext(); ) {
+      Worker waiter = rest.next();
+      if (waiter.request == first.request && waiter.share == first.share && waiter.phase == Phase.WAITING) {
+        move(waiter, decide(waiter));
+        if (waiter.phase == Phase.WAITING) {
+          return;
+        }
+        decided.add(waiter);
+      }
+    }
+  }
+
   private Phase decide(Worker worker) {
     PoolShare share = worker.share;
     if (!isBusy && !share.hasServicePool()) {
       return Phase.IN_FLIGHT;
     }
-    Usage usage = usageByOthers(worker);
+    Usage others = withQueued(worker, otherRequests(worker));
+    Usage usage = capped(worker, others);
     long now = now();
     if (worker.mayWait && share.tally.owner.expectsLimits() && share.reserve.awaitsAgent(now, usage)) {
       return defer(worker, now, share.reserve.waitUntil());
@@ -255,7 +281,7 @@ final class Pool {
       return Phase.IN_FLIGHT;
     }
     ServicePool connections = share.service.connections;
-    Admission pooled = share.hasServicePool() ? connections.admit(share.pooled, now, otherCalls(worker)) : Admission.ALLOW;
+    Admission pooled = share.hasServicePool() ? connections.admit(share.pooled, now, held(share), others) : Admission.ALLOW;
     boolean needsWorker = pooled == Admission.ALLOW || pooled == Admission.WAIT && !worker.mayWait;
     Admission admission = needsWorker ? share.reserve.admit(share.endpoint, now, usage) : pooled;
     if (admission == Admission.REJECT && mode == Mode.SHADOW) {
@@ -266,6 +292,12 @@ final class Pool {
       return defer(worker, now, needsWorker ? share.reserve.waitUntil() : connections.waitUntil());
     }
     return Phase.IN_FLIGHT;
+  }
+
+  /** The service's own pool counts calls, because each holds a connection. */
+  private Connections held(PoolShare share) {
+    Usage calls = usage(share);
+    return new Connections(calls.own(), calls.endpoint());
   }
 
   private Phase defer(Worker worker, long now, long due) {
@@ -296,33 +328,45 @@ final class Pool {
 
   private void vacateSlot(Worker worker) {
     if (worker.slot != Slots.NONE) {
-      count(worker.share, 1);
-      slots.free(worker.slot);
-      worker.slot = Slots.NONE;
+      count(worker, 1, 0);
+      freeSlot(worker);
     }
+  }
+
+  private void freeSlot(Worker worker) {
+    if (worker.request != null) {
+      scopedSlots.withdraw(worker);
+    }
+    slots.free(worker.slot);
+    worker.slot = Slots.NONE;
   }
 
   private void move(Worker worker, Phase next) {
     boolean wasActive = worker.isActive();
     int held = worker.held();
     int waiters = (next == Phase.WAITING ? 1 : 0) - (worker.phase == Phase.WAITING ? 1 : 0);
-    undecided += waiters;
-    worker.share.service.waiting += waiters;
-    worker.share.service.requests.count(worker.request, waiters);
     int joined = (next == Phase.QUEUED ? 1 : 0) - (worker.phase == Phase.QUEUED ? 1 : 0);
     queued += joined;
     worker.share.service.queued += joined;
     worker.phase = next;
-    count(worker.share, worker.held() - held);
+    count(worker, worker.held() - held, waiters);
     Worker outer = worker.outer;
     if (outer != null && worker.isActive() != wasActive) {
       int outerHeld = outer.held();
       outer.innerCalls += wasActive ? -1 : 1;
-      count(outer.share, outer.held() - outerHeld);
+      count(outer, outer.held() - outerHeld, 0);
     }
   }
 
-  private void count(PoolShare share, int calls) {
+  private void count(Worker worker, int calls, int waiters) {
+    PoolShare share = worker.share;
+    if (worker.request != null && (calls != 0 || waiters != 0)) {
+      scopes.count(worker.request, calls, waiters);
+      share.service.scopes.count(worker.request, calls, waiters);
+      share.scopes.count(worker.request, calls, waiters);
+    }
+    undecided += waiters;
+    share.service.waiting += waiters;
     share.counted += calls;
     share.service.counted += calls;
     counted += calls;

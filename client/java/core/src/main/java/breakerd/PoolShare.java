@@ -20,6 +20,7 @@ final class PoolShare {
   final Reserve reserve;
   final Reserve.Endpoint endpoint = new Reserve.Endpoint();
   final ServicePool.Name pooled = new ServicePool.Name();
+  final ScopeCounts scopes = new ScopeCounts();
   int counted;
   long timerDue = Long.MAX_VALUE;
 

@@ -33,7 +33,15 @@ record PoolSize(int workers, String source) {
     return workers >= 1 && workers <= WORKERS_MAX ? new PoolSize(workers, source) : UNKNOWN;
   }
 
+  boolean isStated() {
+    return source.equals("option");
+  }
+
+  boolean isOfServer() {
+    return source.equals("server");
+  }
+
   boolean isKnown() {
-    return source.equals("option") || source.equals("server");
+    return isStated() || isOfServer();
   }
 }

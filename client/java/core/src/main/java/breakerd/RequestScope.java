@@ -3,6 +3,7 @@ package breakerd;
 /**
  * Marks one request, so that it may finish once it has begun. After its call to a service has succeeded, half-open, a ramp and
  * an overload allow its next 50 calls to that service, for 30 seconds. It covers all clients, and is safe for concurrent use.
+ * Its parallel calls hold one worker between them.
  *
  * <p>{@link EnclosingGuards} carries it to other threads. Once it is closed, work that still carries it makes ordinary calls.
  */

@@ -8,8 +8,6 @@ final class Reserve {
   static final long PROMPT_FOR = 60_000_000_000L;
   static final long NEVER = -1;
 
-  private static final int SHARE = 3;
-  private static final int EXTENDED_SHARE = 7;
   private static final double USUALLY = 1.0 / 3;
   private static final long PATIENCE_MIN = 750_000_000;
   private static final int PATIENCE_FACTOR = 4;
@@ -20,9 +18,6 @@ final class Reserve {
   private static final int FIRST_SAMPLES = 20;
   private static final long LEARNING_PAUSE = 10_000_000_000L;
   private static final long AGENT_WAIT = 250_000_000;
-  private static final long BURST_MIN = 20_000_000;
-  private static final int QUIET_GAPS = 20;
-  private static final int GAPS_PER_CALL = 3;
   private static final double MILLION = 1e6;
 
   /** A day, which keeps the sum of all samples within a long. */
@@ -36,9 +31,7 @@ final class Reserve {
   private long firstUntil;
   private long agentDue = NEVER;
   private boolean hasHung;
-  private boolean isFanOut;
-  private long early = NEVER;
-  private Queue queue;
+  private ReserveQueue queue;
   private long latestPromptAt = NEVER;
   private long earlierPromptAt = NEVER;
   private long waitUntil;
@@ -57,8 +50,43 @@ final class Reserve {
     private long promptAt = NEVER;
     private long suspectUntil;
     private boolean isExtended;
+    private long answeredAt;
+    private long answeringUntil;
     private boolean isRejected;
     private volatile Shortage shortage;
+
+    // For calls without a scope, and for those with one. Null without a crowd.
+    private Crowd unscopedCrowd;
+    private Crowd scopedCrowd;
+
+    private Usage asSuspect(long now, Usage usage) {
+      return now < suspectUntil && usage.own() == 0 ? usage.holding(usage.total(), 1) : usage;
+    }
+
+    private boolean hasCrowd() {
+      return unscopedCrowd != null || scopedCrowd != null;
+    }
+
+    /** Returns the crowd of the call that asks, which may begin with it, or null. */
+    private Crowd joinCrowd(Usage usage) {
+      if (usage.isScoped()) {
+        scopedCrowd = scopedCrowd == null && usage.isCrowded() ? new Crowd() : scopedCrowd;
+        return scopedCrowd;
+      }
+      unscopedCrowd = unscopedCrowd == null && usage.isCrowded() ? new Crowd() : unscopedCrowd;
+      return unscopedCrowd;
+    }
+
+    private void reviewCrowds(Usage usage) {
+      if (hasCrowd() && usage.alone().hasRoom() && usage.ownWaiting() == 0 && shortage == null) {
+        endCrowds();
+      }
+    }
+
+    private void endCrowds() {
+      unscopedCrowd = null;
+      scopedCrowd = null;
+    }
   }
 
   private record Shortage(long since, long lastSent) {
@@ -67,40 +95,15 @@ final class Reserve {
     }
   }
 
-  private record Queue(long since, int peak, long settlesAt, long gapMin) {}
+  private static final class Crowd {
+    boolean isOvertaken;
+    boolean isFanOut;
+  }
 
-  /** The use of a pool, without the call that asks or has just ended. */
-  record Usage(int workers, int total, int own, int endpoint, int waiting, int ownWaiting, int scoped, int parallel) {
-    Usage(int workers, int total, int own, int endpoint, int waiting, int ownWaiting) {
-      this(workers, total, own, endpoint, waiting, ownWaiting, 0, 0);
-    }
-
-    Usage holding(int all, int ofService) {
-      return new Usage(workers, all, ofService, endpoint, waiting, ownWaiting, scoped, parallel);
-    }
-
-    private Usage alone() {
-      return holding(own, own);
-    }
-
-    private int unscoped() {
-      return Math.max(ownWaiting - scoped, 0);
-    }
-
-    private int width() {
-      return own + unscoped() + Math.max(parallel - 1, 0);
-    }
-
-    private int spare() {
-      return Math.max(workers - total - 1, 0);
-    }
-
+  /** The use that must fit the share, and whether the larger share will do. */
+  private record Share(Usage strict, boolean mayExtend) {
     boolean hasRoom() {
-      return workers <= 1 || own <= SHARE * spare();
-    }
-
-    private boolean hasExtendedRoom() {
-      return spare() >= 2 && own <= EXTENDED_SHARE * spare();
+      return strict.hasRoom() || mayExtend && strict.hasExtendedRoom();
     }
   }
 
@@ -124,7 +127,7 @@ final class Reserve {
   }
 
   boolean awaitsAgent(long now, Usage usage) {
-    if (samples > 0 || usage.hasRoom()) {
+    if (samples > 0 || usage.hasRoom() || usage.hasCall()) {
       return false;
     }
     if (agentDue == NEVER) {
@@ -134,49 +137,33 @@ final class Reserve {
     return now < waitUntil;
   }
 
-  Admission admit(Endpoint endpoint, long now, Usage counted) {
-    boolean isOverdue = shortage != null && now >= shortage.since + patience();
-    trackQueue(endpoint, now, counted);
-    boolean isWide = counted.width() >= counted.workers;
-    isFanOut = isWide && !isOverdue && isBurst(endpoint, now, counted) || isFanOut && !counted.alone().hasRoom();
-    boolean exceedsPool = (queue.peak > 0 || counted.scoped > 0) && counted.own + counted.ownWaiting >= counted.workers;
-    if (exceedsPool && isAnswering(endpoint, now) && endpoint.promptAt > queue.since + slow()) {
+  Admission admit(Endpoint endpoint, long now, Usage others) {
+    // Its request holds a worker already.
+    if (others.hasCall()) {
       return Admission.ALLOW;
     }
-    Usage usage = counted.total + counted.waiting >= counted.workers ? counted.alone() : counted;
-    boolean isSuspect = now < endpoint.suspectUntil;
-    boolean isBusy = usage.endpoint > 0 || usage.own > 0 && isSuspect;
-    usage = usage.holding(usage.total, Math.max(usage.own, isSuspect ? 1 : 0));
-    Usage strict = isBusy && leavesOne(endpoint, now) ? usage.holding(usage.total + 1, usage.own + 1) : usage;
-    boolean mayExtend = endpoint.isExtended || !isBusy;
-    if (strict.hasRoom() || mayFill(endpoint) || mayExtend && strict.hasExtendedRoom()) {
+    followQueue(endpoint, now, others);
+    Usage usage = others.withoutBackground();
+    // A reserve would only slow down a batch job or a crowd.
+    if (passesInCrowd(endpoint, now, usage) || mayFill()) {
       return Admission.ALLOW;
     }
-    if (endpoint.shortage == null) {
-      endpoint.shortage = new Shortage(now, now);
+    // Within its share, it leaves workers to the others.
+    usage = count(endpoint, now, usage);
+    Share share = share(endpoint, now, usage);
+    if (share.hasRoom()) {
+      return Admission.ALLOW;
     }
-    if (shortage == null && !usage.hasRoom()) {
-      shortage = new Shortage(now, now);
-    }
-    Shortage own = endpoint.shortage;
-    Shortage shared = usage.hasRoom() ? own : shortage;
-    long patience = patience();
-    long since = Math.min(own.since, shared.since);
-    waitUntil = since + patience;
-    if (now < waitUntil) {
-      if (usage.own + usage.ownWaiting >= usage.workers) {
-        early = now < queue.since + SLOW_MIN ? usage.ownWaiting : Math.max(early, 0);
-      }
-      waitUntil = now < queue.settlesAt ? Math.min(queue.settlesAt, waitUntil) : waitUntil;
+    // A pause costs no call.
+    Shortage shared = beginShortage(endpoint, now, usage);
+    long deadline = Math.min(endpoint.shortage.since, shared.since) + patience();
+    if (now < deadline) {
+      waitUntil = now < queue.settlesAt ? Math.min(queue.settlesAt, deadline) : deadline;
       return Admission.WAIT;
     }
-    isFanOut |= early != NEVER && (early * 2 > usage.ownWaiting || !protectsSibling(endpoint, now, usage, since));
-    early = NEVER;
-    if (mayFill(endpoint)) {
-      return Admission.ALLOW;
-    }
+    // A probe notices a recovery while the earlier calls are stuck.
     endpoint.isExtended = false;
-    if (strict.hasExtendedRoom() && now >= Math.max(own.probeDue(patience), shared.probeDue(patience))) {
+    if (share.strict.hasExtendedRoom() && now >= Math.max(endpoint.shortage.probeDue(patience()), shared.probeDue(patience()))) {
       return Admission.ALLOW;
     }
     nextSampleAt = now + LEARNING_PAUSE;
@@ -204,10 +191,11 @@ final class Reserve {
   }
 
   void recordEnd(Endpoint endpoint, long now, Usage usage, Ending ending, long took) {
-    isFanOut &= !usage.alone().hasRoom();
+    endpoint.reviewCrowds(usage);
     boolean isAnswer = ending == Ending.ANSWER;
-    boolean isShort = shortage != null || !usage.hasRoom();
-    boolean fillsPool = isShort && !isFanOut && (queue == null || queue.peak == 0);
+    boolean isShort = shortage != null || !asConnections(endpoint, now, usage).hasRoom();
+    boolean isCrowded = endpoint.hasCrowd() || queue != null && queue.peak > 0;
+    boolean fillsPool = !isCrowded && (usage.parallel() > 0 ? !usage.hasRoom() : isShort);
     boolean isFirst = isAnswer && samples < FIRST_SAMPLES && nextSampleAt <= now + SAMPLE_EVERY;
     if (isFirst) {
       firstUntil = now;
@@ -223,13 +211,21 @@ final class Reserve {
       learn(now, Math.min(took, slow), fillsPool);
     }
     endpoint.suspectUntil = isSlow ? now + took : 0;
+    boolean isNeeded = isShort || endpoint.shortage != null;
+    if (isAnswer) {
+      // Longer calls may be queueing for connections, and take them from the siblings.
+      boolean keepsUp = isNeeded && took <= patience() * 2;
+      endpoint.answeredAt = now;
+      endpoint.answeringUntil = keepsUp ? now + Math.max(took, slow) : 0;
+    }
+    // A crowd of slow calls has been served, so the next one may wait again.
+    if (isAnswer && endpoint.hasCrowd() && !endpoint.isRejected && usage.own() + usage.ownWaiting() == 0) {
+      endShortage(endpoint);
+      endpoint.endCrowds();
+    }
     if (!isSlow && took <= slow) {
-      endpoint.isExtended = isShort || endpoint.shortage != null;
-      // A volatile write costs far more than a read.
-      if (hasShortage(endpoint)) {
-        shortage = null;
-        endpoint.shortage = null;
-      }
+      endpoint.isExtended = isNeeded;
+      endShortage(endpoint);
       endpoint.isRejected = false;
       earlierPromptAt = siblingPromptAt(endpoint);
       latestPromptAt = now;
@@ -240,45 +236,82 @@ final class Reserve {
     }
   }
 
-  private boolean mayFill(Endpoint endpoint) {
-    return !hasHung && (samples == 0 || usualShortage > USUALLY || isFanOut && !endpoint.isRejected);
+  private boolean mayFill() {
+    return !hasHung && (samples == 0 || usualShortage > USUALLY);
   }
 
   long slow() {
     return Math.max(usual * SLOW_FACTOR, SLOW_MIN);
   }
 
-  private void trackQueue(Endpoint endpoint, long now, Usage usage) {
-    if (queue == null || usage.own < usage.workers && usage.ownWaiting == 0 && !hasShortage(endpoint)) {
-      queue = new Queue(now, 0, 0, 0);
-      early = NEVER;
+  private void followQueue(Endpoint endpoint, long now, Usage usage) {
+    endpoint.reviewCrowds(usage);
+    if (queue == null || usage.own() < usage.workers() && usage.ownWaiting() == 0 && !hasShortage(endpoint)) {
+      queue = new ReserveQueue(now);
     }
-    int width = usage.width();
-    if (usage.unscoped() > 0 && width >= usage.workers && width > queue.peak) {
-      long gap = (now - queue.since + BURST_MIN) / usage.unscoped();
-      long gapMin = queue.peak > 0 ? Math.min(queue.gapMin, gap) : gap;
-      long delayed = queue.peak > 0 ? queue.settlesAt + gapMin * GAPS_PER_CALL * (width - queue.peak) : Long.MAX_VALUE;
-      queue = new Queue(queue.since, width, Math.min(now + gap * QUIET_GAPS, delayed), gapMin);
+    queue.follow(now, usage);
+  }
+
+  /**
+   * In a crowd, the size may be that of a connection pool. So a name that does not answer leaves room to a healthy sibling,
+   * unless its calls are a fan-out, which ends by itself.
+   */
+  private boolean passesInCrowd(Endpoint endpoint, long now, Usage usage) {
+    Crowd crowd = endpoint.isRejected ? null : endpoint.joinCrowd(usage);
+    if (crowd == null) {
+      return false;
     }
+    long since = Math.min(shortage == null ? now : shortage.since, endpoint.shortage == null ? now : endpoint.shortage.since);
+    crowd.isOvertaken |= siblingPromptAt(endpoint) > since + slow();
+    crowd.isFanOut |= !usage.isScoped() && queue.hasSettled(now, usage, patience());
+
+    // The first answers may belong to calls from before a lock.
+    boolean isAnswering = now < endpoint.answeringUntil && endpoint.answeredAt > queue.since + slow();
+    boolean areSiblingsStuck = now >= since + patience() && usage.own() > usage.endpoint();
+    boolean hasHealthySibling = crowd.isOvertaken || hasSibling(endpoint, now) && !areSiblingsStuck;
+    return isAnswering || !hasHung && (crowd.isFanOut || !hasHealthySibling);
   }
 
-  private boolean isBurst(Endpoint endpoint, long now, Usage usage) {
-    boolean isOnlyName = usage.own == usage.endpoint && !hasSibling(endpoint, now);
-    boolean hasSettled = queue.peak > 0 ? queue.settlesAt <= Math.min(now, queue.since + patience()) : usage.scoped == 0;
-    boolean isParallel = usage.parallel > 0 && usage.width() - usage.unscoped() >= usage.workers;
-    return isOnlyName && now < queue.since + slow() || hasSettled || isParallel;
+  /** Returns the use that counts against a name. */
+  private Usage count(Endpoint endpoint, long now, Usage others) {
+    Usage usage = now < endpoint.answeringUntil ? others : asConnections(endpoint, now, others);
+    // If all services together exceed the workers, each gets its share as if it were alone.
+    return usage.total() + usage.waiting() >= usage.workers() ? usage.alone() : usage;
   }
 
-  private boolean protectsSibling(Endpoint endpoint, long now, Usage usage, long since) {
-    return hasSibling(endpoint, now) && (siblingPromptAt(endpoint) > since + slow() || usage.own == usage.endpoint);
+  /** Programs have stated their connections as the size. A locked table must then leave some to its siblings. */
+  private Usage asConnections(Endpoint endpoint, long now, Usage usage) {
+    return hasSibling(endpoint, now) ? usage.withParallelCalls() : usage;
   }
 
-  private boolean leavesOne(Endpoint endpoint, long now) {
-    return !isAnswering(endpoint, now) && hasSibling(endpoint, now);
+  /** A name that has just been slow does not get the last worker, and a busy one leaves the last of the share to a sibling. */
+  private Share share(Endpoint endpoint, long now, Usage usage) {
+    boolean isBusy = usage.endpoint() > 0 || usage.own() > 0 && now < endpoint.suspectUntil;
+    boolean isPrompt = endpoint.isExtended && isWithin(endpoint.promptAt, slow(), now);
+    boolean leavesOne = isBusy && !isPrompt && hasSibling(endpoint, now);
+    return new Share(endpoint.asSuspect(now, usage).withMore(leavesOne ? 1 : 0), endpoint.isExtended || !isBusy);
   }
 
-  private boolean isAnswering(Endpoint endpoint, long now) {
-    return endpoint.isExtended && isWithin(endpoint.promptAt, slow(), now);
+  /** Returns the service's shortage if no sibling has room either, and otherwise that of the name. */
+  private Shortage beginShortage(Endpoint endpoint, long now, Usage usage) {
+    if (endpoint.shortage == null) {
+      endpoint.shortage = new Shortage(now, now);
+    }
+    if (endpoint.asSuspect(now, usage).hasRoom()) {
+      return endpoint.shortage;
+    }
+    if (shortage == null) {
+      shortage = new Shortage(now, now);
+    }
+    return shortage;
+  }
+
+  private void endShortage(Endpoint endpoint) {
+    // A volatile write costs far more than a read.
+    if (hasShortage(endpoint)) {
+      shortage = null;
+      endpoint.shortage = null;
+    }
   }
 
   private boolean hasSibling(Endpoint endpoint, long now) {

@@ -3,7 +3,6 @@ package breakerd;
 import static breakerd.Reserve.NEVER;
 
 import breakerd.Reserve.Admission;
-import breakerd.Reserve.Usage;
 
 /** A service's own pool: a port of client/src/reserve/service_pool.rs, which specifies the rule. Its owner provides the lock. */
 final class ServicePool {
@@ -36,13 +35,16 @@ final class ServicePool {
     }
   }
 
+  /** The other calls in flight, whichever request they belong to: to the service, and to the name. */
+  record Connections(int own, int endpoint) {}
+
   ServicePool(Reserve reserve) {
     this.reserve = reserve;
   }
 
-  Admission admit(Name name, long now, Usage usage) {
-    Usage connections = new Usage(size, usage.own(), usage.endpoint(), 0, 0, 0);
-    if (usage.endpoint() == 0 || connections.holding(usage.own() + 1, usage.endpoint() + 1).hasRoom()) {
+  Admission admit(Name name, long now, Connections held, Usage usage) {
+    Usage connections = new Usage(size, held.own, held.endpoint, 0, 0, 0);
+    if (held.endpoint == 0 || connections.withMore(1).hasRoom()) {
       name.endWait();
     }
     long sibling = siblingAnswer(name);
@@ -64,8 +66,8 @@ final class ServicePool {
       return Admission.ALLOW;
     }
     boolean isStuck = name.overtakenAt != NEVER && sibling >= name.overtakenAt + patience && now < sibling + patience;
-    Usage workers = usage.holding(usage.total() + usage.ownWaiting(), usage.own() + usage.ownWaiting());
-    return isStuck || !workers.hasRoom() ? Admission.REJECT : Admission.WAIT;
+    boolean hasWorker = usage.hasCall() || usage.withMore(usage.ownWaiting()).hasRoom();
+    return isStuck || !hasWorker ? Admission.REJECT : Admission.WAIT;
   }
 
   /** Returns the latest time at which a call that has just been told to wait asks again. */

@@ -10,7 +10,7 @@ final class ServiceShare {
   final Key key;
   final Reserve reserve = new Reserve();
   final ServicePool connections = new ServicePool(reserve);
-  final WaitingRequests requests = new WaitingRequests();
+  final ScopeCounts scopes = new ScopeCounts();
   int counted;
   int waiting;
   int queued;

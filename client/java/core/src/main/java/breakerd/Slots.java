@@ -8,7 +8,7 @@ final class Slots {
   static final int COUNT_MAX = 16;
 
   /** Each slot has its own cache line, apart from that of the array's length. */
-  private static final int STRIDE = 8;
+  static final int STRIDE = 8;
 
   final int count;
 

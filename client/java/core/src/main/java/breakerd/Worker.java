@@ -19,7 +19,7 @@ final class Worker {
   /** The call that makes this attempt, or null for a call without a wait. */
   Waiter waiter;
 
-  /** Null outside a request scope, and for an attempt. */
+  /** The scope under which it is counted, even after that has ended. Null if it counts as a request of its own. */
   RequestHistory request;
 
   /** Completes when the pool has decided. Null if it has done so at once. */

@@ -8,7 +8,6 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import breakerd.Protocol.Limits;
 import breakerd.Protocol.Mode;
-import breakerd.Reserve.Usage;
 import java.lang.ref.WeakReference;
 import java.lang.reflect.Proxy;
 import java.net.http.HttpResponse;
@@ -91,7 +90,7 @@ class PoolTest {
   }
 
   @Test
-  void arrivalThatShowsFanOutReleasesEarlierCalls() {
+  void arrivalThatShowsCrowdReleasesEarlierCalls() {
     hold(6, 60);
     List<CompletableFuture<Permit>> waiting = List.of(pay.acquireAsync(), pay.acquireAsync());
     assertEquals(2, pool.usage(share).waiting());
@@ -101,16 +100,14 @@ class PoolTest {
   }
 
   @Test
-  void onlyParallelCallsOfRequestAreFanOut() {
+  void parallelCallsOfRequestAreNoCrowd() {
     hold(6, 60);
-    List<CompletableFuture<Permit>> calls = new ArrayList<>();
-    for (int width : new int[] {1, 1, 1, 1, 3}) {
-      assertEquals(6, pool.usage(share).own());
-      RequestScope request = RequestScope.open();
-      Stream.generate(pay::acquireAsync).limit(width).forEach(calls::add);
-      request.close();
-    }
-    assertEquals(13, pool.usage(share).own());
+    RequestScope request = RequestScope.open();
+    List<CompletableFuture<Permit>> calls = Stream.generate(pay::acquireAsync).limit(5).toList();
+    request.close();
+    assertEquals(new Usage(8, 6, 6, 6, 5, 5), pool.usage(share));
+    held.get(0).report(Outcome.CANCELLED);
+    assertEquals(10, pool.usage(share).own());
     calls.forEach(permit -> held.add(permit.join()));
   }
 

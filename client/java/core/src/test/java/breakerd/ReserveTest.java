@@ -6,7 +6,7 @@ import breakerd.Reserve.Admission;
 import breakerd.Reserve.Ending;
 import breakerd.Reserve.Endpoint;
 import breakerd.Reserve.Learned;
-import breakerd.Reserve.Usage;
+import breakerd.ServicePool.Connections;
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import java.io.File;
@@ -52,7 +52,9 @@ class ReserveTest {
     int own = step.path("own").asInt();
     Usage usage = new Usage(step.path("workers").asInt(32), own + step.path("others").asInt(), own,
         own - step.path("siblings").asInt(), step.path("waiting").asInt(), step.path("own_waiting").asInt(),
-        step.path("scoped").asInt(), step.path("parallel").asInt());
+        step.path("scoped").asInt(), step.path("scoped_waiting").asInt(), step.path("parallel").asInt(),
+        step.path("is_scoped").asBoolean(), step.path("has_call").asBoolean());
+    int calls = step.path("calls").asInt();
     switch (step.get("op").asText()) {
       case "admit" -> {
         return describe(reserve.admit(endpoint, now, usage), reserve.waitUntil());
@@ -61,7 +63,7 @@ class ReserveTest {
         return describe(reserve.awaitsAgent(now, usage) ? Admission.WAIT : Admission.ALLOW, reserve.waitUntil());
       }
       case "pool_admit" -> {
-        return describe(pool.admit(name, now, usage), pool.waitUntil());
+        return describe(pool.admit(name, now, new Connections(own + calls, usage.endpoint() + calls), usage), pool.waitUntil());
       }
       case "pool_size" -> pool.size = step.get("size").asInt();
       case "pool_answer" -> pool.recordAnswer(name, now, took);

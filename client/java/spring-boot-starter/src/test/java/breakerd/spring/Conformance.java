@@ -7,6 +7,7 @@ import breakerd.FakeBreakerClient;
 import breakerd.InstanceCall;
 import breakerd.LocalBreaker;
 import breakerd.RejectedException;
+import breakerd.RequestScope;
 import breakerd.Service;
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
@@ -23,6 +24,7 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.TimeUnit;
 import java.util.stream.Collectors;
 import org.springframework.http.HttpStatus;
 import org.springframework.web.client.HttpClientErrorException;
@@ -60,6 +62,7 @@ public final class Conformance {
       }
       case "choose" -> answer = choose(words);
       case "burst" -> answer = burst(words[1], Integer.parseInt(words[2]));
+      case "requests" -> answer = requests(words);
       case "queue" -> queue(words[1], Integer.parseInt(words[2]), Duration.ofMillis(Long.parseLong(words[3])));
       case "queued" -> answer = queued.isEmpty() ? "-" : String.join(" ", queued);
       case "release" -> {
@@ -207,12 +210,51 @@ public final class Conformance {
   private int burst(String name, int calls) throws InterruptedException {
     BlockingQueue<Integer> decisions = new LinkedBlockingQueue<>();
     for (int made = 0; made < calls; made++) {
-      held.add(new Thread(() -> client.service(name).execute(() -> {
-        decisions.add(1);
-        return released.join();
-      }, rejected -> decisions.add(0))));
-      held.get(held.size() - 1).start();
+      start(() -> stayInFlight(name, 0, decisions));
     }
+    return countAllowed(decisions, calls);
+  }
+
+  private int requests(String[] words) throws InterruptedException {
+    int requests = Integer.parseInt(words[2]);
+    int calls = Integer.parseInt(words[3]);
+    BlockingQueue<Integer> decisions = new LinkedBlockingQueue<>();
+    Runnable call = () -> stayInFlight(words[1], Long.parseLong(words[4]), decisions);
+    for (int request = 0; request < requests; request++) {
+      Runnable task = words[5].equals("scoped") ? inNewScope(call) : call;
+      for (int made = 0; made < calls; made++) {
+        start(task);
+      }
+      Thread.sleep(20);
+    }
+    return countAllowed(decisions, requests * calls);
+  }
+
+  /** All runs of the result share the scope. */
+  private static Runnable inNewScope(Runnable call) {
+    RequestScope scope = RequestScope.detached();
+    return () -> {
+      RequestScope.Entry entry = scope.enter();
+      try (entry) {
+        call.run();
+      }
+    };
+  }
+
+  private void start(Runnable task) {
+    held.add(new Thread(task));
+    held.get(held.size() - 1).start();
+  }
+
+  /** Makes a call that takes this long, or lasts until its release if that is zero. */
+  private void stayInFlight(String name, long millis, BlockingQueue<Integer> decisions) {
+    client.service(name).execute(() -> {
+      decisions.add(1);
+      return (millis == 0 ? released : new CompletableFuture<>().completeOnTimeout("ok", millis, TimeUnit.MILLISECONDS)).join();
+    }, rejected -> decisions.add(0));
+  }
+
+  private static int countAllowed(BlockingQueue<Integer> decisions, int calls) throws InterruptedException {
     int started = 0;
     for (int made = 0; made < calls; made++) {
       started += decisions.take();
