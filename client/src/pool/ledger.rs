@@ -197,7 +197,10 @@ impl Ledger {
             service: self.shares[service].entry.path().to_owned(),
             workers: self.size.workers,
             source: self.size.source,
-            held: self.shares[service].held(),
+            held: match self.connections(service) {
+                Some(_) => self.shares[service].held(),
+                None => self.usage(service, None, false).endpoint,
+            },
             details: Some(PoolDetails {
                 learned: self.roots[self.shares[service].root].reserve.learned(),
                 ..PoolDetails::default()
@@ -466,7 +469,7 @@ impl Ledger {
         let share = &self.shares[service];
         let held = match self.connections(service).filter(|_| share.pooled.is_beyond_share()) {
             Some(size) => format!("{} of {size} connections", share.held().min(size)),
-            None => format!("{} of {} workers", self.total, self.size.workers),
+            None => format!("{} of {} workers", self.usage(service, None, false).total, self.size.workers),
         };
         let text = format!("slow calls hold {held}, and the rest are reserved");
         Reason { code: "pool_full".to_owned(), text }

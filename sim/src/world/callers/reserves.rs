@@ -65,8 +65,8 @@ impl<'a> Reserves<'a> {
             let admission =
                 self.update(service, |reserve, of, usage| reserve.admit(&mut of.endpoint, self.start.elapsed(), usage));
             let admission = if self.link.is_reserve_enforced(service) { admission } else { Admission::Allow };
-            let held = self.count(service, State::InFlight, (admission == Admission::Allow).into());
-            self.link.record_pool(service, self.workers, held, admission == Admission::Reject);
+            self.count(service, State::InFlight, (admission == Admission::Allow).into());
+            self.report(service, admission == Admission::Reject);
             if has_waited && admission == Admission::Allow && scopes::current().is_some() {
                 // The other calls of its request may follow.
                 self.changed.notify_waiters();
@@ -94,13 +94,18 @@ impl<'a> Reserves<'a> {
             if let Some(ending) = ending {
                 reserve.record_end(&mut of.endpoint, self.start.elapsed(), usage, ending, began.elapsed());
             }
-            self.link.record_pool(service, self.workers, of.held, false);
         });
+        self.report(service, false);
         self.changed.notify_waiters();
     }
 
-    /// Adds or removes a call of the running request. Returns the name's calls in flight.
-    fn count(&self, name: &str, state: State, change: i32) -> u32 {
+    fn report(&self, name: &str, is_rejected: bool) {
+        let held = self.update(name, |_, _, usage| usage.endpoint + u32::from(usage.has_call));
+        self.link.record_pool(name, self.workers, held, is_rejected);
+    }
+
+    /// Adds or removes a call of the running request.
+    fn count(&self, name: &str, state: State, change: i32) {
         let mut ledger = self.lock();
         let place = ledger.place(name);
         ledger.scopes.count(scopes::current(), place, state, change);
@@ -108,7 +113,6 @@ impl<'a> Reserves<'a> {
         let of = names.entry(name.to_owned()).or_default();
         let calls = if state == State::InFlight { &mut of.held } else { &mut of.waiting };
         *calls = calls.saturating_add_signed(change);
-        of.held
     }
 
     fn update<T>(&self, name: &str, change: impl FnOnce(&mut Reserve, &mut NameUse, Usage) -> T) -> T {

@@ -109,9 +109,11 @@ pub(crate) fn more_calls_than_workers_are_a_fan_out(language: Language) {
 }
 
 pub(crate) fn requests_with_parallel_calls_stop_at_the_share(language: Language) {
-    let (_agent, mut application) = start(language, &policy(""), "8", &["pay", "stock"]);
+    let (agent, mut application) = start(language, &policy(""), "8", &["pay", "stock"]);
     assert_eq!(application.ask("requests pay 8 3 0 scoped"), "18");
     assert!(rejection(&application.call("pay", "ok")).1.contains("slow calls hold 6 of 8 workers"));
+    let reason = wait_for("the report", || application.status(&agent, "pay").reason);
+    assert!(reason.text.contains("6 of 8 workers"), "{reason:?}");
     assert_eq!(application.call("stock", "ok"), "ok");
 }
 

@@ -93,6 +93,12 @@ final class Pool {
     return counted - scopes.extraCalls() + slots.taken() + queued;
   }
 
+  /** Counts the workers that a name holds, or its connections if its service has a pool of its own. */
+  synchronized int reportedHeld(PoolShare share) {
+    scopedSlots.claimAll(this::vacateSlot);
+    return usage(share).endpoint() - (share.hasServicePool() ? 0 : share.scopes.extraCalls());
+  }
+
   private void nest(Worker worker, Grant enclosing) {
     worker.needsLock = true;
     if (enclosing != null && enclosing.worker.share.pool == this && takeOver(enclosing)) {

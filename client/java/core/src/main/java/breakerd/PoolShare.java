@@ -58,7 +58,7 @@ final class PoolShare {
   String takeReport() {
     Reserve.Learned learned = pool.learned(this);
     List<Object> fields = new ArrayList<>(List.of(tally.name(), pool.size.workers(), pool.size.source(), 0, 0,
-        pool.usage(this).endpoint(), Math.min(rejected.getAndSet(0), Integer.MAX_VALUE),
+        pool.reportedHeld(this), Math.min(rejected.getAndSet(0), Integer.MAX_VALUE),
         Math.min(wouldReject.getAndSet(0), Integer.MAX_VALUE),
         learned.samples(), learned.latencyMicros(), learned.shortagePpm()));
     if (hasVirtualThreads || hasServicePool()) {
